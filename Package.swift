@@ -74,6 +74,9 @@ let package = Package(
       name: "CNghttp2", path: "Clib/CNghttp2", pkgConfig: "libnghttp2",
       providers: [.apt(["libnghttp2-dev"])]),
     .systemLibrary(
+      name: "CNghttp3", path: "Clib/CNghttp3", pkgConfig: "libnghttp3",
+      providers: [.apt(["libnghttp3-dev"])]),
+    .systemLibrary(
       name: "CNgtcp2", path: "Clib/CNgtcp2", pkgConfig: "libngtcp2_crypto_gnutls",
       providers: [.apt(["libngtcp2-dev", "libngtcp2-crypto-gnutls-dev", "libgnutls28-dev"])]),
     .systemLibrary(
@@ -116,6 +119,7 @@ let package = Package(
     room("Mcp", "Transport/Mcp", ["Base", "Json", "Http"]),
     adapter("Pipes", "Transport/Pipes", ["Base", "Report"]),
     adapter("Quic", "Transport/Quic", ["Base", "Loop", "CNgtcp2"]),
+    adapter("Http3", "Transport/Http3", ["Base", "Loop", "Http", "Grpc", "Quic", "CNghttp3"]),
     room("P2P", "Transport/P2P", ["Base", "Digest", "BaseCrypto", "Codec"]),
     room("P2PHost", "Transport/P2PHost", ["Base", "BaseCrypto", "Loop", "P2P", "Quic"]),
 
@@ -146,7 +150,7 @@ let package = Package(
       "Relay", "Node/Relay",
       [
         "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "Messages", "Loop",
-        "Tls",
+        "Tls", "Quic", "Http3",
         "Http", "Grpc", "Mcp", "P2P", "P2PHost", "Engine", "Slim", "Token", "HttpApi", "Registry",
         "Gossip", "Ring", "Metadata", "Membership", "Link", "LinkMail", "Checks", "Console",
       ]),
@@ -212,7 +216,7 @@ let package = Package(
       "TransportTests",
       [
         "Base", "BaseCrypto", "Report", "Codec", "Messages", "Loop", "Tls", "Http", "Grpc", "Pipes",
-        "CSys",
+        "Quic", "Http3", "CSys",
       ]),
     suite("McpTests", ["Base", "Json", "Loop", "Http", "Mcp"]),
     suite("QuicTests", ["Base", "Loop", "Quic"]),
@@ -287,7 +291,10 @@ let package = Package(
     .target(name: "measure", path: "Tests/load/measure", cSettings: loadSettings),
     program(
       "grpcpeer", "Tests/grpcpeer",
-      ["Base", "Report", "Codec", "Messages", "Loop", "Tls", "Http", "Grpc"]),
+      ["Base", "Report", "Codec", "Messages", "Loop", "Tls", "Http", "Grpc", "Quic", "Http3"]),
+    program(
+      "httpload", "Tests/httpload",
+      ["Base", "Report", "Codec", "Messages", "Loop", "Tls", "Http", "Grpc", "Http3"]),
     program("taskload", "Tests/taskload", ["Base", "Codec", "Messages", "Loop", "Grpc"]),
     program("p2ppeer", "Tests/p2ppeer", ["Base", "BaseCrypto", "Loop", "P2P", "P2PHost"]),
     program(

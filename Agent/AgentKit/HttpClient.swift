@@ -17,7 +17,7 @@ struct HttpFailure: Error {
 }
 
 /// Calls over one HTTP/2 connection, which is made with the first call and again when it was lost. Belongs to its loop.
-final class HttpClient: Http2Owner, @unchecked Sendable {
+final class HttpClient: HttpOwner, @unchecked Sendable {
   typealias Done = @Sendable (Result<HttpAnswer, HttpFailure>) -> Void
 
   private let loop: EventLoop
@@ -71,22 +71,23 @@ final class HttpClient: Http2Owner, @unchecked Sendable {
     isReached = false
     let next = Http2Session(isServer: false, owner: self, settings: settings)
     _ = try Connection.dial(
-      place.endpoint, on: loop, wire: place.makeWire(), driver: next, resolvingNames: true)
+      place.endpoint, on: loop, wire: place.makeWire(), driver: next.makeDriver(),
+      resolvingNames: true)
     session = next
     return next
   }
 
   func close() { session?.connection?.close("closed here") }
 
-  override func receiveReady(_ ready: Http2Session) { if session === ready { isReached = true } }
+  override func receiveReady(_ ready: HttpSession) { if session === ready { isReached = true } }
 
-  override func receiveClosed(_ closed: Http2Session, reason: String) {
+  override func receiveClosed(_ closed: HttpSession, reason: String) {
     if session === closed { session = nil }
   }
 }
 
 /// One request and its answer.
-private final class HttpExchange: Http2Stream, @unchecked Sendable {
+private final class HttpExchange: HttpStream, @unchecked Sendable {
   private let place: ServicePlace
   private var done: ((Result<HttpAnswer, AgentError>) -> Void)?
   private var answer = HttpAnswer(status: 0, body: [])
@@ -114,7 +115,7 @@ private final class HttpExchange: Http2Stream, @unchecked Sendable {
     consumeSoon(unconsumed)
   }
   override func receiveEnd() { finish(.success(answer)) }
-  override func receiveClosed(_ error: Http2Error, transportLost: Bool) {
+  override func receiveClosed(_ error: StreamError, transportLost: Bool) {
     let why = transportLost ? session.closeReason : "the token API ended the call"
     finish(.failure(place.unreachable(why)))
   }

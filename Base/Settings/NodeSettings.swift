@@ -64,6 +64,8 @@ public struct NodeSettings: Sendable {
   public var http: HostPort?
   public var grpcTls: HostPort?
   public var httpTls: HostPort?
+  /// gRPC and the token API over HTTP/3.
+  public var quic: HostPort?
   public var registryAddress: HostPort?
   /// Lists of the registry over HTTP.
   public var registryApi: HostPort?
@@ -123,6 +125,7 @@ public struct NodeSettings: Sendable {
     http = s.address("http")
     grpcTls = s.address("grpc_tls")
     httpTls = s.address("http_tls")
+    quic = s.address("quic")
     registryAddress = s.address("registry.listen")
     registryApi = s.address("registry.api")
     federationAddress = s.address("federation.listen")
@@ -196,6 +199,13 @@ public struct NodeSettings: Sendable {
     return Set(orgs)
   }
 
+  private var tlsListeners: [(name: String, address: HostPort?)] {
+    [("grpc_tls", grpcTls), ("http_tls", httpTls), ("quic", quic)]
+  }
+
+  /// True when a listener shows the certificate `tls.cert`.
+  public var servesTls: Bool { tlsListeners.contains { $0.address != nil } }
+
   /// Checks settings that depend on each other.
   public func validate() throws(Fault) {
     if data.isEmpty { throw Fault(.badSetting, "data names no directory") }
@@ -205,7 +215,7 @@ public struct NodeSettings: Sendable {
     if let tls, tls.certificate.isEmpty || tls.key.isEmpty {
       throw Fault(.badSetting, "tls.cert and tls.key belong together: one of them is missing")
     }
-    for (name, address) in [("grpc_tls", grpcTls), ("http_tls", httpTls)] where address != nil {
+    for (name, address) in tlsListeners where address != nil {
       if tls == nil {
         throw Fault(.badSetting, "\(name) wants a certificate: set tls.cert and tls.key")
       }
@@ -245,7 +255,7 @@ public struct NodeSettings: Sendable {
             + "\(name)_tls, or say --insecure")
       }
     }
-    for (name, address) in [("grpc_tls", grpcTls), ("http_tls", httpTls)] {
+    for (name, address) in tlsListeners {
       if auth == .open, let address, !address.isLoopback {
         throw Fault(
           .badSetting,

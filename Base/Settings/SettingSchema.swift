@@ -61,6 +61,9 @@ extension SettingSchema {
       "http_tls", .address, "off", "Token API over TLS; wants a certificate.", flag: "--http-tls",
       placeholder: "HOST:PORT"),
     SettingKey(
+      "quic", .address, "off", "gRPC and token API over HTTP/3 (UDP); wants a certificate.",
+      flag: "--quic", placeholder: "HOST:PORT"),
+    SettingKey(
       "tls.cert", .string, "", "Certificate chain (PEM), read again on SIGHUP.", flag: "--cert",
       placeholder: "FILE"),
     SettingKey(

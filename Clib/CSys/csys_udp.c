@@ -6,6 +6,9 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <time.h> // linux/errqueue.h needs struct timespec
+#include <linux/errqueue.h>
+#include <linux/rtnetlink.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/udp.h>
@@ -108,29 +111,63 @@ union control {
   char bytes[128];
 };
 
-ssize_t sys_udp_send(int fd, const void *from, size_t count, uint16_t segment, const sys_place *to) {
+void sys_udp_track_paths(int fd, int v6) {
+  int one = 1, level = v6 ? IPPROTO_IPV6 : IPPROTO_IP, probe = v6 ? IPV6_PMTUDISC_PROBE : IP_PMTUDISC_PROBE;
+  setsockopt(fd, level, v6 ? IPV6_RECVPKTINFO : IP_PKTINFO, &one, sizeof one);
+  setsockopt(fd, level, v6 ? IPV6_MTU_DISCOVER : IP_MTU_DISCOVER, &probe, sizeof probe);
+}
+
+void sys_udp_track_errors(int fd, int v6) {
+  int one = 1;
+  setsockopt(fd, v6 ? IPPROTO_IPV6 : IPPROTO_IP, v6 ? IPV6_RECVERR : IP_RECVERR, &one, sizeof one);
+}
+
+static int is_option(const struct cmsghdr *head, int level, int type) {
+  return head->cmsg_level == level && head->cmsg_type == type;
+}
+
+ssize_t sys_udp_refused(int fd, void *to, size_t room) {
   union control control;
+  struct iovec part = {to, room};
+  struct msghdr message = {
+      .msg_iov = &part, .msg_iovlen = 1, .msg_control = control.bytes, .msg_controllen = sizeof control.bytes};
+  ssize_t got = recvmsg(fd, &message, MSG_ERRQUEUE);
+  if (got < 0) return -errno;
+  for (struct cmsghdr *head = CMSG_FIRSTHDR(&message); head; head = CMSG_NXTHDR(&message, head)) {
+    if (!is_option(head, IPPROTO_IP, IP_RECVERR) && !is_option(head, IPPROTO_IPV6, IPV6_RECVERR)) continue;
+    if (((const struct sock_extended_err *)CMSG_DATA(head))->ee_errno == ECONNREFUSED) return got;
+  }
+  return 0;
+}
+
+static void add_option(struct msghdr *message, int level, int type, const void *value, size_t size) {
+  struct cmsghdr *head = (void *)((char *)message->msg_control + message->msg_controllen);
+  *head = (struct cmsghdr){.cmsg_len = CMSG_LEN(size), .cmsg_level = level, .cmsg_type = type};
+  memcpy(CMSG_DATA(head), value, size);
+  message->msg_controllen += CMSG_SPACE(size);
+}
+
+ssize_t sys_udp_send(int fd, const void *from, size_t count, uint16_t segment, const sys_place *to, const sys_place *source) {
+  union control control = {.bytes = {0}};
   struct iovec part = {(void *)from, count};
   struct msghdr message = {
-      .msg_name = (void *)to->words, .msg_namelen = to->length, .msg_iov = &part, .msg_iovlen = 1};
-  if (segment != 0 && count > segment) {
-    memset(&control, 0, sizeof control);
-    message.msg_control = control.bytes;
-    message.msg_controllen = CMSG_SPACE(sizeof segment);
-    struct cmsghdr *head = CMSG_FIRSTHDR(&message);
-    head->cmsg_level = SOL_UDP;
-    head->cmsg_type = UDP_SEGMENT;
-    head->cmsg_len = CMSG_LEN(sizeof segment);
-    memcpy(CMSG_DATA(head), &segment, sizeof segment);
+      .msg_name = (void *)to->words, .msg_namelen = to->length, .msg_iov = &part, .msg_iovlen = 1, .msg_control = control.bytes};
+  if (segment != 0 && count > segment) add_option(&message, SOL_UDP, UDP_SEGMENT, &segment, sizeof segment);
+  if (source->length == sizeof(struct sockaddr_in)) {
+    struct in_pktinfo info = {.ipi_spec_dst = ((const struct sockaddr_in *)source->words)->sin_addr};
+    add_option(&message, IPPROTO_IP, IP_PKTINFO, &info, sizeof info);
+  } else if (source->length != 0) {
+    struct in6_pktinfo info = {.ipi6_addr = ((const struct sockaddr_in6 *)source->words)->sin6_addr};
+    add_option(&message, IPPROTO_IPV6, IPV6_PKTINFO, &info, sizeof info);
   }
   ssize_t sent;
   do sent = sendmsg(fd, &message, MSG_NOSIGNAL);
   while (sent < 0 && errno == EINTR);
-  if (sent < 0 && segment != 0 && count > segment && (errno == EIO || errno == EINVAL)) {
-    // The device cannot cut them (udp(7)): one by one.
+  if (sent < 0 && segment != 0 && count > segment && (errno == EIO || errno == EINVAL || errno == EMSGSIZE)) {
+    // The device cannot cut them (udp(7)), or an MTU probe among them is too long: one by one.
     for (size_t at = 0; at < count; at += segment) {
       size_t part = count - at < segment ? count - at : segment;
-      ssize_t one = sys_udp_send(fd, (const char *)from + at, part, 0, to);
+      ssize_t one = sys_udp_send(fd, (const char *)from + at, part, 0, to, source);
       if (at == 0 && sys_is_again(one)) return one;
     }
     return (ssize_t)count;
@@ -138,7 +175,7 @@ ssize_t sys_udp_send(int fd, const void *from, size_t count, uint16_t segment, c
   return sent < 0 ? -errno : sent;
 }
 
-ssize_t sys_udp_receive(int fd, void *to, size_t room, sys_place *from, uint16_t *segment) {
+ssize_t sys_udp_receive(int fd, void *to, size_t room, sys_place *from, sys_place *destination, uint16_t *segment) {
   union control control;
   struct sockaddr_storage who;
   struct iovec part = {to, room};
@@ -155,10 +192,25 @@ ssize_t sys_udp_receive(int fd, void *to, size_t room, sys_place *from, uint16_t
   if (got < 0) return -errno;
   if (keep(from, (struct sockaddr *)&who, message.msg_namelen)) return -EAFNOSUPPORT;
   for (struct cmsghdr *head = CMSG_FIRSTHDR(&message); head; head = CMSG_NXTHDR(&message, head)) {
-    if (head->cmsg_level != SOL_UDP || head->cmsg_type != UDP_GRO) continue;
+    if (is_option(head, IPPROTO_IP, IP_PKTINFO))
+      ((struct sockaddr_in *)destination->words)->sin_addr = ((const struct in_pktinfo *)CMSG_DATA(head))->ipi_addr;
+    if (is_option(head, IPPROTO_IPV6, IPV6_PKTINFO))
+      ((struct sockaddr_in6 *)destination->words)->sin6_addr = ((const struct in6_pktinfo *)CMSG_DATA(head))->ipi6_addr;
+    if (!is_option(head, SOL_UDP, UDP_GRO)) continue;
     int size;
     memcpy(&size, CMSG_DATA(head), sizeof size);
     *segment = (uint16_t)size;
   }
   return got;
+}
+
+int sys_route_watch(void) {
+  struct sockaddr_nl groups = {
+      .nl_family = AF_NETLINK, .nl_groups = RTMGRP_IPV4_IFADDR | RTMGRP_IPV4_ROUTE | RTMGRP_IPV6_IFADDR | RTMGRP_IPV6_ROUTE};
+  int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_NONBLOCK | SOCK_CLOEXEC, NETLINK_ROUTE);
+  if (fd < 0) return -errno;
+  if (bind(fd, (struct sockaddr *)&groups, sizeof groups) == 0) return fd;
+  int e = errno;
+  close(fd);
+  return -e;
 }

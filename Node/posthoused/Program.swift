@@ -101,6 +101,7 @@ import Settings
     var line = "READY grpc=\(addresses.grpc) http=\(addresses.http) admin=\(addresses.admin)"
     if !addresses.grpcTls.isEmpty { line += " grpc-tls=\(addresses.grpcTls)" }
     if !addresses.httpTls.isEmpty { line += " http-tls=\(addresses.httpTls)" }
+    if !addresses.quic.isEmpty { line += " quic=\(addresses.quic)" }
     if !addresses.registry.isEmpty { line += " registry=\(addresses.registry)" }
     if !addresses.registryApi.isEmpty { line += " registry-api=\(addresses.registryApi)" }
     if !addresses.federation.isEmpty { line += " federation=\(addresses.federation)" }

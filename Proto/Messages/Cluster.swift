@@ -38,6 +38,8 @@ public struct ClusterRelay: ProtoMessage {
   public var losses: UInt64 = 0
   /// `held`, field 17. Why it serves none of its slots; empty: it serves them.
   public var held: String = ""
+  /// `quic`, field 18. UDP address of gRPC and the token API over HTTP/3; empty: off.
+  public var quic: String = ""
 
   public static var fullName: String { "posthouse.cluster.v1.Relay" }
 
@@ -59,7 +61,8 @@ public struct ClusterRelay: ProtoMessage {
     forgotten: Bool = false,
     load: ClusterLoad? = nil,
     losses: UInt64 = 0,
-    held: String = ""
+    held: String = "",
+    quic: String = ""
   ) {
     self.nodeID = nodeID
     self.name = name
@@ -78,6 +81,7 @@ public struct ClusterRelay: ProtoMessage {
     self.load = load
     self.losses = losses
     self.held = held
+    self.quic = quic
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -103,6 +107,7 @@ public struct ClusterRelay: ProtoMessage {
         load = value
       case 128: losses = try r.uint64()
       case 138: held = try r.string()
+      case 146: quic = try r.string()
       default: try r.skip(tag)
       }
     }
@@ -127,6 +132,7 @@ public struct ClusterRelay: ProtoMessage {
     if let value = load { n &+= 1 &+ WireSize.message(value) }
     if losses != 0 { n &+= 2 &+ WireSize.uint64(losses) }
     if !held.isEmpty { n &+= 2 &+ WireSize.string(held) }
+    if !quic.isEmpty { n &+= 2 &+ WireSize.string(quic) }
     return n
   }
 
@@ -198,6 +204,10 @@ public struct ClusterRelay: ProtoMessage {
     if !held.isEmpty {
       w.tag(138)
       w.string(held)
+    }
+    if !quic.isEmpty {
+      w.tag(146)
+      w.string(quic)
     }
   }
 }

@@ -1108,6 +1108,7 @@ components:
         grpc_tls: {type: [string, "null"], description: HOST:PORT over TLS.}
         http: {type: [string, "null"]}
         http_tls: {type: [string, "null"]}
+        quic: {type: [string, "null"], description: UDP address of gRPC and this API over HTTP/3.}
         registry: {type: [string, "null"]}
         available: {type: boolean, description: As the node that answers sees it; false while it drains.}
         rtt_ms: {type: [integer, "null"], description: From the node that answers.}

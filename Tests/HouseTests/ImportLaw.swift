@@ -29,7 +29,7 @@ struct ImportLaw {
     "Base/Digest", "Base/Crypto", "Base/Report", "Base/Settings", "Base/DiskFiles", "Base/NodeLog",
     "Base/Runs",
     "Base/Store", "Transport/Loop", "Transport/Tls", "Transport/Http", "Transport/Quic",
-    "Transport/Pipes", "Agent/MLSCrypto",
+    "Transport/Http3", "Transport/Pipes", "Agent/MLSCrypto",
     "Agent/AgentStore", "Agent/AgentABI",
   ]
 

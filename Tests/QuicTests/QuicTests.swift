@@ -113,7 +113,7 @@ private final class Endpoints: @unchecked Sendable {
       let certificate = try QuicCertificate(extension: mark) { [0xAB] + $0.suffix(4) }
       return try QuicEndpoint(
         DatagramAddress(host: "127.0.0.1", port: 0), on: EventLoop.start(index: index), certificate,
-        protocols: names, maker)
+        profile: QuicProfile(protocols: names), maker)
     }
     server = try make(0, ["echo"]) { _ in Echo(refuses: refuses) }
     client = try make(1, protocols, nil)
@@ -180,18 +180,19 @@ struct QuicTests {
     let certificate = try QuicCertificate(extension: mark) { [0xAB] + $0.suffix(4) }
     func serve() throws -> QuicEndpoint {
       try QuicEndpoint(
-        socket, on: loop, certificate, protocols: ["echo"], secret: [1, 2, 3]
+        socket, on: loop, certificate, profile: QuicProfile(protocols: ["echo"]), secret: [1, 2, 3]
       ) { _ in Echo() }
     }
     let (first, second) = (try serve(), try serve())
     let client = try QuicEndpoint(
-      DatagramAddress(host: "127.0.0.1", port: 0), on: loop, certificate, protocols: ["echo"], nil)
+      DatagramAddress(host: "127.0.0.1", port: 0), on: loop, certificate,
+      profile: QuicProfile(protocols: ["echo"]), nil)
     let heard = Handoff<String>()
     let witness = Witness { heard.put($0) }
     loop.post {
       first.start()
       client.start()
-      try? client.dial(first.address, witness)
+      _ = try? client.dial(first.address, witness)
     }
     guard case .element("ready") = heard.take(timeout: .seconds(20)) else {
       Issue.record("no connection")
@@ -220,7 +221,9 @@ struct QuicTests {
       for count in [0, 1, 5, 20, 1_200] {
         for first in [0x00, 0x40, 0xC0, 0xFF] as [UInt8] {
           let bytes = [first] + [UInt8](repeating: 0x5A, count: count)
-          _ = bytes.withUnsafeBytes { client.send($0, segment: 0, to: place) }
+          _ = bytes.withUnsafeBytes {
+            client.send($0, segment: 0, over: DatagramPath(local: client.address, remote: place))
+          }
         }
       }
     }

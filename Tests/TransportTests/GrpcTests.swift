@@ -8,15 +8,12 @@ internal import Report
 internal import Synchronization
 import Testing
 
-@Suite("gRPC over h2c", .timeLimit(.minutes(10))) struct GrpcTests {
+@Suite("gRPC over HTTP/2 and HTTP/3", .timeLimit(.minutes(10))) struct GrpcTests {
   private func start(
-    _ endpoint: Endpoint = .tcp(host: "127.0.0.1", port: 0), loops: Int = 1,
-    settings: Http2Settings = .init()
+    _ version: HttpVersion, settings: HttpSettings = .init()
   ) throws -> (Rig, GrpcBlockingClient) {
-    let rig = try Rig(loops: loops, settings: settings)
-    let listener = try rig.server.listen(endpoint)
-    rig.endpoint = listener.endpoint
-    return (rig, try GrpcBlockingClient(listener.endpoint))
+    let rig = try Rig(settings: settings)
+    return (rig, try rig.serve(version))
   }
 
   private func failure(_ body: () throws(GrpcError) -> Void) -> GrpcError? {
@@ -28,10 +25,11 @@ import Testing
     }
   }
 
-  @Test("unary calls answer, fail with a fault of the catalogue, and are refused") func unary()
-    throws
-  {
-    let (rig, client) = try start()
+  @Test(
+    "unary calls answer, fail with a fault of the catalogue, and are refused",
+    arguments: HttpVersion.allCases)
+  func unary(_ version: HttpVersion) throws {
+    let (rig, client) = try start(version)
     defer { withExtendedLifetime(rig) {} }
     #expect(try client.unary("/t.T/Reverse", [1, 2, 3]) == [3, 2, 1])
     let empty = failure { () throws(GrpcError) in _ = try client.unary("/t.T/Reverse", []) }
@@ -43,9 +41,10 @@ import Testing
   }
 
   @Test(
-    "A long error text is cut between characters and arrives", arguments: ["a", "ä", "€", "🙂", "%"])
-  func longText(_ letter: String) throws {
-    let (rig, client) = try start()
+    "A long error text is cut between characters and arrives",
+    arguments: ["a", "ä", "€", "🙂", "%"], HttpVersion.allCases)
+  func longText(_ letter: String, _ version: HttpVersion) throws {
+    let (rig, client) = try start(version)
     defer { withExtendedLifetime(rig) {} }
     let said = failure { () throws(GrpcError) in
       _ = try client.unary("/t.T/Wordy", Array(letter.utf8))
@@ -57,11 +56,13 @@ import Testing
     #expect((Limits.grpcMessageBytes - 3...Limits.grpcMessageBytes).contains(text.utf8.count))
   }
 
-  @Test("Calls that end as they should are no resets: as many as one likes go over one connection")
-  func manyCalls() throws {
-    var settings = Http2Settings()
+  @Test(
+    "Calls that end as they should are no resets: as many as one likes go over one connection",
+    arguments: HttpVersion.allCases)
+  func manyCalls(_ version: HttpVersion) throws {
+    var settings = HttpSettings()
     settings.maximumStreams = 8
-    let (rig, client) = try start(settings: settings)
+    let (rig, client) = try start(version, settings: settings)
     defer { withExtendedLifetime(rig) {} }
     let allowed = settings.maximumStreams + Limits.resetsPerSecond
     for _ in 0..<allowed * 10 {
@@ -69,9 +70,11 @@ import Testing
     }
   }
 
-  @Test("messages of every size come back", arguments: [0, 1, 16_379, 16_384, 100_000, 4 << 20])
-  func sizes(size: Int) throws {
-    let (rig, client) = try start()
+  @Test(
+    "messages of every size come back", arguments: [0, 1, 16_379, 16_384, 100_000, 4 << 20],
+    HttpVersion.allCases)
+  func sizes(size: Int, _ version: HttpVersion) throws {
+    let (rig, client) = try start(version)
     defer { withExtendedLifetime(rig) {} }
     let body = (0..<size).map { UInt8(truncatingIfNeeded: $0 &* 31) }
     let stream = client.bidi("/t.T/Echo", timeout: .seconds(30))
@@ -83,10 +86,10 @@ import Testing
   }
 
   @Test(
-    "a message over the limit ends the call before it is buffered, with code and limit, and is told of"
-  )
-  func tooLarge() throws {
-    let (rig, client) = try start()
+    "a message over the limit ends the call before it is buffered, with code and limit, and is told of",
+    arguments: HttpVersion.allCases)
+  func tooLarge(_ version: HttpVersion) throws {
+    let (rig, client) = try start(version)
     defer { withExtendedLifetime(rig) {} }
     let stream = client.bidi("/t.T/Small", timeout: .seconds(10))
     stream.send([UInt8](repeating: 0, count: 11))
@@ -97,16 +100,47 @@ import Testing
     #expect(rig.turnedAway.withLock { $0 } == ["message \(why) (/t.T/Small)"])
   }
 
-  @Test("a deadline ends the call on both sides") func deadline() throws {
-    let (rig, client) = try start()
+  @Test(
+    "metadata over the limit ends its call only", arguments: [20_000, 60_000], HttpVersion.allCases)
+  func largeMetadata(_ bytes: Int, _ version: HttpVersion) throws {
+    let (rig, client) = try start(version)
+    let lasting = client.bidi("/t.T/Echo")
+    let error = failure { () throws(GrpcError) in
+      _ = try client.unary(
+        "/t.T/Reverse", [1], metadata: [("x-big", String(repeating: "a", count: bytes))])
+    }
+    #expect(error?.code == "too_large" && rig.turnedAway.withLock { $0.count } == 1)
+    lasting.send([1])
+    #expect(try lasting.next() == [1])
+  }
+
+  @Test("a call with a full window holds up no other call", arguments: HttpVersion.allCases)
+  func independence(_ version: HttpVersion) throws {
+    let (rig, client) = try start(version)
+    // More rounds than the connection's window has room for: cancelled calls must give their share back.
+    for round in 1...6 {
+      let paused = client.bidi("/t.T/Paused")
+      paused.send([UInt8](repeating: 1, count: 2 << 20))
+      try #require(poll { rig.held.withLock { $0.count } == round })
+      let call = rig.held.withLock { $0[round - 1] }
+      #expect(poll { call.loop.call { call.unconsumed } ?? 0 >= Limits.streamWindowBytes - 70_000 })
+      #expect(try client.unary("/t.T/Reverse", [1, 2]) == [2, 1])
+      paused.cancel()
+    }
+  }
+
+  @Test("a deadline ends the call on both sides", arguments: HttpVersion.allCases)
+  func deadline(_ version: HttpVersion) throws {
+    let (rig, client) = try start(version)
     let stream = client.bidi("/t.T/Silent", timeout: .milliseconds(50))
     let error = failure { () throws(GrpcError) in _ = try stream.next() }
     #expect(error?.status == .deadlineExceeded)
     #expect(poll { rig.log.withLock { $0.filter { $0.hasPrefix("closed") }.count } == 1 })
   }
 
-  @Test("cancelling reaches the handler exactly once") func cancel() throws {
-    let (rig, client) = try start()
+  @Test("cancelling reaches the handler exactly once", arguments: HttpVersion.allCases)
+  func cancel(_ version: HttpVersion) throws {
+    let (rig, client) = try start(version)
     let stream = client.bidi("/t.T/Silent")
     stream.send([1, 2, 3])
     #expect(poll { rig.log.withLock { $0.contains("message 3") } })
@@ -117,8 +151,9 @@ import Testing
     #expect(rig.log.withLock { $0.filter { $0.hasPrefix("closed") }.count } == 1)
   }
 
-  @Test("a lost connection ends calls on both sides") func lost() throws {
-    let (rig, client) = try start()
+  @Test("a lost connection ends calls on both sides", arguments: HttpVersion.allCases)
+  func lost(_ version: HttpVersion) throws {
+    let (rig, client) = try start(version)
     let stream = client.bidi("/t.T/Silent")
     stream.send([1])
     #expect(poll { rig.log.withLock { $0.contains("message 1") } })
@@ -129,8 +164,9 @@ import Testing
     #expect(try client.unary("/t.T/Reverse", [1, 2]) == [2, 1], "the next call connects again")
   }
 
-  @Test("a paused stream slows its sender and loses nothing") func backPressure() throws {
-    let (rig, client) = try start()
+  @Test("a paused stream slows its sender and loses nothing", arguments: HttpVersion.allCases)
+  func backPressure(_ version: HttpVersion) throws {
+    let (rig, client) = try start(version)
     let stream = client.bidi("/t.T/Paused", timeout: .seconds(60))
     let frame = framed([UInt8](repeating: 5, count: 64 << 10))
     // More than window, queue and socket hold together.
@@ -160,8 +196,11 @@ import Testing
     #expect(got == total)
   }
 
-  @Test("a fast server keeps its queue bounded and delivers everything") func drained() throws {
-    let (rig, client) = try start()
+  @Test(
+    "a fast server keeps its queue bounded and delivers everything", arguments: HttpVersion.allCases
+  )
+  func drained(_ version: HttpVersion) throws {
+    let (rig, client) = try start(version)
     defer { withExtendedLifetime(rig) {} }
     let stream = client.serverStream("/t.T/Flood", [1], timeout: .seconds(60))
     var got = 0
@@ -184,8 +223,9 @@ import Testing
     #expect(throws: SocketError.self) { _ = try rig.server.listen(.unix(path: path)) }
   }
 
-  @Test("draining lets calls go on and refuses new ones") func drain() throws {
-    let (rig, client) = try start()
+  @Test("draining lets calls go on and refuses new ones", arguments: HttpVersion.allCases)
+  func drain(_ version: HttpVersion) throws {
+    let (rig, client) = try start(version)
     let stream = client.bidi("/t.T/Echo")
     stream.send([1])
     #expect(try stream.next() == [1])
@@ -201,8 +241,9 @@ import Testing
     #expect(error?.status == .unavailable)
   }
 
-  @Test("closing all ends every call with the status") func closeAll() throws {
-    let (rig, client) = try start()
+  @Test("closing all ends every call with the status", arguments: HttpVersion.allCases)
+  func closeAll(_ version: HttpVersion) throws {
+    let (rig, client) = try start(version)
     let streams = (0..<10).map { _ in client.bidi("/t.T/Silent") }
     for stream in streams { stream.send([1]) }
     #expect(poll { rig.held.withLock { $0.count } == 10 })
@@ -216,10 +257,10 @@ import Testing
 
   @Test("a quiet peer that answers pings is kept, one that does not is cut") func keepalive() throws
   {
-    var settings = Http2Settings()
+    var settings = HttpSettings()
     settings.keepalive = .milliseconds(50)
     settings.keepaliveTimeout = .milliseconds(50)
-    let (rig, client) = try start(settings: settings)
+    let (rig, client) = try start(.http2, settings: settings)
     let stream = client.bidi("/t.T/Echo")
     stream.send([1])
     #expect(try stream.next() == [1])
@@ -237,13 +278,13 @@ import Testing
     #expect(try stream.next() == [2])
   }
 
-  @Test("health tells states and changes") func health() throws {
+  @Test("health tells states and changes", arguments: HttpVersion.allCases)
+  func health(_ version: HttpVersion) throws {
     let rig = try Rig()
     let health = HealthServer()
     health.register(on: rig.server)
     health.set("a", .serving)
-    let client = try GrpcBlockingClient(
-      try rig.server.listen(.tcp(host: "127.0.0.1", port: 0)).endpoint)
+    let client = try rig.serve(version)
     var request = HealthCheckRequest()
     request.service = "a"
     let watch = client.serverStream(HealthService.watch.path, request.encoded())
@@ -255,15 +296,15 @@ import Testing
     watch.cancel()
   }
 
-  @Test("reflection names the files a symbol needs, and refuses who may not ask") func reflection()
-    throws
-  {
+  @Test(
+    "reflection names the files a symbol needs, and refuses who may not ask",
+    arguments: HttpVersion.allCases)
+  func reflection(_ version: HttpVersion) throws {
     let rig = try Rig()
     ReflectionServer(services: ["grpc.health.v1.Health"]).register(on: rig.server) {
       $0.metadata("x-admin") != nil
     }
-    let client = try GrpcBlockingClient(
-      try rig.server.listen(.tcp(host: "127.0.0.1", port: 0)).endpoint)
+    let client = try rig.serve(version)
     var request = ReflectionRequest()
     request.messageRequest = .fileContainingSymbol("grpc.health.v1.Health")
     let path = ReflectionService.serverReflectionInfo.path

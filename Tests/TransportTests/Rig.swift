@@ -16,7 +16,7 @@ final class Rig: @unchecked Sendable {
   /// Handlers that wait to be resumed by a test.
   let held = Lock<[GrpcCall]>([])
 
-  init(loops count: Int = 1, settings: Http2Settings = .init()) throws {
+  init(loops count: Int = 1, settings: HttpSettings = .init()) throws {
     prepareProcessForSockets()
     loops = try (0..<count).map { index throws(SocketError) in
       try EventLoop.start(index: index, name: "test")

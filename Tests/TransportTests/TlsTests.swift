@@ -7,18 +7,6 @@ import Testing
 internal import Tls
 
 @Suite("TLS", .timeLimit(.minutes(10))) struct TlsTests {
-  /// A self-made certificate in a directory of its own.
-  private func certificate(_ directory: String, _ name: String) throws -> TlsFiles {
-    mkdir(directory, 0o700)
-    let files = TlsFiles(certificate: "\(directory)/cert.pem", key: "\(directory)/key.pem")
-    let line =
-      "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout "
-      + "\(files.key) -out \(files.certificate) -days 2 -subj /CN=\(name) "
-      + "-addext subjectAltName=DNS:localhost,IP:127.0.0.1 2>/dev/null"
-    try #require(system(line) == 0, "openssl made no certificate")
-    return files
-  }
-
   private func directory() -> String { "/tmp/posthouse-tls-\(UInt32.random(in: 0 ... .max))" }
 
   @Test("calls run over TLS, and a client that does not know the authority refuses") func calls()
@@ -26,7 +14,7 @@ internal import Tls
   {
     let place = directory()
     defer { system("rm -rf \(place)") }
-    let files = try certificate(place, "one")
+    let files = try selfSigned(place, "one")
     let rig = try Rig()
     let context = try TlsServerContext(files, protocols: [.h2])
     let listener = try rig.server.listen(
@@ -54,7 +42,7 @@ internal import Tls
   @Test("a reloaded certificate serves new connections, old ones go on") func reload() throws {
     let place = directory()
     defer { system("rm -rf \(place)") }
-    let files = try certificate(place, "one")
+    let files = try selfSigned(place, "one")
     system("cp \(files.certificate) \(place)/old.pem")
     let rig = try Rig()
     let context = try TlsServerContext(files, protocols: [.h2])
@@ -66,7 +54,7 @@ internal import Tls
     }
     let old = try client("\(place)/old.pem")
     #expect(try old.unary("/t.T/Reverse", [1]) == [1])
-    _ = try certificate(place, "two")
+    _ = try selfSigned(place, "two")
     try context.reload()
     #expect(try old.unary("/t.T/Reverse", [2]) == [2], "the open connection goes on")
     #expect(try client(files.certificate).unary("/t.T/Reverse", [3]) == [3])
@@ -75,7 +63,7 @@ internal import Tls
     }
     system("echo broken > \(files.certificate)")
     #expect(throws: TlsError.self) { try context.reload() }
-    _ = try certificate(place, "three")
+    _ = try selfSigned(place, "three")
     #expect(throws: GrpcError.self) { _ = try client(files.certificate).unary("/t.T/Reverse", [5]) }
   }
 
@@ -83,8 +71,8 @@ internal import Tls
     let place = directory()
     let own = directory()
     defer { system("rm -rf \(place) \(own)") }
-    let files = try certificate(place, "server")
-    let mine = try certificate(own, "client")
+    let files = try selfSigned(place, "server")
+    let mine = try selfSigned(own, "client")
     let rig = try Rig()
     let context = try TlsServerContext(
       TlsFiles(certificate: files.certificate, key: files.key, clientAuthority: mine.certificate),

@@ -1,12 +1,14 @@
 internal import Base
 internal import Grpc
 internal import Http
+internal import Http3
 internal import Loop
 internal import Messages
+internal import Quic
 internal import Tls
 
 /// A server for the interoperability tests: `grpc.testing.TestService`, health and reflection, an HTTP
-/// listener that answers with what it got, in the clear and over TLS. Prints one line and serves until
+/// listener that answers with what it got, in the clear, over TLS and over QUIC. Prints one line and serves until
 /// its standard input ends.
 @main struct Program {
   static func main() {
@@ -55,7 +57,12 @@ internal import Tls
       let secure = try server.listen(.tcp(host: host, port: 0), tls: { tls.makeWire() })
       let webTls = try TlsServerContext(files, protocols: [.h2, .http11])
       let secureWeb = try web.listen(.tcp(host: host, port: 0), tls: { webTls.makeWire() })
+      let datagrams = try ListenSocket(datagrams: DatagramAddress(host: host, port: 0))
+      _ = try server.listen(
+        http3: datagrams, certificate: QuicCertificate(chainFile: certificate, keyFile: key),
+        web: web)
       line += " tls=\(secure.port) https=\(secureWeb.port)"
+      if case .tcp(_, let port) = datagrams.endpoint { line += " quic=\(port)" }
     }
     print(line)
     flushOutput()

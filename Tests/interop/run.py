@@ -58,6 +58,7 @@ TESTS = [
      "skytale-sdk 0.5.2 registers agents; key packages are given out once, at three nodes, over kill -9"),
     ("authz", ["authz_matrix.py"], (180, 300), "every endpoint and message type by whom it may be used"),
     ("grpc-interop", ["grpc_interop.py"], (240, 600), "standard gRPC interop cases from grpcio"),
+    ("http3", ["http3.py"], (240, 900), "HTTP/3 with aioquic, pyqwest, ngtcp2, Chromium; migration, Retry, takeover"),
     ("killloop", ["killloop.py"], (300, 3600), "kill -9 in the middle of bursts"),
     ("powercut", ["powercut.py"], (240, 3600), "simulated power cut: nothing synced is lost"),
     ("bitflips", ["bitflips.py"], (300, 7200), "flipped bits are never served"),

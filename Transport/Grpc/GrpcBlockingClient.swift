@@ -1,6 +1,6 @@
 public import Base
 public import Codec
-internal import Http
+public import Http
 public import Loop
 internal import Report
 
@@ -27,10 +27,11 @@ public final class GrpcBlockingClient: @unchecked Sendable {
   /// `metadata` is sent with every call.
   public init(
     _ endpoint: Endpoint, tls: (@Sendable (String) -> Wire?)? = nil,
-    metadata: [(String, String)] = []
+    dialer: (any HttpDialer)? = nil, metadata: [(String, String)] = []
   ) throws(SocketError) {
     loop = try EventLoop.start(index: 0, name: "client")
-    client = GrpcClient(loop: loop, endpoint: endpoint, tls: tls, resolvingNames: true)
+    client = GrpcClient(
+      loop: loop, endpoint: endpoint, tls: tls, dialer: dialer, resolvingNames: true)
     client.metadata = metadata
   }
 

@@ -53,11 +53,12 @@ public final class GrpcCall: GrpcStream, @unchecked Sendable {
 
   init(_ shard: GrpcShard) { self.shard = shard }
 
-  public var loop: EventLoop { unsafe session.loop }
-  public var peer: PeerAddress { unsafe session.peer }
-  public var connection: Connection { unsafe session.connection }
+  public var loop: EventLoop { session.loop }
+  public var peer: PeerAddress { session.peer }
+  /// The stream socket under the call; nil over QUIC.
+  public var connection: Connection? { session.connection }
   /// The node that calls, proved by its certificate; nil without mutual TLS of a cluster.
-  public var peerNode: NodeIdentity? { connection.peerNode }
+  public var peerNode: NodeIdentity? { connection?.peerNode }
   /// The first value of a request field; `name` in lower case. `-bin` values are base64 as on the wire.
   public func metadata(_ name: String) -> String? { fields[name] }
   public var metadata: HeaderFields { fields }
@@ -289,8 +290,8 @@ public final class GrpcCall: GrpcStream, @unchecked Sendable {
 
   public override func receiveDrained(_ bytes: Int) { handler?.receiveDrained(bytes, on: self) }
 
-  public override func receiveClosed(_ error: Http2Error, transportLost: Bool) {
-    unsafe session.loop.cancel(timer)
+  public override func receiveClosed(_ error: StreamError, transportLost: Bool) {
+    session.loop.cancel(timer)
     hearNoMore()
     if place > 0 { shard.leave(place) }
     if closeReason.isEmpty {

@@ -37,8 +37,7 @@ public final class GrpcClientCall: GrpcStream, @unchecked Sendable {
   /// The node that serves the call, proved by its certificate; nil without mutual TLS of a cluster, before the
   /// connection stands, and once the call is over.
   public var peerNode: NodeIdentity? {
-    guard isOpen, id != 0 else { return nil }
-    return unsafe session.connection.peerNode
+    isOpen ? session?.connection?.peerNode : nil
   }
 
   init(loop: EventLoop, handler: any GrpcClientHandler, limits: GrpcLimits) {
@@ -71,7 +70,7 @@ public final class GrpcClientCall: GrpcStream, @unchecked Sendable {
     loop.cancel(timer)
     hearNoMore()
     // A server counts resets: a call that ended as it should has none.
-    if isOpen, id != 0, !isRemoteEnded || !hasSentEnd {
+    if isOpen, session != nil, !isRemoteEnded || !hasSentEnd {
       discardQueue()
       reset(.cancel)
     }
@@ -137,11 +136,11 @@ public final class GrpcClientCall: GrpcStream, @unchecked Sendable {
 
   public override func receiveDrained(_ bytes: Int) { handler?.receiveDrained(bytes, on: self) }
 
-  public override func receiveClosed(_ error: Http2Error, transportLost: Bool) {
+  public override func receiveClosed(_ error: StreamError, transportLost: Bool) {
     // All messages have come, and wait until the reader goes on.
     if endWaits { return }
     if transportLost {
-      end(.unavailable, unsafe session.closeReason)
+      end(.unavailable, session.closeReason)
       return
     }
     if error == .refusedStream, !isOver {
@@ -166,30 +165,33 @@ public final class GrpcClientCall: GrpcStream, @unchecked Sendable {
 
 /// Calls a gRPC server over one connection, which is made with the first call and again when it was
 /// lost. Belongs to its loop: every method is called there.
-public final class GrpcClient: Http2Owner, @unchecked Sendable {
+public final class GrpcClient: HttpOwner, @unchecked Sendable {
   // SAFETY: only touched on that loop, which therefore lives.
   @safe public unowned(unsafe) let loop: EventLoop
   private let endpoint: Endpoint
   private let makeWire: (@Sendable (String) -> Wire?)?
+  private let dialer: (any HttpDialer)?
   private let authority: String
-  private let settings: Http2Settings
+  private let settings: HttpSettings
   private let resolvesNames: Bool
-  private var session: Http2Session?
+  private var session: HttpSession?
   /// Connections whose servers take no new calls (GOAWAY), until those under way have ended.
-  private var leaving: [Http2Session] = []
+  private var leaving: [HttpSession] = []
   /// Sent with every call.
   public var metadata: [(String, String)] = []
 
   /// `tls` gets the server's name, as in `{ context.makeWire(serverName: $0) }`. `resolvingNames` lets a
-  /// name look-up block the loop: for a loop of one's own.
+  /// name look-up block the loop: for a loop of one's own. `dialer` replaces TCP, `tls` and `resolvingNames`: see `Http3Dialer`.
   public init(
     loop: EventLoop, endpoint: Endpoint, tls: (@Sendable (String) -> Wire?)? = nil,
-    resolvingNames: Bool = false, settings: Http2Settings = Http2Settings()
+    dialer: (any HttpDialer)? = nil, resolvingNames: Bool = false,
+    settings: HttpSettings = HttpSettings()
   ) {
     self.loop = loop
     self.endpoint = endpoint
     self.settings = settings
     makeWire = tls
+    self.dialer = dialer
     resolvesNames = resolvingNames
     if case .tcp = endpoint { authority = endpoint.description } else { authority = "localhost" }
   }
@@ -228,8 +230,9 @@ public final class GrpcClient: Http2Owner, @unchecked Sendable {
   private func head(
     _ path: String, _ extra: [(String, String)], _ timeout: Interval?
   ) -> [(String, String)] {
+    let scheme = makeWire == nil && dialer == nil ? "http" : "https"
     var fields = [
-      (":method", "POST"), (":scheme", makeWire == nil ? "http" : "https"), (":path", path),
+      (":method", "POST"), (":scheme", scheme), (":path", path),
       (":authority", authority), ("te", "trailers"), ("content-type", "application/grpc"),
       ("user-agent", "posthouse"),
     ]
@@ -257,19 +260,25 @@ public final class GrpcClient: Http2Owner, @unchecked Sendable {
     loop.schedule(after: Interval(nanoseconds: 0)) { call.fail(why) }
   }
 
-  private func connected() throws(SocketError) -> Http2Session {
+  private func connected() throws(SocketError) -> HttpSession {
     if let session {
       if session.isUsable { return session }
       leaving.append(session)
       self.session = nil
     }
+    let next = try dial()
+    session = next
+    return next
+  }
+
+  private func dial() throws(SocketError) -> HttpSession {
+    if let dialer { return try dialer.dial(endpoint, on: loop, owner: self, settings: settings) }
     let next = Http2Session(isServer: false, owner: self, settings: settings)
     var name = "localhost"
     if case .tcp(let host, _) = endpoint { name = host }
     let wire = makeWire.map { $0(name) ?? Wire() }
     _ = try Connection.dial(
-      endpoint, on: loop, wire: wire, driver: next, resolvingNames: resolvesNames)
-    session = next
+      endpoint, on: loop, wire: wire, driver: next.makeDriver(), resolvingNames: resolvesNames)
     return next
   }
 
@@ -279,11 +288,11 @@ public final class GrpcClient: Http2Owner, @unchecked Sendable {
   /// Closes at once; open calls end as UNAVAILABLE.
   public func close() {
     for session in leaving + [session].compactMap({ $0 }) {
-      unsafe session.connection?.close("closed here")
+      session.close("closed here")
     }
   }
 
-  public override func receiveClosed(_ closed: Http2Session, reason: String) {
+  public override func receiveClosed(_ closed: HttpSession, reason: String) {
     if session === closed { session = nil }
     leaving.removeAll { $0 === closed }
   }

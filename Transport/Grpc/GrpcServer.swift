@@ -19,16 +19,16 @@ final class GrpcRoutes: @unchecked Sendable {
 
 /// Serves gRPC on any number of listeners and loops.
 public final class GrpcServer: @unchecked Sendable {
-  private let loops: [EventLoop]
-  private let settings: Http2Settings
+  package let loops: [EventLoop]
+  package let settings: HttpSettings
   private let routes = GrpcRoutes()
   private let shards: [GrpcShard]
-  private let listeners = Lock<[Listener]>([])
+  private let closers = Lock<[@Sendable () -> Void]>([])
   /// Connections that are open.
   public let sessionCount = Atomic<Int>(0)
 
   public init(
-    loops: [EventLoop], settings: Http2Settings = Http2Settings(), turnedAway: TurnedAway? = nil
+    loops: [EventLoop], settings: HttpSettings = HttpSettings(), turnedAway: TurnedAway? = nil
   ) {
     self.loops = loops
     self.settings = settings
@@ -138,24 +138,38 @@ public final class GrpcServer: @unchecked Sendable {
     ) { [self] loop, _ in
       // A TLS side that cannot be made fails its handshake; it never falls back to clear text.
       let wire = tls.map { $0() ?? Wire() }
-      guard let aside else { return (makeSession(on: loop), wire) }
+      guard let aside else { return (makeDriver(on: loop), wire) }
       let first = FirstByteDriver { [self, unowned loop] byte in
-        byte == aside.firstByte ? aside.make() : makeSession(on: loop)
+        byte == aside.firstByte ? aside.make() : makeDriver(on: loop)
       }
       return (first, wire)
     }
-    listeners.withLock { $0.append(listener) }
+    closers.withLock { $0.append { listener.close() } }
     return listener
   }
 
   /// A call that came to another server's port: `HttpServer.GrpcCalls`. Methods are registered before the first one.
-  public func makeCall(on loop: EventLoop) -> Http2Stream {
+  public func makeCall(on loop: EventLoop) -> HttpStream {
     GrpcCall(shards[loops.firstIndex { $0 === loop }!])
   }
 
-  private func makeSession(on loop: EventLoop) -> Http2Session {
+  private func makeDriver(on loop: EventLoop) -> ConnectionDriver {
+    adoptSession(on: loop) { Http2Session(isServer: true, owner: $0, settings: settings) }
+      .makeDriver()
+  }
+
+  /// Registers a listener of another transport; `closeListeners` calls `close`.
+  package func adoptListener(close: @escaping @Sendable () -> Void) {
+    routes.sealed = true
+    closers.withLock { $0.append(close) }
+  }
+
+  /// Serves, counts and drains the session that `make` returns. Called on `loop`.
+  package func adoptSession<Session: HttpSession>(
+    on loop: EventLoop, _ make: (HttpOwner) -> Session
+  ) -> Session {
     let shard = shards[loops.firstIndex { $0 === loop }!]
-    let session = Http2Session(isServer: true, owner: shard, settings: settings)
+    let session = make(shard)
     shard.sessions[ObjectIdentifier(session)] = session
     sessionCount.increment()
     // A session accepted just before the listener closed must be drained, too, once it has a connection.
@@ -164,7 +178,7 @@ public final class GrpcServer: @unchecked Sendable {
   }
 
   public func closeListeners() {
-    for listener in listeners.withLock({ $0 }) { listener.close() }
+    for close in closers.withLock({ $0 }) { close() }
   }
 
   /// GOAWAY to every client; open calls go on, connections close with their last call. `sparingLasting`:
@@ -212,7 +226,7 @@ public final class GrpcServer: @unchecked Sendable {
         }
         loop.schedule(after: .seconds(1)) {
           for session in Array(shard.sessions.values) where !(sparingLasting && session.isLasting) {
-            unsafe session.connection.close("server closed")
+            session.close("server closed")
           }
         }
       }
@@ -223,10 +237,10 @@ public final class GrpcServer: @unchecked Sendable {
 }
 
 /// A server's side on one loop; only touched there.
-final class GrpcShard: Http2Owner, @unchecked Sendable {
+final class GrpcShard: HttpOwner, @unchecked Sendable {
   let routes: GrpcRoutes
   let turnedAway: TurnedAway?
-  var sessions: [ObjectIdentifier: Http2Session] = [:]
+  var sessions: [ObjectIdentifier: HttpSession] = [:]
   var isDraining = false
   var isHolding = false
   private var held: [UInt64: GrpcCall] = [:]
@@ -278,18 +292,18 @@ final class GrpcShard: Http2Owner, @unchecked Sendable {
     for place in held.keys.sorted() { held.removeValue(forKey: place)?.receiveTurn() }
   }
 
-  override func makeStream(on session: Http2Session) -> Http2Stream { GrpcCall(self) }
+  override func makeStream(on session: HttpSession) -> HttpStream { GrpcCall(self) }
 
-  override func receiveBreach(_ session: Http2Session, _ why: String) {
+  override func receiveBreach(_ session: HttpSession, _ why: String) {
     turnedAway?("connection", session.peer, why, session.loop.now.monotonic)
   }
 
-  override func receiveClosed(_ session: Http2Session, reason: String) {
+  override func receiveClosed(_ session: HttpSession, reason: String) {
     if sessions.removeValue(forKey: ObjectIdentifier(session)) != nil { server?.receiveClosed() }
   }
 }
 
-extension Http2Session {
+extension HttpSession {
   /// True when the session has a call that a drain may spare.
   fileprivate var isLasting: Bool {
     var found = false

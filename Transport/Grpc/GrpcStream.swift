@@ -12,7 +12,7 @@ public struct GrpcLimits: Sendable {
 }
 
 /// The common part of both ends of a call: messages in, frames out.
-open class GrpcStream: Http2Stream, @unchecked Sendable {
+open class GrpcStream: HttpStream, @unchecked Sendable {
   private var deframer = Deframer()
   var messageLimit = Limits.messageBytes
   private var isPaused = false

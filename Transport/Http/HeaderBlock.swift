@@ -32,6 +32,16 @@ public final class HeaderBlock: @unchecked Sendable {
     }
   }
 
+  /// Transforms each name and value. The bytes are valid as long as the block lives.
+  package func map<T>(
+    _ transform: (UnsafeMutableBufferPointer<UInt8>, UnsafeMutableBufferPointer<UInt8>) -> T
+  ) -> [T] {
+    UnsafeBufferPointer(start: fields, count: count).map {
+      transform(
+        .init(start: $0.name, count: $0.namelen), .init(start: $0.value, count: $0.valuelen))
+    }
+  }
+
   deinit {
     fields.deallocate()
     text.deallocate()

@@ -1,3 +1,4 @@
+internal import Base
 internal import Glibc
 
 /// Header fields in order of arrival, names in lower case: one allocation for those of a usual call.
@@ -25,6 +26,11 @@ public struct HeaderFields: @unchecked Sendable {
 
   /// Octets as SETTINGS_MAX_HEADER_LIST_SIZE counts them: names, values and 32 each.
   public var listBytes: Int { byteCount &+ (32 &- HeaderFields.prefix) &* count }
+
+  /// True when one more field, whose name and value have `bytes` together, stays within the limits of a header block.
+  package func hasRoom(for bytes: Int) -> Bool {
+    count < Limits.headerFields && listBytes &+ bytes &+ 32 <= Limits.headerListBytes
+  }
 
   public mutating func append(_ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) {
     let room = HeaderFields.prefix &+ name.count &+ value.count

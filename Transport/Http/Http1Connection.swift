@@ -68,7 +68,8 @@ final class Http1Connection: ConnectionDriver {
       case .request(let request):
         hasMore = !input.isEmpty
         serve(request)
-      case .refused(let refusal): close(with: shard.refusal(refusal, to: connection))
+      case .refused(let refusal):
+        close(with: shard.refusal(refusal, to: connection.peer, on: connection.loop))
       }
     }
   }

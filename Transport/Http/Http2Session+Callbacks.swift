@@ -11,9 +11,9 @@ private func session(_ user: UnsafeMutableRawPointer?) -> Http2Session {
 }
 
 @inline(__always)
-private func stream(_ handle: OpaquePointer?, _ id: Int32) -> Http2Stream? {
+private func stream(_ handle: OpaquePointer?, _ id: Int32) -> HttpStream? {
   guard let raw = nghttp2_session_get_stream_user_data(handle, id) else { return nil }
-  return Unmanaged<Http2Stream>.fromOpaque(raw).takeUnretainedValue()
+  return Unmanaged<HttpStream>.fromOpaque(raw).takeUnretainedValue()
 }
 
 private let endStream = UInt8(NGHTTP2_FLAG_END_STREAM.rawValue)
@@ -22,8 +22,8 @@ private let endStream = UInt8(NGHTTP2_FLAG_END_STREAM.rawValue)
 // of the turn), and so does a stream that ends inside one (`endedStreams`).
 
 @inline(__always)
-private func borrowed(_ pointer: UnsafeMutableRawPointer) -> Unmanaged<Http2Stream> {
-  Unmanaged<Http2Stream>.fromOpaque(pointer)
+private func borrowed(_ pointer: UnsafeMutableRawPointer) -> Unmanaged<HttpStream> {
+  Unmanaged<HttpStream>.fromOpaque(pointer)
 }
 
 /// nghttp2 asks how much a stream has to send; the bytes themselves follow in `sendCallback`.
@@ -32,7 +32,7 @@ let readCallback: nghttp2_data_source_read_callback = { handle, id, _, room, fla
     let waiting = s.ring.bytes
     if waiting > 0 {
       flags.unsafelyUnwrapped.pointee |= UInt32(NGHTTP2_DATA_FLAG_NO_COPY.rawValue)
-      if waiting <= room, s.isEnding, s.trailers == nil {
+      if waiting <= room, s.isEnding, s.outgoingTrailers == nil {
         flags.unsafelyUnwrapped.pointee |= UInt32(NGHTTP2_DATA_FLAG_EOF.rawValue)
       }
       s.promised = min(room, waiting)
@@ -40,7 +40,7 @@ let readCallback: nghttp2_data_source_read_callback = { handle, id, _, room, fla
     }
     if s.isEnding {
       flags.unsafelyUnwrapped.pointee |= UInt32(NGHTTP2_DATA_FLAG_EOF.rawValue)
-      if let trailers = s.trailers {
+      if let trailers = s.outgoingTrailers {
         flags.unsafelyUnwrapped.pointee |= UInt32(NGHTTP2_DATA_FLAG_NO_END_STREAM.rawValue)
         nghttp2_submit_trailer(handle, id, trailers.fields, trailers.count)
       }
@@ -53,20 +53,20 @@ let readCallback: nghttp2_data_source_read_callback = { handle, id, _, room, fla
 
 private let sendCallback: nghttp2_send_data_callback = { _, _, frameHead, length, source, user in
   borrowed(source.unsafelyUnwrapped.pointee.ptr)._withUnsafeGuaranteedRef { s in
-    s.dirt.unsafelyUnwrapped._withUnsafeGuaranteedRef { connection in
-      // Full: nghttp2 keeps the frame and returns to `fill`.
-      if connection.output.count >= Limits.connectionQueueBytes {
-        return Int32(NGHTTP2_ERR_WOULDBLOCK.rawValue)
+    Unmanaged<Http2Session>.fromOpaque(user.unsafelyUnwrapped)._withUnsafeGuaranteedRef { session in
+      session.dirt.unsafelyUnwrapped._withUnsafeGuaranteedRef { connection in
+        // Full: nghttp2 keeps the frame and returns to `fill`.
+        if connection.output.count >= Limits.connectionQueueBytes {
+          return Int32(NGHTTP2_ERR_WOULDBLOCK.rawValue)
+        }
+        if s.ring.bytes < length { return Int32(NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE.rawValue) }
+        let to = connection.output.reserve(9 &+ length)
+        to.copyMemory(from: frameHead.unsafelyUnwrapped, byteCount: 9)
+        session.take(length, of: s, into: to + 9)
+        s.promised = 0
+        connection.output.advance(9 &+ length)
+        return 0
       }
-      if s.ring.bytes < length { return Int32(NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE.rawValue) }
-      let to = connection.output.reserve(9 &+ length)
-      to.copyMemory(from: frameHead.unsafelyUnwrapped, byteCount: 9)
-      s.ring.drain(length, into: to + 9)
-      s.promised = 0
-      connection.output.advance(9 &+ length)
-      if s.drained == 0 { session(user).drainedStreams.append(s) }
-      s.drained &+= length
-      return 0
     }
   }
 }
@@ -75,8 +75,8 @@ private let beginHeaders: nghttp2_on_begin_headers_callback = { _, frame, user i
   let head = frame.unsafelyUnwrapped.pointee
   if head.hd.type == NGHTTP2_HEADERS.rawValue, head.headers.cat == NGHTTP2_HCAT_REQUEST {
     let s = session(user)
-    if !s.isServer || !s.connection.isOpen { return 0 }
-    s.connection.readHeldSecrets = true
+    if !s.isServer || !s.socket.isOpen { return 0 }
+    s.socket.readHeldSecrets = true
     s.begin(head.hd.stream_id)
   }
   return 0
@@ -88,9 +88,7 @@ private let onHeader: nghttp2_on_header_callback = {
   guard let raw = nghttp2_session_get_stream_user_data(handle, id) else { return 0 }
   borrowed(raw)._withUnsafeGuaranteedRef { s in
     if s.headersTooLarge { return }
-    if s.incoming.count >= Limits.headerFields
-      || s.incoming.listBytes &+ nameLength &+ length &+ 32 > Limits.headerListBytes
-    {
+    if !s.incoming.hasRoom(for: nameLength &+ length) {
       s.headersTooLarge = true
       s.incoming.removeAll()
       return
@@ -107,7 +105,7 @@ private let onFrame: nghttp2_on_frame_recv_callback = { handle, frame, user in
   switch UInt32(f.hd.type) {
   case NGHTTP2_DATA.rawValue:
     if f.hd.flags & endStream != 0 {
-      if let s = stream(handle, f.hd.stream_id) { receiveEnd(s) }
+      if let s = stream(handle, f.hd.stream_id) { s.deliverEnd() }
     } else if f.hd.length == 0 {
       countControl(session(user))
     }
@@ -115,7 +113,7 @@ private let onFrame: nghttp2_on_frame_recv_callback = { handle, frame, user in
     guard let s = stream(handle, f.hd.stream_id) else { return 0 }
     receiveHeaders(s, f.headers.cat)
     // Another object may serve the stream since.
-    if f.hd.flags & endStream != 0, let s = stream(handle, f.hd.stream_id) { receiveEnd(s) }
+    if f.hd.flags & endStream != 0, let s = stream(handle, f.hd.stream_id) { s.deliverEnd() }
   case NGHTTP2_SETTINGS.rawValue:
     let s = session(user)
     countControl(s)
@@ -143,7 +141,7 @@ private let onFrame: nghttp2_on_frame_recv_callback = { handle, frame, user in
   return 0
 }
 
-private func receiveHeaders(_ s: Http2Stream, _ category: nghttp2_headers_category) {
+private func receiveHeaders(_ s: HttpStream, _ category: nghttp2_headers_category) {
   // An informational response (1xx) is not the response.
   if category == NGHTTP2_HCAT_RESPONSE || category == NGHTTP2_HCAT_HEADERS, !s.sawHeaders,
     s.incoming.withValue(of: ":status", { $0.first == UInt8(ascii: "1") }) == true
@@ -153,18 +151,7 @@ private func receiveHeaders(_ s: Http2Stream, _ category: nghttp2_headers_catego
   }
   let fields = s.incoming
   s.incoming.removeAll()
-  if s.sawHeaders {
-    s.receiveTrailers(fields)
-  } else {
-    s.sawHeaders = true
-    s.receiveHeaders(fields)
-  }
-}
-
-private func receiveEnd(_ s: Http2Stream) {
-  if s.isRemoteEnded || !s.isOpen { return }
-  s.isRemoteEnded = true
-  s.receiveEnd()
+  s.deliverFields(fields)
 }
 
 private func countControl(_ s: Http2Session) {
@@ -172,7 +159,7 @@ private func countControl(_ s: Http2Session) {
 }
 
 private func countReset(_ s: Http2Session) {
-  if s.isServer, !s.resets.take(s.loop.now.monotonic) { s.cut("resets") }
+  if !s.allowsReset() { s.cut("resets") }
 }
 
 private let onData: nghttp2_on_data_chunk_recv_callback = { handle, _, id, data, length, user in
@@ -181,14 +168,13 @@ private let onData: nghttp2_on_data_chunk_recv_callback = { handle, _, id, data,
     return 0
   }
   borrowed(raw)._withUnsafeGuaranteedRef { s in
-    s.unconsumed &+= length
-    s.receiveData(UnsafeRawBufferPointer(start: data, count: length))
+    s.deliverData(UnsafeRawBufferPointer(start: data, count: length))
   }
   return 0
 }
 
 private let onClose: nghttp2_on_stream_close_callback = { handle, id, code, user in
-  if let s = stream(handle, id) { session(user).end(s, Http2Error(code), transportLost: false) }
+  if let s = stream(handle, id) { session(user).end(s, StreamError(code), transportLost: false) }
   return 0
 }
 
@@ -214,7 +200,7 @@ private let onSent: nghttp2_on_frame_send_callback = { handle, frame, user in
     // Resets a client provokes count like those it sends.
     countReset(session(user))
   } else if f.hd.type == NGHTTP2_GOAWAY.rawValue, f.goaway.error_code != 0,
-    f.goaway.error_code != Http2Error.enhanceYourCalm.code
+    f.goaway.error_code != StreamError.enhanceYourCalm.code
   {
     session(user).receiveBreach(f.goaway.error_code)
   }

@@ -1,77 +1,30 @@
-public import Base
+internal import Base
 internal import CNghttp2
 public import Loop
 
-/// How an HTTP/2 session behaves. Defaults are `Limits`.
-public struct Http2Settings: Sendable {
-  public var streamWindowBytes = Limits.streamWindowBytes
-  public var connectionWindowBytes = Limits.connectionWindowBytes
-  public var maximumStreams = Limits.streamsPerConnection
-  public var keepalive = Interval.seconds(Int64(Limits.keepaliveSeconds))
-  public var keepaliveTimeout = Interval.seconds(Int64(Limits.keepaliveTimeoutSeconds))
-  /// How long a peer with open streams may leave a PING unanswered: its process may be stopped.
-  public var stallTimeout = Interval.seconds(Int64(Limits.stallSeconds))
-  public var headTimeout = Interval.seconds(Int64(Limits.headTimeoutSeconds))
-  public init() {}
-}
-
-/// The owner of sessions: makes their streams and keeps the list for draining. One per loop.
-open class Http2Owner: @unchecked Sendable {
-  public init() {}
-  /// A client opened a stream (server sessions only).
-  open func makeStream(on session: Http2Session) -> Http2Stream { Http2Stream() }
-  /// Exactly once per session.
-  open func receiveClosed(_ session: Http2Session, reason: String) {}
-  /// How long a session without streams is kept from now on; nil: for ever.
-  open func idleTimeout(of session: Http2Session) -> Interval? { nil }
-  /// The connection ends because the peer broke the rules of HTTP/2.
-  open func receiveBreach(_ session: Http2Session, _ why: String) {}
-  /// SETTINGS of the peer have arrived: the session works.
-  open func receiveReady(_ session: Http2Session) {}
-}
-
 /// An HTTP/2 session, server or client, over one connection.
-public final class Http2Session: ConnectionDriver {
+public final class Http2Session: HttpSession {
   var handle: OpaquePointer!
-  public let isServer: Bool
-  public let settings: Http2Settings
-  let owner: Http2Owner
-  private(set) var firstStream: Http2Stream?
-  public private(set) var streamCount = 0
-  var drainedStreams: [Http2Stream] = []
+  /// Kept alive by the connection.
+  private unowned(unsafe) var driver: Http2Driver?
+  /// The connection once a stream is open, in a form that the data path uses without retaining.
+  private(set) var dirt: Unmanaged<Connection>?
   /// Streams that ended while nghttp2 was at work: its callbacks hold them without retaining.
-  private var endedStreams: [Http2Stream] = []
+  private var endedStreams: [HttpStream] = []
   /// Bytes of the client's preface seen so far.
   private var prefaceSeen = 0
   private(set) var isReady = false
-  private var isOver = false
-  /// True while bytes are being read; `owing` holds the streams that give some back to the window after that.
-  private(set) var isReceiving = false
-  private var owing: [Http2Stream] = []
-  /// Why the connection went.
-  public private(set) var closeReason = ""
   private var refusal: String?
   private var timer = TimerID.none
   private var awaitingPong = false
   private var pingSent = Instant.zero
   private var lastStreamEnd = Instant.zero
-  var resets: Allowance
   var controls: Allowance
-  private var isDraining = false
-  /// The peer takes no new streams (GOAWAY); those that it knows go on.
-  private var isLeft = false
-  /// Set while the output is full: nghttp2 stops in the middle of its queue.
   private static let clientMagic: StaticString = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
-  public init(isServer: Bool, owner: Http2Owner, settings: Http2Settings = Http2Settings()) {
-    self.isServer = isServer
-    self.owner = owner
-    self.settings = settings
-    // All open streams may be reset at once, beyond that so many a second.
-    resets = Allowance(
-      burst: settings.maximumStreams + Limits.resetsPerSecond, perSecond: Limits.resetsPerSecond)
+  public override init(isServer: Bool, owner: HttpOwner, settings: HttpSettings = HttpSettings()) {
     controls = Allowance(burst: 2_000, perSecond: 1_000)
-    super.init()
+    super.init(isServer: isServer, owner: owner, settings: settings)
     let me = Unmanaged.passUnretained(self).toOpaque()
     let failed =
       isServer
@@ -108,35 +61,25 @@ public final class Http2Session: ConnectionDriver {
     nghttp2_settings_entry(settings_id: Int32(id.rawValue), value: UInt32(value))
   }
 
-  public var peer: PeerAddress { connection.peer }
-  public var loop: EventLoop { connection.loop }
-  /// True while the session takes new streams.
-  public var isUsable: Bool { !isOver && !isDraining && !isLeft }
+  /// Makes the driver that ties this session to a connection. Called once.
+  public func makeDriver() -> ConnectionDriver {
+    let made = Http2Driver(self)
+    driver = made
+    return made
+  }
+
+  var socket: Connection { driver!.connection }
+  public override var connection: Connection? { driver?.connection }
+  public override var peer: PeerAddress { socket.peer }
+  public override var loop: EventLoop { socket.loop }
+  public override var isSecure: Bool { socket.isSecure }
 
   // MARK: streams
 
-  func add(_ stream: Http2Stream, id: Int32) {
+  private func add(_ stream: HttpStream, id: Int32) {
     stream.id = id
-    stream.session = self
-    stream.handle = handle
-    stream.dirt = Unmanaged.passUnretained(connection)
-    stream.next = firstStream
-    firstStream?.previous = stream
-    firstStream = stream
-    streamCount += 1
-  }
-
-  private func remove(_ stream: Http2Stream) {
-    if let previous = stream.previous {
-      previous.next = stream.next
-    } else {
-      firstStream = stream.next
-    }
-    stream.next?.previous = stream.previous
-    stream.next = nil
-    stream.previous = nil
-    streamCount -= 1
-    if streamCount == 0 { lastStreamEnd = loop.now.monotonic }
+    if dirt == nil { dirt = Unmanaged.passUnretained(socket) }
+    attach(stream)
   }
 
   func begin(_ id: Int32) {
@@ -146,10 +89,9 @@ public final class Http2Session: ConnectionDriver {
   }
 
   /// Lets another object go on with a stream whose request headers have just come, and gives them to it.
-  func replace(_ stream: Http2Stream, by next: Http2Stream, _ fields: HeaderFields) {
+  func replace(_ stream: HttpStream, by next: HttpStream, _ fields: HeaderFields) {
     let id = stream.id
-    remove(stream)
-    stream.isOpen = false
+    detach(stream)
     endedStreams.append(stream)
     add(next, id: id)
     next.sawHeaders = true
@@ -159,30 +101,19 @@ public final class Http2Session: ConnectionDriver {
   }
 
   /// The stream is gone. Its object may outlive it in its owner's hands.
-  func end(_ stream: Http2Stream, _ error: Http2Error, transportLost: Bool) {
+  func end(_ stream: HttpStream, _ error: StreamError, transportLost: Bool) {
     guard stream.isOpen else { return }
     nghttp2_session_set_stream_user_data(handle, stream.id, nil)
     if stream.unconsumed > 0, !transportLost {
       nghttp2_session_consume_connection(handle, stream.unconsumed)
     }
-    stream.isOpen = false
     endedStreams.append(stream)
-    stream.ring.removeAll()
-    remove(stream)
+    detach(stream)
+    if streamCount == 0 { lastStreamEnd = loop.now.monotonic }
     stream.receiveClosed(error, transportLost: transportLost)
   }
 
-  /// Every open stream; `body` may end them.
-  public func forEachStream(_ body: (Http2Stream) -> Void) {
-    var next = firstStream
-    while let stream = next {
-      next = stream.next
-      body(stream)
-    }
-  }
-
-  /// Opens a stream (client). nil when the session takes no more.
-  public func open(_ stream: Http2Stream, _ fields: HeaderBlock, end: Bool) -> Bool {
+  public override func open(_ stream: HttpStream, _ fields: HeaderBlock, end: Bool) -> Bool {
     guard isUsable else { return false }
     let pointer = Unmanaged.passUnretained(stream).toOpaque()
     var provider = nghttp2_data_provider()
@@ -192,45 +123,67 @@ public final class Http2Session: ConnectionDriver {
       nghttp2_submit_request(handle, nil, fields.fields, fields.count, end ? nil : $0, pointer)
     }
     guard id > 0 else { return false }
-    stream.hasHeaders = true
-    stream.isEnding = end
+    stream.noteRequestSent(end: end)
     add(stream, id: id)
-    connection.markDirty()
+    socket.markDirty()
     return true
   }
 
-  /// `100 Continue`: the peer may send the body.
-  func submitContinue(_ stream: Http2Stream) {
+  public override func submitContinue(_ stream: HttpStream) {
     let fields = HeaderBlock([(":status", "100")])
     nghttp2_submit_headers(handle, 0, stream.id, nil, fields.fields, fields.count, nil)
-    connection.markDirty()
+    socket.markDirty()
   }
 
-  func submitResponse(_ stream: Http2Stream, _ fields: HeaderBlock, end: Bool) {
+  public override func submitResponse(_ stream: HttpStream, _ fields: HeaderBlock, end: Bool) {
     var provider = nghttp2_data_provider()
     provider.source.ptr = Unmanaged.passUnretained(stream).toOpaque()
     provider.read_callback = readCallback
     _ = withUnsafePointer(to: provider) {
       nghttp2_submit_response(handle, stream.id, fields.fields, fields.count, end ? nil : $0)
     }
-    connection.markDirty()
+    socket.markDirty()
+  }
+
+  public override func resume(_ stream: HttpStream) {
+    nghttp2_session_resume_data(handle, stream.id)
+    markDirty()
+  }
+
+  public override func consume(_ count: Int, of stream: HttpStream) {
+    nghttp2_session_consume(handle, stream.id, count)
+    // Inside `receiveData` this is the second of two looks; outside it is the only one.
+    if nghttp2_session_want_write(handle) != 0 { markDirty() }
+  }
+
+  public override func reset(_ stream: HttpStream, _ error: StreamError) {
+    nghttp2_submit_rst_stream(handle, 0, stream.id, error.code)
+    markDirty()
+  }
+
+  public override func hasSentEnd(_ stream: HttpStream) -> Bool {
+    nghttp2_session_get_stream_local_close(handle, stream.id) == 1
+  }
+
+  private func markDirty() {
+    dirt.unsafelyUnwrapped._withUnsafeGuaranteedRef { $0.markDirty() }
   }
 
   // MARK: bytes
 
-  public override func receiveOpened() {
-    if connection.isSecure, connection.applicationProtocol != "h2" {
-      connection.close("the peer does not speak h2 (ALPN)")
+  func receiveOpened() {
+    if socket.isSecure, socket.applicationProtocol != "h2" {
+      socket.close("the peer does not speak h2 (ALPN)")
       return
     }
     timer = loop.schedule(after: settings.headTimeout) { [unowned self] in
       TransportCounts.shared.headTimeouts.increment()
-      connection.close("no HTTP/2 preface in time")
+      socket.close("no HTTP/2 preface in time")
     }
-    connection.markDirty()
+    socket.markDirty()
   }
 
-  public override func receiveBytes(_ bytes: UnsafeRawBufferPointer) {
+  func receiveBytes(_ bytes: UnsafeRawBufferPointer) {
     if refusal != nil { return }
     if isServer, prefaceSeen < 24, !checkPreface(bytes) {
       refuseGarbage(bytes)
@@ -244,19 +197,16 @@ public final class Http2Session: ConnectionDriver {
     if !endedStreams.isEmpty { endedStreams.removeAll(keepingCapacity: endedStreams.count < 64) }
     if n < 0 {
       TransportCounts.shared.protocolErrors.increment()
-      connection.close("HTTP/2: \(String(cString: nghttp2_strerror(Int32(n))))")
+      socket.close("HTTP/2: \(String(cString: nghttp2_strerror(Int32(n))))")
       return
     }
     // Window updates, answers to PING and SETTINGS wait in nghttp2.
     if nghttp2_session_want_write(handle) != 0 {
-      connection.markDirty()
+      socket.markDirty()
     } else if nghttp2_session_want_read(handle) == 0 {
-      connection.markDirty()
+      socket.markDirty()
     }
   }
-
-  /// A stream has bytes to give back when all that was read is dealt with.
-  func owe(_ stream: Http2Stream) { owing.append(stream) }
 
   private func settleWindows() {
     for stream in owing {
@@ -282,51 +232,42 @@ public final class Http2Session: ConnectionDriver {
     refusal = "not HTTP/2"
     owner.receiveBreach(self, "this port speaks HTTP/2, the client does not")
     guard let first = bytes.first, (0x41...0x5a).contains(first), prefaceSeen == 0 else {
-      connection.close("not HTTP/2")
+      socket.close("not HTTP/2")
       return
     }
     let text = "{\"error\":\"this port speaks HTTP/2 (gRPC) only\",\"code\":\"bad_request\"}"
-    connection.output.append(
+    socket.output.append(
       utf8: "HTTP/1.1 400 Bad Request\r\ncontent-type: application/json\r\ncontent-length: "
         + "\(text.utf8.count)\r\nconnection: close\r\n\r\n\(text)")
-    connection.closeWhenSent()
+    socket.closeWhenSent()
   }
 
-  public override func fill() {
+  func fill() {
     // A server says nothing before it knows that the client speaks HTTP/2.
     if refusal != nil || (isServer && prefaceSeen < 24) { return }
-    while connection.output.count < Limits.connectionQueueBytes {
+    while socket.output.count < Limits.connectionQueueBytes {
       var bytes: UnsafePointer<UInt8>?
       let n = nghttp2_session_mem_send(handle, &bytes)
       if n < 0 {
-        connection.close("HTTP/2: \(String(cString: nghttp2_strerror(Int32(n))))")
+        socket.close("HTTP/2: \(String(cString: nghttp2_strerror(Int32(n))))")
         return
       }
       if n == 0 { return }
-      connection.output.append(UnsafeRawBufferPointer(start: bytes, count: n))
+      socket.output.append(UnsafeRawBufferPointer(start: bytes, count: n))
     }
   }
 
-  public override func receiveFlushed() {
+  func receiveFlushed() {
     if !endedStreams.isEmpty { endedStreams.removeAll(keepingCapacity: endedStreams.count < 64) }
-    if drainedStreams.isEmpty { return }
-    let list = drainedStreams
-    drainedStreams.removeAll(keepingCapacity: true)
-    for stream in list {
-      let n = stream.drained
-      stream.drained = 0
-      stream.receiveDrained(n)
-    }
+    reportDrained()
   }
 
-  public override var isFinished: Bool {
+  var isFinished: Bool {
     refusal == nil && nghttp2_session_want_read(handle) == 0
       && nghttp2_session_want_write(handle) == 0
   }
 
-  public override func receiveEnd() { connection.close("closed by the peer") }
-
-  public override func receiveClosed(_ reason: String) {
+  func receiveClosed(_ reason: String) {
     if isOver { return }
     isOver = true
     closeReason = reason
@@ -360,17 +301,17 @@ public final class Http2Session: ConnectionDriver {
       terminate(.none)
       return
     }
-    let quiet = now - connection.lastRead
+    let quiet = now - socket.lastRead
     if awaitingPong {
-      if connection.lastRead > pingSent {
+      if socket.lastRead > pingSent {
         awaitingPong = false
       } else {
         // A stopped process still has a living kernel: with streams open only a long stall counts.
         let patience = streamCount == 0 ? settings.keepaliveTimeout : settings.stallTimeout
-        let progress = max(connection.lastWrite, pingSent)
+        let progress = max(socket.lastWrite, pingSent)
         if now - progress >= patience {
           TransportCounts.shared.keepaliveTimeouts.increment()
-          connection.close("no answer to a keepalive ping")
+          socket.close("no answer to a keepalive ping")
           return
         }
         check(after: settings.keepaliveTimeout)
@@ -381,7 +322,7 @@ public final class Http2Session: ConnectionDriver {
       nghttp2_submit_ping(handle, 0, nil)
       awaitingPong = true
       pingSent = now
-      connection.markDirty()
+      socket.markDirty()
       check(after: settings.keepaliveTimeout)
     } else {
       check(after: Interval(nanoseconds: settings.keepalive.nanoseconds - quiet.nanoseconds))
@@ -390,8 +331,9 @@ public final class Http2Session: ConnectionDriver {
 
   // MARK: ending
 
-  /// Takes no new streams; those that are open go on. The connection closes with the last one.
-  public func drain() {
+  public override func close(_ reason: String) { connection?.close(reason) }
+
+  public override func drain() {
     if isDraining || isOver { return }
     isDraining = true
     if isServer {
@@ -404,23 +346,23 @@ public final class Http2Session: ConnectionDriver {
     } else {
       terminateAfterStreams()
     }
-    connection.markDirty()
+    socket.markDirty()
   }
 
   private func terminateAfterStreams() {
     let last = nghttp2_session_get_last_proc_stream_id(handle)
     nghttp2_submit_goaway(handle, 0, last, 0, nil, 0)
-    connection.markDirty()
+    socket.markDirty()
   }
 
   func receiveGoaway() { isLeft = true }
 
   /// GOAWAY now, close when it has left.
-  public func terminate(_ error: Http2Error) {
+  public func terminate(_ error: StreamError) {
     if isOver { return }
     isDraining = true
     nghttp2_session_terminate_session(handle, error.code)
-    connection.markDirty()
+    socket.markDirty()
   }
 
   /// GOAWAY with an error has left.
@@ -435,29 +377,5 @@ public final class Http2Session: ConnectionDriver {
     TransportCounts.shared.floods.increment()
     owner.receiveBreach(self, "a flood of \(why)")
     terminate(.enhanceYourCalm)
-  }
-}
-
-/// So many events at once, and so many a second after that.
-struct Allowance {
-  private var left: Int
-  private let burst: Int
-  private let perSecond: Int
-  private var second: Int64 = 0
-  init(burst: Int, perSecond: Int) {
-    left = burst
-    self.burst = burst
-    self.perSecond = perSecond
-  }
-  /// False when the allowance is used up.
-  mutating func take(_ now: Instant) -> Bool {
-    let s = now.nanoseconds / 1_000_000_000
-    if s != second {
-      let passed = second == 0 ? 0 : Int(min(s - second, 3_600))
-      left = min(burst, left + passed * perSecond)
-      second = s
-    }
-    left -= 1
-    return left >= 0
   }
 }

@@ -1,6 +1,6 @@
 public import Loop
 
-/// A whole request, over HTTP/1.1 or h2.
+/// A whole request, over any version of HTTP.
 public struct HttpRequest: Sendable {
   public var method: String
   /// As sent, still percent-encoded; starts with `/`, or is `*`.
@@ -105,6 +105,16 @@ public final class HttpResponder: @unchecked Sendable {
   init(loop: EventLoop, _ take: @escaping (HttpResponse) -> Void) {
     self.loop = loop
     self.take = take
+  }
+
+  /// Adds a header to the answer, whoever gives the answer.
+  public func addHeader(_ name: String, _ value: String) {
+    guard let inner = take else { return }
+    take = {
+      var response = $0
+      response.headers.append((name, value))
+      inner(response)
+    }
   }
 
   public var isAnswered: Bool { take == nil }

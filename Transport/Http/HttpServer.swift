@@ -10,7 +10,7 @@ public final class HttpServer: @unchecked Sendable {
   private let listeners = Lock<[Listener]>([])
 
   /// Makes the stream that serves a gRPC call, on the call's loop.
-  public typealias GrpcCalls = @Sendable (EventLoop) -> Http2Stream
+  public typealias GrpcCalls = @Sendable (EventLoop) -> HttpStream
 
   /// `make` is called once per loop, on the calling thread; the handler is then used on its loop only. `grpcAnswer`: the
   /// message for a gRPC call that came to the wrong port. `grpcCalls`: gRPC is served beside HTTP. `bodyBytes`: bytes of a
@@ -55,6 +55,11 @@ public final class HttpServer: @unchecked Sendable {
     return listener
   }
 
+  /// Makes the stream that serves a request which arrived on another server's session.
+  public func makeRequest(on loop: EventLoop) -> HttpStream {
+    RequestStream(shards[loops.firstIndex { $0 === loop }!])
+  }
+
   /// Connections that are open.
   public var connectionCount: Int {
     listeners.withLock { $0.reduce(0) { $0 + $1.openCount.load(ordering: .relaxed) } }
@@ -72,7 +77,7 @@ public final class HttpServer: @unchecked Sendable {
 }
 
 /// A server's side on one loop; only touched there.
-final class HttpShard: Http2Owner, @unchecked Sendable {
+final class HttpShard: HttpOwner, @unchecked Sendable {
   let handler: any HttpHandler
   let grpcAnswer: String
   let grpcCalls: HttpServer.GrpcCalls?
@@ -103,7 +108,7 @@ final class HttpShard: Http2Owner, @unchecked Sendable {
     idle.next(after: now - idleSince, isCrowded: server?.isCrowded == true)
   }
 
-  override func idleTimeout(of session: Http2Session) -> Interval? {
+  override func idleTimeout(of session: HttpSession) -> Interval? {
     server?.isCrowded == true ? idle.crowded : idle.most
   }
 
@@ -129,7 +134,7 @@ final class HttpShard: Http2Owner, @unchecked Sendable {
   }
 
   /// The answer to a refused request; the operator hears of the request first.
-  func refusal(_ refusal: Http1Refusal, to connection: Connection) -> HttpResponse {
+  func refusal(_ refusal: Http1Refusal, to peer: PeerAddress, on loop: EventLoop) -> HttpResponse {
     let isLarge = refusal.status == 413 || refusal.status == 431
     if isLarge {
       TransportCounts.shared.tooLarge.increment()
@@ -137,18 +142,17 @@ final class HttpShard: Http2Owner, @unchecked Sendable {
       TransportCounts.shared.protocolErrors.increment()
     }
     let code = isLarge ? "too_large" : "bad_request"
-    turnedAway?(
-      "request", connection.peer, "\(code): \(refusal.reason)", connection.loop.now.monotonic)
+    turnedAway?("request", peer, "\(code): \(refusal.reason)", loop.now.monotonic)
     return .refusal(refusal.status, code: code, refusal.reason)
   }
 
-  override func makeStream(on session: Http2Session) -> Http2Stream { HttpStream(self) }
+  override func makeStream(on session: HttpSession) -> HttpStream { RequestStream(self) }
 
-  override func receiveBreach(_ session: Http2Session, _ why: String) {
+  override func receiveBreach(_ session: HttpSession, _ why: String) {
     turnedAway?("connection", session.peer, why, session.loop.now.monotonic)
   }
 
-  override func receiveClosed(_ session: Http2Session, reason: String) {
+  override func receiveClosed(_ session: HttpSession, reason: String) {
     sessions[ObjectIdentifier(session)] = nil
   }
 }
@@ -232,12 +236,12 @@ final class HttpSniffer: ConnectionDriver {
   }
 
   private func becomeHttp2() -> Http2Session {
-    var settings = Http2Settings()
+    var settings = HttpSettings()
     settings.keepalive = min(settings.keepalive, shard.idle.crowded)
     settings.maximumStreams = 128
     let session = Http2Session(isServer: true, owner: shard, settings: settings)
     shard.add(session)
-    connection.replaceDriver(session)
+    connection.replaceDriver(session.makeDriver())
     return session
   }
 
@@ -254,8 +258,8 @@ final class HttpSniffer: ConnectionDriver {
   }
 }
 
-/// One request over h2.
-final class HttpStream: Http2Stream, @unchecked Sendable {
+/// One request over HTTP/2 or HTTP/3.
+final class RequestStream: HttpStream, @unchecked Sendable {
   private let shard: HttpShard
   private var fields = HeaderFields()
   private var body: [UInt8] = []
@@ -270,16 +274,18 @@ final class HttpStream: Http2Stream, @unchecked Sendable {
     self.fields = fields
     // A gRPC call may never end its request: it is answered without waiting for the end.
     if fields["content-type"]?.hasPrefix("application/grpc") == true {
-      guard let make = shard.grpcCalls else { return refuseGrpc() }
+      guard let make = shard.grpcCalls, let session = session as? Http2Session else {
+        return refuseGrpc()
+      }
       session.replace(self, by: make(session.loop), fields)
       return
     }
     if headersTooLarge {
-      answer(shard.refusal(.headTooLarge, to: session.connection))
+      refuse(.headTooLarge)
       return
     }
     if let text = fields["content-length"], let n = Int(text), n > shard.bodyBytes {
-      answer(shard.refusal(.bodyTooLarge(shard.bodyBytes), to: session.connection))
+      refuse(.bodyTooLarge(shard.bodyBytes))
       return
     }
     if fields["expect"]?.lowercasedAscii == "100-continue" { submitContinue() }
@@ -289,6 +295,10 @@ final class HttpStream: Http2Stream, @unchecked Sendable {
       TransportCounts.shared.headTimeouts.increment()
       answer(.refusal(408, code: "bad_request", "the request took too long to arrive"))
     }
+  }
+
+  private func refuse(_ refusal: Http1Refusal) {
+    answer(shard.refusal(refusal, to: session.peer, on: session.loop))
   }
 
   /// Status UNIMPLEMENTED, in the form gRPC gives to a refusal (its HTTP/2 mapping: Trailers-Only).
@@ -306,7 +316,7 @@ final class HttpStream: Http2Stream, @unchecked Sendable {
     if !isAnswered {
       if body.count + bytes.count > shard.bodyBytes {
         body = []
-        answer(shard.refusal(.bodyTooLarge(shard.bodyBytes), to: session.connection))
+        refuse(.bodyTooLarge(shard.bodyBytes))
       } else {
         body.append(contentsOf: bytes)
       }
@@ -333,7 +343,7 @@ final class HttpStream: Http2Stream, @unchecked Sendable {
     let (path, query) = splitTarget(target)
     let request = HttpRequest(
       method: method, path: path, query: query, headers: headers, body: body, peer: session.peer,
-      isSecure: session.connection.isSecure)
+      isSecure: session.isSecure)
     body = []
     let isHead = method == "HEAD"
     shard.handler.receive(
@@ -375,7 +385,7 @@ final class HttpStream: Http2Stream, @unchecked Sendable {
 
   override func receiveDrained(_ bytes: Int) { pieces?.onDrained?() }
 
-  override func receiveClosed(_ error: Http2Error, transportLost: Bool) {
+  override func receiveClosed(_ error: StreamError, transportLost: Bool) {
     isAnswered = true
     session.loop.cancel(timer)
     let told = pieces

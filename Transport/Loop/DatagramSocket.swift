@@ -1,3 +1,4 @@
+internal import Base
 internal import CSys
 
 /// Where datagrams come from or go to.
@@ -33,7 +34,8 @@ public struct DatagramAddress: Sendable, Hashable, CustomStringConvertible {
   public func isSame(as other: DatagramAddress) -> Bool {
     withSocketAddress { own, count in
       other.withSocketAddress { their, theirCount in
-        UnsafeRawBufferPointer(start: own, count: count).elementsEqual(
+        sameBytes(
+          UnsafeRawBufferPointer(start: own, count: count),
           UnsafeRawBufferPointer(start: their, count: theirCount))
       }
     }
@@ -58,6 +60,17 @@ public struct DatagramAddress: Sendable, Hashable, CustomStringConvertible {
   }
 }
 
+/// Both ends of a datagram's way.
+public struct DatagramPath: Sendable, Equatable {
+  public var local: DatagramAddress
+  public var remote: DatagramAddress
+
+  public init(local: DatagramAddress, remote: DatagramAddress) {
+    self.local = local
+    self.remote = remote
+  }
+}
+
 /// A UDP socket on its loop. Used on the loop's thread.
 open class DatagramSocket: EventSource, @unchecked Sendable {
   /// Bytes of one read: as many datagrams of one sender as the kernel hands over at once.
@@ -65,7 +78,15 @@ open class DatagramSocket: EventSource, @unchecked Sendable {
   private var descriptor: Int32
   /// Where it is bound; with the real port when 0 was asked for.
   public let address: DatagramAddress
-  private var isFull = false
+  /// EPOLLOUT is watched only while the socket is full: a UDP socket signals it after every send.
+  private var isFull = false {
+    didSet { loop.watch(self, descriptor: descriptor, events: events) }
+  }
+  private var reads = true
+  private var tracksPaths = false
+  private var events: UInt32 {
+    EPOLLET.rawValue | (reads ? EPOLLIN.rawValue : 0) | (isFull ? EPOLLOUT.rawValue : 0)
+  }
   /// On the loop's list of sources that read on in its next turn.
   private var willReadOn = false
 
@@ -79,11 +100,26 @@ open class DatagramSocket: EventSource, @unchecked Sendable {
     if bad != 0 { throw SocketError("reading datagrams at \(socket.endpoint)", bad) }
   }
 
-  /// Begins to receive.
-  public final func start() {
-    let mask = EPOLLIN.rawValue | EPOLLOUT.rawValue | EPOLLET.rawValue
-    _ = loop.register(self, descriptor: descriptor, events: mask)
+  /// Registers with the loop. `reading` false: this object only sends, and another one reads the socket.
+  public final func start(reading: Bool = true) {
+    reads = reading
+    _ = loop.register(self, descriptor: descriptor, events: events)
   }
+
+  /// Puts real local addresses into paths, so that a socket bound to all addresses answers from the address that was asked.
+  /// Datagrams are no longer fragmented.
+  public final func trackPaths() {
+    tracksPaths = true
+    sys_udp_track_paths(descriptor, address.isV6 ? 1 : 0)
+  }
+
+  /// Turns `receiveRouteChange` on, for all sockets of the loop.
+  public final func trackRoutes() {
+    if loop.routeWatcher == nil { loop.routeWatcher = RouteWatcher(loop: loop) }
+  }
+
+  /// Turns `receiveRefused` on.
+  public final func trackErrors() { sys_udp_track_errors(descriptor, address.isV6 ? 1 : 0) }
 
   public final func closeSocket() {
     if descriptor < 0 { return }
@@ -97,7 +133,13 @@ open class DatagramSocket: EventSource, @unchecked Sendable {
   public final var isClosed: Bool { descriptor < 0 }
 
   /// Datagrams of one sender: each of `segment` bytes, the last one may be shorter.
-  open func receive(_ bytes: UnsafeRawBufferPointer, segment: Int, from: DatagramAddress) {}
+  open func receive(_ bytes: UnsafeRawBufferPointer, segment: Int, over path: DatagramPath) {}
+  /// Follows the last `receive` of a batch of reads.
+  open func receiveBatchEnd() {}
+  /// This machine's addresses or routes have changed.
+  open func receiveRouteChange() {}
+  /// ICMP reports a closed port, quoting the start of the datagram that was sent there.
+  open func receiveRefused(_ quoted: UnsafeRawBufferPointer) {}
   /// The socket takes datagrams again, after `send` has returned false.
   open func receiveWritable() {}
 
@@ -105,12 +147,13 @@ open class DatagramSocket: EventSource, @unchecked Sendable {
   /// others are on their way.
   /// - Returns: false when the socket is full: nothing was sent, and `receiveWritable` follows.
   public final func send(
-    _ bytes: UnsafeRawBufferPointer, segment: Int, to address: DatagramAddress
+    _ bytes: UnsafeRawBufferPointer, segment: Int, over path: DatagramPath
   ) -> Bool {
     if descriptor < 0 { return true }
-    let sent = withUnsafePointer(to: address.place) {
-      sys_udp_send(descriptor, bytes.baseAddress, bytes.count, UInt16(clamping: segment), $0)
-    }
+    var target = path.remote.place
+    var source = tracksPaths ? path.local.place : sys_place()
+    let sent = sys_udp_send(
+      descriptor, bytes.baseAddress, bytes.count, UInt16(clamping: segment), &target, &source)
     if sys_is_again(sent) == 0 { return true }
     isFull = true
     return false
@@ -122,6 +165,15 @@ open class DatagramSocket: EventSource, @unchecked Sendable {
       receiveWritable()
     }
     if mask & EPOLLIN.rawValue != 0 { readSome() }
+    if mask & EPOLLERR.rawValue != 0 { readErrors() }
+  }
+
+  private func readErrors() {
+    while descriptor >= 0 {
+      let count = sys_udp_refused(descriptor, loop.readBuffer.baseAddress, Self.readBytes)
+      if count < 0 { return }
+      if count > 0 { receiveRefused(UnsafeRawBufferPointer(rebasing: loop.readBuffer[..<count])) }
+    }
   }
 
   open override func readOn() {
@@ -130,19 +182,24 @@ open class DatagramSocket: EventSource, @unchecked Sendable {
   }
 
   private func readSome() {
+    defer { receiveBatchEnd() }
     var from = DatagramAddress()
+    var local = address
     var segment: UInt16 = 0
     for _ in 0..<64 {
       if descriptor < 0 { return }
       let count = sys_udp_receive(
-        descriptor, loop.readBuffer.baseAddress, Self.readBytes, &from.place, &segment)
+        descriptor, loop.readBuffer.baseAddress, Self.readBytes, &from.place, &local.place, &segment
+      )
       // An ICMP answer to an earlier datagram is an error here, and says nothing of the socket.
       if count < 0 {
         if sys_is_again(count) != 0 { return }
         continue
       }
       let bytes = UnsafeRawBufferPointer(rebasing: loop.readBuffer[..<count])
-      receive(bytes, segment: segment == 0 ? max(count, 1) : Int(segment), from: from)
+      receive(
+        bytes, segment: segment == 0 ? max(count, 1) : Int(segment),
+        over: DatagramPath(local: local, remote: from))
     }
     if !willReadOn { loop.addReader(self) }
     willReadOn = true

@@ -60,7 +60,8 @@ public final class EventLoop: @unchecked Sendable {
   private var unacknowledged: [EventSource] = []
   /// An answer that leaves within this time carries the acknowledgement; later, a peer that waits for it would lose time.
   private static let answerNanoseconds: Int64 = 1_000_000
-  private var sources: [EventSource?] = []
+  private(set) var sources: [EventSource?] = []
+  var routeWatcher: RouteWatcher?
   private var freePlaces: [Int] = []
   /// Sources closed in this turn: events of the same batch may still name them.
   private var graveyard: [EventSource] = []
@@ -330,6 +331,7 @@ public final class EventLoop: @unchecked Sendable {
     onTurnEnd = nil
     timers.removeAll()
     sources.removeAll()
+    routeWatcher = nil
     dirty.removeAll()
     readers.removeAll()
     unacknowledged.removeAll()

@@ -23,6 +23,13 @@ public final class TransportCounts: Sendable {
   /// Calls ended because a message was too large or a deadline passed.
   public let tooLarge = Atomic<Int>(0)
   public let deadlines = Atomic<Int>(0)
+  /// HTTP/3 connections accepted.
+  public let quicAccepted = Atomic<Int>(0)
+  /// Retry packets sent, and new addresses of peers that were validated.
+  public let quicRetries = Atomic<Int>(0)
+  public let quicMigrations = Atomic<Int>(0)
+  /// Packets dropped because the loop of their connection was behind.
+  public let quicDropped = Atomic<Int>(0)
 
   init() {}
 

@@ -72,7 +72,8 @@ extension PeerHost {
     // One for each address: a token that is seen at one of them ends nothing at another.
     let secret = "secret of QUIC's stateless resets at \(socket.endpoint)"
     let endpoint = try QuicEndpoint(
-      socket, on: loop, certificate, protocols: [CertificateProof.protocolName],
+      socket, on: loop, certificate,
+      profile: QuicProfile(protocols: [CertificateProof.protocolName]),
       secret: identity.sign(Array(secret.utf8))
     ) { [unowned self] _ in
       let streams = QuicStreams(served, isDialer: false)

@@ -73,7 +73,7 @@ final class QuicStreams: PeerEngine {
     case .writable(let long):
       let id = StreamID(truncatingIfNeeded: long)
       if !talks.contains(id) { events.append(.writable(id)) }
-    case .reset(let long):
+    case .reset(let long, _):
       let id = StreamID(truncatingIfNeeded: long)
       if !talks.contains(id) {
         connection?.reset(long)
@@ -82,7 +82,7 @@ final class QuicStreams: PeerEngine {
         giveUp(id, &events)
       }
     case .over(let long): events.append(.over(StreamID(truncatingIfNeeded: long)))
-    case .closed: break
+    case .stopped, .closed: break
     }
   }
 

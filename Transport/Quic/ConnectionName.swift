@@ -27,10 +27,11 @@ struct ConnectionName: Hashable {
     }
   }
 
-  static func random() -> ngtcp2_cid {
+  static func random(_ lane: Lane = Lane()) -> ngtcp2_cid {
     var name = ngtcp2_cid()
     var bytes = [UInt8](repeating: 0, count: self.bytes)
     gnutls_rnd(GNUTLS_RND_RANDOM, &bytes, bytes.count)
+    bytes[0] = lane.mark(bytes[0])
     ngtcp2_cid_init(&name, bytes, bytes.count)
     return name
   }
@@ -53,6 +54,20 @@ struct AcceptedPacket {
 
   var destination: ConnectionName { ConnectionName(head.dcid) }
 
+  /// False also for a token from a NEW_TOKEN frame, which another server at this address may have issued.
+  var hasRetryToken: Bool {
+    head.token.len > 0 && head.token.base[0] == UInt8(NGTCP2_CRYPTO_TOKEN_MAGIC_RETRY)
+  }
+
+  /// An Initial packet that closes the connection with a transport error.
+  func refusal(_ code: UInt64) -> [UInt8] {
+    var head = head
+    var packet = [UInt8](repeating: 0, count: 1_200)
+    let count = ngtcp2_crypto_write_connection_close(
+      &packet, packet.count, head.version, &head.scid, &head.dcid, code, nil, 0)
+    return Array(packet.prefix(max(0, count)))
+  }
+
   /// True when the packet's token is one that was given to this address less than 10 s ago.
   mutating func checkToken(_ secret: [UInt8], _ from: DatagramAddress, _ time: UInt64) -> Bool {
     var first = ngtcp2_cid()
@@ -67,8 +82,8 @@ struct AcceptedPacket {
   }
 
   /// A Retry packet (RFC 9000 section 17.2.5).
-  func retry(_ secret: [UInt8], _ to: DatagramAddress, _ time: UInt64) -> [UInt8] {
-    var name = ConnectionName.random()
+  func retry(_ secret: [UInt8], _ lane: Lane, _ to: DatagramAddress, _ time: UInt64) -> [UInt8] {
+    var name = ConnectionName.random(lane)
     var head = head
     var token = [UInt8](repeating: 0, count: 256)
     let tokenCount = to.withSocketAddress { address, count in

@@ -7,7 +7,7 @@ struct DatagramBatch {
   private let largest: Int
   private var used = 0
   private var segment = 0
-  private var address: DatagramAddress?
+  private var path: DatagramPath?
 
   init(_ endpoint: QuicEndpoint, _ largest: Int) {
     self.endpoint = endpoint
@@ -21,25 +21,25 @@ struct DatagramBatch {
   }
 
   /// Takes the packet that stands at the beginning of `free`.
-  mutating func add(_ count: Int, to address: DatagramAddress) {
-    if segment != 0, count > segment || self.address?.isSame(as: address) == false {
+  mutating func add(_ count: Int, over path: DatagramPath) {
+    if segment != 0, count > segment || self.path != path {
       // Longer than the packets before it, or for another address: they leave first.
       let start = used
       send()
       UnsafeMutableRawBufferPointer(output).copyMemory(
         from: UnsafeRawBufferPointer(UnsafeBufferPointer(rebasing: output[start..<start + count])))
     }
-    self.address = address
+    self.path = path
     if segment == 0 { segment = count }
     used += count
     if count < segment || used + largest > output.count { send() }
   }
 
   mutating func send() {
-    if used > 0, let address {
+    if used > 0, let path {
       endpoint.sendPackets(
         UnsafeRawBufferPointer(UnsafeBufferPointer(rebasing: output[..<used])), segment: segment,
-        to: address)
+        over: path)
     }
     used = 0
     segment = 0

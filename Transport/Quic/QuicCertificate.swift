@@ -1,16 +1,28 @@
 internal import CNgtcp2
 internal import Glibc
 
-/// A self-signed certificate of this process, with one extension that says whose it is.
-public final class QuicCertificate {
+/// The TLS credentials of an endpoint: its certificate, or the authorities that it trusts. Immutable, so loops may share one.
+public final class QuicCertificate: @unchecked Sendable {
   private static let days = 36_500
 
   let credentials: gnutls_certificate_credentials_t
+  /// True when servers ask clients for a certificate.
+  private(set) var isMutual = false
 
+  init() throws(QuicFault) {
+    var made: gnutls_certificate_credentials_t?
+    gnutls_certificate_allocate_credentials(&made)
+    guard let made else { throw QuicFault("no memory for a certificate") }
+    credentials = made
+  }
+
+  /// Makes a self-signed certificate for mutual TLS, with one extension that names its holder.
   /// `extension`: an object identifier, and the value for a public key (SubjectPublicKeyInfo).
-  public init(
+  public convenience init(
     extension identifier: String, _ value: ([UInt8]) throws(QuicFault) -> [UInt8]
   ) throws(QuicFault) {
+    try self.init()
+    isMutual = true
     var key: gnutls_x509_privkey_t?
     var certificate: gnutls_x509_crt_t?
     gnutls_x509_privkey_init(&key)
@@ -38,13 +50,9 @@ public final class QuicCertificate {
       "signing a certificate",
       gnutls_x509_crt_set_extension_by_oid(certificate, identifier, extra, extra.count, 0),
       gnutls_x509_crt_sign2(certificate, certificate, key, GNUTLS_DIG_SHA256, 0))
-    var made: gnutls_certificate_credentials_t?
-    gnutls_certificate_allocate_credentials(&made)
-    guard let made else { throw QuicFault("no memory for a certificate") }
-    credentials = made
     try QuicCertificate.check(
-      "using a certificate", gnutls_certificate_set_x509_key(made, &certificate, 1, key))
-    gnutls_certificate_set_verify_function(made) { session in
+      "using a certificate", gnutls_certificate_set_x509_key(credentials, &certificate, 1, key))
+    gnutls_certificate_set_verify_function(credentials) { session in
       quicConnection(session).acceptsPeer() ? 0 : GNUTLS_E_CERTIFICATE_ERROR
     }
   }

@@ -12,6 +12,12 @@ open class QuicDriver {
   /// Why the peer is refused; nil accepts it. Nothing else of it has been received.
   open func objection(to certificate: PeerCertificate) -> String? { "nobody is accepted" }
   open func receive(_ events: [QuicEvent]) {}
+  /// Called between packets when little is left to send. The driver may open, append to and finish streams, and nothing else.
+  open func fill() {}
+  /// Called after the packets of a flush have left.
+  open func receiveFlushed() {}
+  /// This side's address may have changed. The peer finds out with the next packet.
+  open func receiveRouteChange() {}
 }
 
 /// One connection of an endpoint. Used on its loop's thread.
@@ -20,16 +26,18 @@ public final class QuicConnection {
 
   let endpoint: QuicEndpoint
   private(set) var state = State.handshaking
-  private var driver: QuicDriver
+  let driver: QuicDriver
   private var core: OpaquePointer?
-  private var tls: gnutls_session_t?
+  private var tls: QuicTls?
   private let reference = UnsafeMutablePointer<ngtcp2_crypto_conn_ref>.allocate(capacity: 1)
   private let path = UnsafeMutablePointer<ngtcp2_path_storage>.allocate(capacity: 1)
-  private let vectors = UnsafeMutableBufferPointer<ngtcp2_vec>.allocate(capacity: 16)
-  private var remote: DatagramAddress
+  private let vectors = UnsafeMutableBufferPointer<ngtcp2_vec>.allocate(capacity: 3)
+  /// The path of the last packet sent, and the peer's last validated address.
+  private var route: DatagramPath
+  private var validated: DatagramAddress
   private var streams: [Int64: QuicStream] = [:]
   /// Streams with output, in turn.
-  private var senders: [Int64] = []
+  private var senders: [QuicStream] = []
   private var events: [QuicEvent] = []
   private var timer = TimerID.none
   private var timerDue = UInt64.max
@@ -45,18 +53,23 @@ public final class QuicConnection {
   /// The names that packets for this connection carry.
   var names: Set<ConnectionName> = []
 
-  public var peer: PeerAddress { remote.peer }
+  public var peer: PeerAddress { route.remote.peer }
+  /// Meaningful once the connection is closed.
+  public private(set) var ending = QuicEnding.closed
+  /// The connection id in packets to the peer.
+  var peerName: ngtcp2_cid { ngtcp2_conn_get_dcid(core).pointee }
   public var isOpen: Bool { state == .open }
   public var openStreams: Int { streams.count }
 
   /// - Parameter first: the packet's header when a peer connects; nil dials.
   init(
-    _ endpoint: QuicEndpoint, _ remote: DatagramAddress, _ driver: QuicDriver,
-    accepting first: AcceptedPacket?
+    _ endpoint: QuicEndpoint, _ route: DatagramPath, _ driver: QuicDriver,
+    accepting first: AcceptedPacket?, serverName: String? = nil
   ) throws(QuicFault) {
     self.endpoint = endpoint
-    self.remote = remote
-    dialled = first == nil ? remote : nil
+    self.route = route
+    validated = route.remote
+    dialled = first == nil ? route.remote : nil
     self.driver = driver
     ngtcp2_path_storage_zero(path)
     reference.initialize(
@@ -64,20 +77,19 @@ public final class QuicConnection {
         get_conn: { quicConnection($0?.pointee.user_data).core },
         user_data: Unmanaged.passUnretained(self).toOpaque()))
     driver.connection = self
-    var own = ConnectionName.random()
+    var own = ConnectionName.random(endpoint.lane)
     let code = QuicSetup.make(
-      &core, endpoint, remote, &own, accepting: first, Unmanaged.passUnretained(self).toOpaque())
+      &core, endpoint, route, &own, accepting: first, Unmanaged.passUnretained(self).toOpaque())
     guard code == 0 else { throw QuicFault("making a connection", ngtcp2: code) }
-    ngtcp2_conn_set_keep_alive_timeout(core, Limits.quicIdleSeconds * 1_000_000_000 / 3)
-    tls = try QuicSetup.session(endpoint, isServer: first != nil, reference)
-    ngtcp2_conn_set_tls_native_handle(core, tls.map { UnsafeMutableRawPointer($0) })
+    tls = try QuicTls(endpoint, isServer: first != nil, serverName: serverName, reference)
+    ngtcp2_conn_set_tls_native_handle(core, UnsafeMutableRawPointer(tls?.session))
     endpoint.add(ConnectionName(own), self)
     if let first { endpoint.add(first.destination, self) }
   }
 
   deinit {
     ngtcp2_conn_del(core)
-    if let tls { gnutls_deinit(tls) }
+    tls = nil
     reference.deallocate()
     path.deallocate()
     vectors.deallocate()
@@ -87,10 +99,12 @@ public final class QuicConnection {
 
   /// Opens a stream. The peer hears of it with its first bytes.
   /// - Throws: when the peer allows no further stream at this time.
-  public func openStream() throws(QuicFault) -> Int64 {
+  public func openStream(oneWay: Bool = false) throws(QuicFault) -> Int64 {
     guard state == .open else { throw QuicFault("the connection is not open") }
     var id: Int64 = -1
-    let code = ngtcp2_conn_open_bidi_stream(core, &id, nil)
+    let code =
+      oneWay
+      ? ngtcp2_conn_open_uni_stream(core, &id, nil) : ngtcp2_conn_open_bidi_stream(core, &id, nil)
     guard code == 0 else { throw QuicFault("opening a stream", ngtcp2: code) }
     streams[id] = QuicStream(id)
     return id
@@ -102,6 +116,53 @@ public final class QuicConnection {
     let taken = stream.write(bytes)
     if taken > 0 { addSender(stream) }
     return taken
+  }
+
+  /// True when the peer allows another bidirectional stream.
+  public var canOpenStream: Bool { state == .open && ngtcp2_conn_get_streams_bidi_left(core) > 0 }
+
+  /// Returns how many of `count` bytes fit the stream's queue and the peer's window. After 0, `writable` follows.
+  public func room(for count: Int, on id: Int64) -> Int {
+    guard state == .open, let stream = streams[id], !stream.isStopped else { return 0 }
+    let credit = Int(ngtcp2_conn_get_max_stream_data_left(core, id)) - stream.unsentBytes
+    stream.awaitsCredit = credit <= 0
+    return stream.room(for: max(0, min(count, credit)))
+  }
+
+  /// Queues `head`, then `count` bytes that `produce` writes piece by piece, whether there is room or not.
+  public func append(
+    _ head: UnsafeRawBufferPointer, count: Int = 0, to id: Int64,
+    _ produce: (UnsafeMutableRawPointer, Int) -> Void = { _, _ in }
+  ) {
+    guard state == .open, let stream = streams[id], !stream.isStopped, !stream.isFinished else {
+      return
+    }
+    stream.append(head)
+    stream.append(count, produce)
+    addSender(stream)
+  }
+
+  /// Bytes of a stream that are queued and in no packet yet.
+  public func unsentBytes(of id: Int64) -> Int { streams[id]?.unsentBytes ?? 0 }
+
+  /// Asks for a flush, and with it for the driver's `fill` and `receiveFlushed`.
+  public func markDirty() { endpoint.markDirty(self) }
+
+  /// Turns PINGs on a silent connection on or off. They are on after the handshake.
+  public func setKeepalive(_ isOn: Bool) {
+    var pause = UInt64(endpoint.profile.keepalive.nanoseconds)
+    if let idle = ngtcp2_conn_get_remote_transport_params(core)?.pointee.max_idle_timeout, idle > 0
+    {
+      pause = min(pause, max(idle / 2, 500_000_000))
+    }
+    ngtcp2_conn_set_keep_alive_timeout(core, isOn ? pause : 0)
+  }
+
+  /// Asks the peer to send no more on a stream (STOP_SENDING).
+  public func stopReading(_ id: Int64, code: UInt64) {
+    guard state == .open else { return }
+    ngtcp2_conn_shutdown_stream_read(core, id, code)
+    endpoint.markDirty(self)
   }
 
   /// Lets no more than `bytes` of a stream wait for the peer.
@@ -117,9 +178,10 @@ public final class QuicConnection {
   }
 
   /// Gives a stream up, in both directions.
-  public func reset(_ id: Int64) {
+  public func reset(_ id: Int64, code: UInt64 = 0) {
     guard state == .open, streams[id] != nil else { return }
-    ngtcp2_conn_shutdown_stream(core, id, 0)
+    ngtcp2_conn_shutdown_stream(core, id, code)
+    stopOutput(id)
     endpoint.markDirty(self)
   }
 
@@ -132,29 +194,36 @@ public final class QuicConnection {
   }
 
   /// Ends the connection and all of its streams.
-  public func close(_ reason: String = "closed here") {
+  public func close(_ reason: String = "closed here", code: UInt64? = nil) {
     var error = ngtcp2_connection_close_error()
-    ngtcp2_connection_close_error_set_application_error(&error, 0, nil, 0)
+    ngtcp2_connection_close_error_set_application_error(
+      &error, code ?? endpoint.profile.closeCode, nil, 0)
     end(reason, telling: &error)
   }
 
   private func addSender(_ stream: QuicStream) {
-    if !senders.contains(stream.id) { senders.append(stream.id) }
+    if !stream.isListed { senders.append(stream) }
+    stream.isListed = true
     endpoint.markDirty(self)
   }
 
   // MARK: packets in
 
-  func receive(_ bytes: UnsafeRawBufferPointer, from sender: DatagramAddress) {
+  func receive(_ bytes: UnsafeRawBufferPointer, over path: DatagramPath) {
     if state == .closing { return repeatFarewell() }
     guard state != .closed else { return }
     var info = ngtcp2_pkt_info()
-    let code = QuicSetup.withPath(endpoint.address, sender) { way in
+    let code = QuicSetup.withPath(path) { way in
       ngtcp2_conn_read_pkt_versioned(
         core, way, NGTCP2_PKT_INFO_VERSION, &info,
         bytes.baseAddress?.assumingMemoryBound(to: UInt8.self), bytes.count, endpoint.time)
     }
     if code != 0 { receive(fault: code, "the peer sent what does not fit") }
+    if state == .open, dialled == nil, tls != nil {
+      // ngtcp2 has the keys and updates them by itself.
+      ngtcp2_conn_set_tls_native_handle(core, nil)
+      tls = nil
+    }
     endpoint.markDirty(self)
   }
 
@@ -171,14 +240,19 @@ public final class QuicConnection {
     if state == .closing || state == .closed { return }
     switch code {
     case NGTCP2_ERR_DRAINING: return finish("closed by the peer")
-    case NGTCP2_ERR_IDLE_CLOSE: return finish("nothing was heard of the peer")
-    case NGTCP2_ERR_HANDSHAKE_TIMEOUT: return finish("the peer does not answer")
+    case NGTCP2_ERR_IDLE_CLOSE:
+      ending = .idleTimeout
+      return finish("nothing was heard of the peer")
+    case NGTCP2_ERR_HANDSHAKE_TIMEOUT:
+      ending = .handshakeTimeout
+      return finish("the peer does not answer")
     case NGTCP2_ERR_DROP_CONN, NGTCP2_ERR_RETRY:
       wantsRetry = code == NGTCP2_ERR_RETRY
-      return finish("not a connection", lingers: false)
+      return finish("not a connection")
     default: break
     }
     var error = ngtcp2_connection_close_error()
+    ending = code == NGTCP2_ERR_CRYPTO ? .tlsFailure : .protocolError
     if code == NGTCP2_ERR_CRYPTO {
       ngtcp2_connection_close_error_set_transport_error_tls_alert(
         &error, ngtcp2_conn_get_tls_alert(core), nil, 0)
@@ -205,12 +279,13 @@ public final class QuicConnection {
   private func repeatFarewell() {
     if farewells == 3 { return }
     farewells += 1
-    _ = farewell.withUnsafeBytes { endpoint.send($0, segment: 0, to: remote) }
+    endpoint.sendPacket(farewell, over: route)
   }
 
-  /// The connection is over. `lingers`: its names stay for a moment in which its last packet is repeated.
-  private func finish(_ reason: String, lingers: Bool = true) {
+  /// Ends the connection without a packet. Its names stay for a moment, unless a stranger's handshake failed.
+  func finish(_ reason: String) {
     if state == .closed || state == .closing { return }
+    let lingers = state == .open || dialled != nil
     if state == .handshaking { endpoint.noteProved() }
     state = .closed
     endpoint.loop.cancel(timer)
@@ -228,18 +303,15 @@ public final class QuicConnection {
       let code = ngtcp2_conn_handle_expiry(core, endpoint.time)
       if code != 0 { return receive(fault: code, "waiting for the peer") }
     }
-    let largest = max(1_200, Int(ngtcp2_conn_get_path_max_tx_udp_payload_size(core)))
-    var batch = DatagramBatch(endpoint, largest)
+    // During the handshake ngtcp2 pads packets to the room that it is given.
+    var batch = DatagramBatch(endpoint, state == .open ? endpoint.packetBytes : 1_200)
     while !endpoint.isFull {
+      if state == .open, isRunningDry { driver.fill() }
       let count = writePacket(to: batch.free)
       if count < 0 { return receive(fault: Int32(count), "sending") }
       if count == 0 { break }
-      if let to = DatagramAddress(
-        socketAddress: path.pointee.path.remote.addr, count: Int(path.pointee.path.remote.addrlen))
-      {
-        remote = to
-      }
-      batch.add(count, to: remote)
+      route = DatagramPath(path.pointee.path) ?? route
+      batch.add(count, over: route)
     }
     batch.send()
     // Before the first answer the library takes a third of a second for a round trip: paced by that, a handshake would wait.
@@ -247,6 +319,16 @@ public final class QuicConnection {
       ngtcp2_conn_update_pkt_tx_time(core, endpoint.time)
     }
     setTimer()
+  }
+
+  /// True when the queued bytes would not fill a packet.
+  private var isRunningDry: Bool {
+    var bytes = 0
+    for stream in senders where stream.hasOutput {
+      bytes += stream.unsentBytes
+      if bytes >= endpoint.packetBytes { return false }
+    }
+    return true
   }
 
   /// One packet of whatever is to be sent, with bytes of as many streams as fit. Returns its length, 0 when there is none, or the
@@ -271,7 +353,11 @@ public final class QuicConnection {
       }
       switch Int32(clamping: count) {
       case NGTCP2_ERR_WRITE_MORE: continue
-      case NGTCP2_ERR_STREAM_DATA_BLOCKED, NGTCP2_ERR_STREAM_SHUT_WR, NGTCP2_ERR_STREAM_NOT_FOUND:
+      case NGTCP2_ERR_STREAM_SHUT_WR:
+        guard let stream else { return count }
+        stopOutput(stream.id)
+        events.append(.stopped(stream.id))
+      case NGTCP2_ERR_STREAM_DATA_BLOCKED, NGTCP2_ERR_STREAM_NOT_FOUND:
         stream?.isBlocked = true
       default:
         // The next packet begins with another stream.
@@ -282,8 +368,9 @@ public final class QuicConnection {
   }
 
   private func nextSender() -> QuicStream? {
-    while let id = senders.first {
-      if let stream = streams[id], stream.hasOutput { return stream }
+    while let stream = senders.first {
+      if stream.hasOutput { return stream }
+      stream.isListed = false
       senders.removeFirst()
     }
     return nil
@@ -306,23 +393,34 @@ public final class QuicConnection {
   // MARK: from the library, inside its calls
 
   func acceptsPeer() -> Bool {
-    var count: UInt32 = 0
-    guard let list = gnutls_certificate_get_peers(tls, &count), count == 1 else {
-      refusal = "the peer shows no certificate, or more than one"
-      return false
-    }
+    guard let tls else { return false }
     do throws(QuicFault) {
-      let der = UnsafeBufferPointer(start: list.pointee.data, count: Int(list.pointee.size))
-      refusal = driver.objection(to: try PeerCertificate(der: Array(der)))
+      refusal = driver.objection(to: try tls.peerCertificate())
     } catch {
       refusal = error.description
     }
     return refusal == nil
   }
 
+  func acceptsServer() -> Bool {
+    guard let tls else { return false }
+    do throws(QuicFault) { try tls.verifyServer() } catch { refusal = error.description }
+    return refusal == nil
+  }
+
+  /// Counts a migration. ngtcp2 also validates the path that the peer has left.
+  func noteValidated(_ path: DatagramPath) {
+    guard path.remote != validated, path == DatagramPath(ngtcp2_conn_get_path(core).pointee) else {
+      return
+    }
+    validated = path.remote
+    TransportCounts.shared.quicMigrations.increment()
+  }
+
   func noteReady() {
     state = .open
     endpoint.noteProved()
+    setKeepalive(true)
     events.append(.ready)
   }
 
@@ -341,15 +439,17 @@ public final class QuicConnection {
   }
 
   func noteRoom(_ id: Int64) {
-    guard let stream = streams[id], stream.isBlocked else { return }
+    guard let stream = streams[id] else { return }
+    if stream.awaitsCredit { events.append(.writable(id)) }
+    stream.awaitsCredit = false
     stream.isBlocked = false
-    if stream.hasOutput, !senders.contains(id) { senders.append(id) }
+    if stream.hasOutput { addSender(stream) }
   }
 
-  func noteReset(_ id: Int64) { events.append(.reset(id)) }
+  func noteReset(_ id: Int64, _ code: UInt64) { events.append(.reset(id, code: code)) }
 
-  /// The peer reads no more of a stream, but may still speak on it.
-  func noteStopped(_ id: Int64) {
+  /// Drops a stream's further output, and wakes a driver that waits for room.
+  private func stopOutput(_ id: Int64) {
     if streams[id]?.stop() ?? false { events.append(.writable(id)) }
   }
 
@@ -357,7 +457,7 @@ public final class QuicConnection {
     guard streams.removeValue(forKey: id) != nil else { return }
     events.append(.over(id))
     // Streams that the peer opened make room for its next ones.
-    if (id & 1 == 1) != (ngtcp2_conn_is_server(core) != 0) {
+    if id & 2 == 0, (id & 1 == 1) != (ngtcp2_conn_is_server(core) != 0) {
       ngtcp2_conn_extend_max_streams_bidi(core, 1)
     }
   }

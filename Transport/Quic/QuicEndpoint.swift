@@ -7,8 +7,16 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
   /// Makes the driver of a connection that a peer opens.
   public typealias Maker = (PeerAddress) -> QuicDriver
 
-  let certificate: QuicCertificate
-  let protocols: [String]
+  var certificate: QuicCertificate
+  let profile: QuicProfile
+  private(set) var lane = Lane()
+  /// On the endpoint that reads a shared socket: the ways to lanes 1 and up.
+  var forwarders: [PacketForwarder] = []
+  /// Room for one packet. With more than 1,200 bytes ngtcp2 probes the path's MTU.
+  private(set) var packetBytes = 1_200
+  var isRefusing = false
+  /// Closes the connections in order when the loop stops, so that peers need no timeout.
+  public var closesWithLoop = false
   private let maker: Maker?
   /// Connections by the names that packets give them: each has several.
   private var table: [ConnectionName: QuicConnection] = [:]
@@ -20,19 +28,19 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
   private var unproved = 0
   private(set) var isFull = false
   /// Packets on their way out: as many as one system call takes.
-  let output = UnsafeMutableBufferPointer<UInt8>.allocate(capacity: 64 << 10)
+  let output = UnsafeMutableBufferPointer<UInt8>.allocate(capacity: 65_000)
   private let retrySecret: [UInt8]
   let reset: ResetTokens
   private var isAccepting = true
 
-  /// `protocols`: by ALPN, the peer must have one. `secret`: the same for all processes that follow one another at an address, so
+  /// `secret`: the same for all processes that follow one another at an address, so
   /// that peers of the one before hear at once that it is gone; nil: a random one. `maker` nil: only dials.
   public init(
     _ socket: ListenSocket, on loop: EventLoop, _ certificate: QuicCertificate,
-    protocols: [String], secret: [UInt8]? = nil, _ maker: Maker?
+    profile: QuicProfile, secret: [UInt8]? = nil, _ maker: Maker?
   ) throws(SocketError) {
     self.certificate = certificate
-    self.protocols = protocols
+    self.profile = profile
     self.maker = maker
     var random = [UInt8](repeating: 0, count: 32)
     gnutls_rnd(GNUTLS_RND_KEY, &random, random.count)
@@ -44,23 +52,35 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
   /// The same at an address; port 0: any.
   public convenience init(
     _ address: DatagramAddress, on loop: EventLoop, _ certificate: QuicCertificate,
-    protocols: [String], secret: [UInt8]? = nil, _ maker: Maker?
+    profile: QuicProfile, secret: [UInt8]? = nil, _ maker: Maker?
   ) throws(SocketError) {
     try self.init(
-      ListenSocket(datagrams: address), on: loop, certificate, protocols: protocols, secret: secret,
+      ListenSocket(datagrams: address), on: loop, certificate, profile: profile, secret: secret,
       maker)
   }
 
   deinit { output.deallocate() }
 
+  /// Makes this endpoint a lane of a listener, before it starts.
+  func join(_ lane: Lane) {
+    self.lane = lane
+    trackPaths()
+    packetBytes = 1_452
+    closesWithLoop = true
+  }
+
   public var connections: Int { open.count }
 
-  /// Begins to connect. The driver hears `ready` or `closed`.
-  public func dial(_ address: DatagramAddress, _ driver: QuicDriver) throws(QuicFault) {
-    guard open.count < Limits.quicConnections else { throw QuicFault("too many connections") }
-    let connection = try QuicConnection(self, address, driver, accepting: nil)
+  /// Begins to connect. The driver hears `ready` or `closed`. `serverName`: the name that a trusted certificate must have.
+  @discardableResult public func dial(
+    _ address: DatagramAddress, serverName: String? = nil, _ driver: QuicDriver
+  ) throws(QuicFault) -> QuicConnection {
+    guard open.count < profile.connections else { throw QuicFault("too many connections") }
+    let path = DatagramPath(local: self.address, remote: address)
+    let connection = try QuicConnection(self, path, driver, accepting: nil, serverName: serverName)
     dialled[address, default: []].append(connection)
     keep(connection)
+    return connection
   }
 
   /// Takes no new connections: whoever asks for one asks again, and then another process answers. Open ones go on.
@@ -73,7 +93,7 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
     gnutls_rnd(GNUTLS_RND_NONCE, &packet, packet.count)
     // Like a packet of a connection that is open (RFC 9000 section 17.3), of which there is none.
     packet[0] = packet[0] & 0x3F | 0x40
-    if !isClosed { _ = packet.withUnsafeBytes { send($0, segment: 0, to: address) } }
+    sendPacket(packet, over: DatagramPath(local: self.address, remote: address))
   }
 
   /// Ends all connections and receives no more.
@@ -84,6 +104,11 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
     }
     table = [:]
     closeSocket()
+  }
+
+  public override func receiveLoopStopped() {
+    if closesWithLoop { close() } else { closeSocket() }
+    dirty = []
   }
 
   // MARK: for its connections
@@ -140,8 +165,12 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
   }
 
   /// Sends packets. Those that a full socket refuses are lost, and sent again as other losses are.
-  func sendPackets(_ bytes: UnsafeRawBufferPointer, segment: Int, to address: DatagramAddress) {
-    isFull = !send(bytes, segment: segment, to: address)
+  func sendPackets(_ bytes: UnsafeRawBufferPointer, segment: Int, over path: DatagramPath) {
+    if !send(bytes, segment: segment, over: path) { isFull = true }
+  }
+
+  func sendPacket(_ packet: [UInt8], over path: DatagramPath) {
+    if !packet.isEmpty { _ = packet.withUnsafeBytes { send($0, segment: 0, over: path) } }
   }
 
   // MARK: from the socket
@@ -152,71 +181,105 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
   }
 
   public override func receive(
-    _ bytes: UnsafeRawBufferPointer, segment: Int, from: DatagramAddress
+    _ bytes: UnsafeRawBufferPointer, segment: Int, over path: DatagramPath
   ) {
     var at = 0
     while at < bytes.count {
       let end = min(at + segment, bytes.count)
-      receive(UnsafeRawBufferPointer(rebasing: bytes[at..<end]), from)
+      let packet = UnsafeRawBufferPointer(rebasing: bytes[at..<end])
+      let index = lane.index(of: packet)
+      if index == 0 { receivePacket(packet, path) } else { forwarders[index - 1].add(packet, path) }
       at = end
     }
   }
 
-  private func receive(_ packet: UnsafeRawBufferPointer, _ from: DatagramAddress) {
+  /// Delivers events before the turn ends, so that answers share packets with acknowledgements.
+  public override func receiveBatchEnd() {
+    for forwarder in forwarders { forwarder.post() }
+    for connection in dirty { connection.deliver() }
+  }
+
+  public override func receiveRouteChange() {
+    for connection in dialled.values.joined() { connection.driver.receiveRouteChange() }
+  }
+
+  public override func receiveRefused(_ quoted: UnsafeRawBufferPointer) {
+    var head = ngtcp2_version_cid()
+    let start = quoted.baseAddress?.assumingMemoryBound(to: UInt8.self)
+    for connection in dialled.values.joined() {
+      // The quoted connection id shows that the sender of the ICMP message has seen the packet.
+      let expected = connection.peerName
+      if ngtcp2_pkt_decode_version_cid(&head, start, quoted.count, expected.datalen) == 0,
+        ConnectionName(head.dcid, head.dcidlen) == ConnectionName(expected)
+      {
+        connection.finish("Connection refused")
+      }
+    }
+  }
+
+  func receivePacket(_ packet: UnsafeRawBufferPointer, _ path: DatagramPath) {
     let start = packet.baseAddress?.assumingMemoryBound(to: UInt8.self)
     var head = ngtcp2_version_cid()
     let code = ngtcp2_pkt_decode_version_cid(&head, start, packet.count, ConnectionName.bytes)
-    if code == NGTCP2_ERR_VERSION_NEGOTIATION { return offerVersion(head, from) }
+    if code == NGTCP2_ERR_VERSION_NEGOTIATION { return offerVersion(head, path) }
     guard code == 0, let name = ConnectionName(head.dcid, head.dcidlen) else { return }
-    if let connection = table[name] { return connection.receive(packet, from: from) }
+    if let connection = table[name] { return connection.receive(packet, over: path) }
     // A short header belongs to a connection that was there.
-    if packet[0] & 0x80 == 0 { return receiveNameless(packet, head, from) }
+    if packet[0] & 0x80 == 0 { return receiveNameless(packet, head, path) }
     guard let maker, isAccepting, !isClosed else { return }
     var first = ngtcp2_pkt_hd()
-    guard ngtcp2_accept(&first, start, packet.count) == 0,
-      open.count < Limits.quicConnections
-    else { return }
+    guard ngtcp2_accept(&first, start, packet.count) == 0 else { return }
     var accepted = AcceptedPacket(first)
-    if first.token.len > 0 {
-      guard accepted.checkToken(retrySecret, from, time) else { return }
-    } else if unproved >= Limits.quicUnproved {
-      return sendRetry(first, from)
-    }
-    guard
-      let connection = try? QuicConnection(self, from, maker(from.peer), accepting: accepted)
+    guard admit(&accepted, path),
+      let connection = try? QuicConnection(self, path, maker(path.remote.peer), accepting: accepted)
     else { return }
     keep(connection)
-    connection.receive(packet, from: from)
-    if connection.wantsRetry { sendRetry(first, from) }
+    connection.receive(packet, over: path)
+    if connection.wantsRetry { sendRetry(accepted, path) }
+  }
+
+  /// Returns true when a connection may be made for a first packet. Otherwise keeps nothing; may answer with a shorter packet.
+  private func admit(_ first: inout AcceptedPacket, _ path: DatagramPath) -> Bool {
+    if isRefusing || open.count >= profile.connections {
+      if !isRefusing { TransportCounts.shared.refusedFull.increment() }
+      sendPacket(first.refusal(UInt64(NGTCP2_CONNECTION_REFUSED)), over: path)
+    } else if !first.hasRetryToken {
+      if unproved < Limits.quicUnproved { return true }
+      sendRetry(first, path)
+    } else if unproved < Limits.quicHandshakes {
+      if first.checkToken(retrySecret, path.remote, time) { return true }
+      sendPacket(first.refusal(UInt64(NGTCP2_INVALID_TOKEN)), over: path)
+    }
+    return false
   }
 
   /// RFC 9000 section 8.1.2: has a peer prove its address before anything is kept for it.
-  private func sendRetry(_ first: ngtcp2_pkt_hd, _ to: DatagramAddress) {
-    let packet = AcceptedPacket(first).retry(retrySecret, to, time)
-    _ = packet.withUnsafeBytes { send($0, segment: 0, to: to) }
+  private func sendRetry(_ first: AcceptedPacket, _ path: DatagramPath) {
+    TransportCounts.shared.quicRetries.increment()
+    sendPacket(first.retry(retrySecret, lane, path.remote, time), over: path)
   }
 
   /// RFC 9000 section 10.3: a packet by which a peer says that a connection is gone, or one for a connection that is gone here:
   /// then the peer is told so.
   private func receiveNameless(
-    _ packet: UnsafeRawBufferPointer, _ head: ngtcp2_version_cid, _ from: DatagramAddress
+    _ packet: UnsafeRawBufferPointer, _ head: ngtcp2_version_cid, _ path: DatagramPath
   ) {
-    for connection in dialled[from] ?? [] {
-      connection.receive(packet, from: from)
+    for connection in dialled[path.remote] ?? [] {
+      connection.receive(packet, over: path)
       if open[ObjectIdentifier(connection)] == nil { return }
     }
     guard maker != nil, isAccepting, !isClosed,
       let answer = reset.packet(for: head, bytes: packet.count)
     else { return }
-    _ = answer.withUnsafeBytes { send($0, segment: 0, to: from) }
+    sendPacket(answer, over: path)
   }
 
-  private func offerVersion(_ head: ngtcp2_version_cid, _ to: DatagramAddress) {
+  private func offerVersion(_ head: ngtcp2_version_cid, _ path: DatagramPath) {
     var packet = [UInt8](repeating: 0, count: 256)
     var versions = [NGTCP2_PROTO_VER_V1]
     let count = ngtcp2_pkt_write_version_negotiation(
       &packet, packet.count, 0, head.scid, head.scidlen, head.dcid, head.dcidlen, &versions, 1)
-    if count > 0 { _ = packet[..<count].withUnsafeBytes { send($0, segment: 0, to: to) } }
+    if count > 0 { sendPacket(Array(packet[..<count]), over: path) }
   }
 
   public override func flush() {
@@ -225,9 +288,10 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
       let list = dirty
       dirty = []
       for connection in list {
-        connection.isDirty = false
         connection.deliver()
         connection.flush()
+        connection.isDirty = false
+        connection.driver.receiveFlushed()
         connection.deliver()
       }
     }

@@ -27,9 +27,16 @@ public enum QuicEvent {
   /// A stream that took no more bytes takes some again.
   case writable(Int64)
   /// The peer has given a stream up.
-  case reset(Int64)
+  case reset(Int64, code: UInt64)
+  /// The peer reads no more of a stream (STOP_SENDING): further output is dropped.
+  case stopped(Int64)
   /// Both directions of a stream are over.
   case over(Int64)
   /// Once, at the end, with the reason.
   case closed(String)
+}
+
+/// The kind of event that ended a connection.
+public enum QuicEnding {
+  case closed, idleTimeout, handshakeTimeout, tlsFailure, protocolError
 }

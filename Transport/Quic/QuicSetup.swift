@@ -19,13 +19,13 @@ func quicConnection(_ session: gnutls_session_t?) -> QuicConnection {
 /// Makes the C libraries' handles of a connection.
 enum QuicSetup {
   static func make(
-    _ core: inout OpaquePointer?, _ endpoint: QuicEndpoint, _ remote: DatagramAddress,
+    _ core: inout OpaquePointer?, _ endpoint: QuicEndpoint, _ path: DatagramPath,
     _ own: inout ngtcp2_cid, accepting first: AcceptedPacket?, _ user: UnsafeMutableRawPointer
   ) -> Int32 {
     var settings = settings(endpoint)
-    var parameters = parameters()
+    var parameters = parameters(endpoint.profile)
     var callbacks = callbacks(isServer: first != nil)
-    return withPath(endpoint.address, remote) { way in
+    return withPath(path) { way in
       guard var head = first?.head else {
         var destination = ConnectionName.random()
         return ngtcp2_conn_client_new_versioned(
@@ -54,26 +54,31 @@ enum QuicSetup {
     var settings = ngtcp2_settings()
     ngtcp2_settings_default_versioned(NGTCP2_SETTINGS_VERSION, &settings)
     settings.initial_ts = endpoint.time
-    settings.max_window = Limits.quicWindowMost
-    settings.max_stream_window = Limits.quicStreamWindowMost
-    settings.handshake_timeout = UInt64(Limits.p2pHandshakeSeconds) * 1_000_000_000
+    if endpoint.profile.windowsGrow {
+      settings.max_window = Limits.quicWindowMost
+      settings.max_stream_window = Limits.quicStreamWindowMost
+    }
+    settings.handshake_timeout = UInt64(endpoint.profile.handshakeTimeout.nanoseconds)
+    settings.initial_rtt = UInt64(endpoint.profile.initialRoundTrip.nanoseconds)
     return settings
   }
 
-  private static func parameters() -> ngtcp2_transport_params {
+  private static func parameters(_ profile: QuicProfile) -> ngtcp2_transport_params {
     var parameters = ngtcp2_transport_params()
     ngtcp2_transport_params_default_versioned(NGTCP2_TRANSPORT_PARAMS_VERSION, &parameters)
-    parameters.initial_max_stream_data_bidi_local = Limits.quicStreamWindowBytes
-    parameters.initial_max_stream_data_bidi_remote = Limits.quicStreamWindowBytes
-    parameters.initial_max_data = Limits.quicWindowBytes
-    parameters.initial_max_streams_bidi = UInt64(Limits.p2pStreams)
-    parameters.max_idle_timeout = Limits.quicIdleSeconds * 1_000_000_000
+    parameters.initial_max_stream_data_bidi_local = profile.streamWindowBytes
+    parameters.initial_max_stream_data_bidi_remote = profile.streamWindowBytes
+    parameters.initial_max_data = profile.windowBytes
+    parameters.initial_max_streams_bidi = UInt64(profile.streams)
+    parameters.initial_max_streams_uni = UInt64(profile.oneWayStreams)
+    parameters.initial_max_stream_data_uni = profile.streamWindowBytes
+    parameters.max_idle_timeout = UInt64(profile.idleTimeout.nanoseconds)
     parameters.active_connection_id_limit = 7
     return parameters
   }
 
   static func withPath<T>(
-    _ local: DatagramAddress, _ remote: DatagramAddress,
+    _ ends: DatagramPath,
     _ work: (UnsafeMutablePointer<ngtcp2_path>) -> T
   ) -> T {
     func address(_ start: UnsafeRawPointer, _ count: Int) -> ngtcp2_addr {
@@ -81,55 +86,14 @@ enum QuicSetup {
         addr: UnsafeMutablePointer(mutating: start.assumingMemoryBound(to: sockaddr.self)),
         addrlen: ngtcp2_socklen(count))
     }
-    return local.withSocketAddress { localStart, localCount in
-      remote.withSocketAddress { remoteStart, remoteCount in
+    return ends.local.withSocketAddress { localStart, localCount in
+      ends.remote.withSocketAddress { remoteStart, remoteCount in
         var path = ngtcp2_path(
           local: address(localStart, localCount), remote: address(remoteStart, remoteCount),
           user_data: nil)
         return work(&path)
       }
     }
-  }
-
-  /// TLS 1.3 with a certificate on both sides.
-  static func session(
-    _ endpoint: QuicEndpoint, isServer: Bool,
-    _ reference: UnsafeMutablePointer<ngtcp2_crypto_conn_ref>
-  ) throws(QuicFault) -> gnutls_session_t? {
-    var session: gnutls_session_t?
-    // GNUTLS_SERVER and GNUTLS_CLIENT are macros, too, and ambiguous here.
-    let role: UInt32 = isServer ? 1 : 2
-    let flags = [
-      GNUTLS_NO_END_OF_EARLY_DATA, GNUTLS_NO_AUTO_SEND_TICKET, GNUTLS_FORCE_CLIENT_CERT,
-    ].reduce(role) { $0 | UInt32($1.rawValue) }
-    try QuicCertificate.check("making a TLS session", gnutls_init(&session, flags))
-    let ciphers =
-      "%DISABLE_TLS13_COMPAT_MODE:NORMAL:-VERS-ALL:+VERS-TLS1.3:-CIPHER-ALL:+AES-128-GCM"
-      + ":+AES-256-GCM:+CHACHA20-POLY1305:-GROUP-ALL:+GROUP-X25519:+GROUP-SECP256R1"
-      + ":+GROUP-SECP384R1"
-    gnutls_session_set_ptr(session, reference)
-    try QuicCertificate.check(
-      "setting TLS up", gnutls_priority_set_direct(session, ciphers, nil),
-      isServer
-        ? ngtcp2_crypto_gnutls_configure_server_session(session)
-        : ngtcp2_crypto_gnutls_configure_client_session(session),
-      gnutls_credentials_set(
-        session, GNUTLS_CRD_CERTIFICATE, UnsafeMutableRawPointer(endpoint.certificate.credentials)),
-      setProtocols(session, endpoint.protocols))
-    if isServer { gnutls_certificate_server_set_request(session, GNUTLS_CERT_REQUIRE) }
-    return session
-  }
-
-  private static func setProtocols(_ session: gnutls_session_t?, _ names: [String]) -> Int32 {
-    // The library copies them.
-    var texts = names.map { name in
-      let copy = UnsafeMutableBufferPointer<UInt8>.allocate(capacity: name.utf8.count)
-      _ = copy.initialize(from: name.utf8)
-      return gnutls_datum_t(data: copy.baseAddress, size: UInt32(copy.count))
-    }
-    defer { for text in texts { text.data.deallocate() } }
-    return gnutls_alpn_set_protocols(
-      session, &texts, UInt32(texts.count), UInt32(GNUTLS_ALPN_MANDATORY.rawValue))
   }
 
   private static func callbacks(isServer: Bool) -> ngtcp2_callbacks {
@@ -140,7 +104,22 @@ enum QuicSetup {
       calls.client_initial = ngtcp2_crypto_client_initial_cb
       calls.recv_retry = ngtcp2_crypto_recv_retry_cb
     }
-    calls.recv_crypto_data = ngtcp2_crypto_recv_crypto_data_cb
+    calls.recv_crypto_data = { core, level, offset, bytes, count, user in
+      // A server has freed its TLS session after the handshake: clients have nothing more to say in TLS (RFC 9001 section 6).
+      if level == NGTCP2_CRYPTO_LEVEL_APPLICATION, ngtcp2_conn_is_server(core) != 0 {
+        return NGTCP2_ERR_CRYPTO
+      }
+      guard ngtcp2_conn_get_tls_native_handle(core) != nil else { return NGTCP2_ERR_CRYPTO }
+      return ngtcp2_crypto_recv_crypto_data_cb(core, level, offset, bytes, count, user)
+    }
+    calls.path_validation = { _, _, path, result, user in
+      if result == NGTCP2_PATH_VALIDATION_RESULT_SUCCESS,
+        let path = path.flatMap({ DatagramPath($0.pointee) })
+      {
+        quicConnection(user).noteValidated(path)
+      }
+      return 0
+    }
     calls.encrypt = ngtcp2_crypto_encrypt_cb
     calls.decrypt = ngtcp2_crypto_decrypt_cb
     calls.hp_mask = ngtcp2_crypto_hp_mask_cb
@@ -156,14 +135,10 @@ enum QuicSetup {
 
   private static func addNames(_ calls: inout ngtcp2_callbacks) {
     calls.rand = { bytes, count, _ in _ = gnutls_rnd(GNUTLS_RND_NONCE, bytes, count) }
-    calls.get_new_connection_id = { _, name, token, count, user in
+    calls.get_new_connection_id = { _, name, token, _, user in
       guard let name else { return NGTCP2_ERR_CALLBACK_FAILURE }
-      var bytes = [UInt8](repeating: 0, count: count)
       let connection = quicConnection(user)
-      guard gnutls_rnd(GNUTLS_RND_RANDOM, &bytes, count) == 0 else {
-        return NGTCP2_ERR_CALLBACK_FAILURE
-      }
-      ngtcp2_cid_init(name, bytes, count)
+      name.pointee = ConnectionName.random(connection.endpoint.lane)
       guard connection.endpoint.reset.write(for: name, to: token) else {
         return NGTCP2_ERR_CALLBACK_FAILURE
       }
@@ -200,17 +175,24 @@ enum QuicSetup {
       quicConnection(user).noteRoom(id)
       return 0
     }
-    calls.stream_reset = { _, id, _, _, user, _ in
-      quicConnection(user).noteReset(id)
+    calls.stream_reset = { _, id, _, code, user, _ in
+      quicConnection(user).noteReset(id, code)
       return 0
     }
-    calls.stream_stop_sending = { _, id, _, user, _ in
-      quicConnection(user).noteStopped(id)
-      return 0
-    }
+    // `stream_stop_sending` stays unset: ngtcp2 calls it when this side sends STOP_SENDING, not when the peer does.
     calls.stream_close = { _, _, id, _, user, _ in
       quicConnection(user).noteOver(id)
       return 0
     }
+  }
+}
+
+extension DatagramPath {
+  init?(_ path: ngtcp2_path) {
+    guard
+      let local = DatagramAddress(socketAddress: path.local.addr, count: Int(path.local.addrlen)),
+      let remote = DatagramAddress(socketAddress: path.remote.addr, count: Int(path.remote.addrlen))
+    else { return nil }
+    self.init(local: local, remote: remote)
   }
 }

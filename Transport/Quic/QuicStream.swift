@@ -21,9 +21,16 @@ final class QuicStream {
   /// The peer has no room, or takes nothing more.
   var isBlocked = false
   /// The peer reads no more: what is written is dropped.
-  private var isStopped = false
+  private(set) var isStopped = false
   /// `write` has refused bytes: the driver waits for room.
   private var isAwaited = false
+  /// The driver waits for the peer's flow-control credit.
+  var awaitsCredit = false
+  /// In the connection's list of senders.
+  var isListed = false
+  /// The block at which the search for unsent bytes begins, and its offset in the stream.
+  private var cursor: (block: Int, offset: UInt64) = (0, 0)
+  private static let smallBlockBytes = 1 << 10
 
   /// Bytes that may wait for the peer or for its acknowledgement.
   var mostBytes = Limits.quicQueueBytes
@@ -38,26 +45,45 @@ final class QuicStream {
   func write(_ bytes: UnsafeRawBufferPointer) -> Int {
     if isFinished { return 0 }
     if isStopped { return bytes.count }
-    let room = mostBytes - Int(end - start)
-    let taken = max(0, min(bytes.count, room))
-    if taken < bytes.count { isAwaited = true }
-    var rest = UnsafeRawBufferPointer(rebasing: bytes[..<taken])
-    while !rest.isEmpty {
-      if blocks.last.map({ $0.count == $0.bytes.count }) ?? true { addBlock(for: rest.count) }
-      let last = blocks.count - 1
-      let free = UnsafeMutableRawBufferPointer(rebasing: blocks[last].bytes[blocks[last].count...])
-      let part = min(free.count, rest.count)
-      free.copyMemory(from: UnsafeRawBufferPointer(rebasing: rest[..<part]))
-      blocks[last].count += part
-      rest = UnsafeRawBufferPointer(rebasing: rest[part...])
-    }
-    end += UInt64(taken)
+    let taken = room(for: bytes.count)
+    append(UnsafeRawBufferPointer(rebasing: bytes[..<taken]))
     return taken
+  }
+
+  var unsentBytes: Int { Int(end - sent) }
+
+  /// Returns how many of `count` bytes fit, and remembers when some do not.
+  func room(for count: Int) -> Int {
+    let room = max(0, mostBytes - Int(end - start))
+    if room < count { isAwaited = true }
+    return min(room, count)
+  }
+
+  func append(_ bytes: UnsafeRawBufferPointer) {
+    guard var from = bytes.baseAddress else { return }
+    append(bytes.count) { to, count in
+      to.copyMemory(from: from, byteCount: count)
+      from += count
+    }
+  }
+
+  /// Appends `count` bytes, which `produce` writes piece by piece.
+  func append(_ count: Int, _ produce: (UnsafeMutableRawPointer, Int) -> Void) {
+    var rest = count
+    while rest > 0 {
+      if blocks.last.map({ $0.count == $0.bytes.count }) ?? true { addBlock(for: rest) }
+      let last = blocks[blocks.count - 1]
+      let part = min(last.bytes.count - last.count, rest)
+      produce(last.bytes.baseAddress.unsafelyUnwrapped + last.count, part)
+      blocks[blocks.count - 1].count += part
+      rest -= part
+    }
+    end += UInt64(count)
   }
 
   /// Small for a stream that says little, larger for one that goes on.
   private func addBlock(for count: Int) {
-    let bytes = min(max(count, blocks.isEmpty ? 1 << 10 : 16 << 10), 16 << 10)
+    let bytes = min(max(count, blocks.isEmpty ? Self.smallBlockBytes : 16 << 10), 16 << 10)
     blocks.append(Block(bytes: .allocate(byteCount: bytes, alignment: 16), count: 0))
   }
 
@@ -72,9 +98,15 @@ final class QuicStream {
 
   /// Points `vectors` at what was never sent. `holdsEnd`: up to the last byte.
   func fill(_ vectors: UnsafeMutableBufferPointer<ngtcp2_vec>) -> (count: Int, holdsEnd: Bool) {
-    var offset = start
+    while cursor.block + 1 < blocks.count,
+      cursor.offset + UInt64(blocks[cursor.block].count) <= sent
+    {
+      cursor = (cursor.block + 1, cursor.offset + UInt64(blocks[cursor.block].count))
+    }
+    var offset = cursor.offset
     var used = 0
-    for block in blocks {
+    for index in cursor.block..<blocks.count {
+      let block = blocks[index]
       let next = offset + UInt64(block.count)
       if next > sent {
         if used == vectors.count { return (used, false) }
@@ -99,7 +131,7 @@ final class QuicStream {
     var gone = 0
     while gone < blocks.count, start + UInt64(blocks[gone].count) <= offset {
       start += UInt64(blocks[gone].count)
-      if gone == blocks.count - 1 {
+      if gone == blocks.count - 1, blocks[gone].bytes.count == Self.smallBlockBytes {
         // Nothing points into the last block any more: it is filled from its beginning.
         blocks[gone].count = 0
         break
@@ -108,6 +140,7 @@ final class QuicStream {
       gone += 1
     }
     blocks.removeFirst(gone)
+    cursor = cursor.block > gone ? (cursor.block - gone, cursor.offset) : (0, start)
     guard isAwaited, Int(end - start) <= mostBytes / 2 else { return false }
     isAwaited = false
     return true

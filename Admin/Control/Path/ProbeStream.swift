@@ -4,7 +4,7 @@ internal import Loop
 internal import Report
 
 /// One HTTP/2 request on a connection of its own. Unlike a gRPC call, the stream keeps error pages and the manner of its end.
-final class ProbeStream: Http2Stream, @unchecked Sendable {
+final class ProbeStream: HttpStream, @unchecked Sendable {
   // SAFETY: `state` is locked; the other variables are touched on the loop only.
   private let state = Lock(PathReply())
   private let loop: EventLoop
@@ -12,9 +12,9 @@ final class ProbeStream: Http2Stream, @unchecked Sendable {
   private var connection: Connection?
   private var lastData = Instant.zero
 
-  private final class Owner: Http2Owner, @unchecked Sendable {
+  private final class Owner: HttpOwner, @unchecked Sendable {
     weak var stream: ProbeStream?
-    override func receiveReady(_ session: Http2Session) { stream?.update { $0.isHttp2 = true } }
+    override func receiveReady(_ session: HttpSession) { stream?.update { $0.isHttp2 = true } }
   }
 
   /// `changes` gets an element whenever `reply` changes.
@@ -44,12 +44,12 @@ final class ProbeStream: Http2Stream, @unchecked Sendable {
     settings.headTimeout = settings.keepalive
     let owner = Owner()
     owner.stream = self
-    let driver = Http2Session(isServer: false, owner: owner, settings: settings)
+    let http = Http2Session(isServer: false, owner: owner, settings: settings)
     lastData = loop.now.monotonic
     do {
       connection = try Connection.dial(
-        endpoint, on: loop, wire: wire, driver: driver, resolvingNames: true)
-      if !driver.open(self, HeaderBlock(fields), end: !hasBody) { end(.closed(driver.closeReason)) }
+        endpoint, on: loop, wire: wire, driver: http.makeDriver(), resolvingNames: true)
+      if !http.open(self, HeaderBlock(fields), end: !hasBody) { end(.closed(http.closeReason)) }
     } catch {
       end(.closed(error.description))
     }
@@ -90,8 +90,8 @@ final class ProbeStream: Http2Stream, @unchecked Sendable {
 
   override func receiveEnd() { end(.complete) }
 
-  override func receiveClosed(_ error: Http2Error, transportLost: Bool) {
-    let reason = unsafe session.closeReason
+  override func receiveClosed(_ error: StreamError, transportLost: Bool) {
+    let reason = session.closeReason
     end(transportLost ? .closed(reason) : .reset(error.code))
   }
 }

@@ -20,7 +20,17 @@ uint16_t sys_place_port(const sys_place *place);
 int sys_udp_bind(sys_place *place);
 /// Makes a descriptor that came from elsewhere such a socket. 0 or -errno: it is no bound UDP socket; it stays open.
 int sys_udp_adopt(int fd, sys_place *place);
-/// Sends bytes as datagrams of `segment` bytes, the last one shorter (UDP GSO); 0: as one.
-ssize_t sys_udp_send(int fd, const void *from, size_t count, uint16_t segment, const sys_place *to);
-/// Receives datagrams of one sender; `segment` is the length of each but the last (UDP GRO), 0 when there is one.
-ssize_t sys_udp_receive(int fd, void *to, size_t room, sys_place *from, uint16_t *segment);
+/// Makes `sys_udp_receive` report destination addresses, and forbids fragments so that probes find the path's MTU.
+void sys_udp_track_paths(int fd, int v6);
+/// Makes the kernel queue ICMP errors for `sys_udp_refused`.
+void sys_udp_track_errors(int fd, int v6);
+/// Takes one queued error. Returns the length of the datagram's start that a "port unreachable" quotes, 0 for other errors.
+ssize_t sys_udp_refused(int fd, void *to, size_t room);
+/// Sends bytes as datagrams of `segment` bytes, the last one shorter (UDP GSO); 0: as one. A `source` of length 0 leaves the
+/// source address to the kernel.
+ssize_t sys_udp_send(int fd, const void *from, size_t count, uint16_t segment, const sys_place *to, const sys_place *source);
+/// Receives datagrams of one sender; `segment` is the length of each but the last (UDP GRO), 0 when there is one. If the socket
+/// tracks paths, the IP address in `destination` is overwritten.
+ssize_t sys_udp_receive(int fd, void *to, size_t room, sys_place *from, sys_place *destination, uint16_t *segment);
+/// A socket that gets a message whenever an address or a route of this machine changes (rtnetlink(7)), or -errno.
+int sys_route_watch(void);

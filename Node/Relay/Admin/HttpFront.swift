@@ -11,8 +11,11 @@ import Token
 final class HttpFront: HttpHandler, @unchecked Sendable {
   private unowned let node: NodeHost
   private let api: TokenApi
+  /// The value of `Alt-Svc` (RFC 7838), which tells clients of HTTP/3.
+  private let alternative: String?
 
-  init(node: NodeHost) {
+  init(node: NodeHost, quicPort: UInt16?) {
+    alternative = quicPort.map { "h3=\":\($0)\"; ma=3600" }
     self.node = node
     api = TokenApi(
       submit: { [unowned node] request, reply in
@@ -31,6 +34,7 @@ final class HttpFront: HttpHandler, @unchecked Sendable {
   }
 
   func receive(_ request: HttpRequest, _ responder: HttpResponder) {
+    if let alternative, request.isSecure { responder.addHeader("alt-svc", alternative) }
     switch request.path {
     case "/livez": probe(request, responder, [])
     case "/readyz": probe(request, responder, node.readiness.reasons)

@@ -36,6 +36,18 @@ extension NodeHost {
     counter("posthouse_protocol_errors_total", "Connections that broke HTTP") {
       $0.protocolErrors.load(ordering: .relaxed)
     }
+    counter("posthouse_quic_connections_total", "HTTP/3 connections accepted") {
+      $0.quicAccepted.load(ordering: .relaxed)
+    }
+    counter("posthouse_quic_retries_total", "Retry packets sent to validate an address") {
+      $0.quicRetries.load(ordering: .relaxed)
+    }
+    counter("posthouse_quic_migrations_total", "QUIC connections that moved to a new address") {
+      $0.quicMigrations.load(ordering: .relaxed)
+    }
+    counter("posthouse_quic_dropped_total", "QUIC packets dropped because a loop was behind") {
+      $0.quicDropped.load(ordering: .relaxed)
+    }
     counter("posthouse_too_large_total", "Messages, bodies and heads refused for their size") {
       $0.tooLarge.load(ordering: .relaxed)
     }

@@ -105,6 +105,7 @@ enum ClusterAdmin {
         relay.grpcTls = addresses.grpcTls
         relay.http = addresses.http
         relay.httpTls = addresses.httpTls
+        relay.quic = addresses.quic
         relay.registry = addresses.registry
         relay.version = PosthouseVersion.text
         var load = ClusterLoad()
@@ -146,7 +147,7 @@ enum ClusterAdmin {
         ("region", orNull(relay.region)), ("zone", orNull(relay.zone)),
         ("grpc", orNull(relay.grpc)), ("grpc_tls", orNull(relay.grpcTls)),
         ("http", orNull(relay.http)), ("http_tls", orNull(relay.httpTls)),
-        ("registry", orNull(relay.registry)),
+        ("quic", orNull(relay.quic)), ("registry", orNull(relay.registry)),
         ("available", .bool(isUp && relay.load?.draining != true)),
         ("rtt_ms", row.rtt.map { .integer($0 / 1_000_000) } ?? .null),
         ("slots", .integer(Int64(row.slots))), ("load", load),

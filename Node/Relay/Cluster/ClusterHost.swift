@@ -337,6 +337,7 @@ final class ClusterHost: @unchecked Sendable {
     out.grpcTls = addresses.grpcTls
     out.http = addresses.http
     out.httpTls = addresses.httpTls
+    out.quic = addresses.quic
     out.registry = addresses.registry
     out.version = PosthouseVersion.text
     out.load = load

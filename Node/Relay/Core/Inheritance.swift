@@ -3,7 +3,6 @@ import Loop
 public import Report
 public import Settings
 import Store
-import Tls
 
 /// Listening sockets that a node got instead of binding them: from a supervisor, or from the node that ran
 /// before. Connections wait in their backlog until it accepts, so that none is refused.
@@ -74,7 +73,7 @@ public struct Inheritance: Sendable {
         try check(name, socket, settings, from: "the running node")
         out.sockets[name] = socket
       }
-      try checkCertificate(settings)
+      try NodeHost.listenerCertificates(settings)
       // Listeners that the running node does not serve yet are bound now: an address in use must
       // stop us here.
       for place in settings.listening where out.sockets[place.name] == nil {
@@ -130,14 +129,6 @@ public struct Inheritance: Sendable {
           + "equal, or stop it first")
     }
   }
-
-  static func checkCertificate(_ settings: NodeSettings) throws {
-    guard settings.grpcTls != nil || settings.httpTls != nil, let files = settings.tls else {
-      return
-    }
-    _ = try TlsServerContext(
-      TlsFiles(certificate: files.certificate, key: files.key), protocols: [.h2])
-  }
 }
 
 /// A listener as the settings have it.
@@ -170,9 +161,10 @@ extension NodeSettings {
       ("federation.listen", federationAddress), ("cluster.listen", cluster?.listen),
       ("p2p.listen", p2p?.listen),
     ]
-    let quic = p2p.flatMap { $0.takesQuic ? $0.listen : nil }
+    let peers = p2p.flatMap { $0.takesQuic ? $0.listen : nil }
     return streams.map { ListenPlace(name: $0, place: $1) } + [
-      ListenPlace(name: "p2p.quic", place: quic, isDatagram: true)
+      ListenPlace(name: "p2p.quic", place: peers, isDatagram: true),
+      ListenPlace(name: "quic", place: quic, isDatagram: true),
     ]
   }
 }

@@ -11,11 +11,7 @@ extension NodeHost {
   public static func checkCertificates(_ settings: NodeSettings) throws(Fault) -> [String] {
     var found: [CertificateInUse] = []
     do {
-      if settings.grpcTls != nil || settings.httpTls != nil, let files = settings.tls {
-        let context = try TlsServerContext(
-          TlsFiles(certificate: files.certificate, key: files.key), protocols: [.h2])
-        found += context.certificates
-      }
+      found += try listenerCertificates(settings)
       if let files = settings.registry.tls {
         let context = try TlsServerContext(
           TlsFiles(
@@ -37,10 +33,21 @@ extension NodeHost {
     return found.filter { $0.certificate.age(at: wall) == .endsSoon }.map(endsSoon)
   }
 
+  /// Loads `tls.cert` and `tls.key` with each TLS library that the listeners use.
+  @discardableResult
+  static func listenerCertificates(_ settings: NodeSettings) throws -> [CertificateInUse] {
+    guard settings.servesTls, let tls = settings.tls else { return [] }
+    let files = TlsFiles(certificate: tls.certificate, key: tls.key)
+    let context = try TlsServerContext(files, protocols: [.h2])
+    if settings.quic != nil { try QuicFront.load(files) }
+    return context.certificates
+  }
+
   /// The certificates that this node shows and believes now, each file once: what it read last, which may be older than
   /// the file. Safe from any thread once the node listens.
   var certificates: [CertificateInUse] {
     var all = listeners.tls.flatMap(\.certificates)
+    all += listeners.quic?.context.certificates ?? []
     all += registryHost?.dialer?.tls?.certificates ?? []
     all += cluster?.tls.certificates ?? []
     var seen: Set<String> = []
@@ -76,15 +83,16 @@ extension NodeHost {
         log.error("the certificate of the cluster stays as it was", ["why": .of("\(error)")])
       }
     }
-    for context in listeners.tls { reload { () throws(TlsError) in try context.reload() } }
+    for context in listeners.tls { reload { try context.reload() } }
+    if let quic = listeners.quic { reload { try quic.reload() } }
     if let context = registryHost?.dialer?.tls {
-      reload { () throws(TlsError) in try context.reload() }
+      reload { try context.reload() }
     }
     warnOfCertificates()
   }
 
-  private func reload(_ act: () throws(TlsError) -> Void) {
-    do throws(TlsError) {
+  private func reload(_ act: () throws -> Void) {
+    do {
       try act()
       log.info("certificate reloaded")
     } catch {

@@ -3,6 +3,7 @@ import Grpc
 import Http
 import Loop
 import Messages
+import Quic
 import Report
 import Settings
 import Store
@@ -63,6 +64,7 @@ extension NodeHost {
     case .ending:
       peerRelay?.close()
       endServing(order)
+      listeners.quic?.listener.close()
       sealRegistry()
       settleShards()
       finishCopies()
@@ -70,7 +72,10 @@ extension NodeHost {
       closeStore()
     case .moving, .successor:
       peerRelay?.stopListening {}
+      listeners.quic?.listener.stopAccepting()
       moveAway(order)
+      // Two processes that read one UDP socket would take each other's packets.
+      listeners.quic?.listener.close()
       for shard in shards { _ = shard.loop.call { shard.seal() } }
       sealRegistry()
       settleShards()

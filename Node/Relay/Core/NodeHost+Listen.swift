@@ -6,6 +6,7 @@ import Grpc
 import Http
 import Loop
 import Messages
+import Quic
 import Report
 import Settings
 import Store
@@ -24,6 +25,7 @@ struct Listeners {
   var agents: GrpcServer?
   var admin: GrpcServer?
   var http: HttpServer?
+  var quic: QuicFront?
   var registry: GrpcServer?
   var registryApi: HttpServer?
   var cluster: GrpcServer?
@@ -135,7 +137,9 @@ extension NodeHost {
 
   private func listenHttp() throws {
     // The token engine lives on loop 0, and so do the HTTP connections that ask it.
-    let front = HttpFront(node: self)
+    let datagrams = try settings.quic.map { try socket("quic", $0) }
+    addresses.quic = datagrams?.endpoint.description ?? ""
+    let front = HttpFront(node: self, quicPort: HostPort(addresses.quic)?.port)
     let place = addresses.grpc.isEmpty ? addresses.grpcTls : addresses.grpc
     let server = HttpServer(
       loops: [loops[0]],
@@ -152,6 +156,21 @@ extension NodeHost {
       }
     }
     listeners.http = server
+    if let datagrams, let agents = listeners.agents { try listenQuic(datagrams, agents, front) }
+  }
+
+  /// Serves gRPC and the HTTP API on one UDP socket, over all loops.
+  private func listenQuic(_ socket: ListenSocket, _ agents: GrpcServer, _ front: HttpFront) throws {
+    let handler = ForwardingHandler(to: front, on: loops[0])
+    let web = HttpServer(loops: loops, turnedAway: turnedAway) { _ in handler }
+    let quic = try QuicFront(
+      socket, tlsFiles(), nodeName: settings.nodeName, grpc: agents, web: web)
+    listeners.quic = quic
+    listeners.named.append(
+      Listeners.Named(name: "quic", socket: socket) { done in
+        quic.listener.stopAccepting()
+        done()
+      })
   }
 
   private func listenRegistry(_ host: RegistryHost) throws {
@@ -260,12 +279,15 @@ extension NodeHost {
     return listener.endpoint.description
   }
 
-  private func tlsContext(_ protocols: [ApplicationProtocol]) throws -> TlsServerContext {
+  private func tlsFiles() throws -> TlsFiles {
     guard let files = settings.tls else {
       throw Fault(.badSetting, "a TLS listener wants --cert and --key")
     }
-    let context = try TlsServerContext(
-      TlsFiles(certificate: files.certificate, key: files.key), protocols: protocols)
+    return TlsFiles(certificate: files.certificate, key: files.key)
+  }
+
+  private func tlsContext(_ protocols: [ApplicationProtocol]) throws -> TlsServerContext {
+    let context = try TlsServerContext(tlsFiles(), protocols: protocols)
     listeners.tls.append(context)
     return context
   }

@@ -77,6 +77,7 @@ public final class NodeHost: @unchecked Sendable {
     public var http = ""
     public var grpcTls = ""
     public var httpTls = ""
+    public var quic = ""
     public var registry = ""
     public var registryApi = ""
     public var federation = ""

@@ -3,6 +3,7 @@ import BaseCrypto
 import Codec
 import Gossip
 import Grpc
+import Http
 import Loop
 import Messages
 import Registry
@@ -275,8 +276,8 @@ final class RegistryHost: @unchecked Sendable {
 
   /// Decides what is taken from a caller that names itself `relayID`.
   func trust(_ relayID: String, _ call: GrpcCall) throws(Fault) -> GossipTrust {
-    if call.connection.isSecure {
-      guard let name = call.connection.peerName, name == relayID else {
+    if call.session.isSecure {
+      guard let name = call.connection?.peerName, name == relayID else {
         throw Fault(.forbidden, "the certificate is not that of relay \(relayID.prefix(64))")
       }
       return .everything

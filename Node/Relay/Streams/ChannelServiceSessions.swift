@@ -41,7 +41,7 @@ final class PublishSession: Session, GrpcHandler {
       end(Fault(.badRequest, "not a PublishRequest: \(error)"))
       return
     }
-    call.connection.answerFollows = true
+    call.connection?.answerFollows = true
     let token = nextToken
     nextToken += 1
     waiting.append(Waiting(producerSequence: request.producerSequence, answer: nil))

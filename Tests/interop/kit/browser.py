@@ -23,10 +23,11 @@ new MutationObserver((_, observer) => {
 
 
 @contextlib.contextmanager
-def chromium() -> Iterator[Browser]:
+def chromium(*flags: str) -> Iterator[Browser]:
     """Starts a browser that reaches no host but 127.0.0.1."""
     with sync_playwright() as playwright:
         options = ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--no-proxy-server", "--disable-gpu"]
+        options += flags
         with contextlib.closing(playwright.chromium.launch(executable_path=CHROMIUM, args=options)) as browser:
             yield browser
 

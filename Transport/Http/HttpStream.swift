@@ -1,29 +1,27 @@
 public import Base
-internal import CNghttp2
-internal import Loop
 
-/// Error codes of RST_STREAM and GOAWAY (RFC 9113 section 7) that we send or tell apart.
-public struct Http2Error: Sendable, Equatable {
+/// Why a stream was reset, numbered as in RFC 9113 section 7. HTTP/3 maps its codes to these.
+public struct StreamError: Sendable, Equatable {
   public var code: UInt32
   public init(_ code: UInt32) { self.code = code }
-  public static let none = Http2Error(0)
-  public static let protocolError = Http2Error(1)
-  public static let internalError = Http2Error(2)
-  public static let refusedStream = Http2Error(7)
-  public static let cancel = Http2Error(8)
-  public static let enhanceYourCalm = Http2Error(11)
+  public static let none = StreamError(0)
+  public static let protocolError = StreamError(1)
+  public static let internalError = StreamError(2)
+  public static let refusedStream = StreamError(7)
+  public static let cancel = StreamError(8)
+  public static let enhanceYourCalm = StreamError(11)
 }
 
-/// One HTTP/2 stream. The session keeps it alive until it is closed; subclasses say what it carries.
-/// Everything happens on the session's loop.
-open class Http2Stream: @unchecked Sendable {
-  public internal(set) final var id: Int32 = 0
-  /// Valid while `isOpen`.
-  public internal(set) unowned(unsafe) final var session: Http2Session!
-  /// The session's handle and connection, kept here so that the data path touches nothing else and
-  /// retains nothing.
-  final var handle: OpaquePointer?
-  final var dirt: Unmanaged<Connection>?
+/// One request and its response, over any `HttpSession`. The session keeps the stream alive until it is closed.
+/// Subclasses interpret the content. Everything happens on the session's loop.
+open class HttpStream: @unchecked Sendable {
+  /// Valid while `isOpen`; nil before a session has opened the stream.
+  public final var session: HttpSession! { carrier?.takeUnretainedValue() }
+  /// The session, in a form that the data path uses without retaining.
+  final var carrier: Unmanaged<HttpSession>?
+  /// A number and an object by which the session finds its own state for this stream.
+  final var id: Int32 = 0
+  package final var transportState: AnyObject?
   /// False once closed, for whatever reason.
   public internal(set) final var isOpen = true
   /// The peer has ended its side.
@@ -31,17 +29,18 @@ open class Http2Stream: @unchecked Sendable {
   /// Fields being collected: the request's, the response's, or trailers.
   final var incoming = HeaderFields()
   /// More fields came than we take; the block is read on and thrown away.
-  public internal(set) final var headersTooLarge = false
+  public package(set) final var headersTooLarge = false
   final var sawHeaders = false
-  final var next: Http2Stream?
-  unowned(unsafe) final var previous: Http2Stream?
+  final var next: HttpStream?
+  unowned(unsafe) final var previous: HttpStream?
   final var ring = FrameRing()
-  final var isDeferred = false
+  /// The session found the queue empty and waits for `resume`.
+  package final var isDeferred = false
   final var hasHeaders = false
-  final var isEnding = false
-  final var trailers: HeaderBlock?
+  package private(set) final var isEnding = false
+  package private(set) final var outgoingTrailers: HeaderBlock?
   final var drained = 0
-  /// Bytes of a DATA frame nghttp2 has made a head for and not yet fetched.
+  /// Bytes of a DATA frame that the session has made a head for and not yet fetched.
   final var promised = 0
   /// Bytes received and not yet given back to the peer's window.
   public internal(set) final var unconsumed = 0
@@ -62,7 +61,7 @@ open class Http2Stream: @unchecked Sendable {
   /// Queued bytes left for the socket; at most once per flush.
   open func receiveDrained(_ bytes: Int) {}
   /// Exactly once. `transportLost`: the connection went, not just the stream.
-  open func receiveClosed(_ error: Http2Error, transportLost: Bool) {}
+  open func receiveClosed(_ error: StreamError, transportLost: Bool) {}
 
   // MARK: sending and receiving
 
@@ -74,14 +73,14 @@ open class Http2Stream: @unchecked Sendable {
 
   /// The end of our side has left for the socket; with the peer's end in, nothing is left of the stream to reset.
   public final var hasSentEnd: Bool {
-    isOpen && nghttp2_session_get_stream_local_close(handle, id) == 1
+    isOpen && session.hasSentEnd(self)
   }
 
   /// Queues a buffer. Ignored when the stream is closed or ending.
   public final func enqueue(_ frame: Bytes) {
     guard isOpen, !isEnding else { return }
     ring.push(frame)
-    // Not deferred: nghttp2 has the stream in hand, and the connection is dirty or waits for the peer.
+    // Not deferred: the session has the stream in hand, and the connection is dirty or waits for the peer.
     if isDeferred { wake() }
   }
 
@@ -96,7 +95,7 @@ open class Http2Stream: @unchecked Sendable {
   public final func endOutput(trailers: HeaderBlock? = nil) {
     guard isOpen, !isEnding else { return }
     isEnding = true
-    self.trailers = trailers
+    outgoingTrailers = trailers
     if isDeferred { wake() }
   }
 
@@ -114,19 +113,14 @@ open class Http2Stream: @unchecked Sendable {
 
   private func wake() {
     isDeferred = false
-    nghttp2_session_resume_data(handle, id)
-    markDirty()
-  }
-
-  private func markDirty() {
-    dirt.unsafelyUnwrapped._withUnsafeGuaranteedRef { $0.markDirty() }
+    carrier.unsafelyUnwrapped._withUnsafeGuaranteedRef { $0.resume(self) }
   }
 
   /// Gives `n` received bytes back to the peer's windows: while bytes are being read, once for all of them.
   public final func consumeSoon(_ n: Int) {
     guard isOpen, n > 0 else { return }
     guard session.isReceiving else { return consume(n) }
-    if consumable == 0 { session.owe(self) }
+    if consumable == 0 { session.owing.append(self) }
     consumable = n
   }
 
@@ -134,13 +128,7 @@ open class Http2Stream: @unchecked Sendable {
   public final func consume(_ n: Int) {
     guard isOpen, n > 0 else { return }
     unconsumed &-= n
-    nghttp2_session_consume(handle, id, n)
-    // Inside `receiveData` this is the second of two looks; outside it is the only one.
-    markDirtyIfWanted()
-  }
-
-  private func markDirtyIfWanted() {
-    if nghttp2_session_want_write(handle) != 0 { markDirty() }
+    carrier.unsafelyUnwrapped._withUnsafeGuaranteedRef { $0.consume(n, of: self) }
   }
 
   /// Sends the response's header block. `end`: nothing follows.
@@ -161,22 +149,45 @@ open class Http2Stream: @unchecked Sendable {
   public final func renew() {
     precondition(!isOpen && !sawHeaders, "stream \(id) is in use")
     id = 0
-    handle = nil
-    dirt = nil
+    carrier = nil
     isOpen = true
     isDeferred = false
     hasHeaders = false
     isEnding = false
-    trailers = nil
+    outgoingTrailers = nil
     drained = 0
     promised = 0
     unconsumed = 0
     consumable = 0
   }
 
-  public final func reset(_ error: Http2Error) {
+  public final func reset(_ error: StreamError) {
     guard isOpen else { return }
-    nghttp2_submit_rst_stream(handle, 0, id, error.code)
-    markDirty()
+    session.reset(self, error)
+  }
+
+  // MARK: called by the session
+
+  package final func noteRequestSent(end: Bool) {
+    hasHeaders = true
+    isEnding = end
+  }
+
+  /// Delivers the first header block as headers and a later one as trailers.
+  package final func deliverFields(_ fields: HeaderFields) {
+    if sawHeaders { return receiveTrailers(fields) }
+    sawHeaders = true
+    receiveHeaders(fields)
+  }
+
+  @inline(__always) package final func deliverData(_ bytes: UnsafeRawBufferPointer) {
+    unconsumed &+= bytes.count
+    receiveData(bytes)
+  }
+
+  package final func deliverEnd() {
+    if isRemoteEnded || !isOpen { return }
+    isRemoteEnded = true
+    receiveEnd()
   }
 }

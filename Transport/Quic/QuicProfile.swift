@@ -1,0 +1,34 @@
+public import Base
+
+/// The transport parameters and timers that an application protocol asks of its connections. The defaults are libp2p's.
+public struct QuicProfile: Sendable {
+  /// ALPN names; the peer must offer one.
+  public var protocols: [String]
+  /// Streams that the peer may have open.
+  public var streams = Limits.p2pStreams
+  /// Unidirectional streams that the peer may open in a connection's life.
+  public var oneWayStreams = 0
+  public var streamWindowBytes = Limits.quicStreamWindowBytes
+  public var windowBytes = Limits.quicWindowBytes
+  /// Lets both windows grow for a fast peer.
+  public var windowsGrow = true
+  public var handshakeTimeout = Interval.seconds(Limits.p2pHandshakeSeconds)
+  public var idleTimeout = Interval.seconds(Int64(Limits.quicIdleSeconds))
+  /// Silence after which a PING is sent; shortened to half of the peer's idle timeout.
+  public var keepalive = Interval.seconds(Int64(Limits.quicIdleSeconds) / 3)
+  /// The round trip assumed before the first sample. A lost first packet is repeated after three times this interval.
+  public var initialRoundTrip = Interval.milliseconds(333)
+  /// Connections of one endpoint; further ones are refused.
+  public var connections = Limits.quicConnections
+  /// The application's error code for an orderly close.
+  public var closeCode: UInt64 = 0
+
+  public init(protocols: [String]) { self.protocols = protocols }
+}
+
+extension Limits {
+  /// Handshakes in progress on one endpoint. Further Initial packets are dropped, and their senders repeat them.
+  static let quicHandshakes = 512
+  /// Bytes of packets on their way from the reading loop to another loop. Further packets are dropped.
+  static let quicForwardBytes = 4 << 20
+}
