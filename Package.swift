@@ -126,9 +126,11 @@ let package = Package(
     // Registry: who can do what.
     room("Registry", "Registry/Registry", ["Base", "Digest", "Codec"]),
 
-    // Federation: who owns what, who is there, what relays tell each other. Pure; hosted by the relay.
+    // Federation: who owns what, who is there, what relays tell each other. Pure but for Etcd; hosted by the relay.
     room("Ring", "Federation/Ring", ["Base", "Digest"]),
     room("Metadata", "Federation/Metadata", ["Base", "Digest"]),
+    room(
+      "Etcd", "Federation/Etcd", ["Base", "Codec", "Messages", "Loop", "Http", "Grpc", "Metadata"]),
     room("Link", "Federation/Link", ["Base"]),
     room("Gossip", "Federation/Gossip", ["Base", "Messages", "Registry"]),
     room("Membership", "Federation/Membership", ["Base", "Digest"]),
@@ -153,6 +155,7 @@ let package = Package(
         "Tls", "Quic", "Http3",
         "Http", "Grpc", "Mcp", "P2P", "P2PHost", "Engine", "Slim", "Token", "HttpApi", "Registry",
         "Gossip", "Ring", "Metadata", "Membership", "Link", "LinkMail", "Checks", "Console",
+        "Etcd", "Pipes", "DiskFiles",
       ]),
     program("posthoused", "Node/posthoused", ["Base", "Report", "Settings", "Relay"]),
 
@@ -241,7 +244,7 @@ let package = Package(
         "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "Messages", "Loop",
         "Tls",
         "Http", "Grpc", "Engine", "Slim", "Token", "HttpApi", "Ring", "Membership", "Link",
-        "LinkMail", "Relay", "TestKit",
+        "LinkMail", "Metadata", "Etcd", "Relay", "TestKit",
       ]),
     suite("RegistryTests", ["Base", "Registry"]),
     suite("GossipTests", ["Base", "Codec", "Messages", "Registry", "Gossip", "TestKit"]),

@@ -7,6 +7,7 @@ lint:
   ignore: # published by others, whose names are on the wire
     - Proto/schema/google # protobuf's own types
     - Proto/schema/grpc # gRPC's standard services
+    - Proto/schema/etcdserverpb # etcd
     - Proto/schema/dataplane # SLIM, family A
     - Proto/schema/posthouse/slimb # SLIM, family B
   ignore_only:

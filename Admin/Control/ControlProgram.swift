@@ -89,6 +89,7 @@ public enum ControlProgram {
     NodeList.self, NodeShow.self, NodeJoin.self, NodeDrain.self, NodeForget.self, NodeReplace.self,
     RingShow.self, RingOwner.self, RingPlanShow.self, RingDiff.self, RingStage.self, RingApply.self,
     RingRevert.self, RingHistoryShow.self, GossipRtt.self, ClusterInit.self,
+    MetadataShow.self, MetadataMove.self, MetadataRecover.self,
     TlsInit.self, TlsIssue.self, TlsShow.self,
     AdminToken.self, ErrorsList.self, ErrorsLookup.self, ConfigShow.self, VersionShow.self,
     ContextList.self, ContextAdd.self, ContextUse.self, ContextRemove.self,

@@ -15,6 +15,7 @@ extension NodeSettings {
     /// The directory with the files that `posthouse tls issue` wrote.
     public var certDir: String
     public var profile: Profile
+    public var metadata: MetadataStorage
     /// How long a node without a map and without seeds waits for others that know it, before it founds a cluster.
     public var foundAfter: Interval
     /// Other nodes get copies of this node's slots.
@@ -44,6 +45,7 @@ extension NodeSettings.Cluster {
     zone = s.text("cluster.zone")
     region = s.text("cluster.region")
     weight = Int(s.integer("cluster.weight"))
+    metadata = try NodeSettings.MetadataStorage(s)
     certDir = s.text("cluster.cert_dir")
     profile = NodeSettings.Profile(rawValue: s.text("cluster.profile")) ?? .lan
     copies = s.flag("cluster.copies")

@@ -279,6 +279,17 @@ extension SettingSchema {
       "cluster.cert_dir", .string, "", "Directory with ca.pem, node.pem and node.key of this node.",
       flag: "--cert-dir", placeholder: "DIR"),
     SettingKey(
+      "cluster.metadata", .string, "auto",
+      "auto: from the third node on, the nodes run etcd; embedded: on the founder; etcd://HOST:PORT,...: your etcd."
+    ),
+    SettingKey(
+      "cluster.etcd_program", .string, "etcd",
+      "The etcd that nodes run: a path, or a name on the PATH."),
+    SettingKey(
+      "cluster.etcd_ca", .string, "", "PEM file with the authority of your etcd; empty: no TLS."),
+    SettingKey("cluster.etcd_cert", .string, "", "PEM client certificate for your etcd."),
+    SettingKey("cluster.etcd_key", .string, "", "PEM key of that certificate."),
+    SettingKey(
       "cluster.profile", .choice(["local", "lan", "wan"]), "lan",
       "How fast a silent node is suspected: nodes on one machine, on one site, or far apart."),
     SettingKey(

@@ -2,7 +2,7 @@ internal import Base
 
 /// The store for the facts that a cluster must agree on: small, ordered, key-value, with the semantics that etcd v3 (3.4 and
 /// later: KV, Lease, Watch) has, and no more than those. One implementation hosts a `MetadataEngine` on the node's own disk,
-/// one asks the node that does, one speaks to etcd.
+/// the other speaks to etcd.
 ///
 /// Requests end by one answer, a watch goes on until it is ended by either side. Everything happens on the loop that
 /// owns the store; answers may come before `begin` returns.
@@ -53,6 +53,17 @@ public struct MetadataEntry: Hashable, Sendable {
   public var version: UInt64
   /// The lease it goes with; 0: none.
   public var lease: UInt64
+
+  public init(
+    key: [UInt8], value: [UInt8], created: UInt64, modified: UInt64, version: UInt64, lease: UInt64
+  ) {
+    self.key = key
+    self.value = value
+    self.created = created
+    self.modified = modified
+    self.version = version
+    self.lease = lease
+  }
 }
 
 /// A condition of a transaction. A missing key has the numbers 0, and a value unlike any.

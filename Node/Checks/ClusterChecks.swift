@@ -39,7 +39,7 @@ extension Check {
   }
 
   /// One that left on purpose and owns nothing is not missed; one that was never heard from is.
-  private static func isAway(_ n: AdminClusterNode) -> Bool {
+  static func isAway(_ n: AdminClusterNode) -> Bool {
     switch n.member {
     case "self", "alive": false
     case "left": n.owned > 0
@@ -66,17 +66,6 @@ extension Check {
     (health.members?.nodes ?? []).filter { !$0.held.isEmpty }.map {
       Finding(check: "data", grade: .bad, text: $0.held, advice: $0.advice)
     }
-  }
-
-  static let metadata = clustered("metadata") { nodes, _ in
-    let host = nodes.first(where: \.hostsMetadata)
-    if let host, !isAway(host) {
-      return Finding(check: "metadata", grade: .ok, text: "on \(host.name)")
-    }
-    return Finding(
-      check: "metadata", grade: .bad,
-      text: host.map { "\($0.name), its host, is away" } ?? "no node hosts it",
-      advice: "start its host: joins and changes of the ring wait for it")
   }
 
   static let slots = clustered("slots") { nodes, ring in

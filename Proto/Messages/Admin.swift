@@ -4596,6 +4596,8 @@ public struct AdminListNodesResponse: ProtoMessage {
   public var version: UInt64 = 0
   /// `revision`, field 4.
   public var revision: UInt64 = 0
+  /// `metadata`, field 15. Absent: the node's version has only the embedded store.
+  public var metadata: AdminMetadataStatus?
 
   public static var fullName: String { "posthouse.v1.ListNodesResponse" }
 
@@ -4604,12 +4606,14 @@ public struct AdminListNodesResponse: ProtoMessage {
     nodes: [AdminClusterNode] = [],
     cluster: String = "",
     version: UInt64 = 0,
-    revision: UInt64 = 0
+    revision: UInt64 = 0,
+    metadata: AdminMetadataStatus? = nil
   ) {
     self.nodes = nodes
     self.cluster = cluster
     self.version = version
     self.revision = revision
+    self.metadata = metadata
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -4622,6 +4626,10 @@ public struct AdminListNodesResponse: ProtoMessage {
       case 18: cluster = try r.string()
       case 24: version = try r.uint64()
       case 32: revision = try r.uint64()
+      case 122:
+        var value = metadata ?? AdminMetadataStatus()
+        try r.merge(into: &value)
+        metadata = value
       default: try r.skip(tag)
       }
     }
@@ -4633,6 +4641,7 @@ public struct AdminListNodesResponse: ProtoMessage {
     if !cluster.isEmpty { n &+= 1 &+ WireSize.string(cluster) }
     if version != 0 { n &+= 1 &+ WireSize.uint64(version) }
     if revision != 0 { n &+= 1 &+ WireSize.uint64(revision) }
+    if let value = metadata { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -4652,6 +4661,184 @@ public struct AdminListNodesResponse: ProtoMessage {
     if revision != 0 {
       w.tag(32)
       w.uint64(revision)
+    }
+    if let value = metadata {
+      w.tag(122)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.v1.MetadataStatus`.
+public struct AdminMetadataStatus: ProtoMessage {
+  /// `store`, field 1. Embedded, etcd (run by the nodes) or external.
+  public var store: String = ""
+  /// `mode`, field 2. The asked node's cluster.metadata: auto, embedded or external.
+  public var mode: String = ""
+  /// `trouble`, field 3. Why etcd does not answer, or why the metadata is still embedded.
+  public var trouble: String = ""
+  /// `coordinator`, field 4. The host of the embedded store, or the holder of etcd's lease.
+  public var coordinator: String = ""
+  /// `generation`, field 5. Counts moves and recoveries.
+  public var generation: UInt64 = 0
+  /// `members`, field 6.
+  public var members: [AdminMetadataMember] = []
+
+  public static var fullName: String { "posthouse.v1.MetadataStatus" }
+
+  public init() {}
+  public init(
+    store: String = "",
+    mode: String = "",
+    trouble: String = "",
+    coordinator: String = "",
+    generation: UInt64 = 0,
+    members: [AdminMetadataMember] = []
+  ) {
+    self.store = store
+    self.mode = mode
+    self.trouble = trouble
+    self.coordinator = coordinator
+    self.generation = generation
+    self.members = members
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10: store = try r.string()
+      case 18: mode = try r.string()
+      case 26: trouble = try r.string()
+      case 34: coordinator = try r.string()
+      case 40: generation = try r.uint64()
+      case 50:
+        var value = AdminMetadataMember()
+        try r.merge(into: &value)
+        members.append(value)
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !store.isEmpty { n &+= 1 &+ WireSize.string(store) }
+    if !mode.isEmpty { n &+= 1 &+ WireSize.string(mode) }
+    if !trouble.isEmpty { n &+= 1 &+ WireSize.string(trouble) }
+    if !coordinator.isEmpty { n &+= 1 &+ WireSize.string(coordinator) }
+    if generation != 0 { n &+= 1 &+ WireSize.uint64(generation) }
+    for value in members { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !store.isEmpty {
+      w.tag(10)
+      w.string(store)
+    }
+    if !mode.isEmpty {
+      w.tag(18)
+      w.string(mode)
+    }
+    if !trouble.isEmpty {
+      w.tag(26)
+      w.string(trouble)
+    }
+    if !coordinator.isEmpty {
+      w.tag(34)
+      w.string(coordinator)
+    }
+    if generation != 0 {
+      w.tag(40)
+      w.uint64(generation)
+    }
+    for value in members {
+      w.tag(50)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.v1.MetadataMember`.
+public struct AdminMetadataMember: ProtoMessage {
+  /// `node`, field 1.
+  public var node: String = ""
+  /// `state`, field 2. Leader, follower, learner, away, failing or lost.
+  public var state: String = ""
+
+  public static var fullName: String { "posthouse.v1.MetadataMember" }
+
+  public init() {}
+  public init(
+    node: String = "",
+    state: String = ""
+  ) {
+    self.node = node
+    self.state = state
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10: node = try r.string()
+      case 18: state = try r.string()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !node.isEmpty { n &+= 1 &+ WireSize.string(node) }
+    if !state.isEmpty { n &+= 1 &+ WireSize.string(state) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !node.isEmpty {
+      w.tag(10)
+      w.string(node)
+    }
+    if !state.isEmpty {
+      w.tag(18)
+      w.string(state)
+    }
+  }
+}
+
+/// `posthouse.v1.MoveMetadataRequest`.
+public struct AdminMoveMetadataRequest: ProtoMessage {
+  /// `recover`, field 1. Etcd is lost for good: fill a new one from the nodes' own copies.
+  public var recover: Bool = false
+
+  public static var fullName: String { "posthouse.v1.MoveMetadataRequest" }
+
+  public init() {}
+  public init(
+    recover: Bool = false
+  ) {
+    self.recover = recover
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 8: recover = try r.bool()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if recover { n &+= 1 &+ WireSize.bool(recover) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if recover {
+      w.tag(8)
+      w.bool(recover)
     }
   }
 }
@@ -5842,6 +6029,10 @@ public enum AdminService {
   public static let replaceNode = MethodDescriptor(
     path: "/posthouse.v1.AdminService/ReplaceNode",
     clientStreaming: false, serverStreaming: false)
+  /// `AdminMoveMetadataRequest -> AdminMetadataStatus`.
+  public static let moveMetadata = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/MoveMetadata",
+    clientStreaming: false, serverStreaming: false)
   public static let methods: [MethodDescriptor] = [
     getStatus,
     createTenant,
@@ -5880,5 +6071,6 @@ public enum AdminService {
     initCluster,
     getReports,
     replaceNode,
+    moveMetadata,
   ]
 }

@@ -465,6 +465,8 @@ public struct ClusterState: ProtoMessage {
   /// `founding`, field 6. Drawn when the cluster was founded: tells two of one name apart; 0: not
   /// known.
   public var founding: UInt64 = 0
+  /// `etcd`, field 15. Absent: the metadata is embedded at `host`.
+  public var etcd: ClusterEtcd?
 
   public static var fullName: String { "posthouse.cluster.v1.State" }
 
@@ -475,7 +477,8 @@ public struct ClusterState: ProtoMessage {
     change: [UInt8] = [],
     directory: UInt64 = 0,
     relays: [ClusterRelay] = [],
-    founding: UInt64 = 0
+    founding: UInt64 = 0,
+    etcd: ClusterEtcd? = nil
   ) {
     self.host = host
     self.map = map
@@ -483,6 +486,7 @@ public struct ClusterState: ProtoMessage {
     self.directory = directory
     self.relays = relays
     self.founding = founding
+    self.etcd = etcd
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -497,6 +501,10 @@ public struct ClusterState: ProtoMessage {
         try r.merge(into: &value)
         relays.append(value)
       case 49: founding = try r.fixed64()
+      case 122:
+        var value = etcd ?? ClusterEtcd()
+        try r.merge(into: &value)
+        etcd = value
       default: try r.skip(tag)
       }
     }
@@ -510,6 +518,7 @@ public struct ClusterState: ProtoMessage {
     if directory != 0 { n &+= 1 &+ WireSize.uint64(directory) }
     for value in relays { n &+= 1 &+ WireSize.message(value) }
     if founding != 0 { n &+= 1 &+ WireSize.fixed64(founding) }
+    if let value = etcd { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -537,6 +546,265 @@ public struct ClusterState: ProtoMessage {
     if founding != 0 {
       w.tag(49)
       w.fixed64(founding)
+    }
+    if let value = etcd {
+      w.tag(122)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.Etcd`. The etcd that holds the metadata. Of two records, the one with the
+/// larger (generation, id, revision) is the newer.
+public struct ClusterEtcd: ProtoMessage {
+  /// `generation`, field 1. Counts moves and recoveries.
+  public var generation: UInt64 = 0
+  /// `id`, field 2. Drawn for each of them; part of every key.
+  public var id: UInt64 = 0
+  /// `revision`, field 3. Counts changes of `members`.
+  public var revision: UInt64 = 0
+  /// `founding`, field 4. As in State.
+  public var founding: UInt64 = 0
+  /// `external`, field 5. Named by cluster.metadata; else the nodes run it.
+  public var external: Bool = false
+  /// `members`, field 6.
+  public var members: [ClusterEtcdMember] = []
+
+  public static var fullName: String { "posthouse.cluster.v1.Etcd" }
+
+  public init() {}
+  public init(
+    generation: UInt64 = 0,
+    id: UInt64 = 0,
+    revision: UInt64 = 0,
+    founding: UInt64 = 0,
+    external: Bool = false,
+    members: [ClusterEtcdMember] = []
+  ) {
+    self.generation = generation
+    self.id = id
+    self.revision = revision
+    self.founding = founding
+    self.external = external
+    self.members = members
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 8: generation = try r.uint64()
+      case 17: id = try r.fixed64()
+      case 24: revision = try r.uint64()
+      case 33: founding = try r.fixed64()
+      case 40: external = try r.bool()
+      case 50:
+        var value = ClusterEtcdMember()
+        try r.merge(into: &value)
+        members.append(value)
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if generation != 0 { n &+= 1 &+ WireSize.uint64(generation) }
+    if id != 0 { n &+= 1 &+ WireSize.fixed64(id) }
+    if revision != 0 { n &+= 1 &+ WireSize.uint64(revision) }
+    if founding != 0 { n &+= 1 &+ WireSize.fixed64(founding) }
+    if external { n &+= 1 &+ WireSize.bool(external) }
+    for value in members { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if generation != 0 {
+      w.tag(8)
+      w.uint64(generation)
+    }
+    if id != 0 {
+      w.tag(17)
+      w.fixed64(id)
+    }
+    if revision != 0 {
+      w.tag(24)
+      w.uint64(revision)
+    }
+    if founding != 0 {
+      w.tag(33)
+      w.fixed64(founding)
+    }
+    if external {
+      w.tag(40)
+      w.bool(external)
+    }
+    for value in members {
+      w.tag(50)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.EtcdMember`.
+public struct ClusterEtcdMember: ProtoMessage {
+  /// `node`, field 1.
+  public var node: UInt64 = 0
+  /// `nonce`, field 2. Drawn when the member is added: a replacement on the same node has another.
+  public var nonce: UInt64 = 0
+  /// `votes`, field 3. False: a learner.
+  public var votes: Bool = false
+
+  public static var fullName: String { "posthouse.cluster.v1.EtcdMember" }
+
+  public init() {}
+  public init(
+    node: UInt64 = 0,
+    nonce: UInt64 = 0,
+    votes: Bool = false
+  ) {
+    self.node = node
+    self.nonce = nonce
+    self.votes = votes
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 9: node = try r.fixed64()
+      case 17: nonce = try r.fixed64()
+      case 24: votes = try r.bool()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if node != 0 { n &+= 1 &+ WireSize.fixed64(node) }
+    if nonce != 0 { n &+= 1 &+ WireSize.fixed64(nonce) }
+    if votes { n &+= 1 &+ WireSize.bool(votes) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if node != 0 {
+      w.tag(9)
+      w.fixed64(node)
+    }
+    if nonce != 0 {
+      w.tag(17)
+      w.fixed64(nonce)
+    }
+    if votes {
+      w.tag(24)
+      w.bool(votes)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.EtcdReport`. Request and response of the call Etcd: each side reports its
+/// part in the metadata.
+public struct ClusterEtcdReport: ProtoMessage {
+  /// `etcd`, field 1.
+  public var etcd: ClusterEtcd?
+  /// `mode`, field 2. By cluster.metadata: auto, embedded or external.
+  public var mode: String = ""
+  /// `can_run`, field 3. The node can take a new member.
+  public var canRun: Bool = false
+  /// `health`, field 4.
+  public var health: ClusterEtcdReportHealth = ClusterEtcdReportHealth()
+  /// `map_revision`, field 5.
+  public var mapRevision: UInt64 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.EtcdReport" }
+
+  public init() {}
+  public init(
+    etcd: ClusterEtcd? = nil,
+    mode: String = "",
+    canRun: Bool = false,
+    health: ClusterEtcdReportHealth = ClusterEtcdReportHealth(),
+    mapRevision: UInt64 = 0
+  ) {
+    self.etcd = etcd
+    self.mode = mode
+    self.canRun = canRun
+    self.health = health
+    self.mapRevision = mapRevision
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10:
+        var value = etcd ?? ClusterEtcd()
+        try r.merge(into: &value)
+        etcd = value
+      case 18: mode = try r.string()
+      case 24: canRun = try r.bool()
+      case 32: health = ClusterEtcdReportHealth(rawValue: try r.int32())
+      case 40: mapRevision = try r.uint64()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if let value = etcd { n &+= 1 &+ WireSize.message(value) }
+    if !mode.isEmpty { n &+= 1 &+ WireSize.string(mode) }
+    if canRun { n &+= 1 &+ WireSize.bool(canRun) }
+    if health.rawValue != 0 { n &+= 1 &+ WireSize.int32(health.rawValue) }
+    if mapRevision != 0 { n &+= 1 &+ WireSize.uint64(mapRevision) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if let value = etcd {
+      w.tag(10)
+      w.message(value)
+    }
+    if !mode.isEmpty {
+      w.tag(18)
+      w.string(mode)
+    }
+    if canRun {
+      w.tag(24)
+      w.bool(canRun)
+    }
+    if health.rawValue != 0 {
+      w.tag(32)
+      w.int32(health.rawValue)
+    }
+    if mapRevision != 0 {
+      w.tag(40)
+      w.uint64(mapRevision)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.EtcdReport.Health`.
+public struct ClusterEtcdReportHealth: ProtoEnum {
+  public var rawValue: Int32
+  @inlinable public init(rawValue: Int32) { self.rawValue = rawValue }
+  /// `HEALTH_UNSPECIFIED`. No member here, or the member does not answer or has no leader.
+  @inlinable public static var unspecified: Self { Self(rawValue: 0) }
+  /// `HEALTH_FOLLOWS`.
+  @inlinable public static var follows: Self { Self(rawValue: 1) }
+  /// `HEALTH_LEADS`.
+  @inlinable public static var leads: Self { Self(rawValue: 2) }
+  /// `HEALTH_FAILS`. The member's process cannot start, or keeps exiting.
+  @inlinable public static var fails: Self { Self(rawValue: 3) }
+  /// `HEALTH_LOST`. The member's data is gone.
+  @inlinable public static var lost: Self { Self(rawValue: 4) }
+  public var name: String? {
+    switch rawValue {
+    case 0: "HEALTH_UNSPECIFIED"
+    case 1: "HEALTH_FOLLOWS"
+    case 2: "HEALTH_LEADS"
+    case 3: "HEALTH_FAILS"
+    case 4: "HEALTH_LOST"
+    default: nil
     }
   }
 }

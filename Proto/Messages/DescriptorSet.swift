@@ -599,6 +599,85 @@ public enum DescriptorSet {
         BnByb3RvMw
         """)),
     FileDescriptor(
+      name: "etcdserverpb/rpc.proto",
+      package: "etcdserverpb",
+      services: [],
+      symbols: [
+        "etcdserverpb.ResponseHeader",
+        "etcdserverpb.HeaderResponse",
+        "etcdserverpb.KeyValue",
+        "etcdserverpb.RangeRequest",
+        "etcdserverpb.RangeResponse",
+        "etcdserverpb.PutRequest",
+        "etcdserverpb.DeleteRangeResponse",
+        "etcdserverpb.Compare",
+        "etcdserverpb.Compare.Relation",
+        "etcdserverpb.Compare.Target",
+        "etcdserverpb.RequestOp",
+        "etcdserverpb.ResponseOp",
+        "etcdserverpb.TxnRequest",
+        "etcdserverpb.TxnResponse",
+        "etcdserverpb.CompactionRequest",
+        "etcdserverpb.WatchRequest",
+        "etcdserverpb.WatchCreateRequest",
+        "etcdserverpb.WatchResponse",
+        "etcdserverpb.Event",
+        "etcdserverpb.IdRequest",
+        "etcdserverpb.LeaseGrantRequest",
+        "etcdserverpb.LeaseResponse",
+        "etcdserverpb.Member",
+        "etcdserverpb.MemberAddRequest",
+        "etcdserverpb.MemberListResponse",
+        "etcdserverpb.StatusResponse",
+      ],
+      dependencies: [],
+      bytes: decoded(
+        """
+        ChZldGNkc2VydmVycGIvcnBjLnByb3RvEgxldGNkc2VydmVycGIiSQoOUmVzcG9uc2VIZWFkZXISGwoJbWVtYmVyX2\
+        lkGAIgASgEUghtZW1iZXJJZBIaCghyZXZpc2lvbhgDIAEoBFIIcmV2aXNpb24iRgoOSGVhZGVyUmVzcG9uc2USNAoG\
+        aGVhZGVyGAEgASgLMhwuZXRjZHNlcnZlcnBiLlJlc3BvbnNlSGVhZGVyUgZoZWFkZXIirgEKCEtleVZhbHVlEhAKA2\
+        tleRgBIAEoDFIDa2V5EicKD2NyZWF0ZV9yZXZpc2lvbhgCIAEoBFIOY3JlYXRlUmV2aXNpb24SIQoMbW9kX3Jldmlz\
+        aW9uGAMgASgEUgttb2RSZXZpc2lvbhIYCgd2ZXJzaW9uGAQgASgEUgd2ZXJzaW9uEhQKBXZhbHVlGAUgASgMUgV2YW\
+        x1ZRIUCgVsZWFzZRgGIAEoBFIFbGVhc2UiUwoMUmFuZ2VSZXF1ZXN0EhAKA2tleRgBIAEoDFIDa2V5EhsKCXJhbmdl\
+        X2VuZBgCIAEoDFIIcmFuZ2VFbmQSFAoFbGltaXQYAyABKARSBWxpbWl0IoMBCg1SYW5nZVJlc3BvbnNlEjQKBmhlYW\
+        RlchgBIAEoCzIcLmV0Y2RzZXJ2ZXJwYi5SZXNwb25zZUhlYWRlclIGaGVhZGVyEigKA2t2cxgCIAMoCzIWLmV0Y2Rz\
+        ZXJ2ZXJwYi5LZXlWYWx1ZVIDa3ZzEhIKBG1vcmUYAyABKAhSBG1vcmUiSgoKUHV0UmVxdWVzdBIQCgNrZXkYASABKA\
+        xSA2tleRIUCgV2YWx1ZRgCIAEoDFIFdmFsdWUSFAoFbGVhc2UYAyABKARSBWxlYXNlIi8KE0RlbGV0ZVJhbmdlUmVz\
+        cG9uc2USGAoHZGVsZXRlZBgCIAEoBFIHZGVsZXRlZCKMBAoHQ29tcGFyZRI6CghyZWxhdGlvbhgBIAEoDjIeLmV0Y2\
+        RzZXJ2ZXJwYi5Db21wYXJlLlJlbGF0aW9uUghyZWxhdGlvbhI0CgZ0YXJnZXQYAiABKA4yHC5ldGNkc2VydmVycGIu\
+        Q29tcGFyZS5UYXJnZXRSBnRhcmdldBIQCgNrZXkYAyABKAxSA2tleRIdCgd2ZXJzaW9uGAQgASgESABSB3ZlcnNpb2\
+        6IAQESLAoPY3JlYXRlX3JldmlzaW9uGAUgASgESAFSDmNyZWF0ZVJldmlzaW9uiAEBEiYKDG1vZF9yZXZpc2lvbhgG\
+        IAEoBEgCUgttb2RSZXZpc2lvbogBARIZCgV2YWx1ZRgHIAEoDEgDUgV2YWx1ZYgBASJfCghSZWxhdGlvbhISCg5SRU\
+        xBVElPTl9FUVVBTBAAEhQKEFJFTEFUSU9OX0dSRUFURVIQARIRCg1SRUxBVElPTl9MRVNTEAISFgoSUkVMQVRJT05f\
+        Tk9UX0VRVUFMEAMiUQoGVGFyZ2V0EhIKDlRBUkdFVF9WRVJTSU9OEAASEQoNVEFSR0VUX0NSRUFURRABEg4KClRBUk\
+        dFVF9NT0QQAhIQCgxUQVJHRVRfVkFMVUUQA0IKCghfdmVyc2lvbkISChBfY3JlYXRlX3JldmlzaW9uQg8KDV9tb2Rf\
+        cmV2aXNpb25CCAoGX3ZhbHVlIqgBCglSZXF1ZXN0T3ASMAoFcmFuZ2UYASABKAsyGi5ldGNkc2VydmVycGIuUmFuZ2\
+        VSZXF1ZXN0UgVyYW5nZRIqCgNwdXQYAiABKAsyGC5ldGNkc2VydmVycGIuUHV0UmVxdWVzdFIDcHV0Ej0KDGRlbGV0\
+        ZV9yYW5nZRgDIAEoCzIaLmV0Y2RzZXJ2ZXJwYi5SYW5nZVJlcXVlc3RSC2RlbGV0ZVJhbmdlIoUBCgpSZXNwb25zZU\
+        9wEjEKBXJhbmdlGAEgASgLMhsuZXRjZHNlcnZlcnBiLlJhbmdlUmVzcG9uc2VSBXJhbmdlEkQKDGRlbGV0ZV9yYW5n\
+        ZRgDIAEoCzIhLmV0Y2RzZXJ2ZXJwYi5EZWxldGVSYW5nZVJlc3BvbnNlUgtkZWxldGVSYW5nZSKjAQoKVHhuUmVxdW\
+        VzdBIvCgdjb21wYXJlGAEgAygLMhUuZXRjZHNlcnZlcnBiLkNvbXBhcmVSB2NvbXBhcmUSMQoHc3VjY2VzcxgCIAMo\
+        CzIXLmV0Y2RzZXJ2ZXJwYi5SZXF1ZXN0T3BSB3N1Y2Nlc3MSMQoHZmFpbHVyZRgDIAMoCzIXLmV0Y2RzZXJ2ZXJwYi\
+        5SZXF1ZXN0T3BSB2ZhaWx1cmUimQEKC1R4blJlc3BvbnNlEjQKBmhlYWRlchgBIAEoCzIcLmV0Y2RzZXJ2ZXJwYi5S\
+        ZXNwb25zZUhlYWRlclIGaGVhZGVyEhwKCXN1Y2NlZWRlZBgCIAEoCFIJc3VjY2VlZGVkEjYKCXJlc3BvbnNlcxgDIA\
+        MoCzIYLmV0Y2RzZXJ2ZXJwYi5SZXNwb25zZU9wUglyZXNwb25zZXMiLwoRQ29tcGFjdGlvblJlcXVlc3QSGgoIcmV2\
+        aXNpb24YASABKARSCHJldmlzaW9uIlcKDFdhdGNoUmVxdWVzdBJHCg5jcmVhdGVfcmVxdWVzdBgBIAEoCzIgLmV0Y2\
+        RzZXJ2ZXJwYi5XYXRjaENyZWF0ZVJlcXVlc3RSDWNyZWF0ZVJlcXVlc3QiagoSV2F0Y2hDcmVhdGVSZXF1ZXN0EhAK\
+        A2tleRgBIAEoDFIDa2V5EhsKCXJhbmdlX2VuZBgCIAEoDFIIcmFuZ2VFbmQSJQoOc3RhcnRfcmV2aXNpb24YAyABKA\
+        RSDXN0YXJ0UmV2aXNpb24igwEKDVdhdGNoUmVzcG9uc2USGgoIY2FuY2VsZWQYBCABKAhSCGNhbmNlbGVkEikKEGNv\
+        bXBhY3RfcmV2aXNpb24YBSABKARSD2NvbXBhY3RSZXZpc2lvbhIrCgZldmVudHMYCyADKAsyEy5ldGNkc2VydmVycG\
+        IuRXZlbnRSBmV2ZW50cyJJCgVFdmVudBIYCgdkZWxldGVkGAEgASgIUgdkZWxldGVkEiYKAmt2GAIgASgLMhYuZXRj\
+        ZHNlcnZlcnBiLktleVZhbHVlUgJrdiIbCglJZFJlcXVlc3QSDgoCaWQYASABKARSAmlkIjUKEUxlYXNlR3JhbnRSZX\
+        F1ZXN0EhAKA3R0bBgBIAEoA1IDdHRsEg4KAmlkGAIgASgEUgJpZCJnCg1MZWFzZVJlc3BvbnNlEjQKBmhlYWRlchgB\
+        IAEoCzIcLmV0Y2RzZXJ2ZXJwYi5SZXNwb25zZUhlYWRlclIGaGVhZGVyEg4KAmlkGAIgASgEUgJpZBIQCgN0dGwYAy\
+        ABKANSA3R0bCJUCgZNZW1iZXISDgoCaWQYASABKARSAmlkEhsKCXBlZXJfdXJscxgDIAMoCVIIcGVlclVybHMSHQoK\
+        aXNfbGVhcm5lchgFIAEoCFIJaXNMZWFybmVyIk4KEE1lbWJlckFkZFJlcXVlc3QSGwoJcGVlcl91cmxzGAEgAygJUg\
+        hwZWVyVXJscxIdCgppc19sZWFybmVyGAIgASgIUglpc0xlYXJuZXIiRAoSTWVtYmVyTGlzdFJlc3BvbnNlEi4KB21l\
+        bWJlcnMYAiADKAsyFC5ldGNkc2VydmVycGIuTWVtYmVyUgdtZW1iZXJzIl4KDlN0YXR1c1Jlc3BvbnNlEjQKBmhlYW\
+        RlchgBIAEoCzIcLmV0Y2RzZXJ2ZXJwYi5SZXNwb25zZUhlYWRlclIGaGVhZGVyEhYKBmxlYWRlchgEIAEoBFIGbGVh\
+        ZGVyYgZwcm90bzM
+        """)),
+    FileDescriptor(
       name: "google/protobuf/struct.proto",
       package: "google.protobuf",
       services: [],
@@ -853,6 +932,10 @@ public enum DescriptorSet {
         "posthouse.cluster.v1.SyncRequest",
         "posthouse.cluster.v1.SyncResponse",
         "posthouse.cluster.v1.State",
+        "posthouse.cluster.v1.Etcd",
+        "posthouse.cluster.v1.EtcdMember",
+        "posthouse.cluster.v1.EtcdReport",
+        "posthouse.cluster.v1.EtcdReport.Health",
         "posthouse.cluster.v1.DataDirectory",
         "posthouse.cluster.v1.ProveRequest",
         "posthouse.cluster.v1.ProveResponse",
@@ -901,51 +984,61 @@ public enum DescriptorSet {
         VsYXkSFAoFam9pbnMYAiABKAhSBWpvaW5zEhoKCHJldmlzaW9uGAMgASgEUghyZXZpc2lvbhIcCglkaXJlY3RvcnkY\
         BCABKARSCWRpcmVjdG9yeRIdCgp3aXRoX2xvYWRzGAUgASgIUgl3aXRoTG9hZHMSGgoIZm91bmRpbmcYBiABKAZSCG\
         ZvdW5kaW5nIkEKDFN5bmNSZXNwb25zZRIxCgVzdGF0ZRgBIAEoCzIbLnBvc3Rob3VzZS5jbHVzdGVyLnYxLlN0YXRl\
-        UgVzdGF0ZSK0AQoFU3RhdGUSEgoEaG9zdBgBIAEoBlIEaG9zdBIQCgNtYXAYAiABKAxSA21hcBIWCgZjaGFuZ2UYAy\
+        UgVzdGF0ZSLkAQoFU3RhdGUSEgoEaG9zdBgBIAEoBlIEaG9zdBIQCgNtYXAYAiABKAxSA21hcBIWCgZjaGFuZ2UYAy\
         ABKAxSBmNoYW5nZRIcCglkaXJlY3RvcnkYBCABKARSCWRpcmVjdG9yeRIzCgZyZWxheXMYBSADKAsyGy5wb3N0aG91\
-        c2UuY2x1c3Rlci52MS5SZWxheVIGcmVsYXlzEhoKCGZvdW5kaW5nGAYgASgGUghmb3VuZGluZyK-AQoNRGF0YURpcm\
-        VjdG9yeRIOCgJpZBgBIAEoBlICaWQSFAoFc3RhcnQYAiABKARSBXN0YXJ0EhAKA3J1bhgDIAEoBlIDcnVuEhQKBWZv\
-        dW5kGAQgASgEUgVmb3VuZBIWCgZzeW5jZWQYBSABKARSBnN5bmNlZBIWCgZsb3NzZXMYBiABKARSBmxvc3NlcxIVCg\
-        Zpc19uZXcYByABKAhSBWlzTmV3EhgKB2FkZHJlc3MYCCABKAlSB2FkZHJlc3Mi7wEKDFByb3ZlUmVxdWVzdBIxCgVy\
-        ZWxheRgBIAEoCzIbLnBvc3Rob3VzZS5jbHVzdGVyLnYxLlJlbGF5UgVyZWxheRJBCglkaXJlY3RvcnkYAiABKAsyIy\
-        5wb3N0aG91c2UuY2x1c3Rlci52MS5EYXRhRGlyZWN0b3J5UglkaXJlY3RvcnkSGgoIcmV2aXNpb24YAyABKARSCHJl\
-        dmlzaW9uEhoKCGZvdW5kaW5nGAQgASgGUghmb3VuZGluZxIdCgp3aXRoX3N0YXRlGAUgASgIUgl3aXRoU3RhdGUSEg\
-        oEYXNrcxgGIAEoCFIEYXNrcyLsAgoNUHJvdmVSZXNwb25zZRI_CgVkb3VidBgBIAEoDjIpLnBvc3Rob3VzZS5jbHVz\
-        dGVyLnYxLlByb3ZlUmVzcG9uc2UuRG91YnRSBWRvdWJ0EjkKBWtub3duGAIgASgLMiMucG9zdGhvdXNlLmNsdXN0ZX\
-        IudjEuRGF0YURpcmVjdG9yeVIFa25vd24SMQoFcmVsYXkYAyABKAsyGy5wb3N0aG91c2UuY2x1c3Rlci52MS5SZWxh\
-        eVIFcmVsYXkSGgoIcmV2aXNpb24YBCABKARSCHJldmlzaW9uEjEKBXN0YXRlGAUgASgLMhsucG9zdGhvdXNlLmNsdX\
-        N0ZXIudjEuU3RhdGVSBXN0YXRlIl0KBURvdWJ0EhUKEURPVUJUX1VOU1BFQ0lGSUVEEAASDQoJRE9VQlRfTkVXEAES\
-        DwoLRE9VQlRfT1RIRVIQAhINCglET1VCVF9PTEQQAxIOCgpET1VCVF9DT1BZEAQiQAoLUHVzaFJlcXVlc3QSMQoFc3\
-        RhdGUYASABKAsyGy5wb3N0aG91c2UuY2x1c3Rlci52MS5TdGF0ZVIFc3RhdGUiDgoMUHVzaFJlc3BvbnNlIs4BCgtN\
-        b3ZlUmVxdWVzdBI6CgRzdGVwGAEgASgOMiYucG9zdGhvdXNlLmNsdXN0ZXIudjEuTW92ZVJlcXVlc3QuU3RlcFIEc3\
-        RlcBIzCgV0cmllcxgCIAMoCzIdLnBvc3Rob3VzZS5jbHVzdGVyLnYxLlNsb3RUcnlSBXRyaWVzIk4KBFN0ZXASFAoQ\
-        U1RFUF9VTlNQRUNJRklFRBAAEg8KC1NURVBfRklOSVNIEAESDgoKU1RFUF9SRVRSWRACEg8KC1NURVBfQ0FOQ0VMEA\
-        MiNwoHU2xvdFRyeRISCgRzbG90GAEgASgNUgRzbG90EhgKB2F0dGVtcHQYAiABKARSB2F0dGVtcHQiIAoMTW92ZVJl\
-        c3BvbnNlEhAKA21hcBgBIAEoDFIDbWFwIiUKDVZhY2FudFJlcXVlc3QSFAoFc2xvdHMYASABKAxSBXNsb3RzIiYKDl\
-        ZhY2FudFJlc3BvbnNlEhQKBXNsb3RzGAEgASgMUgVzbG90cyIkCgxOYW1lc1JlcXVlc3QSFAoFc2xvdHMYASABKAxS\
-        BXNsb3RzIkUKDU5hbWVzUmVzcG9uc2USGgoIY2hhbm5lbHMYASADKAlSCGNoYW5uZWxzEhgKB3RlbmFudHMYAiADKA\
-        lSB3RlbmFudHMipwEKC0NvcHlSZXF1ZXN0EhAKA3J1bhgBIAEoBlIDcnVuEhYKBm51bWJlchgCIAEoBFIGbnVtYmVy\
-        EjQKBXN0ZXBzGAMgAygLMh4ucG9zdGhvdXNlLmNsdXN0ZXIudjEuQ29weVN0ZXBSBXN0ZXBzEhYKBnN5bmNlZBgEIA\
-        EoCFIGc3luY2VkEiAKC2luY2FybmF0aW9uGAUgASgEUgtpbmNhcm5hdGlvbiLqAgoIQ29weVN0ZXASNwoEa2luZBgB\
-        IAEoDjIjLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkNvcHlTdGVwLktpbmRSBGtpbmQSEgoEc2xvdBgCIAEoDVIEc2xvdB\
-        IUCgVlcG9jaBgDIAEoBFIFZXBvY2gSEgoEcm93cxgEIAEoDFIEcm93cxIaCghwb3NpdGlvbhgFIAEoBFIIcG9zaXRp\
-        b24iygEKBEtpbmQSFAoQS0lORF9VTlNQRUNJRklFRBAAEg4KCktJTkRfQ0xBSU0QARIOCgpLSU5EX0xFQVZFEAISDA\
-        oIS0lORF9MT0cQAxIRCg1LSU5EX0xPR19BTkVXEAQSDgoKS0lORF9TVEFURRAFEhMKD0tJTkRfU1RBVEVfTU9SRRAG\
-        Eg4KCktJTkRfV0hPTEUQBxIQCgxLSU5EX0NIQU5HRVMQCBIVChFLSU5EX0NIQU5HRVNfT1BFThAJEg0KCUtJTkRfU0\
-        VBTBAKIoABCgxDb3B5UmVzcG9uc2USEAoDcnVuGAEgASgGUgNydW4SPQoIaG9sZGluZ3MYAiADKAsyIS5wb3N0aG91\
-        c2UuY2x1c3Rlci52MS5Db3B5SG9sZGluZ1IIaG9sZGluZ3MSHwoLcGFzc2VkX292ZXIYAyABKAxSCnBhc3NlZE92ZX\
-        IimAIKC0NvcHlIb2xkaW5nEhIKBHNsb3QYASABKA1SBHNsb3QSFAoFbGF0ZXIYAiABKAhSBWxhdGVyEhIKBGxhc3QY\
-        AyABKARSBGxhc3QSEgoEbWFyaxgEIAEoBlIEbWFyaxIUCgVlbXB0eRgFIAEoCFIFZW1wdHkSGQoIb2Zfb3duZXIYBi\
-        ABKAhSB29mT3duZXISFAoFZXBvY2gYByABKARSBWVwb2NoEiAKC2luY2FybmF0aW9uGAkgASgEUgtpbmNhcm5hdGlv\
-        bhIaCghwb3NpdGlvbhgKIAEoBFIIcG9zaXRpb24SGAoHcGFydGlhbBgLIAEoCFIHcGFydGlhbBISCgRiYXNlGAwgAS\
-        gEUgRiYXNlSgQICBAJIiUKDUNvcGllc1JlcXVlc3QSFAoFc2xvdHMYASABKAxSBXNsb3RzIk8KDkNvcGllc1Jlc3Bv\
-        bnNlEj0KCGhvbGRpbmdzGAEgAygLMiEucG9zdGhvdXNlLmNsdXN0ZXIudjEuQ29weUhvbGRpbmdSCGhvbGRpbmdzIi\
-        UKDUNvcGllZFJlcXVlc3QSFAoFc2xvdHMYASABKAxSBXNsb3RzIiYKDkNvcGllZFJlc3BvbnNlEhQKBXNsb3RzGAEg\
-        ASgMUgVzbG90cyJDCg9PcGVyYXRvclJlcXVlc3QSFgoGbWV0aG9kGAEgASgJUgZtZXRob2QSGAoHcmVxdWVzdBgCIA\
-        EoDFIHcmVxdWVzdCJHChBPcGVyYXRvclJlc3BvbnNlEhYKBmFuc3dlchgBIAEoDFIGYW5zd2VyEhsKCW5vdF9vd25l\
-        chgCIAEoCFIIbm90T3duZXIiKQoOUGFja2V0UmVzcG9uc2USFwoHdW5peF9ucxgBIAEoA1IGdW5peE5zIjsKDVZlcm\
-        lmeVJlcXVlc3QSEAoDcnVuGAEgASgEUgNydW4SGAoHcmVxdWVzdBgCIAEoDFIHcmVxdWVzdCI-Cg5WZXJpZnlSZXNw\
-        b25zZRIQCgNydW4YASABKARSA3J1bhIaCghwcm9ncmVzcxgCIAEoDFIIcHJvZ3Jlc3NiBnByb3RvMw
+        c2UuY2x1c3Rlci52MS5SZWxheVIGcmVsYXlzEhoKCGZvdW5kaW5nGAYgASgGUghmb3VuZGluZxIuCgRldGNkGA8gAS\
+        gLMhoucG9zdGhvdXNlLmNsdXN0ZXIudjEuRXRjZFIEZXRjZCLGAQoERXRjZBIeCgpnZW5lcmF0aW9uGAEgASgEUgpn\
+        ZW5lcmF0aW9uEg4KAmlkGAIgASgGUgJpZBIaCghyZXZpc2lvbhgDIAEoBFIIcmV2aXNpb24SGgoIZm91bmRpbmcYBC\
+        ABKAZSCGZvdW5kaW5nEhoKCGV4dGVybmFsGAUgASgIUghleHRlcm5hbBI6CgdtZW1iZXJzGAYgAygLMiAucG9zdGhv\
+        dXNlLmNsdXN0ZXIudjEuRXRjZE1lbWJlclIHbWVtYmVycyJMCgpFdGNkTWVtYmVyEhIKBG5vZGUYASABKAZSBG5vZG\
+        USFAoFbm9uY2UYAiABKAZSBW5vbmNlEhQKBXZvdGVzGAMgASgIUgV2b3RlcyK4AgoKRXRjZFJlcG9ydBIuCgRldGNk\
+        GAEgASgLMhoucG9zdGhvdXNlLmNsdXN0ZXIudjEuRXRjZFIEZXRjZBISCgRtb2RlGAIgASgJUgRtb2RlEhcKB2Nhbl\
+        9ydW4YAyABKAhSBmNhblJ1bhI_CgZoZWFsdGgYBCABKA4yJy5wb3N0aG91c2UuY2x1c3Rlci52MS5FdGNkUmVwb3J0\
+        LkhlYWx0aFIGaGVhbHRoEiEKDG1hcF9yZXZpc2lvbhgFIAEoBFILbWFwUmV2aXNpb24iaQoGSGVhbHRoEhYKEkhFQU\
+        xUSF9VTlNQRUNJRklFRBAAEhIKDkhFQUxUSF9GT0xMT1dTEAESEAoMSEVBTFRIX0xFQURTEAISEAoMSEVBTFRIX0ZB\
+        SUxTEAMSDwoLSEVBTFRIX0xPU1QQBCK-AQoNRGF0YURpcmVjdG9yeRIOCgJpZBgBIAEoBlICaWQSFAoFc3RhcnQYAi\
+        ABKARSBXN0YXJ0EhAKA3J1bhgDIAEoBlIDcnVuEhQKBWZvdW5kGAQgASgEUgVmb3VuZBIWCgZzeW5jZWQYBSABKARS\
+        BnN5bmNlZBIWCgZsb3NzZXMYBiABKARSBmxvc3NlcxIVCgZpc19uZXcYByABKAhSBWlzTmV3EhgKB2FkZHJlc3MYCC\
+        ABKAlSB2FkZHJlc3Mi7wEKDFByb3ZlUmVxdWVzdBIxCgVyZWxheRgBIAEoCzIbLnBvc3Rob3VzZS5jbHVzdGVyLnYx\
+        LlJlbGF5UgVyZWxheRJBCglkaXJlY3RvcnkYAiABKAsyIy5wb3N0aG91c2UuY2x1c3Rlci52MS5EYXRhRGlyZWN0b3\
+        J5UglkaXJlY3RvcnkSGgoIcmV2aXNpb24YAyABKARSCHJldmlzaW9uEhoKCGZvdW5kaW5nGAQgASgGUghmb3VuZGlu\
+        ZxIdCgp3aXRoX3N0YXRlGAUgASgIUgl3aXRoU3RhdGUSEgoEYXNrcxgGIAEoCFIEYXNrcyLsAgoNUHJvdmVSZXNwb2\
+        5zZRI_CgVkb3VidBgBIAEoDjIpLnBvc3Rob3VzZS5jbHVzdGVyLnYxLlByb3ZlUmVzcG9uc2UuRG91YnRSBWRvdWJ0\
+        EjkKBWtub3duGAIgASgLMiMucG9zdGhvdXNlLmNsdXN0ZXIudjEuRGF0YURpcmVjdG9yeVIFa25vd24SMQoFcmVsYX\
+        kYAyABKAsyGy5wb3N0aG91c2UuY2x1c3Rlci52MS5SZWxheVIFcmVsYXkSGgoIcmV2aXNpb24YBCABKARSCHJldmlz\
+        aW9uEjEKBXN0YXRlGAUgASgLMhsucG9zdGhvdXNlLmNsdXN0ZXIudjEuU3RhdGVSBXN0YXRlIl0KBURvdWJ0EhUKEU\
+        RPVUJUX1VOU1BFQ0lGSUVEEAASDQoJRE9VQlRfTkVXEAESDwoLRE9VQlRfT1RIRVIQAhINCglET1VCVF9PTEQQAxIO\
+        CgpET1VCVF9DT1BZEAQiQAoLUHVzaFJlcXVlc3QSMQoFc3RhdGUYASABKAsyGy5wb3N0aG91c2UuY2x1c3Rlci52MS\
+        5TdGF0ZVIFc3RhdGUiDgoMUHVzaFJlc3BvbnNlIs4BCgtNb3ZlUmVxdWVzdBI6CgRzdGVwGAEgASgOMiYucG9zdGhv\
+        dXNlLmNsdXN0ZXIudjEuTW92ZVJlcXVlc3QuU3RlcFIEc3RlcBIzCgV0cmllcxgCIAMoCzIdLnBvc3Rob3VzZS5jbH\
+        VzdGVyLnYxLlNsb3RUcnlSBXRyaWVzIk4KBFN0ZXASFAoQU1RFUF9VTlNQRUNJRklFRBAAEg8KC1NURVBfRklOSVNI\
+        EAESDgoKU1RFUF9SRVRSWRACEg8KC1NURVBfQ0FOQ0VMEAMiNwoHU2xvdFRyeRISCgRzbG90GAEgASgNUgRzbG90Eh\
+        gKB2F0dGVtcHQYAiABKARSB2F0dGVtcHQiIAoMTW92ZVJlc3BvbnNlEhAKA21hcBgBIAEoDFIDbWFwIiUKDVZhY2Fu\
+        dFJlcXVlc3QSFAoFc2xvdHMYASABKAxSBXNsb3RzIiYKDlZhY2FudFJlc3BvbnNlEhQKBXNsb3RzGAEgASgMUgVzbG\
+        90cyIkCgxOYW1lc1JlcXVlc3QSFAoFc2xvdHMYASABKAxSBXNsb3RzIkUKDU5hbWVzUmVzcG9uc2USGgoIY2hhbm5l\
+        bHMYASADKAlSCGNoYW5uZWxzEhgKB3RlbmFudHMYAiADKAlSB3RlbmFudHMipwEKC0NvcHlSZXF1ZXN0EhAKA3J1bh\
+        gBIAEoBlIDcnVuEhYKBm51bWJlchgCIAEoBFIGbnVtYmVyEjQKBXN0ZXBzGAMgAygLMh4ucG9zdGhvdXNlLmNsdXN0\
+        ZXIudjEuQ29weVN0ZXBSBXN0ZXBzEhYKBnN5bmNlZBgEIAEoCFIGc3luY2VkEiAKC2luY2FybmF0aW9uGAUgASgEUg\
+        tpbmNhcm5hdGlvbiLqAgoIQ29weVN0ZXASNwoEa2luZBgBIAEoDjIjLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkNvcHlT\
+        dGVwLktpbmRSBGtpbmQSEgoEc2xvdBgCIAEoDVIEc2xvdBIUCgVlcG9jaBgDIAEoBFIFZXBvY2gSEgoEcm93cxgEIA\
+        EoDFIEcm93cxIaCghwb3NpdGlvbhgFIAEoBFIIcG9zaXRpb24iygEKBEtpbmQSFAoQS0lORF9VTlNQRUNJRklFRBAA\
+        Eg4KCktJTkRfQ0xBSU0QARIOCgpLSU5EX0xFQVZFEAISDAoIS0lORF9MT0cQAxIRCg1LSU5EX0xPR19BTkVXEAQSDg\
+        oKS0lORF9TVEFURRAFEhMKD0tJTkRfU1RBVEVfTU9SRRAGEg4KCktJTkRfV0hPTEUQBxIQCgxLSU5EX0NIQU5HRVMQ\
+        CBIVChFLSU5EX0NIQU5HRVNfT1BFThAJEg0KCUtJTkRfU0VBTBAKIoABCgxDb3B5UmVzcG9uc2USEAoDcnVuGAEgAS\
+        gGUgNydW4SPQoIaG9sZGluZ3MYAiADKAsyIS5wb3N0aG91c2UuY2x1c3Rlci52MS5Db3B5SG9sZGluZ1IIaG9sZGlu\
+        Z3MSHwoLcGFzc2VkX292ZXIYAyABKAxSCnBhc3NlZE92ZXIimAIKC0NvcHlIb2xkaW5nEhIKBHNsb3QYASABKA1SBH\
+        Nsb3QSFAoFbGF0ZXIYAiABKAhSBWxhdGVyEhIKBGxhc3QYAyABKARSBGxhc3QSEgoEbWFyaxgEIAEoBlIEbWFyaxIU\
+        CgVlbXB0eRgFIAEoCFIFZW1wdHkSGQoIb2Zfb3duZXIYBiABKAhSB29mT3duZXISFAoFZXBvY2gYByABKARSBWVwb2\
+        NoEiAKC2luY2FybmF0aW9uGAkgASgEUgtpbmNhcm5hdGlvbhIaCghwb3NpdGlvbhgKIAEoBFIIcG9zaXRpb24SGAoH\
+        cGFydGlhbBgLIAEoCFIHcGFydGlhbBISCgRiYXNlGAwgASgEUgRiYXNlSgQICBAJIiUKDUNvcGllc1JlcXVlc3QSFA\
+        oFc2xvdHMYASABKAxSBXNsb3RzIk8KDkNvcGllc1Jlc3BvbnNlEj0KCGhvbGRpbmdzGAEgAygLMiEucG9zdGhvdXNl\
+        LmNsdXN0ZXIudjEuQ29weUhvbGRpbmdSCGhvbGRpbmdzIiUKDUNvcGllZFJlcXVlc3QSFAoFc2xvdHMYASABKAxSBX\
+        Nsb3RzIiYKDkNvcGllZFJlc3BvbnNlEhQKBXNsb3RzGAEgASgMUgVzbG90cyJDCg9PcGVyYXRvclJlcXVlc3QSFgoG\
+        bWV0aG9kGAEgASgJUgZtZXRob2QSGAoHcmVxdWVzdBgCIAEoDFIHcmVxdWVzdCJHChBPcGVyYXRvclJlc3BvbnNlEh\
+        YKBmFuc3dlchgBIAEoDFIGYW5zd2VyEhsKCW5vdF9vd25lchgCIAEoCFIIbm90T3duZXIiKQoOUGFja2V0UmVzcG9u\
+        c2USFwoHdW5peF9ucxgBIAEoA1IGdW5peE5zIjsKDVZlcmlmeVJlcXVlc3QSEAoDcnVuGAEgASgEUgNydW4SGAoHcm\
+        VxdWVzdBgCIAEoDFIHcmVxdWVzdCI-Cg5WZXJpZnlSZXNwb25zZRIQCgNydW4YASABKARSA3J1bhIaCghwcm9ncmVz\
+        cxgCIAEoDFIIcHJvZ3Jlc3NiBnByb3RvMw
         """)),
     FileDescriptor(
       name: "posthouse/slimb/v1/data_plane.proto",
@@ -1178,6 +1271,9 @@ public enum DescriptorSet {
         "posthouse.v1.ClusterNode",
         "posthouse.v1.ListNodesRequest",
         "posthouse.v1.ListNodesResponse",
+        "posthouse.v1.MetadataStatus",
+        "posthouse.v1.MetadataMember",
+        "posthouse.v1.MoveMetadataRequest",
         "posthouse.v1.ForgetNodeRequest",
         "posthouse.v1.InitClusterRequest",
         "posthouse.v1.InitClusterResponse",
@@ -1230,6 +1326,7 @@ public enum DescriptorSet {
         "posthouse.v1.AdminService.InitCluster",
         "posthouse.v1.AdminService.GetReports",
         "posthouse.v1.AdminService.ReplaceNode",
+        "posthouse.v1.AdminService.MoveMetadata",
       ],
       dependencies: [],
       bytes: decoded(
@@ -1378,87 +1475,94 @@ public enum DescriptorSet {
         gIUglmb3Jnb3R0ZW4SGgoIZHJhaW5pbmcYFiABKAhSCGRyYWluaW5nEhIKBGhlbGQYFyABKAlSBGhlbGQSFgoGYWR2\
         aWNlGBggASgJUgZhZHZpY2USIwoNY29waWVzX3dhbnRlZBgZIAEoDVIMY29waWVzV2FudGVkEiEKDGNvcGllc193aG\
         9sZRgaIAEoDVILY29waWVzV2hvbGUSLgoTY29waWVzX2JlaGluZF9ieXRlcxgbIAEoBFIRY29waWVzQmVoaW5kQnl0\
-        ZXMiEgoQTGlzdE5vZGVzUmVxdWVzdCKUAQoRTGlzdE5vZGVzUmVzcG9uc2USLwoFbm9kZXMYASADKAsyGS5wb3N0aG\
+        ZXMiEgoQTGlzdE5vZGVzUmVxdWVzdCLOAQoRTGlzdE5vZGVzUmVzcG9uc2USLwoFbm9kZXMYASADKAsyGS5wb3N0aG\
         91c2UudjEuQ2x1c3Rlck5vZGVSBW5vZGVzEhgKB2NsdXN0ZXIYAiABKAlSB2NsdXN0ZXISGAoHdmVyc2lvbhgDIAEo\
-        BFIHdmVyc2lvbhIaCghyZXZpc2lvbhgEIAEoBFIIcmV2aXNpb24iWgoRRm9yZ2V0Tm9kZVJlcXVlc3QSEgoEbm9kZR\
-        gBIAEoCVIEbm9kZRIdCgphbGxvd19sb3NzGAIgASgIUglhbGxvd0xvc3MSEgoEdW5kbxgDIAEoCFIEdW5kbyIUChJJ\
-        bml0Q2x1c3RlclJlcXVlc3QiSQoTSW5pdENsdXN0ZXJSZXNwb25zZRIYCgdjbHVzdGVyGAEgASgJUgdjbHVzdGVyEh\
-        gKB3ZlcnNpb24YAiABKARSB3ZlcnNpb24iTAoRR2V0UmVwb3J0c1JlcXVlc3QSEgoEaGVyZRgBIAEoCFIEaGVyZRIj\
-        Cg13aXRoX2FjdGl2aXR5GAIgASgIUgx3aXRoQWN0aXZpdHkifQoSR2V0UmVwb3J0c1Jlc3BvbnNlEjIKB3JlcG9ydH\
-        MYASADKAsyGC5wb3N0aG91c2UudjEuTm9kZVJlcG9ydFIHcmVwb3J0cxIzCgdtaXNzaW5nGAIgAygLMhkucG9zdGhv\
-        dXNlLnYxLk1pc3NpbmdOb2RlUgdtaXNzaW5nIr4DCgpOb2RlUmVwb3J0EhIKBG5hbWUYASABKAlSBG5hbWUSFwoHbm\
-        9kZV9pZBgCIAEoCVIGbm9kZUlkEjAKBnN0YXR1cxgDIAEoCzIYLnBvc3Rob3VzZS52MS5Ob2RlU3RhdHVzUgZzdGF0\
-        dXMSGQoIcmVsYXlfaWQYBCABKAlSB3JlbGF5SWQSMQoIdHJvdWJsZXMYBSADKAsyFS5wb3N0aG91c2UudjEuVHJvdW\
-        JsZVIIdHJvdWJsZXMSLgoFcGVlcnMYBiADKAsyGC5wb3N0aG91c2UudjEuUGVlclJlcG9ydFIFcGVlcnMSQwoMY2Vy\
-        dGlmaWNhdGVzGAcgAygLMh8ucG9zdGhvdXNlLnYxLkNlcnRpZmljYXRlUmVwb3J0UgxjZXJ0aWZpY2F0ZXMSLQoTbG\
-        FzdF9iYWNrdXBfdW5peF9ucxgIIAEoA1IQbGFzdEJhY2t1cFVuaXhOcxIrChJkYXRhX3NpbmNlX3VuaXhfbnMYCSAB\
-        KANSD2RhdGFTaW5jZVVuaXhOcxIyCghhY3Rpdml0eRgKIAEoCzIWLnBvc3Rob3VzZS52MS5BY3Rpdml0eVIIYWN0aX\
-        ZpdHki_wIKCEFjdGl2aXR5EhsKCXdpbmRvd19ucxgBIAEoA1IId2luZG93TnMSLgoTbWVzc2FnZXNfcGVyX3NlY29u\
-        ZBgCIAEoAVIRbWVzc2FnZXNQZXJTZWNvbmQSKAoQYnl0ZXNfcGVyX3NlY29uZBgDIAEoAVIOYnl0ZXNQZXJTZWNvbm\
-        QSNQoIY2hhbm5lbHMYBCADKAsyGS5wb3N0aG91c2UudjEuQ2hhbm5lbFJhdGVSCGNoYW5uZWxzEjsKDHNsb3dfcmVh\
-        ZGVycxgFIAMoCzIYLnBvc3Rob3VzZS52MS5TbG93UmVhZGVyUgtzbG93UmVhZGVycxIqChFzbG93X3JlYWRlcl9jb3\
-        VudBgGIAEoBFIPc2xvd1JlYWRlckNvdW50Ei4KB3RlbmFudHMYByADKAsyFC5wb3N0aG91c2UudjEuVGVuYW50Ugd0\
-        ZW5hbnRzEiwKBmdvc3NpcBgIIAEoCzIULnBvc3Rob3VzZS52MS5Hb3NzaXBSBmdvc3NpcCK1AQoLQ2hhbm5lbFJhdG\
-        USEgoEbmFtZRgBIAEoCVIEbmFtZRIWCgZ0ZW5hbnQYAiABKAlSBnRlbmFudBIuChNtZXNzYWdlc19wZXJfc2Vjb25k\
-        GAMgASgBUhFtZXNzYWdlc1BlclNlY29uZBIoChBieXRlc19wZXJfc2Vjb25kGAQgASgBUg5ieXRlc1BlclNlY29uZB\
-        IgCgtzdWJzY3JpYmVycxgFIAEoBFILc3Vic2NyaWJlcnMidQoKU2xvd1JlYWRlchIYCgdjaGFubmVsGAEgASgJUgdj\
-        aGFubmVsEhYKBnJlYWRlchgCIAEoCVIGcmVhZGVyEhYKBmJlaGluZBgDIAEoBFIGYmVoaW5kEh0KCnN0YWxsZWRfbn\
-        MYBCABKANSCXN0YWxsZWROcyJjCgdUcm91YmxlEhQKBWNoZWNrGAEgASgJUgVjaGVjaxIYCgd3YXJuaW5nGAIgASgI\
-        Ugd3YXJuaW5nEhQKBWZvdW5kGAMgASgJUgVmb3VuZBISCgRjdXJlGAQgASgJUgRjdXJlIvoBCgpQZWVyUmVwb3J0Eh\
-        cKB25vZGVfaWQYASABKAlSBm5vZGVJZBISCgRuYW1lGAIgASgJUgRuYW1lEhYKBmxpbmtlZBgDIAEoCFIGbGlua2Vk\
-        EhkKCHNpbmNlX25zGAQgASgDUgdzaW5jZU5zEiQKDmNsb2NrX2FoZWFkX25zGAUgASgDUgxjbG9ja0FoZWFkTnMSJA\
-        oOY2xvY2tfZXJyb3JfbnMYBiABKANSDGNsb2NrRXJyb3JOcxIiCg1ydHRfbWVkaWFuX25zGAcgASgDUgtydHRNZWRp\
-        YW5OcxIcCgljb25nZXN0ZWQYCCABKAhSCWNvbmdlc3RlZCKBAQoRQ2VydGlmaWNhdGVSZXBvcnQSEAoDdXNlGAEgAS\
-        gJUgN1c2USEgoEcGF0aBgCIAEoCVIEcGF0aBIgCgxlbmRzX3VuaXhfbnMYAyABKANSCmVuZHNVbml4TnMSJAoOYmVn\
-        aW5zX3VuaXhfbnMYBCABKANSDGJlZ2luc1VuaXhOcyJHChJSZXBsYWNlTm9kZVJlcXVlc3QSEgoEbm9kZRgBIAEoCV\
-        IEbm9kZRIdCgphbGxvd19sb3NzGAIgASgIUglhbGxvd0xvc3Mi7QEKE1JlcGxhY2VOb2RlUmVzcG9uc2USEgoEbm9k\
-        ZRgBIAEoCVIEbm9kZRISCgRkb25lGAIgASgIUgRkb25lEhQKBXNsb3RzGAMgASgNUgVzbG90cxISCgRoZWxkGAQgAS\
-        gJUgRoZWxkEhgKB2FkZHJlc3MYBSABKAlSB2FkZHJlc3MSGgoIY2hhbm5lbHMYBiADKAlSCGNoYW5uZWxzEhgKB3Rl\
-        bmFudHMYByADKAlSB3RlbmFudHMSFgoGc2lsZW50GAggAygJUgZzaWxlbnQSHAoJaW5oZXJpdGVkGAkgASgNUglpbm\
-        hlcml0ZWQy7hYKDEFkbWluU2VydmljZRJFCglHZXRTdGF0dXMSHi5wb3N0aG91c2UudjEuR2V0U3RhdHVzUmVxdWVz\
-        dBoYLnBvc3Rob3VzZS52MS5Ob2RlU3RhdHVzElUKDENyZWF0ZVRlbmFudBIhLnBvc3Rob3VzZS52MS5DcmVhdGVUZW\
-        5hbnRSZXF1ZXN0GiIucG9zdGhvdXNlLnYxLkNyZWF0ZVRlbmFudFJlc3BvbnNlElIKC0xpc3RUZW5hbnRzEiAucG9z\
-        dGhvdXNlLnYxLkxpc3RUZW5hbnRzUmVxdWVzdBohLnBvc3Rob3VzZS52MS5MaXN0VGVuYW50c1Jlc3BvbnNlEj4KCU\
-        dldFRlbmFudBIbLnBvc3Rob3VzZS52MS5UZW5hbnRSZXF1ZXN0GhQucG9zdGhvdXNlLnYxLlRlbmFudBJCCg1TdXNw\
-        ZW5kVGVuYW50EhsucG9zdGhvdXNlLnYxLlRlbmFudFJlcXVlc3QaFC5wb3N0aG91c2UudjEuVGVuYW50EkEKDFJlc3\
-        VtZVRlbmFudBIbLnBvc3Rob3VzZS52MS5UZW5hbnRSZXF1ZXN0GhQucG9zdGhvdXNlLnYxLlRlbmFudBJBCgxEZWxl\
-        dGVUZW5hbnQSGy5wb3N0aG91c2UudjEuVGVuYW50UmVxdWVzdBoULnBvc3Rob3VzZS52MS5UZW5hbnQSPwoIU2V0UX\
-        VvdGESHS5wb3N0aG91c2UudjEuU2V0UXVvdGFSZXF1ZXN0GhQucG9zdGhvdXNlLnYxLlRlbmFudBJMCglDcmVhdGVL\
-        ZXkSHi5wb3N0aG91c2UudjEuQ3JlYXRlS2V5UmVxdWVzdBofLnBvc3Rob3VzZS52MS5DcmVhdGVLZXlSZXNwb25zZR\
-        JHCghMaXN0S2V5cxIbLnBvc3Rob3VzZS52MS5UZW5hbnRSZXF1ZXN0Gh4ucG9zdGhvdXNlLnYxLkxpc3RLZXlzUmVz\
-        cG9uc2USPgoJUmV2b2tlS2V5Eh4ucG9zdGhvdXNlLnYxLlJldm9rZUtleVJlcXVlc3QaES5wb3N0aG91c2UudjEuS2\
-        V5ElUKDExpc3RDaGFubmVscxIhLnBvc3Rob3VzZS52MS5MaXN0Q2hhbm5lbHNSZXF1ZXN0GiIucG9zdGhvdXNlLnYx\
-        Lkxpc3RDaGFubmVsc1Jlc3BvbnNlEkEKCkdldENoYW5uZWwSHC5wb3N0aG91c2UudjEuQ2hhbm5lbFJlcXVlc3QaFS\
-        5wb3N0aG91c2UudjEuQ2hhbm5lbBJVCgxHcmFudENoYW5uZWwSIS5wb3N0aG91c2UudjEuR3JhbnRDaGFubmVsUmVx\
-        dWVzdBoiLnBvc3Rob3VzZS52MS5HcmFudENoYW5uZWxSZXNwb25zZRJUCgtSZXZva2VHcmFudBIhLnBvc3Rob3VzZS\
-        52MS5HcmFudENoYW5uZWxSZXF1ZXN0GiIucG9zdGhvdXNlLnYxLkdyYW50Q2hhbm5lbFJlc3BvbnNlElgKDURlbGV0\
-        ZUNoYW5uZWwSIi5wb3N0aG91c2UudjEuRGVsZXRlQ2hhbm5lbFJlcXVlc3QaIy5wb3N0aG91c2UudjEuRGVsZXRlQ2\
-        hhbm5lbFJlc3BvbnNlElUKDlZlcmlmeUNoYW5uZWxzEiMucG9zdGhvdXNlLnYxLlZlcmlmeUNoYW5uZWxzUmVxdWVz\
-        dBocLnBvc3Rob3VzZS52MS5WZXJpZnlQcm9ncmVzczABElEKDENyZWF0ZUJhY2t1cBIhLnBvc3Rob3VzZS52MS5Dcm\
-        VhdGVCYWNrdXBSZXF1ZXN0GhwucG9zdGhvdXNlLnYxLkJhY2t1cFByb2dyZXNzMAESYQoQQ3JlYXRlQWRtaW5Ub2tl\
-        bhIlLnBvc3Rob3VzZS52MS5DcmVhdGVBZG1pblRva2VuUmVxdWVzdBomLnBvc3Rob3VzZS52MS5DcmVhdGVBZG1pbl\
-        Rva2VuUmVzcG9uc2USYQoQUm90YXRlU2lnbmluZ0tleRIlLnBvc3Rob3VzZS52MS5Sb3RhdGVTaWduaW5nS2V5UmVx\
-        dWVzdBomLnBvc3Rob3VzZS52MS5Sb3RhdGVTaWduaW5nS2V5UmVzcG9uc2USTAoJRHJhaW5Ob2RlEh4ucG9zdGhvdX\
-        NlLnYxLkRyYWluTm9kZVJlcXVlc3QaHy5wb3N0aG91c2UudjEuRHJhaW5Ob2RlUmVzcG9uc2USZAoRTGlzdFJlZ2lz\
-        dHJhdGlvbnMSJi5wb3N0aG91c2UudjEuTGlzdFJlZ2lzdHJhdGlvbnNSZXF1ZXN0GicucG9zdGhvdXNlLnYxLkxpc3\
-        RSZWdpc3RyYXRpb25zUmVzcG9uc2USUwoPR2V0UmVnaXN0cmF0aW9uEiQucG9zdGhvdXNlLnYxLkdldFJlZ2lzdHJh\
-        dGlvblJlcXVlc3QaGi5wb3N0aG91c2UudjEuUmVnaXN0cmF0aW9uEl4KDkRpc2NvdmVyQWdlbnRzEiMucG9zdGhvdX\
-        NlLnYxLkRpc2NvdmVyQWdlbnRzUmVxdWVzdBonLnBvc3Rob3VzZS52MS5MaXN0UmVnaXN0cmF0aW9uc1Jlc3BvbnNl\
-        ElIKC1B1cmdlT3JpZ2luEiAucG9zdGhvdXNlLnYxLlB1cmdlT3JpZ2luUmVxdWVzdBohLnBvc3Rob3VzZS52MS5QdX\
-        JnZU9yaWdpblJlc3BvbnNlEkEKCUdldEdvc3NpcBIeLnBvc3Rob3VzZS52MS5HZXRHb3NzaXBSZXF1ZXN0GhQucG9z\
-        dGhvdXNlLnYxLkdvc3NpcBJPCgpTeW5jR29zc2lwEh8ucG9zdGhvdXNlLnYxLlN5bmNHb3NzaXBSZXF1ZXN0GiAucG\
-        9zdGhvdXNlLnYxLlN5bmNHb3NzaXBSZXNwb25zZRI7CgdHZXRSaW5nEhwucG9zdGhvdXNlLnYxLkdldFJpbmdSZXF1\
-        ZXN0GhIucG9zdGhvdXNlLnYxLlJpbmcSQQoIUGxhblJpbmcSHS5wb3N0aG91c2UudjEuUGxhblJpbmdSZXF1ZXN0Gh\
-        YucG9zdGhvdXNlLnYxLlJpbmdQbGFuEkMKCVN0YWdlUmluZxIeLnBvc3Rob3VzZS52MS5TdGFnZVJpbmdSZXF1ZXN0\
-        GhYucG9zdGhvdXNlLnYxLlJpbmdQbGFuEkMKCUFwcGx5UmluZxIeLnBvc3Rob3VzZS52MS5BcHBseVJpbmdSZXF1ZX\
-        N0GhYucG9zdGhvdXNlLnYxLlJpbmdQbGFuElAKDkdldFJpbmdIaXN0b3J5EiMucG9zdGhvdXNlLnYxLkdldFJpbmdI\
-        aXN0b3J5UmVxdWVzdBoZLnBvc3Rob3VzZS52MS5SaW5nSGlzdG9yeRJMCglMaXN0Tm9kZXMSHi5wb3N0aG91c2Uudj\
-        EuTGlzdE5vZGVzUmVxdWVzdBofLnBvc3Rob3VzZS52MS5MaXN0Tm9kZXNSZXNwb25zZRJFCgpGb3JnZXROb2RlEh8u\
-        cG9zdGhvdXNlLnYxLkZvcmdldE5vZGVSZXF1ZXN0GhYucG9zdGhvdXNlLnYxLlJpbmdQbGFuElIKC0luaXRDbHVzdG\
-        VyEiAucG9zdGhvdXNlLnYxLkluaXRDbHVzdGVyUmVxdWVzdBohLnBvc3Rob3VzZS52MS5Jbml0Q2x1c3RlclJlc3Bv\
-        bnNlEk8KCkdldFJlcG9ydHMSHy5wb3N0aG91c2UudjEuR2V0UmVwb3J0c1JlcXVlc3QaIC5wb3N0aG91c2UudjEuR2\
-        V0UmVwb3J0c1Jlc3BvbnNlElIKC1JlcGxhY2VOb2RlEiAucG9zdGhvdXNlLnYxLlJlcGxhY2VOb2RlUmVxdWVzdBoh\
-        LnBvc3Rob3VzZS52MS5SZXBsYWNlTm9kZVJlc3BvbnNlYgZwcm90bzM
+        BFIHdmVyc2lvbhIaCghyZXZpc2lvbhgEIAEoBFIIcmV2aXNpb24SOAoIbWV0YWRhdGEYDyABKAsyHC5wb3N0aG91c2\
+        UudjEuTWV0YWRhdGFTdGF0dXNSCG1ldGFkYXRhIs4BCg5NZXRhZGF0YVN0YXR1cxIUCgVzdG9yZRgBIAEoCVIFc3Rv\
+        cmUSEgoEbW9kZRgCIAEoCVIEbW9kZRIYCgd0cm91YmxlGAMgASgJUgd0cm91YmxlEiAKC2Nvb3JkaW5hdG9yGAQgAS\
+        gJUgtjb29yZGluYXRvchIeCgpnZW5lcmF0aW9uGAUgASgEUgpnZW5lcmF0aW9uEjYKB21lbWJlcnMYBiADKAsyHC5w\
+        b3N0aG91c2UudjEuTWV0YWRhdGFNZW1iZXJSB21lbWJlcnMiOgoOTWV0YWRhdGFNZW1iZXISEgoEbm9kZRgBIAEoCV\
+        IEbm9kZRIUCgVzdGF0ZRgCIAEoCVIFc3RhdGUiLwoTTW92ZU1ldGFkYXRhUmVxdWVzdBIYCgdyZWNvdmVyGAEgASgI\
+        UgdyZWNvdmVyIloKEUZvcmdldE5vZGVSZXF1ZXN0EhIKBG5vZGUYASABKAlSBG5vZGUSHQoKYWxsb3dfbG9zcxgCIA\
+        EoCFIJYWxsb3dMb3NzEhIKBHVuZG8YAyABKAhSBHVuZG8iFAoSSW5pdENsdXN0ZXJSZXF1ZXN0IkkKE0luaXRDbHVz\
+        dGVyUmVzcG9uc2USGAoHY2x1c3RlchgBIAEoCVIHY2x1c3RlchIYCgd2ZXJzaW9uGAIgASgEUgd2ZXJzaW9uIkwKEU\
+        dldFJlcG9ydHNSZXF1ZXN0EhIKBGhlcmUYASABKAhSBGhlcmUSIwoNd2l0aF9hY3Rpdml0eRgCIAEoCFIMd2l0aEFj\
+        dGl2aXR5In0KEkdldFJlcG9ydHNSZXNwb25zZRIyCgdyZXBvcnRzGAEgAygLMhgucG9zdGhvdXNlLnYxLk5vZGVSZX\
+        BvcnRSB3JlcG9ydHMSMwoHbWlzc2luZxgCIAMoCzIZLnBvc3Rob3VzZS52MS5NaXNzaW5nTm9kZVIHbWlzc2luZyK-\
+        AwoKTm9kZVJlcG9ydBISCgRuYW1lGAEgASgJUgRuYW1lEhcKB25vZGVfaWQYAiABKAlSBm5vZGVJZBIwCgZzdGF0dX\
+        MYAyABKAsyGC5wb3N0aG91c2UudjEuTm9kZVN0YXR1c1IGc3RhdHVzEhkKCHJlbGF5X2lkGAQgASgJUgdyZWxheUlk\
+        EjEKCHRyb3VibGVzGAUgAygLMhUucG9zdGhvdXNlLnYxLlRyb3VibGVSCHRyb3VibGVzEi4KBXBlZXJzGAYgAygLMh\
+        gucG9zdGhvdXNlLnYxLlBlZXJSZXBvcnRSBXBlZXJzEkMKDGNlcnRpZmljYXRlcxgHIAMoCzIfLnBvc3Rob3VzZS52\
+        MS5DZXJ0aWZpY2F0ZVJlcG9ydFIMY2VydGlmaWNhdGVzEi0KE2xhc3RfYmFja3VwX3VuaXhfbnMYCCABKANSEGxhc3\
+        RCYWNrdXBVbml4TnMSKwoSZGF0YV9zaW5jZV91bml4X25zGAkgASgDUg9kYXRhU2luY2VVbml4TnMSMgoIYWN0aXZp\
+        dHkYCiABKAsyFi5wb3N0aG91c2UudjEuQWN0aXZpdHlSCGFjdGl2aXR5Iv8CCghBY3Rpdml0eRIbCgl3aW5kb3dfbn\
+        MYASABKANSCHdpbmRvd05zEi4KE21lc3NhZ2VzX3Blcl9zZWNvbmQYAiABKAFSEW1lc3NhZ2VzUGVyU2Vjb25kEigK\
+        EGJ5dGVzX3Blcl9zZWNvbmQYAyABKAFSDmJ5dGVzUGVyU2Vjb25kEjUKCGNoYW5uZWxzGAQgAygLMhkucG9zdGhvdX\
+        NlLnYxLkNoYW5uZWxSYXRlUghjaGFubmVscxI7CgxzbG93X3JlYWRlcnMYBSADKAsyGC5wb3N0aG91c2UudjEuU2xv\
+        d1JlYWRlclILc2xvd1JlYWRlcnMSKgoRc2xvd19yZWFkZXJfY291bnQYBiABKARSD3Nsb3dSZWFkZXJDb3VudBIuCg\
+        d0ZW5hbnRzGAcgAygLMhQucG9zdGhvdXNlLnYxLlRlbmFudFIHdGVuYW50cxIsCgZnb3NzaXAYCCABKAsyFC5wb3N0\
+        aG91c2UudjEuR29zc2lwUgZnb3NzaXAitQEKC0NoYW5uZWxSYXRlEhIKBG5hbWUYASABKAlSBG5hbWUSFgoGdGVuYW\
+        50GAIgASgJUgZ0ZW5hbnQSLgoTbWVzc2FnZXNfcGVyX3NlY29uZBgDIAEoAVIRbWVzc2FnZXNQZXJTZWNvbmQSKAoQ\
+        Ynl0ZXNfcGVyX3NlY29uZBgEIAEoAVIOYnl0ZXNQZXJTZWNvbmQSIAoLc3Vic2NyaWJlcnMYBSABKARSC3N1YnNjcm\
+        liZXJzInUKClNsb3dSZWFkZXISGAoHY2hhbm5lbBgBIAEoCVIHY2hhbm5lbBIWCgZyZWFkZXIYAiABKAlSBnJlYWRl\
+        chIWCgZiZWhpbmQYAyABKARSBmJlaGluZBIdCgpzdGFsbGVkX25zGAQgASgDUglzdGFsbGVkTnMiYwoHVHJvdWJsZR\
+        IUCgVjaGVjaxgBIAEoCVIFY2hlY2sSGAoHd2FybmluZxgCIAEoCFIHd2FybmluZxIUCgVmb3VuZBgDIAEoCVIFZm91\
+        bmQSEgoEY3VyZRgEIAEoCVIEY3VyZSL6AQoKUGVlclJlcG9ydBIXCgdub2RlX2lkGAEgASgJUgZub2RlSWQSEgoEbm\
+        FtZRgCIAEoCVIEbmFtZRIWCgZsaW5rZWQYAyABKAhSBmxpbmtlZBIZCghzaW5jZV9ucxgEIAEoA1IHc2luY2VOcxIk\
+        Cg5jbG9ja19haGVhZF9ucxgFIAEoA1IMY2xvY2tBaGVhZE5zEiQKDmNsb2NrX2Vycm9yX25zGAYgASgDUgxjbG9ja0\
+        Vycm9yTnMSIgoNcnR0X21lZGlhbl9ucxgHIAEoA1ILcnR0TWVkaWFuTnMSHAoJY29uZ2VzdGVkGAggASgIUgljb25n\
+        ZXN0ZWQigQEKEUNlcnRpZmljYXRlUmVwb3J0EhAKA3VzZRgBIAEoCVIDdXNlEhIKBHBhdGgYAiABKAlSBHBhdGgSIA\
+        oMZW5kc191bml4X25zGAMgASgDUgplbmRzVW5peE5zEiQKDmJlZ2luc191bml4X25zGAQgASgDUgxiZWdpbnNVbml4\
+        TnMiRwoSUmVwbGFjZU5vZGVSZXF1ZXN0EhIKBG5vZGUYASABKAlSBG5vZGUSHQoKYWxsb3dfbG9zcxgCIAEoCFIJYW\
+        xsb3dMb3NzIu0BChNSZXBsYWNlTm9kZVJlc3BvbnNlEhIKBG5vZGUYASABKAlSBG5vZGUSEgoEZG9uZRgCIAEoCFIE\
+        ZG9uZRIUCgVzbG90cxgDIAEoDVIFc2xvdHMSEgoEaGVsZBgEIAEoCVIEaGVsZBIYCgdhZGRyZXNzGAUgASgJUgdhZG\
+        RyZXNzEhoKCGNoYW5uZWxzGAYgAygJUghjaGFubmVscxIYCgd0ZW5hbnRzGAcgAygJUgd0ZW5hbnRzEhYKBnNpbGVu\
+        dBgIIAMoCVIGc2lsZW50EhwKCWluaGVyaXRlZBgJIAEoDVIJaW5oZXJpdGVkMr8XCgxBZG1pblNlcnZpY2USRQoJR2\
+        V0U3RhdHVzEh4ucG9zdGhvdXNlLnYxLkdldFN0YXR1c1JlcXVlc3QaGC5wb3N0aG91c2UudjEuTm9kZVN0YXR1cxJV\
+        CgxDcmVhdGVUZW5hbnQSIS5wb3N0aG91c2UudjEuQ3JlYXRlVGVuYW50UmVxdWVzdBoiLnBvc3Rob3VzZS52MS5Dcm\
+        VhdGVUZW5hbnRSZXNwb25zZRJSCgtMaXN0VGVuYW50cxIgLnBvc3Rob3VzZS52MS5MaXN0VGVuYW50c1JlcXVlc3Qa\
+        IS5wb3N0aG91c2UudjEuTGlzdFRlbmFudHNSZXNwb25zZRI-CglHZXRUZW5hbnQSGy5wb3N0aG91c2UudjEuVGVuYW\
+        50UmVxdWVzdBoULnBvc3Rob3VzZS52MS5UZW5hbnQSQgoNU3VzcGVuZFRlbmFudBIbLnBvc3Rob3VzZS52MS5UZW5h\
+        bnRSZXF1ZXN0GhQucG9zdGhvdXNlLnYxLlRlbmFudBJBCgxSZXN1bWVUZW5hbnQSGy5wb3N0aG91c2UudjEuVGVuYW\
+        50UmVxdWVzdBoULnBvc3Rob3VzZS52MS5UZW5hbnQSQQoMRGVsZXRlVGVuYW50EhsucG9zdGhvdXNlLnYxLlRlbmFu\
+        dFJlcXVlc3QaFC5wb3N0aG91c2UudjEuVGVuYW50Ej8KCFNldFF1b3RhEh0ucG9zdGhvdXNlLnYxLlNldFF1b3RhUm\
+        VxdWVzdBoULnBvc3Rob3VzZS52MS5UZW5hbnQSTAoJQ3JlYXRlS2V5Eh4ucG9zdGhvdXNlLnYxLkNyZWF0ZUtleVJl\
+        cXVlc3QaHy5wb3N0aG91c2UudjEuQ3JlYXRlS2V5UmVzcG9uc2USRwoITGlzdEtleXMSGy5wb3N0aG91c2UudjEuVG\
+        VuYW50UmVxdWVzdBoeLnBvc3Rob3VzZS52MS5MaXN0S2V5c1Jlc3BvbnNlEj4KCVJldm9rZUtleRIeLnBvc3Rob3Vz\
+        ZS52MS5SZXZva2VLZXlSZXF1ZXN0GhEucG9zdGhvdXNlLnYxLktleRJVCgxMaXN0Q2hhbm5lbHMSIS5wb3N0aG91c2\
+        UudjEuTGlzdENoYW5uZWxzUmVxdWVzdBoiLnBvc3Rob3VzZS52MS5MaXN0Q2hhbm5lbHNSZXNwb25zZRJBCgpHZXRD\
+        aGFubmVsEhwucG9zdGhvdXNlLnYxLkNoYW5uZWxSZXF1ZXN0GhUucG9zdGhvdXNlLnYxLkNoYW5uZWwSVQoMR3Jhbn\
+        RDaGFubmVsEiEucG9zdGhvdXNlLnYxLkdyYW50Q2hhbm5lbFJlcXVlc3QaIi5wb3N0aG91c2UudjEuR3JhbnRDaGFu\
+        bmVsUmVzcG9uc2USVAoLUmV2b2tlR3JhbnQSIS5wb3N0aG91c2UudjEuR3JhbnRDaGFubmVsUmVxdWVzdBoiLnBvc3\
+        Rob3VzZS52MS5HcmFudENoYW5uZWxSZXNwb25zZRJYCg1EZWxldGVDaGFubmVsEiIucG9zdGhvdXNlLnYxLkRlbGV0\
+        ZUNoYW5uZWxSZXF1ZXN0GiMucG9zdGhvdXNlLnYxLkRlbGV0ZUNoYW5uZWxSZXNwb25zZRJVCg5WZXJpZnlDaGFubm\
+        VscxIjLnBvc3Rob3VzZS52MS5WZXJpZnlDaGFubmVsc1JlcXVlc3QaHC5wb3N0aG91c2UudjEuVmVyaWZ5UHJvZ3Jl\
+        c3MwARJRCgxDcmVhdGVCYWNrdXASIS5wb3N0aG91c2UudjEuQ3JlYXRlQmFja3VwUmVxdWVzdBocLnBvc3Rob3VzZS\
+        52MS5CYWNrdXBQcm9ncmVzczABEmEKEENyZWF0ZUFkbWluVG9rZW4SJS5wb3N0aG91c2UudjEuQ3JlYXRlQWRtaW5U\
+        b2tlblJlcXVlc3QaJi5wb3N0aG91c2UudjEuQ3JlYXRlQWRtaW5Ub2tlblJlc3BvbnNlEmEKEFJvdGF0ZVNpZ25pbm\
+        dLZXkSJS5wb3N0aG91c2UudjEuUm90YXRlU2lnbmluZ0tleVJlcXVlc3QaJi5wb3N0aG91c2UudjEuUm90YXRlU2ln\
+        bmluZ0tleVJlc3BvbnNlEkwKCURyYWluTm9kZRIeLnBvc3Rob3VzZS52MS5EcmFpbk5vZGVSZXF1ZXN0Gh8ucG9zdG\
+        hvdXNlLnYxLkRyYWluTm9kZVJlc3BvbnNlEmQKEUxpc3RSZWdpc3RyYXRpb25zEiYucG9zdGhvdXNlLnYxLkxpc3RS\
+        ZWdpc3RyYXRpb25zUmVxdWVzdBonLnBvc3Rob3VzZS52MS5MaXN0UmVnaXN0cmF0aW9uc1Jlc3BvbnNlElMKD0dldF\
+        JlZ2lzdHJhdGlvbhIkLnBvc3Rob3VzZS52MS5HZXRSZWdpc3RyYXRpb25SZXF1ZXN0GhoucG9zdGhvdXNlLnYxLlJl\
+        Z2lzdHJhdGlvbhJeCg5EaXNjb3ZlckFnZW50cxIjLnBvc3Rob3VzZS52MS5EaXNjb3ZlckFnZW50c1JlcXVlc3QaJy\
+        5wb3N0aG91c2UudjEuTGlzdFJlZ2lzdHJhdGlvbnNSZXNwb25zZRJSCgtQdXJnZU9yaWdpbhIgLnBvc3Rob3VzZS52\
+        MS5QdXJnZU9yaWdpblJlcXVlc3QaIS5wb3N0aG91c2UudjEuUHVyZ2VPcmlnaW5SZXNwb25zZRJBCglHZXRHb3NzaX\
+        ASHi5wb3N0aG91c2UudjEuR2V0R29zc2lwUmVxdWVzdBoULnBvc3Rob3VzZS52MS5Hb3NzaXASTwoKU3luY0dvc3Np\
+        cBIfLnBvc3Rob3VzZS52MS5TeW5jR29zc2lwUmVxdWVzdBogLnBvc3Rob3VzZS52MS5TeW5jR29zc2lwUmVzcG9uc2\
+        USOwoHR2V0UmluZxIcLnBvc3Rob3VzZS52MS5HZXRSaW5nUmVxdWVzdBoSLnBvc3Rob3VzZS52MS5SaW5nEkEKCFBs\
+        YW5SaW5nEh0ucG9zdGhvdXNlLnYxLlBsYW5SaW5nUmVxdWVzdBoWLnBvc3Rob3VzZS52MS5SaW5nUGxhbhJDCglTdG\
+        FnZVJpbmcSHi5wb3N0aG91c2UudjEuU3RhZ2VSaW5nUmVxdWVzdBoWLnBvc3Rob3VzZS52MS5SaW5nUGxhbhJDCglB\
+        cHBseVJpbmcSHi5wb3N0aG91c2UudjEuQXBwbHlSaW5nUmVxdWVzdBoWLnBvc3Rob3VzZS52MS5SaW5nUGxhbhJQCg\
+        5HZXRSaW5nSGlzdG9yeRIjLnBvc3Rob3VzZS52MS5HZXRSaW5nSGlzdG9yeVJlcXVlc3QaGS5wb3N0aG91c2UudjEu\
+        UmluZ0hpc3RvcnkSTAoJTGlzdE5vZGVzEh4ucG9zdGhvdXNlLnYxLkxpc3ROb2Rlc1JlcXVlc3QaHy5wb3N0aG91c2\
+        UudjEuTGlzdE5vZGVzUmVzcG9uc2USRQoKRm9yZ2V0Tm9kZRIfLnBvc3Rob3VzZS52MS5Gb3JnZXROb2RlUmVxdWVz\
+        dBoWLnBvc3Rob3VzZS52MS5SaW5nUGxhbhJSCgtJbml0Q2x1c3RlchIgLnBvc3Rob3VzZS52MS5Jbml0Q2x1c3Rlcl\
+        JlcXVlc3QaIS5wb3N0aG91c2UudjEuSW5pdENsdXN0ZXJSZXNwb25zZRJPCgpHZXRSZXBvcnRzEh8ucG9zdGhvdXNl\
+        LnYxLkdldFJlcG9ydHNSZXF1ZXN0GiAucG9zdGhvdXNlLnYxLkdldFJlcG9ydHNSZXNwb25zZRJSCgtSZXBsYWNlTm\
+        9kZRIgLnBvc3Rob3VzZS52MS5SZXBsYWNlTm9kZVJlcXVlc3QaIS5wb3N0aG91c2UudjEuUmVwbGFjZU5vZGVSZXNw\
+        b25zZRJPCgxNb3ZlTWV0YWRhdGESIS5wb3N0aG91c2UudjEuTW92ZU1ldGFkYXRhUmVxdWVzdBocLnBvc3Rob3VzZS\
+        52MS5NZXRhZGF0YVN0YXR1c2IGcHJvdG8z
         """)),
     FileDescriptor(
       name: "posthouse/v1/channel.proto",
@@ -1579,7 +1683,10 @@ public enum DescriptorSet {
     AdminListTenantsRequest.self,
     AdminListTenantsResponse.self,
     AdminLoss.self,
+    AdminMetadataMember.self,
+    AdminMetadataStatus.self,
     AdminMissingNode.self,
+    AdminMoveMetadataRequest.self,
     AdminNodeReport.self,
     AdminNodeStatus.self,
     AdminPeerReport.self,
@@ -1699,6 +1806,9 @@ public enum DescriptorSet {
     ClusterCopyResponse.self,
     ClusterCopyStep.self,
     ClusterDataDirectory.self,
+    ClusterEtcd.self,
+    ClusterEtcdMember.self,
+    ClusterEtcdReport.self,
     ClusterLoad.self,
     ClusterMoveRequest.self,
     ClusterMoveResponse.self,
@@ -1720,6 +1830,30 @@ public enum DescriptorSet {
     ClusterVacantResponse.self,
     ClusterVerifyRequest.self,
     ClusterVerifyResponse.self,
+    EtcdCompactionRequest.self,
+    EtcdCompare.self,
+    EtcdDeleteRangeResponse.self,
+    EtcdEvent.self,
+    EtcdHeaderResponse.self,
+    EtcdIdRequest.self,
+    EtcdKeyValue.self,
+    EtcdLeaseGrantRequest.self,
+    EtcdLeaseResponse.self,
+    EtcdMember.self,
+    EtcdMemberAddRequest.self,
+    EtcdMemberListResponse.self,
+    EtcdPutRequest.self,
+    EtcdRangeRequest.self,
+    EtcdRangeResponse.self,
+    EtcdRequestOp.self,
+    EtcdResponseHeader.self,
+    EtcdResponseOp.self,
+    EtcdStatusResponse.self,
+    EtcdTxnRequest.self,
+    EtcdTxnResponse.self,
+    EtcdWatchCreateRequest.self,
+    EtcdWatchRequest.self,
+    EtcdWatchResponse.self,
     GetGroupInfoRequest.self,
     GetGroupInfoResponse.self,
     GetWelcomeRequest.self,

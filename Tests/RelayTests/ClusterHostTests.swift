@@ -55,7 +55,8 @@ final class TestCluster: @unchecked Sendable {
       "--data", "\(folder.path)/n\(number)", "--node-name", "n\(number)", "--grpc", "127.0.0.1:0",
       "--http", "127.0.0.1:0", "--registry", "off", "--cluster", cluster, "--cert-dir",
       "\(folder.path)/certs-n\(number)", "--zone", "z\(number)", "--set", "loops=2", "--set",
-      "cluster.profile=local", "--set", "cluster.found_after=0s",
+      "cluster.profile=local", "--set", "cluster.found_after=0s", "--set",
+      "cluster.metadata=embedded",
     ]
     if !seeds.isEmpty { words += ["--seeds", seeds.joined(separator: ",")] }
     guard

@@ -44,7 +44,7 @@ private final class TokenCluster: @unchecked Sendable {
     var words = [
       "--data", "\(folder.path)/n\(number)", "--node-name", "n\(number)", "--grpc", "127.0.0.1:0",
       "--http", "127.0.0.1:0", "--registry", "off", "--cluster", "127.0.0.1:0",
-      "--set", "cluster.found_after=0s", "--cert-dir",
+      "--set", "cluster.found_after=0s", "--set", "cluster.metadata=embedded", "--cert-dir",
       certs, "--zone", "z\(number)", "--set", "loops=2", "--set", "cluster.profile=local",
     ]
     if !seeds.isEmpty { words += ["--seeds", seeds.joined(separator: ",")] }

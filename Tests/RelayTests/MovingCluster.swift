@@ -57,7 +57,8 @@ final class MovingCluster: @unchecked Sendable {
       "--data", data(place), "--node-name", "n\(place + 1)", "--grpc",
       "127.0.0.1:0", "--http", "127.0.0.1:0", "--registry", "off", "--auth", "open", "--cluster",
       address, "--cert-dir", try certificates(place), "--zone", "z\(place + 1)", "--set",
-      "loops=2", "--set", "cluster.profile=local", "--set", "cluster.found_after=0s",
+      "loops=2", "--set", "cluster.profile=local", "--set", "cluster.found_after=0s", "--set",
+      "cluster.metadata=embedded",
     ]
     words += more
     if !seeds.isEmpty { words += ["--seeds", seeds.joined(separator: ",")] }

@@ -21,7 +21,7 @@ from typing import Any
 
 from cluster_token import EVERYONE, Member, Places
 from kit.node import ROOT, Node, Report, _die_with_parent, arguments, base64_text, poll
-from test_cluster import Cluster, agree
+from test_cluster import EMBEDDED, Cluster, agree
 
 VERSION = "0.5.2"
 CHANNEL = "acme/team/directory"
@@ -272,7 +272,7 @@ def killed(r: Report, c: Cluster, nodes: list[Member], key: str, home: str, roun
 
 def cluster(r: Report, a: Any, rounds: int) -> None:  # noqa: ANN401 (options)
     home = tempfile.mkdtemp(prefix="ph-cluster-")
-    c = Cluster(a, 3, home)
+    c = Cluster(a, 3, home, "required", *EMBEDDED)
     try:
         if not r.check("three nodes serve", c.ready.wait(90) and poll(20, lambda: agree(c, EVERYONE)), c.lines):
             return

@@ -21,7 +21,7 @@ import threading
 
 from kit.node import ROOT, Report, _die_with_parent, arguments, poll
 from kit.slim_pair import slim_python
-from test_cluster import Cluster, token
+from test_cluster import EMBEDDED, Cluster, token
 
 EXAMPLES = ROOT / "examples"
 ANYCAST = str(pathlib.Path(sys.executable).parent / "agentanycast")
@@ -267,7 +267,7 @@ def main() -> int:
         return report.absent(f"{a.bin}/agentanycastd is not built")
     chosen = a.parts.split(",") if a.parts else list(PARTS)
     home = tempfile.mkdtemp(prefix="aac-", dir="/tmp")  # short: a socket's path has 107 bytes
-    cluster = Cluster(a, 3, f"{home}/c", "required", "--set", "p2p.listen=127.0.0.1:0")
+    cluster = Cluster(a, 3, f"{home}/c", "required", *EMBEDDED, "--set", "p2p.listen=127.0.0.1:0")
     try:
         if not report.check("three relays serve", cluster.ready.wait(60)):
             return report.finish()

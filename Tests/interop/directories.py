@@ -65,6 +65,7 @@ class Member:
         """True when the node is up; False when it ended."""
         line = [f"{self.programs}/posthoused", "--data", str(self.data), "--auth", "open", "--registry", "off"]
         line += ["--grpc", f"127.0.0.1:{self.grpc}", "--http", f"127.0.0.1:{self.http}"]
+        line += ["--set", "cluster.metadata=embedded"]
         line += ["--cluster", f"127.0.0.1:{self.cluster}", "--cert-dir", f"{self.home}/certs-{self.name[:2]}"]
         line += ["--set", "cluster.profile=local", "--set", "disk.min_free=64MiB", "--set", "loops=1"]
         line += ["--seeds", ",".join(self.seeds)] if self.seeds else []

@@ -16,7 +16,7 @@ import time
 import urllib.request
 
 from kit.node import Report, _die_with_parent, arguments
-from test_cluster import Cluster
+from test_cluster import EMBEDDED, Cluster
 
 NODES = ["n1", "n2", "n3"]
 
@@ -105,7 +105,7 @@ def main() -> int:
     agents = a.agents or (20 if a.counts == "ci" else 50)
     rounds = a.rounds or (3 if a.counts == "ci" else 200)
     home = tempfile.mkdtemp(prefix="posthouse-race-")
-    cluster = Cluster(a, 3, home)
+    cluster = Cluster(a, 3, home, "required", *EMBEDDED)
     try:
         if report.check("three nodes serve", cluster.ready.wait(90), cluster.lines):
             tokens = tenant(cluster)

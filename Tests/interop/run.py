@@ -89,6 +89,10 @@ TESTS = [
     ("registry-api", ["relay_api.py"], (60, 60), "the registry over HTTP: pages of agents, skills, figures"),
     ("cluster", ["test_cluster.py"], (300, 300), "three nodes: one map, kill and start of each, joins, refusals"),
     ("cluster-cut", ["cluster_cut.py"], (180, 180), "check tells of two nodes that only a third reaches (root)"),
+    ("etcd", ["etcd.py"], (240, 1200), "the nodes' own etcd: nodes killed, members stopped, and agents see no error"),
+    ("etcd-members", ["etcd_members.py"], (900, 900), "members over takeover, lost disks, backups, a lost majority"),
+    ("etcd-moves", ["etcd_moves.py"], (900, 900), "the metadata moves: by command, over kill -9, to an etcd with TLS"),
+    ("etcd-leader", ["etcd_leader.py"], (240, 900), "the ring changes when etcd's leader is killed, paused, cut (root)"),
     ("restored", ["restored.py"], (60, 60), "backups put back, alone and in a cluster: new numbers, no key comes back"),
     ("directories", ["directories.py"], (180, 180), "nodes on empty, old, copied and other nodes' directories"),
     ("manual-cluster", ["manual_cluster.py"], (180, 180), "the manual's commands for lost disks, machines, addresses"),
@@ -107,7 +111,8 @@ TESTS = [
 WAITING: set[str] = set()
 
 # Only with --counts proof, or when --only names them.
-PROOF = {"slim-versions", "cluster-cut", "p2p-peers", "p2p-relay", "upgrade"}
+PROOF = {"slim-versions", "cluster-cut", "p2p-peers", "p2p-relay", "upgrade", "etcd-members", "etcd-moves",
+         "etcd-leader"}
 
 # They measure rates or delays, or bind the ports of the documents, or are about the milliseconds in which an app has no
 # connection (what 3.3.8 publishes then is lost in the app): nothing runs beside them.

@@ -13,7 +13,7 @@ import tempfile
 
 from kit.node import ROOT, Report, arguments
 from slim_auth import certificates
-from test_cluster import Cluster
+from test_cluster import EMBEDDED, Cluster
 
 CHANNEL = "myorg/team/general"
 PAUSE = "# Send and receive"
@@ -78,7 +78,7 @@ def main() -> int:
     report = Report("the Skytale page's quickstart on posthouse")
     with tempfile.TemporaryDirectory(prefix="doc-") as home:
         authority, certificate, key = certificates(home)
-        cluster = Cluster(a, 3, home, "required", "--tls", certificate, key)
+        cluster = Cluster(a, 3, home, "required", *EMBEDDED, "--tls", certificate, key)
         try:
             assert cluster.ready.wait(90), cluster.lines
             made = cluster.posthouse("n1", "tenant", "create", "myorg", "-o", "json")

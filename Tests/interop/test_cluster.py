@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Three real nodes by ops/dev/cluster: they agree on a map, outlive kill -9 of each in turn (the host of the metadata
+"""Three real nodes by ops/dev/cluster: they agree on a map, outlive kill -9 of each in turn (the founder
 too), a fourth joins, an unknown certificate does not get in, `down` leaves nothing behind. Operators' commands see the
 whole cluster, whichever node they ask; `check` says what is wrong with any node."""
 
@@ -19,6 +19,8 @@ import uuid
 from kit.node import ROOT, Publisher, Report, _die_with_parent, arguments, poll
 
 CLUSTER = ROOT / "ops/dev/cluster"
+# For tests that are not about the metadata, or are about its embedded store: no etcd is started.
+EMBEDDED = ("--set", "cluster.metadata=embedded")
 LINE = re.compile(r"^NODE (n\d+) grpc=(\S+) http=(\S+) registry=(\S+) admin=(\S+)$")
 
 
@@ -278,7 +280,7 @@ def main() -> int:
         r.check("check looks at links, clocks, relay ids and certificates of all, and all is well", found,
                 [checks(c, n) for n in everyone] if not found else "")
 
-        # Each in turn, the host of the metadata (n1) too.
+        # Each in turn, the founder (n1) too.
         for name in ("n2", "n3", "n1"):
             others = [n for n in everyone if n != name]
             before = c.nodes[name]
@@ -289,11 +291,10 @@ def main() -> int:
             if name == "n2":
                 with_one_away(r, c, name, channels)
             if name == "n1":
-                down = c.posthouse("n2", "ring", "plan")
-                r.check("the ring cannot be changed without the host of the metadata, and that is said",
-                        down.returncode == 5 and "metadata" in down.stderr, down.stderr)
+                down = c.posthouse("n2", "ring", "history")
+                r.check("the metadata answers without the founder", down.returncode == 0, down.stderr)
                 again = c.run("kill", "n3"), c.run("start", "n3")
-                r.check("a node starts without the host of the metadata",
+                r.check("a node starts while etcd has no majority",
                         all(done.returncode == 0 for done in again), again[1].stderr)
             started = c.run("start", name, programs=ahead(c) if name == "n2" else "")
             r.check(f"start {name}: the same addresses", started.returncode == 0

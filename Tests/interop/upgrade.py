@@ -14,7 +14,7 @@ import tempfile
 from copies import NODES, whole
 from kit.node import ROOT, Publisher, Report, arguments, poll
 from majority import Producer, faults, go_on
-from test_cluster import Cluster, channel_of
+from test_cluster import Cluster, channel_of, checks
 
 RELEASE = "56d3926"
 
@@ -45,7 +45,12 @@ def upgrade(r: Report, c: Cluster, new: str) -> None:
         c.run("kill", node, "--term")
         started = c.run("start", node, programs=new)
         r.check(f"all channels go on after the upgrade of {node}", started.returncode == 0 and go_on(producers))
-    c.a.bin = new
+        c.a.bin = new
+        if node == "n1":
+            refused = c.posthouse("n1", "metadata", "move")
+            r.check("the metadata stays while a node is old", refused.returncode == 5 and "n3" in refused.stderr)
+    r.check("one command moves the metadata to etcd", c.json("n2", "metadata", "move") and go_on(producers))
+    r.check("which gets three members", poll(60, lambda: checks(c, "n1")["metadata"]["result"] == "ok", 0.5))
     r.check("every slot has its copies, without a command", poll(120, lambda: whole(c), 0.5))
     c.run("kill", "n3")
     forgotten = c.json("n1", "node", "forget", "n3", "--allow-loss", "--yes")

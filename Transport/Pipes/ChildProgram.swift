@@ -35,8 +35,13 @@ public final class ChildProgram: Sendable {
   private let gone = Signal()
 
   /// Starts `command`: a program, looked for on the PATH, and its arguments. `longest`: bytes of a line; a longer one ends the
-  /// program.
-  public init(_ command: [String], longest: Int, _ events: Events) throws(Fault) {
+  /// program. `diesAtOnce`: the kernel sends SIGKILL instead of SIGTERM when the starting thread ends.
+  public init(
+    _ command: [String], longest: Int, diesAtOnce: Bool = false, _ events: Events
+  ) throws(Fault) {
+    let isThere = command.first.flatMap(Self.path) != nil
+    // A missing program is started alone, which reports the reason.
+    let command = isThere ? Self.ending(by: diesAtOnce ? "KILL" : "TERM") + command : command
     // One at a time: a pipe that is not marked yet would stay open in another child, and never end.
     let started = Self.starting.withLock { _ in Self.start(command) }
     let ours: [Int32]
@@ -72,6 +77,13 @@ public final class ChildProgram: Sendable {
       if gone.wait(milliseconds: milliseconds) { return gone.raise() }
       tell(signal)
     }
+    if gone.wait(milliseconds: milliseconds) { gone.raise() }
+  }
+
+  /// Sends SIGKILL, and waits up to `milliseconds` for the program's end.
+  public func abort(milliseconds: Int) {
+    input.finish(milliseconds: 0)
+    tell(SIGKILL)
     if gone.wait(milliseconds: milliseconds) { gone.raise() }
   }
 
@@ -126,7 +138,6 @@ public final class ChildProgram: Sendable {
 
   private static func spawn(_ command: [String], _ streams: [Int32]) -> Result<pid_t, Fault> {
     guard let name = command.first else { return .failure(Fault(.usage, "no program")) }
-    let command = isThere(name) ? ending + command : command
     var actions = posix_spawn_file_actions_t()
     var attributes = posix_spawnattr_t()
     posix_spawn_file_actions_init(&actions)
@@ -159,16 +170,16 @@ public final class ChildProgram: Sendable {
 
   /// Words before a command that have the kernel end it with this program; `posix_spawn` cannot ask for that. util-linux is a
   /// part of every Debian.
-  private static let ending: [String] = {
+  private static func ending(by signal: String) -> [String] {
     let setter = "/usr/bin/setpriv"
-    return access(setter, X_OK) == 0 ? [setter, "--pdeathsig", "TERM", "--"] : []
-  }()
+    return access(setter, X_OK) == 0 ? [setter, "--pdeathsig", signal, "--"] : []
+  }
 
-  /// Whether there is such a program. One that is not there is started alone, which tells the reason.
-  private static func isThere(_ name: String) -> Bool {
-    if name.contains("/") { return access(name, X_OK) == 0 }
+  /// The path of a program, which is looked for on the PATH unless its name has a slash; nil: there is no such program.
+  public static func path(of name: String) -> String? {
+    if name.contains("/") { return access(name, X_OK) == 0 ? name : nil }
     let folders = getenv("PATH").map { String(cString: $0) } ?? ""
-    return folders.split(separator: ":").contains { access("\($0)/\(name)", X_OK) == 0 }
+    return folders.split(separator: ":").map { "\($0)/\(name)" }.first { access($0, X_OK) == 0 }
   }
 }
 

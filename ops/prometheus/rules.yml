@@ -110,6 +110,11 @@ groups:
         for: 5m
         annotations:
           summary: "{{ $labels.instance }} does not reach the host of the metadata: joins and changes of the ring wait"
+      - alert: PosthouseEtcdAway
+        expr: posthouse_cluster_etcd_away > 0
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} does not reach etcd: failover, joins and moves wait; run posthouse check"
       - alert: PosthouseSlotsMoving
         expr: posthouse_ring_slots_moving > 0
         for: 2h

@@ -58,6 +58,11 @@ enum NodeView {
       away.map { ($0.name, "it does not answer") }, "as it was when last heard of,")
   }
 
+  /// The role of the node with `hostsMetadata`.
+  static func role(_ list: AdminListNodesResponse) -> String {
+    list.metadata?.generation ?? 0 > 0 ? "is the coordinator" : "hosts the metadata"
+  }
+
   static func list(_ call: Call) throws(Fault) -> AdminListNodesResponse {
     try call.link().call(
       AdminService.listNodes, AdminListNodesRequest(), timeout: try call.timeout())
@@ -69,10 +74,11 @@ enum NodeList: Command {
 
   static func run(_ call: Call) throws(Fault) {
     let list = try NodeView.list(call)
+    let role = NodeView.role(list)
     call.renderer.show(
       .list(
         NodeView.columns, list.nodes.map(NodeView.row),
-        more: "Cluster \(list.cluster), ring version \(list.version); * hosts the metadata"))
+        more: "Cluster \(list.cluster), ring version \(list.version); * \(role)"))
     NodeView.noteAway(list, call)
   }
 }
@@ -92,7 +98,7 @@ enum NodeShow: Command {
     if !n.held.isEmpty {
       notes += [Note("\(n.held).", .bad), Note("To do: \(n.advice)")]
     }
-    if n.hostsMetadata { notes.append(Note("It hosts the cluster's metadata.")) }
+    if n.hostsMetadata { notes.append(Note("It \(NodeView.role(list)).")) }
     call.renderer.show(
       .record(
         [

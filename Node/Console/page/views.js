@@ -149,7 +149,7 @@ function nodes({ nodes, ring }) {
     node.copies_wanted && isUp(node) ? `${Math.floor((100 * node.copies_whole) / node.copies_wanted)}%` : UNKNOWN,
     count(node.report?.streams), count(node.report?.messages_per_second), size(node.report?.disk_free_bytes), node.version,
   ]);
-  return card("nodes", "Nodes", host ? `metadata on ${host.name}` : "", list);
+  return card("nodes", "Nodes", host ? `coordinated by ${host.name}` : "", list);
 }
 
 /**

@@ -29,6 +29,7 @@ enum ClusterAdmin {
     out.cluster = cluster.cluster
     out.version = map.version
     out.revision = map.revision
+    out.metadata = cluster.etcd.status
     out.nodes = standing.nodes.map { id, relay in
       var row = AdminClusterNode()
       row.nodeID = id.description

@@ -1,5 +1,6 @@
 import Base
 import Codec
+import Etcd
 import Loop
 import Messages
 import Report
@@ -15,7 +16,7 @@ struct PendingJoin: Sendable {
   var reply: ClusterCalls.Reply
 }
 
-// Changes that the host of the metadata makes for others: nodes that join, slots that were handed
+// Changes that a node with a keeper makes: nodes that join, slots that were handed
 // over.
 extension ClusterHost {
   /// One after the other: where nothing was ever stored in a slot it changes its owner at once, and for that its owner is
@@ -26,8 +27,13 @@ extension ClusterHost {
     let join = joins.removeFirst()
     vacancies(for: join.relay) { [self] vacant in
       let relay = join.relay
-      keeper.change({ draft throws(Fault) in
-        try ClusterHost.admit(relay, vacant, &draft)
+      let movesToEtcd = settings.metadata.mode == .auto && !usesEtcd
+      let asked = loop.now.monotonic
+      keeper.change({ [self] draft throws(Fault) in
+        let isNew = draft.relays[NodeID(relay.nodeID)] == nil
+        try ClusterHost.admit(relay, stillVacant(vacant, since: asked), &draft)
+        let count = draft.relays.values.filter { !$0.forgotten }.count
+        if movesToEtcd, isNew, count == Limits.etcdMembers { draft.wantsEtcd = true }
       }) { [self] result in
         isJoining = false
         switch result {
@@ -49,9 +55,9 @@ extension ClusterHost {
         "a node has joined and waits for a share of the ring: something else is staged (posthouse ring plan)",
         ["peer": .of(join.relay.name)])
     }
-    var state = ClusterState()
+    var state = ClusterState(etcd: etcd.record)
     state.host = own.value
-    state.directory = keeper?.directory ?? 0
+    state.directory = directory
     state.founding = founding
     let map = draft.ledger.current
     if map.revision != join.request?.revision { state.map = map.encoded }
@@ -122,6 +128,11 @@ extension ClusterHost {
 
   // MARK: vacancy
 
+  /// Drops a report of vacant slots that a conflict in etcd has delayed: the slots are then handed over like used ones.
+  func stillVacant(_ slots: Set<UInt16>, since reported: Instant) -> Set<UInt16> {
+    usesEtcd && loop.now.monotonic - reported > .seconds(1) ? [] : slots
+  }
+
   /// The slots that would move for this node, and have never held anything.
   private func vacancies(
     for relay: ClusterRelay, _ done: @escaping (Set<UInt16>) -> Void
@@ -131,12 +142,18 @@ extension ClusterHost {
     else { return done([]) }
     var ledger = keeper.now.ledger
     guard (try? ledger.stage(node)) != nil, let plan = try? ledger.plan() else { return done([]) }
-    vacancies(of: plan, done)
+    // The read waits out an election, which would else lie between the owners' answers and the change.
+    keeper.refresh { [self] fault in fault == nil ? vacancies(of: plan, done) : done([]) }
   }
 
   /// Asks the owners of the slots that the plan moves which are vacant; an owner that does not
   /// answer soon has no vacant ones.
   func vacancies(of plan: RingPlan, _ done: @escaping (Set<UInt16>) -> Void) {
+    // Deadlines count from the start of a turn, and planning has used up part of this one.
+    loop.schedule(after: .milliseconds(1)) { [self] in askOwners(of: plan, done) }
+  }
+
+  private func askOwners(of plan: RingPlan, _ done: @escaping (Set<UInt16>) -> Void) {
     let bySource = Dictionary(grouping: plan.moves, by: \.from)
     let gathering = VacancyGathering(left: bySource.count, done)
     if bySource.isEmpty { return done([]) }
@@ -150,7 +167,7 @@ extension ClusterHost {
         {
           slots = list
         }
-        gathering.receive(slots.filter { slot in moves.contains { $0.slot == slot } })
+        gathering.receive(slots.filter(Set(moves.map(\.slot)).contains))
       }
     }
   }
@@ -186,7 +203,11 @@ extension ClusterHost {
       return reply(.failure(Fault(.badRequest)))
     }
     func answer(_ map: RingMap) { reply(.success(ClusterMoveResponse(map: map.encoded).encoded())) }
-    if request.tries.isEmpty { return answer(keeper.now.ledger.current) }
+    if request.tries.isEmpty {
+      return keeper.refresh { fault in
+        if let fault { reply(.failure(fault)) } else { answer(keeper.now.ledger.current) }
+      }
+    }
     let step = request.step
     let tries = request.tries.map { (slot: UInt16(clamping: $0.slot), attempt: $0.attempt) }
     keeper.change({ draft throws(Fault) in
@@ -230,7 +251,7 @@ extension ClusterHost {
     let bytes = request.encoded()
     loop.post { [self] in
       calls.ask(
-        host, "Move", bytes, timeout: .milliseconds(Limits.clusterCallMilliseconds)
+        usesEtcd ? own : host, "Move", bytes, timeout: .milliseconds(Limits.clusterCallMilliseconds)
       ) { [self] result in
         let answer = result.flatMap { bytes -> Result<RingMap, Fault> in
           guard let body = try? ClusterMoveResponse(decoding: bytes),

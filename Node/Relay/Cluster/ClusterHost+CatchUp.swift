@@ -17,6 +17,7 @@ extension ClusterHost {
         var state = ClusterState()
         state.host = host.value
         state.directory = directory
+        state.etcd = etcd.record
         if newest.version > 0 { state.map = newest.encoded }
         state.relays = relays.values.sorted { $0.nodeID < $1.nodeID }.map {
           var bare = $0
@@ -59,12 +60,13 @@ extension ClusterHost {
   private func adopt(
     _ state: ClusterState, _ done: @escaping @Sendable (Result<Void, Fault>) -> Void
   ) {
+    etcd.adopt(state.etcd)
     guard !state.map.isEmpty, let map = try? RingMap(state.map), map.revision > newest.revision
     else { return waitForKept(newest.revision, done) }
     node.log.info(
-      "a newer map than that of the backup",
+      "another node has a newer map",
       ["revision": .of(map.revision), "instead_of": .of(newest.revision)])
-    guard let keeper else {
+    guard let keeper, hostsMetadata else {
       receive(map)
       return waitForKept(map.revision, done)
     }

@@ -73,7 +73,7 @@ extension ClusterHost {
   func receiveForgotten() {
     guard let last = membership?.me.incarnation, last < Limits.memberIncarnation else { return }
     // The host of the metadata knows better than a member.
-    if keeper != nil { return renewMembership() }
+    if hostsMetadata { return renewMembership() }
     withdraw("a member")
   }
 

@@ -1,6 +1,7 @@
 import Base
 import BaseCrypto
 import Codec
+import Etcd
 import Loop
 import Messages
 import Report
@@ -56,7 +57,7 @@ extension ClusterHost {
     // A node that does not host the metadata leaves this to the host.
     let isOther = keeper != nil && other != 0 && founding != 0 && other != founding
     // A host of the metadata that is behind the others has an old disk.
-    let isBehind = keeper.map { !isOther && revision > $0.now.ledger.current.revision } ?? false
+    let isBehind = hostsMetadata && !isOther && revision > keeper?.now.ledger.current.revision ?? 0
     guard isLost || isOther || isBehind, let place = HostPort(address) else { return }
     start.isLearning = true
     calls.setAddress(id, place)
@@ -65,7 +66,12 @@ extension ClusterHost {
       guard let state, !isSealed, let map = try? RingMap(state.map) else { return }
       // Two clusters: this node keeps to its own, unless the other one's map has it too.
       if isOther, map.node(own).map({ $0.state == .gone }) ?? true { return }
-      take(over: state, map)
+      etcd.adopt(state.etcd)
+      if usesEtcd, !isOther { return }
+      var known = state
+      // With etcd any node lets this one in.
+      if state.etcd != nil { known.host = id.value }
+      take(over: known, map)
     }
   }
 
@@ -76,7 +82,7 @@ extension ClusterHost {
       // have. They say so in a moment.
       hold(DirectoryHold(doubt: .other, by: name))
     }
-    if NodeID(state.host) == own { return takeBackMetadata(state) }
+    if NodeID(state.host) == own, !usesEtcd { return takeBackMetadata(state) }
     if keeper != nil {
       let why =
         "node \(name) founded a cluster while it is one of another: start it anew, and it joins that"
@@ -135,6 +141,9 @@ extension ClusterHost {
   }
 
   private func inherit(_ state: ClusterState) {
+    etcd.adopt(state.etcd)
+    // The metadata has moved on; the next node that calls lets this one in.
+    if usesEtcd || state.etcd != nil { return }
     node.log.warn(
       "this node hosts the metadata and had lost it, or a part: it goes on with what the others have",
       ["nodes": .of(state.relays.count)])
@@ -176,11 +185,12 @@ extension ClusterHost {
 
   /// The node hosts a cluster of its own, and its seeds are of another one.
   func isApart(_ answers: [ProofAnswer]) -> ProofAnswer? {
-    guard host == own, newest.version > 0 else { return nil }
+    guard usesEtcd ? relays.count == 1 : host == own, newest.version > 0 else { return nil }
     return answers.first { answer in
       guard answer.place != nil, answer.node != own, let response = answer.response,
         response.revision > 0, let other = response.state
       else { return false }
+      if usesEtcd || other.etcd != nil { return other.founding != founding }
       return NodeID(other.host) != own && other.host != 0
     }
   }
@@ -198,6 +208,7 @@ extension ClusterHost {
     newest = RingMap(slotBits: newest.slotBits)
     map.value = newest
     host = .none
+    etcd.dropRecord()
     founding = 0
     directory = 0
     relays = [own: shown()]
@@ -227,6 +238,7 @@ extension ClusterState {
         (best.map, best.host, revision) = (state.map, state.host, map.revision)
       }
       best.directory = max(best.directory, state.directory)
+      if state.etcd?.isNewer(than: best.etcd) == true { best.etcd = state.etcd }
       if best.founding == 0 { best.founding = state.founding }
       for relay in state.relays { best.take(relay) }
       out = best

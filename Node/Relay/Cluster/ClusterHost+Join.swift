@@ -10,16 +10,24 @@ import Settings
 import Store
 
 // How a node comes into the cluster, and stays up to date: it asks a seed, hears who hosts the metadata, and asks that
-// from then on, once a second. Changes are pushed besides.
+// from then on, once a second. Changes are pushed besides. With etcd every node can answer; nodes ask the coordinator,
+// which so knows all loads, or each other in turn.
 extension ClusterHost {
   /// Asks for a newer map, of which somebody knows. From any thread.
   func wantMap(after revision: UInt64) {
     loop.post { [self] in
-      if newest.revision <= revision, keeper == nil { sync() }
+      if newest.revision <= revision { askForNews() }
     }
   }
 
-  private var patience: Interval { .milliseconds(Limits.clusterCallMilliseconds) }
+  private func askForNews() {
+    if usesEtcd { etcd.refresh() } else if keeper == nil { sync() }
+  }
+
+  /// Another node, a different one each second.
+  var peerInTurn: NodeID? { linked.isEmpty ? nil : linked.keys.sorted()[syncs % linked.count] }
+
+  var patience: Interval { .milliseconds(Limits.clusterCallMilliseconds) }
 
   /// Asks for news, the first time for a place in the map.
   func sync() {
@@ -31,17 +39,20 @@ extension ClusterHost {
     request.revision = newest.revision
     request.directory = directory
     request.founding = founding
-    request.withLoads = syncs % 5 == 1
+    let hasHost = host != .none && host != own && (linked[host] != nil || introduced == host)
+    let asked = usesEtcd && (!hasHost || start.unanswered > 0) ? peerInTurn : hasHost ? host : nil
+    // With etcd each node shows the ring itself, with the loads: in a small cluster they are cheap to keep fresh.
+    request.withLoads = asked == host && (syncs % 5 == 1 || (usesEtcd && relays.count <= 16))
     isSyncing = true
     exile.noteAsked()
     let seeds = settings.seeds.filter { $0 != advertised && $0 != settings.listen }
     // All nodes may have other addresses than the last time: then a seed says where the host is.
     let isLost = start.unanswered >= 2 && syncs % 2 == 0 && !seeds.isEmpty
-    if host != .none, host != own, linked[host] != nil || introduced == host, !isLost {
-      calls.ask(host, "Sync", request.encoded(), timeout: patience) { [self] result in
+    if let asked, !isLost {
+      calls.ask(asked, "Sync", request.encoded(), timeout: patience) { [self] result in
         isSyncing = false
         if case .success = result { start.unanswered = 0 } else { start.unanswered += 1 }
-        receiveSync(result, by: host)
+        receiveSync(result, by: asked)
       }
       return
     }
@@ -87,6 +98,8 @@ extension ClusterHost {
         fault = Fault(.internal, "an answer that cannot be read")
         break
       }
+      // The sender has not heard of the move or recovery yet.
+      if state.etcd?.generation ?? 0 < etcd.record?.generation ?? 0 { return }
       if let seed, NodeID(state.host) == own {
         // The disk with the metadata is gone: the others have what was agreed on.
         return hearOfCluster(sender, at: seed.description, revision: 1, founding: state.founding)
@@ -96,8 +109,8 @@ extension ClusterHost {
       }
       if seed != nil { introduce(state, sender, seed) }
       // A host that was put back from a backup counts its list of nodes on from there.
-      if !state.relays.isEmpty, state.directory < directory { directory = 0 }
-      receive(state, from: sender)
+      if !state.relays.isEmpty, state.directory < directory, state.etcd == nil { directory = 0 }
+      receiveNews(state, from: sender)
       hasJoined = true
       exile.receiveTaken()
       comeBack()
@@ -107,11 +120,20 @@ extension ClusterHost {
       return
     case .failure(let refusal): fault = refusal
     }
-    standing.change { $0.syncFailures += 1 }
+    if !usesEtcd || etcd.outage != nil { standing.change { $0.syncFailures += 1 } }
     if fault.code != .forbidden, let member = exile.receiveUnanswered() { withdraw(member) }
     tellWaiting(fault, seed)
     // A seed knows the node that hosts the metadata by now.
     if newest.version == 0 { host = .none }
+  }
+
+  /// Takes a state from `Sync` or `Push`. With etcd the lease names `host`, and the sender does not.
+  @discardableResult
+  private func receiveNews(_ state: ClusterState, from sender: NodeID) -> Bool {
+    var news = state
+    if usesEtcd { news.host = 0 }
+    defer { etcd.adopt(state.etcd) }
+    return receive(news, from: sender)
   }
 
   /// The seed is the host itself: it can be called by its name from now on.
@@ -148,7 +170,7 @@ extension ClusterHost {
       node.log.warn(
         "not in the cluster yet; trying on",
         ["asked": .of(asked), "why": .of("\(fault.code.rawValue): \(fault)")])
-    } else if silence.isNews("sync", at: loop.now.monotonic) {
+    } else if !usesEtcd, silence.isNews("sync", at: loop.now.monotonic) {
       node.log.warn(
         "the host of the metadata does not answer; serving by the last map",
         ["host": .of(asked), "why": .of("\(fault.code.rawValue): \(fault)")])
@@ -173,11 +195,13 @@ extension ClusterHost {
     }
     serve("Sync") { $0.serveSync($2, from: $1, $3) }
     serve("Push") { host, from, request, reply in
-      guard from == host.host, let state = try? ClusterPushRequest(decoding: request).state else {
+      guard let state = try? ClusterPushRequest(decoding: request).state,
+        host.usesEtcd ? state.etcd?.id == host.etcd.record?.id : from == host.host
+      else {
         return reply(.failure(Fault(.forbidden, "only the host of the metadata pushes")))
       }
       host.standing.change { $0.mapPushes += 1 }
-      if !host.receive(state, from: from) { host.sync() }
+      if !host.receiveNews(state, from: from) || host.usesEtcd { host.askForNews() }
       reply(.success(ClusterPushResponse().encoded()))
     }
     serve("Names") { host, _, request, reply in
@@ -225,7 +249,17 @@ extension ClusterHost {
           Fault(
             .unavailable, "\(name) and the caller are of two clusters with the name \(cluster)")))
     }
-    guard let keeper else {
+    if usesEtcd, keeper?.now.relays[from]?.forgotten == true,
+      request.directory > keeper?.directory ?? 0
+    {
+      return reply(
+        .failure(Fault(.unavailable, "\(name) has an older list of nodes than the caller")))
+    }
+    // The caller must not take this node's exile for its own.
+    if usesEtcd, exile.isOn { return reply(.failure(Fault(.unavailable, forgottenText))) }
+    // New nodes go to the coordinator, so that each join is planned after the one before.
+    let isForCoordinator = usesEtcd && relays[from] == nil && linked[host] != nil
+    guard let keeper, !isForCoordinator else {
       if let known = relays[from], known.forgotten {
         return reply(.failure(ClusterHost.forgotten(known)))
       }
@@ -239,7 +273,9 @@ extension ClusterHost {
       state.relays = [known]
       return reply(.success(ClusterSyncResponse(state: state).encoded()))
     }
-    if request.revision > keeper.now.ledger.current.revision { return catchUp(with: relay, reply) }
+    if hostsMetadata, request.revision > keeper.now.ledger.current.revision {
+      return catchUp(with: relay, reply)
+    }
     var bare = relay
     bare.load = nil
     bare.losses = max(relay.losses, keeper.now.relays[from]?.losses ?? 0)
@@ -250,119 +286,26 @@ extension ClusterHost {
       relays[from]?.load = relay.load
       if known.encoded() == bare.encoded() { return answer(request, reply) }
     }
+    if let outage = etcd.outage {
+      relays[from]?.load = relay.load
+      return reply(.failure(outage))
+    }
     joins.append(PendingJoin(relay: bare, request: request, reply: reply))
     advanceJoins()
   }
 
   private func answer(_ request: ClusterSyncRequest, _ reply: ClusterCalls.Reply) {
     guard let keeper else { return reply(.failure(Fault(.unavailable))) }
-    var state = ClusterState()
+    var state = ClusterState(etcd: etcd.record)
     state.host = own.value
     state.founding = founding
     let map = keeper.now.ledger.current
-    if map.revision != request.revision { state.map = map.encoded }
-    state.directory = keeper.directory
-    if request.directory != keeper.directory || request.withLoads {
+    if map.revision > request.revision { state.map = map.encoded }
+    state.directory = directory
+    if request.directory != directory || request.withLoads {
       state.relays = relays.values.sorted { $0.nodeID < $1.nodeID }
     }
     reply(.success(ClusterSyncResponse(state: state).encoded()))
-  }
-
-  // MARK: hosting the metadata
-
-  /// Becomes the host of the metadata with the first map, of this node alone.
-  func found(_ done: @escaping (Fault?) -> Void) {
-    node.log.info("founding a cluster", ["cluster": .of(cluster)])
-    loop.cancel(start.timer)
-    host = own
-    keepState()
-    takeUpMetadata(nil) { done(nil) }
-  }
-
-  /// Hosts what is on this node's disk, with what others have that is newer, and shows itself in it.
-  func takeUpMetadata(_ newer: ClusterState?, _ done: @escaping () -> Void) {
-    let keeper: RingKeeper
-    do throws(Fault) {
-      let store = try EmbeddedMetadata(store: node.store, loop: loop, log: node.log)
-      keeper = RingKeeper(store: store)
-      store.client = keeper
-    } catch {
-      standing.change { $0.fault = error }
-      return done()
-    }
-    keeper.load { [self] fault in
-      if let fault {
-        standing.change { $0.fault = fault }
-        return done()
-      }
-      keeper.change({ draft throws(Fault) in
-        if let newer { try draft.take(newer) }
-        if draft.founding == 0 { draft.founding = Random.uint64() | 1 }
-      }) { [self] result in
-        if case .failure(let fault) = result {
-          standing.change { $0.fault = fault }
-          return done()
-        }
-        self.keeper = keeper
-        keeper.onChange = { [unowned self] in receiveKept() }
-        hasJoined = true
-        receiveKept()
-        showSelf()
-        done()
-      }
-    }
-  }
-
-  /// Shows this node in its own list: the host of the metadata has nobody else to tell where it is.
-  func showSelf() {
-    guard let keeper, !isSealed, joins.isEmpty, !isJoining else { return }
-    var me = shown()
-    me.load = nil
-    if keeper.now.relays[own]?.encoded() == me.encoded() { return }
-    joins.append(
-      PendingJoin(relay: me, request: nil) { [self] result in
-        // Without a map there is nothing to serve by.
-        guard case .failure(let fault) = result, newest.version == 0 else { return }
-        standing.change { $0.fault = fault }
-      })
-    advanceJoins()
-  }
-
-  /// Tells all nodes what was changed here.
-  private func receiveKept() {
-    guard let keeper else { return }
-    let isNewDirectory = keeper.directory != directory || keeper.now.founding != founding
-    directory = keeper.directory
-    founding = keeper.now.founding
-    var next = keeper.now.relays
-    for id in next.keys { next[id]?.load = relays[id]?.load }
-    replace(next)
-    if isNewDirectory {
-      keepState()
-      tellPeers()
-    }
-    let before = newest
-    let map = keeper.now.ledger.current
-    receive(map)
-    push(map, since: before, withNodes: isNewDirectory)
-  }
-
-  private func push(_ map: RingMap, since before: RingMap, withNodes: Bool) {
-    guard map.revision != before.revision || withNodes else { return }
-    var state = ClusterState()
-    state.host = own.value
-    state.directory = directory
-    state.founding = founding
-    if map.revision != before.revision {
-      if before.version > 0 {
-        state.change = map.encodedChanges(since: before)
-      } else {
-        state.map = map.encoded
-      }
-    }
-    if withNodes { state.relays = relays.values.sorted { $0.nodeID < $1.nodeID } }
-    let bytes = ClusterPushRequest(state: state).encoded()
-    for id in linked.keys { calls.ask(id, "Push", bytes, timeout: patience) { _ in } }
   }
 }
 

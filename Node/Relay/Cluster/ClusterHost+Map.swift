@@ -140,7 +140,8 @@ extension ClusterHost {
   func keepState() {
     if isSealed { return }
     var state = ClusterState()
-    state.host = host.value
+    // A version without etcd must not take the coordinator for the host of an embedded store.
+    if !usesEtcd { state.host = host.value }
     state.founding = founding
     state.relays = relays.values.sorted { $0.nodeID < $1.nodeID }.map {
       var bare = $0

@@ -199,6 +199,7 @@ extension ClusterHost {
     }
     tellCopies(map.value)
     moves?.lookForSources()
+    etcd.apply()
     // Loops go by the map and hand-overs before any thread that waits for `isIn` goes on.
     let isIn: @Sendable () -> Void = { [standing] in standing.change { $0.isIn = true } }
     // A node put back from a backup first asks what ended since, and then lets the loops serve

@@ -24,6 +24,7 @@ extension ClusterHost {
     answer.revision = newest.revision
     answer.state = request.withState ? wholeState() : ClusterState(host: host.value)
     answer.state?.founding = founding
+    answer.state?.etcd = etcd.record
     if from == own {
       answer.known = shownDirectory()
       if directory.run != dataDirectory.run {

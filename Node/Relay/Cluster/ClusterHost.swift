@@ -54,9 +54,15 @@ final class ClusterHost: @unchecked Sendable {
   // MARK: on the cluster's loop
 
   let rows: ClusterRows
-  /// nil: another node hosts the metadata.
+  /// With etcd every node has a keeper; with the embedded store only its host.
   var keeper: RingKeeper?
+  /// The host of the embedded store, or with etcd the coordinator; `.none`: not known.
   var host = NodeID.none
+  /// Set once, in `init`.
+  private(set) var etcd: EtcdHost!
+  var usesEtcd: Bool { etcd.record != nil }
+  /// The embedded store on this node's disk holds the metadata.
+  var hostsMetadata: Bool { keeper?.isShared == false }
   /// The host of the metadata that a seed named, so that calls know its address.
   var introduced = NodeID.none
   /// Revision of `relays` at the host.
@@ -108,6 +114,8 @@ final class ClusterHost: @unchecked Sendable {
     var members: [NodeID: MemberState] = [:]
     var roundTrips: [NodeID: (least: Int64, median: Int64)] = [:]
     var host = NodeID.none
+    var usesEtcd = false
+    var isEtcdAway = false
     var mapPushes = 0
     var syncFailures = 0
     /// The largest certain difference between another node's clock and this one's.
@@ -152,6 +160,7 @@ final class ClusterHost: @unchecked Sendable {
     map = Guarded(newest)
     advertised = settings.advertise ?? settings.listen
     try recall()
+    etcd = try EtcdHost(cluster: self)
     serveCalls()
     serveKnown()
   }
@@ -202,6 +211,7 @@ final class ClusterHost: @unchecked Sendable {
     }
     askForProof(last: last) { [self] answers in
       if isSealed { return }
+      for answer in answers { etcd.adopt(answer.response?.state?.etcd) }
       let verdict = verdict(answers)
       if case .held(let why) = verdict, !why.twin.isEmpty {
         hold(why)
@@ -229,7 +239,10 @@ final class ClusterHost: @unchecked Sendable {
       announce(newest)
     }
     refreshLoad()
-    if host == own {
+    if usesEtcd {
+      etcd.apply()
+      beginSeconds()
+    } else if host == own {
       lookForNewerMap(answers) { [self] newer in
         takeUpMetadata(newer) { [self] in beginSeconds() }
       }
@@ -265,11 +278,11 @@ final class ClusterHost: @unchecked Sendable {
     if syncs % 2 == 0 { refreshLoad() }
     if proof.isAside {
       // Another run of this node is the one the others know.
-    } else if keeper == nil {
-      sync()
     } else {
-      showSelf()
+      if !hostsMetadata { sync() }
+      if host == own { showSelf() }
     }
+    etcd.everySecond()
     showInTurn()
     tellCopies(map.value)
     copyKeeper?.everySecond(syncs)
@@ -299,6 +312,7 @@ final class ClusterHost: @unchecked Sendable {
       $0.members = members
       $0.roundTrips = trips
       $0.host = host
+      $0.usesEtcd = usesEtcd
       $0.clockDifference = difference
     }
   }
@@ -355,6 +369,7 @@ final class ClusterHost: @unchecked Sendable {
     isSealed = true
     moves?.stop()
     leave()
+    etcd.stop()
   }
 
   func stop() {

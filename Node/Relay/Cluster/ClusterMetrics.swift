@@ -32,6 +32,11 @@ extension NodeHost {
       "posthouse_cluster_sync_failures_total", "Times the host of the metadata did not answer"
     ) { Double(standing.value.syncFailures) }
     metrics.gauge(
+      "posthouse_cluster_etcd_away", "1 while the etcd with the metadata does not answer"
+    ) {
+      standing.value.isEtcdAway ? 1 : 0
+    }
+    metrics.gauge(
       "posthouse_cluster_clock_difference_seconds",
       "Most that another node's clock surely differs from this one's"
     ) { Double(standing.value.clockDifference.nanoseconds) / 1e9 }

@@ -11,6 +11,7 @@ import Store
 ///     ci   identity: u64 node · varint incarnation · counted cluster
 ///     cm   the last map
 ///     cs   the nodes and who hosts the metadata, as `ClusterState` without a map
+///     ce   the etcd that holds the metadata, as `ClusterEtcd`
 ///     cf   empty; there while this node is forgotten, and serves nothing
 ///     cx   empty; the cluster here was founded by mistake, and is forgotten with the next start
 struct ClusterRows {
@@ -19,6 +20,7 @@ struct ClusterRows {
   static let identityKey = Array("ci".utf8)
   static let mapKey = Array("cm".utf8)
   static let stateKey = Array("cs".utf8)
+  static let etcdKey = Array("ce".utf8)
   static let forgottenKey = Array("cf".utf8)
   static let leavingKey = Array("cx".utf8)
 
@@ -100,6 +102,22 @@ struct ClusterRows {
     }
   }
 
+  /// nil: the metadata is embedded.
+  func etcd() throws(Fault) -> ClusterEtcd? {
+    guard let bytes = try store.get(.meta, key: ClusterRows.etcdKey) else { return nil }
+    do {
+      return try ClusterEtcd(decoding: bytes)
+    } catch {
+      throw Fault(.damaged, "the members of etcd in \(store.path) cannot be read")
+    }
+  }
+
+  func keep(_ etcd: ClusterEtcd) throws(Fault) {
+    var set = WriteSet()
+    set.put(.meta, key: ClusterRows.etcdKey, value: etcd.encoded())
+    try store.write(set, synced: true)
+  }
+
   /// Marks the cluster here to be dropped at the next start: the host of the metadata writes to it
   /// until the end.
   func leaveAtNextStart() throws(Fault) {
@@ -118,7 +136,9 @@ struct ClusterRows {
     for row in try store.rows(.meta, prefix: [UInt8(ascii: "m")]) {
       set.delete(.meta, key: row.key)
     }
-    for key in [ClusterRows.mapKey, ClusterRows.stateKey, ClusterRows.leavingKey] {
+    for key in [
+      ClusterRows.mapKey, ClusterRows.stateKey, ClusterRows.etcdKey, ClusterRows.leavingKey,
+    ] {
       set.delete(.meta, key: key)
     }
     try store.write(set, synced: true)

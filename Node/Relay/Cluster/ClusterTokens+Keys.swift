@@ -8,18 +8,27 @@ import Token
 
 // One set of signing keys for the cluster. The host of the metadata has it, the others fetch it and keep a copy in
 // their own file, so that they verify whoever is away. A new key is first known to all and signs then.
+// With etcd the coordinator takes the host's part. The keys are never stored in etcd, and as the coordinator changes, the
+// highest edition on any node counts.
 extension ClusterTokens {
   /// The time that a new key waits for nodes to fetch it. A node that is away longer gets the key
   /// when it is back; until then it refuses what the new key signs.
   static let patience = Interval.seconds(10)
 
   private var keyHost: NodeID { host.standing.value.host }
+  private var usesEtcd: Bool { host.standing.value.usesEtcd }
   private var path: String { node.settings.data + "/" + SigningKeys.fileName }
 
   func tickKeys() {
     let keys = node.signing.value
-    if keyHost == .none { return }
-    guard keyHost == host.own else { return fetchKeys() }
+    guard keyHost == host.own else {
+      announcedAt = .zero
+      answer(
+        .failure(Fault(.unavailable, "the coordinator has changed; the next one ends the rotation"))
+      )
+      return fetchKeys()
+    }
+    if keys.next == nil { fetchKeys() }
     if keys.edition == 0 {
       adopt(keys.founding())
       return
@@ -90,7 +99,10 @@ extension ClusterTokens {
     let keyHost = keyHost
     guard keyHost == host.own else {
       if keyHost == .none {
-        return reply(.failure(Fault(.unavailable, "nobody hosts the signing keys yet")))
+        let why =
+          usesEtcd
+          ? "etcd names no coordinator now: a new key waits" : "nobody hosts the signing keys yet"
+        return reply(.failure(Fault(.unavailable, why)))
       }
       let patience = Interval.seconds(15)
       let words: [UInt8] = sparing ? [1] : []
@@ -110,8 +122,10 @@ extension ClusterTokens {
       }
       return
     }
-    node.spareTokens(sparing) { [self] fault in
-      if let fault { reply(.failure(fault)) } else { announce(reply) }
+    takeKeysBack(from: usesEtcd ? others : []) { [self] in
+      node.spareTokens(sparing) { [self] fault in
+        if let fault { reply(.failure(fault)) } else { announce(reply) }
+      }
     }
   }
 
@@ -132,7 +146,7 @@ extension ClusterTokens {
   func serveKeys(_ bytes: [UInt8], from peer: NodeID, _ reply: @escaping ClusterCalls.Reply) {
     let keys = node.signing.value
     // The host itself may have lost the keys with its disk.
-    guard keyHost == host.own || keyHost == peer, keys.edition > 0 else {
+    guard usesEtcd || keyHost == host.own || keyHost == peer, keys.edition > 0 else {
       return reply(.failure(Fault(.unavailable, "this node does not host the signing keys")))
     }
     let isSame = bytes == Self.mark(of: keys)
@@ -162,8 +176,10 @@ extension ClusterTokens {
     bigEndianBytes(keys.edition) + Array(keys.current.kid.utf8)
   }
 
-  func fetchKeys() {
-    let from = keyHost
+  /// Fetches the host's keys. With etcd, a node without another coordinator asks any node.
+  func fetchKeys(announcedBy sender: NodeID? = nil) {
+    let isAlone = keyHost == .none || keyHost == host.own || !hasKeys.value
+    let from = usesEtcd ? sender ?? (isAlone ? others.randomElement() : nil) ?? keyHost : keyHost
     guard from != .none, from != host.own else { return }
     if isFetchingKeys {
       // They may have changed behind the answer that is on its way.
@@ -190,8 +206,11 @@ extension ClusterTokens {
         node.log.error("signing keys that cannot be read", ["from": .of("\(from)")])
         return
       }
+      // Between two sets of one edition the coordinator's counts.
+      let least = node.signing.value.edition + (from == keyHost ? 0 : 1)
+      if usesEtcd, keys.edition < least { return }
       // The fetch says at once that this node has the keys: a new key waits for that.
-      if adopt(keys) { fetchKeys() }
+      if adopt(keys) { fetchKeys(announcedBy: from) }
     }
   }
 }

@@ -1,6 +1,7 @@
 import Base
 import Codec
 import Digest
+import Etcd
 import Loop
 import Membership
 import Messages
@@ -8,8 +9,8 @@ import Report
 import Ring
 import Store
 
-/// Answers operators' calls about the ring. Whichever node they ask, the host of the metadata
-/// answers; the list of nodes comes from the node that is asked, as it sees them.
+/// Answers operators' calls about the ring. With etcd the asked node answers, else the host of the embedded
+/// store; the list of nodes comes from the node that is asked, as it sees them.
 struct RingAdmin {
   unowned let host: ClusterHost
 
@@ -17,6 +18,7 @@ struct RingAdmin {
   static let forwarded: [MethodDescriptor] = [
     AdminService.planRing, AdminService.stageRing, AdminService.applyRing,
     AdminService.getRingHistory, AdminService.forgetNode, AdminService.replaceNode,
+    AdminService.moveMetadata,
   ]
 
   // MARK: where it is asked
@@ -29,12 +31,15 @@ struct RingAdmin {
     guard let cluster = node.cluster else { return reply(.failure(noCluster)) }
     let body = ClusterOperatorRequest(method: method.path, request: request).encoded()
     cluster.loop.post {
-      guard cluster.host != .none else {
+      let asked = cluster.usesEtcd ? cluster.own : cluster.host
+      guard asked != .none else {
         let fault = Fault(.unavailable, "\(cluster.name) is not in the cluster yet")
         return home.post { reply(.failure(fault)) }
       }
-      let patience = Interval.milliseconds(Limits.clusterCallMilliseconds)
-      cluster.calls.ask(cluster.host, "Operator", body, timeout: patience) { result in
+      let patience =
+        method.path == AdminService.moveMetadata.path
+        ? Interval.seconds(2 * Limits.etcdStartSeconds) : cluster.patience
+      cluster.calls.ask(asked, "Operator", body, timeout: patience) { result in
         let answer = result.flatMap { bytes -> Result<[UInt8], Fault> in
           guard let body = try? ClusterOperatorResponse(decoding: bytes) else {
             return .failure(Fault(.internal))
@@ -66,7 +71,7 @@ struct RingAdmin {
       reply(
         Result { () throws(Fault) in
           var out = try ring(map, request)
-          out.metadataHost = standing.nodes[standing.host]?.name ?? ""
+          out.metadataHost = standing.usesEtcd ? "etcd" : standing.nodes[standing.host]?.name ?? ""
           out.shownBy = cluster.name
           addCopies(standing.nodes, to: &out)
           return out
@@ -87,7 +92,7 @@ struct RingAdmin {
   static let noCluster = Fault(
     .unimplemented, "this node is in no cluster: start it with --cluster and --cert-dir")
 
-  // MARK: at the host of the metadata, on its cluster loop
+  // MARK: at a node with a keeper, on its cluster loop
 
   func serve(
     _ method: String, _ request: [UInt8], by asker: NodeID,
@@ -96,8 +101,26 @@ struct RingAdmin {
     guard let keeper = host.keeper else {
       return reply(.failure(Fault(.unavailable, "\(host.name) does not host the metadata")))
     }
+    if method == AdminService.moveMetadata.path { return answer(method, request, keeper, reply) }
+    // `check` and `ring show` must not wait for an etcd that is known to be away.
+    if method == AdminService.getRing.path, let outage = host.etcd.outage {
+      return reply(.failure(outage))
+    }
+    keeper.refresh { fault in
+      if let fault { reply(.failure(fault)) } else { answer(method, request, keeper, reply) }
+    }
+  }
+
+  private func answer(
+    _ method: String, _ request: [UInt8], _ keeper: RingKeeper,
+    _ reply: @escaping ClusterCalls.Reply
+  ) {
     do throws(Fault) {
       switch method {
+      case AdminService.moveMetadata.path:
+        host.etcd.serve(try .init(request: request)) { fault in
+          reply(fault.map { .failure($0) } ?? .success(host.etcd.status.encoded()))
+        }
       case AdminService.getRing.path:
         reply(.success(try ring(keeper, try .init(request: request)).encoded()))
       case AdminService.planRing.path:
@@ -140,7 +163,7 @@ struct RingAdmin {
           throw Fault(.conflict, "something else is staged: posthouse ring plan shows it")
         }
         try RingAdmin.stage(request, &ledger)
-        return try RingAdmin.apply(ledger.current.version, false, vacant, &ledger)
+        return try RingAdmin.apply(ledger.current.version, false, vacant(), &ledger)
       }
     }
   }
@@ -186,7 +209,7 @@ struct RingAdmin {
       heirs(keeper.now.ledger, reply) { heirs in
         change(keeper, reply, inherited: heirs.count) { ledger throws(Fault) in
           try RingAdmin.inherit(heirs, request.allowLoss, &ledger)
-          return try RingAdmin.apply(request.version, request.allowLoss, vacant, &ledger)
+          return try RingAdmin.apply(request.version, request.allowLoss, vacant(), &ledger)
         }
       }
     }
@@ -235,10 +258,16 @@ struct RingAdmin {
     return before
   }
 
-  private func vacancies(_ ledger: RingLedger, _ done: @escaping (Set<UInt16>) -> Void) {
+  /// `done` gets a function that returns the slots which still count as vacant.
+  private func vacancies(
+    _ ledger: RingLedger, _ done: @escaping (@escaping () -> Set<UInt16>) -> Void
+  ) {
     // The change itself reports why it is refused.
-    guard ledger.staged != nil, let plan = try? ledger.plan() else { return done([]) }
-    host.vacancies(of: plan, done)
+    guard ledger.staged != nil, let plan = try? ledger.plan() else { return done { [] } }
+    host.vacancies(of: plan) { slots in
+      let reported = host.loop.now.monotonic
+      done { host.stillVacant(slots, since: reported) }
+    }
   }
 
   /// Answers with the plan of the ledger that `work` returns, which was applied; nil: with what is staged now.
@@ -275,7 +304,7 @@ struct RingAdmin {
         $0.value.name == request.node || $0.key.description == request.node
       })
     else { throw Fault(.notFound, "no node \(request.node)") }
-    if id == host.own {
+    if id == host.own, host.hostsMetadata {
       throw Fault(.conflict, "\(request.node) hosts the metadata: it cannot be forgotten")
     }
     if !request.undo, keeper.now.ledger.staged != nil {
@@ -326,7 +355,7 @@ struct RingAdmin {
   ) throws(Fault) -> AdminRing {
     var out = try RingAdmin.ring(keeper.now.ledger.current, request)
     out.staged = keeper.now.ledger.staged != nil
-    out.metadataHost = host.name
+    out.metadataHost = host.usesEtcd ? "etcd" : host.name
     out.shownBy = host.name
     RingAdmin.addCopies(host.relays, to: &out)
     return out

@@ -98,9 +98,9 @@ final class ClusterTokens: @unchecked Sendable {
     serve("Told") { $0.receiveTold($2, from: $1, $3) }
     serve("Usage") { $0.serveUsage($2, $3) }
     serve("Keys") { $0.serveKeys($2, from: $1, $3) }
-    serve("KeysChanged") { tokens, _, _, reply in
+    serve("KeysChanged") { tokens, from, _, reply in
       reply(.success([]))
-      tokens.fetchKeys()
+      tokens.fetchKeys(announcedBy: from)
     }
     serve("RotateKey") { tokens, _, words, reply in
       tokens.rotate(sparing: words == [1]) { result in reply(result.map { Array($0.utf8) }) }

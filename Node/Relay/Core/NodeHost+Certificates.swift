@@ -22,6 +22,7 @@ extension NodeHost {
       if let cluster = settings.cluster {
         let context = try ClusterTlsContext(ClusterTlsContext.Files(directory: cluster.certDir))
         found += context.certificates
+        found += try EtcdHost.tls(cluster.metadata)?.certificates ?? []
       }
     } catch {
       throw Fault(.badSetting, "\(error)")
@@ -50,6 +51,7 @@ extension NodeHost {
     all += listeners.quic?.context.certificates ?? []
     all += registryHost?.dialer?.tls?.certificates ?? []
     all += cluster?.tls.certificates ?? []
+    all += cluster?.etcd.tls?.certificates ?? []
     var seen: Set<String> = []
     return all.filter { seen.insert($0.path).inserted }
   }
@@ -85,7 +87,7 @@ extension NodeHost {
     }
     for context in listeners.tls { reload { try context.reload() } }
     if let quic = listeners.quic { reload { try quic.reload() } }
-    if let context = registryHost?.dialer?.tls {
+    for case let context? in [registryHost?.dialer?.tls, cluster?.etcd.tls] {
       reload { try context.reload() }
     }
     warnOfCertificates()

@@ -232,6 +232,7 @@ extension NodeHost {
       loops: [loops[0]], settings: LinkHost.httpSettings, turnedAway: turnedAway)
     host.calls.register(on: server, home: loops[0])
     links?.register(on: server)
+    EtcdTunnel.register(on: server, offer: host.etcd.offer)
     let tls = host.tls
     addresses.cluster = try listen("cluster.listen", host.settings.listen) {
       server.listen($0, tls: { tls.makeServerWire() }, maximumConnections: Limits.ringNodes * 4)

@@ -1,0 +1,71 @@
+import Base
+import Codec
+import Messages
+import Settings
+
+enum MetadataShow: Command {
+  static let form = CommandForm(
+    "metadata show", "Where the map and the list of nodes are kept, and etcd's members.")
+
+  static func run(_ call: Call) throws(Fault) {
+    let list = try NodeView.list(call)
+    let host = list.nodes.first(where: \.hostsMetadata)?.name ?? ""
+    show(list.metadata ?? AdminMetadataStatus(store: "embedded", coordinator: host), call)
+  }
+
+  static func show(_ status: AdminMetadataStatus, _ call: Call, notes: [Note] = []) {
+    func orNull(_ text: String) -> JsonValue { text.isEmpty ? .null : .string(text) }
+    let members = status.members.map { "\($0.node) (\($0.state))" }.joined(separator: ", ")
+    let rows = status.members.map { member -> JsonValue in
+      .object([
+        JsonMember("node", .string(member.node)), JsonMember("state", .string(member.state)),
+      ])
+    }
+    call.renderer.show(
+      .record(
+        [
+          Field("Store", status.store), Field("Coordinator", Shown.orDash(status.coordinator)),
+          Field("Members", Shown.orDash(members)),
+        ],
+        .object([
+          JsonMember("store", .string(status.store)),
+          JsonMember("coordinator", orNull(status.coordinator)),
+          JsonMember("generation", .unsigned(status.generation)),
+          JsonMember("members", .array(rows)), JsonMember("trouble", orNull(status.trouble)),
+        ]), name: status.store,
+        notes: (status.trouble.isEmpty ? [] : [Note("\(status.trouble).", .bad)]) + notes))
+  }
+}
+
+enum MetadataMove: Command {
+  static let form = CommandForm(
+    "metadata move", "Move the metadata to the etcd that cluster.metadata names, while serving.")
+
+  static func run(_ call: Call) throws(Fault) {
+    let status: AdminMetadataStatus = try call.link().call(
+      AdminService.moveMetadata, AdminMoveMetadataRequest(), timeout: try call.timeout())
+    MetadataShow.show(
+      status, call, notes: [Note("The metadata is in etcd.", .good), Note("Next: posthouse check")])
+  }
+}
+
+enum MetadataRecover: Command {
+  static let form = CommandForm(
+    "metadata recover", "Replace an etcd that is lost for good, from the nodes' newest map.",
+    options: [Call.yes])
+
+  static func run(_ call: Call) throws(Fault) {
+    try call.confirm(
+      question: "This gives up the present etcd. If nodes that do not answer still run elsewhere, "
+        + "the cluster splits in two", name: try NodeView.list(call).cluster)
+    let status: AdminMetadataStatus = try call.link().call(
+      AdminService.moveMetadata, AdminMoveMetadataRequest(recover: true),
+      timeout: try call.timeout())
+    MetadataShow.show(
+      status, call,
+      notes: [
+        Note("Recovered, without the ring's history and staged changes.", .good),
+        Note("Next, for each lost node: posthouse node forget NODE --allow-loss"),
+      ])
+  }
+}

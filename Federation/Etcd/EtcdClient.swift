@@ -1,0 +1,186 @@
+internal import Base
+internal import Codec
+internal import Grpc
+internal import Http
+public import Loop
+
+/// A call that etcd refused or did not answer.
+struct EtcdFailure: Error {
+  var status: GrpcStatus
+  var message: String
+
+  /// True when every member would answer the same.
+  var isFinal: Bool {
+    [.invalidArgument, .outOfRange, .notFound, .failedPrecondition, .permissionDenied]
+      .contains(status)
+  }
+}
+
+/// Calls the members of one etcd. Belongs to its loop.
+///
+/// etcd silently drops a proposal that a member forwarded to a dead leader. So a repeatable request is hedged: it goes to one
+/// endpoint after another while the earlier attempts stay open, and the first answer counts.
+public final class EtcdClient {
+  let loop: EventLoop
+  private let tls: (@Sendable (String) -> Wire?)?
+  private var endpoints: [Endpoint] = []
+  private var connections: [Endpoint: GrpcClient] = [:]
+  private var nearest: Endpoint?
+  private var answeredLast: Endpoint?
+  /// The reason of the last failed request.
+  public private(set) var lastFailure = ""
+
+  /// `tls`: as in `GrpcClient`. Host names are resolved on the loop.
+  public init(loop: EventLoop, tls: (@Sendable (String) -> Wire?)? = nil) {
+    self.loop = loop
+    self.tls = tls
+  }
+
+  /// Replaces the endpoints. Hedged requests start at `nearest`, or without it at the endpoint that answered last.
+  public func setEndpoints(_ next: [Endpoint], nearest: Endpoint? = nil) {
+    endpoints = next
+    self.nearest = nearest
+    for gone in connections.keys.filter({ !next.contains($0) }) {
+      connections.removeValue(forKey: gone)?.close()
+    }
+  }
+
+  /// Closes all connections; open requests fail.
+  public func close() { setEndpoints([]) }
+
+  private func endpoint(_ steps: Int, after first: Endpoint?) -> Endpoint? {
+    if endpoints.isEmpty { return nil }
+    let start = endpoints.firstIndex { $0 == first } ?? 0
+    return endpoints[(start + steps) % endpoints.count]
+  }
+
+  private func open(
+    _ method: String, _ request: Bytes, at endpoint: Endpoint, _ handler: EtcdCall
+  ) -> GrpcClientCall {
+    let connection =
+      connections[endpoint]
+      ?? GrpcClient(loop: loop, endpoint: endpoint, tls: tls, resolvingNames: true)
+    connections[endpoint] = connection
+    // With `hasleader`, a member without a leader refuses calls at once and ends its watches.
+    let call = connection.call(
+      "/etcdserverpb." + method, metadata: [("hasleader", "true")],
+      limits: GrpcLimits(messageBytes: Limits.etcdResponseBytes), handler)
+    call.send(request)
+    return call
+  }
+
+  /// Opens a stream at the endpoint that answered last; nil without endpoints.
+  func stream(_ method: String, _ request: [UInt8], _ handler: EtcdCall) -> GrpcClientCall? {
+    endpoint(0, after: answeredLast).map { open(method, framed(request), at: $0, handler) }
+  }
+
+  // MARK: requests
+
+  private final class Request {
+    let method: String
+    let frame: Bytes
+    let isHedged: Bool
+    var first: Endpoint?
+    var done: ((Result<[UInt8], EtcdFailure>) -> Void)?
+    var attempts: [(endpoint: Endpoint, call: GrpcClientCall)] = []
+    var failure = EtcdFailure(status: .unavailable, message: "no member answers")
+    var retry = TimerID.none
+    var deadline = TimerID.none
+
+    init(_ method: String, _ frame: Bytes, isHedged: Bool) {
+      self.method = method
+      self.frame = frame
+      self.isHedged = isHedged
+    }
+  }
+
+  /// Calls `method`, such as `KV/Range`. `done` is called once, within `Limits.etcdRequestMilliseconds`.
+  func ask<Response: ProtoMessage>(
+    _ method: String, _ body: [UInt8], hedged: Bool, for type: Response.Type,
+    _ done: @escaping (Result<Response, EtcdFailure>) -> Void
+  ) {
+    let request = Request(method, framed(body), isHedged: hedged)
+    request.first = hedged ? nearest ?? answeredLast : answeredLast
+    request.done = { result in
+      done(
+        result.flatMap { bytes in
+          guard let response = try? Response(decoding: bytes) else {
+            return .failure(EtcdFailure(status: .internal, message: "a malformed response"))
+          }
+          return .success(response)
+        })
+    }
+    request.deadline = loop.schedule(after: .milliseconds(Limits.etcdRequestMilliseconds)) {
+      self.expire(request)
+    }
+    attempt(request)
+  }
+
+  private func attempt(_ request: Request) {
+    loop.cancel(request.retry)
+    guard let target = endpoint(request.attempts.count, after: request.first) else {
+      return finish(request, .failure(request.failure))
+    }
+    var response: [UInt8]?
+    let handler = EtcdCall(
+      message: { response = $0 },
+      end: { [self] status, message in
+        if request.done == nil { return }
+        if status == .ok, let response {
+          answeredLast = target
+          return finish(request, .success(response))
+        }
+        request.failure = EtcdFailure(status: status, message: message)
+        if request.failure.isFinal || !request.isHedged {
+          finish(request, .failure(request.failure))
+        } else if request.attempts.count < endpoints.count {
+          attempt(request)
+        }
+      })
+    let call = open(request.method, request.frame, at: target, handler)
+    call.halfClose()
+    request.attempts.append((target, call))
+    guard request.isHedged else { return }
+    let factor: Int64 = request.attempts.count < endpoints.count + Limits.etcdQuickAttempts ? 1 : 4
+    request.retry = loop.schedule(after: .milliseconds(factor * Limits.etcdAttemptMilliseconds)) {
+      self.attempt(request)
+    }
+  }
+
+  /// Fails the request and closes the connections that stayed silent, which may be dead.
+  private func expire(_ request: Request) {
+    let silent = request.attempts.filter { !$0.call.isOver }
+      .compactMap { connections.removeValue(forKey: $0.endpoint) }
+    finish(request, .failure(request.failure))
+    for connection in silent { connection.close() }
+  }
+
+  private func finish(_ request: Request, _ result: Result<[UInt8], EtcdFailure>) {
+    guard let done = request.done else { return }
+    request.done = nil
+    loop.cancel(request.retry)
+    loop.cancel(request.deadline)
+    for attempt in request.attempts { attempt.call.cancel() }
+    if case .failure(let failure) = result { lastFailure = failure.message }
+    done(result)
+  }
+}
+
+/// Passes the events of a gRPC call to closures.
+final class EtcdCall: GrpcClientHandler {
+  private let message: ([UInt8]) -> Void
+  private let end: (GrpcStatus, String) -> Void
+
+  init(message: @escaping ([UInt8]) -> Void, end: @escaping (GrpcStatus, String) -> Void) {
+    self.message = message
+    self.end = end
+  }
+
+  func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcClientCall) {
+    message(unsafe [UInt8](bytes))
+  }
+
+  func receiveStatus(_ status: GrpcStatus, _ message: String, on call: GrpcClientCall) {
+    end(status, message)
+  }
+}

@@ -1,0 +1,26 @@
+public import Base
+
+extension Limits {
+  /// Voting members of an etcd that the nodes run.
+  public static let etcdMembers = 3
+  /// Milliseconds until a request, or a change of the ring, fails as `unavailable`. Less than `clusterCallMilliseconds`.
+  public static let etcdRequestMilliseconds: Int64 = 4_000
+  /// Milliseconds after which an unanswered request is also sent to the next endpoint. After `etcdQuickAttempts`, which cover
+  /// an election, the pause is four times as long.
+  static let etcdAttemptMilliseconds: Int64 = 150
+  static let etcdQuickAttempts = 10
+  /// Bytes of one response; a larger one fails the request.
+  static let etcdResponseBytes = 64 << 20
+  /// Seconds of the coordinator's lease, which is renewed every second.
+  public static let etcdLeaseSeconds = 4
+  /// Revisions that compaction keeps. Most revisions hold a whole map.
+  public static let etcdKeptRevisions: UInt64 = 64
+  /// Seconds that a move waits for the new etcd's first answer.
+  public static let etcdStartSeconds: Int64 = 15
+  /// Exits in a row, without an answer in between, after which a member is replaced.
+  public static let etcdFailedStarts = 5
+  /// Connections on one socket of the tunnel; further ones are closed.
+  public static let etcdTunnelConnections = 64
+  /// Bytes that a tunnelled connection queues in each direction before it stops reading.
+  public static let etcdTunnelBytes = 1 << 20
+}

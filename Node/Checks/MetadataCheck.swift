@@ -1,0 +1,66 @@
+internal import Messages
+
+extension Check {
+  /// Whether the map can change now, and whether it still could after the loss of a node.
+  static let metadata = Check(name: "metadata") { health in
+    guard let list = health.members else { return [] }
+    let nodes = list.nodes.filter { !$0.forgotten }
+    guard let status = list.metadata, status.store != "embedded" else {
+      return [embedded(list.metadata, nodes)]
+    }
+    return [etcd(status, nodes: nodes.count)]
+  }
+
+  private static func finding(_ grade: Finding.Grade, _ text: String, _ advice: String = "")
+    -> Finding
+  {
+    Finding(check: "metadata", grade: grade, text: text, advice: advice)
+  }
+
+  private static func embedded(_ status: AdminMetadataStatus?, _ nodes: [AdminClusterNode])
+    -> Finding
+  {
+    let host = nodes.first(where: \.hostsMetadata)
+    guard let host, !isAway(host) else {
+      return finding(
+        .bad, host.map { "\($0.name), its host, is away" } ?? "no node hosts it",
+        "start its host: joins and changes of the ring wait for it")
+    }
+    guard let status, status.mode == "external" || (status.mode == "auto" && nodes.count >= 3)
+    else {
+      return finding(.ok, "on \(host.name)")
+    }
+    let reason = status.trouble.isEmpty ? "" : " (\(status.trouble))"
+    return finding(
+      .warning, "only on \(host.name)\(reason): while it is away, failover, joins and moves wait",
+      (status.mode == "auto" ? "with etcd-server installed on three nodes: " : "")
+        + "posthouse metadata move")
+  }
+
+  private static func etcd(_ status: AdminMetadataStatus, nodes: Int) -> Finding {
+    let isExternal = status.store == "external"
+    let names = status.members.map(\.node).joined(separator: ", ")
+    let place = isExternal ? "in an external etcd" : "in etcd on \(names)"
+    if !status.trouble.isEmpty {
+      return finding(
+        .bad, "\(status.trouble): channels are served; failover, joins and moves wait",
+        (isExternal ? "bring etcd back" : "start a majority of \(names)")
+          + "; if it is lost for good: posthouse metadata recover")
+    }
+    let unwell = status.members.filter { !["leader", "follower"].contains($0.state) }
+    if !unwell.isEmpty {
+      return finding(
+        .warning, "\(place); " + unwell.map { "\($0.node): \($0.state)" }.joined(separator: ", "),
+        "start nodes that are away, or forget them; other members are mended by themselves")
+    }
+    if !isExternal, status.members.count < min(3, nodes) {
+      return finding(
+        .warning, "\(place) only: without one of them, failover, joins and moves wait",
+        "install etcd-server on three nodes")
+    }
+    if isExternal != (status.mode == "external") {
+      return finding(.warning, "\(place), against cluster.metadata", "posthouse metadata move")
+    }
+    return finding(.ok, place)
+  }
+}

@@ -1,0 +1,105 @@
+import Base
+import Codec
+import Etcd
+import Loop
+import Messages
+import Ring
+import Settings
+
+// Nodes exchange reports directly, so that the record, the members' health and newer maps spread while etcd is away.
+extension EtcdHost {
+  var ownReport: ClusterEtcdReport {
+    ClusterEtcdReport(
+      etcd: record, mode: settings.mode.rawValue, canRun: canRunMember,
+      health: hasLostMember ? .lost : process?.health ?? .unspecified,
+      mapRevision: cluster.newest.revision)
+  }
+
+  var roster: EtcdRoster {
+    var nodes: [UInt64: EtcdRoster.Node] = [:]
+    for (id, relay) in cluster.relays where !relay.forgotten {
+      let report = id == cluster.own ? ownReport : reports[id]
+      nodes[id.value] = EtcdRoster.Node(zone: relay.zone, report: report)
+    }
+    return EtcdRoster(members: record?.members ?? [], nodes: nodes)
+  }
+
+  func name(_ id: NodeID) -> String { cluster.relays[id]?.name ?? id.description }
+
+  func serveReports() {
+    cluster.calls.serve("Etcd") { [unowned self] _, request, reply in
+      guard request.count <= Limits.clusterRelayBytes,
+        let report = try? ClusterEtcdReport(decoding: request)
+      else { return reply(.failure(Fault(.badRequest, "a malformed report"))) }
+      loop.post { [self] in
+        if cluster.isSealed { return reply(.failure(Fault(.draining))) }
+        adopt(report.etcd)
+        // The coordinator waits for a learner's first answer.
+        if process?.health == .unspecified { process?.examine() }
+        reply(.success(ownReport.encoded()))
+      }
+    }
+  }
+
+  /// Exchanges reports with the members' nodes, and with one further node in turn.
+  func exchangeReports() {
+    var nodes = Set((record?.members ?? []).map { NodeID($0.node) })
+    if let next = cluster.peerInTurn { nodes.insert(next) }
+    ask(nodes.filter { cluster.linked[$0] != nil }) { [self] in
+      guard outage != nil else { return }
+      let ahead = reports.first {
+        $0.value.etcd?.id == record?.id && $0.value.mapRevision > cluster.newest.revision
+      }
+      if let ahead { cluster.catchUp(ahead.key) { _ in } }
+    }
+  }
+
+  /// Exchanges reports with these nodes. A node that is silent, or too old for etcd, has no entry in `reports` afterwards.
+  func ask(_ nodes: some Collection<NodeID>, _ done: @escaping @Sendable () -> Void) {
+    let left = CountDown(nodes.count + 1, done)
+    let request = ownReport.encoded()
+    for id in nodes {
+      cluster.calls.ask(id, "Etcd", request, timeout: .seconds(2)) { [self] result in
+        let report = (try? result.get()).flatMap { try? ClusterEtcdReport(decoding: $0) }
+        reports[id] = report
+        adopt(report?.etcd)
+        left.step()
+      }
+    }
+    left.step()
+  }
+
+  /// The metadata's state for operators, as this node sees it.
+  var status: AdminMetadataStatus {
+    var out = AdminMetadataStatus(store: "embedded", mode: settings.mode.rawValue)
+    if cluster.host != .none { out.coordinator = name(cluster.host) }
+    guard let record else {
+      let isMissing = settings.mode == .auto && EtcdProcess.program(settings) == nil
+      out.trouble = isMissing ? "\(cluster.name) has no program \(settings.program)" : obstacle
+      return out
+    }
+    out.store = record.external ? "external" : "etcd"
+    out.generation = record.generation
+    if record.external, settings.endpoints.isEmpty {
+      out.trouble = "cluster.metadata of \(cluster.name) does not name the cluster's etcd"
+    } else if let outage {
+      let isSilent = outage.detail == RingKeeper.silence.detail
+      out.trouble = isSilent ? "etcd does not answer" : "\(outage)"
+      if isSilent, record.external, let access { out.trouble += " (\(access.client.lastFailure))" }
+    }
+    let roster = roster
+    out.members = record.members.map { member in
+      let state =
+        switch roster.health(of: member) {
+        case .lost: "lost"
+        case .fails: "failing"
+        case _ where !member.votes: "learner"
+        case .leads: "leader"
+        case .follows: "follower"
+        default: "away"
+        }
+      return AdminMetadataMember(node: name(NodeID(member.node)), state: state)
+    }.sorted { $0.node < $1.node }
+    return out
+  }
+}

@@ -1,0 +1,52 @@
+import Etcd
+import Messages
+import Testing
+
+@Suite("etcd's members change one safe step at a time", .timeLimit(.minutes(10)))
+struct EtcdRosterTests {
+  /// One letter for each node, from node 1 on. Voters: `V` healthy, `A` away, `L` data lost, `F` forgotten. Learners: `v`
+  /// healthy, `s` starting, `a` away. Without a member: `+` can run one, `-` cannot.
+  private func roster(_ letters: String, zones: [String] = []) -> EtcdRoster {
+    let numbered = Array(zip(UInt64(1)..., letters))
+    let members = numbered.filter { $0.1.isLetter }.map {
+      ClusterEtcdMember(node: $0.0, nonce: $0.0, votes: $0.1.isUppercase)
+    }
+    var nodes: [UInt64: EtcdRoster.Node] = [:]
+    for (id, letter) in numbered where letter != "F" {
+      var report = ClusterEtcdReport(etcd: ClusterEtcd(members: members), canRun: letter != "-")
+      report.health = "Vv".contains(letter) ? .follows : letter == "L" ? .lost : .unspecified
+      nodes[id] = EtcdRoster.Node(
+        zone: zones.isEmpty ? "" : zones[Int(id) - 1], report: "Aa".contains(letter) ? nil : report)
+    }
+    return EtcdRoster(members: members, nodes: nodes)
+  }
+
+  @Test(
+    "The next step keeps a healthy majority",
+    arguments: [
+      ("V-+", "add 3"), ("Vs+", "wait"), ("Vv+", "promote 2"), ("Va+", "remove 2"),
+      ("VVV+", "wait"), ("VVA+", "wait"), ("VVL", "remove 3"), ("FVV+", "remove 1"),
+      ("FVA", "wait"), ("FVA+", "add 4"), ("FVAV", "remove 1"), ("F+", "add 2"),
+    ])
+  func next(_ letters: String, _ expected: String) {
+    let step =
+      switch roster(letters).next {
+      case .add(let node): "add \(node)"
+      case .promote(let member): "promote \(member.node)"
+      case .remove(let member): "remove \(member.node)"
+      case nil: "wait"
+      }
+    #expect(step == expected)
+  }
+
+  @Test("A new member goes to a zone that has no member")
+  func zones() {
+    #expect(roster("VV++", zones: ["a", "b", "a", "c"]).next == .add(node: 4))
+  }
+
+  @Test("Only lost data, never silence, puts etcd beyond repair")
+  func repair() {
+    let lost = ["VAA", "VLA", "VLL", "VL", "L+", "++"].filter { roster($0).isBeyondRepair }
+    #expect(lost == ["VLL", "VL", "L+"])
+  }
+}
