@@ -10,11 +10,12 @@ import Tls
 /// A client for tests and benchmarks that does the same over HTTP/2 with TLS and over HTTP/3.
 @main struct Program {
   static let usage = """
-    usage: httpload h2|h3 HOST:PORT AUTHORITY.pem COMMAND
+    usage: httpload h2|h3 HOST:PORT AUTHORITY.pem COMMAND    (the certificate must name localhost)
       get PATH      prints status and body (h3 only)
       idle COUNT    connects so many waiting readers, prints READY, and stays until its input ends
       relay CHANNELS READERS BYTES WINDOW MESSAGES MILLISECONDS
                     publishes until either bound is reached; prints READY, HALF after half of MESSAGES, and a JSON result
+      paced ...     the same over one connection, with ten messages a second for each channel
     """
 
   static func main() {
@@ -27,10 +28,12 @@ import Tls
     prepareProcessForSockets()
     let loop = try EventLoop.start(index: 0)
     let tls = try TlsClientContext(TlsTrust(authority: words[2]), protocols: [.h2])
-    let dialer = words[0] == "h3" ? try Http3Dialer(authority: words[2]) : nil
+    let dialer =
+      words[0] == "h3" ? try Http3Dialer(authority: words[2], serverName: "localhost") : nil
     let connect: @Sendable () -> GrpcClient = {
       GrpcClient(
-        loop: loop, endpoint: endpoint, tls: { tls.makeWire(serverName: $0) }, dialer: dialer)
+        loop: loop, endpoint: endpoint, tls: { _ in tls.makeWire(serverName: "localhost") },
+        dialer: dialer)
     }
     let numbers = words[4...].compactMap { Int($0) }.filter { $0 > 0 }
     switch words[3] {
@@ -41,12 +44,15 @@ import Tls
       loop.post { IdleReaders(count: numbers[0], connect).start() }
       while readLine() != nil {}
       _exit(0)
-    case "relay" where numbers.count == 6 && numbers[2] >= RelayLoad.headBytes:
+    case "relay", "paced":
+      guard numbers.count == 6, numbers[2] >= RelayLoad.headBytes else { fail(usage) }
       let plan = RelayLoad.Plan(
         channels: numbers[0], readers: numbers[1], bytes: numbers[2], window: numbers[3],
         messages: numbers[4],
-        time: .milliseconds(Int64(numbers[5])))
-      loop.post { RelayLoad(plan, on: loop).start(connect) }
+        time: .milliseconds(Int64(numbers[5])),
+        pause: words[3] == "paced" ? .milliseconds(100) : nil)
+      let shared = plan.pause == nil ? nil : connect()
+      loop.post { RelayLoad(plan, on: loop).start { shared ?? connect() } }
     default: fail(usage)
     }
     loop.join()

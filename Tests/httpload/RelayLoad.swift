@@ -4,7 +4,7 @@ import Grpc
 import Loop
 import Messages
 
-/// A publisher and readers for each channel, each with its own connection. A message that is lost, doubled, out of order or
+/// A publisher and readers for each channel. A message that is lost, doubled, out of order or
 /// refused ends the program, and so does a call that ends.
 final class RelayLoad {
   struct Plan {
@@ -16,12 +16,16 @@ final class RelayLoad {
     /// The run ends after so many messages a channel, or after this time.
     var messages: Int
     var time: Interval
+    /// The time between two messages of a channel; nil: as fast as the window allows.
+    var pause: Interval?
   }
 
   private final class Channel {
     let name = "bench/load/c\(UInt64.random(in: 0 ... .max))"
     var publisher: GrpcClientCall?
     var sent = 0
+    /// Messages whose time has come.
+    var due = 0
     var delivered = 0
   }
 
@@ -97,12 +101,22 @@ final class RelayLoad {
     guard ready == plan.channels * (plan.readers + 1) else { return }
     say("READY")
     began = now
-    for channel in channels { publish(channel) }
+    for (index, channel) in channels.enumerated() {
+      let offset = (plan.pause?.nanoseconds ?? 0) * Int64(index) / Int64(plan.channels)
+      loop.schedule(after: Interval(nanoseconds: offset)) { self.tick(channel) }
+    }
+  }
+
+  private func tick(_ channel: Channel) {
+    channel.due = plan.pause == nil ? plan.messages : min(channel.due + 1, plan.messages)
+    publish(channel)
+    finishIfDone()
+    if let pause = plan.pause { loop.schedule(after: pause) { self.tick(channel) } }
   }
 
   private func publish(_ channel: Channel) {
     guard now - began < plan.time.nanoseconds else { return }
-    while channel.sent < min(plan.messages, channel.delivered / plan.readers + plan.window) {
+    while channel.sent < min(channel.due, channel.delivered / plan.readers + plan.window) {
       var payload = [UInt8](repeating: 0xEE, count: plan.bytes)
       payload.withUnsafeMutableBytes {
         $0.storeBytes(of: (channel.sent, now), toByteOffset: 8, as: (Int, Int64).self)
@@ -120,7 +134,13 @@ final class RelayLoad {
     awaited -= 1
     delays.append(now - sentAt)
     publish(channel)
-    guard awaited == 0 else { return }
+    finishIfDone()
+  }
+
+  private func finishIfDone() {
+    guard awaited == 0, !isDone,
+      now - began >= plan.time.nanoseconds || channels.allSatisfy({ $0.sent == plan.messages })
+    else { return }
     isDone = true
     delays.sort()
     let (p50, p99) = (delays[delays.count / 2] / 1_000, delays[delays.count * 99 / 100] / 1_000)

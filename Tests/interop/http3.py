@@ -21,6 +21,7 @@ import pyqwest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from kit.browser import chromium
+from kit.far_link import far_link
 from kit.h3 import GRPC, ChannelServer, Client, Incoming, framed, udp_socket
 from kit.node import Node, Report, Stubs, arguments, bearer, poll
 from kit.p2p_lines import move_out
@@ -69,16 +70,18 @@ class Scene:
         self.authority, self.certificate, self.key = certificates(folder)
 
     def node(self, *extra: str, auth: str = "open", data: str | None = None) -> Node:
-        listeners = f"--quic 0.0.0.0:{QUIC} --http-tls 127.0.0.1:{HTTPS} --grpc-tls 127.0.0.1:{GRPC_TLS}".split()
+        listeners = f"--quic 0.0.0.0:{QUIC} --http-tls 127.0.0.1:{HTTPS} --grpc-tls 0.0.0.0:{GRPC_TLS}".split()
         options = ["--cert", self.certificate, "--key", self.key, "--insecure", *extra]
         return Node(self.programs, auth=auth, data=data, extra=listeners + options)
 
     def client(self, protocol: str = "h3") -> Client:
         return Client(QUIC, self.authority, protocol)
 
-    def load(self, command: str, port: int = QUIC) -> contextlib.AbstractContextManager[subprocess.Popen]:
+    def load(
+        self, command: str, port: int = QUIC, host: str = "127.0.0.1"
+    ) -> contextlib.AbstractContextManager[subprocess.Popen]:
         version = "h2" if port == GRPC_TLS else "h3"
-        return started(f"{self.programs}/httpload", version, f"127.0.0.1:{port}", self.authority, *command.split())
+        return started(f"{self.programs}/httpload", version, f"{host}:{port}", self.authority, *command.split())
 
     def hello(self) -> list[bytes]:
         """Returns the datagrams with the ClientHello of a new connection."""
@@ -290,12 +293,19 @@ def succession(report: Report, scene: Scene, node: Node) -> None:
 
 
 def packet_loss(report: Report, scene: Scene) -> None:
-    run("nft add table ip loss")
-    run("nft add chain ip loss in { type filter hook input priority 0 ; }")
-    run("nft add rule ip loss in meta l4proto udp numgen random mod 100 < 5 drop")
-    with scene.node(), scene.load("relay 4 2 5000 32 2500 300000") as load:
-        report.check("5 % loss: 20,000 deliveries, once and in order", result(load)["deliveries"] == 20_000)
-    run("nft delete table ip loss")
+    with scene.node(), far_link(0.02, 0.02) as far:
+        with scene.load("relay 4 2 5000 32 250 300000", QUIC, far) as load:
+            report.check(
+                "40 ms, 2 % loss: 2,000 deliveries of 5 kB, once and in order", result(load)["deliveries"] == 2000
+            )
+        paced = "paced 10 1 200 1000 600 300000"
+        with scene.load(paced, QUIC, far) as over_quic, scene.load(paced, GRPC_TLS, far) as over_tcp:
+            ours, theirs = result(over_quic), result(over_tcp)
+    report.check(
+        "ten channels on a connection, 100 messages/s: all arrive", ours["deliveries"] == theirs["deliveries"] == 6000
+    )
+    report.check("their p99 is at most half of HTTP/2's", ours["p99"] <= theirs["p99"] / 2)
+    report.number(f"p99 with loss {ours['p99'] / 1000:.0f} ms, over HTTP/2 {theirs['p99'] / 1000:.0f}")
 
 
 def floods(report: Report, scene: Scene) -> None:

@@ -38,6 +38,8 @@ public final class QuicConnection {
   private var streams: [Int64: QuicStream] = [:]
   /// Streams with output, in turn.
   private var senders: [QuicStream] = []
+  /// The sum over all streams.
+  private var heldBytes = 0
   private var events: [QuicEvent] = []
   private var timer = TimerID.none
   private var timerDue = UInt64.max
@@ -114,6 +116,7 @@ public final class QuicConnection {
   public func write(_ bytes: UnsafeRawBufferPointer, to id: Int64) -> Int {
     guard state == .open, let stream = streams[id] else { return 0 }
     let taken = stream.write(bytes)
+    if !stream.isStopped { heldBytes += taken }
     if taken > 0 { addSender(stream) }
     return taken
   }
@@ -139,6 +142,7 @@ public final class QuicConnection {
     }
     stream.append(head)
     stream.append(count, produce)
+    heldBytes += head.count + count
     addSender(stream)
   }
 
@@ -306,7 +310,7 @@ public final class QuicConnection {
     // During the handshake ngtcp2 pads packets to the room that it is given.
     var batch = DatagramBatch(endpoint, state == .open ? endpoint.packetBytes : 1_200)
     while !endpoint.isFull {
-      if state == .open, isRunningDry { driver.fill() }
+      if state == .open, heldBytes < Limits.quicHeldBytes, isRunningDry { driver.fill() }
       let count = writePacket(to: batch.free)
       if count < 0 { return receive(fault: Int32(count), "sending") }
       if count == 0 { break }
@@ -435,7 +439,10 @@ public final class QuicConnection {
   }
 
   func noteAcknowledged(_ id: Int64, upTo offset: UInt64) {
-    if streams[id]?.noteAcknowledged(upTo: offset) ?? false { events.append(.writable(id)) }
+    guard let stream = streams[id] else { return }
+    heldBytes -= stream.heldBytes
+    if stream.noteAcknowledged(upTo: offset) { events.append(.writable(id)) }
+    heldBytes += stream.heldBytes
   }
 
   func noteRoom(_ id: Int64) {
@@ -454,7 +461,8 @@ public final class QuicConnection {
   }
 
   func noteOver(_ id: Int64) {
-    guard streams.removeValue(forKey: id) != nil else { return }
+    guard let stream = streams.removeValue(forKey: id) else { return }
+    heldBytes -= stream.heldBytes
     events.append(.over(id))
     // Streams that the peer opened make room for its next ones.
     if id & 2 == 0, (id & 1 == 1) != (ngtcp2_conn_is_server(core) != 0) {

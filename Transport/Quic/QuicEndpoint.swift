@@ -14,6 +14,7 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
   var forwarders: [PacketForwarder] = []
   /// Room for one packet. With more than 1,200 bytes ngtcp2 probes the path's MTU.
   private(set) var packetBytes = 1_200
+  private var initials: InitialQueue?
   var isRefusing = false
   /// Closes the connections in order when the loop stops, so that peers need no timeout.
   public var closesWithLoop = false
@@ -64,6 +65,7 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
   /// Makes this endpoint a lane of a listener, before it starts.
   func join(_ lane: Lane) {
     self.lane = lane
+    initials = InitialQueue(self)
     trackPaths()
     packetBytes = 1_452
     closesWithLoop = true
@@ -218,6 +220,16 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
   }
 
   func receivePacket(_ packet: UnsafeRawBufferPointer, _ path: DatagramPath) {
+    let start = packet.baseAddress?.assumingMemoryBound(to: UInt8.self)
+    if let initials, ngtcp2_accept(nil, start, packet.count) == 0 {
+      initials.add(packet, path)
+    } else {
+      dispatch(packet, path)
+    }
+  }
+
+  /// Hands a packet to its connection, which the packet may open.
+  func dispatch(_ packet: UnsafeRawBufferPointer, _ path: DatagramPath) {
     let start = packet.baseAddress?.assumingMemoryBound(to: UInt8.self)
     var head = ngtcp2_version_cid()
     let code = ngtcp2_pkt_decode_version_cid(&head, start, packet.count, ConnectionName.bytes)

@@ -29,6 +29,10 @@ public struct QuicProfile: Sendable {
 extension Limits {
   /// Handshakes in progress on one endpoint. Further Initial packets are dropped, and their senders repeat them.
   static let quicHandshakes = 512
+  /// Bytes of Initial packets that wait for their turn on one loop. Further ones are dropped.
+  static let quicInitialBytes = 2 << 20
+  /// Unacknowledged bytes over all streams of a connection at which its driver is no longer asked to `fill`.
+  static let quicHeldBytes = 16 << 20
   /// Bytes of packets on their way from the reading loop to another loop. Further packets are dropped.
   static let quicForwardBytes = 4 << 20
 }

@@ -31,7 +31,7 @@ enum QuicSetup {
         return ngtcp2_conn_client_new_versioned(
           &core, &destination, &own, way, NGTCP2_PROTO_VER_V1, NGTCP2_CALLBACKS_VERSION,
           &callbacks, NGTCP2_SETTINGS_VERSION, &settings, NGTCP2_TRANSPORT_PARAMS_VERSION,
-          &parameters, nil, user)
+          &parameters, QuicMemory.allocator, user)
       }
       parameters.original_dcid = first?.original ?? head.dcid
       if first?.original != nil {
@@ -45,7 +45,8 @@ enum QuicSetup {
       parameters.stateless_reset_token_present = hasToken ? 1 : 0
       return ngtcp2_conn_server_new_versioned(
         &core, &head.scid, &own, way, head.version, NGTCP2_CALLBACKS_VERSION, &callbacks,
-        NGTCP2_SETTINGS_VERSION, &settings, NGTCP2_TRANSPORT_PARAMS_VERSION, &parameters, nil,
+        NGTCP2_SETTINGS_VERSION, &settings, NGTCP2_TRANSPORT_PARAMS_VERSION, &parameters,
+        QuicMemory.allocator,
         user)
     }
   }

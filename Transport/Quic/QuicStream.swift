@@ -51,10 +51,11 @@ final class QuicStream {
   }
 
   var unsentBytes: Int { Int(end - sent) }
+  var heldBytes: Int { Int(end - start) }
 
   /// Returns how many of `count` bytes fit, and remembers when some do not.
   func room(for count: Int) -> Int {
-    let room = max(0, mostBytes - Int(end - start))
+    let room = max(0, mostBytes - heldBytes)
     if room < count { isAwaited = true }
     return min(room, count)
   }
@@ -141,7 +142,7 @@ final class QuicStream {
     }
     blocks.removeFirst(gone)
     cursor = cursor.block > gone ? (cursor.block - gone, cursor.offset) : (0, start)
-    guard isAwaited, Int(end - start) <= mostBytes / 2 else { return false }
+    guard isAwaited, heldBytes <= mostBytes / 2 else { return false }
     isAwaited = false
     return true
   }
