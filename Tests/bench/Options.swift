@@ -55,6 +55,7 @@ struct Options {
       mls       an agent's encryption, beside mls-rs and OpenMLS
       agent     agents that talk through one node, beside skytale-sdk and slim-bindings
       p2p       libp2p over TCP and QUIC, beside go-libp2p (ops/dev/p2p_venv); tasks between two agents
+      quic      HTTP/3: messages beside HTTP/2 with TLS, raw bytes beside ngtcp2's server
       all       relay, durable and idle
       slim      both SLIM wires, beside the nodes of published packages, limitgrpc, nats-server
       slim-idle memory of waiting SLIM subscribers, beside the same
@@ -67,7 +68,7 @@ struct Options {
       --data DIR            where data directories are made (the temporary directory)
       --peer 1.4.1,3.3.8    `slim`, `slim-idle`, `agent`: environments with slim-bindings (or versions in
                             .venv-slim: ops/dev/slim_venv makes them); each one's family is measured
-      --rounds N            `slim`, `cluster`: how often the servers take turns (2); others with medians: 7
+      --rounds N            `slim`, `cluster`, `quic`: how often the servers take turns (2); others with medians: 7
       --python PATH         `mls`, `agent`: a Python with the other libraries (.venv, by ops/dev/setup)
       --nats PATH           `copies`: a nats-server, 2.10 or newer for `sync always` (Debian's)
       --soak S              seconds of `slim-soak` (60)
@@ -105,7 +106,7 @@ struct Options {
   private mutating func take(_ argument: String, _ rest: inout ArraySlice<String>) -> Bool {
     switch argument {
     case "relay", "archive", "durable", "kept", "idle", "registry", "gossip", "cluster", "slim",
-      "slim-idle", "slim-soak", "mls", "agent", "p2p", "copies":
+      "slim-idle", "slim-soak", "mls", "agent", "p2p", "copies", "quic":
       commands.append(argument)
     case "all": commands += ["relay", "durable", "idle"]
     case "--quick":

@@ -25,6 +25,7 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
     var mls: [MlsBench.Cell]?
     var agents: [AgentBench.Cell]?
     var p2p: [P2pBench.Cell]?
+    var quic: [QuicBench.Cell]?
     var tasks: [TaskBench.Cell]?
 
     /// The troubles of nodes, a line each.
@@ -124,6 +125,10 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
         let cells = try AgentBench(options: options).run()
         report.agents = cells
         tables.append(AgentBench.table(cells))
+      case "quic":
+        let cells = try QuicBench(options: options).run()
+        report.quic = cells
+        tables.append(QuicBench.table(cells))
       case "p2p":
         let cells = try P2pBench(options: options).run()
         report.p2p = cells
@@ -172,7 +177,7 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
     let loaders = ["loadgen", "slimbench", "limitgrpc", "limitlog", "registryload"]
     let others = [
       "gossip": [], "mls": ["mlsbench"], "p2p": ["p2ppeer", "agentanycastd", "taskload"],
-      "agent": ["agentbench", "libposthouse_agent.so"],
+      "agent": ["agentbench", "libposthouse_agent.so"], "quic": ["httpload", "grpcpeer"],
     ]
     let needed = Set(options.commands.flatMap { others[$0] ?? loaders }).sorted()
     let needsNode = !Set(options.commands).isSubset(of: ["gossip", "mls", "p2p"])

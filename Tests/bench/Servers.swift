@@ -141,7 +141,7 @@ final class Server: LoadTarget {
   }
 
   static func posthoused(
-    archive: Bool, _ options: Options, in directory: URL? = nil
+    archive: Bool, _ options: Options, in directory: URL? = nil, more: [String] = []
   ) throws -> Server {
     try Server(
       options.server,
@@ -151,7 +151,7 @@ final class Server: LoadTarget {
           "--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0",
           "--admin-socket", directory.appendingPathComponent("admin.sock").path,
           "--registry", "off", "--auth", "open", "--set", "archive.enabled=\(archive)",
-        ]
+        ] + more
       }, key: "grpc", options, in: directory)
   }
 
