@@ -1,6 +1,8 @@
 #include "plain.h"
 
+#include <poll.h>
 #include <string.h>
+#include <unistd.h>
 
 /// Subjects of one word: those of the load's channels, and of nothing that JetStream itself says.
 #define STREAM "{\"name\":\"LOAD\",\"subjects\":[\"*\"],\"storage\":\"file\",\"retention\":\"limits\",\"max_age\":0}"
@@ -24,15 +26,32 @@ static void ask(connection *c, const char *subject, const char *body) {
   connection_write(c, text, (size_t)count);
 }
 
+/// Creates the stream and waits for the answer: the server handles API requests side by side, and refuses a consumer
+/// that overtakes its stream.
+static void create_stream(void) {
+  int fd = socket_connect(net.options->host, net.options->port);
+  if (fd < 0) die("connect");
+  dprintf(
+      fd, "CONNECT {\"verbose\":false}\r\nSUB load.created 1\r\nPUB $JS.API.STREAM.CREATE.LOAD load.created %zu\r\n%s\r\n",
+      strlen(STREAM), STREAM);
+  char text[8192] = {0};
+  for (size_t count = 0; strstr(text, "\"created\"") == NULL;) {
+    poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, 30000);
+    ssize_t more = read(fd, text + count, sizeof text - 1 - count);
+    if (more <= 0 || strstr(text, "\"error\"") != NULL) die("JetStream did not create the stream");
+    count += (size_t)more;
+  }
+  close(fd);
+}
+
 static void subscribe_to_stream(connection *c, const char *channel) {
   static unsigned number;
   char target[40];
   char body[400];
+  if (number == 0) create_stream();
   number += 1;
   snprintf(target, sizeof target, "load.consumer.%u", number);
   subscribe_to(c, target);
-  // The same stream again changes nothing.
-  ask(c, "$JS.API.STREAM.CREATE.LOAD", STREAM);
   snprintf(
       body, sizeof body,
       "{\"stream_name\":\"LOAD\",\"config\":{\"deliver_subject\":\"%s\",\"filter_subject\":\"%s\","
