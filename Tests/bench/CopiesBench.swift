@@ -1,7 +1,7 @@
 import Foundation
 
-/// Publishes that a majority of three nodes acknowledges, beside one node alone and a JetStream stream with three replicas.
-/// Publishers connect to the owner of the first channel, or to the stream's leader. CPU time is that of all three servers.
+/// Publishes that two of three nodes acknowledge, beside one node alone, and JetStream, etcd and RabbitMQ with three replicas.
+/// Publishers connect to the owner of the first channel, or to the peer's leader. CPU time is that of all three servers.
 struct CopiesBench {
   let options: Options
 
@@ -28,7 +28,26 @@ struct CopiesBench {
         let name = "JetStream R3, \(durability == "synced" ? "sync always" : "default")"
         entrants.append(AckRounds.Entrant(name, ends, mode: "jetstream"))
       }
+      let syncing = durability == "synced" ? syncingPeers() : []
+      defer { for peer in syncing { peer.cluster.end() } }
+      entrants += syncing.map(\.entrant)
       return try [1, 64].map { try AckRounds(entrants, publishers: $0, options) }
+    }
+  }
+
+  /// Starts the peers that sync before every answer.
+  private func syncingPeers() -> [(cluster: PeerCluster, entrant: AckRounds.Entrant)] {
+    [
+      ("etcd, three members", "etcd", PeerCluster.etcd),
+      ("RabbitMQ quorum queue", "amqp", PeerCluster.rabbitMQ),
+    ].compactMap { name, mode, start in
+      do {
+        let cluster = try start(options)
+        return (cluster, AckRounds.Entrant(name, cluster, mode: mode))
+      } catch {
+        say("LEFT OUT: \(name): \(error)")
+        return nil
+      }
     }
   }
 

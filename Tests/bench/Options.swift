@@ -46,7 +46,7 @@ struct Options {
       relay     messages through channels to their subscribers, beside limitgrpc
       archive   messages that are kept and delivered, beside JetStream and Redis streams
       durable   acknowledged publishes at `synced`, beside limitlog
-      copies    publishes acknowledged by two of three nodes, beside one node and JetStream R3
+      copies    publishes acknowledged by two of three nodes, beside one node, JetStream, etcd, RabbitMQ
       kept      what the archive writes to disk for each byte, and a start with all of it after kill -9
       idle      memory of waiting subscribers, beside limitgrpc
       registry  a million agents: registering, finding, memory of each

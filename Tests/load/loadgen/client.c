@@ -116,6 +116,7 @@ static ssize_t provide_body(
   if (count > capacity) count = capacity;
   memcpy(into, byte_queue_first(&c->outgoing), count);
   byte_queue_consume(&c->outgoing, count);
+  if (c->is_unary && byte_queue_count(&c->outgoing) == 0) *flags |= NGHTTP2_DATA_FLAG_EOF;
   return (ssize_t)count;
 }
 
@@ -173,7 +174,8 @@ static int receive_header(
 }
 
 static int receive_stream_end(nghttp2_session *session, int32_t stream, uint32_t code, void *user) {
-  end_connection(user, "stream ended by the server");
+  client *c = user;
+  if (!c->is_unary || code != NGHTTP2_NO_ERROR) end_connection(c, "stream ended by the server");
   return 0;
 }
 
@@ -241,9 +243,16 @@ client *client_open(int port, const char *path, void *owner) {
   nghttp2_session_set_local_window_size(c->session, NGHTTP2_FLAG_NONE, 0, CONNECTION_WINDOW);
   struct epoll_event event = {.events = EPOLLIN, .data.ptr = c};
   epoll_ctl(poller, EPOLL_CTL_ADD, c->fd, &event);
-  submit_request(c, port, path);
+  c->is_unary = path == NULL;
+  if (path != NULL) submit_request(c, port, path);
   mark_dirty(c);
   return c;
+}
+
+void client_call(client *c, const char *path, const byte_queue *message) {
+  write_grpc_frame(&c->outgoing, message);
+  submit_request(c, net.options->port, path);
+  mark_dirty(c);
 }
 
 void network_start(const options *o, message_handler handler) {

@@ -19,6 +19,7 @@ struct client {
   bool watches_write;   // the socket was full
   bool dirty;           // in the list of clients to flush
   bool open;            // response headers came
+  bool is_unary;        // each call has a stream of its own
   bool closed;
   client *next_dirty;
   void *owner;          // what the mode makes of it: a subscriber, a publisher
@@ -38,8 +39,10 @@ typedef struct {
 extern network net;
 
 void network_start(const options *o, message_handler handler);
-/// Connects and opens a stream to `path`; exits when nobody listens.
+/// Connects and opens a stream to `path` (NULL: no stream, for `client_call`); exits when nobody listens.
 client *client_open(int port, const char *path, void *owner);
+/// Begins a unary call, after the answer to the last one.
+void client_call(client *c, const char *path, const byte_queue *message);
 /// Queues whole gRPC frames; they leave with the next `network_turn`.
 void client_send(client *c, const void *frames, size_t count);
 /// Flushes, waits up to `timeout_ns` for input, handles it, flushes.

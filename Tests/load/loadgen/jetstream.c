@@ -1,4 +1,4 @@
-#include "jetstream.h"
+#include "broker.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -8,7 +8,7 @@
 static const char stream[] = "{\"name\":\"ACKS\",\"subjects\":[\"acks.*\"],\"storage\":\"file\",\"num_replicas\":3}";
 static const char hello[] = "CONNECT {\"verbose\":false,\"pedantic\":false}\r\n";
 
-int jetstream_leader(const options *o) {
+static int prepare(const options *o) {
   static const char key[] = "\"leader\":\"";
   // A cluster that has just started elects its leaders first. The same stream again changes nothing.
   for (int attempt = 0; attempt < 300; attempt++) {
@@ -27,12 +27,9 @@ int jetstream_leader(const options *o) {
   return 0;
 }
 
-void jetstream_begin(byte_queue *out, int inbox) {
-  char line[160];
-  byte_queue_append(out, line, (size_t)snprintf(line, sizeof line, "%sSUB inbox.%d 1\r\n", hello, inbox));
-}
+static void begin(int fd, int inbox) { dprintf(fd, "%sSUB inbox.%d 1\r\n", hello, inbox); }
 
-void jetstream_publish(byte_queue *out, int channel, int inbox, const uint8_t *payload, size_t size) {
+static void publish(byte_queue *out, int channel, int inbox, const uint8_t *payload, size_t size) {
   char line[80];
   int count = snprintf(line, sizeof line, "PUB acks.%d inbox.%d %zu\r\n", channel, inbox, size);
   byte_queue_append(out, line, (size_t)count);
@@ -40,15 +37,17 @@ void jetstream_publish(byte_queue *out, int channel, int inbox, const uint8_t *p
   byte_queue_append(out, "\r\n", 2);
 }
 
-jetstream_answer jetstream_receive(byte_queue *in, byte_queue *out) {
+static broker_answer receive(byte_queue *in, byte_queue *out, uint64_t answered) {
   const uint8_t *line = byte_queue_first(in);
   const uint8_t *end = byte_queue_count(in) > 0 ? memchr(line, '\n', byte_queue_count(in)) : NULL;
-  if (end == NULL) return jetstream_incomplete;
+  if (end == NULL) return (broker_answer){.is_incomplete = true};
   size_t count = (size_t)(end - line) + 1;
-  jetstream_answer answer = jetstream_other;
+  broker_answer answer = {0};
   // The payload of an acknowledgement is one line of JSON.
-  if (line[0] == '{') answer = memmem(line, count, "\"error\"", 7) == NULL ? jetstream_stored : jetstream_refused;
+  if (line[0] == '{') answer = (broker_answer){.answers = 1, .is_refusal = memmem(line, count, "\"error\"", 7) != NULL};
   if (count > 4 && memcmp(line, "PING", 4) == 0) byte_queue_append(out, "PONG\r\n", 6);
   byte_queue_consume(in, count);
   return answer;
 }
+
+const broker jetstream_broker = {"jetstream", prepare, begin, publish, receive};

@@ -14,6 +14,8 @@ int main(int count, char **arguments) {
       {"read", run_read},
       {"rawdurable", run_rawdurable},
       {"jetstream", run_rawdurable},
+      {"amqp", run_rawdurable},
+      {"etcd", run_etcd},
       {"idle", run_idle},
   };
   signal(SIGPIPE, SIG_IGN);
@@ -22,6 +24,6 @@ int main(int count, char **arguments) {
   for (size_t i = 0; i < sizeof modes / sizeof *modes; i++) {
     if (strcmp(o.mode, modes[i].name) == 0) return modes[i].run(&o);
   }
-  fprintf(stderr, "loadgen: no mode '%s': fanout, publish, read, rawdurable, jetstream or idle\n", o.mode);
+  fprintf(stderr, "loadgen: no mode '%s': fanout, publish, read, rawdurable, jetstream, amqp, etcd or idle\n", o.mode);
   return 1;
 }

@@ -9,7 +9,9 @@ int run_fanout(const options *o);
 int run_publish(const options *o);
 /// A channel from its first message on, as one reader gets it.
 int run_read(const options *o);
-/// Acknowledged publishes on the raw protocol of limitlog or to JetStream, closed loop.
+/// Acknowledged publishes on the raw protocol of limitlog, to JetStream or to RabbitMQ, closed loop.
 int run_rawdurable(const options *o);
+/// Puts to etcd, closed loop.
+int run_etcd(const options *o);
 /// Subscribers that wait; then three broadcasts to all of them.
 int run_idle(const options *o);

@@ -5,7 +5,7 @@
 #include <string.h>
 
 static const char usage[] =
-    "usage: loadgen fanout|publish|read|rawdurable|jetstream|idle --port P [options]\n"
+    "usage: loadgen fanout|publish|read|rawdurable|jetstream|amqp|etcd|idle --port P [options]\n"
     "  --host ADDRESS          127.0.0.1\n"
     "  --publish-port P        fanout: publishers connect there, subscribers to --port\n"
     "  --run N                 channels are ORG/bench-N in hexadecimal/ch0 and on; else N is of this process\n"

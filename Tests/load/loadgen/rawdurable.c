@@ -1,5 +1,5 @@
 #include "acks.h"
-#include "jetstream.h"
+#include "broker.h"
 #include "modes.h"
 
 #include <errno.h>
@@ -24,7 +24,7 @@ typedef struct {
 static const options *settings;
 static publisher *publishers;
 static uint8_t *request;
-static bool is_jetstream;
+static const broker *peer;  // NULL: limitlog
 static int poller;
 static uint64_t errors;
 static char last_error[100];
@@ -49,8 +49,8 @@ static void flush_publisher(publisher *p) {
 
 static void send_request(publisher *p) {
   request_ring_sent(&p->requests, settings->depth);
-  if (is_jetstream) {
-    jetstream_publish(&p->socket, p->channel, (int)(p - publishers), request, settings->size);
+  if (peer != NULL) {
+    peer->publish(&p->socket, p->channel, (int)(p - publishers), request, settings->size);
     return;
   }
   uint32_t count = (uint32_t)(5 + settings->size);
@@ -67,10 +67,10 @@ static void receive_answer(publisher *p, uint64_t now, bool refused) {
 }
 
 static void receive_answers(publisher *p, uint64_t now) {
-  while (is_jetstream) {
-    jetstream_answer answer = jetstream_receive(&p->partial, &p->socket);
-    if (answer == jetstream_incomplete) return;
-    if (answer != jetstream_other) receive_answer(p, now, answer == jetstream_refused);
+  while (peer != NULL) {
+    broker_answer answer = peer->receive(&p->partial, &p->socket, p->requests.answered);
+    if (answer.is_incomplete) return;
+    while (answer.answers-- > 0) receive_answer(p, now, answer.is_refusal);
   }
   while (byte_queue_count(&p->partial) >= header_bytes) {
     if (byte_queue_first(&p->partial)[4] != type_ack) acks.disorder += 1;
@@ -117,8 +117,9 @@ static bool is_broken(void) { return errors > 0; }
 
 int run_rawdurable(const options *o) {
   settings = o;
-  is_jetstream = strcmp(o->mode, "jetstream") == 0;
-  int port = is_jetstream ? jetstream_leader(o) : o->port;
+  if (strcmp(o->mode, jetstream_broker.mode) == 0) peer = &jetstream_broker;
+  if (strcmp(o->mode, amqp_broker.mode) == 0) peer = &amqp_broker;
+  int port = peer != NULL ? peer->prepare(o) : o->port;
   poller = epoll_create1(EPOLL_CLOEXEC);
   request = calloc(1, header_bytes + o->size);
   publishers = calloc((size_t)o->connections, sizeof *publishers);
@@ -129,7 +130,7 @@ int run_rawdurable(const options *o) {
     p->requests = request_ring_make(o->depth);
     p->fd = socket_connect(o->host, port);
     if (p->fd < 0) die("connect");
-    if (is_jetstream) jetstream_begin(&p->socket, i);
+    if (peer != NULL) peer->begin(p->fd, i);
     struct epoll_event event = {.events = EPOLLIN, .data.ptr = p};
     epoll_ctl(poller, EPOLL_CTL_ADD, p->fd, &event);
   }
