@@ -156,7 +156,7 @@ extension ClusterTokens {
       readBook(of: peer)
     }
     let now = board.place(peer)
-    reply(.success(NoticeQuery(epoch: now.epoch, after: now.last).encoded))
+    afterGrantWrites { reply(.success(NoticeQuery(epoch: now.epoch, after: now.last).encoded)) }
   }
 
   /// Reads on in a node's book, to its end.
@@ -164,6 +164,11 @@ extension ClusterTokens {
     guard asking.insert(peer).inserted else { return }
     let place = board.place(peer)
     let query = NoticeQuery(epoch: place.epoch, after: place.last)
+    // The query confirms the lines before it, as the answer to `Told` does.
+    afterGrantWrites { [self] in ask(peer, for: query) }
+  }
+
+  private func ask(_ peer: NodeID, for query: NoticeQuery) {
     host.calls.call(peer, "Notices", query.encoded, timeout: .seconds(2), on: loop) {
       [self] result in
       asking.remove(peer)
@@ -282,17 +287,25 @@ extension ClusterTokens {
     } else {
       guard grants.remove(key) != nil else { return }
       set.delete(.state, key: row)
-      // The client's answer does not wait for this write, so loaded channels hear of the end at once, too.
+      // Loaded channels hear of the end at once, even if the disk is slow.
       authority.changeGrant(key.channel, key.tenant, granted: false)
     }
-    node.store.submit(set, synced: false) { [self] result in
+    grantWrites.append([])
+    // A disk below `disk.min_free` must not keep a grant alive.
+    node.store.submit(set, synced: false, reclaims: !granted) { [self] result in
       loop.post { [self] in
         if case .failure(let fault) = result {
           node.log.error("a grant of another node's channel cannot be kept", ["why": .of(fault)])
         }
         authority.changeGrant(key.channel, key.tenant, granted: granted)
+        for waiting in grantWrites.removeFirst() { waiting() }
       }
     }
+  }
+
+  /// Calls `done` after the grant writes under way: a channel that is loaded earlier still reads the old row.
+  private func afterGrantWrites(_ done: @escaping () -> Void) {
+    if grantWrites.isEmpty { done() } else { grantWrites[grantWrites.count - 1].append(done) }
   }
 
   /// Ends copies of grants that no node's book has any more, once every book is read.

@@ -34,6 +34,8 @@ final class ClusterTokens: @unchecked Sendable {
   var untold: [Untold] = []
   /// Rows of grants in the store here: of this node's tenants, and copies of the others'.
   var grants: Set<GrantKey> = []
+  /// For each write of a grant row that is under way, oldest first, the work that waits for it.
+  var grantWrites: [[() -> Void]] = []
   /// The revision of the map for which the copies were last compared.
   var compared: UInt64 = 0
   /// Tenants of other nodes that are over their quota.
