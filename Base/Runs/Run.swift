@@ -40,6 +40,19 @@ public final class Run: Sendable {
     )
   }
 
+  /// Returns the checksum that a run of these rows has.
+  public static func sum(of rows: [Row], shared: Int) -> UInt64 {
+    var bytes = bigEndianBytes(UInt16(shared))
+    bytes += rows.first?.key.prefix(shared) ?? []
+    for row in rows {
+      bytes += bigEndianBytes(UInt16(row.key.count - shared))
+      bytes += bigEndianBytes(UInt32(row.value.count))
+      bytes += row.key[shared...]
+      bytes += row.value
+    }
+    return xxh3_128(bytes).low
+  }
+
   public var count: Int { starts.count }
   public var byteCount: Int { bytes.count }
 

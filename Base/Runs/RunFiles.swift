@@ -17,6 +17,7 @@ public final class RunFiles: Sendable {
     var cache: RunCache
     /// Runs that are being read ahead.
     var ahead: [RunPlace: Signal] = [:]
+    var damaged: Set<UInt64> = []
   }
 
   private static let mostOpen = 256
@@ -46,6 +47,9 @@ public final class RunFiles: Sendable {
 
   /// Bytes of runs in memory.
   public var cachedBytes: Int { state.withLock { $0.cache.bytes } }
+
+  /// Files in which a read has met damage.
+  public var damaged: Set<UInt64> { state.withLock { $0.damaged } }
 
   /// Makes sure that a file is there with all its bytes.
   public func check(_ file: UInt64, size: Int) throws(Fault) {
@@ -113,7 +117,12 @@ public final class RunFiles: Sendable {
   }
 
   private func damage(_ file: UInt64, _ what: String) -> Fault {
-    Fault(.damaged, "file \(RunFiles.name(file)) is damaged: \(what). Restore a backup")
+    state.withLock { state in
+      state.damaged.insert(file)
+      // An operator may put a good file in its place.
+      state.open[file] = nil
+    }
+    return Fault(.damaged, "file \(RunFiles.name(file)) is damaged: \(what). Restore a backup")
   }
 
   private func open(_ file: UInt64) throws(Fault) -> Handle {
@@ -198,6 +207,7 @@ public final class RunFiles: Sendable {
     state.withLock { state in
       state.open[file] = nil
       state.cache.remove(file: file)
+      state.damaged.remove(file)
     }
     unlink(path(file))
   }

@@ -87,6 +87,15 @@ public final class RunWriter {
     last.append(contentsOf: key)
   }
 
+  /// Adds a row behind the last one.
+  public func add(_ table: Table, _ row: Row, shared: Int, cut: Int) throws(Fault) {
+    try row.key.withUnsafeBytes { key in
+      row.value.withUnsafeBytes { value in
+        Result { () throws(Fault) in try add(table, key, value, shared: shared, cut: cut) }
+      }
+    }.get()
+  }
+
   /// Adds a row of another run.
   public func add(_ table: Table, _ run: Run, _ row: Int, cut: Int) throws(Fault) {
     try run.withRow(row) { (shared, rest, value) throws(Fault) in

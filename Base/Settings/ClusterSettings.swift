@@ -18,6 +18,8 @@ extension NodeSettings {
     public var metadata: MetadataStorage
     /// How long a node without a map and without seeds waits for others that know it, before it founds a cluster.
     public var foundAfter: Interval
+    /// The pause between two scrubs; 0: there are none.
+    public var scrubInterval: Interval
     /// Other nodes get copies of this node's slots.
     public var copies: Bool
     /// Writes are answered once a majority of the copies has them.
@@ -48,6 +50,7 @@ extension NodeSettings.Cluster {
     metadata = try NodeSettings.MetadataStorage(s)
     certDir = s.text("cluster.cert_dir")
     profile = NodeSettings.Profile(rawValue: s.text("cluster.profile")) ?? .lan
+    scrubInterval = s.duration("cluster.scrub_interval")
     copies = s.flag("cluster.copies")
     majority = copies && s.flag("cluster.majority")
     foundAfter = s.duration("cluster.found_after")

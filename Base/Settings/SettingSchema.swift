@@ -293,6 +293,10 @@ extension SettingSchema {
       "cluster.profile", .choice(["local", "lan", "wan"]), "lan",
       "How fast a silent node is suspected: nodes on one machine, on one site, or far apart."),
     SettingKey(
+      "cluster.scrub_interval", .duration, "24h",
+      "The pause between two scrubs, which check all files and compare channels with their copies; 0s: no scrubs."
+    ),
+    SettingKey(
       "cluster.copies", .boolean, "true",
       "Send copies of this node's slots to the nodes that follow them; how many there are, the ring says."
     ),

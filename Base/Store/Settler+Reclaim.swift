@@ -28,7 +28,10 @@ extension Settler {
       defer { bytes += file.value.live }
       return bytes + file.value.live <= 2 * most || bytes == 0
     }
-    return !chosen.isEmpty && rewrite(chosen.map(\.key))
+    if chosen.isEmpty { return false }
+    // Room that cannot be won now: settling the next segment finds out why, and tells.
+    _ = try? rewrite(chosen.map(\.key))
+    return chosen.contains { use[$0.key] == nil }
   }
 
   private var isShortOfRoom: Bool {
@@ -46,18 +49,14 @@ extension Settler {
             && to.map { entry.first.lexicographicallyPrecedes($0) } ?? true
         }
       }
-    for file in holding { _ = alone { rewrite([file]) } }
+    for file in holding { _ = alone { try? rewrite([file]) } }
   }
 
-  /// - Returns: false when nothing was won.
-  private func rewrite(_ victims: [UInt64]) -> Bool {
-    let number = nextFile
-    var isNamed = false
-    do throws(Fault) {
-      let database = current.value
-      var changes = RunChanges(use)
+  /// Moves the readable pieces of files to a new file, and returns the damaged pieces.
+  func rewrite(_ victims: [UInt64]) throws(Fault) -> [RunPiece] {
+    var damaged: [RunPiece] = []
+    try changeRuns { (database, changes, writer) throws(Fault) in
       let pieces = try pieces(of: victims, database)
-      var writer: RunWriter?
       var key: [UInt8] = []
       for (at, piece) in pieces.enumerated() {
         let run: Run
@@ -66,6 +65,7 @@ extension Settler {
           // It stays where it is: no run may hold rows of both sides.
           writer?.endRun()
           stuck.insert(piece.place.file)
+          damaged.append(piece)
           continue
         }
         for row in run.first(atOrAfter: piece.low)..<run.count where !piece.isDeleted(row) {
@@ -80,6 +80,21 @@ extension Settler {
         }
         try changes.change(piece) { _ in [] }
       }
+    }
+    return damaged
+  }
+
+  /// Syncs the file that `body` writes, then commits its changes of the index, then removes the files that are dead.
+  func changeRuns(
+    _ body: (Database, inout RunChanges, inout RunWriter?) throws(Fault) -> Void
+  ) throws(Fault) {
+    let number = nextFile
+    var isNamed = false
+    do throws(Fault) {
+      let database = current.value
+      var changes = RunChanges(use)
+      var writer: RunWriter?
+      try body(database, &changes, &writer)
       if let writer {
         let (entries, size) = try writer.finish()
         try syncDirectory(files.directory)
@@ -92,11 +107,9 @@ extension Settler {
       isNamed = true
       do throws(RocksError) { try batch.write(synced: true) } catch { throw error.fault }
       finish(changes.use, dead)
-      return !dead.isEmpty
     } catch {
       if isNamed { doubt(since: number) } else { dropFiles(since: number) }
-      // Room that cannot be won now: settling the next segment finds out why, and tells.
-      return false
+      throw error
     }
   }
 
@@ -108,14 +121,19 @@ extension Settler {
     return ((try? cursor.hasRow()) ?? false) && cursor.key.elementsEqual(next.key)
   }
 
-  /// The pieces that name these files, in order. Files whose list is damaged stay as they are.
+  /// The pieces that name these files, in order. For a file whose list is damaged the whole index is searched.
   private func pieces(of victims: [UInt64], _ database: Database) throws(Fault) -> [RunPiece] {
     var pieces: [RunPiece] = []
     for file in victims {
       let entries: [RunEntry]
       do throws(Fault) { entries = try files.entries(file) } catch {
         guard error.code == .damaged else { throw error }
-        stuck.insert(file)
+        for table in Table.allCases {
+          try database.eachPiece(table, from: [], to: nil) { piece in
+            if piece.place.file == file { pieces.append(piece) }
+            return true
+          }
+        }
         continue
       }
       for entry in entries {

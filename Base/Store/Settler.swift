@@ -48,7 +48,7 @@ final class Settler: @unchecked Sendable {
   private static let segmentsToFlush = 8
   /// A part of a segment may be where it stays, and the rest is not.
   private var isHalfSettled = false
-  /// Files whose rows cannot all be read: they stay as they are.
+  /// Files whose rows cannot all be read: they stay until they are repaired.
   var stuck: Set<UInt64> = []
 
   /// Checks that all files are there, and removes those that a crash left before a row named them.
@@ -203,6 +203,8 @@ final class Settler: @unchecked Sendable {
     return try body()
   }
 
+  func isInUse(_ file: UInt64) -> Bool { state.withLock { $0.files.contains(file) } }
+
   var filesToCopy: [UInt64] { state.withLock { $0.files.union($0.dead).sorted() } }
 
   // MARK: the thread
@@ -294,6 +296,7 @@ final class Settler: @unchecked Sendable {
   /// Takes over what a batch that is on disk says of files.
   func finish(_ now: [UInt64: RunUse], _ dead: [UInt64]) {
     use = now
+    stuck.subtract(dead)
     publish()
     let isKept = state.withLock { state in
       if state.copies > 0 { state.dead += dead }

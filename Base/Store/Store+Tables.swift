@@ -11,20 +11,46 @@ public struct DamagedFile: Sendable, Equatable {
   public var problem: String
 }
 
+/// A file with rows: a table of RocksDB, or a file of runs.
+public struct StoredFile: Sendable {
+  public let name: String
+  let table: Table
+  let path: String
+
+  /// The file's size; 0 when the file is gone.
+  public var bytes: Int {
+    var facts = stat()
+    return stat(path, &facts) == 0 ? Int(facts.st_size) : 0
+  }
+}
+
 extension Store {
   /// Reads every file of the database to its end and checks its sums, whether its rows are still in use or not: a merge
   /// of tables reads them all, and ends writing when it cannot. Blocks for as long as the disk needs: inside `upkeep`.
   /// `found` is called with each that is damaged, `goesOn` after each file; it returns false to stop.
   public func checkFiles(found: (DamagedFile) -> Void, goesOn: () -> Bool) {
-    for (name, table) in database.files() {
-      if let problem = TableFiles.problem(directory.database + "/" + name) {
-        found(DamagedFile(name: name, table: table, problem: problem))
-      }
+    for file in files {
+      if let damage = damage(in: file) { found(damage) }
       if !goesOn() { return }
     }
-    for file in settler.filesToCopy {
-      if let damage = damage(inRuns: file) { found(damage) }
-      if !goesOn() { return }
+  }
+
+  /// The files that are in use now.
+  public var files: [StoredFile] {
+    let tables = database.files().map {
+      StoredFile(name: $0.name, table: $0.table, path: directory.database + "/" + $0.name)
+    }
+    return tables
+      + settler.filesToCopy.map {
+        StoredFile(name: RunFiles.name($0), table: .records, path: runs.path($0))
+      }
+  }
+
+  /// Reads a file to its end and checks its sums. nil: the file is whole, or gone.
+  public func damage(in file: StoredFile) -> DamagedFile? {
+    if let number = RunFiles.number(file.name) { return damage(inRuns: number) }
+    return TableFiles.problem(file.path).map {
+      DamagedFile(name: file.name, table: file.table, problem: $0)
     }
   }
 

@@ -1041,6 +1041,33 @@ public enum DescriptorSet {
         cxgCIAEoDFIIcHJvZ3Jlc3NiBnByb3RvMw
         """)),
     FileDescriptor(
+      name: "posthouse/cluster/v1/repair.proto",
+      package: "posthouse.cluster.v1",
+      services: [],
+      symbols: [
+        "posthouse.cluster.v1.ChainHead",
+        "posthouse.cluster.v1.RepairRequest",
+        "posthouse.cluster.v1.RepairResponse",
+        "posthouse.cluster.v1.RepairRow",
+        "posthouse.cluster.v1.ChainsRequest",
+        "posthouse.cluster.v1.ChainsResponse",
+      ],
+      dependencies: [],
+      bytes: decoded(
+        """
+        CiFwb3N0aG91c2UvY2x1c3Rlci92MS9yZXBhaXIucHJvdG8SFHBvc3Rob3VzZS5jbHVzdGVyLnYxIrMBCglDaGFpbk\
+        hlYWQSIQoMY2hhbm5lbF9oaWdoGAEgASgGUgtjaGFubmVsSGlnaBIfCgtjaGFubmVsX2xvdxgCIAEoBlIKY2hhbm5l\
+        bExvdxIWCgZvbGRlc3QYAyABKARSBm9sZGVzdBISCgRsYXN0GAQgASgEUgRsYXN0EhsKCWhhc2hfaGlnaBgFIAEoBl\
+        IIaGFzaEhpZ2gSGQoIaGFzaF9sb3cYBiABKAZSB2hhc2hMb3cigAEKDVJlcGFpclJlcXVlc3QSFAoFdGFibGUYASAB\
+        KA1SBXRhYmxlEhAKA2xvdxgCIAEoDFIDbG93EhAKA2VuZBgDIAEoDFIDZW5kEjUKBWhlYWRzGAQgAygLMh8ucG9zdG\
+        hvdXNlLmNsdXN0ZXIudjEuQ2hhaW5IZWFkUgVoZWFkcyJiCg5SZXBhaXJSZXNwb25zZRIzCgRyb3dzGAEgAygLMh8u\
+        cG9zdGhvdXNlLmNsdXN0ZXIudjEuUmVwYWlyUm93UgRyb3dzEhsKCWhhc19oZWFkcxgCIAEoCFIIaGFzSGVhZHMiMw\
+        oJUmVwYWlyUm93EhAKA2tleRgBIAEoDFIDa2V5EhQKBXZhbHVlGAIgASgMUgV2YWx1ZSJGCg1DaGFpbnNSZXF1ZXN0\
+        EjUKBWhlYWRzGAEgAygLMh8ucG9zdGhvdXNlLmNsdXN0ZXIudjEuQ2hhaW5IZWFkUgVoZWFkcyJPCg5DaGFpbnNSZX\
+        Nwb25zZRI9CglkaWZmZXJlbnQYASADKAsyHy5wb3N0aG91c2UuY2x1c3Rlci52MS5DaGFpbkhlYWRSCWRpZmZlcmVu\
+        dGIGcHJvdG8z
+        """)),
+    FileDescriptor(
       name: "posthouse/slimb/v1/data_plane.proto",
       package: "posthouse.slimb.v1",
       services: [],
@@ -1797,6 +1824,9 @@ public enum DescriptorSet {
     AnycastUpdateTaskStatusResponse.self,
     AnycastUrlPart.self,
     AnycastVectorElement.self,
+    ClusterChainHead.self,
+    ClusterChainsRequest.self,
+    ClusterChainsResponse.self,
     ClusterCopiedRequest.self,
     ClusterCopiedResponse.self,
     ClusterCopiesRequest.self,
@@ -1822,6 +1852,9 @@ public enum DescriptorSet {
     ClusterPushRequest.self,
     ClusterPushResponse.self,
     ClusterRelay.self,
+    ClusterRepairRequest.self,
+    ClusterRepairResponse.self,
+    ClusterRepairRow.self,
     ClusterSlotTry.self,
     ClusterState.self,
     ClusterSyncRequest.self,

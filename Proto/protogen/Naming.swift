@@ -21,6 +21,7 @@ let namingRules: [String: NamingRule] = [
   "posthouse/v1/admin.proto": NamingRule(prefix: "Admin", output: "Admin.swift"),
   "posthouse/cluster/v1/cluster.proto": NamingRule(prefix: "Cluster", output: "Cluster.swift"),
   "etcdserverpb/rpc.proto": NamingRule(prefix: "Etcd", output: "Etcd.swift"),
+  "posthouse/cluster/v1/repair.proto": NamingRule(prefix: "Cluster", output: "Repair.swift"),
   "agentanycast/v1/registry_service.proto": NamingRule(
     prefix: "Anycast", output: "AnycastRegistry.swift"),
   "agentanycast/v1/federation.proto": NamingRule(

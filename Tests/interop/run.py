@@ -62,6 +62,7 @@ TESTS = [
     ("killloop", ["killloop.py"], (300, 3600), "kill -9 in the middle of bursts"),
     ("powercut", ["powercut.py"], (240, 3600), "simulated power cut: nothing synced is lost"),
     ("bitflips", ["bitflips.py"], (300, 7200), "flipped bits are never served"),
+    ("repair", ["repair.py"], (400, 3600), "flipped bits on one node of three are repaired from copies"),
     ("damage", ["damage.py"], (60, 900), "damaged accounts are named, never forgotten"),
     ("fsyncgate", ["fsyncgate.py"], (120, 120), "a failed sync ends the node, is never retried"),
     ("slow-subscriber", ["slow_subscriber.py"], (180, 300), "a stalled subscriber gets everything"),

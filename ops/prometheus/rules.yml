@@ -41,6 +41,19 @@ groups:
         expr: increase(posthouse_damaged_records_total[10m]) > 0
         annotations:
           summary: "{{ $labels.instance }} met records that fail their check; run posthouse channel verify"
+      - alert: PosthouseDamageRepaired
+        expr: increase(posthouse_repair_runs_total[1h]) > 0
+        annotations:
+          summary: "{{ $labels.instance }} repaired damaged files from copies; check its disk"
+      - alert: PosthouseDamageNotRepaired
+        expr: posthouse_repair_damaged_files > 0
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} has damaged files that it cannot repair; run posthouse check"
+      - alert: PosthouseCopiesDiffer
+        expr: posthouse_scrub_different_chains > 0
+        annotations:
+          summary: "{{ $labels.instance }} has channels that differ from their copies; run posthouse check"
       - alert: PosthouseWritesRefused
         expr: increase(posthouse_store_refused_total[5m]) > 0
         annotations:

@@ -66,7 +66,8 @@ enum ChannelVerify: Command {
     if !findings.isEmpty {
       notes.append(
         Note(
-          "Damaged: \(findings.count) findings. Next: restore from a backup (posthouse backup restore).",
+          "Damaged: \(findings.count) findings. Next: restore from a backup (posthouse backup restore), "
+            + "unless posthouse check says that copies have repaired the files.",
           .bad))
     } else if missing.nodes.isEmpty {
       notes.append(Note("Whole: every stored message is as it was written.", .good))

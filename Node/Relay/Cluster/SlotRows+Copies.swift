@@ -67,6 +67,17 @@ extension SlotRows {
   static func used(in store: Store) throws(Fault) -> Set<UInt16> {
     var found: Set<UInt16> = []
     func look(_ table: Table, _ kind: [UInt8]) throws(Fault) {
+      do throws(Fault) { try skim(table, kind) } catch {
+        guard error.code == .damaged else { throw error }
+        // Damage in one slot must not keep the other slots from having copies.
+        for slot in 0..<UInt16(1 << Limits.slotBits) where !found.contains(slot) {
+          let range =
+            table == .slots ? SlotRange(logOf: slot) : SlotRange(table, prefix: kind, slot: slot)
+          if try hasRows(range, in: store) { found.insert(slot) }
+        }
+      }
+    }
+    func skim(_ table: Table, _ kind: [UInt8]) throws(Fault) {
       // One row of each slot, and on with the next slot.
       var from = kind
       while let row = try store.rows(
@@ -91,12 +102,20 @@ extension SlotRows {
     if slots.count > 32 { return try used(in: store) }
     var found: Set<UInt16> = []
     for slot in slots {
-      for range in copied(slot) where try !store.rows(in: range, limitBytes: 1).isEmpty {
+      for range in copied(slot) where try hasRows(range, in: store) {
         found.insert(slot)
         break
       }
     }
     return found
+  }
+
+  /// Whether a range has rows, damaged rows included.
+  private static func hasRows(_ range: SlotRange, in store: Store) throws(Fault) -> Bool {
+    do throws(Fault) { return try !store.rows(in: range, limitBytes: 1).isEmpty } catch {
+      guard error.code == .damaged else { throw error }
+      return true
+    }
   }
 
   /// Tells an entry of a slot's log from another with its index, as another owner may have written. 0: there is no such entry.

@@ -37,6 +37,8 @@ public final class NodeHost: @unchecked Sendable {
   private(set) var registryHost: RegistryHost?
   /// nil: a node of its own, or only the admin socket is served.
   private(set) var cluster: ClusterHost?
+  /// nil: there is no cluster to repair from.
+  private(set) var repair: RepairHost?
   /// The links to the other nodes of the cluster.
   private(set) var links: LinkHost?
   /// nil: `p2p.listen` is off, or only the admin socket is served.
@@ -116,7 +118,7 @@ public final class NodeHost: @unchecked Sendable {
       // The servers' methods hold the node, and with it the directory.
       listeners = Listeners()
       if store != nil { closeStore() }
-      throw error
+      throw withCure(error)
     }
   }
 
@@ -184,6 +186,7 @@ public final class NodeHost: @unchecked Sendable {
     if serving == .all { console = ConsoleHost(node: self) }
     registerMetrics()
     registryHost?.start()
+    repair?.start()
     try listen(serving, goOnWaiting)
     if serving == .all { warnOfCertificates() }
     loops[0].post { [self] in everySecond() }
@@ -206,6 +209,7 @@ public final class NodeHost: @unchecked Sendable {
         throw Fault(.unavailable, "\(error)")
       }
       registryHost?.enter(host)
+      repair = RepairHost(cluster: host)
       AdminForward(node: self).serve(on: host)
       (cluster, links) = (host, made)
     } else if let known = try ClusterRows(store: store).identity() {
@@ -300,6 +304,7 @@ public final class NodeHost: @unchecked Sendable {
   /// Closes the store for writes and reads; requests that loops still have for it are refused or
   /// never answered.
   func closeStore() {
+    repair?.stop()
     do {
       try store.close()
     } catch {

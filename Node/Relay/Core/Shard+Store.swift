@@ -49,11 +49,10 @@ extension Shard {
   }
 
   private func load(_ channel: ChannelRef, unless fault: Fault?) {
-    node.store.read { [self] store in
-      let rows = Result { () throws(Fault) in
-        if let fault { throw fault }
-        return try store.stateRows(of: channel.id)
-      }
+    node.readRepairing { (store) throws(Fault) in
+      if let fault { throw fault }
+      return try store.stateRows(of: channel.id)
+    } then: { [self] _, rows in
       loop.post { [self] in
         // The engine may end a session: its publishes go first.
         sendJoined()
@@ -67,10 +66,9 @@ extension Shard {
   }
 
   func read(_ ticket: UInt64, _ channel: ChannelRef, from: UInt64, limitBytes: Int) {
-    node.store.read { [self] store in
-      let rows = Result { () throws(Fault) in
-        try store.records(of: channel.id, from: from, limitBytes: limitBytes)
-      }
+    node.readRepairing { (store) throws(Fault) in
+      try store.records(of: channel.id, from: from, limitBytes: limitBytes)
+    } then: { [self] store, rows in
       loop.post { [self] in
         // The engine may end a session: its publishes go first.
         sendJoined()
@@ -92,10 +90,9 @@ extension Shard {
   }
 
   func seek(_ ticket: UInt64, key: [UInt8], prefix: Int) {
-    node.store.read { [self] store in
-      let row = Result { () throws(Fault) in
-        try store.lastRow(.state, atOrBefore: key, prefix: prefix)
-      }
+    node.readRepairing { (store) throws(Fault) in
+      try store.lastRow(.state, atOrBefore: key, prefix: prefix)
+    } then: { [self] _, row in
       loop.post { [self] in
         // The engine may end a session: its publishes go first.
         sendJoined()
