@@ -18,7 +18,7 @@ actor Objects {
     switch method {
     case "agent": return try makeAgent(fields)
     case "create", "join", "join_added", "offer_packages", "welcome", "key_package", "close_agent",
-      "register", "unregister",
+      "register", "unregister", "current_relay",
       "discover", "next_offer", "accept", "decline":
       guard let agent = agents[fields.id("agent")] else { throw AgentError.noObject }
       return try await run(method, agent, fields, data)
@@ -36,6 +36,7 @@ actor Objects {
     if let registry = fields.text("registry") { settings.registry = registry }
     settings.contact = fields.text("contact")
     settings.tellsReading = fields.flag("tells_reading") ?? true
+    settings.nearest = fields.flag("nearest")
     let agent = try Agent(settings)
     last += 1
     agents[last] = agent
@@ -60,6 +61,7 @@ actor Objects {
       return Answer()
     case "welcome":
       return keep(try await agent.join(try fields.required("name"), welcome: data))
+    case "current_relay": return Answer(["address": .string(agent.currentRelay)])
     case "key_package": return Answer(data: try await agent.makeKeyPackage())
     case "register":
       let skills = fields.list("skills").map { skill in

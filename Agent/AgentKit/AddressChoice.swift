@@ -8,7 +8,7 @@ struct AddressChoice: Sendable {
     var tried = 0
   }
   private var places: [Place]
-  private var current = 0
+  private(set) var current = 0
   private var tries = 0
 
   /// - Precondition: there is an address.

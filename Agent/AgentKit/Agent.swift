@@ -68,6 +68,9 @@ public actor Agent {
     return key
   }
 
+  /// The address of the node that carries this agent's channels now.
+  public nonisolated var currentRelay: String { link.address }
+
   // MARK: channels
 
   /// Opens a channel of this agent's own, or goes on with it. A channel that has ended for this agent comes back as it is: its

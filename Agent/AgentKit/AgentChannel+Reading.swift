@@ -42,6 +42,7 @@ extension AgentChannel {
   func readOn() async {
     var pause = Duration.milliseconds(100)
     while !isClosed {
+      let moves = link.moves
       do throws(AgentError) {
         try take()
         try await catchUp()
@@ -52,7 +53,7 @@ extension AgentChannel {
         if fault != nil, !brought.isWorthKeeping { return }
       }
       if isClosed { return }
-      try? await Task.sleep(for: pause * Double.random(in: 0.5...1))
+      await link.rest(pause, begunAt: moves)
       pause = min(pause * 2, .seconds(10))
     }
   }

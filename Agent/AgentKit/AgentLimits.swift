@@ -13,6 +13,35 @@ enum AgentLimits {
   /// With several addresses, for the answer to a publish: longer than a node waits for the owner of a channel (10 s).
   static let answer = Interval.seconds(15)
 
+  /// An agent leaves a working route only for one that is faster by both margins in every survey for this long.
+  static let betterBy = Interval.milliseconds(20)
+  static let betterByPercent: Int64 = 30
+  static let betterFor = Interval.seconds(60)
+  /// The pause between heartbeats, the wait for one, and the wait for the survey that a missed one starts. Their sum is the time
+  /// to leave a silent node, and leaves room for a new connection within 3 s.
+  static let heartbeatPause = Interval.milliseconds(750)
+  static let heartbeatGrace = Interval.milliseconds(350)
+  static let urgentSurveyWait = Interval.seconds(1)
+  /// A routine survey's wait for silent routes, and any survey's wait while no route has answered.
+  static let surveyWait = Interval.seconds(2)
+  static let longestSurvey = Interval.seconds(5)
+  /// Health checks per route and survey. The fastest counts; the first includes the handshakes.
+  static let surveySamples = 5
+  /// Surveys at an agent's start that may move it without the 60 s; measurements that are kept for each route.
+  static let openingSurveys = 3
+  static let keptSurveys = 6
+  /// Between surveys of routes known to be better, between surveys of all routes, and between fetches of the relay's list.
+  static let surveyPause = Interval.seconds(10)
+  static let fullSurveyPause = Interval.minutes(5)
+  static let listPause = Duration.seconds(300)
+  /// Listed nodes that an agent measures; further ones are ignored.
+  static let listedRelays = 16
+  /// A route on which calls fail so often within this time is avoided for as long, whatever its health checks say.
+  static let routeFailures = 3
+  static let routeRest = Interval.seconds(60)
+  /// A call that waits for its retry looks this often whether the agent has moved.
+  static let moveCheck = Duration.milliseconds(100)
+
   /// For an answer of the token API: with one address, with several.
   static let apiSeconds: Int64 = 30
   static let apiSecondsOfMany: Int64 = 10

@@ -3,7 +3,7 @@ public import BaseCrypto
 /// Where an agent's relay is, who the agent is, and where it keeps its state.
 public struct AgentSettings: Sendable {
   /// gRPC addresses of the relay's nodes, the preferred one first: `https://HOST:PORT`; `http://` for a relay on this machine.
-  /// The agent uses the first that answers, and the next one when that fails.
+  /// The agent uses the first that answers, and the next one when that fails; but see `nearest`.
   public var relays: [String]
   /// Addresses of the token API, used in the same way.
   public var apis: [String]
@@ -24,6 +24,9 @@ public struct AgentSettings: Sendable {
   public var contact: String?
   /// Whether this agent tells the senders of messages how far its program has read.
   public var tellsReading = true
+  /// Whether the agent measures the nodes that the relay lists and uses the nearest. nil: yes with one address in `relays`, no
+  /// with several, which are an order of preference. true also lets an agent behind a plaintext proxy go to nodes directly.
+  public var nearest: Bool?
 
   /// The registry of a node on this machine, as it is set up by itself.
   public static let localRegistry = "http://127.0.0.1:50052"

@@ -92,6 +92,7 @@ final class ChannelPublisher: Sendable {
   private func run() async {
     var pause = Duration.milliseconds(100)
     while !isClosed {
+      let moves = link.moves
       do throws(AgentError) {
         let opened = try await link.publish()
         if !begin(opened) { return opened.cancel() }
@@ -104,7 +105,7 @@ final class ChannelPublisher: Sendable {
       }
       state.withLock { $0.feed = nil }
       if isClosed { return }
-      try? await Task.sleep(for: pause * Double.random(in: 0.5...1))
+      await link.rest(pause, begunAt: moves)
       pause = min(pause * 2, .seconds(10))
     }
   }

@@ -55,11 +55,13 @@ actor ContactLink {
     if let kept = try? store.value(.pending, ContactLink.row) {
       cursor = UInt64(bigEndianBytes: kept.readable(0..<kept.count))
     }
-    reader = Task { [weak self] in
+    reader = Task { [weak self, link] in
       var pause = Duration.milliseconds(100)
+      var moves = link.moves
       while let wasRead = await self?.read() {
         pause = wasRead ? .milliseconds(100) : min(pause * 2, .seconds(10))
-        try? await Task.sleep(for: pause * Double.random(in: 0.5...1))
+        await link.rest(pause, begunAt: moves)
+        moves = link.moves
       }
     }
   }

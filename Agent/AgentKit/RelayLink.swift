@@ -5,15 +5,12 @@ internal import Grpc
 internal import Loop
 internal import Messages
 
-internal import class Report.Lock
-
-/// An agent's way to its relay: calls of `posthouse.v1.ChannelService` with a JWT that is renewed in time, at the first node
-/// that answers.
+/// An agent's way to its relay: calls of `posthouse.v1.ChannelService` with a JWT that is renewed in time.
 final class RelayLink: Sendable {
   let api: TokenApi
   let loop: AgentLoop
-  private let clients: [GrpcClient]
-  private let choice: Lock<AddressChoice>
+  private let selector: any RelaySelector
+  private let publishPatience: Interval?
   private let hasKey: Bool
   private let jwt = TokenKeeper()
 
@@ -22,16 +19,32 @@ final class RelayLink: Sendable {
     let apis = try ServicePlace.list(settings.apis, "token API", pinned: settings.authority)
     let loop = try AgentLoop(settings)
     self.loop = loop
-    clients = relays.map { $0.makeClient(on: loop.events, of: relays.count) }
-    choice = Lock(AddressChoice(count: relays.count))
+    publishPatience = relays.count > 1 ? AgentLimits.answer : nil
     hasKey = settings.apiKey != nil
     api = TokenApi(loop: loop, places: apis, key: settings.apiKey)
+    if settings.nearest ?? (relays.count == 1) {
+      let policy = RelayPolicy(relays: relays, apis: apis, trustsNetwork: settings.nearest == true)
+      selector = RelayFinder(policy, api: api, on: loop)
+    } else {
+      selector = OrderedRelays(relays, on: loop)
+    }
+  }
+
+  var address: String { selector.address }
+  var moves: Int { selector.moves }
+
+  /// Waits for half to all of the pause before a retry, or until the agent has moved since the failed call began.
+  func rest(_ pause: Duration, begunAt moves: Int) async {
+    let end = ContinuousClock.now + pause * Double.random(in: 0.5...1)
+    while moves == self.moves, ContinuousClock.now < end, !Task.isCancelled {
+      try? await Task.sleep(until: min(end, .now + AgentLimits.moveCheck), clock: .continuous)
+    }
   }
 
   func close() {
-    loop.close { [clients, api] in
+    loop.close { [selector, api] in
       api.close()
-      for client in clients { client.close() }
+      selector.close()
     }
   }
 
@@ -52,13 +65,24 @@ final class RelayLink: Sendable {
   }
 
   func publish() async throws(AgentError) -> CallFeed {
-    try await begin(
-      "/posthouse.v1.ChannelService/Publish",
-      patience: clients.count > 1 ? AgentLimits.answer : nil)
+    try await begin("/posthouse.v1.ChannelService/Publish", patience: publishPatience)
   }
 
-  /// One request and its answer.
+  /// Sends a request that changes nothing, and returns its answer. A request that a move cut short is repeated.
   func ask<Request: ProtoMessage, Response: ProtoMessage>(
+    _ method: String, _ request: Request
+  ) async throws(AgentError) -> Response {
+    while true {
+      let before = moves
+      do throws(AgentError) {
+        return try await askOnce(method, request)
+      } catch {
+        if error.kind != .transport || moves == before { throw error }
+      }
+    }
+  }
+
+  private func askOnce<Request: ProtoMessage, Response: ProtoMessage>(
     _ method: String, _ request: Request
   ) async throws(AgentError) -> Response {
     let feed = try await begin("/posthouse.v1.ChannelService/\(method)")
@@ -74,13 +98,9 @@ final class RelayLink: Sendable {
     _ path: String, patience: Interval? = nil
   ) async throws(AgentError) -> CallFeed {
     let metadata = try await credential()
-    let index = choice.withLock { $0.pick(at: .now) }
-    let feed = CallFeed(loop: loop, patience: patience) { [choice] isWell in
-      choice.withLock {
-        if isWell { $0.noteAnswer(of: index) } else { $0.noteFailure(of: index, at: .now) }
-      }
-    }
-    feed.begin { [client = clients[index]] in client.call(path, metadata: metadata, feed) }
+    let selection = selector.select()
+    let feed = CallFeed(loop: loop, patience: patience, judge: selection.judge)
+    feed.begin { selection.client().call(path, metadata: metadata, feed) }
     return feed
   }
 }

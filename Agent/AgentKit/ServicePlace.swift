@@ -12,7 +12,8 @@ struct ServicePlace: Sendable {
   var prefix: String
   var isSecure: Bool
   private var tls: TlsClientContext?
-  private var host: String
+  /// The name or IP address that the certificate must have.
+  private(set) var host: String
 
   /// `http://host:port` or `https://host:port`, with a path perhaps. `pinned`: a PEM file of authorities in place of those of
   /// the system.
@@ -47,7 +48,26 @@ struct ServicePlace: Sendable {
   func makeWire() -> Wire? { tls?.makeWire(serverName: host) }
   var wireMaker: (@Sendable (String) -> Wire?)? {
     guard let tls else { return nil }
-    return { tls.makeWire(serverName: $0) }
+    return { [host] _ in tls.makeWire(serverName: host) }
+  }
+
+  var address: String { (isSecure ? "https://" : "http://") + endpoint.description }
+
+  /// Returns the same service at another node, with TLS if this place has it. The node must have a certificate for this place's
+  /// host name or, if this place is an IP address, for its own. nil: the node lists no address that leads to it from here.
+  func sibling(plaintext: String?, tls secure: String?) -> ServicePlace? {
+    guard let listed = (isSecure ? secure : plaintext).flatMap({ Endpoint($0) }),
+      case .tcp(let ip, _) = listed, ServicePlace.isNumeric(ip), ip != "0.0.0.0", ip != "::",
+      endpoint.isLocal || !listed.isLocal
+    else { return nil }
+    var place = self
+    (place.endpoint, place.authority, place.prefix) = (listed, listed.description, "")
+    if ServicePlace.isNumeric(host) { place.host = ip }
+    return place
+  }
+
+  private static func isNumeric(_ host: String) -> Bool {
+    host.contains(":") || host.allSatisfy { $0 == "." || $0.isNumber }
   }
 
   /// - Throws: `bad_request` when there is none, or one is no address.

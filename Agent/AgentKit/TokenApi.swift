@@ -9,24 +9,52 @@ internal import class Report.Lock
 /// The token API, as agents use it: channels, invites, joins, and JWTs for streams.
 final class TokenApi: Sendable {
   private let loop: AgentLoop
-  private let clients: [HttpClient]
-  private let choice: Lock<AddressChoice>
+  private let named: [HttpClient]
+  private let nodes: Lock<Nodes>
   private let key: String?
-  private let timeout: Interval
+
+  /// The named addresses, then the spare if there is one.
+  private struct Nodes {
+    let clients: [HttpClient]
+    var choice: AddressChoice
+
+    init(_ clients: [HttpClient]) {
+      self.clients = clients
+      choice = AddressChoice(count: clients.count)
+    }
+
+    mutating func pick() -> HttpClient { clients[choice.pick(at: .now)] }
+
+    mutating func note(_ client: HttpClient, isWell: Bool) {
+      guard let index = clients.firstIndex(where: { $0 === client }) else { return }
+      if isWell { choice.noteAnswer(of: index) } else { choice.noteFailure(of: index, at: .now) }
+    }
+  }
 
   /// - Precondition: there is a place.
   init(loop: AgentLoop, places: [ServicePlace], key: String?) {
     self.loop = loop
     self.key = key
     let settings = Http2Settings(addresses: places.count)
-    clients = places.map { HttpClient(loop: loop.events, place: $0, settings: settings) }
-    choice = Lock(AddressChoice(count: places.count))
-    timeout = .seconds(
-      places.count > 1 ? AgentLimits.apiSecondsOfMany : AgentLimits.apiSeconds)
+    named = places.map { HttpClient(loop: loop.events, place: $0, settings: settings) }
+    nodes = Lock(Nodes(named))
   }
 
   /// On the loop.
-  func close() { for client in clients { client.close() } }
+  func close() { for client in nodes.withLock({ $0.clients }) { client.close() } }
+
+  /// Sets the address that is tried when the named ones fail: the API of the listed node in use. On the loop.
+  func setSpare(_ place: ServicePlace?) {
+    let settings = Http2Settings(addresses: named.count + 1)
+    let spare = place.map { [HttpClient(loop: loop.events, place: $0, settings: settings)] } ?? []
+    let old = nodes.withLock { $0.clients }.dropFirst(named.count)
+    if old.isEmpty, spare.isEmpty { return }
+    nodes.withLock { $0 = Nodes(named + spare) }
+    // Calls under way get their time: a join cannot be repeated.
+    for client in old {
+      loop.events.schedule(after: .seconds(AgentLimits.apiSeconds)) { client.close() }
+    }
+  }
 
   // MARK: calls
 
@@ -49,6 +77,9 @@ final class TokenApi: Sendable {
 
   func token(seconds: Int) async throws(AgentError) -> Token {
     try await ask("POST", "/v1/tokens", ["ttl_seconds": seconds])
+  }
+  func relays() async throws(AgentError) -> RelayList {
+    try await ask("GET", "/v1/relays", String?.none)
   }
   /// Notes the channel under the key's org. Without a key there is none, and a relay that takes such agents wants no note.
   func register(_ channel: String) async throws(AgentError) {
@@ -162,12 +193,12 @@ final class TokenApi: Sendable {
     var tries = 0
     while true {
       tries += 1
-      let index = choice.withLock { $0.pick(at: .now) }
+      let client = nodes.withLock { $0.pick() }
       let answer: HttpAnswer
-      switch await exchange(index, method, path, bytes) {
+      switch await exchange(client, method, path, bytes) {
       case .success(let got): answer = got
       case .failure(let failure):
-        choice.withLock { $0.noteFailure(of: index, at: .now) }
+        nodes.withLock { $0.note(client, isWell: false) }
         // An invitation is used up by a join that was answered to nobody: that call is not repeated.
         let isOnce = failure.wasSent && path == "/v1/channels/join"
         if isOnce || ContinuousClock.now >= end || Task.isCancelled { throw failure.error }
@@ -175,7 +206,7 @@ final class TokenApi: Sendable {
         continue
       }
       if (200..<300).contains(answer.status) {
-        choice.withLock { $0.noteAnswer(of: index) }
+        nodes.withLock { $0.note(client, isWell: true) }
         if let value = try? TokenApi.decoder.decode(Answer.self, from: Data(answer.body)) {
           return value
         }
@@ -187,7 +218,7 @@ final class TokenApi: Sendable {
       }
       // The node that has the tenant starts again, or another one can help.
       if [502, 503, 504].contains(answer.status), ContinuousClock.now < end {
-        choice.withLock { $0.noteFailure(of: index, at: .now) }
+        nodes.withLock { $0.note(client, isWell: false) }
         try? await Task.sleep(for: min(.milliseconds(500 * tries), AgentLimits.apiPause))
         if !Task.isCancelled { continue }
       }
@@ -205,11 +236,11 @@ final class TokenApi: Sendable {
   }
 
   private func exchange(
-    _ index: Int, _ method: String, _ path: String, _ body: [UInt8]
+    _ client: HttpClient, _ method: String, _ path: String, _ body: [UInt8]
   ) async -> Result<HttpAnswer, HttpFailure> {
     AgentStep.pass(.tell("\(method) \(path)"))
     let race = Race<Result<HttpAnswer, HttpFailure>>()
-    begin(clients[index], method, path, body, race)
+    begin(client, method, path, body, race)
     return switch await race.result() {
     case .success(let result): result
     case .failure(let error): .failure(HttpFailure(error: error, wasSent: false))
@@ -222,7 +253,9 @@ final class TokenApi: Sendable {
   ) {
     let headers = key.map { [("authorization", "Bearer \($0)")] } ?? []
     let dropped = WhenDropped { race.end(.failure(.closed)) }
-    loop.post { [timeout] in
+    let isAlone = nodes.withLock { $0.clients.count == 1 }
+    let timeout = Interval.seconds(isAlone ? AgentLimits.apiSeconds : AgentLimits.apiSecondsOfMany)
+    loop.post {
       client.call(method, path, headers: headers, body: body, timeout: timeout) { result in
         withExtendedLifetime(dropped) { race.end(.success(result)) }
       }

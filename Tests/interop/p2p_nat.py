@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 
+from kit.network import Net, ip
 from kit.node import Node as Relay
 from kit.node import Report, _die_with_parent, arguments, poll
 from kit.p2p_lines import move_out
@@ -33,30 +34,6 @@ table ip house {
   chain others { type filter hook forward priority 0; iifname "wan" ct state new drop; }
 }
 """
-
-
-class Net:
-    """A network namespace that lasts as long as this test."""
-
-    def __init__(self) -> None:
-        self.holder = subprocess.Popen(["unshare", "--net", "sleep", "600"], preexec_fn=_die_with_parent)
-        own = os.readlink("/proc/self/ns/net")
-        assert poll(10, lambda: os.readlink(f"/proc/{self.holder.pid}/ns/net") != own)
-        self.run("ip", "link", "set", "lo", "up")
-
-    def inside(self, *command: str) -> list[str]:
-        return ["nsenter", "--target", str(self.holder.pid), "--net", *command]
-
-    def run(self, *command: str, text: str = "") -> None:
-        subprocess.run(self.inside(*command), input=text, text=True, check=True)
-
-    def end(self) -> None:
-        self.holder.kill()
-        self.holder.wait()
-
-
-def ip(*words: str) -> None:
-    subprocess.run(["ip", *words], check=True)
 
 
 def home(number: int, outside: str) -> list[Net]:

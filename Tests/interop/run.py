@@ -33,6 +33,7 @@ TESTS = [
     ("python", ["python_package.py"], (120, 120), "posthouse for Python, alone and with skytale-sdk in one channel"),
     ("python-calls", ["python_calls.py"], (120, 120), "its calls: signatures, Ctrl-C, time-outs, forks, asyncio"),
     ("agent-failover", ["agent_failover.py"], (180, 180), "agents with three nodes' addresses: one killed, one stopped"),
+    ("agent-nearest", ["agent_nearest.py"], (180, 900), "agents find the nearest of three regions, fail over, return"),
     ("outside", ["install_outside.py"], (300, 5400), "wheel, git URLs, a Swift package, every example: elsewhere"),
     ("packages", ["packages.py"], (180, 1800), "make install, the Debian package; in a bare Debian: service and image"),
     ("completions", ["completions.py"], (120, 120), "Tab in bash, zsh and fish: commands, nodes, tenants, channels"),
@@ -122,7 +123,7 @@ ALONE = {"readme", "python-calls", "slow-subscriber", "join-million", "badclient
 
 # Several nodes under load: one of these at a time.
 HEAVY = {"killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",
-         "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority"}
+         "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest"}
 
 
 def run(name: str, words: list[str], limit: float, a: argparse.Namespace, show) -> tuple[str, float, str]:

@@ -141,6 +141,9 @@ class AgentOrders:
     def key_package(self) -> Order[bytes]:
         return Order("key_package", self._agent, lambda answer: answer.data)
 
+    def current_relay(self) -> Order[str]:
+        return Order("current_relay", self._agent, lambda answer: str(answer.fields["address"]))
+
     def next_offer(self) -> Order[list[Answer]]:
         return Order("next_offer", self._agent, lambda answer: [answer])
 

@@ -96,6 +96,10 @@ class Client:
     async def _open(self, order: Order[BlockingChannel], timeout: float | None) -> Channel:
         return Channel(await run(order, timeout))
 
+    async def current_relay(self) -> str:
+        """The address of the node that carries this agent's channels now."""
+        return await run(self._orders.current_relay())
+
     async def create_channel(self, name: str, timeout: float | None = None) -> Channel:
         return await self._open(self._orders.open("create", open_channel, name=name), timeout)
 

@@ -62,7 +62,7 @@ class _Listener:
 
 class SkytaleChannelManager:
     """An agent whose channels are used by name. Arguments go before ``SKYTALE_RELAY``, ``SKYTALE_API_URL``,
-    ``SKYTALE_API_KEY``, ``SKYTALE_DATA_DIR`` and ``SKYTALE_REGISTRY``; ``SkytaleClient`` says what a ``contact`` is."""
+    ``SKYTALE_API_KEY``, ``SKYTALE_DATA_DIR`` and ``SKYTALE_REGISTRY``; ``SkytaleClient`` explains the others."""
 
     def __init__(
         self,
@@ -74,9 +74,18 @@ class SkytaleChannelManager:
         mock: bool = False,
         registry: str | None = None,
         contact: str | None = None,
+        nearest: bool | None = None,
     ) -> None:
         self._client = SkytaleClient(
-            endpoint or "", data_dir or "", identity, api_key, api_url, mock, registry=registry, contact=contact
+            endpoint or "",
+            data_dir or "",
+            identity,
+            api_key,
+            api_url,
+            mock,
+            registry=registry,
+            contact=contact,
+            nearest=nearest,
         )
         self.peer_id = self._client.peer_id
         self.is_closed = False

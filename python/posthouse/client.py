@@ -171,7 +171,10 @@ class SkytaleClient:
 
     ``endpoint``, ``api_url`` and ``registry`` may be several addresses with commas between them: the first that answers
     is used, and the next one when that fails. ``contact`` is the ``org/namespace`` under which agents that find this
-    one by a skill can ask it into their channels."""
+    one by a skill can ask it into their channels.
+
+    ``nearest``: whether the agent measures the nodes that the relay lists and uses the nearest. None: yes with one
+    address in ``endpoint``, no with several."""
 
     def __init__(
         self,
@@ -186,6 +189,7 @@ class SkytaleClient:
         registry: str | None = None,
         contact: str | None = None,
         tells_reading: bool = True,
+        nearest: bool | None = None,
     ) -> None:
         if mock:
             raise SkytaleError(
@@ -209,11 +213,17 @@ class SkytaleClient:
             fields["authority"] = authority
         if contact:
             fields["contact"] = contact
+        if nearest is not None:
+            fields["nearest"] = bool(nearest)
         answer = _library.call("agent", fields)
         self.orders = AgentOrders(int(answer.fields["agent"]))
         self.offer_feed = Feed(self.orders.next_offer())
         self.peer_id = str(answer.fields["peer_id"])
         self._open = True
+
+    def current_relay(self) -> str:
+        """The address of the node that carries this agent's channels now."""
+        return self.orders.current_relay().run()
 
     def create_channel(self, name: str, timeout: float | None = None) -> Channel:
         """Opens a channel of this agent's own, or goes on with it."""

@@ -1,0 +1,254 @@
+internal import Base
+
+/// Decides which route an agent uses. An engine: the host calls `advance` after each input and at `deadline`.
+///
+/// Heartbeats watch the connection in use. Surveys measure routes over new connections, and only a survey moves the agent: so
+/// the target has just answered, and a connection that is merely busy does not count as a dead node.
+struct RelayChoice: Sendable {
+  enum Effect: Equatable {
+    /// Asks for one health check on the connection in use; `receiveHeartbeat` takes the result.
+    case heartbeat
+    /// Asks for health checks on a new connection for each route; `receiveSample` and `receiveProbeEnd` take the results.
+    case beginSurvey([RelayRoute])
+    /// Closes the survey's connections.
+    case endSurvey
+    /// Closes the connection in use; calls continue on this route.
+    case move(RelayRoute)
+  }
+
+  private struct Survey {
+    var pending: Set<RelayRoute>
+    var roundTrips: [RelayRoute: Interval] = [:]
+    /// From then on one route that has answered is enough to decide.
+    var decidesAt: Instant
+    var expiresAt: Instant
+    /// The route in use has answered a heartbeat during this survey.
+    var hasHeartbeat = false
+  }
+
+  private(set) var current: RelayRoute
+  private var routes: [RelayRoute]
+  /// The last measurements of each route. They outlast an outage, so that a near node is watched for its return.
+  private var roundTrips: [RelayRoute: [Interval]] = [:]
+  private var betterSince: [RelayRoute: Instant] = [:]
+  private var survey: Survey?
+  private var nextSurvey = Instant.zero
+  private var nextFullSurvey = Instant.zero
+  /// Surveys left in which a better route is taken at once.
+  private var openingSurveys = AgentLimits.openingSurveys
+  private var hasList = false
+
+  private var nextHeartbeat = Instant.zero
+  private var heartbeatSent: Instant?
+  /// The fastest heartbeat since the last routine survey.
+  private var fastestHeartbeat: Interval?
+  /// When all routes are surveyed unless a heartbeat is answered first, and how many such surveys came in a row.
+  private var alarm: Instant?
+  private var alarms = 0
+  /// Times of recent failed calls on the route in use.
+  private var failures: [Instant] = []
+  /// Routes that passed health checks while calls failed, and the end of their rest.
+  private var restsUntil: [RelayRoute: Instant] = [:]
+
+  /// Starts on the first route.
+  init(named: [RelayRoute]) {
+    precondition(!named.isEmpty, "an agent without an address")
+    routes = named
+    current = named[0]
+  }
+
+  // MARK: inputs
+
+  /// Replaces the routes. The route in use stays, even when the list lacks it.
+  mutating func receiveRoutes(_ listed: [RelayRoute], into effects: inout [Effect]) {
+    let all = listed.contains(current) ? listed : listed + [current]
+    routes = all
+    roundTrips = roundTrips.filter { all.contains($0.key) }
+    if hasList { return }
+    endSurvey(&effects)
+    (hasList, openingSurveys, nextSurvey) = (true, AgentLimits.openingSurveys, .zero)
+  }
+
+  mutating func receiveHeartbeat(isServing: Bool, at now: Instant) {
+    guard let sent = heartbeatSent else { return }
+    heartbeatSent = nil
+    nextHeartbeat = now + AgentLimits.heartbeatPause
+    survey?.hasHeartbeat = isServing
+    if isServing {
+      fastestHeartbeat = min(fastestHeartbeat ?? now - sent, now - sent)
+      (alarm, alarms) = (nil, 0)
+    } else if alarms == 0 {
+      alarm = now
+    }
+  }
+
+  mutating func receiveSample(_ roundTrip: Interval, of route: RelayRoute) {
+    let lowest = min(survey?.roundTrips[route] ?? roundTrip, roundTrip)
+    survey?.roundTrips[route] = lowest
+  }
+
+  mutating func receiveProbeEnd(of route: RelayRoute, isServing: Bool) {
+    survey?.pending.remove(route)
+    if !isServing { survey?.roundTrips[route] = nil }
+  }
+
+  /// Notes a failed call on the route in use. Failures within one second count once.
+  mutating func receiveCallFailure(at now: Instant) {
+    if let last = failures.last, now - last < .seconds(1) { return }
+    nextHeartbeat = now
+    failures = failures.filter { now - $0 < AgentLimits.routeRest } + [now]
+    if failures.count < AgentLimits.routeFailures { return }
+    failures = []
+    restsUntil[current] = now + AgentLimits.routeRest
+    (nextSurvey, nextFullSurvey) = (now, now)
+  }
+
+  // MARK: time
+
+  /// When `advance` has work without further input; nil: never.
+  var deadline: Instant? {
+    if routes.count == 1, survey == nil { return nil }
+    let heartbeat = heartbeatSent == nil ? nextHeartbeat : .distantFuture
+    return min(heartbeat, alarm ?? .distantFuture, surveyEnd ?? nextSurvey)
+  }
+
+  mutating func advance(to now: Instant, into effects: inout [Effect]) {
+    if let ended = survey, let end = surveyEnd, end <= now {
+      endSurvey(&effects)
+      decide(ended, at: now, &effects)
+    }
+    if deadline == nil { return }
+    if let due = alarm, due <= now {
+      raiseAlarm(at: now, &effects)
+    } else if survey == nil, nextSurvey <= now {
+      beginRoutineSurvey(at: now, &effects)
+    }
+    if heartbeatSent == nil, nextHeartbeat <= now {
+      heartbeatSent = now
+      // A heartbeat may have to make the connection first: three round trips with TLS.
+      alarm = alarm ?? now + AgentLimits.heartbeatGrace + currentRoundTrips(3)
+      effects.append(.heartbeat)
+    }
+  }
+
+  /// Returns the lower of the last two measurements: queues only ever add delay, so a single slow one says little.
+  private func roundTrip(of route: RelayRoute) -> Interval? { roundTrips[route]?.suffix(2).min() }
+
+  private func currentRoundTrips(_ count: Int64) -> Interval {
+    Interval(nanoseconds: (roundTrip(of: current)?.nanoseconds ?? 0) * count)
+  }
+
+  // MARK: surveys
+
+  private var surveyEnd: Instant? {
+    guard let survey else { return nil }
+    if survey.pending.isEmpty { return .zero }
+    return survey.roundTrips.isEmpty ? survey.expiresAt : survey.decidesAt
+  }
+
+  private mutating func raiseAlarm(at now: Instant, _ effects: inout [Effect]) {
+    alarms += 1
+    alarm = now + min(.seconds(Int64(alarms) * 2), AgentLimits.surveyPause)
+    // The first alarm replaces a survey under way, whose answers may be older than the fault.
+    if alarms > 1, survey != nil { return }
+    endSurvey(&effects)
+    beginSurvey(routes, wait: AgentLimits.urgentSurveyWait, at: now, &effects)
+  }
+
+  /// Measures the routes that were better in a recent measurement, and now and then all that could be.
+  private mutating func beginRoutineSurvey(at now: Instant, _ effects: inout [Effect]) {
+    let isOpening = openingSurveys > 0
+    let isFull = isOpening || nextFullSurvey <= now
+    if isFull { nextFullSurvey = now + AgentLimits.fullSurveyPause }
+    nextSurvey = now + (isOpening ? AgentLimits.surveyWait : AgentLimits.surveyPause)
+    restsUntil = restsUntil.filter { now < $0.value }
+    let own = fastestHeartbeat ?? roundTrip(of: current)
+    fastestHeartbeat = nil
+    let rivals = routes.filter { route in
+      if route == current { return false }
+      guard let own, restsUntil[current] == nil else { return true }
+      guard let hoped = isFull ? Interval(nanoseconds: 0) : roundTrips[route]?.min() else {
+        return false
+      }
+      return Self.prefers(route, hoped, to: current, own)
+    }
+    if rivals.isEmpty {
+      (betterSince, openingSurveys) = ([:], 0)
+    } else {
+      beginSurvey([current] + rivals, wait: AgentLimits.surveyWait, at: now, &effects)
+    }
+  }
+
+  private mutating func beginSurvey(
+    _ surveyed: [RelayRoute], wait: Interval, at now: Instant, _ effects: inout [Effect]
+  ) {
+    survey = Survey(
+      pending: Set(surveyed),
+      decidesAt: now + min(max(wait, currentRoundTrips(5)), AgentLimits.longestSurvey),
+      expiresAt: now + AgentLimits.longestSurvey)
+    effects.append(.beginSurvey(surveyed))
+  }
+
+  private mutating func endSurvey(_ effects: inout [Effect]) {
+    if survey != nil { effects.append(.endSurvey) }
+    survey = nil
+  }
+
+  // MARK: the decision
+
+  private mutating func decide(_ survey: Survey, at now: Instant, _ effects: inout [Effect]) {
+    var answering: [RelayRoute: Interval] = [:]
+    for (route, time) in survey.roundTrips where routes.contains(route) {
+      roundTrips[route] = (roundTrips[route, default: []] + [time]).suffix(AgentLimits.keptSurveys)
+      answering[route] = roundTrip(of: route)
+    }
+    let isOpening = openingSurveys > 0
+    if isOpening { openingSurveys -= 1 }
+    restsUntil = restsUntil.filter { now < $0.value }
+    let usable = answering.filter { restsUntil[$0.key] == nil }
+    let before = betterSince
+    betterSince = [:]
+    var targets: [RelayRoute: Interval] = [:]
+    if let own = usable[current] {
+      for (route, roundTrip) in usable where Self.prefers(route, roundTrip, to: current, own) {
+        let since = before[route] ?? now
+        betterSince[route] = since
+        if isOpening || now - since >= AgentLimits.betterFor { targets[route] = roundTrip }
+      }
+    } else if answering[current] == nil, alarms > 0, !survey.hasHeartbeat {
+      targets = usable.isEmpty ? answering : usable
+    } else if restsUntil[current] != nil {
+      targets = usable
+    }
+    guard let target = best(of: targets) else { return }
+    current = target
+    (betterSince, failures) = ([:], [])
+    (heartbeatSent, fastestHeartbeat, nextHeartbeat) = (nil, nil, now)
+    (alarm, alarms) = (nil, 0)
+    effects.append(.move(target))
+  }
+
+  /// Returns the route with the lowest round trip, or the QUIC route to the same node.
+  private func best(of measured: [RelayRoute: Interval]) -> RelayRoute? {
+    let ordered = routes.compactMap { route in measured[route].map { (route: route, time: $0) } }
+    guard let lowest = ordered.min(by: { $0.time < $1.time }) else { return nil }
+    let quic = ordered.first { Self.prefers($0.route, $0.time, to: lowest.route, lowest.time) }
+    return (quic ?? lowest).route
+  }
+
+  /// A route must be clearly faster to win. QUIC wins over TCP to the same node unless TCP is clearly faster.
+  private static func prefers(
+    _ route: RelayRoute, _ time: Interval, to other: RelayRoute, _ otherTime: Interval
+  ) -> Bool {
+    if route.relay == other.relay, route.quic != nil, other.quic == nil {
+      return !isClearlyFaster(otherTime, than: time)
+    }
+    return isClearlyFaster(time, than: otherTime)
+  }
+
+  private static func isClearlyFaster(_ time: Interval, than other: Interval) -> Bool {
+    let gain = other.nanoseconds - time.nanoseconds
+    return gain >= AgentLimits.betterBy.nanoseconds
+      && gain * 100 >= other.nanoseconds * AgentLimits.betterByPercent
+  }
+}

@@ -1,0 +1,60 @@
+import Testing
+
+@testable import AgentKit
+
+@Suite("Listed addresses that may get credentials")
+struct RelayPolicyTests {
+  private func node(_ host: String, region: String? = nil) -> RelayList.Node {
+    RelayList.Node(
+      region: region, grpc: "\(host):1", grpcTls: "\(host):2", http: "\(host):3",
+      httpTls: "\(host):4")
+  }
+  private var two: [RelayList.Node] { [node("192.0.2.1"), node("192.0.2.2")] }
+
+  /// Returns the targets beyond the named ones. Nothing is dialled.
+  private func listed(
+    _ relays: String..., api: String = "https://relay.example", trusts: Bool = false,
+    in nodes: [RelayList.Node]
+  ) throws -> [RelayTarget] {
+    let policy = RelayPolicy(
+      relays: try ServicePlace.list(relays, "relay", pinned: nil),
+      apis: [try ServicePlace(api, pinned: nil)], trustsNetwork: trusts)
+    return Array(policy.targets(in: RelayList(relays: nodes)).dropFirst(relays.count))
+  }
+
+  @Test("TLS never leads to plaintext, and certificates must have the named host")
+  func secure() throws {
+    var nodes = two
+    nodes[0].grpcTls = nil
+    nodes[1].httpTls = nil
+    let targets = try listed("http://192.0.2.1:1", "https://relay.example", trusts: true, in: nodes)
+    #expect(targets.map(\.route.address) == ["https://192.0.2.2:2"])
+    #expect(targets.map(\.place.host) == ["relay.example"])
+    #expect(targets.first?.api == nil)
+    #expect(try listed("https://192.0.2.1:2", in: two).map(\.place.host) == ["192.0.2.2"])
+  }
+
+  @Test("A plaintext proxy or tunnel is bypassed only on request")
+  func plaintext() throws {
+    #expect(try listed("http://127.0.0.1:9", in: two).isEmpty)
+    #expect(try listed("http://127.0.0.1:9", trusts: true, in: two).count == 2)
+    let direct = try listed("http://192.0.2.1:1", in: two)
+    #expect(direct.map(\.route.address) == ["http://192.0.2.2:1"])
+    #expect(direct.first?.api?.address == "https://192.0.2.2:4")
+  }
+
+  @Test("Wildcards, another machine's loopback, names, garbage and a lone node are ignored")
+  func unusable() throws {
+    let hosts = ["0.0.0.0", "[::]", "127.0.0.1", "[::1]", "other.example", "unix:/x", ""]
+    #expect(try listed("https://relay.example", in: hosts.map { node($0) }).isEmpty)
+    #expect(try listed("https://relay.example", in: [two[0]]).isEmpty)
+  }
+
+  @Test("A long list is cut, and keeps every region")
+  func long() throws {
+    let nodes = (1...50).map { node("192.0.2.\($0)", region: $0 < 50 ? "eu" : "us") }
+    let addresses = try listed("https://relay.example", in: nodes).map(\.route.address)
+    #expect(addresses.count == AgentLimits.listedRelays)
+    #expect(addresses.contains("https://192.0.2.50:2"))
+  }
+}

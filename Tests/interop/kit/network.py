@@ -1,0 +1,92 @@
+"""Network namespaces, and cables with delay between them. For tests that run in a namespace of their own."""
+
+import errno
+import os
+import socket
+import subprocess
+
+from kit.node import _die_with_parent, poll
+
+INPUT_HOOK = "type filter hook input priority 0;"
+
+
+class Net:
+    """A network namespace that lasts as long as this test."""
+
+    def __init__(self) -> None:
+        self.holder = subprocess.Popen(["unshare", "--net", "sleep", "3600"], preexec_fn=_die_with_parent)
+        own = os.readlink("/proc/self/ns/net")
+        assert poll(10, lambda: os.readlink(f"/proc/{self.holder.pid}/ns/net") != own)
+        self.run("ip", "link", "set", "lo", "up")
+
+    def inside(self, *command: str) -> list[str]:
+        return ["nsenter", "--target", str(self.holder.pid), "--net", *command]
+
+    def run(self, *command: str, text: str = "") -> None:
+        subprocess.run(self.inside(*command), input=text, text=True, check=True)
+
+    def end(self) -> None:
+        self.holder.kill()
+        self.holder.wait()
+
+
+def ip(*words: str) -> None:
+    subprocess.run(["ip", *words], check=True)
+
+
+class Cable:
+    """An Ethernet link from this namespace (10.9.N.1) to another (10.9.N.2), delayed by VDE's wirefilter."""
+
+    def __init__(self, far: Net, number: int, round_trip_ms: int) -> None:
+        self.name = f"cable{number}"
+        self.near_address, self.far_address = f"10.9.{number}.1", f"10.9.{number}.2"
+        self.far = far
+        for prefix, address in (([], self.near_address), (far.inside(), self.far_address)):
+            commands = (
+                f"tuntap add {self.name} mode tap\naddress add {address}/24 dev {self.name}\nlink set {self.name} up\n"
+            )
+            subprocess.run([*prefix, "ip", "-batch", "-"], input=commands, text=True, check=True)
+        plug = ["vde_plug", f"tap://{self.name}"]
+        there, back = (["wirefilter", "-d", str(delay)] for delay in (round_trip_ms // 2, (round_trip_ms + 1) // 2))
+        # Each program of the ring reads the frames of the one before it.
+        ring = [plug, there, far.inside(*plug), back]
+        pipes = [os.pipe() for _ in ring]
+        self.programs = [
+            subprocess.Popen(
+                command,
+                stdin=pipes[index - 1][0],
+                stdout=pipes[index][1],
+                stderr=subprocess.DEVNULL,
+                preexec_fn=_die_with_parent,
+            )
+            for index, command in enumerate(ring)
+        ]
+        for pipe in pipes:
+            for end in pipe:
+                os.close(end)
+        if not poll(20, self.carries):
+            raise RuntimeError(f"{self.name} carries no packets")
+
+    def carries(self) -> bool:
+        """Whether the far end's refusal of a connection arrives."""
+        with socket.socket() as probe:
+            probe.settimeout(0.5)
+            return probe.connect_ex((self.far_address, 1)) == errno.ECONNREFUSED
+
+    def drop(self, match: str = "") -> None:
+        """Drops packets that match this nftables expression, in both directions, on arrival: senders get no error."""
+        self.load(f'iifname "{self.name}" {match} drop;')
+
+    def heal(self) -> None:
+        self.load("")
+
+    def load(self, rule: str) -> None:
+        table = f"table ip {self.name}"
+        text = f"add {table}\nflush {table}\n{table} {{\nchain arrivals {{ {INPUT_HOOK} {rule} }}\n}}\n"
+        subprocess.run(["nft", "-f", "-"], input=text, text=True, check=True)
+        self.far.run("nft", "-f", "-", text=text)
+
+    def end(self) -> None:
+        for program in self.programs:
+            program.kill()
+            program.wait()
