@@ -186,7 +186,7 @@ let package = Package(
       "AgentKit", "Agent/AgentKit",
       [
         "Base", "BaseCrypto", "Report", "Codec", "Messages", "Loop", "Tls", "Http", "Grpc",
-        "P2P", "MLSCrypto", "MLS", "AgentStore",
+        "Http3", "P2P", "MLSCrypto", "MLS", "AgentStore",
       ]),
 
     room(

@@ -37,6 +37,7 @@ actor Objects {
     settings.contact = fields.text("contact")
     settings.tellsReading = fields.flag("tells_reading") ?? true
     settings.nearest = fields.flag("nearest")
+    settings.quic = fields.flag("quic") ?? true
     let agent = try Agent(settings)
     last += 1
     agents[last] = agent

@@ -68,7 +68,7 @@ public actor Agent {
     return key
   }
 
-  /// The address of the node that carries this agent's channels now.
+  /// The address of the node that carries this agent's channels now; `quic://HOST:PORT` over QUIC.
   public nonisolated var currentRelay: String { link.address }
 
   // MARK: channels

@@ -19,9 +19,9 @@ enum AgentLimits {
   static let betterFor = Interval.seconds(60)
   /// The pause between heartbeats, the wait for one, and the wait for the survey that a missed one starts. Their sum is the time
   /// to leave a silent node, and leaves room for a new connection within 3 s.
-  static let heartbeatPause = Interval.milliseconds(750)
+  static let heartbeatPause = Interval.milliseconds(600)
   static let heartbeatGrace = Interval.milliseconds(350)
-  static let urgentSurveyWait = Interval.seconds(1)
+  static let urgentSurveyWait = Interval.milliseconds(700)
   /// A routine survey's wait for silent routes, and any survey's wait while no route has answered.
   static let surveyWait = Interval.seconds(2)
   static let longestSurvey = Interval.seconds(5)

@@ -27,6 +27,8 @@ public struct AgentSettings: Sendable {
   /// Whether the agent measures the nodes that the relay lists and uses the nearest. nil: yes with one address in `relays`, no
   /// with several, which are an order of preference. true also lets an agent behind a plaintext proxy go to nodes directly.
   public var nearest: Bool?
+  /// Whether an agent that measures its nodes uses QUIC in place of TLS over TCP, where a node offers it and UDP gets through.
+  public var quic = true
 
   /// The registry of a node on this machine, as it is set up by itself.
   public static let localRegistry = "http://127.0.0.1:50052"

@@ -22,12 +22,12 @@ final class HttpClient: HttpOwner, @unchecked Sendable {
 
   private let loop: EventLoop
   private let place: ServicePlace
-  private let settings: Http2Settings
+  private let settings: HttpSettings
   private var session: Http2Session?
   /// The service has spoken on this connection; nothing is sent before that it could act on.
   private var isReached = false
 
-  init(loop: EventLoop, place: ServicePlace, settings: Http2Settings = Http2Settings()) {
+  init(loop: EventLoop, place: ServicePlace, settings: HttpSettings = HttpSettings()) {
     self.loop = loop
     self.place = place
     self.settings = settings

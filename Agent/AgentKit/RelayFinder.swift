@@ -1,5 +1,7 @@
 internal import Base
 internal import Grpc
+internal import Http
+internal import Http3
 internal import Loop
 
 internal import class Report.Lock
@@ -10,20 +12,24 @@ final class RelayFinder: RelaySelector, @unchecked Sendable {
   private let loop: AgentLoop
   private let api: TokenApi
   private let policy: RelayPolicy
+  private let authority: String?
   private let position: Lock<(address: String, moves: Int)>
   private var choice: RelayChoice
   private var targets: [RelayTarget]
   private var client: GrpcClient
   private var probes: [RelayRoute: GrpcClient] = [:]
+  /// By server name. Each has loaded the trusted authorities.
+  private var dialers: [String?: Http3Dialer] = [:]
   private var timer = TimerID.none
   private var lister: Task<Void, Never>?
   private var isClosed = false
 
-  init(_ policy: RelayPolicy, api: TokenApi, on loop: AgentLoop) {
+  init(_ policy: RelayPolicy, authority: String?, api: TokenApi, on loop: AgentLoop) {
     let named = policy.named
     self.loop = loop
     self.api = api
     self.policy = policy
+    self.authority = authority
     targets = named
     choice = RelayChoice(named: named.map(\.route))
     position = Lock((named[0].route.address, 0))
@@ -86,7 +92,7 @@ final class RelayFinder: RelaySelector, @unchecked Sendable {
 
   private func post(_ list: RelayList) {
     loop.post { [self] in
-      let listed = policy.targets(in: list)
+      let listed = policy.targets(in: list).filter { $0.route.quic == nil || dialer($0) != nil }
       let inUse = target(choice.current)
       targets = listed + [inUse].compactMap { $0 }
       var effects: [RelayChoice.Effect] = []
@@ -125,7 +131,22 @@ final class RelayFinder: RelaySelector, @unchecked Sendable {
   }
 
   private func makeClient(_ target: RelayTarget) -> GrpcClient {
-    target.place.makeClient(on: loop.events, of: targets.count)
+    guard let dialer = dialer(target) else {
+      return target.place.makeClient(on: loop.events, of: targets.count)
+    }
+    return GrpcClient(
+      loop: loop.events, endpoint: target.place.endpoint, dialer: dialer,
+      settings: HttpSettings(addresses: targets.count))
+  }
+
+  /// Returns nil for a route over TCP, and when GnuTLS cannot load the authorities: the agent then stays on TCP.
+  private func dialer(_ target: RelayTarget) -> Http3Dialer? {
+    if target.route.quic == nil { return nil }
+    let name = target.place.serverName
+    if dialers[name] == nil {
+      dialers[name] = try? Http3Dialer(authority: authority, serverName: name, resolvingNames: true)
+    }
+    return dialers[name]
   }
 
   private func sendHeartbeat() {

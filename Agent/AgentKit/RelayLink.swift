@@ -23,8 +23,10 @@ final class RelayLink: Sendable {
     hasKey = settings.apiKey != nil
     api = TokenApi(loop: loop, places: apis, key: settings.apiKey)
     if settings.nearest ?? (relays.count == 1) {
-      let policy = RelayPolicy(relays: relays, apis: apis, trustsNetwork: settings.nearest == true)
-      selector = RelayFinder(policy, api: api, on: loop)
+      let policy = RelayPolicy(
+        relays: relays, apis: apis, trustsNetwork: settings.nearest == true, usesQuic: settings.quic
+      )
+      selector = RelayFinder(policy, authority: settings.authority, api: api, on: loop)
     } else {
       selector = OrderedRelays(relays, on: loop)
     }

@@ -8,6 +8,7 @@ struct RelayList: Decodable, Sendable {
     var grpcTls: String?
     var http: String?
     var httpTls: String?
+    var quic: String?
     var available: Bool?
   }
   var relays: [Node]
@@ -39,28 +40,44 @@ struct RelayPolicy: Sendable {
   let apis: [ServicePlace]
   /// The program asked for the nearest node, and so vouches for the network to plaintext addresses.
   var trustsNetwork = false
+  var usesQuic = true
 
   var named: [RelayTarget] { targets(in: RelayList(relays: [])) }
 
   /// Returns the named targets, then the listed ones.
   func targets(in list: RelayList) -> [RelayTarget] {
     var seen: Set<String> = []
-    let own = relays.filter { seen.insert($0.address).inserted }.map {
-      RelayTarget(route: RelayRoute(relay: $0.address, isNamed: true), place: $0)
+    let own = relays.filter { seen.insert($0.address).inserted }.flatMap { place -> [RelayTarget] in
+      // Behind a name or NAT the node is unknown; the nodes of a cluster mostly share their ports.
+      let node =
+        list.relays.first { $0.grpcTls == place.endpoint.description }
+        ?? list.relays.first { $0.quic != nil }
+      let route = RelayRoute(relay: place.address, isNamed: true)
+      return withQuic(RelayTarget(route: route, place: place), at: node?.quic)
     }
     // The named address leads to the only node already.
     if list.relays.count < 2 { return own }
     let relay = model(relays, plaintext: list.relays.map(\.grpc))
     let api = model(apis, plaintext: list.relays.map(\.http))
-    let listed = list.acrossRegions.compactMap { node -> RelayTarget? in
+    let listed = list.acrossRegions.compactMap { node -> [RelayTarget]? in
       guard let place = relay?.sibling(plaintext: node.grpc, tls: node.grpcTls),
         seen.insert(place.address).inserted
       else { return nil }
-      return RelayTarget(
+      let target = RelayTarget(
         route: RelayRoute(relay: place.address), place: place,
         api: api?.sibling(plaintext: node.http, tls: node.httpTls))
+      return withQuic(target, at: node.quic)
     }
-    return own + listed.prefix(AgentLimits.listedRelays)
+    return own + listed.prefix(AgentLimits.listedRelays).flatMap { $0 }
+  }
+
+  /// Returns the target and, if it has TLS and its node offers QUIC, the same host at the QUIC port.
+  private func withQuic(_ target: RelayTarget, at listed: String?) -> [RelayTarget] {
+    guard usesQuic, target.place.isSecure, let place = target.place.atPort(of: listed) else {
+      return [target]
+    }
+    let route = RelayRoute(relay: target.route.relay, quic: place.authority)
+    return [target, RelayTarget(route: route, place: place, api: target.api)]
   }
 
   /// Returns the named place whose security the listed ones inherit; nil: the list is not used. A plaintext address that the

@@ -4,7 +4,7 @@ struct RelayRoute: Hashable, Sendable {
   var relay: String
   /// The node's UDP address, as `HOST:PORT`; nil on a route over TCP.
   var quic: String?
-  /// True when the program named the node, false when only the relay's list has it.
+  /// True when the program named the address, false when it comes from the relay's list.
   var isNamed = false
 
   var address: String { quic.map { "quic://\($0)" } ?? relay }

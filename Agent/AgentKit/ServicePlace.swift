@@ -66,6 +66,20 @@ struct ServicePlace: Sendable {
     return place
   }
 
+  /// Returns this host at the port of a listed address, whose own host may be a wildcard or behind NAT.
+  func atPort(of listed: String?) -> ServicePlace? {
+    guard case .tcp(_, let port)? = listed.flatMap({ Endpoint($0) }),
+      case .tcp(let host, _) = endpoint
+    else { return nil }
+    var place = self
+    place.endpoint = .tcp(host: host, port: port)
+    place.authority = place.endpoint.description
+    return place
+  }
+
+  /// The name that certificates must have; nil: the IP address that is dialled.
+  var serverName: String? { ServicePlace.isNumeric(host) ? nil : host }
+
   private static func isNumeric(_ host: String) -> Bool {
     host.contains(":") || host.allSatisfy { $0 == "." || $0.isNumber }
   }
@@ -87,7 +101,7 @@ struct ServicePlace: Sendable {
   func makeClient(on loop: EventLoop, of count: Int) -> GrpcClient {
     GrpcClient(
       loop: loop, endpoint: endpoint, tls: wireMaker, resolvingNames: true,
-      settings: Http2Settings(addresses: count))
+      settings: HttpSettings(addresses: count))
   }
 
   func unreachable(_ why: String) -> AgentError {
@@ -97,7 +111,7 @@ struct ServicePlace: Sendable {
   }
 }
 
-extension Http2Settings {
+extension HttpSettings {
   /// For one of so many addresses: with others to go to, a silent service is given up soon.
   init(addresses: Int) {
     self.init()

@@ -35,7 +35,7 @@ final class TokenApi: Sendable {
   init(loop: AgentLoop, places: [ServicePlace], key: String?) {
     self.loop = loop
     self.key = key
-    let settings = Http2Settings(addresses: places.count)
+    let settings = HttpSettings(addresses: places.count)
     named = places.map { HttpClient(loop: loop.events, place: $0, settings: settings) }
     nodes = Lock(Nodes(named))
   }
@@ -45,7 +45,7 @@ final class TokenApi: Sendable {
 
   /// Sets the address that is tried when the named ones fail: the API of the listed node in use. On the loop.
   func setSpare(_ place: ServicePlace?) {
-    let settings = Http2Settings(addresses: named.count + 1)
+    let settings = HttpSettings(addresses: named.count + 1)
     let spare = place.map { [HttpClient(loop: loop.events, place: $0, settings: settings)] } ?? []
     let old = nodes.withLock { $0.clients }.dropFirst(named.count)
     if old.isEmpty, spare.isEmpty { return }

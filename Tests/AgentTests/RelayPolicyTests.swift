@@ -50,6 +50,16 @@ struct RelayPolicyTests {
     #expect(try listed("https://relay.example", in: [two[0]]).isEmpty)
   }
 
+  @Test("QUIC goes to the host of a route with TLS, whatever host the node lists")
+  func quic() throws {
+    var nodes = two
+    nodes[1].quic = "0.0.0.0:7"
+    let targets = try listed("https://relay.example", in: nodes).filter { $0.route.quic != nil }
+    #expect(targets.map(\.route.address) == ["quic://relay.example:7", "quic://192.0.2.2:7"])
+    #expect(targets.allSatisfy { $0.place.serverName == "relay.example" })
+    #expect(try listed("http://192.0.2.1:1", in: nodes).allSatisfy { $0.route.quic == nil })
+  }
+
   @Test("A long list is cut, and keeps every region")
   func long() throws {
     let nodes = (1...50).map { node("192.0.2.\($0)", region: $0 < 50 ? "eu" : "us") }

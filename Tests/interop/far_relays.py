@@ -20,6 +20,9 @@ from kit.node import ROOT, Node, Report, poll
 from kit.p2p_lines import move_out
 from registry import certificates
 
+# Options of a lone node. The wildcard, inside the far namespace, leaves it to agents to find the host.
+QUIC = ("--quic", "0.0.0.0:5444")
+
 
 class FarNode(Node):
     def __init__(self, a: argparse.Namespace, cable: Cable, folder: str, extra: list[str]) -> None:
@@ -29,6 +32,12 @@ class FarNode(Node):
         super().__init__(a.bin, keep=a.keep, extra=listeners + files + extra)
         self.cable = cable
         self.url, self.api_url = f"https://{host}:5443", f"https://{host}:8443"
+        self.quic_url = f"quic://{host}:5444"
+
+    def counter(self, name: str) -> int:
+        command = self.cable.far.inside("curl", "-sf", "--noproxy", "*", f"http://{self.http}/metrics")
+        lines = subprocess.run(command, check=True, capture_output=True, text=True).stdout.splitlines()
+        return next(int(line.split()[1]) for line in lines if line.startswith(f"posthouse_{name}_total "))
 
     def command(self) -> list[str]:
         return self.cable.far.inside(*super().command())
@@ -58,8 +67,8 @@ class World(contextlib.ExitStack):
             self.callback(cable.end)
             words = [*extra, *(self.member(number) if len(cables) > 1 else [])]
             self.nodes.append(self.enter_context(FarNode(self.a, cable, self.folder, words)))
-        if len(cables) > 1 and not poll(60, self.is_settled, 0.3):
-            raise RuntimeError("the nodes agree on no map")
+        if len(cables) > 1 and not poll(150, self.is_settled, 1):
+            raise RuntimeError(f"the nodes agree on no map: {self.nodes[0].json('ring', 'show')}")
         self.org = self.owned("acme")
         self.key = self.nodes[0].create_tenant(self.org)
         return self.nodes

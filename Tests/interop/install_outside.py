@@ -26,10 +26,11 @@ from typing import Any
 from kit.node import ROOT, Node, Report, arguments
 
 WHEEL_BYTES = 12 << 20
-# What Debian's Python needs itself, and the C library.
+# What Debian's Python needs itself, the C library, and GnuTLS, which apt needs.
 SYSTEM = {
     "libc.so.6", "libm.so.6", "libdl.so.2", "libpthread.so.0", "ld-linux-x86-64.so.2", "ld-linux-aarch64.so.1",
     "libssl.so.3", "libcrypto.so.3", "libsqlite3.so.0", "libstdc++.so.6", "libgcc_s.so.1", "libz.so.1",
+    "libgnutls.so.30",
 }  # fmt: skip
 
 MANIFEST = """// swift-tools-version: 6.0
@@ -142,7 +143,7 @@ def check_wheel(report: Report) -> pathlib.Path:
             needs |= set(re.findall(r"NEEDED.*\[(.+)\]", must(["readelf", "-d", library])))
             needs -= {other.name for other in library.parent.glob("*.so*")}
     report.check(
-        "its library needs what Debian's Python needs, and no more", needs <= SYSTEM, ", ".join(sorted(needs - SYSTEM))
+        "its library needs no more than Debian's Python and apt", needs <= SYSTEM, ", ".join(sorted(needs - SYSTEM))
     )
     return file
 

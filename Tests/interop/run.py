@@ -34,6 +34,8 @@ TESTS = [
     ("python-calls", ["python_calls.py"], (120, 120), "its calls: signatures, Ctrl-C, time-outs, forks, asyncio"),
     ("agent-failover", ["agent_failover.py"], (180, 180), "agents with three nodes' addresses: one killed, one stopped"),
     ("agent-nearest", ["agent_nearest.py"], (180, 900), "agents find the nearest of three regions, fail over, return"),
+    ("agent-quic", ["agent_quic.py"], (180, 600), "agents on QUIC: UDP blocked, UDP cut, a change of address"),
+    ("agent-loss", ["agent_loss.py"], (600, 600), "agents' delays at 40 ms and 2 % loss, over QUIC and over HTTP/2"),
     ("outside", ["install_outside.py"], (300, 5400), "wheel, git URLs, a Swift package, every example: elsewhere"),
     ("packages", ["packages.py"], (180, 1800), "make install, the Debian package; in a bare Debian: service and image"),
     ("completions", ["completions.py"], (120, 120), "Tab in bash, zsh and fish: commands, nodes, tenants, channels"),
@@ -110,11 +112,11 @@ TESTS = [
 ]
 
 # Tests that do not pass on every run yet: they run only when --only names them.
-WAITING: set[str] = set()
+WAITING: set[str] = {"agent-loss"}
 
 # Only with --counts proof, or when --only names them.
 PROOF = {"slim-versions", "cluster-cut", "p2p-peers", "p2p-relay", "upgrade", "etcd-members", "etcd-moves",
-         "etcd-leader"}
+         "etcd-leader", "agent-loss"}
 
 # They measure rates or delays, or bind the ports of the documents, or are about the milliseconds in which an app has no
 # connection (what 3.3.8 publishes then is lost in the app): nothing runs beside them.

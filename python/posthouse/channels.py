@@ -75,6 +75,7 @@ class SkytaleChannelManager:
         registry: str | None = None,
         contact: str | None = None,
         nearest: bool | None = None,
+        quic: bool = True,
     ) -> None:
         self._client = SkytaleClient(
             endpoint or "",
@@ -86,6 +87,7 @@ class SkytaleChannelManager:
             registry=registry,
             contact=contact,
             nearest=nearest,
+            quic=quic,
         )
         self.peer_id = self._client.peer_id
         self.is_closed = False

@@ -174,7 +174,7 @@ class SkytaleClient:
     one by a skill can ask it into their channels.
 
     ``nearest``: whether the agent measures the nodes that the relay lists and uses the nearest. None: yes with one
-    address in ``endpoint``, no with several."""
+    address in ``endpoint``, no with several. ``quic``: whether such an agent uses QUIC where a node offers it."""
 
     def __init__(
         self,
@@ -190,6 +190,7 @@ class SkytaleClient:
         contact: str | None = None,
         tells_reading: bool = True,
         nearest: bool | None = None,
+        quic: bool = True,
     ) -> None:
         if mock:
             raise SkytaleError(
@@ -205,6 +206,7 @@ class SkytaleClient:
             "identity": name,
             "directory": data_dir or os.environ.get("SKYTALE_DATA_DIR", default_directory(name)),
             "tells_reading": tells_reading,
+            "quic": bool(quic),
         }
         key = api_key or os.environ.get("SKYTALE_API_KEY")
         if key:
@@ -222,7 +224,7 @@ class SkytaleClient:
         self._open = True
 
     def current_relay(self) -> str:
-        """The address of the node that carries this agent's channels now."""
+        """The address of the node that carries this agent's channels now; ``quic://HOST:PORT`` over QUIC."""
         return self.orders.current_relay().run()
 
     def create_channel(self, name: str, timeout: float | None = None) -> Channel:

@@ -77,6 +77,13 @@ class Cable:
         """Drops packets that match this nftables expression, in both directions, on arrival: senders get no error."""
         self.load(f'iifname "{self.name}" {match} drop;')
 
+    def renumber(self) -> None:
+        """Replaces the near end's address, with a moment in which it has none."""
+        network, _, host = self.near_address.rpartition(".")
+        ip("address", "delete", f"{self.near_address}/24", "dev", self.name)
+        self.near_address = f"{network}.{int(host) + 2}"
+        ip("address", "add", f"{self.near_address}/24", "dev", self.name)
+
     def heal(self) -> None:
         self.load("")
 
