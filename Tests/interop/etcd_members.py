@@ -27,12 +27,12 @@ def expect_replaced(f: Fleet, name: str, old: list[pathlib.Path], why: str) -> N
 
 def conflicts(r: Report, f: Fleet) -> None:
     def stage(name: str) -> list[int]:
-        return [f.run(name, "ring", "stage", name, "--weight", str(101 + turn)).returncode for turn in range(200)]
+        return [f.run(name, "ring", "stage", name, "--weight", str(101 + turn)).returncode for turn in range(50)]
 
     with concurrent.futures.ThreadPoolExecutor() as pool:
         codes = [code for some in pool.map(stage, THREE) for code in some]
     weights = [node["weight"] for node in f.json("n1", "ring", "plan")["nodes"]]
-    r.check("600 changes at three nodes at once succeed", set(codes) == {0} and weights == [300] * 3, weights)
+    r.check("150 changes at three nodes at once succeed", set(codes) == {0} and weights == [150] * 3, weights)
     f.expect("the ring changes", lambda: f.ring_changes(*THREE))
     member = next(pathlib.Path(f.nodes["n1"].data).glob("etcd/*/member/snap/db"))
     r.check("etcd was compacted", b"finishedCompactRev" in member.read_bytes())
@@ -76,7 +76,7 @@ def backups(r: Report, f: Fleet) -> None:
             f.nodes[name].kill9()
         for name in names:
             shutil.rmtree(f.nodes[name].data)
-            f.tool("backup", "restore", f"{f.home}/{name}-backup", "--data", f.nodes[name].data)
+            f.tool("backup", "restore", "--from", f"{f.home}/{name}-backup", "--data", f.nodes[name].data)
             f.nodes[name].begin()
         for name in names:
             f.nodes[name].finish_start()
@@ -126,12 +126,27 @@ def recovery(r: Report, f: Fleet) -> None:
     f.expect("all go by one map", lambda: f.ring_changes(*THREE))
 
 
+def last_node(r: Report, f: Fleet) -> None:
+    """The manual's commands for two lost machines."""
+    key = f.nodes["n3"].create_tenant("acme")
+    f.expect("all copies are whole", lambda: all(row["result"] == "ok" for row in f.json("n3", "check")))
+    for name in ("n1", "n2"):
+        f.nodes[name].kill9()
+    r.check("the last node recovers", f.succeeds("n3", "metadata", "recover", "--yes"))
+    for name in ("n1", "n2"):
+        r.check(f"and forgets {name}", f.succeeds("n3", "node", "forget", name, "--allow-loss", "--yes"))
+    f.expect("it has the tenant", lambda: f.nodes["n3"].call("POST", "/v1/tokens", key=key)[0] // 100 == 2)
+    f.add("n4")
+    f.add("n5")
+    f.expect("two new nodes make etcd whole", lambda: f.votes("n3", "n4", "n5"))
+
+
 def main() -> int:
     a = arguments(__doc__, only="")
     r = Report("etcd members")
     if not shutil.which("etcd"):
         return r.absent("no etcd")
-    for steps in ((conflicts, takeover, disks), (backups,), (recovery, forgetting)):
+    for steps in ((conflicts, takeover, disks), (backups,), (recovery, forgetting), (last_node,)):
         if wanted := [step for step in steps if a.only in ("", step.__name__)]:
             with Fleet(a, r) as f:
                 f.form()

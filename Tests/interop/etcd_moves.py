@@ -45,7 +45,7 @@ def command(a: argparse.Namespace, r: Report) -> None:
         r.check("the command may be repeated", f.json("n3", "metadata", "move")["generation"] == 1)
         f.nodes["n1"].kill9()
         shutil.rmtree(f.nodes["n1"].data)
-        f.tool("backup", "restore", f"{f.home}/backup", "--data", f.nodes["n1"].data)
+        f.tool("backup", "restore", "--from", f"{f.home}/backup", "--data", f.nodes["n1"].data)
         f.nodes["n1"].start()
         r.check("the host's backup from before the move hosts nothing", f.metadata("n1")["store"] == "etcd")
         f.expect("and gets a member", lambda: f.votes(*THREE) and f.ring_changes(*THREE))
@@ -66,7 +66,7 @@ def crashes(a: argparse.Namespace, r: Report) -> None:
             if len(shown["members"]) == 3:
                 break
         r.check("the host died before and after the commit", set(stores) == {"embedded", "etcd"}, len(stores))
-        r.check("the embedded store never came back", stores == sorted(stores), stores)
+        r.check("the embedded store never came back", stores == sorted(stores))
         f.expect("the move ends in one etcd", lambda: f.votes(*THREE) and f.metadata("n3")["generation"] == 1)
         f.expect("the ring changes", lambda: f.ring_changes(*THREE))
         r.check("no data of interrupted moves is left", len(list(pathlib.Path(host.data).glob("etcd/*/member"))) == 1)

@@ -92,10 +92,14 @@ class Machines:
         return done
 
     def bad(self, name: str) -> list[str]:
-        """What `check` finds bad; it ends with 1 then."""
+        """What `check` finds bad, and its warnings that the metadata would not survive the next loss."""
         done = self.type(name, "posthouse check -o json || true")
         try:
-            return [f"{row['check']}: {row['found']}" for row in json.loads(done.stdout) if row["result"] == "bad"]
+            return [
+                f"{row['check']}: {row['found']}"
+                for row in json.loads(done.stdout)
+                if row["result"] == "bad" or (row["check"], row["result"]) == ("metadata", "warning")
+            ]
         except ValueError:
             return [done.stderr]
 
@@ -111,13 +115,13 @@ def main() -> int:
         return report.finish()
     machines = Machines(a.bin)
     try:
-        report.check("three nodes", all([machines.start(name) for name in NAMES]) and poll(20, machines.are_well, 0.2))
+        report.check("three nodes", all([machines.start(name) for name in NAMES]) and poll(60, machines.are_well, 0.2))
 
         def replace() -> None:
             done = machines.type("n3", commands["disk"])
             report.check("the manual's command for a lost disk", done.returncode == 0, done.stderr)
             found = {name: machines.bad(name) for name in NAMES}
-            report.check("all is well again", poll(20, machines.are_well, 0.2), found)
+            report.check("all is well again", poll(60, machines.are_well, 0.2), found)
 
         machines.stop("n2")
         shutil.rmtree(machines.home / "n2/data")

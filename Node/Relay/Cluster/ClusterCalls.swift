@@ -56,7 +56,7 @@ final class ClusterCalls: @unchecked Sendable {
           reply(.failure(Fault(.unauthorized, "only nodes of the cluster are answered")))
           return
         }
-        if barred.value.contains(from), method != "Sync" {
+        if barred.value.contains(from), method != "Sync", method != "Etcd" {
           reply(.failure(Fault(.forbidden, "node \(from) was forgotten by an operator")))
           return
         }
@@ -66,8 +66,8 @@ final class ClusterCalls: @unchecked Sendable {
     }
   }
 
-  /// Refuses nodes that an operator had forgotten: only their `Sync` is answered, so that they
-  /// learn it. From any thread.
+  /// Refuses nodes that an operator had forgotten: only their `Sync` and `Etcd` are answered, so that they
+  /// learn of it and of their member's removal. From any thread.
   func bar(_ nodes: Set<NodeID>) { barred.value = nodes }
 
   // MARK: asking others

@@ -11,8 +11,14 @@ extension EtcdHost {
   var ownReport: ClusterEtcdReport {
     ClusterEtcdReport(
       etcd: record, mode: settings.mode.rawValue, canRun: canRunMember,
-      health: hasLostMember ? .lost : process?.health ?? .unspecified,
+      health: health,
       mapRevision: cluster.newest.revision)
+  }
+
+  /// The health of this node's member. With an external etcd, `follows` says that this node reads it.
+  private var health: ClusterEtcdReportHealth {
+    if record?.external == true, outage == nil, cluster.host != .none { return .follows }
+    return hasLostMember ? .lost : process?.health ?? .unspecified
   }
 
   var roster: EtcdRoster {
@@ -27,13 +33,13 @@ extension EtcdHost {
   func name(_ id: NodeID) -> String { cluster.relays[id]?.name ?? id.description }
 
   func serveReports() {
-    cluster.calls.serve("Etcd") { [unowned self] _, request, reply in
+    cluster.calls.serve("Etcd") { [unowned self] from, request, reply in
       guard request.count <= Limits.clusterRelayBytes,
         let report = try? ClusterEtcdReport(decoding: request)
       else { return reply(.failure(Fault(.badRequest, "a malformed report"))) }
       loop.post { [self] in
         if cluster.isSealed { return reply(.failure(Fault(.draining))) }
-        adopt(report.etcd)
+        if cluster.relays[from]?.forgotten != true { adopt(report.etcd) }
         // The coordinator waits for a learner's first answer.
         if process?.health == .unspecified { process?.examine() }
         reply(.success(ownReport.encoded()))

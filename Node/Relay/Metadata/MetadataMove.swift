@@ -69,8 +69,10 @@ final class MetadataMove: @unchecked Sendable {
         .conflict, "\(cluster.name) cannot run \(host.settings.program): install etcd-server")
     }
     let reports = cluster.linked.keys.sorted().map { (name: host.name($0), said: host.reports[$0]) }
-    if kind != .move, let well = reports.first(where: { $0.said?.health == .leads }) {
-      throw Fault(.conflict, "etcd has a leader on \(well.name): there is nothing to recover")
+    if kind != .move,
+      let well = reports.first(where: { [.leads, .follows].contains($0.said?.health) })
+    {
+      throw Fault(.conflict, "etcd works at \(well.name): there is nothing to recover")
     }
     if kind == .recovery { return }
     for (name, report) in reports where report?.mode != mode.rawValue {

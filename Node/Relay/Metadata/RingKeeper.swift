@@ -113,7 +113,11 @@ final class RingKeeper: MetadataClient, @unchecked Sendable {
     -> Fault?
   {
     var read: [[UInt8]: RingRows.Row] = [:]
-    for entry in entries where RingRows.isOurs(entry.key) { read[entry.key] = RingRows.Row(entry) }
+    for entry in entries where RingRows.isOurs(entry.key) {
+      // Unchanged rows keep their decoded maps.
+      read[entry.key] =
+        rows[entry.key]?.modified == entry.modified ? rows[entry.key] : RingRows.Row(entry)
+    }
     let draft: Draft
     do throws(Fault) {
       draft = try RingRows.draft(&read)
