@@ -56,18 +56,20 @@ extension RingMap {
   /// The bytes that turn `old` into this map, for a node that has `old`. A hand-over that ended takes some 40 bytes and the
   /// nodes.
   ///
-  ///     u8 format (1) · u8 slot bits · u8 replicas · u32 CRC-32C of the old map's bytes · varint version,
-  ///     revision · nodes · varint slots; each: u16 slot · row as in the map · u32 CRC-32C of all before
+  ///     u8 format of the new map · u8 slot bits · u8 replicas · u32 CRC-32C of the old map's bytes · varint version,
+  ///     revision · nodes · in format 2 all bindings · varint slots; each: u16 slot · row as in the map ·
+  ///     u32 CRC-32C of all before
   public func encodedChanges(since old: RingMap) -> [UInt8] {
     precondition(slotBits == old.slotBits, "maps of 2^\(old.slotBits) and 2^\(slotBits) slots")
     var out = ByteWriter()
-    out.append(RingMap.format)
+    out.append(ownFormat)
     out.append(UInt8(slotBits))
     out.append(UInt8(replicas))
     out.append(bigEndian: crc32c(old.encoded))
     out.append(varint: version)
     out.append(varint: revision)
     RingNode.write(nodes, to: &out)
+    if !regions.isEmpty { regions.write(to: &out) }
     let changed = (0..<slotCount).filter { differs($0, from: old) }
     out.append(varint: UInt64(changed.count))
     for slot in changed {
@@ -91,7 +93,7 @@ extension RingMap {
   }
 
   private func changed(from r: inout ByteReader) throws -> RingMap {
-    guard try r.byte() == RingMap.format else { throw RingCodecError.unknownFormat }
+    let hasRegions = try RingMap.readFormat(from: &r)
     let bits = Int(try r.byte())
     let copies = Int(try r.byte())
     let base = try r.bigEndian(UInt32.self)
@@ -102,6 +104,7 @@ extension RingMap {
     next.revision = try r.varint()
     guard next.revision > revision, next.version >= version else { throw RingCodecError.damaged }
     next.nodes = try RingNode.read(from: &r)
+    next.regions = hasRegions ? try RingRegions(from: &r, slotCount: slotCount) : RingRegions()
     next.widen(to: copies)
     var last = -1
     for _ in 0..<(try r.varint(atMost: slotCount)) {

@@ -60,6 +60,7 @@ public struct RingLedger: Hashable, Sendable {
     guard version == current.version else { throw .conflict(current: current.version) }
     if staged == nil { throw .nothingStaged }
     let plan = try plan()
+    for case .leavesRegion(let region, _) in plan.notes { throw .wouldLeave(region: region) }
     if !plan.abandoned.isEmpty, !allowingLoss { throw .wouldLose(slots: plan.abandoned.count) }
     guard let next = plan.applied(to: current) else {
       preconditionFailure("a plan of this map is refused by it")

@@ -3,8 +3,9 @@ internal import Digest
 
 // The map in bytes, as nodes keep it on disk and send it:
 //
-//   u8 format (1) · u8 slot bits · u8 replicas · varint version, revision
+//   u8 format (1; with bindings 2) · u8 slot bits · u8 replicas · varint version, revision
 //   varint nodes; each: u64 id · u8 state · varint weight · counted name, zone, region
+//   format 2 only: the bindings of `RingRegions`
 //   each slot: row · u32 CRC-32C of all before
 //   row: varint 2 x owner (1 + index of the node, 0: nobody) + (1: a move) · the followers in the same
 //   form, 0 past the last · varint epoch · with a move: its owner, followers, varint attempt
@@ -22,16 +23,28 @@ public enum RingCodecError: Error, Equatable, Sendable {
 
 extension RingMap {
   static let format: UInt8 = 1
+  /// A release without regions would look for a bound tenant's channels in the wrong slots, and must refuse this format.
+  static let formatWithRegions: UInt8 = 2
+
+  var ownFormat: UInt8 { regions.isEmpty ? RingMap.format : RingMap.formatWithRegions }
+
+  /// Reads the format; true: bindings follow the nodes.
+  static func readFormat(from r: inout ByteReader) throws -> Bool {
+    let found = try r.byte()
+    guard found == format || found == formatWithRegions else { throw RingCodecError.unknownFormat }
+    return found == formatWithRegions
+  }
 
   /// Whole map, with its checksum.
   public var encoded: [UInt8] {
     var out = ByteWriter(capacity: 32 << 10)
-    out.append(RingMap.format)
+    out.append(ownFormat)
     out.append(UInt8(slotBits))
     out.append(UInt8(replicas))
     out.append(varint: version)
     out.append(varint: revision)
     RingNode.write(nodes, to: &out)
+    if !regions.isEmpty { regions.write(to: &out) }
     for slot in 0..<slotCount { writeRow(slot, to: &out) }
     out.append(bigEndian: crc32c(out.array))
     return out.array
@@ -50,7 +63,7 @@ extension RingMap {
   }
 
   private init(from r: inout ByteReader) throws {
-    guard try r.byte() == RingMap.format else { throw RingCodecError.unknownFormat }
+    let hasRegions = try RingMap.readFormat(from: &r)
     let bits = Int(try r.byte())
     let copies = Int(try r.byte())
     guard Limits.ringSlotBits.contains(bits), (1...Limits.ringReplicas).contains(copies) else {
@@ -60,6 +73,7 @@ extension RingMap {
     version = try r.varint()
     revision = try r.varint()
     nodes = try RingNode.read(from: &r)
+    if hasRegions { regions = try RingRegions(from: &r, slotCount: slotCount) }
     for slot in 0..<slotCount { try readRow(slot, from: &r) }
     guard r.atEnd else { throw RingCodecError.damaged }
   }

@@ -50,6 +50,8 @@ public struct RingMap: Hashable, Sendable {
   public internal(set) var revision: UInt64 = 0
   /// By id, ascending.
   public internal(set) var nodes: [RingNode] = []
+  /// Tenants whose slots are kept in a region.
+  public internal(set) var regions = RingRegions()
   var owners: [NodeID]
   var epochs: [UInt64]
   /// `replicas - 1` for each slot, `none` where there is none.

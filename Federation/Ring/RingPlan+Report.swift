@@ -36,8 +36,8 @@ extension RingPlan {
     }
   }
 
-  /// Adds notes on why the plan is not even, or copies are not in distinct zones.
-  mutating func explain(_ takers: [RingNode], _ shares: RingShares) {
+  /// Adds notes on why the plan is not even, or copies are not in distinct zones. `free`: the slots outside bindings.
+  mutating func explain(_ takers: [RingNode], _ shares: RingShares, of free: [Placement]) {
     if shares.copies < shares.wanted {
       notes.append(.fewNodes(nodes: takers.count, replicas: shares.wanted))
     }
@@ -50,7 +50,7 @@ extension RingPlan {
     let full = shares.idealCopies().full
     var holds = Array(repeating: 0, count: takers.count)
     let index = Dictionary(uniqueKeysWithValues: takers.enumerated().map { ($1.id, $0) })
-    for placement in placements {
+    for placement in free {
       for node in [placement.owner] + placement.followers {
         if let i = index[node] { holds[i] += 1 }
       }
@@ -104,6 +104,17 @@ extension RingNote: CustomStringConvertible {
       "\(slots) slots are \(node)'s, which is gone: they go on from copies, or empty where there is none"
     case .stays(let node, let slots):
       "\(slots) slots stay on \(node): no other node takes them"
+    case .fewInRegion(let tenant, let region, 0, _):
+      "\(tenant) is bound to \(region), where no node takes slots: its slots stay where they are"
+    case .fewInRegion(let tenant, let region, let nodes, let replicas):
+      "\(tenant) is bound to \(region), where \(nodes == 1 ? "1 node takes" : "\(nodes) nodes take") "
+        + "slots: its slots have \(nodes) of \(replicas) copies"
+    case .outsideRegion(let tenant, let region, let nodes, let hasTakers):
+      "\(tenant) is bound to \(region), but has slots on \(nodes.joined(separator: ", "))"
+        + (hasTakers ? "" : ", and no node of \(region) takes slots")
+    case .leavesRegion(let region, let slots):
+      "\(slots) slots of bound tenants would leave \(region), where no node is left for them: the plan "
+        + "cannot be applied"
     }
   }
 }

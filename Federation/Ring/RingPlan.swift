@@ -17,6 +17,12 @@ public enum RingNote: Hashable, Sendable {
   case abandoned(node: String, slots: Int)
   /// A node that drains keeps slots, since no other takes any.
   case stays(node: String, slots: Int)
+  /// A bound tenant's region has fewer nodes that take slots than copies are wanted. No copy leaves the region for that.
+  case fewInRegion(tenant: String, region: String, nodes: Int, replicas: Int)
+  /// Nodes outside a bound tenant's region hold some of its slots. `hasTakers`: a plan would move the slots.
+  case outsideRegion(tenant: String, region: String, nodes: [String], hasTakers: Bool)
+  /// The nodes of these bound slots are gone, and no other node of their region takes slots.
+  case leavesRegion(region: String, slots: Int)
 }
 
 /// One slot that a plan moves.
@@ -116,6 +122,9 @@ extension RingMap {
   /// followers in distinct zones, even as far as zones allow, with few new copies. The same input gives the same plan
   /// on every machine. Cost: tens of milliseconds for 4,096 slots.
   ///
+  /// The slots that bindings keep in a region are shared among that region's nodes in the same way, and all other slots among
+  /// all nodes.
+  ///
   /// `nodes` are all the nodes there are to be; one that is missing counts as gone. `like`: an earlier map whose
   /// placements are preferred to the present ones (a revert).
   public func plan(nodes wanted: [RingNode], replicas: Int? = nil, like: RingMap? = nil)
@@ -126,21 +135,49 @@ extension RingMap {
     try RingMap.check(nodes, replicas: replicas)
     let takers = nodes.filter(\.takesSlots)
     if takers.isEmpty { throw .noNode }
-    let shares = RingShares(nodes: takers, slots: slotCount, replicas: replicas)
-    let held = holders(takers, like: like.flatMap { $0.slotBits == slotBits ? $0 : nil })
-    var planner = RingPlanner(
-      shares: shares, ids: takers.map(\.id.value), slots: slotCount, held: held.nodes,
-      heldWide: held.wide)
-    planner.run()
-    let placements = (0..<slotCount).map { slot in
-      Placement(
-        owner: takers[planner.owner[slot]].id,
-        followers: planner.followersInOrder(slot).map { takers[$0].id })
+    let like = like.flatMap { $0.slotBits == slotBits ? $0 : nil }
+    let bound = regions.regionsOfSlots
+    var groups = Dictionary(grouping: 0..<slotCount) { bound[UInt16($0)] ?? "" }
+    let free = groups.removeValue(forKey: "") ?? []
+    var placements = Array(repeating: Placement(owner: .none, followers: []), count: slotCount)
+    let shares = share(free, among: takers, replicas: replicas, like: like, &placements)
+    var leaving: [RingNote] = []
+    for (region, slots) in groups.sorted(by: { $0.key < $1.key }) {
+      let inside = takers.filter { $0.region == region }
+      share(
+        slots, among: inside.isEmpty ? takers : inside, replicas: replicas, like: like, &placements)
+      if inside.isEmpty,
+        let note = RingPlan.strand(
+          slots, of: region, in: self, nodes: nodes, replicas: replicas, &placements)
+      {
+        leaving.append(note)
+      }
     }
     var plan = RingPlan(base: self, nodes: nodes, replicas: replicas, placements: placements)
     plan.count()
-    plan.explain(takers, shares)
+    plan.explain(takers, shares, of: free.map { placements[$0] })
+    plan.notes += plan.standings.compactMap(\.trouble) + leaving
     return plan
+  }
+
+  /// Places these slots on these nodes.
+  @discardableResult
+  private func share(
+    _ slots: [Int], among takers: [RingNode], replicas: Int, like: RingMap?,
+    _ placements: inout [Placement]
+  ) -> RingShares {
+    let shares = RingShares(nodes: takers, slots: slots.count, replicas: replicas)
+    let held = holders(of: slots, takers, like: like)
+    var planner = RingPlanner(
+      shares: shares, ids: takers.map(\.id.value), slots: slots.count, held: held.nodes,
+      heldWide: held.wide)
+    planner.run()
+    for (at, slot) in slots.enumerated() {
+      placements[slot] = Placement(
+        owner: takers[planner.owner[at]].id,
+        followers: planner.followersInOrder(at).map { takers[$0].id })
+    }
+    return shares
   }
 
   static func check(_ nodes: [RingNode], replicas: Int) throws(RingError) {
@@ -157,13 +194,15 @@ extension RingMap {
   }
 
   /// The nodes that hold each slot, or are getting it, as indexes of `takers`: the owner, then the others; -1 for none.
-  private func holders(_ takers: [RingNode], like: RingMap?) -> (nodes: [Int], wide: Int) {
+  private func holders(of slots: [Int], _ takers: [RingNode], like: RingMap?) -> (
+    nodes: [Int], wide: Int
+  ) {
     var index: [NodeID: Int] = [:]
     for (i, node) in takers.enumerated() { index[node.id] = i }
     let wide = max(replicas, like?.replicas ?? 0) + 1
     var out: [Int] = []
-    out.reserveCapacity(wide * slotCount)
-    for slot in 0..<slotCount {
+    out.reserveCapacity(wide * slots.count)
+    for slot in slots {
       var row = Array(repeating: -1, count: wide)
       let intended = (like ?? self).intended(UInt16(slot))
       // A move whose target takes nothing any more is given up: the owner keeps the slot.

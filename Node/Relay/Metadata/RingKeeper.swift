@@ -356,6 +356,11 @@ extension Fault {
       self.init(
         .notConfirmed,
         "the archive of \(slots) slots is only on nodes that are gone: say --allow-loss")
+    case .wouldLeave(let region):
+      self.init(
+        .conflict,
+        "slots of tenants that are bound to \(region) would have no node there: first add one, or unbind "
+          + "these tenants (posthouse tenant region NAME --unbind)")
     case .unknownVersion: self.init(.notFound, "no such version of the ring is remembered")
     case .noSuchMove: self.init(.conflict, "the map asks for no such move")
     }

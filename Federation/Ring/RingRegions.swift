@@ -1,0 +1,145 @@
+public import Base
+internal import Digest
+
+/// A tenant whose accounts and channels lie in a few slots, and the region that holds these slots.
+public struct RegionBinding: Hashable, Sendable {
+  public let org: String
+  /// Empty: unbound. The slots stay the tenant's, as the ids of its channels name them.
+  public internal(set) var region: String
+  /// The slot of the tenant's accounts is one of them.
+  public let channels: ChannelSlots
+  /// The map's revision at which a first binding began that is not finished; 0: `channels` is final.
+  public let preparedAt: UInt64
+
+  /// Whether plans keep the slots in `region`.
+  public var isBound: Bool { channels.isFinal && !region.isEmpty }
+}
+
+/// The tenants that are bound to a region, or once were. Part of the map, so that one revision orders both.
+public struct RingRegions: Hashable, Sendable {
+  /// By org, ascending.
+  public private(set) var bindings: [RegionBinding] = []
+  /// Indexes of `bindings`, by tenant and by the hash that stands for the org in SLIM names.
+  private var byTenant: [TenantID: Int] = [:]
+  private var byComponent: [UInt64: Int] = [:]
+
+  public init() {}
+
+  init(_ list: [RegionBinding]) {
+    bindings = list.sorted { $0.org.utf8.lexicographicallyPrecedes($1.org.utf8) }
+    for (at, binding) in bindings.enumerated() {
+      byTenant[TenantID(org: binding.org)] = at
+      byComponent[componentHash(binding.org)] = at
+    }
+  }
+
+  public var isEmpty: Bool { bindings.isEmpty }
+
+  public subscript(org: String) -> RegionBinding? {
+    byTenant[TenantID(org: org)].map { bindings[$0] }
+  }
+
+  /// The slots of a tenant's channels; nil: the whole ring.
+  public func slots(of tenant: TenantID) -> ChannelSlots? {
+    byTenant[tenant].map { bindings[$0].channels }
+  }
+
+  /// The same for SLIM names, by their first component.
+  public func slots(ofComponent hash: UInt64) -> ChannelSlots? {
+    byComponent[hash].map { bindings[$0].channels }
+  }
+
+  /// The slots of all these tenants' channels.
+  public var channelSlots: [TenantID: ChannelSlots] { byTenant.mapValues { bindings[$0].channels } }
+
+  /// The id of the channel `org/namespace/service`.
+  public func id(of name: ChannelName) -> ChannelID {
+    let hashed = ChannelID(family: .skytale, name: name.description)
+    return isEmpty ? hashed : slots(of: TenantID(org: name.org))?.place(hashed) ?? hashed
+  }
+
+  /// The region of each slot that a binding keeps in one. No slot has two: `RingLedger.bind` refuses that.
+  public var regionsOfSlots: [UInt16: String] {
+    var out: [UInt16: String] = [:]
+    for binding in bindings where binding.isBound {
+      for slot in binding.channels.slots { out[slot] = binding.region }
+    }
+    return out
+  }
+
+  /// The same bindings with another one for `org`, or without one.
+  func setting(_ binding: RegionBinding?, for org: String) -> RingRegions {
+    RingRegions(bindings.filter { $0.org != org } + (binding.map { [$0] } ?? []))
+  }
+}
+
+// The bindings in bytes:
+//
+//   varint bindings; each: counted org, region · varint prepared at · varint slots; each: u16
+//
+// As a row of the metadata: u8 format (1) · the above · u32 CRC-32C of all before.
+extension RingRegions {
+  private static let format: UInt8 = 1
+
+  /// The bindings on their own, with a checksum.
+  public var encoded: [UInt8] {
+    var out = ByteWriter()
+    out.append(RingRegions.format)
+    write(to: &out)
+    out.append(bigEndian: crc32c(out.array))
+    return out.array
+  }
+
+  /// Throws when the bytes are damaged, or break a bound.
+  public init(decoding bytes: [UInt8]) throws(RingCodecError) {
+    let body = try checked(bytes)
+    let read: Result<RingRegions, RingCodecError> = unsafe body.withUnsafeBytes { raw in
+      var r = unsafe ByteReader(raw)
+      do {
+        guard try r.byte() == RingRegions.format else { return .failure(.unknownFormat) }
+        let regions = try RingRegions(from: &r, slotCount: 1 << Limits.slotBits)
+        return r.atEnd ? .success(regions) : .failure(.damaged)
+      } catch { return .failure(.damaged) }
+    }
+    self = try read.get()
+  }
+
+  func write(to out: inout ByteWriter) {
+    out.append(varint: UInt64(bindings.count))
+    for binding in bindings {
+      out.append(countedUTF8: binding.org)
+      out.append(countedUTF8: binding.region)
+      out.append(varint: binding.preparedAt)
+      out.append(varint: UInt64(binding.channels.slots.count))
+      for slot in binding.channels.slots { out.append(bigEndian: slot) }
+    }
+  }
+
+  /// Reads at least one binding; orgs and slots ascend.
+  init(from r: inout ByteReader, slotCount: Int) throws {
+    var list: [RegionBinding] = []
+    var left = Limits.regionSlots
+    for _ in 0..<(try r.varint(atMost: Limits.regionSlots)) {
+      let org = try r.countedUTF8(atMost: Limits.nodeLabelBytes)
+      let region = try r.countedUTF8(atMost: Limits.nodeLabelBytes)
+      let preparedAt = try r.varint()
+      var slots: [UInt16] = []
+      for _ in 0..<(try r.varint(atMost: min(left, Limits.regionTenantSlots))) {
+        let slot = try r.bigEndian(UInt16.self)
+        guard Int(slot) < slotCount, slots.last.map({ $0 < slot }) ?? true else {
+          throw RingCodecError.damaged
+        }
+        slots.append(slot)
+      }
+      left -= slots.count
+      guard isOrgName(org), !slots.isEmpty,
+        list.last?.org.utf8.lexicographicallyPrecedes(org.utf8) ?? true
+      else { throw RingCodecError.damaged }
+      let channels = ChannelSlots(Set(slots), isFinal: preparedAt == 0)
+      list.append(
+        RegionBinding(org: org, region: region, channels: channels, preparedAt: preparedAt))
+    }
+    guard !list.isEmpty, slotCount == 1 << Limits.slotBits else { throw RingCodecError.damaged }
+    self.init(list)
+  }
+}
