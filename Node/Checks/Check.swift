@@ -10,7 +10,7 @@ struct Check: Sendable {
   /// In the order in which they are shown.
   static let all: [Check] = [
     .node, .disk, .auth, .restore, .tenants, .members, .data, .metadata, .slots, .copies, .versions,
-    .ring,
+    .ring, .regions,
     .reports, .links, .clocks, .relays, .certificates, .backups, .reported,
   ]
 }

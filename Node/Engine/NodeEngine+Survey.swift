@@ -12,6 +12,9 @@ public struct ChannelTraffic: Sendable {
 }
 
 extension NodeEngine {
+  /// The channels that are in memory, or being loaded.
+  public var loadedChannels: [ChannelRef] { loaded.map(\.ref) }
+
   /// Reports and resets the traffic of the loaded channels at `positions`, and reports their lagging
   /// subscriptions. Returns whether more channels follow.
   public mutating func survey(

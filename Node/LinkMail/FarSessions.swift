@@ -90,6 +90,9 @@ public struct FarSessions {
     return found.values.sorted { $0.id < $1.id }
   }
 
+  /// Every channel that a session uses, once for each session.
+  public var allChannels: [ChannelRef] { sessions.all.flatMap { $0.uses.values.map(\.ref) } }
+
   // MARK: from sessions
 
   public mutating func publish(

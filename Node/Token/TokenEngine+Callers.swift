@@ -165,6 +165,15 @@ extension TokenEngine {
   /// A channel name whose org could be a tenant, and its id.
   func channelID(_ text: String) throws(Fault) -> (ChannelName, ChannelID) {
     guard let name = ChannelName(text), isOrgName(name.org) else { throw Fault(.badChannelName) }
-    return (name, ChannelID(family: .skytale, name: name.description))
+    let tenant = TenantID(org: name.org)
+    let id = self.id(of: name.description, tenant)
+    if channelSlots[tenant]?.contains(id.slot) == false { throw ChannelSlots.refusal }
+    return (name, id)
+  }
+
+  /// The id of a tenant's channel, by its canonical name.
+  func id(of name: String, _ tenant: TenantID) -> ChannelID {
+    let hashed = ChannelID(family: .skytale, name: name)
+    return channelSlots[tenant]?.place(hashed) ?? hashed
   }
 }

@@ -101,7 +101,7 @@ extension TokenEngine {
     func take(_ account: Account, after: String) {
       let names = account.names.list(prefix: prefix, after: after, limit: limit + 1 - found.count)
       for name in names {
-        let id = ChannelID(family: .skytale, name: name)
+        let id = self.id(of: name, account.record.id)
         if let state = account.channels[id] { found.append((name, view(state, name, owned: true))) }
       }
     }

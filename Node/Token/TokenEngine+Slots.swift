@@ -61,6 +61,17 @@ public enum TokenRows {
     return TenantID(UInt64(bigEndianBytes: key[1..<9]))
   }
 
+  /// The beginning of the keys of a tenant's registered channels.
+  public static func channels(of tenant: TenantID) -> [UInt8] {
+    [RowKind.channel] + bigEndianBytes(tenant.value)
+  }
+
+  /// nil: not the row of a registered channel.
+  public static func channel(_ row: Row) -> (id: ChannelID, name: String)? {
+    guard case .putChannel(_, let record)? = Mutation(row) else { return nil }
+    return (record.id, record.name)
+  }
+
   /// Keys of everything that tenants of a slot have, usage too: from the first on, before the second; in the order of keys.
   public static func ranges(_ slot: UInt16) -> [(from: [UInt8], to: [UInt8])] {
     let shift = UInt64(64 - Limits.slotBits)

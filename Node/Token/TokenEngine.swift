@@ -11,6 +11,8 @@ public struct TokenEngine {
   var accounts = Accounts()
   let settings: TokenSettings
   var signingKeys: SigningKeySet
+  /// The slots of the channels of tenants that were bound to a region.
+  var channelSlots: [TenantID: ChannelSlots] = [:]
   var failures = FailureCounts()
   /// Rows that could not be read and stand for nothing: fewer rights, never more.
   public internal(set) var damagedRows = 0
@@ -101,6 +103,11 @@ public struct TokenEngine {
 
   /// After a rotation.
   public mutating func receiveSigningKeys(_ keys: SigningKeySet) { signingKeys = keys }
+
+  /// After a tenant's binding to a region has changed.
+  public mutating func receiveChannelSlots(_ slots: [TenantID: ChannelSlots]) {
+    channelSlots = slots
+  }
 
   /// Adds what a tenant has published on a day since the last call.
   public mutating func receiveUsageAdded(

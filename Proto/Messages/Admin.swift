@@ -402,6 +402,8 @@ public struct AdminTenant: ProtoMessage {
   public var messagesToday: UInt64 = 0
   /// `bytes_today`, field 9.
   public var bytesToday: UInt64 = 0
+  /// `region`, field 10. Empty: it is bound to none.
+  public var region: String = ""
 
   public static var fullName: String { "posthouse.v1.Tenant" }
 
@@ -415,7 +417,8 @@ public struct AdminTenant: ProtoMessage {
     keys: UInt64 = 0,
     channels: UInt64 = 0,
     messagesToday: UInt64 = 0,
-    bytesToday: UInt64 = 0
+    bytesToday: UInt64 = 0,
+    region: String = ""
   ) {
     self.tenant = tenant
     self.tenantID = tenantID
@@ -426,6 +429,7 @@ public struct AdminTenant: ProtoMessage {
     self.channels = channels
     self.messagesToday = messagesToday
     self.bytesToday = bytesToday
+    self.region = region
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -443,6 +447,7 @@ public struct AdminTenant: ProtoMessage {
       case 56: channels = try r.uint64()
       case 64: messagesToday = try r.uint64()
       case 72: bytesToday = try r.uint64()
+      case 82: region = try r.string()
       default: try r.skip(tag)
       }
     }
@@ -459,6 +464,7 @@ public struct AdminTenant: ProtoMessage {
     if channels != 0 { n &+= 1 &+ WireSize.uint64(channels) }
     if messagesToday != 0 { n &+= 1 &+ WireSize.uint64(messagesToday) }
     if bytesToday != 0 { n &+= 1 &+ WireSize.uint64(bytesToday) }
+    if !region.isEmpty { n &+= 1 &+ WireSize.string(region) }
     return n
   }
 
@@ -498,6 +504,10 @@ public struct AdminTenant: ProtoMessage {
     if bytesToday != 0 {
       w.tag(72)
       w.uint64(bytesToday)
+    }
+    if !region.isEmpty {
+      w.tag(82)
+      w.string(region)
     }
   }
 }
@@ -3437,6 +3447,8 @@ public struct AdminRingSlot: ProtoMessage {
   public var epoch: UInt64 = 0
   /// `moving_to`, field 5. Empty: it stays.
   public var movingTo: String = ""
+  /// `region`, field 6. Where a tenant's binding keeps the slot; empty: anywhere.
+  public var region: String = ""
 
   public static var fullName: String { "posthouse.v1.RingSlot" }
 
@@ -3446,13 +3458,15 @@ public struct AdminRingSlot: ProtoMessage {
     owner: String = "",
     followers: [String] = [],
     epoch: UInt64 = 0,
-    movingTo: String = ""
+    movingTo: String = "",
+    region: String = ""
   ) {
     self.slot = slot
     self.owner = owner
     self.followers = followers
     self.epoch = epoch
     self.movingTo = movingTo
+    self.region = region
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -3463,6 +3477,7 @@ public struct AdminRingSlot: ProtoMessage {
       case 26: followers.append(try r.string())
       case 32: epoch = try r.uint64()
       case 42: movingTo = try r.string()
+      case 50: region = try r.string()
       default: try r.skip(tag)
       }
     }
@@ -3475,6 +3490,7 @@ public struct AdminRingSlot: ProtoMessage {
     for value in followers { n &+= 1 &+ WireSize.string(value) }
     if epoch != 0 { n &+= 1 &+ WireSize.uint64(epoch) }
     if !movingTo.isEmpty { n &+= 1 &+ WireSize.string(movingTo) }
+    if !region.isEmpty { n &+= 1 &+ WireSize.string(region) }
     return n
   }
 
@@ -3498,6 +3514,171 @@ public struct AdminRingSlot: ProtoMessage {
     if !movingTo.isEmpty {
       w.tag(42)
       w.string(movingTo)
+    }
+    if !region.isEmpty {
+      w.tag(50)
+      w.string(region)
+    }
+  }
+}
+
+/// `posthouse.v1.RegionBinding`. A tenant that is bound to a region.
+public struct AdminRegionBinding: ProtoMessage {
+  /// `tenant`, field 1.
+  public var tenant: String = ""
+  /// `region`, field 2.
+  public var region: String = ""
+  /// `state`, field 3. Preparing, moving, kept or broken.
+  public var state: String = ""
+  /// `slots`, field 4. Of its accounts and all its channels.
+  public var slots: [UInt32] = []
+  /// `nodes`, field 5. The owners and followers of these slots.
+  public var nodes: [String] = []
+  /// `trouble`, field 6. Why it is not kept, or not with all copies.
+  public var trouble: String = ""
+
+  public static var fullName: String { "posthouse.v1.RegionBinding" }
+
+  public init() {}
+  public init(
+    tenant: String = "",
+    region: String = "",
+    state: String = "",
+    slots: [UInt32] = [],
+    nodes: [String] = [],
+    trouble: String = ""
+  ) {
+    self.tenant = tenant
+    self.region = region
+    self.state = state
+    self.slots = slots
+    self.nodes = nodes
+    self.trouble = trouble
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10: tenant = try r.string()
+      case 18: region = try r.string()
+      case 26: state = try r.string()
+      case 32: slots.append(try r.uint32())
+      case 34:
+        var values: [UInt32] = []
+        try r.packed { r throws(WireError) in values.append(try r.uint32()) }
+        slots += values
+      case 42: nodes.append(try r.string())
+      case 50: trouble = try r.string()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
+    if !region.isEmpty { n &+= 1 &+ WireSize.string(region) }
+    if !state.isEmpty { n &+= 1 &+ WireSize.string(state) }
+    if !slots.isEmpty {
+      n &+= 1 &+ WireSize.delimited(WireSize.packed(slots) { WireSize.uint32($0) })
+    }
+    for value in nodes { n &+= 1 &+ WireSize.string(value) }
+    if !trouble.isEmpty { n &+= 1 &+ WireSize.string(trouble) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !tenant.isEmpty {
+      w.tag(10)
+      w.string(tenant)
+    }
+    if !region.isEmpty {
+      w.tag(18)
+      w.string(region)
+    }
+    if !state.isEmpty {
+      w.tag(26)
+      w.string(state)
+    }
+    if !slots.isEmpty {
+      w.tag(34)
+      w.length(WireSize.packed(slots) { WireSize.uint32($0) })
+      for value in slots { w.uint32(value) }
+    }
+    for value in nodes {
+      w.tag(42)
+      w.string(value)
+    }
+    if !trouble.isEmpty {
+      w.tag(50)
+      w.string(trouble)
+    }
+  }
+}
+
+/// `posthouse.v1.BindTenantRequest`.
+public struct AdminBindTenantRequest: ProtoMessage {
+  /// `tenant`, field 1.
+  public var tenant: String = ""
+  /// `region`, field 2. Empty: unbind.
+  public var region: String = ""
+  /// `slots`, field 3. For its channels, at its first binding; 0: the default.
+  public var slots: UInt32 = 0
+  /// `is_new`, field 4. The tenant is about to be made, and must not exist.
+  public var isNew: Bool = false
+
+  public static var fullName: String { "posthouse.v1.BindTenantRequest" }
+
+  public init() {}
+  public init(
+    tenant: String = "",
+    region: String = "",
+    slots: UInt32 = 0,
+    isNew: Bool = false
+  ) {
+    self.tenant = tenant
+    self.region = region
+    self.slots = slots
+    self.isNew = isNew
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10: tenant = try r.string()
+      case 18: region = try r.string()
+      case 24: slots = try r.uint32()
+      case 32: isNew = try r.bool()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
+    if !region.isEmpty { n &+= 1 &+ WireSize.string(region) }
+    if slots != 0 { n &+= 1 &+ WireSize.uint32(slots) }
+    if isNew { n &+= 1 &+ WireSize.bool(isNew) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !tenant.isEmpty {
+      w.tag(10)
+      w.string(tenant)
+    }
+    if !region.isEmpty {
+      w.tag(18)
+      w.string(region)
+    }
+    if slots != 0 {
+      w.tag(24)
+      w.uint32(slots)
+    }
+    if isNew {
+      w.tag(32)
+      w.bool(isNew)
     }
   }
 }
@@ -3581,6 +3762,8 @@ public struct AdminRing: ProtoMessage {
   public var slotList: [AdminRingSlot] = []
   /// `shown_by`, field 10. The node whose map this is.
   public var shownBy: String = ""
+  /// `bindings`, field 20.
+  public var bindings: [AdminRegionBinding] = []
 
   public static var fullName: String { "posthouse.v1.Ring" }
 
@@ -3595,7 +3778,8 @@ public struct AdminRing: ProtoMessage {
     metadataHost: String = "",
     nodes: [AdminRingNode] = [],
     slotList: [AdminRingSlot] = [],
-    shownBy: String = ""
+    shownBy: String = "",
+    bindings: [AdminRegionBinding] = []
   ) {
     self.version = version
     self.revision = revision
@@ -3607,6 +3791,7 @@ public struct AdminRing: ProtoMessage {
     self.nodes = nodes
     self.slotList = slotList
     self.shownBy = shownBy
+    self.bindings = bindings
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -3628,6 +3813,10 @@ public struct AdminRing: ProtoMessage {
         try r.merge(into: &value)
         slotList.append(value)
       case 82: shownBy = try r.string()
+      case 162:
+        var value = AdminRegionBinding()
+        try r.merge(into: &value)
+        bindings.append(value)
       default: try r.skip(tag)
       }
     }
@@ -3645,6 +3834,7 @@ public struct AdminRing: ProtoMessage {
     for value in nodes { n &+= 1 &+ WireSize.message(value) }
     for value in slotList { n &+= 1 &+ WireSize.message(value) }
     if !shownBy.isEmpty { n &+= 1 &+ WireSize.string(shownBy) }
+    for value in bindings { n &+= 2 &+ WireSize.message(value) }
     return n
   }
 
@@ -3688,6 +3878,10 @@ public struct AdminRing: ProtoMessage {
     if !shownBy.isEmpty {
       w.tag(82)
       w.string(shownBy)
+    }
+    for value in bindings {
+      w.tag(162)
+      w.message(value)
     }
   }
 }
@@ -3820,6 +4014,8 @@ public struct AdminRingPlan: ProtoMessage {
   public var empty: Bool = false
   /// `inherited`, field 16. Slots whose owner is gone that go on from copies.
   public var inherited: UInt32 = 0
+  /// `bindings`, field 20. As they will be once the slots have moved.
+  public var bindings: [AdminRegionBinding] = []
 
   public static var fullName: String { "posthouse.v1.RingPlan" }
 
@@ -3840,7 +4036,8 @@ public struct AdminRingPlan: ProtoMessage {
     moveList: [AdminRingMove] = [],
     replicas: UInt32 = 0,
     empty: Bool = false,
-    inherited: UInt32 = 0
+    inherited: UInt32 = 0,
+    bindings: [AdminRegionBinding] = []
   ) {
     self.version = version
     self.staged = staged
@@ -3858,6 +4055,7 @@ public struct AdminRingPlan: ProtoMessage {
     self.replicas = replicas
     self.empty = empty
     self.inherited = inherited
+    self.bindings = bindings
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -3885,6 +4083,10 @@ public struct AdminRingPlan: ProtoMessage {
       case 112: replicas = try r.uint32()
       case 120: empty = try r.bool()
       case 128: inherited = try r.uint32()
+      case 162:
+        var value = AdminRegionBinding()
+        try r.merge(into: &value)
+        bindings.append(value)
       default: try r.skip(tag)
       }
     }
@@ -3908,6 +4110,7 @@ public struct AdminRingPlan: ProtoMessage {
     if replicas != 0 { n &+= 1 &+ WireSize.uint32(replicas) }
     if empty { n &+= 1 &+ WireSize.bool(empty) }
     if inherited != 0 { n &+= 2 &+ WireSize.uint32(inherited) }
+    for value in bindings { n &+= 2 &+ WireSize.message(value) }
     return n
   }
 
@@ -3975,6 +4178,10 @@ public struct AdminRingPlan: ProtoMessage {
     if inherited != 0 {
       w.tag(128)
       w.uint32(inherited)
+    }
+    for value in bindings {
+      w.tag(162)
+      w.message(value)
     }
   }
 }
@@ -6033,6 +6240,10 @@ public enum AdminService {
   public static let moveMetadata = MethodDescriptor(
     path: "/posthouse.v1.AdminService/MoveMetadata",
     clientStreaming: false, serverStreaming: false)
+  /// `AdminBindTenantRequest -> AdminRingPlan`.
+  public static let bindTenant = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/BindTenant",
+    clientStreaming: false, serverStreaming: false)
   public static let methods: [MethodDescriptor] = [
     getStatus,
     createTenant,
@@ -6072,5 +6283,6 @@ public enum AdminService {
     getReports,
     replaceNode,
     moveMetadata,
+    bindTenant,
   ]
 }

@@ -334,6 +334,8 @@ public struct ClusterSyncRequest: ProtoMessage {
   public var withLoads: Bool = false
   /// `founding`, field 6. Which founding its map comes from; 0: not known.
   public var founding: UInt64 = 0
+  /// `knows_regions`, field 15. It can read a map with tenants that are bound to regions.
+  public var knowsRegions: Bool = false
 
   public static var fullName: String { "posthouse.cluster.v1.SyncRequest" }
 
@@ -344,7 +346,8 @@ public struct ClusterSyncRequest: ProtoMessage {
     revision: UInt64 = 0,
     directory: UInt64 = 0,
     withLoads: Bool = false,
-    founding: UInt64 = 0
+    founding: UInt64 = 0,
+    knowsRegions: Bool = false
   ) {
     self.relay = relay
     self.joins = joins
@@ -352,6 +355,7 @@ public struct ClusterSyncRequest: ProtoMessage {
     self.directory = directory
     self.withLoads = withLoads
     self.founding = founding
+    self.knowsRegions = knowsRegions
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -366,6 +370,7 @@ public struct ClusterSyncRequest: ProtoMessage {
       case 32: directory = try r.uint64()
       case 40: withLoads = try r.bool()
       case 49: founding = try r.fixed64()
+      case 120: knowsRegions = try r.bool()
       default: try r.skip(tag)
       }
     }
@@ -379,6 +384,7 @@ public struct ClusterSyncRequest: ProtoMessage {
     if directory != 0 { n &+= 1 &+ WireSize.uint64(directory) }
     if withLoads { n &+= 1 &+ WireSize.bool(withLoads) }
     if founding != 0 { n &+= 1 &+ WireSize.fixed64(founding) }
+    if knowsRegions { n &+= 1 &+ WireSize.bool(knowsRegions) }
     return n
   }
 
@@ -406,6 +412,10 @@ public struct ClusterSyncRequest: ProtoMessage {
     if founding != 0 {
       w.tag(49)
       w.fixed64(founding)
+    }
+    if knowsRegions {
+      w.tag(120)
+      w.bool(knowsRegions)
     }
   }
 }
@@ -1493,6 +1503,141 @@ public struct ClusterNamesResponse: ProtoMessage {
     for value in tenants {
       w.tag(18)
       w.string(value)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.SurveyRequest`. Where a tenant has channels, by the disk and the memory of
+/// the node that is asked.
+public struct ClusterSurveyRequest: ProtoMessage {
+  /// `tenant`, field 1.
+  public var tenant: String = ""
+  /// `revision`, field 2. Answer once every loop goes by a map that is at least as new.
+  public var revision: UInt64 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.SurveyRequest" }
+
+  public init() {}
+  public init(
+    tenant: String = "",
+    revision: UInt64 = 0
+  ) {
+    self.tenant = tenant
+    self.revision = revision
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10: tenant = try r.string()
+      case 16: revision = try r.uint64()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
+    if revision != 0 { n &+= 1 &+ WireSize.uint64(revision) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !tenant.isEmpty {
+      w.tag(10)
+      w.string(tenant)
+    }
+    if revision != 0 {
+      w.tag(16)
+      w.uint64(revision)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.SurveyResponse`.
+public struct ClusterSurveyResponse: ProtoMessage {
+  /// `slots`, field 1.
+  public var slots: [ClusterSurveyedSlot] = []
+
+  public static var fullName: String { "posthouse.cluster.v1.SurveyResponse" }
+
+  public init() {}
+  public init(
+    slots: [ClusterSurveyedSlot] = []
+  ) {
+    self.slots = slots
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10:
+        var value = ClusterSurveyedSlot()
+        try r.merge(into: &value)
+        slots.append(value)
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in slots { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in slots {
+      w.tag(10)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.SurveyedSlot`.
+public struct ClusterSurveyedSlot: ProtoMessage {
+  /// `slot`, field 1.
+  public var slot: UInt32 = 0
+  /// `channel`, field 2. One of the tenant's channels there.
+  public var channel: String = ""
+
+  public static var fullName: String { "posthouse.cluster.v1.SurveyedSlot" }
+
+  public init() {}
+  public init(
+    slot: UInt32 = 0,
+    channel: String = ""
+  ) {
+    self.slot = slot
+    self.channel = channel
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 8: slot = try r.uint32()
+      case 18: channel = try r.string()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if slot != 0 { n &+= 1 &+ WireSize.uint32(slot) }
+    if !channel.isEmpty { n &+= 1 &+ WireSize.string(channel) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if slot != 0 {
+      w.tag(8)
+      w.uint32(slot)
+    }
+    if !channel.isEmpty {
+      w.tag(18)
+      w.string(channel)
     }
   }
 }

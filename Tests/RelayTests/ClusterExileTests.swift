@@ -27,7 +27,7 @@ struct ClusterExileTests {
     let map = node.cluster!.map.value
     for number in 0..<10_000 {
       let name = "acme/team/c\(number)"
-      guard let (id, _, _) = ChannelInventory.identity(name) else { continue }
+      guard let (id, _, _) = ChannelInventory.identity(name, by: RingRegions()) else { continue }
       if map.owner(of: map.slot(of: id)) == node.cluster!.own { return name }
     }
     throw Fault(.notFound)

@@ -6,6 +6,7 @@ import Grpc
 import Link
 import LinkMail
 import Loop
+import Ring
 import Settings
 import Slim
 import Testing
@@ -199,7 +200,7 @@ struct ClusterSlimTests {
     let group = Self.group(.slimA)
     cluster.stop(2)
     let far = cluster.nodes.prefix(2).flatMap(\.host.shards)
-    let id = SlimChannel.ref(.slimA, group).id
+    let id = SlimChannel.ref(.slimA, group, by: .init()).id
     #expect(
       eventually { far.allSatisfy { shard in shard.loop.call { shard.far?.isLost(id) } == true } })
     let (a, b) = (try app(cluster, 0, .slimA, 1), try app(cluster, 1, .slimA, 2))

@@ -7,6 +7,7 @@ import Grpc
 import Loop
 import Messages
 import Report
+import Ring
 import Store
 import Testing
 import Token
@@ -153,7 +154,7 @@ struct SlotMoveTests {
     let group =
       family == .slimA
       ? SlimName(c0: 1, c1: 2, c2: 70) : SlimName(c0: 1, c1: 2, c2: 3, idHigh: 70, idLow: 77)
-    let slot = SlimChannel.ref(family, group).id.slot
+    let slot = SlimChannel.ref(family, group, by: .init()).id.slot
     let first = cluster.place(of: slot)
     let members = try (0..<6).map {
       try SlimApp(try endpoint(cluster.nodes[$0 % 3]), family, UInt64($0 + 1))

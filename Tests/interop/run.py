@@ -102,6 +102,7 @@ TESTS = [
     ("manual-cluster", ["manual_cluster.py"], (180, 180), "the manual's commands for lost disks, machines, addresses"),
     ("copies", ["copies.py"], (180, 600), "lost disks: nodes go on from copies on others"),
     ("majority", ["majority.py"], (240, 3600), "answers by a majority: an owner's disk is lost under load, and no message"),
+    ("regions", ["regions.py"], (240, 600), "a bound tenant's messages and keys are on its region's disks alone"),
     ("upgrade", ["upgrade.py"], (1800, 1800), "a cluster of the released version is upgraded under load, and has copies"),
     ("cluster-moves", ["cluster_moves.py"], (420, 1500), "slots move under load, nodes are killed meanwhile"),
     ("cluster-token", ["cluster_token.py"], (180, 180), "tenants, keys, JWTs, invites and their ends on three nodes"),
@@ -125,7 +126,7 @@ ALONE = {"readme", "python-calls", "slow-subscriber", "join-million", "badclient
 
 # Several nodes under load: one of these at a time.
 HEAVY = {"killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",
-         "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest"}
+         "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions"}
 
 
 def run(name: str, words: list[str], limit: float, a: argparse.Namespace, show) -> tuple[str, float, str]:

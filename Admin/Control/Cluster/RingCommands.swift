@@ -23,6 +23,7 @@ enum RingShow: Command {
       + "\(ring.moving) moving; \(ring.metadataHost) hosts the metadata"
     if ring.shownBy != ring.metadataHost { more += ", this is the map of \(ring.shownBy)" }
     if ring.staged { more += "; a change is staged: posthouse ring plan" }
+    if !ring.bindings.isEmpty { more += "; bound tenants: \(RegionView.summary(ring.bindings))" }
     if [.json, .jsonl].contains(call.renderer.form), !listsSlots {
       call.renderer.show(
         .record(
@@ -37,12 +38,13 @@ enum RingShow: Command {
             JsonMember("metadata_host", .string(ring.metadataHost)),
             JsonMember("shown_by", .string(ring.shownBy)),
             JsonMember("nodes", .array(ring.nodes.map { RingView.json($0, plan: false) })),
+            JsonMember("bindings", .array(ring.bindings.map { RegionView.json($0) })),
           ]), name: "\(ring.version)"))
       return
     }
     if listsSlots {
       let columns: [Column] = [
-        .right("SLOT"), .left("OWNER"), .right("EPOCH"), .left("MOVING TO"),
+        .right("SLOT"), .left("OWNER"), .right("EPOCH"), .left("MOVING TO"), .wide("BOUND TO"),
       ]
       call.renderer.show(.list(columns, ring.slotList.map(row), more: more))
       return
@@ -53,12 +55,13 @@ enum RingShow: Command {
   static func row(_ s: AdminRingSlot) -> ViewRow {
     ViewRow(
       cells: [
-        "\(s.slot)", s.owner, "\(s.epoch)", Shown.orDash(s.movingTo),
+        "\(s.slot)", s.owner, "\(s.epoch)", Shown.orDash(s.movingTo), Shown.orDash(s.region),
       ],
       json: .object([
         JsonMember("slot", .unsigned(UInt64(s.slot))), JsonMember("owner", .string(s.owner)),
         JsonMember("followers", .strings(s.followers)), JsonMember("epoch", .unsigned(s.epoch)),
         JsonMember("moving_to", s.movingTo.isEmpty ? .null : .string(s.movingTo)),
+        JsonMember("region", RegionView.json(region: s.region)),
       ]), name: "\(s.slot)")
   }
 }
@@ -91,6 +94,7 @@ enum RingOwner: Command {
       Field("Owner", slot.owner), Field("Slot", "\(slot.slot)"), Field("Epoch", "\(slot.epoch)"),
     ]
     var notes: [Note] = []
+    if !slot.region.isEmpty { notes.append(Note("A binding keeps the slot in \(slot.region).")) }
     if !slot.movingTo.isEmpty { notes.append(Note("It is on its way to \(slot.movingTo).")) }
     call.renderer.show(
       .record(fields, RingShow.row(slot).json, name: slot.owner, notes: notes))

@@ -79,6 +79,7 @@ enum RingView {
             n.owned == n.ownedAfter
               ? "\(n.name) \(n.owned)" : "\(n.name) \(n.owned) to \(n.ownedAfter)"
           })))
+    if !p.bindings.isEmpty { fields.append(Field("Bound tenants", RegionView.summary(p.bindings))) }
     return fields
   }
 
@@ -95,6 +96,7 @@ enum RingView {
       JsonMember("abandoned", .unsigned(UInt64(p.abandoned))),
       JsonMember("inherited", .unsigned(UInt64(p.inherited))),
       JsonMember("new_copies", .unsigned(UInt64(p.newCopies))),
+      JsonMember("bindings", .array(p.bindings.map { RegionView.json($0) })),
       JsonMember("notes", .strings(p.notes)),
       JsonMember("nodes", .array(p.nodes.map { json($0, plan: true) })),
       JsonMember(

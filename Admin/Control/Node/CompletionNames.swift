@@ -18,19 +18,20 @@ struct CompletionNames {
     case .fixed(let candidates): return candidates
     case .files, .directories: return []
     case .contexts: names = try ContextFile.load(environment).entries.keys.sorted()
-    case .nodes: names = try nodes()
+    case .nodes: names = try nodes().map(\.name)
+    case .regions: names = Set(try nodes().map(\.region)).subtracting([""]).sorted()
     case .tenants: names = try tenants()
     case .channels: names = try channels()
     }
     return names.map { CompletionCandidate(word: $0) }
   }
 
-  private func nodes() throws(Fault) -> [String] {
+  private func nodes() throws(Fault) -> [AdminClusterNode] {
     let link = try link()
     defer { link.close() }
     let list: AdminListNodesResponse = try link.call(
       AdminService.listNodes, AdminListNodesRequest(), timeout: Self.timeout)
-    return list.nodes.filter { !$0.forgotten }.map(\.name)
+    return list.nodes.filter { !$0.forgotten }
   }
 
   private func tenants() throws(Fault) -> [String] {

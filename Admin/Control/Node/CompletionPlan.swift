@@ -10,7 +10,7 @@ struct CompletionCandidate: Equatable {
 /// Where the candidates for a word come from.
 enum CompletionSource: Equatable {
   case fixed([CompletionCandidate])
-  case files, directories, contexts, nodes, tenants, channels
+  case files, directories, contexts, nodes, regions, tenants, channels
 
   static func words(_ words: [String]) -> CompletionSource {
     .fixed(words.map { CompletionCandidate(word: $0) })
@@ -95,6 +95,7 @@ struct CompletionPlan: Equatable {
     if name == "NAME", ["create", "add"].contains(command?.path.last) { return .fixed([]) }
     switch (name, command?.path.first) {
     case ("NODE", _): return .nodes
+    case ("REGION", _): return .regions
     case ("TENANT", _), ("NAME", "tenant"): return .tenants
     case ("CHANNEL", _), ("NAME", "channel"), ("PREFIX", "channel"), ("NAME", "ring"):
       return .channels

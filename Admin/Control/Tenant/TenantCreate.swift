@@ -5,7 +5,12 @@ internal import Settings
 enum TenantCreate: Command {
   static let form = CommandForm(
     "tenant create", "Make a tenant and its first API key.", arguments: [CommandArgument("NAME")],
-    options: [CommandOption("--no-key", "Make no key.")],
+    options: [
+      CommandOption("--no-key", "Make no key."),
+      CommandOption(
+        "--region", value: "REGION", "Keep its keys and channels in this region from the start."),
+      TenantRegion.slotsOption,
+    ],
     examples: ["posthouse tenant create acme", "posthouse tenant create acme -o json"])
 
   static func run(_ call: Call) throws(Fault) {
@@ -14,6 +19,13 @@ enum TenantCreate: Command {
       throw Fault(.badRequest, "\"\(name)\" is no tenant name: 1 to 63 of a-z, 0-9 and -")
     }
     let without = call.parsed.has("--no-key")
+    let region = call.parsed.value("--region")
+    if region == "" { throw Fault(.usage, "--region wants the name of a region") }
+    let slots = try TenantRegion.slots(call, hasRegion: region != nil)
+    if let region {
+      try TenantRegion.reserve(
+        AdminBindTenantRequest(tenant: name, region: region, slots: slots, isNew: true), call)
+    }
     let made: AdminCreateTenantResponse
     do throws(Fault) {
       made = try call.link().call(
@@ -34,6 +46,10 @@ enum TenantCreate: Command {
       JsonMember("created", Shown.timeJson(tenant.createdUnixNs)),
     ]
     var fields = [Field("Tenant", tenant.tenant), Field("Id", tenant.tenantID, wide: true)]
+    if let region = region ?? (tenant.region.isEmpty ? nil : tenant.region) {
+      members.append(JsonMember("region", .string(region)))
+      fields.append(Field("Region", region))
+    }
     var notes: [Note] = []
     if without {
       notes.append(Note("Next: \(call.again("posthouse key create \(tenant.tenant)"))"))

@@ -17,6 +17,7 @@ enum TenantList: Command {
     var after = call.parsed.value("--after") ?? ""
     var rows: [ViewRow] = []
     var more: String?
+    var hasRegions = false
     var missing = MissingNodes()
     while UInt64(rows.count) < limit {
       let page: AdminListTenantsResponse = try link.call(
@@ -26,11 +27,12 @@ enum TenantList: Command {
         timeout: timeout)
       missing.add(page.missing)
       rows += page.tenants.map(TenantView.row)
+      if page.tenants.contains(where: { !$0.region.isEmpty }) { hasRegions = true }
       if page.next.isEmpty || page.next == after || page.tenants.isEmpty { break }
       after = page.next
       if UInt64(rows.count) >= limit { more = "There are more: --after \(after)" }
     }
-    call.renderer.show(.list(TenantView.columns, rows, more: more))
+    call.renderer.show(.list(TenantView.columns(hasRegions: hasRegions), rows, more: more))
     missing.tell(call, "tenants")
   }
 }

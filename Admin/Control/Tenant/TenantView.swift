@@ -5,8 +5,13 @@ internal import Messages
 enum TenantView {
   static let columns: [Column] = [
     .left("TENANT"), .left("STATE"), .right("KEYS"), .right("CHANNELS"), .right("MESSAGES TODAY"),
-    .right("BYTES TODAY"), .wide("ID"), .wide("CREATED"), .wide("QUOTA"),
+    .right("BYTES TODAY"), .wide("ID"), .wide("CREATED"), .wide("QUOTA"), .wide("REGION"),
   ]
+
+  /// The columns for these tenants: the region is shown in every table once one of them has a region.
+  static func columns(hasRegions: Bool) -> [Column] {
+    hasRegions ? columns.dropLast() + [.left("REGION")] : columns
+  }
 
   static func row(_ t: AdminTenant) -> ViewRow {
     ViewRow(
@@ -14,6 +19,7 @@ enum TenantView {
         t.tenant, t.state, "\(t.keys)", "\(t.channels)", "\(t.messagesToday)",
         Shown.size(t.bytesToday),
         t.tenantID, Shown.time(t.createdUnixNs), quotaText(t.quota ?? AdminQuota()),
+        Shown.orDash(t.region),
       ], json: json(t), name: t.tenant)
   }
 
@@ -25,7 +31,7 @@ enum TenantView {
       Field("Channels", "\(t.channels)"),
       Field("Today", "\(t.messagesToday) messages, \(Shown.size(t.bytesToday))"),
       Field("Quota a day", quotaText(quota)),
-    ]
+    ] + (t.region.isEmpty ? [] : [Field("Region", t.region)])
   }
 
   static func quotaText(_ q: AdminQuota) -> String {
@@ -52,6 +58,7 @@ enum TenantView {
           JsonMember("bytes_per_day", .unsigned(quota.bytesPerDay)),
           JsonMember("tokens_per_day", .unsigned(quota.tokensPerDay)),
         ])),
+      JsonMember("region", RegionView.json(region: t.region)),
     ]
   }
 

@@ -82,7 +82,7 @@ enum TopShow: Command {
     return interval
   }
 
-  private static func wait(_ interval: Interval) {
+  static func wait(_ interval: Interval) {
     // A signal may cut it short: then a line comes early.
     var time = timespec(
       tv_sec: Int(interval.nanoseconds / 1_000_000_000),

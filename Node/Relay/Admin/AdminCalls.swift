@@ -18,7 +18,9 @@ final class AdminCalls: @unchecked Sendable {
   unowned let node: NodeHost
   init(node: NodeHost) { self.node = node }
 
-  private var inventory: ChannelInventory { ChannelInventory(store: node.store) }
+  private var inventory: ChannelInventory {
+    ChannelInventory(store: node.store, regions: node.regions.value)
+  }
 
   // MARK: tenants and keys
 
@@ -46,10 +48,10 @@ final class AdminCalls: @unchecked Sendable {
     {
       return listTenantsReached(action, home, reply)
     }
-    ask(action, home) { result in
+    ask(action, home) { [self] result in
       reply(
         result.flatMap { answer in
-          guard let bytes = Self.encode(answer) else {
+          guard let bytes = encode(answer) else {
             return .failure(Fault(.internal, "an answer of the wrong shape"))
           }
           return .success(bytes)
@@ -114,7 +116,7 @@ final class AdminCalls: @unchecked Sendable {
     }
   }
 
-  private static func encode(_ reply: TokenReply) -> [UInt8]? {
+  private func encode(_ reply: TokenReply) -> [UInt8]? {
     switch reply {
     case .tenant(let view), .account(let view, _): return tenant(view).encoded()
     case .tenantCreated(let view, let key, let text):
@@ -130,20 +132,20 @@ final class AdminCalls: @unchecked Sendable {
       return out.encoded()
     case .keyCreated(let view, let text):
       var out = AdminCreateKeyResponse()
-      out.key = key(view)
+      out.key = Self.key(view)
       out.apiKey = text
       return out.encoded()
     case .keys(let views):
       var out = AdminListKeysResponse()
-      out.keys = views.map(key)
+      out.keys = views.map(Self.key)
       return out.encoded()
-    case .key(let view): return key(view).encoded()
+    case .key(let view): return Self.key(view).encoded()
     case .grant: return AdminGrantChannelResponse().encoded()
     default: return nil
     }
   }
 
-  static func tenant(_ view: TenantView) -> AdminTenant {
+  func tenant(_ view: TenantView) -> AdminTenant {
     var out = AdminTenant()
     out.tenant = view.org
     out.tenantID = view.idText
@@ -158,6 +160,7 @@ final class AdminCalls: @unchecked Sendable {
     out.channels = UInt64(view.channels)
     out.messagesToday = view.today.messages
     out.bytesToday = view.today.bytes
+    if let binding = node.regions.value[view.org], binding.isBound { out.region = binding.region }
     return out
   }
 
@@ -204,7 +207,7 @@ final class AdminCalls: @unchecked Sendable {
     _ request: AdminChannelRequest, _ home: EventLoop,
     _ reply: @escaping @Sendable (Result<AdminChannel, Fault>) -> Void
   ) {
-    guard let (id, name, _) = ChannelInventory.identity(request.name) else {
+    guard let (id, name, _) = ChannelInventory.identity(request.name, by: node.regions.value) else {
       reply(.failure(Fault(.badChannelName)))
       return
     }
@@ -238,7 +241,8 @@ final class AdminCalls: @unchecked Sendable {
     _ request: AdminDeleteChannelRequest, _ home: EventLoop,
     _ reply: @escaping @Sendable (Result<AdminDeleteChannelResponse, Fault>) -> Void
   ) {
-    guard let (id, text, family) = ChannelInventory.identity(request.name) else {
+    guard let (id, text, family) = ChannelInventory.identity(request.name, by: node.regions.value)
+    else {
       reply(.failure(Fault(.badChannelName)))
       return
     }
@@ -295,9 +299,10 @@ final class AdminCalls: @unchecked Sendable {
     _ send: @escaping @Sendable (AdminVerifyProgress) -> Bool,
     _ done: @escaping @Sendable (Fault?) -> Void
   ) {
+    let regions = node.regions.value
     node.store.upkeep { store in
       do throws(Fault) {
-        var check = ArchiveCheck(store: store)
+        var check = ArchiveCheck(store: store, regions: regions)
         try check.run(only: request.name, send)
         done(nil)
       } catch {

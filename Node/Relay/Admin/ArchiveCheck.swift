@@ -2,6 +2,7 @@ import Base
 import Digest
 import Engine
 import Messages
+import Ring
 import Store
 
 /// Reads what is stored of channels the way agents' reads do, and reports what is wrong: whatever a read
@@ -9,13 +10,17 @@ import Store
 /// behind it.
 struct ArchiveCheck {
   let store: Store
+  let regions: RingRegions
   private var state = AdminVerifyProgress()
   /// Files that a finding has named.
   private var namedFiles: Set<String> = []
   /// Bytes of one read.
   private static let pageBytes = 4 << 20
 
-  init(store: Store) { self.store = store }
+  init(store: Store, regions: RingRegions) {
+    self.store = store
+    self.regions = regions
+  }
 
   /// One channel, or all when `only` is empty; those of slots that are copies of another node's apart, which change under that
   /// one's hand. `progress` is called now and then and at the end, with the
@@ -72,7 +77,9 @@ struct ArchiveCheck {
   // MARK: which channels
 
   private func named(_ name: String) throws(Fault) -> [(ChannelID, String)] {
-    guard let (id, name, _) = ChannelInventory.identity(name) else { throw Fault(.badChannelName) }
+    guard let (id, name, _) = ChannelInventory.identity(name, by: regions) else {
+      throw Fault(.badChannelName)
+    }
     do throws(Fault) {
       guard try store.get(.state, key: StateKind.prefix(StateKind.name, id)) != nil else {
         throw Fault(.notFound, "no channel \(name)")

@@ -2,15 +2,17 @@ import Base
 import Digest
 import Engine
 import Messages
+import Ring
 import Store
 
 /// Reads what the store says of channels, for operators: beside the engines, never on a loop.
 struct ChannelInventory {
   let store: Store
+  let regions: RingRegions
 
   /// One channel as its rows describe it. nil: no such channel.
   func channel(_ name: String) throws(Fault) -> AdminChannel? {
-    guard let (id, name, family) = Self.identity(name) else { return nil }
+    guard let (id, name, family) = Self.identity(name, by: regions) else { return nil }
     guard try store.get(.state, key: StateKind.prefix(StateKind.name, id)) != nil else {
       return nil
     }
@@ -38,7 +40,7 @@ struct ChannelInventory {
     prefix: String, after: String, limit: Int, isOwn: (UInt16) -> Bool = { _ in true }
   ) throws(Fault) -> [AdminChannel] {
     var from = [StateKind.name]
-    if let (id, _, _) = Self.identity(after) { from += id.bytes + [0] }
+    if let (id, _, _) = Self.identity(after, by: regions) { from += id.bytes + [0] }
     var found: [(ChannelID, String, Family)] = []
     let hashed = SlimChannel.prefixes(prefix)
     try unsafe store.scan(.state, from: from, to: [StateKind.name + 1]) { key, value in
@@ -56,13 +58,13 @@ struct ChannelInventory {
   }
 
   /// The channel a text names; nil when it names none.
-  static func identity(_ text: String) -> (ChannelID, String, Family)? {
+  static func identity(_ text: String, by regions: RingRegions) -> (ChannelID, String, Family)? {
     if let (family, name) = SlimChannel.parse(text) {
-      let ref = SlimChannel.ref(family, name)
+      let ref = SlimChannel.ref(family, name, by: regions)
       return (ref.id, ref.name, family)
     }
-    guard let name = ChannelName(text)?.description else { return nil }
-    return (ChannelID(family: .skytale, name: name), name, .skytale)
+    guard let name = ChannelName(text) else { return nil }
+    return (regions.id(of: name), name.description, .skytale)
   }
 
   static func name(

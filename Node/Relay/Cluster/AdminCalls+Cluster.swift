@@ -14,7 +14,9 @@ extension AdminCalls {
     _ request: AdminChannelRequest, _ home: EventLoop,
     _ reply: @escaping @Sendable (Result<AdminChannel, Fault>) -> Void
   ) {
-    guard !request.here, let (id, _, _) = ChannelInventory.identity(request.name) else {
+    guard !request.here,
+      let (id, _, _) = ChannelInventory.identity(request.name, by: node.regions.value)
+    else {
       return getChannelHere(request, home, reply)
     }
     let calls = self
@@ -27,7 +29,9 @@ extension AdminCalls {
     _ request: AdminDeleteChannelRequest, _ home: EventLoop,
     _ reply: @escaping @Sendable (Result<AdminDeleteChannelResponse, Fault>) -> Void
   ) {
-    guard request.confirm, let (id, _, _) = ChannelInventory.identity(request.name) else {
+    guard request.confirm,
+      let (id, _, _) = ChannelInventory.identity(request.name, by: node.regions.value)
+    else {
       return deleteChannelHere(request, home, reply)
     }
     let calls = self
@@ -82,7 +86,7 @@ extension AdminCalls {
             return .failure(Fault(.internal, "an answer of the wrong shape"))
           }
           var out = AdminListTenantsResponse()
-          out.tenants = views.map(AdminCalls.tenant)
+          out.tenants = views.map(self.tenant)
           out.next = next
           out.missing = silent.map { forward.missing($0, Fault(.unreachable)) }
           return .success(out.encoded())

@@ -135,7 +135,9 @@ struct AdminForward: Sendable {
     }
     /// False: the channel is another node's by now, and the caller is told so.
     func isOwn(_ name: String) throws(Fault) -> Bool {
-      guard let (id, _, _) = ChannelInventory.identity(name) else { throw Fault(.badChannelName) }
+      guard let (id, _, _) = ChannelInventory.identity(name, by: node.regions.value) else {
+        throw Fault(.badChannelName)
+      }
       if owner(of: id) == node.cluster?.own { return true }
       reply(.success(ClusterOperatorResponse(notOwner: true).encoded()))
       return false

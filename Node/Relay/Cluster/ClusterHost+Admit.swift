@@ -30,6 +30,9 @@ extension ClusterHost {
       let movesToEtcd = settings.metadata.mode == .auto && !usesEtcd
       let asked = loop.now.monotonic
       keeper.change({ [self] draft throws(Fault) in
+        if join.request?.knowsRegions == false, !draft.ledger.current.regions.isEmpty {
+          throw Fault(.conflict, "the cluster has bound tenants to regions: upgrade this node")
+        }
         let isNew = draft.relays[NodeID(relay.nodeID)] == nil
         try ClusterHost.admit(relay, stillVacant(vacant, since: asked), &draft)
         let count = draft.relays.values.filter { !$0.forgotten }.count

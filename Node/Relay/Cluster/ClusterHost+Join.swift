@@ -39,6 +39,7 @@ extension ClusterHost {
     request.revision = newest.revision
     request.directory = directory
     request.founding = founding
+    request.knowsRegions = true
     let hasHost = host != .none && host != own && (linked[host] != nil || introduced == host)
     let asked = usesEtcd && (!hasHost || start.unanswered > 0) ? peerInTurn : hasHost ? host : nil
     // With etcd each node shows the ring itself, with the loads: in a small cluster they are cheap to keep fresh.

@@ -17,7 +17,7 @@ extension ClusterHost {
   ) {
     let node = node
     node.store.read { store in
-      let found = FoundNames(slots)
+      let found = FoundNames(slots, node.regions.value)
       found.look(into: store)
       let left = CountDown(node.shardCount) { done(found.response) }
       for shard in node.shards {
@@ -53,11 +53,15 @@ private final class FoundNames: Sendable {
     var orgs: Set<String> = []
   }
   private let slots: Set<UInt16>
+  private let regions: RingRegions
   private let names = Guarded(Names())
-  init(_ slots: Set<UInt16>) { self.slots = slots }
+  init(_ slots: Set<UInt16>, _ regions: RingRegions) {
+    self.slots = slots
+    self.regions = regions
+  }
 
   func add(channel name: String) {
-    guard let (id, name, _) = ChannelInventory.identity(name) else { return }
+    guard let (id, name, _) = ChannelInventory.identity(name, by: regions) else { return }
     if slots.contains(id.slot) {
       names.change { if $0.channels.count < Limits.lostNames { $0.channels.insert(name) } }
     }

@@ -72,10 +72,10 @@ extension LinkHost {
   private func channel(_ family: Family, _ name: String) -> ChannelRef? {
     if family == .skytale {
       guard let parsed = ChannelName(name), parsed.description == name else { return nil }
-      return node.makeChannel(parsed)
+      return node.makeChannel(parsed, by: home.shard.regions)
     }
     guard let (parsed, slimName) = SlimChannel.parse(name), parsed == family else { return nil }
-    let ref = SlimChannel.ref(family, slimName)
+    let ref = SlimChannel.ref(family, slimName, by: home.shard.regions)
     return ref.name == name ? ref : nil
   }
 
@@ -93,8 +93,9 @@ extension LinkHost {
     return (proxy, origin, ref)
   }
 
+  /// A channel that was introduced before its tenant's slots were final is nobody's: the sender introduces it anew.
   private func route(of ref: ChannelRef) -> SlotRoute {
-    home.routes.route(of: ref.id.slot, for: .links)
+    home.shard.admits(ref) ? home.routes.route(of: ref.id.slot, for: .links) : .nobody
   }
 
   /// Refuses all that comes behind a refused publish, so that it cannot go before it when the slot

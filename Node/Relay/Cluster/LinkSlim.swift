@@ -312,7 +312,7 @@ final class LinkSlim: @unchecked Sendable {
     case .slimReplay(let session, let family, let name):
       receiveReplay(session, family, name, from: peer)
     case .slimReplayable(let session, let family, let name):
-      receiveReplayable(session, SlimChannel.ref(family, name))
+      receiveReplayable(session, SlimChannel.ref(family, name, by: links.home.shard.regions))
     default: break
     }
   }
@@ -387,7 +387,7 @@ final class LinkSlim: @unchecked Sendable {
   private func receiveReplay(
     _ session: SessionID, _ family: Family, _ name: SlimName, from peer: Peer
   ) {
-    let channel = SlimChannel.ref(family, name)
+    let channel = SlimChannel.ref(family, name, by: links.home.shard.regions)
     let (shard, links, index) = (node.shard(of: channel.id), links, peer.link.index)
     shard.loop.post {
       guard !shard.isSealed, shard.slim.isOwn(channel) else { return }

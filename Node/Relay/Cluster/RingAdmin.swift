@@ -18,7 +18,7 @@ struct RingAdmin {
   static let forwarded: [MethodDescriptor] = [
     AdminService.planRing, AdminService.stageRing, AdminService.applyRing,
     AdminService.getRingHistory, AdminService.forgetNode, AdminService.replaceNode,
-    AdminService.moveMetadata,
+    AdminService.moveMetadata, AdminService.bindTenant,
   ]
 
   // MARK: where it is asked
@@ -38,7 +38,8 @@ struct RingAdmin {
       }
       let patience =
         method.path == AdminService.moveMetadata.path
-        ? Interval.seconds(2 * Limits.etcdStartSeconds) : cluster.patience
+        ? Interval.seconds(2 * Limits.etcdStartSeconds)
+        : method == AdminService.bindTenant ? .seconds(Limits.regionCallSeconds) : cluster.patience
       cluster.calls.ask(asked, "Operator", body, timeout: patience) { result in
         let answer = result.flatMap { bytes -> Result<[UInt8], Fault> in
           guard let body = try? ClusterOperatorResponse(decoding: bytes) else {
@@ -139,6 +140,7 @@ struct RingAdmin {
       case AdminService.applyRing.path: apply(keeper, try .init(request: request), reply)
       case AdminService.forgetNode.path: try forget(keeper, try .init(request: request), reply)
       case AdminService.replaceNode.path: try replace(keeper, try .init(request: request), reply)
+      case AdminService.bindTenant.path: bind(keeper, try .init(request: request), reply)
       default: throw Fault(.unimplemented, "no method \(method)")
       }
     } catch {
@@ -348,6 +350,22 @@ struct RingAdmin {
     }
   }
 
+  private func bind(
+    _ keeper: RingKeeper, _ request: AdminBindTenantRequest, _ reply: @escaping ClusterCalls.Reply
+  ) {
+    TenantBinder(host, keeper, request) { result in
+      reply(
+        Result { () throws(Fault) in
+          let applied = try result.get()
+          var shown = try plan(applied ?? keeper.now.ledger, false)
+          shown.applied = applied != nil
+          shown.staged = keeper.now.ledger.staged != nil
+          shown.version = keeper.now.ledger.current.version
+          return shown.encoded()
+        })
+    }.begin()
+  }
+
   // MARK: how it is shown
 
   private func ring(
@@ -382,17 +400,24 @@ struct RingAdmin {
     out.replicas = UInt32(map.replicas)
     out.moving = UInt32(map.movingSlots.count)
     out.nodes = RingAdmin.nodes(map)
+    out.bindings = map.standings.map(AdminRegionBinding.init)
     if !request.name.isEmpty {
       guard map.version > 0 else { throw Fault(.unavailable, "there is no map yet") }
       out.slotList = [row(try slot(of: request.name, map), map)]
     } else if request.withSlots {
       out.slotList = (0..<map.slotCount).map { row(UInt16($0), map) }
     }
+    let bound = map.regions.regionsOfSlots
+    for at in out.slotList.indices {
+      out.slotList[at].region = bound[UInt16(out.slotList[at].slot)] ?? ""
+    }
     return out
   }
 
   private static func slot(of name: String, _ map: RingMap) throws(Fault) -> UInt16 {
-    if let (channel, _, _) = ChannelInventory.identity(name) { return map.slot(of: channel) }
+    if let (channel, _, _) = ChannelInventory.identity(name, by: map.regions) {
+      return map.slot(of: channel)
+    }
     guard isOrgName(name) else {
       throw Fault(
         .badRequest,
@@ -449,6 +474,7 @@ struct RingAdmin {
     out.notes = plan.notes.map(\.description)
     out.replicas = UInt32(plan.replicas)
     out.empty = plan.isEmpty
+    out.bindings = plan.standings.map(AdminRegionBinding.init)
     out.nodes = plan.nodes.map { node in
       var row = RingAdmin.row(node)
       let (now, then) = (map.load(of: node.id), plan.load(of: node.id))

@@ -72,7 +72,8 @@ final class ShardFar: @unchecked Sendable {
 
   var count: Int { sessions.count }
   /// Channels of other nodes that sessions here use.
-  var channelNames: [String] { sessions.channels { _ in .none }.map(\.name) }
+  var channels: [ChannelRef] { sessions.allChannels }
+  var channelNames: [String] { channels.map(\.name) }
 
   /// Where a session's request for a channel goes. A channel that became this node's own while the session used it is
   /// asked over the link to this node itself.
@@ -146,7 +147,9 @@ final class ShardFar: @unchecked Sendable {
 
   /// Takes a newer map. Requests to nodes that own a channel no longer go to the new owners.
   func receive(_ next: RingMap) {
-    if routes.receive(next) { followOwners() }
+    guard routes.receive(next) else { return }
+    shard.receive(next.regions)
+    followOwners()
   }
 
   /// Asks the present owners of channels for what sessions had asked of earlier ones.

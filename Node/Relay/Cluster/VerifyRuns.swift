@@ -101,7 +101,8 @@ extension AdminCalls {
     node.loops[0].post {
       var nodes = cluster.map.value.nodes.map(\.id)
       if !request.name.isEmpty {
-        guard let (id, _, _) = ChannelInventory.identity(request.name) else {
+        guard let (id, _, _) = ChannelInventory.identity(request.name, by: node.regions.value)
+        else {
           return done(Fault(.badChannelName))
         }
         nodes = [AdminForward(node: node).owner(of: id)]

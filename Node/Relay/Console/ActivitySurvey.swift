@@ -119,7 +119,7 @@ final class ActivitySurvey: @unchecked Sendable {
       tenantsDue = tenantsDue + ConsoleLimits.reuse
       var ranking = ranking
       for view in views where view.state != .deleted {
-        ranking.offer(Double(view.today.messages), AdminCalls.tenant(view))
+        ranking.offer(Double(view.today.messages), AdminCalls(node: node).tenant(view))
       }
       guard next.isEmpty else {
         return home.post { [self, ranking] in rankTenants(after: next, ranking, activity) }

@@ -4,6 +4,7 @@ import Digest
 import Engine
 import Loop
 import Report
+import Ring
 import Settings
 import Store
 import Token
@@ -44,6 +45,7 @@ final class Authority: @unchecked Sendable {
     }
     let settings = node.settings.tokenSettings
     engine = TokenEngine(rows: rows, settings: settings, keys: keys, at: loop.now)
+    engine.receiveChannelSlots(node.regions.value.channelSlots)
     if engine.damagedRows > 0 {
       node.log.error("damaged token rows are not used", ["rows": .of(engine.damagedRows)])
     }
@@ -327,6 +329,9 @@ final class Authority: @unchecked Sendable {
   func endings(_ lines: [NoticeLine]) -> [TokenAction] {
     engine.endings(lines, wall: loop.now.wall)
   }
+
+  /// Takes the bindings of a newer map. On loop 0.
+  func receive(_ regions: RingRegions) { engine.receiveChannelSlots(regions.channelSlots) }
 
   func knows(_ tenant: TenantID) -> Bool { engine.knows(tenant) }
 

@@ -7,6 +7,7 @@ import Grpc
 import Loop
 import Messages
 public import Report
+import Ring
 public import Settings
 import Slim
 import Store
@@ -53,6 +54,8 @@ public final class NodeHost: @unchecked Sendable {
   /// The highest base behind which channels went on after the loss of a disk, here or on another
   /// node; 0: there was none.
   let highestBase = Guarded<UInt64>(0)
+  /// The bindings of tenants to regions, by loop 0's map: they decide the ids of these tenants' channels.
+  let regions = Guarded(RingRegions())
   let troubles = Troubles()
   let dataAge = DataAge()
   let health = HealthServer()
@@ -144,6 +147,8 @@ public final class NodeHost: @unchecked Sendable {
     let losses = SlotLossRows(store: store)
     let bases = try losses.bases()
     highestBase.value = try losses.highest()
+    // A node of a cluster refuses a damaged map when it joins; operators can still look at the directory.
+    regions.value = (try? ClusterRows(store: store).map())?.regions ?? RingRegions()
     let keys = signing.value.set
     shards = loops.map { loop in
       let engine = NodeEngine(
@@ -211,6 +216,8 @@ public final class NodeHost: @unchecked Sendable {
       registryHost?.enter(host)
       repair = RepairHost(cluster: host)
       AdminForward(node: self).serve(on: host)
+      ChannelSurvey.serve(on: host)
+      TenantBinder.cancelAbandoned(on: host)
       (cluster, links) = (host, made)
     } else if let known = try ClusterRows(store: store).identity() {
       throw Fault(
@@ -240,10 +247,9 @@ public final class NodeHost: @unchecked Sendable {
     for shard in shards { shard.loop.post { work(shard) } }
   }
 
-  func makeChannel(_ name: ChannelName) -> ChannelRef {
-    let text = name.description
-    return ChannelRef(
-      id: ChannelID(family: .skytale, name: text), family: .skytale, name: text, org: name.org,
+  func makeChannel(_ name: ChannelName, by regions: RingRegions) -> ChannelRef {
+    ChannelRef(
+      id: regions.id(of: name), family: .skytale, name: name.description, org: name.org,
       tenant: TenantID(org: name.org), archived: settings.archiveEnabled)
   }
 

@@ -47,6 +47,8 @@ final class Shard: @unchecked Sendable {
   private var wakeAt = Instant.distantFuture
   /// Channels by name, so that a stream's name turns into an id once.
   private var channels: [String: ChannelRef] = [:]
+  /// The bindings of tenants to regions, by this loop's map.
+  var regions: RingRegions
   /// Keys and tenants that may not open streams: revoked, suspended, deleted.
   var ended = EndedPrincipals()
   /// The callers that wait for the end of a channel's deletion, by token.
@@ -72,6 +74,7 @@ final class Shard: @unchecked Sendable {
     self.node = node
     self.engine = engine
     self.signingKeys = signingKeys
+    regions = node.regions.value
     let rate = node.settings.streamRate
     streamBudget = StreamBudget(perSecond: rate.perSecond, burst: rate.burst)
     sessions = SessionTable(loop: index)
@@ -121,16 +124,20 @@ final class Shard: @unchecked Sendable {
     let text = name.description
     if let known = channels[text] { return known }
     if channels.count >= NodeLimits.channelRefs { channels.removeAll(keepingCapacity: true) }
-    let made = node.makeChannel(name)
+    let made = node.makeChannel(name, by: regions)
     channels[text] = made
     return made
   }
 
   /// The channel that a text names: `org/namespace/service`, or a SLIM name. nil: neither.
   func channel(named text: String) -> ChannelRef? {
-    if let (family, name) = SlimChannel.parse(text) { return SlimChannel.ref(family, name) }
+    if let (family, name) = SlimChannel.parse(text) {
+      return SlimChannel.ref(family, name, by: regions)
+    }
     return ChannelName(text).map { channel($0) }
   }
+
+  func forgetChannelNames() { channels.removeAll() }
 
   // MARK: inputs from sessions of this loop
 
@@ -170,6 +177,8 @@ final class Shard: @unchecked Sendable {
 
   private func send(_ session: Session, _ channel: ChannelRef, _ publication: Publication) {
     if let far {
+      // The session has kept the channel's id: only a new stream asks for the id again.
+      guard admits(channel) else { return session.receiveEnd(ChannelSlots.refusal) }
       let route = far.route(of: channel.id, for: session.id)
       if route != .here, !publication.more.isEmpty {
         return publication.forEachMessage { send(session, channel, $0) }
@@ -197,6 +206,7 @@ final class Shard: @unchecked Sendable {
   func subscribe(_ session: Session, _ channel: ChannelRef, _ wanted: Subscription) {
     sendJoined()
     if let far {
+      guard admits(channel) else { return session.receiveEnd(ChannelSlots.refusal) }
       let route = far.route(of: channel.id, for: session.id)
       if route == .held { return far.hold(.subscribe(session, channel, wanted), channel.id) }
       if let node = route.elsewhere { return far.subscribe(session, channel, wanted, to: node) }

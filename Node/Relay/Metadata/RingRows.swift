@@ -7,6 +7,7 @@ import Ring
 /// Keys of the metadata:
 ///
 ///     ring/map                the current map
+///     ring/regions            the current map's `RingRegions`; maps are stored without theirs
 ///     ring/staged             u8 copies, 0: as they are · u64 version a revert goes to, or 0 · nodes
 ///     ring/history/VERSION    16 hex digits; a map
 ///     ring/founding           u64 founding · u64 base, both as in `RingKeeper.Draft`
@@ -28,6 +29,7 @@ enum RingRows {
   static let wantsEtcd = Array("ring/wants-etcd".utf8)
   static let head = Array("ring/head".utf8)
   static let map = Array("ring/map".utf8)
+  static let regions = Array("ring/regions".utf8)
   static let staged = Array("ring/staged".utf8)
   static let founding = Array("ring/founding".utf8)
   static let past = Array("ring/history/".utf8)
@@ -37,7 +39,7 @@ enum RingRows {
 
   /// True for the keys that make up a `Draft`.
   static func isOurs(_ key: [UInt8]) -> Bool {
-    [map, staged, founding, etcd, wantsEtcd].contains(key) || key.starts(with: past)
+    [map, regions, staged, founding, etcd, wantsEtcd].contains(key) || key.starts(with: past)
       || key.starts(with: relay)
   }
 
@@ -45,7 +47,8 @@ enum RingRows {
   static func values(_ draft: RingKeeper.Draft, stored: [[UInt8]: Row]) -> [[UInt8]: [UInt8]] {
     var out: [[UInt8]: [UInt8]] = [:]
     let ledger = draft.ledger
-    if ledger.current.version > 0 { out[map] = ledger.current.encoded }
+    if ledger.current.version > 0 { out[map] = ledger.current.with(RingRegions()).encoded }
+    if !ledger.current.regions.isEmpty { out[regions] = ledger.current.regions.encoded }
     if let nodes = ledger.staged {
       out[staged] =
         [UInt8(ledger.stagedReplicas ?? 0)] + bigEndianBytes(ledger.reverting ?? 0)
@@ -58,7 +61,7 @@ enum RingRows {
     if draft.wantsEtcd { out[wantsEtcd] = [] }
     for old in ledger.history {
       let key = past + Text.hex(bigEndianBytes(old.version)).utf8
-      out[key] = stored[key]?.value ?? old.encoded
+      out[key] = stored[key]?.value ?? old.with(RingRegions()).encoded
     }
     for (id, shown) in draft.relays {
       var bare = shown
@@ -90,6 +93,7 @@ enum RingRows {
   static func draft(_ rows: inout [[UInt8]: Row]) throws(Fault) -> RingKeeper.Draft {
     var draft = RingKeeper.Draft()
     var current = RingMap()
+    var bound = RingRegions()
     var nodes: [RingNode]?
     var (copies, reverting) = (0, UInt64(0))
     var history: [RingMap] = []
@@ -99,6 +103,8 @@ enum RingRows {
           let decoded = try entry.map ?? RingMap(entry.value)
           rows[key]?.map = decoded
           if key == map { current = decoded } else { history.append(decoded) }
+        } else if key == regions {
+          bound = try RingRegions(decoding: entry.value)
         } else if key == staged, entry.value.count > 9 {
           copies = Int(entry.value[0])
           reverting = UInt64(bigEndianBytes: entry.value[1..<9])
@@ -119,7 +125,7 @@ enum RingRows {
       throw Fault(.damaged, "a row of the cluster's metadata cannot be read (\(error))")
     }
     draft.ledger = RingLedger(
-      current: current, staged: nodes, stagedReplicas: copies > 0 ? copies : nil,
+      current: current.with(bound), staged: nodes, stagedReplicas: copies > 0 ? copies : nil,
       history: history.sorted { $0.version < $1.version },
       reverting: reverting > 0 ? reverting : nil)
     return draft

@@ -2,6 +2,7 @@ import Base
 import Codec
 import Digest
 import Engine
+import Ring
 
 /// How an archived SLIM channel is called: `slim-a:` or `slim-b:`, the three component hashes and the id in hex
 /// (`*` for NULL), with slashes between. The hashes are all a relay is sure to know of a name.
@@ -69,16 +70,27 @@ enum SlimChannel {
     return (named.isEmpty ? [.slimA, .slimB] : named).map { prefix($0) + hashes }
   }
 
+  /// The first component of a name in the form above.
+  static func orgHash(ofText text: String) -> UInt64 {
+    var hash: UInt64 = 0
+    for digit in text.utf8.dropFirst(7).prefix(16) {
+      hash = hash << 4 | UInt64(digit <= 0x39 ? digit & 15 : digit & 15 + 9)
+    }
+    return hash
+  }
+
   private static func word(_ text: String) -> UInt64? {
     text.utf8.count == 16 && text.utf8.allSatisfy { $0 != 0x2b && $0 != 0x2d }
       ? UInt64(text, radix: 16) : nil
   }
 
   /// Without an org: who may use a SLIM name is decided on the stream, by its component_0.
-  static func ref(_ family: Family, _ name: SlimName) -> ChannelRef {
+  static func ref(_ family: Family, _ name: SlimName, by regions: RingRegions) -> ChannelRef {
     let text = text(family, name)
+    let hashed = ChannelID(family: family, name: text)
     return ChannelRef(
-      id: ChannelID(family: family, name: text), family: family, name: text, org: "",
+      id: regions.slots(ofComponent: name.c0)?.place(hashed) ?? hashed, family: family, name: text,
+      org: "",
       tenant: .none, archived: true)
   }
 

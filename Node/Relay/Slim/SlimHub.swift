@@ -128,7 +128,7 @@ final class SlimHub {
     guard fault == nil, settings.slimArchive, settings.slimReplay > 0, !shard.isSealed else {
       return
     }
-    let channel = SlimChannel.ref(stream.family, name)
+    let channel = SlimChannel.ref(stream.family, name, by: shard.regions)
     if let node = shard.far?.route(of: channel.id, for: session.id).elsewhere {
       return askReplay(session.id, channel, of: node)
     }
@@ -144,7 +144,7 @@ final class SlimHub {
     router.receiveUnsubscribe(stream.session.id, stream.family, name, id: id)
     acknowledge(stream.session.id, id: id, nil)
     if router.isSubscribed(stream.session.id, name) { return }
-    stream.cursorEnds(SlimChannel.ref(stream.family, name))
+    stream.cursorEnds(SlimChannel.ref(stream.family, name, by: shard.regions))
   }
 
   /// An id of 0 wants no answer.
@@ -268,7 +268,7 @@ final class SlimHub {
     let table = family == .slimB ? 1 : 0
     if let known = channels[table][name] { return known }
     if channels[table].count >= NodeLimits.channelRefs { channels[table].removeAll() }
-    let made = SlimChannel.ref(family, name)
+    let made = SlimChannel.ref(family, name, by: shard.regions)
     channels[table][name] = made
     return made
   }
@@ -276,6 +276,16 @@ final class SlimHub {
   /// The same, if a stream of this loop has published to it lately.
   func knownChannel(_ family: Family, _ name: SlimName) -> ChannelRef? {
     channels[family == .slimB ? 1 : 0][name]
+  }
+
+  /// Gives each known name its id by the loop's present bindings.
+  func renewChannelIDs() {
+    for (table, family) in [Family.slimA, .slimB].enumerated() {
+      // A group's changes are archived only while its name is known.
+      for name in channels[table].keys {
+        channels[table][name] = SlimChannel.ref(family, name, by: shard.regions)
+      }
+    }
   }
 
   // MARK: archived channels of this shard

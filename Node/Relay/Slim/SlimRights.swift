@@ -2,6 +2,7 @@ import Base
 import Codec
 import Digest
 import Engine
+import Ring
 
 /// The names that one SLIM stream may use: those whose component_0 is the hash of its org, and
 /// those of channels its tenant has a grant for. An answer about a grant holds until grants change,
@@ -30,7 +31,8 @@ struct SlimRights {
 
   /// `record`: the header's. `version`: of the grants the node knows of.
   func judge(
-    _ header: SlimHeader, _ record: UnsafeRawBufferPointer, version: UInt64, at now: Instant
+    _ header: SlimHeader, _ record: UnsafeRawBufferPointer, version: UInt64,
+    regions: RingRegions, at now: Instant
   ) -> Verdict {
     guard let source = header.source, let destination = header.destination else { return .no }
     guard let org else { return .yes }
@@ -42,7 +44,7 @@ struct SlimRights {
     guard let body = header.destinationText,
       let name = unsafe SlimNameText(record, body: body)?.channelName(in: record)
     else { return .no }
-    let channel = ChannelID(family: .skytale, name: name.description)
+    let channel = regions.id(of: name)
     guard let known = grants[channel] else { return isFull ? .no : .ask(channel) }
     guard known.version == version, known.granted || now < known.until else { return .ask(channel) }
     return known.granted ? .yes : .no

@@ -49,7 +49,9 @@ extension SlimStream {
       else { return .badMac }
     }
     let now = session.shard.loop.now.monotonic
-    switch unsafe rights.judge(header, record, version: hub.grantVersion, at: now) {
+    switch unsafe rights.judge(
+      header, record, version: hub.grantVersion, regions: session.shard.regions, at: now)
+    {
     case .yes: return SlimForward.hasHopLeft(header, family) ? .none : .expired
     case .no: return .noRight
     case .ask(let channel): return .ask(channel)
