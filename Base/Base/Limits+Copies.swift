@@ -16,8 +16,11 @@ extension Limits {
   public static let copyRetryMilliseconds: Int64 = 250
   /// Milliseconds until a claim that the follower put off is repeated: doubled each time, from the first bound to the second.
   public static let copyClaimMilliseconds: ClosedRange<Int64> = 10...1_000
-  /// Milliseconds without a request after which a follower gets an empty one, which shows whether it has restarted.
-  public static let copyProbeMilliseconds: Int64 = 1_000
+  /// Milliseconds without a request after which a follower gets an empty one, which shows that the owner lives and whether the
+  /// follower has restarted.
+  public static let copyProbeMilliseconds: Int64 = 250
+  /// Milliseconds between two requests to a follower that no majority waits for.
+  public static let spareCopyMilliseconds: Int64 = 10
   /// Bytes of a request up to which a follower's loop works on it by itself; larger ones go to a reader thread.
   public static let copyInlineBytes = 256 << 10
   /// Seconds until a follower that refused a request is tried again, and one of a version without copies.
@@ -26,4 +29,19 @@ extension Limits {
   public static let copyTickMilliseconds: Int64 = 500
   /// Seconds between two looks for copies that nobody wants here any more.
   public static let copyLookSeconds: Int64 = 10
+  /// Milliseconds for which a follower that was away must answer before slots are handed to it.
+  public static let copySteadyMilliseconds: Int64 = 2_000
+
+  // MARK: failover
+  /// Milliseconds of an owner's silence after which its slots fail over, unless set; with profile `wan`, the second.
+  public static let failoverMilliseconds: Int64 = 1_500
+  public static let failoverWanMilliseconds: Int64 = 4_000
+  /// The least such time that can be set: three probes.
+  public static let failoverLeastMilliseconds: Int64 = 750
+  /// Milliseconds between two looks for silent owners.
+  public static let failoverTickMilliseconds: Int64 = 50
+  /// Milliseconds until a failover that left slots behind is tried again: doubled each time, from the first bound to the second.
+  public static let failoverRetryMilliseconds: ClosedRange<Int64> = 50...1_000
+  /// Milliseconds that a follower leaves to the failover it has promised, before it reopens the slots for an owner that is back.
+  public static let failoverPromiseMilliseconds: Int64 = 1_000
 }

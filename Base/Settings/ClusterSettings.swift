@@ -24,6 +24,8 @@ extension NodeSettings {
     public var copies: Bool
     /// Writes are answered once a majority of the copies has them.
     public var majority: Bool
+    /// The silence of an owner after which this node votes for a failover; 0: never.
+    public var failoverAfter: Interval
   }
   /// How far nodes are from each other.
   public enum Profile: String, Sendable { case local, lan, wan }
@@ -53,6 +55,10 @@ extension NodeSettings.Cluster {
     scrubInterval = s.duration("cluster.scrub_interval")
     copies = s.flag("cluster.copies")
     majority = copies && s.flag("cluster.majority")
+    failoverAfter = s.duration("cluster.failover_after")
+    if profile == .wan, s["cluster.failover_after"].origin == .standard {
+      failoverAfter = .milliseconds(Limits.failoverWanMilliseconds)
+    }
     foundAfter = s.duration("cluster.found_after")
     if profile == .local, s["cluster.found_after"].origin == .standard {
       foundAfter = .milliseconds(Limits.clusterFoundLocalMilliseconds)
@@ -66,6 +72,14 @@ extension NodeSettings.Cluster {
         .badSetting,
         "cluster.listen wants cluster.cert_dir: nodes know each other by certificates (posthouse tls issue)"
       )
+    }
+    if failoverAfter.nanoseconds > 0,
+      failoverAfter < .milliseconds(Limits.failoverLeastMilliseconds)
+    {
+      throw Fault(
+        .badSetting,
+        "cluster.failover_after is at least \(Limits.failoverLeastMilliseconds)ms, or 0s for never: "
+          + "an idle owner speaks only every \(Limits.copyProbeMilliseconds) ms")
     }
     if seeds.count > Limits.memberSeeds {
       throw Fault(.badSetting, "cluster.seeds: at most \(Limits.memberSeeds)")

@@ -304,6 +304,9 @@ extension SettingSchema {
       "cluster.majority", .boolean, "true",
       "With three copies or more, answer and deliver a message once a majority of them has it."),
     SettingKey(
+      "cluster.failover_after", .duration, "\(Limits.failoverMilliseconds)ms",
+      "Followers serve the slots of a node that is silent for so long; wan: 4 s; 0s: never."),
+    SettingKey(
       "cluster.found_after", .duration, "\(Limits.clusterFoundSeconds)s",
       "A first node waits so long for others that know it, then it founds the cluster; local: 1.5 s."
     ),

@@ -21,10 +21,13 @@ public enum CopyVote: Sendable, Equatable {
       if case .has(let position) = vote { positions.append(position) }
     }
     if followers < 2 || learners == followers { return .max }
-    let needed = (followers + 1) / 2
+    let needed = needed(of: followers)
     if needed == 1 { return positions.max() }
     return positions.count < needed ? nil : positions.sorted(by: >)[needed - 1]
   }
+
+  /// Returns the number of followers that make a majority with their owner.
+  static func needed(of followers: Int) -> Int { (followers + 1) / 2 }
 }
 
 /// Requests that wait for majorities, in a queue for each slot: a slot without one costs the others one comparison.

@@ -35,6 +35,8 @@ public struct CopySender: Sendable {
     var lastChange: UInt64 = 0
     /// The node answered the claim without a copy that could be served.
     var isPartial = false
+    /// The node answered the claim with a copy that could win a failover.
+    var isVouched = false
     /// The copy is being built from nothing, page by page, or waits for that.
     var isLearner = false
     /// Claims in a row that the node put off.
@@ -71,6 +73,8 @@ public struct CopySender: Sendable {
   private var ending: [UInt16] = []
   /// The slots that are sealed with that request.
   private var sealing: Set<UInt16> = []
+  /// The map version that whole copies are vouched for with; nil: not known yet.
+  private var layout: UInt64?
   /// The follower's process.
   private var run: UInt64 = 0
   /// Slots whose log is to be read; one at a time is.
@@ -164,6 +168,16 @@ public struct CopySender: Sendable {
     }
   }
 
+  /// Vouches for the whole copies, and for each that becomes whole. All answered changes must have been handed in.
+  /// `next`: the version of the map whose followers are waited for; 0: this node answers alone.
+  public mutating func receiveLayout(_ next: UInt64) {
+    if next == layout { return }
+    layout = next
+    for slot in slots.keys.sorted() where slots[slot]!.phase == .whole {
+      put(.vouch(slot, layout: next))
+    }
+  }
+
   /// Takes the steps of slots out of the queue. Their changes are among others there, and lack what went before them: the node is
   /// told first to pass over them.
   private mutating func drop(_ gone: Set<UInt16>) {
@@ -253,7 +267,8 @@ public struct CopySender: Sendable {
   ) {
     let waiting = starts.filter { $0.value == .later && slots[$0.key]?.phase == .comparing(ticket) }
     restart(Set(waiting.keys), at: now + .seconds(1))
-    for slot in waiting.keys { slots[slot]!.isLearner = true }
+    // Learners are not waited for, so a copy that could win a failover is none.
+    for slot in waiting.keys { slots[slot]!.isLearner = !slots[slot]!.isVouched }
     for (slot, start) in starts.sorted(by: { $0.key < $1.key }) {
       guard slots[slot]?.phase == .comparing(ticket) else { continue }
       if start == .empty {
@@ -264,6 +279,7 @@ public struct CopySender: Sendable {
       slots[slot]!.held = OperationPieces()
       if start == .newer {
         slots[slot]!.phase = .kept
+        put(.vouch(slot, layout: 0))
         continue
       }
       slots[slot]!.isFresh = start == .anew
@@ -284,7 +300,8 @@ public struct CopySender: Sendable {
   ) {
     guard let slot = take(ticket), case .copying(_, let anew) = slots[slot]?.phase else { return }
     let page = anew || !rows.isEmpty ? CopyStep.log(slot, rows, anew: anew) : nil
-    slots[slot]!.isLearner = !isNear && (slots[slot]!.isFresh || slots[slot]!.isPartial)
+    slots[slot]!.isLearner =
+      !isNear && !slots[slot]!.isVouched && (slots[slot]!.isFresh || slots[slot]!.isPartial)
     if isNear {
       slots[slot]!.lastPage = page
       slots[slot]!.phase = .joining
@@ -343,6 +360,7 @@ public struct CopySender: Sendable {
     slots[slot]!.phase = .whole
     for step in slots[slot]!.held.take() { put(step) }
     put(.whole(slot, position: position))
+    if let layout { put(.vouch(slot, layout: layout)) }
     slots[slot]!.isLearner = false
     urgent.remove(slot)
   }
@@ -397,6 +415,7 @@ public struct CopySender: Sendable {
       case .seal(let slot):
         sealing.insert(slot)
         request.isSynced = true
+      case .vouch: request.isSynced = true
       case .changes(_, let hasMore, let position):
         isOpen = hasMore
         if !hasMore { sentPosition = max(sentPosition, position) }
@@ -474,6 +493,7 @@ public struct CopySender: Sendable {
     for answer in answers {
       slots[answer.slot]!.phase = .comparing(lastTicket)
       slots[answer.slot]!.isPartial = answer.isPartial
+      slots[answer.slot]!.isVouched = answer.isVouched
     }
     putOff(asked.filter { slots[$0]?.phase == .claimed }, at: now)
     asked = []

@@ -14,6 +14,9 @@ public enum CopyStep: Sendable, Equatable {
   case whole(UInt16, position: UInt64)
   /// The slot changes no more until it is claimed again: the node may become its owner without a loss.
   case seal(UInt16)
+  /// The copy has every answered change, and the owner waits for majorities of this map version's followers. Layout 0: the
+  /// owner answers without the copy.
+  case vouch(UInt16, layout: UInt64)
   /// Changes of slots that are followed, in the order in which they were made. `isOpen`: the next step has more of the same
   /// write, to be made together with these; when that is no such step, the rest was dropped, and these are not to be made.
   /// `position`: of the last write among them.
@@ -21,7 +24,7 @@ public enum CopyStep: Sendable, Equatable {
 
   var bytes: Int {
     switch self {
-    case .claim, .leave, .whole, .seal: 32
+    case .claim, .leave, .whole, .seal, .vouch: 32
     case .log(_, let rows, _), .state(_, let rows, _): 32 + rows.count
     case .changes(let rows, _, _): 32 + rows.count
     }
@@ -29,7 +32,7 @@ public enum CopyStep: Sendable, Equatable {
   var slot: UInt16? {
     switch self {
     case .claim(let slot, _), .leave(let slot), .log(let slot, _, _), .state(let slot, _, _),
-      .whole(let slot, _), .seal(let slot):
+      .whole(let slot, _), .seal(let slot), .vouch(let slot, _):
       slot
     case .changes: nil
     }
@@ -60,6 +63,8 @@ public struct CopyHolding: Sendable, Equatable {
   public var isPartial = false
   /// The base of the slot's last loss, as the copy knows it; 0: none.
   public var base: UInt64 = 0
+  /// The copy could win a failover in this ownership.
+  public var isVouched = false
   public init(slot: UInt16, isLater: Bool, last: UInt64, mark: UInt64, isEmpty: Bool) {
     self.slot = slot
     self.isLater = isLater

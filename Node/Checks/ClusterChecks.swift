@@ -47,8 +47,10 @@ extension Check {
     }
   }
 
-  static let members = clustered("members") { nodes, _ in
-    let away = nodes.filter { isAway($0) }
+  static let members = clustered("members") { nodes, ring in
+    // A node whose slots have failed over owns none, and is missed as a follower.
+    let holders = Set(ring.nodes.filter { $0.copies > 0 }.map(\.nodeID))
+    let away = nodes.filter { isAway($0) || $0.member == "left" && holders.contains($0.nodeID) }
     if away.isEmpty {
       return Finding(
         check: "members", grade: .ok, text: "\(nodes.count) of \(nodes.count) there")
@@ -75,7 +77,8 @@ extension Check {
       return Finding(
         check: "slots", grade: .bad,
         text: "\(slots) of \(ring.slots) belong to nodes that are away",
-        advice: "start those nodes: nobody else serves these channels")
+        advice: "start those nodes: nobody else serves these channels; the log of a follower says "
+          + "why they do not fail over")
     }
     if ring.moving > 0 {
       return Finding(

@@ -13,6 +13,8 @@ extension NodeEngine {
   /// The fault of a request whose slot has waited too long for its copies.
   public static let noMajority = Fault(
     .unavailable, "fewer than a majority of the nodes that keep copies answer")
+  /// The fault of a request whose slot another node has taken. The request may have taken effect there.
+  public static let ownerChanged = Fault(.unavailable, "another node has taken the channel over")
 
   /// Takes the result of a write that needs no other copy, and releases its parts behind earlier parts of their slots.
   public mutating func receiveWritten(ticket: UInt64, at now: Now) {
@@ -128,7 +130,7 @@ extension NodeEngine {
   }
 
   private mutating func endPublishers(of part: Part) {
-    for item in part.items { end(item.session, NodeEngine.noMajority) }
+    for item in part.items { endInDoubt(item.session, part.channel) }
     let waiting = part.channel.latecomers
     part.channel.latecomers = []
     for item in waiting { endWithoutMajority(item, part.channel) }
@@ -137,21 +139,51 @@ extension NodeEngine {
   /// Drops a publish that has no place in the channel, and ends its stream.
   mutating func endWithoutMajority(_ item: Item, _ c: Channel) {
     leave(item, c)
-    end(item.session, NodeEngine.noMajority)
+    endInDoubt(item.session, c)
+  }
+
+  private mutating func endInDoubt(_ session: Session, _ c: Channel) {
+    let isDeposed = deposedSlots[c.slot]?.insert(session.id) != nil
+    end(session, isDeposed ? NodeEngine.ownerChanged : NodeEngine.noMajority)
+  }
+
+  /// Drops the publishes of a sealed slot that another node has taken, and ends their streams. Readers stay, for
+  /// `releaseSlot`. Writes in flight come back later, so the host repeats the call until the slot is quiet.
+  /// - Returns: the sessions that were ended so far.
+  @discardableResult
+  public mutating func deposeSlot(_ slot: UInt16, at now: Now) -> Set<SessionID> {
+    if deposedSlots[slot] == nil { deposedSlots[slot] = [] }
+    overdueSlots.insert(slot)
+    for c in dropUnreleased(slot) {
+      if c.deleteToken != nil, c.partsInFlight == 0 { failDelete(c, NodeEngine.ownerChanged) }
+      drain(c, at: now)
+    }
+    resumePaused()
+    rollBackIfDue(at: now)
+    return deposedSlots[slot] ?? []
   }
 
   /// Drops the waiting parts of a slot that has had another owner since, ends their streams, and forgets its channels.
   public mutating func abandonUnreleased(_ slot: UInt16, at now: Now) {
     overdueSlots.remove(slot)
-    guard var queue = unreleased.removeValue(forKey: slot) else { return }
+    if dropUnreleased(slot).isEmpty { return }
+    forgetChannels(of: slot)
+    resumePaused()
+    rollBackIfDue(at: now)
+  }
+
+  /// Returns the channel of each dropped part.
+  private mutating func dropUnreleased(_ slot: UInt16) -> [Channel] {
+    guard var queue = unreleased.removeValue(forKey: slot) else { return [] }
+    var touched: [Channel] = []
     while !queue.isEmpty {
       let part = queue.removeFirst().part
       part.channel.partsInFlight -= 1
       endPublishers(of: part)
       for item in part.items { leave(item, part.channel) }
       if part.deletes { failDelete(part.channel, NodeEngine.noMajority) }
+      touched.append(part.channel)
     }
-    forgetChannels(of: slot)
-    rollBackIfDue(at: now)
+    return touched
   }
 }

@@ -64,6 +64,8 @@ extension NodeEngine {
   /// - Returns: where the cursors go on, in an order that does not change from run to run.
   public mutating func releaseSlot(_ slot: UInt16, at now: Now) -> [MovedCursor] {
     sealedSlots.remove(slot)
+    overdueSlots.remove(slot)
+    deposedSlots[slot] = nil
     ownership[slot] = nil
     var moved: [MovedCursor] = []
     for c in loaded.filter({ $0.slot == slot }) {

@@ -366,6 +366,12 @@ public struct FarSessions {
     case .end(let id, let fault):
       guard let far = sessions[id], far.isOpened(noMore: owner) else { return }
       introductionRound &+= 1
+      // A node that has lost the session's channels ends nothing: their new owners answer.
+      if fault == NodeEngine.ownerChanged
+        || !far.hasChannel(at: owner) && fault.code == .unavailable
+      {
+        return askAgain(far, of: owner, &effects)
+      }
       far.dropPending(of: owner)
       effects.append(.end(id, fault))
       answered(far, &effects)
@@ -515,12 +521,17 @@ public struct FarSessions {
     introduced[owner] = nil
     introductionRound &+= 1
     for far in sessions.all where far.isOpened(noMore: owner) {
-      effects.append(.forgive(far.id, owner))
-      far.pausedBy.remove(owner)
-      judge(far, &effects)
-      for key in far.uses.keys.sorted() {
-        if let use = far.uses[key], use.owner == owner, !use.waits { ask(far, use, &effects) }
-      }
+      askAgain(far, of: owner, &effects)
+    }
+  }
+
+  /// Repeats a session's requests to a node that has dropped its proxy.
+  private mutating func askAgain(_ far: Far, of owner: NodeID, _ effects: inout [FarEffect]) {
+    effects.append(.forgive(far.id, owner))
+    far.pausedBy.remove(owner)
+    judge(far, &effects)
+    for key in far.uses.keys.sorted() {
+      if let use = far.uses[key], use.owner == owner, !use.waits { ask(far, use, &effects) }
     }
   }
 
@@ -529,7 +540,7 @@ public struct FarSessions {
     introduced[owner] = nil
     introductionRound &+= 1
     for far in sessions.all {
-      guard far.uses.values.contains(where: { $0.owner == owner }) else { continue }
+      guard far.hasChannel(at: owner) else { continue }
       _ = far.isOpened(noMore: owner)
       giveUp(far, Fault(.unavailable, "the node that owns the channel is out of reach"), &effects)
     }
@@ -589,9 +600,12 @@ public struct FarSessions {
         let number = introduce(ref, to: use.owner, &effects)
         effects.append(.mail(use.owner, .unsubscribe(far.id, channel: number)))
       }
-      far.slowedBy.remove(use.owner)
-      judge(far, &effects)
+      let last = use.owner
       use.owner = owner
+      far.slowedBy.remove(last)
+      // A node that is gone never ends the pause that it asked for.
+      if far.pausedBy.contains(last), !far.hasChannel(at: last) { far.pausedBy.remove(last) }
+      judge(far, &effects)
       use.waits = false
       if owner == .none {
         wait(use, after: 0, &effects)

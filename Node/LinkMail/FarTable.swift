@@ -95,6 +95,8 @@ final class Far {
     return true
   }
 
+  func hasChannel(at node: NodeID) -> Bool { uses.values.contains { $0.owner == node } }
+
   /// Adds to the credit that is due to a node.
   /// - Returns: all that is due to the node now.
   func owe(_ bytes: Int, to node: NodeID) -> Int {

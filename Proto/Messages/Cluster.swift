@@ -40,6 +40,9 @@ public struct ClusterRelay: ProtoMessage {
   public var held: String = ""
   /// `quic`, field 18. UDP address of gRPC and the token API over HTTP/3; empty: off.
   public var quic: String = ""
+  /// `answers_alone`, field 19. It waits for no majority, so copies of its slots may lack what it
+  /// has answered.
+  public var answersAlone: Bool = false
 
   public static var fullName: String { "posthouse.cluster.v1.Relay" }
 
@@ -62,7 +65,8 @@ public struct ClusterRelay: ProtoMessage {
     load: ClusterLoad? = nil,
     losses: UInt64 = 0,
     held: String = "",
-    quic: String = ""
+    quic: String = "",
+    answersAlone: Bool = false
   ) {
     self.nodeID = nodeID
     self.name = name
@@ -82,6 +86,7 @@ public struct ClusterRelay: ProtoMessage {
     self.losses = losses
     self.held = held
     self.quic = quic
+    self.answersAlone = answersAlone
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -108,6 +113,7 @@ public struct ClusterRelay: ProtoMessage {
       case 128: losses = try r.uint64()
       case 138: held = try r.string()
       case 146: quic = try r.string()
+      case 152: answersAlone = try r.bool()
       default: try r.skip(tag)
       }
     }
@@ -133,6 +139,7 @@ public struct ClusterRelay: ProtoMessage {
     if losses != 0 { n &+= 2 &+ WireSize.uint64(losses) }
     if !held.isEmpty { n &+= 2 &+ WireSize.string(held) }
     if !quic.isEmpty { n &+= 2 &+ WireSize.string(quic) }
+    if answersAlone { n &+= 2 &+ WireSize.bool(answersAlone) }
     return n
   }
 
@@ -208,6 +215,10 @@ public struct ClusterRelay: ProtoMessage {
     if !quic.isEmpty {
       w.tag(146)
       w.string(quic)
+    }
+    if answersAlone {
+      w.tag(152)
+      w.bool(answersAlone)
     }
   }
 }
@@ -1735,6 +1746,8 @@ public struct ClusterCopyStep: ProtoMessage {
   public var rows: [UInt8] = []
   /// `position`, field 5. Of the owner's log, up to which changes or a whole copy go.
   public var position: UInt64 = 0
+  /// `layout`, field 6. With a vouch: the map's version; 0: the owner does not wait for this copy.
+  public var layout: UInt64 = 0
 
   public static var fullName: String { "posthouse.cluster.v1.CopyStep" }
 
@@ -1744,13 +1757,15 @@ public struct ClusterCopyStep: ProtoMessage {
     slot: UInt32 = 0,
     epoch: UInt64 = 0,
     rows: [UInt8] = [],
-    position: UInt64 = 0
+    position: UInt64 = 0,
+    layout: UInt64 = 0
   ) {
     self.kind = kind
     self.slot = slot
     self.epoch = epoch
     self.rows = rows
     self.position = position
+    self.layout = layout
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1761,6 +1776,7 @@ public struct ClusterCopyStep: ProtoMessage {
       case 24: epoch = try r.uint64()
       case 34: rows = try r.bytes()
       case 40: position = try r.uint64()
+      case 48: layout = try r.uint64()
       default: try r.skip(tag)
       }
     }
@@ -1773,6 +1789,7 @@ public struct ClusterCopyStep: ProtoMessage {
     if epoch != 0 { n &+= 1 &+ WireSize.uint64(epoch) }
     if !rows.isEmpty { n &+= 1 &+ WireSize.bytes(rows) }
     if position != 0 { n &+= 1 &+ WireSize.uint64(position) }
+    if layout != 0 { n &+= 1 &+ WireSize.uint64(layout) }
     return n
   }
 
@@ -1796,6 +1813,10 @@ public struct ClusterCopyStep: ProtoMessage {
     if position != 0 {
       w.tag(40)
       w.uint64(position)
+    }
+    if layout != 0 {
+      w.tag(48)
+      w.uint64(layout)
     }
   }
 }
@@ -1826,6 +1847,9 @@ public struct ClusterCopyStepKind: ProtoEnum {
   @inlinable public static var changesOpen: Self { Self(rawValue: 9) }
   /// `KIND_SEAL`. The slot changes no more: the follower may become its owner without a loss.
   @inlinable public static var seal: Self { Self(rawValue: 10) }
+  /// `KIND_VOUCH`. The copy has all that was answered, and the owner waits for majorities by
+  /// `layout`.
+  @inlinable public static var vouch: Self { Self(rawValue: 11) }
   public var name: String? {
     switch rawValue {
     case 0: "KIND_UNSPECIFIED"
@@ -1839,6 +1863,7 @@ public struct ClusterCopyStepKind: ProtoEnum {
     case 8: "KIND_CHANGES"
     case 9: "KIND_CHANGES_OPEN"
     case 10: "KIND_SEAL"
+    case 11: "KIND_VOUCH"
     default: nil
     }
   }
@@ -1928,6 +1953,8 @@ public struct ClusterCopyHolding: ProtoMessage {
   public var partial: Bool = false
   /// `base`, field 12. Of the slot's last loss, as the copy knows it; 0: none.
   public var base: UInt64 = 0
+  /// `vouched`, field 13. The owner has vouched for the copy in this ownership.
+  public var vouched: Bool = false
 
   public static var fullName: String { "posthouse.cluster.v1.CopyHolding" }
 
@@ -1943,7 +1970,8 @@ public struct ClusterCopyHolding: ProtoMessage {
     incarnation: UInt64 = 0,
     position: UInt64 = 0,
     partial: Bool = false,
-    base: UInt64 = 0
+    base: UInt64 = 0,
+    vouched: Bool = false
   ) {
     self.slot = slot
     self.later = later
@@ -1956,6 +1984,7 @@ public struct ClusterCopyHolding: ProtoMessage {
     self.position = position
     self.partial = partial
     self.base = base
+    self.vouched = vouched
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1972,6 +2001,7 @@ public struct ClusterCopyHolding: ProtoMessage {
       case 80: position = try r.uint64()
       case 88: partial = try r.bool()
       case 96: base = try r.uint64()
+      case 104: vouched = try r.bool()
       default: try r.skip(tag)
       }
     }
@@ -1990,6 +2020,7 @@ public struct ClusterCopyHolding: ProtoMessage {
     if position != 0 { n &+= 1 &+ WireSize.uint64(position) }
     if partial { n &+= 1 &+ WireSize.bool(partial) }
     if base != 0 { n &+= 1 &+ WireSize.uint64(base) }
+    if vouched { n &+= 1 &+ WireSize.bool(vouched) }
     return n
   }
 
@@ -2037,6 +2068,263 @@ public struct ClusterCopyHolding: ProtoMessage {
     if base != 0 {
       w.tag(96)
       w.uint64(base)
+    }
+    if vouched {
+      w.tag(104)
+      w.bool(vouched)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.VoteRequest`. Asks followers whether slots of a silent owner can fail
+/// over; with `promises`, to take nothing more from that owner.
+public struct ClusterVoteRequest: ProtoMessage {
+  /// `owner`, field 1.
+  public var owner: UInt64 = 0
+  /// `version`, field 2. Of the caller's map; a follower with another one does not vote.
+  public var version: UInt64 = 0
+  /// `revision`, field 3.
+  public var revision: UInt64 = 0
+  /// `slots`, field 4. As in VacantRequest.
+  public var slots: [UInt8] = []
+  /// `promises`, field 5.
+  public var promises: Bool = false
+
+  public static var fullName: String { "posthouse.cluster.v1.VoteRequest" }
+
+  public init() {}
+  public init(
+    owner: UInt64 = 0,
+    version: UInt64 = 0,
+    revision: UInt64 = 0,
+    slots: [UInt8] = [],
+    promises: Bool = false
+  ) {
+    self.owner = owner
+    self.version = version
+    self.revision = revision
+    self.slots = slots
+    self.promises = promises
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 9: owner = try r.fixed64()
+      case 16: version = try r.uint64()
+      case 24: revision = try r.uint64()
+      case 34: slots = try r.bytes()
+      case 40: promises = try r.bool()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if owner != 0 { n &+= 1 &+ WireSize.fixed64(owner) }
+    if version != 0 { n &+= 1 &+ WireSize.uint64(version) }
+    if revision != 0 { n &+= 1 &+ WireSize.uint64(revision) }
+    if !slots.isEmpty { n &+= 1 &+ WireSize.bytes(slots) }
+    if promises { n &+= 1 &+ WireSize.bool(promises) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if owner != 0 {
+      w.tag(9)
+      w.fixed64(owner)
+    }
+    if version != 0 {
+      w.tag(16)
+      w.uint64(version)
+    }
+    if revision != 0 {
+      w.tag(24)
+      w.uint64(revision)
+    }
+    if !slots.isEmpty {
+      w.tag(34)
+      w.bytes(slots)
+    }
+    if promises {
+      w.tag(40)
+      w.bool(promises)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.VoteResponse`.
+public struct ClusterVoteResponse: ProtoMessage {
+  /// `votes`, field 1.
+  public var votes: [ClusterVote] = []
+
+  public static var fullName: String { "posthouse.cluster.v1.VoteResponse" }
+
+  public init() {}
+  public init(
+    votes: [ClusterVote] = []
+  ) {
+    self.votes = votes
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10:
+        var value = ClusterVote()
+        try r.merge(into: &value)
+        votes.append(value)
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in votes { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in votes {
+      w.tag(10)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.Vote`.
+public struct ClusterVote: ProtoMessage {
+  /// `slot`, field 1.
+  public var slot: UInt32 = 0
+  /// `epoch`, field 2. Of the slot in the follower's map.
+  public var epoch: UInt64 = 0
+  /// `copy_epoch`, field 3. These three as in CopyHolding, of the copy's last whole state.
+  public var copyEpoch: UInt64 = 0
+  /// `incarnation`, field 4.
+  public var incarnation: UInt64 = 0
+  /// `position`, field 5.
+  public var position: UInt64 = 0
+  /// `partial`, field 6.
+  public var partial: Bool = false
+  /// `layout`, field 7. Of the owner's last vouch in `copy_epoch`; 0: none.
+  public var layout: UInt64 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.Vote" }
+
+  public init() {}
+  public init(
+    slot: UInt32 = 0,
+    epoch: UInt64 = 0,
+    copyEpoch: UInt64 = 0,
+    incarnation: UInt64 = 0,
+    position: UInt64 = 0,
+    partial: Bool = false,
+    layout: UInt64 = 0
+  ) {
+    self.slot = slot
+    self.epoch = epoch
+    self.copyEpoch = copyEpoch
+    self.incarnation = incarnation
+    self.position = position
+    self.partial = partial
+    self.layout = layout
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 8: slot = try r.uint32()
+      case 16: epoch = try r.uint64()
+      case 24: copyEpoch = try r.uint64()
+      case 32: incarnation = try r.uint64()
+      case 40: position = try r.uint64()
+      case 48: partial = try r.bool()
+      case 56: layout = try r.uint64()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if slot != 0 { n &+= 1 &+ WireSize.uint32(slot) }
+    if epoch != 0 { n &+= 1 &+ WireSize.uint64(epoch) }
+    if copyEpoch != 0 { n &+= 1 &+ WireSize.uint64(copyEpoch) }
+    if incarnation != 0 { n &+= 1 &+ WireSize.uint64(incarnation) }
+    if position != 0 { n &+= 1 &+ WireSize.uint64(position) }
+    if partial { n &+= 1 &+ WireSize.bool(partial) }
+    if layout != 0 { n &+= 1 &+ WireSize.uint64(layout) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if slot != 0 {
+      w.tag(8)
+      w.uint32(slot)
+    }
+    if epoch != 0 {
+      w.tag(16)
+      w.uint64(epoch)
+    }
+    if copyEpoch != 0 {
+      w.tag(24)
+      w.uint64(copyEpoch)
+    }
+    if incarnation != 0 {
+      w.tag(32)
+      w.uint64(incarnation)
+    }
+    if position != 0 {
+      w.tag(40)
+      w.uint64(position)
+    }
+    if partial {
+      w.tag(48)
+      w.bool(partial)
+    }
+    if layout != 0 {
+      w.tag(56)
+      w.uint64(layout)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.ReopenRequest`. Asks for a new version of the map, which ends all promises
+/// given in this one. The answer is empty.
+public struct ClusterReopenRequest: ProtoMessage {
+  /// `version`, field 1.
+  public var version: UInt64 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.ReopenRequest" }
+
+  public init() {}
+  public init(
+    version: UInt64 = 0
+  ) {
+    self.version = version
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 8: version = try r.uint64()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if version != 0 { n &+= 1 &+ WireSize.uint64(version) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if version != 0 {
+      w.tag(8)
+      w.uint64(version)
     }
   }
 }

@@ -45,6 +45,30 @@ struct MajorityTests {
     #expect(rig.hear() == ["deliver 9 1 a", "deliver 9 2 b"])
   }
 
+  @Test("A slot that another node has taken drops unanswered publishes, and its readers move on")
+  func deposed() {
+    let slot = ref.id.slot
+    rig.publish(1, ref, "a")
+    copied(ref, rig.writeLocally())
+    rig.publish(2, ref, "b")
+    _ = rig.writeLocally()
+    rig.publish(3, ref, "c")
+    _ = rig.hear()
+    rig.turn { engine, now in
+      engine.sealSlot(slot)
+      engine.deposeSlot(slot, at: now)
+    }
+    #expect(rig.hear() == ["end 2 unavailable"])
+    #expect(!rig.engine.slotIsQuiet(slot), "a write is in flight")
+    _ = rig.writeLocally()
+    var (ended, moved) = (0, [UInt64]())
+    rig.turn { ended = $0.deposeSlot(slot, at: $1).count }
+    #expect(rig.engine.slotIsQuiet(slot))
+    rig.turn { moved = $0.releaseSlot(slot, at: $1).map(\.next) }
+    #expect(rig.hear() == ["end 3 unavailable"])
+    #expect(ended == 2 && moved == [2] && rig.engine.counters.pendingBytes == 0)
+  }
+
   @Test("Without a majority streams end unanswered, and a retry finds the message later")
   func overdue() {
     rig.publish(1, ref, "a", producer: 5, producerSequence: 1)

@@ -17,9 +17,16 @@ import Testing
   .serialized)
 struct ClusterExileTests {
   private func forget(_ name: String, undo: Bool = false, at node: NodeHost) throws {
-    let _: AdminRingPlan = try ask(
-      node, AdminService.forgetNode,
-      AdminForgetNodeRequest(node: name, allowLoss: !undo, undo: undo))
+    let request = AdminForgetNodeRequest(node: name, allowLoss: !undo, undo: undo)
+    // A host that is busy with a thousand hand-overs may miss the call's deadline; the command may be repeated.
+    try awaitThat {
+      do {
+        let _: AdminRingPlan = try ask(node, AdminService.forgetNode, request)
+        return true
+      } catch let error as GrpcError where error.status == .unavailable {
+        return false
+      }
+    }
   }
 
   /// A channel in a slot of that node.

@@ -56,7 +56,7 @@ final class TestCluster: @unchecked Sendable {
       "--http", "127.0.0.1:0", "--registry", "off", "--cluster", cluster, "--cert-dir",
       "\(folder.path)/certs-n\(number)", "--zone", "z\(number)", "--set", "loops=2", "--set",
       "cluster.profile=local", "--set", "cluster.found_after=0s", "--set",
-      "cluster.metadata=embedded",
+      "cluster.metadata=embedded", "--set", "cluster.failover_after=0s",
     ]
     if !seeds.isEmpty { words += ["--seeds", seeds.joined(separator: ",")] }
     guard

@@ -23,7 +23,10 @@ private final class TokenCluster: @unchecked Sendable {
   private var seeds: [String] = []
   private(set) var nodes: [NodeHost] = []
 
-  init(_ count: Int = 3) throws {
+  private let failoverAfter: String
+
+  init(_ count: Int = 3, failoverAfter: String = "0s") throws {
+    self.failoverAfter = failoverAfter
     folder = try TestFolder()
     authority = try ClusterAuthority.make(
       cluster: "test", days: 100, at: Timestamp.now() + .seconds(-86_400))
@@ -46,6 +49,7 @@ private final class TokenCluster: @unchecked Sendable {
       "--http", "127.0.0.1:0", "--registry", "off", "--cluster", "127.0.0.1:0",
       "--set", "cluster.found_after=0s", "--set", "cluster.metadata=embedded", "--cert-dir",
       certs, "--zone", "z\(number)", "--set", "loops=2", "--set", "cluster.profile=local",
+      "--set", "cluster.failover_after=\(failoverAfter)",
     ]
     if !seeds.isEmpty { words += ["--seeds", seeds.joined(separator: ",")] }
     guard case .run(let settings, _) = try NodeStart.read(arguments: words, environment: [:])
@@ -314,6 +318,38 @@ struct ClusterTokenTests {
     }
     for reader in readers { #expect(cluster.end(of: reader.1) == .permissionDenied) }
     #expect(cluster.fault(2, joinerKey, .getChannel(name: channel)) == .forbidden)
+  }
+
+  @Test("After a failover keys are good, lists are whole, and a grant can be taken back")
+  func failedOver() throws {
+    let cluster = try TokenCluster(failoverAfter: "3s")
+    defer { cluster.end() }
+    let (owner, guest) = (cluster.org(at: 2, "own"), cluster.org(at: 1, "guest"))
+    let ownerKey = try cluster.tenant(0, owner)
+    let guestKey = try cluster.tenant(0, guest)
+    let channel = try cluster.channel(at: 2, of: owner)
+    _ = try cluster.admin(0, .grant(channel: channel, org: guest))
+    let jwt = try cluster.jwt(0, guestKey)
+    _ = try cluster.stream(0, jwt, channel)
+    let readers = try (0..<2).map { try cluster.reader($0, jwt, channel) }
+    let host = cluster.nodes[0].cluster!
+    try awaitThat {
+      host.loop.call {
+        host.copyKeeper!.copies.values.allSatisfy { $0.isVouched(in: $0.epoch) }
+          && host.copyKeeper!.copies.count > 2_700
+      } == true
+    }
+    cluster.stop(2)
+    try awaitThat { cluster.fault(1, ownerKey, .issueToken(ttlSeconds: nil, scope: nil)) == nil }
+    guard case .tenants(let list, _) = try cluster.admin(0, .listTenants(after: "", limit: 10))
+    else { throw Fault(.internal) }
+    #expect(Set(list.map(\.org)) == [owner, guest])
+    _ = try cluster.stream(1, jwt, channel)
+    for reader in readers {
+      #expect(try reader.1.next(ReadResponse.self, timeout: .seconds(20))?.sequence == 2)
+    }
+    _ = try cluster.bearer(0, ownerKey, .revokeGrant(channel: channel, org: guest))
+    for reader in readers { #expect(cluster.end(of: reader.1) == .permissionDenied) }
   }
 
   @Test("Key packages are taken at any node, each of them once, also by another tenant's agent")

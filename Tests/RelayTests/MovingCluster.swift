@@ -58,7 +58,7 @@ final class MovingCluster: @unchecked Sendable {
       "127.0.0.1:0", "--http", "127.0.0.1:0", "--registry", "off", "--auth", "open", "--cluster",
       address, "--cert-dir", try certificates(place), "--zone", "z\(place + 1)", "--set",
       "loops=2", "--set", "cluster.profile=local", "--set", "cluster.found_after=0s", "--set",
-      "cluster.metadata=embedded",
+      "cluster.metadata=embedded", "--set", "cluster.failover_after=0s",
     ]
     words += more
     if !seeds.isEmpty { words += ["--seeds", seeds.joined(separator: ",")] }

@@ -251,7 +251,7 @@ private struct CopyWorld {
       make(open, &self)
       open = []
     case .whole(let slot, _): whole.insert(slot)
-    case .seal: break
+    case .seal, .vouch: break
     }
   }
 

@@ -5,13 +5,13 @@ Needs root."""
 
 import argparse
 import json
-import os
 import shutil
 import subprocess
 import sys
 import tempfile
 
 from federation import Net, Relay
+from kit.network import enter_own_network
 from kit.node import Report, arguments, poll
 
 
@@ -94,14 +94,8 @@ def run(report: Report, a: argparse.Namespace, net: Net, folder: str) -> None:
 def main() -> int:
     a = arguments(__doc__)
     report = Report("cut links")
-    if os.geteuid() != 0 or shutil.which("ip") is None or shutil.which("unshare") is None:
-        return report.skip("NOT RUN: needs root, ip and unshare for network namespaces")
-    if os.environ.get("POSTHOUSE_NET") != "1":
-        # In a network of its own: nothing here can be seen from, or reach, the machine's.
-        if subprocess.run(["unshare", "--net", "true"], capture_output=True).returncode != 0:
-            return report.skip("NOT RUN: network namespaces are not allowed here")
-        os.environ["POSTHOUSE_NET"] = "1"
-        os.execvp("unshare", ["unshare", "--net", sys.executable, "-u", *sys.argv])
+    if reason := enter_own_network():
+        return report.skip(f"NOT RUN: {reason}")
     folder = tempfile.mkdtemp(prefix="posthouse-cut-")
     try:
         net = Net(3)

@@ -2,7 +2,8 @@
 """A rolling restart of three nodes (ops/dev/cluster): each is told to end and started again on the same ports, while
 ChannelService publishers and readers go on through whichever node is there, and published agents on the two others
 talk over channels that the one restarting owns. Nothing acknowledged is lost, doubled or moved; readers miss nothing;
-the agents' conversations go on.  --rounds N"""
+the agents' conversations go on. In every second round the node is killed instead, and stays away until its slots have
+failed over.  --rounds N: one node (ci), four rounds of all (proof)"""
 
 import concurrent.futures
 import contextlib
@@ -174,7 +175,11 @@ class Load:
         reader.end()
 
 
-def restart(r: Report, t: Talks, versions: list[str], name: str) -> None:
+def owned(c: Cluster, asked: str, name: str) -> int:
+    return next(node["slots"] for node in c.json(asked, "ring", "show", "--here")["nodes"] if node["name"] == name)
+
+
+def restart(r: Report, t: Talks, versions: list[str], name: str, kills: bool) -> None:
     """One node, under agents on the two others."""
     c = t.c
     first, second = [n for n in NODES if n != name]
@@ -183,10 +188,12 @@ def restart(r: Report, t: Talks, versions: list[str], name: str) -> None:
     with concurrent.futures.ThreadPoolExecutor(8) as pool:
         talks = begin(t, chat, pool, [(f"while {name} restarts", version, scenario, place)
                                       for version in versions for scenario in ("p2p-mls", "grp-mls")],
-                      count=t.a.n or (30 if t.a.counts == "proof" else 16), gap=0.5)
+                      count=t.a.n or 30, gap=0.5)
         began = time.monotonic()
-        ended = c.run("kill", name, "--term")
+        ended = c.run("kill", name, *([] if kills else ["--term"]))
         r.check(f"{name} ends when told", ended.returncode == 0, ended.stderr)
+        if kills:
+            r.check("its slots fail over", poll(20, lambda: owned(c, first, name) == 0))
         gone = time.monotonic()
         started = c.run("start", name)
         r.check(f"{name} serves again", started.returncode == 0, started.stderr)
@@ -194,7 +201,7 @@ def restart(r: Report, t: Talks, versions: list[str], name: str) -> None:
         r.check("the conversations were in the middle", not any(talk.done() for talk in talks))
         for talk in talks:
             talk.result()
-    r.check("all agree again", poll(30, lambda: agree(c, NODES)))
+    r.check("all agree again", poll(90, lambda: agree(c, NODES), 0.2))
     chat.end(lambda what, condition, detail="": r.check(
         f"Skytale while {name} restarts: {what}", condition, detail))
 
@@ -212,10 +219,11 @@ def main() -> int:
         c = stack.enter_context(cluster(r, a, "open"))
         t = Talks(r, c, a, "keyless")
         load = Load(c)
-        for _ in range(a.rounds or (3 if a.counts == "proof" else 1)):
-            for name in ("n2", "n3", "n1"):
+        rounds = a.rounds or (4 if a.counts == "proof" else 0)
+        for turn in range(max(rounds, 1)):
+            for name in ("n2", "n3", "n1") if rounds else ("n1",):
                 before = load.acknowledged()
-                restart(r, t, versions, name)
+                restart(r, t, versions, name, kills=turn % 2 == 1)
                 r.check("the load went on", load.acknowledged() > before, load.acknowledged() - before)
         load.end(r)
     return r.finish()

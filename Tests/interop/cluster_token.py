@@ -24,7 +24,7 @@ from kit.node import Node, Publisher, Report, SkytaleStream, arguments, poll, re
 from kit.skytale_pair import converse
 from kit.slim_raw import RawSlim, framed, group
 from kit.slim_wire import Name, xxh64
-from test_cluster import EMBEDDED, Cluster, agree
+from test_cluster import EMBEDDED, NO_FAILOVER, Cluster, agree
 from token_api import invite, join, path_of, pending, put_welcome
 
 EVERYONE = ["n1", "n2", "n3"]
@@ -505,7 +505,7 @@ def main() -> int:
     a = arguments(__doc__)
     r = Report("cluster-token")
     home = tempfile.mkdtemp(prefix="ph-cluster-")
-    c = Cluster(a, 3, home, "required", *EMBEDDED)
+    c = Cluster(a, 3, home, "required", *EMBEDDED, *NO_FAILOVER)
     try:
         if not r.check("three nodes serve and agree", c.ready.wait(90)
                        and poll(20, lambda: agree(c, EVERYONE)), c.lines):

@@ -24,7 +24,7 @@ import yaml
 from kit.browser import CHROMIUM, Tab, chromium
 from kit.node import ROOT, Node, Publisher, Report, SkytaleStream, arguments, mls_application, poll
 from playwright.sync_api import Browser
-from test_cluster import EMBEDDED, Cluster, skills
+from test_cluster import EMBEDDED, NO_FAILOVER, Cluster, skills
 
 DESCRIPTION = yaml.safe_load((ROOT / "Proto/openapi/console.yaml").read_text())
 SCHEMA = jsonschema.Draft202012Validator({**DESCRIPTION, "$ref": "#/components/schemas/Overview"})
@@ -198,7 +198,7 @@ def upheavals(report: Report, c: Cluster, tab: Tab, token: str) -> None:
 
 def three_nodes(report: Report, a: argparse.Namespace, browser: Browser) -> None:
     with tempfile.TemporaryDirectory(prefix="posthouse-console-") as home:
-        c = Cluster(a, 3, home, "required", *EMBEDDED)
+        c = Cluster(a, 3, home, "required", *EMBEDDED, *NO_FAILOVER)
         try:
             report.check("a cluster of three", c.ready.wait(90))
             key = poll(30, lambda: c.json("n1", "tenant", "create", "acme"))["api_key"]

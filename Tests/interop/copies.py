@@ -11,7 +11,7 @@ import tempfile
 import time
 
 from kit.node import Publisher, Report, arguments, poll, read_channel
-from test_cluster import EMBEDDED, Cluster, channel_of, token
+from test_cluster import EMBEDDED, NO_FAILOVER, Cluster, channel_of, token
 
 NODES = ["n1", "n2", "n3"]
 
@@ -54,7 +54,7 @@ def main() -> int:
     count = a.messages or (300 if a.counts == "ci" else 20_000)
     r = Report("copies")
     home = tempfile.mkdtemp(prefix="ph-copies-")
-    c = Cluster(a, 3, home, "required", *EMBEDDED)
+    c = Cluster(a, 3, home, "required", *EMBEDDED, *NO_FAILOVER)
     try:
         if not r.check("three nodes serve", c.ready.wait(90), c.lines):
             return r.finish()

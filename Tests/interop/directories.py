@@ -68,6 +68,7 @@ class Member:
         line += ["--set", "cluster.metadata=embedded"]
         line += ["--cluster", f"127.0.0.1:{self.cluster}", "--cert-dir", f"{self.home}/certs-{self.name[:2]}"]
         line += ["--set", "cluster.profile=local", "--set", "disk.min_free=64MiB", "--set", "loops=1"]
+        line += ["--set", "cluster.failover_after=0s"]
         line += ["--seeds", ",".join(self.seeds)] if self.seeds else []
         line += ["--weight", str(self.weight)]
         out = self.folder / "out"

@@ -4,10 +4,8 @@ the metadata at once, in one try: within 1.5 s at the median of 10 rounds (proof
 
 import contextlib
 import functools
-import os
 import shutil
 import statistics
-import subprocess
 import sys
 import time
 from collections.abc import Iterator
@@ -15,6 +13,7 @@ from collections.abc import Iterator
 from etcd import THREE
 from federation import Net, Relay
 from kit.fleet import Fleet
+from kit.network import enter_own_network
 from kit.node import Report, arguments
 from majority import stopped
 
@@ -41,11 +40,8 @@ def main() -> int:
     r, is_proof = Report("etcd leader"), a.counts == "proof"
     if not shutil.which("etcd"):
         return r.absent("no etcd")
-    if os.environ.get("POSTHOUSE_NET") != "1":
-        if subprocess.run(["unshare", "--net", "true"], capture_output=True).returncode != 0:
-            return r.skip("NOT RUN: needs root and network namespaces")
-        os.environ["POSTHOUSE_NET"] = "1"
-        os.execvp("unshare", ["unshare", "--net", sys.executable, "-u", *sys.argv])
+    if reason := enter_own_network():
+        return r.skip(f"NOT RUN: {reason}")
     with contextlib.closing(Net(3)) as net, Fleet(a, r) as f:
         for place, name in enumerate(THREE):
             f.add(name, net.addresses[place], functools.partial(Relay, place, net))

@@ -16,6 +16,7 @@ import tempfile
 import threading
 import time
 
+from kit.network import enter_own_network
 from kit.node import Node, Report, arguments, poll
 from registry import C, Client, certificates, failure, fed, grpc, skill
 
@@ -494,14 +495,8 @@ def main() -> int:
             return report.absent(f"there is no program {program}")
     if not FAKETIME:
         return report.absent("there is no libfaketime")
-    if os.geteuid() != 0:
-        return report.skip("NOT RUN: needs root for network namespaces")
-    if os.environ.get("POSTHOUSE_NET") != "1":
-        # In a network of its own: nothing here can be seen from, or reach, the machine's.
-        if subprocess.run(["unshare", "--net", "true"], capture_output=True).returncode != 0:
-            return report.skip("NOT RUN: network namespaces are not allowed here")
-        os.environ["POSTHOUSE_NET"] = "1"
-        os.execvp("unshare", ["unshare", "--net", sys.executable, "-u", *sys.argv])
+    if reason := enter_own_network():
+        return report.skip(f"NOT RUN: {reason}")
     folder = tempfile.mkdtemp(prefix="posthouse-sides-")
     try:
         net = Net(4)

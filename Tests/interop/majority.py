@@ -19,7 +19,7 @@ import grpc
 from cluster_moves import Follower
 from copies import whole
 from kit.node import Publisher, Report, arguments, poll, read_channel
-from test_cluster import Cluster, channel_of
+from test_cluster import NO_FAILOVER, Cluster, channel_of
 
 
 class Producer(threading.Thread):
@@ -145,7 +145,7 @@ def main() -> int:
     rounds = a.rounds or (2 if a.counts == "ci" else 100)
     r = Report("majority")
     home = tempfile.mkdtemp(prefix="ph-majority-")
-    c = Cluster(a, 3, home, "open")
+    c = Cluster(a, 3, home, "open", *NO_FAILOVER)
     try:
         if r.check("three nodes have their copies", c.ready.wait(90) and poll(60, lambda: whole(c), 0.2), c.lines):
             followers_stop(r, c, until_the_fault=a.counts == "proof")

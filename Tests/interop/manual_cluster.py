@@ -126,8 +126,8 @@ def main() -> int:
         machines.stop("n2")
         shutil.rmtree(machines.home / "n2/data")
         machines.start("n2")
-        found = poll(10, lambda: all("empty" in " ".join(machines.bad(name)) for name in NAMES), 0.2)
-        report.check("a lost disk is named on every node", found, {name: machines.bad(name) for name in NAMES})
+        filled = poll(60, machines.are_well, 0.2)
+        report.check("a lost disk needs no command", filled, {name: machines.bad(name) for name in NAMES})
         replace()
 
         machines.stop("n2")

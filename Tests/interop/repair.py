@@ -16,7 +16,7 @@ import grpc
 from bitflips import IDLE_NAMES, used
 from copies import NODES, whole
 from kit.node import Publisher, Report, arguments, poll, read_channel
-from test_cluster import Cluster, channel_of
+from test_cluster import NO_FAILOVER, Cluster, channel_of
 
 VICTIM = "n2"
 MESSAGES = 120  # to a channel
@@ -199,7 +199,7 @@ def main() -> int:
     is_proof = a.counts == "proof"
     r = Report("repair")
     home = tempfile.mkdtemp(prefix="ph-repair-")
-    c = Cluster(a, 3, home, "open")
+    c = Cluster(a, 3, home, "open", *NO_FAILOVER)
     try:
         if not r.check("three nodes serve", c.ready.wait(PATIENCE), c.lines):
             return r.finish()

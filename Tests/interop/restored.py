@@ -17,7 +17,7 @@ from collections.abc import Callable
 
 import grpc
 from kit.node import ROOT, Node, Report, Stubs, arguments, bearer, dial, poll
-from test_cluster import EMBEDDED, Cluster
+from test_cluster import EMBEDDED, NO_FAILOVER, Cluster
 
 BASE = 1 << 40
 BLOCK = re.compile(r"^<!-- run: (\w+) -->\n```bash\n(.*?)^```$", re.M | re.S)
@@ -161,7 +161,7 @@ def alone(a: argparse.Namespace, r: Report) -> None:
 def cluster(a: argparse.Namespace, r: Report) -> None:
     """One of three nodes, which owns a tenant and its channel, is put back; the other two know what ended since."""
     home = tempfile.mkdtemp(prefix="phr-")
-    c = Cluster(a, 3, home, "required", *EMBEDDED)
+    c = Cluster(a, 3, home, "required", *EMBEDDED, *NO_FAILOVER)
     try:
         if not r.check("three nodes serve", c.ready.wait(60), c.lines):
             return

@@ -103,12 +103,14 @@ TESTS = [
     ("copies", ["copies.py"], (180, 600), "lost disks: nodes go on from copies on others"),
     ("majority", ["majority.py"], (240, 3600), "answers by a majority: an owner's disk is lost under load, and no message"),
     ("regions", ["regions.py"], (240, 600), "a bound tenant's messages and keys are on its region's disks alone"),
+    ("failover", ["failover.py"], (400, 21600), "an owner killed, paused, cut off, its disk deleted: others serve (root)"),
+    ("cluster-power", ["cluster_powercut.py"], (400, 3600), "all nodes lose power, and one its disk: nothing synced is lost"),
     ("upgrade", ["upgrade.py"], (1800, 1800), "a cluster of the released version is upgraded under load, and has copies"),
     ("cluster-moves", ["cluster_moves.py"], (420, 1500), "slots move under load, nodes are killed meanwhile"),
     ("cluster-token", ["cluster_token.py"], (180, 180), "tenants, keys, JWTs, invites and their ends on three nodes"),
     ("federation", ["federation.py"], (400, 1500), "two federated clusters: kills, partitions, clocks, a cluster gone"),
     ("cluster-agents", ["cluster_agents.py"], (400, 900), "Skytale and SLIM agents whose ends and owner are on three nodes"),
-    ("cluster-rolling", ["cluster_rolling.py"], (300, 600), "three nodes restarted in turn under agents and ChannelService load"),
+    ("cluster-rolling", ["cluster_rolling.py"], (300, 1500), "three nodes restarted in turn under agents and ChannelService load"),
     ("slim-versions", ["slim_versions.py"], (600, 600), "slim-bindings 1.0.1 to 3.3.1"),
 ]
 
@@ -116,7 +118,7 @@ TESTS = [
 WAITING: set[str] = {"agent-loss"}
 
 # Only with --counts proof, or when --only names them.
-PROOF = {"slim-versions", "cluster-cut", "p2p-peers", "p2p-relay", "upgrade", "etcd-members", "etcd-moves",
+PROOF = {"cluster-power", "slim-versions", "cluster-cut", "p2p-peers", "p2p-relay", "upgrade", "etcd-members", "etcd-moves",
          "etcd-leader", "agent-loss"}
 
 # They measure rates or delays, or bind the ports of the documents, or are about the milliseconds in which an app has no
@@ -126,7 +128,8 @@ ALONE = {"readme", "python-calls", "slow-subscriber", "join-million", "badclient
 
 # Several nodes under load: one of these at a time.
 HEAVY = {"killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",
-         "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions"}
+         "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions",
+         "failover"}
 
 
 def run(name: str, words: list[str], limit: float, a: argparse.Namespace, show) -> tuple[str, float, str]:
@@ -163,7 +166,9 @@ def run(name: str, words: list[str], limit: float, a: argparse.Namespace, show) 
         return "SKIP", seconds, last
     if status == 0 and any(line.startswith("FAIL") for line in lines):
         return "FAIL", seconds, "exit status 0 in spite of a FAIL line"
-    return ("PASS" if status == 0 else "FAIL"), seconds, last or f"exit status {status}"
+    # The summary names the first failed check: a long log may be cut.
+    first = next((line for line in lines if line.startswith("FAIL")), last)
+    return ("PASS" if status == 0 else "FAIL"), seconds, first or f"exit status {status}"
 
 
 class Runs:
@@ -265,7 +270,7 @@ def main() -> int:
     results = [runs.results[test[0]] for test in tests]
     print()
     for name, result, seconds, detail in results:
-        print(f"{result:8}{name:18}{seconds:6.0f} s   {summary(detail)[:150]}")
+        print(f"{result:8}{name:18}{seconds:6.0f} s   {summary(detail)[:150 if result == 'PASS' else 600]}")
     skipped = [name for name, result, _, _ in results if result == "SKIP"]
     if skipped:
         print(f"\n*** NOT RUN on this machine: {', '.join(skipped)} ***")

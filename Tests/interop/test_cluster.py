@@ -21,6 +21,8 @@ from kit.node import ROOT, Publisher, Report, _die_with_parent, arguments, poll
 CLUSTER = ROOT / "ops/dev/cluster"
 # For tests that are not about the metadata, or are about its embedded store: no etcd is started.
 EMBEDDED = ("--set", "cluster.metadata=embedded")
+# For tests of a node that is away with its slots, and of the commands that give such a node up.
+NO_FAILOVER = ("--set", "cluster.failover_after=0s")
 LINE = re.compile(r"^NODE (n\d+) grpc=(\S+) http=(\S+) registry=(\S+) admin=(\S+)$")
 
 
@@ -223,7 +225,7 @@ def main() -> int:
     a = arguments(__doc__)
     r = Report("cluster")
     home = tempfile.mkdtemp(prefix="ph-cluster-")
-    c = Cluster(a, 3, home)
+    c = Cluster(a, 3, home, "required", *NO_FAILOVER)
     try:
         if not r.check("three nodes serve", c.ready.wait(90), c.lines):
             return r.finish()

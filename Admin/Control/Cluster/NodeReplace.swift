@@ -29,8 +29,10 @@ enum NodeReplace: Command {
         [
           Note("Nothing was changed.", .bad),
           Note(
-            "Bring the disk. To go on without, from the copies that there are: "
-              + call.again("posthouse node replace \(name) --allow-loss")),
+            found.slots == 0
+              ? summary(found)
+              : "Bring the disk. To go on without, from the copies that there are: "
+                + call.again("posthouse node replace \(name) --allow-loss")),
         ])
       call.outcome = .refused
       return
@@ -44,16 +46,21 @@ enum NodeReplace: Command {
       done, call,
       [
         Note(
-          done.inherited > 0
-            ? "Other nodes serve its slots from copies within seconds; it gets its share back while they are used."
-            : done.held.isEmpty
-              ? "\(done.node) serves its slots as soon as it starts, on whichever data directory that is."
-              : "\(done.node) serves its slots again within seconds.", .good),
+          done.slots == 0
+            ? summary(done)
+            : done.inherited > 0
+              ? "Other nodes serve its slots from copies within seconds; it gets its share back while they are used."
+              : done.held.isEmpty
+                ? "\(done.node) serves its slots as soon as it starts, on whichever data directory that is."
+                : "\(done.node) serves its slots again within seconds.", .good),
         Note("Next: \(call.again("posthouse check"))"),
       ])
   }
 
   private static func summary(_ r: AdminReplaceNodeResponse) -> String {
+    if r.slots == 0 {
+      return "Nothing is lost: \(r.node) is filled from copies, and then gets its slots back."
+    }
     let copies =
       r.inherited == 0
       ? ""

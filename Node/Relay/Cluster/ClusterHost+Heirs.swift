@@ -39,16 +39,7 @@ extension ClusterHost {
 /// Compares what nodes have of slots. On the cluster's loop.
 private final class CopyGathering: @unchecked Sendable {
   private var left: Int
-  /// Orders copies by the last change that they have: by ownership, by the owner's run, and by the position in its log.
-  private struct Rank: Comparable {
-    var epoch: UInt64
-    var incarnation: UInt64
-    var position: UInt64
-    static func < (a: Rank, b: Rank) -> Bool {
-      (a.epoch, a.incarnation, a.position) < (b.epoch, b.incarnation, b.position)
-    }
-  }
-  private var found: [UInt16: [(rank: Rank, node: NodeID)]] = [:]
+  private var found: [UInt16: [(rank: CopyRank, node: NodeID)]] = [:]
   private var used: Set<UInt16> = []
   var silent = ""
   private let done: (Result<Heirs, Fault>) -> Void
@@ -61,7 +52,7 @@ private final class CopyGathering: @unchecked Sendable {
     for one in holdings {
       let slot = UInt16(clamping: one.slot)
       found[slot, default: []].append(
-        (Rank(epoch: one.epoch, incarnation: one.incarnation, position: one.position), node))
+        (CopyRank(epoch: one.epoch, incarnation: one.incarnation, position: one.position), node))
       if !one.empty { used.insert(slot) }
     }
     left -= 1

@@ -58,6 +58,12 @@ extension ClusterHost {
     var set = WriteSet()
     set.put(.meta, key: ClusterRows.mapKey, value: map.encoded)
     let loss = inheritLoss(map, into: &set)
+    let before = self.map.value
+    let demoted =
+      copyKeeper?.demoted(map.slots(takenFrom: own, since: before), from: before, by: map) ?? [:]
+    for (slot, copy) in demoted {
+      set.put(.meta, key: CopyKeeper.key(slot), value: CopyKeeper.value(copy))
+    }
     node.store.submit(set, synced: true) { [self] result in
       loop.post { [self] in
         isKeeping = false
@@ -70,6 +76,7 @@ extension ClusterHost {
           loop.schedule(after: .seconds(1)) { [unowned self] in keepMap() }
           return
         }
+        copyKeeper?.put(demoted)
         announce(map)
         if newest.revision > map.revision { keepMap() }
         comeBack()
@@ -85,9 +92,11 @@ extension ClusterHost {
     // its followers'.
     tellCopies(map)
     copyKeeper?.takeOver(map)
+    moves?.depose(map.slots(takenFrom: own, since: before), by: map)
     node.abandonWrites(
       in: (0..<UInt16(clamping: map.slotCount)).filter {
         before.owner(of: $0) == own && map.owner(of: $0) != own
+          && moves?.deposed.contains($0) != true
       })
     if map.version != before.version || before.revision == 0 {
       let share = map.load(of: own)
@@ -201,11 +210,12 @@ extension ClusterHost {
         }
       }
     }
-    copies.receive(wanted)
+    wanted.layout = settings.majority ? map.version : 0
     // A node that has lost its slots goes on waiting: its last writes must not be answered.
     if !wanted.followerCounts.isEmpty {
       copies.isAwaited.value = settings.majority && wanted.followerCounts.values.contains { $0 > 1 }
     }
+    copies.receive(wanted)
   }
 
   private func link(_ id: NodeID, _ name: String, _ address: HostPort) {

@@ -175,10 +175,23 @@ extension ClusterHost {
       proof.isAsking = false
       if isSealed { return }
       switch verdict(answers) {
-      case .proved: serveSlots()
+      case .proved: serveSlots(after: answers)
       case .accepted(let losses): begin(without: losses)
       case .held(let hold): self.hold(hold)
       }
+    }
+  }
+
+  /// Takes the newest map that an answer names, and then serves: this node's slots may have failed over while it was away.
+  private func serveSlots(after answers: [ProofAnswer]) {
+    let ahead = answers.max { $0.response?.revision ?? 0 < $1.response?.revision ?? 0 }
+    guard !hostsMetadata, host != own, let peer = ahead?.node,
+      ahead?.response?.revision ?? 0 > map.value.revision
+    else { return serveSlots() }
+    proof.isAsking = true
+    catchUp(peer) { [self] _ in
+      proof.isAsking = false
+      if !isSealed { serveSlots() }
     }
   }
 

@@ -41,6 +41,7 @@ extension ClusterHost {
       // The answer has the directory as known before this request: a node that starts elsewhere
       // asks there, too.
       answer.known = known[from]
+      if relay.answersAlone { copyKeeper?.abstain(for: from) }
       answer.doubt = examine(directory, relay, of: from, asks: request.asks)
       if answer.doubt != .unspecified { answer.known = known[from] }
     }

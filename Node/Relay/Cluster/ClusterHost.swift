@@ -46,6 +46,7 @@ final class ClusterHost: @unchecked Sendable {
   /// Copies of this node's slots on others, and of others' here. Set once, before `open`.
   var copies: SlotCopies?
   var copyKeeper: CopyKeeper?
+  var failover: Failover?
   /// What the copies were last told: the map's revision, and whether this node serves.
   var copiesTold: (revision: UInt64, serves: Bool) = (0, false)
   /// Which of these slots of this node have never held anything. `done` from any thread.
@@ -284,6 +285,7 @@ final class ClusterHost: @unchecked Sendable {
     }
     etcd.everySecond()
     showInTurn()
+    admitLearners()
     tellCopies(map.value)
     copyKeeper?.everySecond(syncs)
     if syncs % Limits.clusterKnownSeconds == 0 { keepProgress() }
@@ -355,6 +357,7 @@ final class ClusterHost: @unchecked Sendable {
     out.registry = addresses.registry
     out.version = PosthouseVersion.text
     out.load = load
+    out.answersAlone = !settings.majority
     out.losses = max(dataDirectory.losses, accepted)
     if let hold = proof.hold { out.held = hold.doubt.word }
     return out

@@ -44,6 +44,11 @@ extension NodeHost {
     if let copies = host.copies, let keeper = host.copyKeeper {
       registerCopyMetrics(copies.facts, keeper.count)
     }
+    if let taken = host.failover?.taken {
+      metrics.counter(
+        "posthouse_slots_failed_over_total", "Slots that this node took from a silent owner"
+      ) { Double(taken.value) }
+    }
     let tls = host.tls
     for reason in LinkRefusal.Reason.allCases {
       metrics.counter(

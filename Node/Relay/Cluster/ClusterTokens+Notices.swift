@@ -66,7 +66,7 @@ extension ClusterTokens {
     scheduleTelling()
   }
 
-  private func scheduleTelling() {
+  func scheduleTelling() {
     if isTelling { return }
     isTelling = true
     loop.post { [self] in
@@ -161,7 +161,7 @@ extension ClusterTokens {
 
   /// Reads on in a node's book, to its end.
   func readBook(of peer: NodeID) {
-    guard asking.insert(peer).inserted else { return }
+    guard !deposed.contains(peer), asking.insert(peer).inserted else { return }
     let place = board.place(peer)
     let query = NoticeQuery(epoch: place.epoch, after: place.last)
     // The query confirms the lines before it, as the answer to `Told` does.
@@ -183,6 +183,8 @@ extension ClusterTokens {
   }
 
   private func take(_ page: NoticePage, from peer: NodeID) {
+    if deposed.contains(peer) { return }
+    bookReadAt[peer] = loop.now.monotonic
     var page = page
     let place = board.place(peer)
     if page.epoch == place.epoch, page.from < place.last, page.to <= place.last { return }
@@ -311,7 +313,9 @@ extension ClusterTokens {
   /// Ends copies of grants that no node's book has any more, once every book is read.
   func compareGrants() {
     let revision = map.revision
-    guard isSaying, compared != revision, others.allSatisfy({ board.isWhole($0) }) else { return }
+    guard isSaying, compared != revision,
+      others.allSatisfy({ board.isWhole($0) || deposed.contains($0) })
+    else { return }
     compared = revision
     for key in grants where !board.stands(.grant(key.channel, key.tenant)) {
       remember(NoticeLine(.granted(key.channel, key.tenant, org: ""), stands: false))

@@ -36,9 +36,10 @@ extension CopyKeeper {
   }
 
   private func drop(_ slot: UInt16) {
-    guard let moves = cluster.moves, moves.targets[slot] == nil, moves.sources[slot] == nil,
-      moves.isChanging.insert(slot).inserted
+    guard let moves = cluster.moves, moves.isIdle(slot),
+      copies[slot]?.standing.isPromised(slot, in: cluster.map.value) != true
     else { return }
+    moves.isChanging.insert(slot)
     var set = WriteSet()
     let copy = giveUp(slot, into: &set)
     whenIdle(copy) { [set] in

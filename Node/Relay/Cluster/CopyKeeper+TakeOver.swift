@@ -6,8 +6,8 @@ import Ring
 import Store
 
 // The map gives this node slots of which it has copies: the slots are served from the copies. A copy that its owner sealed lacks
-// nothing. When an operator gave the owner up, no such proof exists, so the channels go on at a number that none of them had
-// (`SlotLoss`).
+// nothing, and one that won a failover lacks no answered change. When an operator gave the owner up, no such proof exists, so
+// the channels go on at a number that none of them had (`SlotLoss`).
 extension CopyKeeper {
   /// Before the loops hear of a map: slots of which this node has a copy and that are its own by the map are nobody's until they
   /// are open.
@@ -16,8 +16,12 @@ extension CopyKeeper {
     fence(map)
     let slots = copies.keys.filter {
       map.owner(of: $0) == cluster.own && moves.targets[$0] == nil && !moves.isChanging.contains($0)
+        && !moves.deposed.contains($0)
     }.sorted()
     if slots.isEmpty { return }
+    opening.formUnion(slots)
+    let elected = slots.count { copies[$0]!.isElected(for: map.epoch(of: $0)) }
+    cluster.failover?.taken.change { $0 += elected }
     promoted.formUnion(slots.filter { copies[$0]!.isHandedOver(for: map.epoch(of: $0)) })
     let meanwhile = Dictionary(grouping: slots) {
       promoted.contains($0) ? copies[$0]!.owner : .none
@@ -65,7 +69,7 @@ extension CopyKeeper {
   struct Settled {
     /// Slots that have rows, and were not handed over.
     var used: Set<UInt16>
-    /// Their channels go on at `base`.
+    /// The used slots that may lack answered messages. Their channels go on at `base`.
     var lost: [UInt16] = []
     var base: UInt64 = 0
     var erased: Set<UInt16> = []
@@ -82,7 +86,7 @@ extension CopyKeeper {
     for (slot, copy) in taken.sorted(by: { $0.key < $1.key }) {
       set.delete(.meta, key: CopyKeeper.key(slot))
       guard found.used.contains(slot) else { continue }
-      found.lost.append(slot)
+      if !copy.isElected(for: map.epoch(of: slot)) { found.lost.append(slot) }
       if copy.state == .partial {
         let kept = SlotRows.loss(slot)
         store.delete(SlotRows.copied(slot).filter { $0 != kept }, into: &set)
@@ -103,6 +107,8 @@ extension CopyKeeper {
     guard let moves = cluster.moves else { return }
     let empty = taken.keys.filter { !used.contains($0) && !promoted.contains($0) }
     for slot in empty { moves.isChanging.remove(slot) }
+    opening.subtract(empty)
+    if !empty.isEmpty { moves.stampEpochs() }
     moves.gate.clear(empty)
     for slot in empty { moves.freed(slot) }
     if !used.isEmpty {
@@ -111,6 +117,7 @@ extension CopyKeeper {
     for slot in taken.keys.sorted() where used.contains(slot) || promoted.contains(slot) {
       moves.serve(slot, epoch: map.epoch(of: slot)) { [self] in
         if promoted.remove(slot) != nil { moves.count { $0.came += 1 } }
+        opening.remove(slot)
         moves.isChanging.remove(slot)
         moves.freed(slot)
       }

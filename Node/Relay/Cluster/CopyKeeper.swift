@@ -10,42 +10,9 @@ import Settings
 import Store
 import Token
 
-/// Copies that this node has of other nodes' slots: it writes what their owners send, and serves a slot from its copy when an
-/// operator gives the owner up. On the cluster's loop.
-///
-/// Rows of a copy stand where rows of an own slot would. A row in table `meta` tells them apart, and how good the copy is:
-///
-///     cc, slot u16    u64 owner, u64 epoch, u8 state (`State`), u64 incarnation, u64 position
+/// Copies that this node has of other nodes' slots: it writes what their owners send, votes on failovers, and serves a slot from
+/// its copy when the map names this node. On the cluster's loop.
 final class CopyKeeper: @unchecked Sendable {
-  enum State: UInt8 {
-    /// Something is missing: the copy is good for nothing yet.
-    case partial = 1
-    /// The copy is as the slot was at one moment, and has newer records, too.
-    case ahead = 2
-    /// The copy is as the slot was at one moment.
-    case whole = 3
-    /// The copy is whole, and the owner has stopped changing the slot to hand it over.
-    case sealed = 4
-  }
-  struct Copy: Equatable {
-    var owner: NodeID
-    var epoch: UInt64
-    var state: State
-    /// The owner's incarnation, and the position of its log up to which the copy has every change.
-    var incarnation: UInt64 = 0
-    var position: UInt64 = 0
-    /// The run of the owner's process that sends changes of the slot; 0: none does.
-    var run: UInt64 = 0
-    /// The ownership epoch of that owner, which the copy is of once it is whole.
-    var claimed: UInt64 = 0
-
-    /// Whether the owner handed the slot over for this ownership epoch, so that the copy lacks nothing.
-    func isHandedOver(for next: UInt64) -> Bool { state == .sealed && next == epoch + 1 }
-
-    mutating func advance(to next: UInt64, _ request: ClusterCopyRequest) {
-      if incarnation == request.incarnation { position = max(position, next) }
-    }
-  }
   /// What an owner's process has sent.
   private struct Sender {
     var run: UInt64 = 0
@@ -71,28 +38,11 @@ final class CopyKeeper: @unchecked Sendable {
   private var senders: [NodeID: Sender] = [:]
   /// Slots that were handed over to this node, and whose copies are being opened.
   var promoted: Set<UInt16> = []
+  /// Slots whose copies are being opened, for any reason.
+  var opening: Set<UInt16> = []
   var isLooking = false
   /// The number of slots of which there is a copy here. From any thread.
   let count = Guarded(0)
-
-  static let prefix = Array("cc".utf8)
-  static func key(_ slot: UInt16) -> [UInt8] { prefix + bigEndianBytes(slot) }
-  static func value(_ copy: Copy) -> [UInt8] {
-    var row = ByteWriter(capacity: 33)
-    row.append(bigEndian: copy.owner.value)
-    row.append(bigEndian: copy.epoch)
-    row.append(copy.state.rawValue)
-    row.append(bigEndian: copy.incarnation)
-    row.append(bigEndian: copy.position)
-    return row.array
-  }
-
-  /// Slots of which a data directory has copies. Blocks on the disk.
-  static func slots(in store: Store) throws(Fault) -> Set<UInt16> {
-    Set(
-      try store.rows(.meta, prefix: prefix).filter { $0.key.count == 4 }
-        .map { UInt16(bigEndianBytes: $0.key[2...]) })
-  }
 
   /// Before the node listens for others.
   init(cluster: ClusterHost) {
@@ -135,16 +85,8 @@ final class CopyKeeper: @unchecked Sendable {
   /// - Returns: slots whose accounts are not this node's.
   func recall(_ map: RingMap) throws(Fault) -> Set<UInt16> {
     var taken: [UInt16: Copy] = [:]
-    for row in try node.store.rows(.meta, prefix: CopyKeeper.prefix) where row.key.count == 4 {
-      let slot = UInt16(bigEndianBytes: row.key[2...])
-      guard row.value.count == 33, let state = State(rawValue: row.value[16]),
-        Int(slot) < map.slotCount
-      else { throw Fault(.damaged, "the row about the copy of slot \(slot) cannot be read") }
-      let copy = Copy(
-        owner: NodeID(UInt64(bigEndianBytes: row.value[0..<8])),
-        epoch: UInt64(bigEndianBytes: row.value[8..<16]), state: state,
-        incarnation: UInt64(bigEndianBytes: row.value[17..<25]),
-        position: UInt64(bigEndianBytes: row.value[25..<33]))
+    for (slot, copy) in try CopyKeeper.copies(in: node.store) {
+      guard Int(slot) < map.slotCount else { throw CopyKeeper.unreadable(slot) }
       let isOwn = map.version > 0 && map.owner(of: slot) == cluster.own
       if isOwn { taken[slot] = copy } else { copies[slot] = copy }
     }
@@ -163,6 +105,7 @@ final class CopyKeeper: @unchecked Sendable {
     _ request: ClusterCopyRequest, _ from: NodeID, _ reply: @escaping ClusterCalls.Reply
   ) {
     if cluster.isSealed { return reply(.failure(Fault(.draining))) }
+    cluster.failover?.receiveWord(of: from)
     if cluster.proof.phase != .proved || cluster.exile.isOn {
       return reply(.failure(Fault(.unavailable, "\(cluster.name) takes no copies at the moment")))
     }
@@ -225,7 +168,9 @@ final class CopyKeeper: @unchecked Sendable {
       if copy.state == .sealed { copy.state = .whole }
       copies[slot] = copy
       work.jobs.append(
-        .hold(slot, isNew: isNew, isOfOwner: isOfOwner, isPartial: copy.state == .partial))
+        .hold(
+          slot, isNew: isNew, isOfOwner: isOfOwner, isPartial: copy.state == .partial,
+          isVouched: copy.isVouched(in: step.epoch)))
       work.marks.insert(slot)
       if isNew { work.before[slot] = copy }
     case .leave:
@@ -245,6 +190,7 @@ final class CopyKeeper: @unchecked Sendable {
         work.jobs.append(.log(slot, step.rows, anew: anew))
         if anew {
           copies[slot]!.state = .partial
+          copies[slot]!.standing.dropVouch()
         } else if copies[slot]!.state == .whole {
           copies[slot]!.state = .ahead
         }
@@ -253,12 +199,16 @@ final class CopyKeeper: @unchecked Sendable {
         copies[slot]!.state = .partial
       case .whole:
         copies[slot]!.state = .whole
+        if copies[slot]!.epoch != copies[slot]!.claimed { copies[slot]!.standing.dropVouch() }
         copies[slot]!.epoch = copies[slot]!.claimed
         copies[slot]!.incarnation = request.incarnation
         copies[slot]!.position = step.position
       case .seal:
         guard copies[slot]!.state == .whole else { return work.later.append(slot) }
         copies[slot]!.state = .sealed
+      case .vouch:
+        copies[slot]!.standing.receiveVouch(
+          layout: step.layout, directoryLosses: cluster.dataDirectory.losses)
       default: return
       }
       work.marks.insert(slot)
@@ -269,14 +219,14 @@ final class CopyKeeper: @unchecked Sendable {
   private func mayFollow(_ slot: UInt16, _ owner: NodeID, epoch: UInt64) -> Bool {
     let map = cluster.map.value
     guard Int(slot) < map.slotCount, map.owner(of: slot) == owner, map.epoch(of: slot) == epoch,
-      map.placement(of: slot).followers.contains(cluster.own), let moves = cluster.moves
+      map.placement(of: slot).followers.contains(cluster.own), let moves = cluster.moves,
+      copies[slot]?.standing.isPromised(slot, in: map) != true
     else { return false }
     // Changes from the last owner may still be on their way to the disk.
     if let last = copies[slot]?.owner, last != owner, senders[last]?.fenced.contains(slot) == true {
       return false
     }
-    return moves.targets[slot] == nil && moves.sources[slot] == nil
-      && !moves.isChanging.contains(slot)
+    return moves.isIdle(slot)
   }
 
   /// Large copies are brought up only as long as there is more room than the node wants for its own slots.
@@ -307,6 +257,7 @@ final class CopyKeeper: @unchecked Sendable {
         }
       }
       count.value = copies.count
+      cluster.failover?.receiveWord(of: from)
       reply(result)
       let idle = senders[from]?.whenIdle ?? []
       senders[from]?.whenIdle = []
@@ -348,6 +299,24 @@ final class CopyKeeper: @unchecked Sendable {
     }
   }
 
+  /// Sets copies that no owner writes into, and adds their rows to `set`.
+  func put(_ changed: [UInt16: Copy], into set: inout WriteSet) {
+    for (slot, copy) in changed {
+      set.put(.meta, key: CopyKeeper.key(slot), value: CopyKeeper.value(copy))
+    }
+    put(changed)
+  }
+
+  /// Sets copies whose rows are written.
+  func put(_ changed: [UInt16: Copy]) {
+    copies.merge(changed) { $1 }
+    followed = [:]
+    count.value = copies.count
+  }
+
+  /// Whether a request of the owner is being written.
+  func isBusy(with owner: NodeID) -> Bool { senders[owner]?.isBusy == true }
+
   /// Lets go of a copy whose rows are about to be deleted, replaced or served; its own row goes with `set`.
   func giveUp(_ slot: UInt16, into set: inout WriteSet) -> Copy? {
     // Also when nothing is known of a copy: the write that was to delete the row may have failed.
@@ -360,22 +329,28 @@ final class CopyKeeper: @unchecked Sendable {
 
   /// Calls `done` once nothing more is written into a copy that was given up.
   func whenIdle(_ copy: Copy?, _ done: @escaping () -> Void) {
-    guard let copy, senders[copy.owner]?.isBusy == true else { return done() }
-    senders[copy.owner]!.whenIdle.append(done)
+    whenIdle(with: copy?.owner ?? .none, done)
+  }
+
+  /// Calls `done` at the next moment at which no request of the owner is being written.
+  func whenIdle(with owner: NodeID, _ done: @escaping () -> Void) {
+    if isBusy(with: owner) { senders[owner]!.whenIdle.append(done) } else { done() }
   }
 
   /// Keeps the rows of a slot that was handed over as a copy, also where the map wants none: until the new owner's followers
   /// have caught up, these rows may be the only second copy. False: this node keeps no copies.
-  func keep(_ move: SlotMoveID, _ map: RingMap, into set: inout WriteSet) -> Bool {
+  /// `layout`: the map's version when the hand-over began.
+  func keep(_ move: SlotMoveID, layout: UInt64, _ map: RingMap, into set: inout WriteSet) -> Bool {
     let slot = move.slot
     guard cluster.settings.copies, map.owner(of: slot) != cluster.own,
       !map.placement(of: slot).followers.isEmpty
     else { return false }
-    let copy = Copy(owner: move.target, epoch: move.epoch + 1, state: .whole)
-    copies[slot] = copy
-    followed = [:]
-    count.value = copies.count
-    set.put(.meta, key: CopyKeeper.key(slot), value: CopyKeeper.value(copy))
+    var copy = Copy(owner: move.target, epoch: move.epoch + 1, state: .whole)
+    // The rows have all that was answered, so the slot can fail over before its new owner has said a word.
+    let isAlone = cluster.relays[move.target]?.answersAlone != false
+    copy.standing.receiveVouch(
+      layout: isAlone ? 0 : layout, directoryLosses: cluster.dataDirectory.losses)
+    put([slot: copy], into: &set)
     return true
   }
 
@@ -398,5 +373,4 @@ final class CopyKeeper: @unchecked Sendable {
       reply(answer)
     }
   }
-
 }

@@ -1,7 +1,7 @@
 import Messages
 import Ring
 
-// Steps and holdings of copies as messages of `cluster.proto`.
+// Steps, holdings and votes of copies as messages of `cluster.proto`.
 extension ClusterCopyStep {
   init(_ step: CopyStep) {
     switch step {
@@ -15,6 +15,7 @@ extension ClusterCopyStep {
     case .whole(let slot, let position):
       self.init(kind: .whole, slot: UInt32(slot), position: position)
     case .seal(let slot): self.init(kind: .seal, slot: UInt32(slot))
+    case .vouch(let slot, let layout): self.init(kind: .vouch, slot: UInt32(slot), layout: layout)
     case .changes(let rows, let isOpen, let position):
       self.init(kind: isOpen ? .changesOpen : .changes, rows: rows, position: position)
     }
@@ -29,6 +30,7 @@ extension CopyHolding {
     isOfOwner = one.ofOwner
     isPartial = one.partial
     base = one.base
+    isVouched = one.vouched
   }
 }
 
@@ -36,6 +38,25 @@ extension ClusterCopyHolding {
   init(_ one: CopyHolding) {
     self.init(
       slot: UInt32(one.slot), later: one.isLater, last: one.last, mark: one.mark,
-      empty: one.isEmpty, ofOwner: one.isOfOwner, partial: one.isPartial, base: one.base)
+      empty: one.isEmpty, ofOwner: one.isOfOwner, partial: one.isPartial, base: one.base,
+      vouched: one.isVouched)
+  }
+}
+
+extension FailoverVote {
+  init(_ one: ClusterVote) {
+    self.init(
+      slot: UInt16(clamping: one.slot), epoch: one.epoch,
+      rank: CopyRank(epoch: one.copyEpoch, incarnation: one.incarnation, position: one.position),
+      isPartial: one.partial, layout: one.layout)
+  }
+}
+
+extension ClusterVote {
+  init(_ one: FailoverVote) {
+    self.init(
+      slot: UInt32(one.slot), epoch: one.epoch, copyEpoch: one.rank.epoch,
+      incarnation: one.rank.incarnation, position: one.rank.position, partial: one.isPartial,
+      layout: one.layout)
   }
 }

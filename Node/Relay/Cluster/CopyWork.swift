@@ -7,7 +7,7 @@ import Token
 /// A request's steps, as they are allowed: what they make of the disk is found beside the loop.
 struct CopyWork: Sendable {
   enum Job: Sendable {
-    case hold(UInt16, isNew: Bool, isOfOwner: Bool, isPartial: Bool)
+    case hold(UInt16, isNew: Bool, isOfOwner: Bool, isPartial: Bool, isVouched: Bool)
     case log(UInt16, [UInt8], anew: Bool)
     case state(UInt16, [UInt8], isFirst: Bool)
     case changes([UInt8], isOpen: Bool, position: UInt64, Set<UInt16>)
@@ -49,13 +49,13 @@ struct CopyWork: Sendable {
     var made = Made(open: open)
     var used: Set<UInt16>?
     let claimed = jobs.compactMap { job -> UInt16? in
-      if case .hold(let slot, _, _, _) = job { slot } else { nil }
+      if case .hold(let slot, _, _, _, _) = job { slot } else { nil }
     }
     for job in jobs {
       // The rest of a write that did not end here will not come.
       if case .changes = job {} else { made.open = [] }
       switch job {
-      case .hold(let slot, let isNew, let isOfOwner, let isPartial):
+      case .hold(let slot, let isNew, let isOfOwner, let isPartial, let isVouched):
         if used == nil { used = try SlotRows.used(of: claimed, in: store) }
         // Rows that no copy left belong to another life of the slot. One that cannot be read is copied anew.
         let last = isNew ? 0 : (try? store.slotHead(slot)) ?? 0
@@ -65,6 +65,7 @@ struct CopyWork: Sendable {
           isEmpty: used?.contains(slot) == false)
         holding.isOfOwner = isOfOwner
         holding.isPartial = isPartial
+        holding.isVouched = isVouched
         if !holding.isEmpty {
           holding.base = (try? SlotLossRows(store: store).loss(of: slot))?.base ?? 0
         }

@@ -23,6 +23,11 @@ extension RingAdmin {
         "\(relay.name) was forgotten, and others have its slots: posthouse node join \(relay.name)")
     }
     if host.servesWell(id) {
+      // The node was taken in as a learner before the command came.
+      if relay.losses > 0, host.settings.failoverAfter.nanoseconds > 0 {
+        let out = AdminReplaceNodeResponse(node: relay.name, done: request.allowLoss)
+        return reply(.success(out.encoded()))
+      }
       throw Fault(
         .conflict,
         "\(relay.name) serves by the data directory that the cluster knows: there is nothing to replace"

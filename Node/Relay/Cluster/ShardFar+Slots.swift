@@ -62,19 +62,23 @@ extension ShardFar {
 
   /// The slot has gone: cursors of this loop's sessions go on at its owner, then the held requests
   /// follow.
-  func handOver(_ slot: UInt16, _ over: SlotOverride, _ cursors: [MovedCursor]) {
+  func handOver(
+    _ slot: UInt16, _ over: SlotOverride, _ cursors: [MovedCursor], without ended: Set<SessionID>
+  ) {
     let was = held.removeValue(forKey: slot)
     routes.release(slot, for: .sessions)
-    set(over, of: slot)
+    let known = routes.owner(of: slot)
+    routes.set(over, of: slot)
+    if routes.owner(of: slot) != known { followOwners() }
     for cursor in cursors {
       guard let session = shard.sessions.find(cursor.session) else { continue }
       receiveMoved(cursor, session, to: over.owner)
     }
-    askAgain(was?.items ?? [])
+    askAgain(was?.items ?? [], without: ended)
   }
 
-  private func askAgain(_ asked: [SlotAsk]) {
-    for one in asked {
+  private func askAgain(_ asked: [SlotAsk], without ended: Set<SessionID> = []) {
+    for one in asked where !ended.contains(one.session.id) {
       switch one {
       case .publish(let session, let channel, let publication):
         shard.publish(session, channel, publication)

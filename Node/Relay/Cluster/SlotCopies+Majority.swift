@@ -10,6 +10,8 @@ extension SlotCopies {
     /// One of its slots will never reach a majority here.
     var isAbandoned = false
     var release: ([UInt16], _ isLast: Bool) -> Void
+    /// Called when the first of its slots is abandoned.
+    var fail: () -> Void
   }
 
   /// Calls `release` with these slots, some at a time, as majorities of their copies reach the position. Never for a slot that
@@ -19,7 +21,7 @@ extension SlotCopies {
   ) {
     loop.post { [self] in
       drain()
-      add(slots, position) { some, _ in release(some) }
+      add(slots, position, { some, _ in release(some) }, or: {})
     }
   }
 
@@ -31,8 +33,8 @@ extension SlotCopies {
       drain()
       let served = slots.filter { followerCounts[$0] != nil }
       if served.isEmpty {
-        // The node has lost the slot since the write.
-        return done(position > 0 && !slots.isEmpty ? NodeEngine.noMajority : nil)
+        // The node has lost the slots since the request came.
+        return done(slots.isEmpty ? nil : NodeEngine.ownerChanged)
       }
       let waiter = lastWaiter + 1
       let timer = loop.schedule(after: .seconds(Int64(Limits.publishHoldSeconds))) { [self] in
@@ -44,6 +46,9 @@ extension SlotCopies {
         guard isLast else { return }
         loop.cancel(timer)
         done(nil)
+      } or: { [loop] in
+        loop.cancel(timer)
+        done(NodeEngine.ownerChanged)
       }
     }
   }
@@ -52,6 +57,7 @@ extension SlotCopies {
   func abandon(_ slots: [UInt16]) {
     loop.post { [self] in
       for waiter in slots.flatMap({ quorum.removeAll(of: $0) }) {
+        if waiters[waiter]?.isAbandoned == false { waiters[waiter]?.fail() }
         waiters[waiter]?.isAbandoned = true
         waiters[waiter]?.slotsLeft -= 1
         if waiters[waiter]?.slotsLeft == 0 { waiters[waiter] = nil }
@@ -60,10 +66,11 @@ extension SlotCopies {
   }
 
   private func add(
-    _ slots: [UInt16], _ position: UInt64, _ release: @escaping ([UInt16], Bool) -> Void
+    _ slots: [UInt16], _ position: UInt64, _ release: @escaping ([UInt16], Bool) -> Void,
+    or fail: @escaping () -> Void
   ) {
     lastWaiter += 1
-    waiters[lastWaiter] = Waiter(slotsLeft: slots.count, release: release)
+    waiters[lastWaiter] = Waiter(slotsLeft: slots.count, release: release, fail: fail)
     quorum.add(lastWaiter, for: slots, position: position)
     releaseWaiters(among: slots)
   }

@@ -39,6 +39,8 @@ final class SlotCopies: @unchecked Sendable {
     var slots: [NodeID: [UInt16: UInt64]] = [:]
     /// The number of followers of each slot that this node owns and serves.
     var followerCounts: [UInt16: Int] = [:]
+    /// The map's version; 0: this node waits for no majority.
+    var layout: UInt64 = 0
   }
 
   final class Follower: @unchecked Sendable {
@@ -61,11 +63,25 @@ final class SlotCopies: @unchecked Sendable {
     var seals: [UInt16: @Sendable () -> Void] = [:]
     private(set) var trouble = ""
     private var troubledSince = Instant.zero
+    /// The time of its first answer after an absence.
+    private var backSince: Instant?
     init(_ id: NodeID) { self.id = id }
 
     func note(_ text: String, at now: Instant) {
       if trouble.isEmpty { troubledSince = now }
       trouble = text
+    }
+    /// Notes the answer to the last call.
+    func noteAnswer(at now: Instant) {
+      let silence = now - (trouble.isEmpty ? lastCall : troubledSince)
+      if silence > .milliseconds(Limits.failoverLeastMilliseconds) { backSince = now }
+      answerNanoseconds += ((now - lastCall).nanoseconds - answerNanoseconds) / 8
+      note("", at: now)
+    }
+    /// Whether slots may be handed to it: a node that comes and goes would cost them a failover each time.
+    func isSteady(at now: Instant) -> Bool {
+      trouble.isEmpty
+        && backSince.map { now - $0 >= .milliseconds(Limits.copySteadyMilliseconds) } ?? true
     }
     /// Estimates how long the next answer takes.
     func delay(at now: Instant) -> Int64 {
@@ -95,6 +111,7 @@ final class SlotCopies: @unchecked Sendable {
   /// What the last map wants: read before write sets are looked at, as those that follow a map may delete what has left.
   private let wanted = Lock<(serial: UInt64, Wanted)>((0, Wanted()))
   private var lastSerial: UInt64 = 0
+  private var layout: UInt64 = 0
   /// The position of the log up to which the senders have all changes.
   private var position: UInt64 = 0
   private var isObserving = false
@@ -156,6 +173,7 @@ final class SlotCopies: @unchecked Sendable {
     else { return }
     lastSerial = serial
     followerCounts = next.followerCounts
+    layout = next.layout
     followers.removeAll { next.slots[$0.id] == nil && $0.sender.wantedCount == 0 && !$0.isCalling }
     for id in next.slots.keys.sorted() where !followers.contains(where: { $0.id == id }) {
       followers.append(Follower(id))
@@ -231,14 +249,14 @@ final class SlotCopies: @unchecked Sendable {
     for effect in effects { carry(effect, one) }
     guard !one.isCalling, !isOver else { return }
     if one.request == nil {
-      let batchDue = one.lastCall + .milliseconds(NodeLimits.spareCopyMilliseconds)
+      let batchDue = one.lastCall + .milliseconds(Limits.spareCopyMilliseconds)
       if !one.isNeeded, one.sender.hasFewChanges, now < batchDue { return wake(one, at: batchDue) }
       one.isNeeded = false
-      let isProbeDue =
-        now - one.lastCall >= .milliseconds(Limits.copyProbeMilliseconds) && one.trouble.isEmpty
-        && one.sender.wantedCount > 0
-      guard let next = one.sender.next(at: now, evenEmpty: isProbeDue) else {
-        return wake(one, at: one.sender.nextClaim)
+      let probeDue =
+        one.trouble.isEmpty && one.sender.wantedCount > 0
+        ? one.lastCall + .milliseconds(Limits.copyProbeMilliseconds) : .distantFuture
+      guard let next = one.sender.next(at: now, evenEmpty: probeDue <= now) else {
+        return wake(one, at: min(probeDue, one.sender.nextClaim))
       }
       lastNumber += 1
       let request = ClusterCopyRequest(
@@ -278,8 +296,7 @@ final class SlotCopies: @unchecked Sendable {
         counted.bytesSent += request.count
         one.request = nil
         one.isOld = false
-        one.answerNanoseconds += ((now - one.lastCall).nanoseconds - one.answerNanoseconds) / 8
-        one.note("", at: now)
+        one.noteAnswer(at: now)
         var effects: [CopyEffect] = []
         one.sender.receiveTaken(
           run: answer.run, answer.holdings.map(CopyHolding.init), passedOver: passedOver, at: now,
@@ -322,10 +339,23 @@ final class SlotCopies: @unchecked Sendable {
 
   // MARK: time
 
-  /// Probes idle followers, and refreshes the figures.
+  /// Has the whole copies vouched for. A follower of a version without copies is not waited for, so answers may then rest on
+  /// this node alone.
+  private func vouch() {
+    // Writes that were answered by an earlier map go first.
+    let (serial, next) = (lastSerial, followers.contains { $0.isOld } ? 0 : layout)
+    drain()
+    guard serial == lastSerial else { return }
+    for one in followers {
+      one.sender.receiveLayout(next)
+      goOn(one)
+    }
+  }
+
+  /// Renews the vouches, and refreshes the figures.
   private func tick() {
     if isOver { return }
-    for one in followers { goOn(one) }
+    vouch()
     counted.followers = [:]
     counted.overflows = 0
     var short: Set<UInt16> = []

@@ -47,6 +47,8 @@ struct SlotSealing {
   var serial: UInt64
   /// The number of loops that have not said yet that they hold requests.
   var missing: Int
+  /// The slot's new owner, if that node has taken the slot without a hand-over.
+  var heir: SlotOverride?
   var done: @Sendable () -> Void
 }
 
@@ -103,21 +105,57 @@ struct SlotGate: Sendable {
   /// Seals the slot: nothing new comes into it, and what came is written and answered when `both`
   /// is called; not at all when the slot is opened before. `serial`: larger each time.
   func seal(_ slot: UInt16, serial: UInt64, _ both: @escaping @Sendable () -> Void) {
-    let home = shard(of: slot)
-    let (node, links) = (node, links)
     let left = CountDown(2, both)
-    let done: @Sendable () -> Void = { left.step() }
+    holdAccounts(slot, serial: serial) { left.step() }
+    holdChannels(slot, serial: serial, heir: nil) { left.step() }
+  }
+
+  /// Lets go of a slot that another node has taken. Publishes that no majority has confirmed are dropped, and their streams at
+  /// this node end; cursors and later requests go on at the heir. `both` is called when nothing of the slot is written any more.
+  func depose(
+    _ slot: UInt16, _ heir: SlotOverride, serial: UInt64, _ both: @escaping @Sendable () -> Void
+  ) {
+    let (node, left) = (node, CountDown(2, both))
+    holdAccounts(slot, serial: serial) {
+      node.authority.cluster?.partAccounts(slot, heir, areAny: true)
+      left.step()
+    }
+    holdChannels(slot, serial: serial, heir: heir) { left.step() }
+  }
+
+  /// Takes back this node's notices about the tenants of slots that another node has taken.
+  func withdrawNotices(of slots: Set<UInt16>) {
+    let node = node
+    links.loop.post { node.authority.cluster?.sayDeposed(slots) }
+  }
+
+  /// `done` on loop 0.
+  private func holdAccounts(_ slot: UInt16, serial: UInt64, _ done: @escaping @Sendable () -> Void)
+  {
+    let node = node
     links.loop.post {
       guard let tokens = node.authority.cluster else { return done() }
       tokens.holdAccounts(slot, serial: serial, done)
     }
+  }
+
+  private func holdChannels(
+    _ slot: UInt16, serial: UInt64, heir: SlotOverride?, _ done: @escaping @Sendable () -> Void
+  ) {
+    let home = shard(of: slot)
+    let (node, links) = (node, links)
+    // A map that names the heir is on its way to the loops: no publish may follow it past earlier ones that wait here.
+    if heir != nil {
+      for shard in node.shards { shard.loop.post { shard.far?.hold(slot, serial: serial) } }
+    }
     home.loop.post {
-      home.sealing[slot] = SlotSealing(serial: serial, missing: node.shardCount + 1, done: done)
+      home.sealing[slot] = SlotSealing(
+        serial: serial, missing: node.shardCount + 1, heir: heir, done: done)
       let heard: @Sendable (Shard) -> Void = { $0.receiveHeld(slot, serial: serial) }
       links.loop.post { links.hold(slot, serial: serial, telling: home.index, heard) }
       for shard in node.shards {
         shard.loop.post {
-          shard.far?.hold(slot, serial: serial)
+          if heir == nil { shard.far?.hold(slot, serial: serial) }
           // Behind what it sent before.
           shard.post(.run(heard), to: home.index)
         }
@@ -283,15 +321,24 @@ extension Shard {
 
   private func waitForQuiet(_ slot: UInt16, _ serial: UInt64) {
     guard let state = sealing[slot], state.serial == serial else { return }
+    var ended: Set<SessionID> = []
+    if state.heir != nil {
+      ended = engine.deposeSlot(slot, at: loop.now)
+      runEffects()
+    }
     if engine.slotIsQuiet(slot) {
       sealing[slot] = nil
+      if let heir = state.heir { handOver(slot, heir, without: ended) }
       return state.done()
     }
     loop.schedule(after: .milliseconds(1)) { [weak self] in self?.waitForQuiet(slot, serial) }
   }
 
   /// Tells every loop where the cursors of its sessions stand, behind all that was delivered to them.
-  fileprivate func handOver(_ slot: UInt16, _ over: SlotOverride) {
+  /// `ended`: sessions whose publishes were dropped, so that their later ones must not go on.
+  fileprivate func handOver(
+    _ slot: UInt16, _ over: SlotOverride, without ended: Set<SessionID> = []
+  ) {
     // A slot that was sealed before a restart holds nothing here.
     var moved = engine.releaseSlot(slot, at: loop.now)
     runEffects()
@@ -300,9 +347,9 @@ extension Shard {
     for to in 0..<node.shardCount {
       let cursors = moved.filter { $0.session.loop == to }
       if to == index {
-        far?.handOver(slot, over, cursors)
+        far?.handOver(slot, over, cursors, without: ended)
       } else {
-        post(.run { $0.far?.handOver(slot, over, cursors) }, to: to)
+        post(.run { $0.far?.handOver(slot, over, cursors, without: ended) }, to: to)
       }
     }
     post(

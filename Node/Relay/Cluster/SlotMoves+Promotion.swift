@@ -59,10 +59,10 @@ extension SlotMoves {
 }
 
 extension SlotCopies {
-  /// Reports the state of the target's copy; `missing` while the target does not answer. From any thread.
+  /// Reports the state of the target's copy; `missing` while the target does not answer, or has only just come back. From any thread.
   func vote(of move: SlotMoveID, _ done: @escaping @Sendable (CopyVote) -> Void) {
-    withTarget(move) { target in
-      done(target.trouble.isEmpty || target.isOld ? target.vote(on: move.slot) : .missing)
+    withTarget(move) { [self] target in
+      done(target.isSteady(at: now) || target.isOld ? target.vote(on: move.slot) : .missing)
     }
   }
 

@@ -34,15 +34,19 @@ final class SlotLeaving: @unchecked Sendable {
   var isQuiet = false
   /// True while tenants of the slot may have accounts here.
   var hasAccounts = true
-  /// The map gave the slot away without this node's word: an operator said that the node is gone.
+  /// The map gave the slot away without this node's word: by a failover, or as an operator said that the node is gone.
   var wasTaken = false
   /// The step that is done when the rate allows it again.
   var delayed: HeldClosure?
   /// The oldest sequence of each channel when leftovers were sent.
   var precopied: [ChannelID: UInt64] = [:]
 
-  init(_ id: SlotMoveID, _ machine: SlotSource) {
+  /// The map's version when the move began here.
+  let layout: UInt64
+
+  init(_ id: SlotMoveID, layout: UInt64, _ machine: SlotSource) {
     self.id = id
+    self.layout = layout
     self.machine = machine
   }
 
@@ -102,7 +106,7 @@ extension SlotMoves {
     waiting.beginning[id.slot] = nil
     var effects: [SlotSourceEffect] = []
     let leaving = SlotLeaving(
-      id,
+      id, layout: map.version,
       SlotSource(
         id, head: look.head, behind: look.behind, run: run, at: now, into: &effects))
     leaving.isPromotion = isPromotion
@@ -124,7 +128,7 @@ extension SlotMoves {
     gate.seal(slot, serial: nextSerial()) {}
     var effects: [SlotSourceEffect] = []
     let leaving = SlotLeaving(
-      intent.move,
+      intent.move, layout: map.version,
       SlotSource(
         intent.move, head: intent.sealedAt, run: run, resuming: intent, at: now, into: &effects))
     leaving.sealedSince = now
@@ -315,6 +319,8 @@ extension SlotMoves {
   private func handOver(_ leaving: SlotLeaving) {
     noteEpoch(nil, of: leaving.slot)
     waiting.noteProgress(to: leaving.id.target, at: now)
+    // `depose` has the loops let go of the slot.
+    if leaving.wasTaken { return }
     guard leaving.isQuiet else {
       leaving.wasTaken = true
       node.log.error(
@@ -341,7 +347,9 @@ extension SlotMoves {
     leaving.isEnded = true
     var set = WriteSet()
     set.delete(.meta, key: SlotMoveRow.intentKey(slot))
-    let isKept = !leaving.wasTaken && cluster.copyKeeper?.keep(leaving.id, map, into: &set) == true
+    let isKept =
+      !leaving.wasTaken
+      && cluster.copyKeeper?.keep(leaving.id, layout: leaving.layout, map, into: &set) == true
     let isOwn = map.owner(of: slot) == own
     erase(leaving.wasTaken || isKept || isOwn ? [] : SlotRows.all(slot), set) { [self] result in
       if case .failure(let fault) = result {

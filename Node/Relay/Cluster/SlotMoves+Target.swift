@@ -122,9 +122,10 @@ extension SlotMoves {
   private func begin(_ id: SlotMoveID, _ run: UInt64) {
     let slot = id.slot
     // Rows of a slot that this node owns, or still hands over, are not to be touched.
-    guard SlotMoveID(map, slot: slot) == id, map.owner(of: slot) != own, sources[slot] == nil,
-      targets[slot] == nil, isChanging.insert(slot).inserted
-    else { return }
+    guard SlotMoveID(map, slot: slot) == id, map.owner(of: slot) != own, isIdle(slot) else {
+      return
+    }
+    isChanging.insert(slot)
     let copy = SlotMoveRow.Copy(id: id, run: run, have: 0, complete: nil)
     var set = WriteSet()
     set.put(.meta, key: SlotMoveRow.copyKey(slot), value: SlotMoveRow.value(copy))
@@ -296,6 +297,11 @@ extension SlotMoves {
         guard case .success(let found) = found else {
           self.loop.schedule(after: .seconds(1)) { [self] in self.serve(slot, epoch: epoch, done) }
           return
+        }
+        guard self.map.epoch(of: slot) == epoch || self.map.owner(of: slot) == self.own else {
+          // The slot has failed over meanwhile.
+          self.gate.clear(slot)
+          return done()
         }
         self.noteEpoch(epoch, of: slot)
         self.gate.takeAccounts(slot, found.accounts) { [self] in

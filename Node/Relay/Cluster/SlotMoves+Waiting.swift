@@ -106,9 +106,7 @@ struct SlotsWaiting {
 extension SlotMoves {
   /// The move of the slot that the map asks for, unless it is under way.
   private func wanted(_ slot: UInt16) -> SlotMoveID? {
-    guard sources[slot] == nil, targets[slot] == nil, !isChanging.contains(slot),
-      let id = SlotMoveID(map, slot: slot), id.source == own
-    else { return nil }
+    guard isIdle(slot), let id = SlotMoveID(map, slot: slot), id.source == own else { return nil }
     return id
   }
 

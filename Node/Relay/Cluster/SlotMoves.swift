@@ -31,6 +31,8 @@ final class SlotMoves: @unchecked Sendable {
   var targets: [UInt16: SlotComing] = [:]
   /// Slots whose source or target is being made, or unmade, on the disk.
   var isChanging: Set<UInt16> = []
+  /// Slots that were taken from this node, and that its loops have not let go of yet.
+  private(set) var deposed: Set<UInt16> = []
   /// The last map, on disk here.
   private(set) var map = RingMap()
   /// True once a map came; the first may be the one that an earlier run kept.
@@ -107,6 +109,34 @@ final class SlotMoves: @unchecked Sendable {
 
   var now: Instant { loop.now.monotonic }
 
+  /// Whether no hand-over and no other change of the slot's rows is under way here.
+  func isIdle(_ slot: UInt16) -> Bool {
+    sources[slot] == nil && targets[slot] == nil && !isChanging.contains(slot)
+      && !deposed.contains(slot)
+  }
+
+  /// Has the loops let go of slots that `next` takes from this node without a hand-over. Before they hear of that map.
+  func depose(_ slots: [UInt16], by next: RingMap) {
+    if slots.isEmpty { return }
+    node.log.warn("other nodes have taken slots of this one", ["slots": .of(slots.count)])
+    deposed.formUnion(slots)
+    cluster.copies?.abandon(slots)
+    gate.withdrawNotices(of: Set(slots))
+    for slot in slots {
+      noteEpoch(nil, of: slot)
+      sources[slot]?.wasTaken = true
+      let over = SlotOverride(owner: next.owner(of: slot), until: next.revision)
+      gate.depose(slot, over, serial: nextSerial()) { [self] in
+        loop.post { [self] in
+          deposed.remove(slot)
+          // Writes that were in flight have begun to wait since.
+          if deposed.isEmpty { cluster.copies?.abandon(slots.filter { map.owner(of: $0) != own }) }
+          if map.owner(of: slot) == own { cluster.copyKeeper?.takeOver(map) }
+        }
+      }
+    }
+  }
+
   /// Ends all asking and writing.
   func stop() { isOver = true }
 
@@ -128,11 +158,11 @@ final class SlotMoves: @unchecked Sendable {
     lookForSources()
   }
 
-  private func stampEpochs() {
+  func stampEpochs() {
     var changed: [UInt64: [UInt16]] = [:]
     for slot in 0..<UInt16(clamping: map.slotCount) where map.owner(of: slot) == own {
       // A slot that comes gets its epoch when it is opened.
-      if targets[slot] != nil || cluster.copyKeeper?.promoted.contains(slot) == true { continue }
+      if targets[slot] != nil || cluster.copyKeeper?.opening.contains(slot) == true { continue }
       let epoch = map.epoch(of: slot)
       if epochs[Int(slot)] != epoch {
         epochs[Int(slot)] = epoch

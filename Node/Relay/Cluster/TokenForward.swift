@@ -30,6 +30,11 @@ final class ClusterTokens: @unchecked Sendable {
   /// The notices about slots that left a moment ago.
   var partings: [UInt16: Parting] = [:]
   var lastParting: UInt64 = 0
+  /// The last map, and the nodes from which it or an earlier one took all slots: their books are out of date.
+  var lastMap: RingMap?
+  var deposed: Set<NodeID> = []
+  /// The time at which each node last gave a page of its book.
+  var bookReadAt: [NodeID: Instant] = [:]
   /// Replies that wait until the other nodes have read the book.
   var untold: [Untold] = []
   /// Rows of grants in the store here: of this node's tenants, and copies of the others'.
@@ -129,6 +134,11 @@ final class ClusterTokens: @unchecked Sendable {
   var map: RingMap { host.map.value }
   /// The nodes of the map but this one.
   var others: [NodeID] { map.nodes.map(\.id).filter { $0 != host.own } }
+  /// This node, and the others that own slots.
+  private var owners: [NodeID] {
+    let map = map
+    return others.filter { map.load(of: $0).owned > 0 } + [host.own]
+  }
   var links: LinkHost { node.links! }
   func owner(_ tenant: TenantID) -> NodeID { links.home.routes.owner(of: tenant.slot) }
   func owns(_ tenant: TenantID) -> Bool { owner(tenant) == host.own }
@@ -139,6 +149,7 @@ final class ClusterTokens: @unchecked Sendable {
   private func receive(_ map: RingMap) {
     let there = Set(map.nodes.map(\.id))
     for gone in board.nodes where !there.contains(gone) { carry(out: board.forget(gone)) }
+    noteDeposed(by: map)
     linesRead = linesRead.filter { there.contains($0.key) }
     for node in others where !board.isWhole(node) { readBook(of: node) }
   }
@@ -301,7 +312,7 @@ final class ClusterTokens: @unchecked Sendable {
         }
       }
     } else {
-      gather(request, needed: Set(others + [host.own]), wait, reply)
+      gather(request, needed: Set(owners), wait, reply)
     }
   }
 
@@ -323,7 +334,7 @@ final class ClusterTokens: @unchecked Sendable {
     _ request: TokenRequest, needed: Set<NodeID>, _ wait: TokenWait,
     _ reply: @escaping (Result<TokenReply, Fault>, _ silent: [NodeID]) -> Void
   ) {
-    let nodes = others + [host.own]
+    let nodes = owners
     let gathering = Gathering(left: nodes.count, limit: request.action.limit, reply)
     for peer in nodes {
       let missing = needed.contains(peer) ? unreachable(peer) : nil

@@ -205,6 +205,7 @@ public final class NodeHost: @unchecked Sendable {
       host.links = made
       host.moves = SlotMoves(cluster: host, links: made)
       host.copyKeeper = CopyKeeper(cluster: host)
+      host.failover = Failover(cluster: host)
       do {
         let loop = try EventLoop.start(index: shardCount + 3, name: "copies")
         let calls = ClusterCalls(own: host.own, tls: host.tls, loop: loop)

@@ -26,7 +26,4 @@ enum NodeLimits {
   static let overQuotaPauseMilliseconds: Int64 = 250
   /// Milliseconds until a channel that nobody took is asked for again.
   static let farRetryMilliseconds: Int64 = 100
-  /// Milliseconds between two requests to a follower that no majority needs. When the other follower fails, answers are so much
-  /// later.
-  static let spareCopyMilliseconds: Int64 = 10
 }

@@ -9,6 +9,7 @@ import shutil
 import socket
 import subprocess
 import tempfile
+import uuid
 from collections.abc import Callable
 from typing import Any
 
@@ -88,10 +89,27 @@ class Fleet:
         """The line of `posthouse check` about the metadata."""
         return next(row for row in self.json(name, "check") if row["check"] == "metadata")
 
+    def troubles(self) -> list[str]:
+        """The findings of `posthouse check` that keep the cluster from outliving the loss of a node."""
+        wanted = ("members", "slots", "copies", "metadata", "data", "links")
+        silent = [{"check": "data", "result": "bad", "found": "no answer"}]
+        return [
+            f"{name}: {row['found']}"
+            for name, rows in ((name, self.json(name, "check")) for name in self.nodes)
+            for row in (rows if isinstance(rows, list) else silent)
+            if row["check"] in wanted and row["result"] != "ok"
+        ]
+
+    def name_of(self, owner: str, prefix: str) -> str:
+        """Draws a channel or tenant that belongs to a node."""
+        names = (prefix + uuid.uuid4().hex[:8] for _ in range(200))
+        return next(name for name in names if self.json(owner, "ring", "owner", name)["owner"] == owner)
+
     def expect(self, claim: str, condition: Callable[[], object], seconds: float = 60) -> None:
         """Polls for a condition; later steps depend on it, so a failure ends the test."""
         holds = poll(seconds, condition, 0.2)
-        if not self.report.check(claim, holds, "" if holds else [self.metadata(n) for n in self.running()]):
+        found = "" if holds else (self.troubles(), [self.metadata(n) for n in self.running()])
+        if not self.report.check(claim, holds, found):
             raise SystemExit(self.report.finish())
 
     def votes(self, *names: str) -> bool:

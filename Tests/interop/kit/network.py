@@ -2,12 +2,26 @@
 
 import errno
 import os
+import shutil
 import socket
 import subprocess
+import sys
 
 from kit.node import _die_with_parent, poll
 
 INPUT_HOOK = "type filter hook input priority 0;"
+
+
+def enter_own_network() -> str:
+    """Starts this test anew in a network namespace that nothing else reaches. Returns the reason if that cannot be."""
+    if os.environ.get("POSTHOUSE_NET") == "1":
+        return ""
+    if os.geteuid() != 0 or shutil.which("ip") is None or shutil.which("unshare") is None:
+        return "needs root, ip and unshare for network namespaces"
+    if subprocess.run(["unshare", "--net", "true"], capture_output=True).returncode != 0:
+        return "network namespaces are not allowed here"
+    os.environ["POSTHOUSE_NET"] = "1"
+    os.execvp("unshare", ["unshare", "--net", sys.executable, "-u", *sys.argv])
 
 
 class Net:

@@ -1,0 +1,74 @@
+public import Base
+
+/// Tells which owners have fallen silent, and when to try a failover. Time decides only when to try: safety rests on the votes.
+public struct OwnerWatch: Sendable {
+  private struct Owner {
+    /// The owner's silence counts from here.
+    var since: Instant
+    var nextTry = Instant.zero
+    var pauseMilliseconds = Limits.failoverRetryMilliseconds.lowerBound
+  }
+  private let own: NodeID
+  private let patience: Interval
+  /// The owners of the slots that this node follows.
+  private var owners: [NodeID: Owner] = [:]
+  private var heard: [NodeID: Instant] = [:]
+  private var lastTick = Instant.zero
+
+  /// `patience` 0: no owner ever counts as silent.
+  public init(own: NodeID, patience: Interval) {
+    self.own = own
+    self.patience = patience
+  }
+
+  /// Watches the owners whose slots this node follows. An owner that is new among them gets the whole patience.
+  public mutating func receive(_ map: RingMap, at now: Instant) {
+    var next: [NodeID: Owner] = [:]
+    for slot in 0..<map.slotCount where next[map.owners[slot]] == nil {
+      guard map.followers(of: slot).contains(own) else { continue }
+      next[map.owners[slot]] = owners[map.owners[slot]] ?? Owner(since: now)
+    }
+    owners = next
+  }
+
+  /// Notes a request of an owner, or the answer to it.
+  public mutating func receiveWord(of owner: NodeID, at now: Instant) {
+    heard[owner] = now
+    owners[owner]? = Owner(since: now)
+  }
+
+  /// Forgives the silence of all owners: this node could not hear them.
+  public mutating func excuse(at now: Instant) {
+    for id in owners.keys { owners[id] = Owner(since: now) }
+  }
+
+  /// Whether the owner has been silent for so many times the patience.
+  public func isSilent(_ owner: NodeID, at now: Instant, times: Int64 = 1) -> Bool {
+    patience.nanoseconds > 0 && !stoodStill(at: now)
+      && owners[owner].map { (now - $0.since).nanoseconds / times >= patience.nanoseconds } ?? false
+  }
+
+  /// Whether the owner has spoken after this time.
+  public func isHeard(_ owner: NodeID, after time: Instant) -> Bool {
+    heard[owner].map { $0 > time } ?? false
+  }
+
+  /// Returns the silent owners whose failover is to be tried, ascending.
+  public mutating func receiveTick(at now: Instant) -> [NodeID] {
+    if stoodStill(at: now) { excuse(at: now) }
+    lastTick = now
+    return owners.filter { isSilent($0.key, at: now) && $0.value.nextTry <= now }.keys.sorted()
+  }
+
+  /// Puts the next try off, for longer each time.
+  public mutating func receiveTried(_ owner: NodeID, at now: Instant) {
+    guard let pause = owners[owner]?.pauseMilliseconds else { return }
+    owners[owner]!.nextTry = now + .milliseconds(pause)
+    owners[owner]!.pauseMilliseconds = min(2 * pause, Limits.failoverRetryMilliseconds.upperBound)
+  }
+
+  /// Whether this node has missed ticks for half the patience, so that requests may wait unread.
+  private func stoodStill(at now: Instant) -> Bool {
+    (now - lastTick).nanoseconds > patience.nanoseconds / 2
+  }
+}

@@ -1,0 +1,224 @@
+#!/usr/bin/env python3
+"""Three real nodes, each in a network namespace, under ten publishers and six readers. An owner is killed, paused, cut
+off, or loses its disk, and nobody types a command: its channels accept again within seconds, with the next sequence;
+streams at the other nodes go on; nothing answered is lost, doubled or out of order; the node gets its slots back.
+Needs root.  --rounds N of each fault: 1 (ci), 100 (proof).  --faults NAME,..."""
+
+import argparse
+import contextlib
+import functools
+import itertools
+import os
+import shutil
+import signal
+import struct
+import sys
+import threading
+import time
+from collections.abc import Callable
+
+from cluster_moves import Follower
+from federation import Net, Relay
+from kit.fleet import Fleet
+from kit.network import enter_own_network
+from kit.node import Publisher, Report, arguments, poll, read_channel
+
+NAMES = ("n1", "n2", "n3")
+FAULTS = ("kill", "pause", "cut", "cut-out", "cut-in", "disk")
+# Seconds from a fault to the next answer, and the longest wait of another node's channel.
+FAILOVER, BYSTANDER = 3.0, 1.0
+
+
+class Reachable(Relay):
+    """A node that agents reach from outside its namespace, at the same port after a restart."""
+
+    def command(self) -> list[str]:
+        words = super().command()
+        words[words.index("--grpc") + 1] = f"{self.net.addresses[self.place]}:5000"
+        return [*words, "--insecure"]
+
+
+class Producer(threading.Thread):
+    """Publishes 1, 2, 3, ... to one channel, eight at a time. When its stream ends, it repeats the unanswered messages
+    at the next address."""
+
+    def __init__(self, addresses: list[str], channel: str, identity: int) -> None:
+        super().__init__(daemon=True)
+        self.addresses, self.channel, self.identity = addresses, channel, identity
+        self.acked = TimedAnswers()
+        self.sent = 0
+        self.streams = 0
+        self.over = threading.Event()
+        self.start()
+
+    def payload(self, number: int) -> bytes:
+        return struct.pack(">QQ", self.identity, number)
+
+    def run(self) -> None:
+        for address in itertools.cycle(self.addresses):
+            self.streams += 1
+            stream = Publisher(address, None, window=8)
+            stream.acked = self.acked
+            first = next(n for n in itertools.count(1) if n not in self.acked)
+            for number in itertools.count(first):
+                if stream.refused or (self.over.is_set() and number > self.sent):
+                    break
+                self.sent = max(self.sent, number)
+                body, synced = self.payload(number), self.identity % 2 == 0
+                if not stream.publish(self.channel, body, producer=self.identity, number=number, synced=synced):
+                    break
+                self.over.wait(0.02)
+            stream.finish(20)
+            if self.over.is_set() and len(self.acked) == self.sent:
+                return
+            time.sleep(0.1)
+
+    def longest_wait(self, since: float) -> float:
+        times = [since, *(at for at in list(self.acked.times) if at > since)]
+        return max((b - a for a, b in itertools.pairwise(times)), default=float("inf"))
+
+
+class TimedAnswers(dict[int, int]):
+    """Sequences by producer number, and the time of each answer."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.times: list[float] = []
+        self.changed: list[int] = []
+
+    def __setitem__(self, number: int, sequence: int) -> None:
+        self.times.append(time.monotonic())
+        if self.setdefault(number, sequence) != sequence:
+            self.changed.append(number)
+
+
+def go_on(producers: list[Producer], seconds: float = 30) -> bool:
+    """Waits until each producer has more answers than one window holds."""
+    goals = [len(p.acked) + 12 for p in producers]
+    return bool(poll(seconds, lambda: all(len(p.acked) >= n for p, n in zip(producers, goals, strict=True)), 0.01))
+
+
+def strike(node: Relay, fault: str) -> Callable[[], None]:
+    """Brings the fault about, and returns the function that ends it."""
+    if fault == "pause":
+        os.kill(node.pid, signal.SIGSTOP)
+        return lambda: os.kill(node.pid, signal.SIGCONT)
+    if fault.startswith("cut"):
+        for other in {0, 1, 2} - {node.place}:
+            if fault != "cut-in":
+                node.net.cut(node.place, other)
+            if fault != "cut-out":
+                node.net.cut(other, node.place)
+        return node.net.heal
+    node.kill9()
+    if fault == "disk":
+        shutil.rmtree(node.data)
+
+    def start() -> None:
+        node.start()
+
+    return start
+
+
+def wrongs(address: str, channel: str, producers: list[Producer], readers: list[Follower]) -> list[str]:
+    """Compares a channel with the answers to its producers and the deliveries to its readers."""
+    log = [(one.sequence, one.payload) for one in read_channel(address, None, channel)]
+    found = [] if [s for s, _ in log] == list(range(1, len(log) + 1)) else ["the sequences have a gap"]
+    at = dict(log)
+    for p in (p for p in producers if p.channel == channel):
+        found += [f"answer {s} is lost" for n, s in p.acked.items() if at.get(s) != p.payload(n)]
+        found += [f"producer {p.identity}: two answers to {n}" for n in p.acked.changed]
+        if [body for _, body in log if body[:8] == p.payload(0)[:8]] != [p.payload(n + 1) for n in range(p.sent)]:
+            found.append(f"producer {p.identity}: a message is missing, doubled or out of order")
+    for reader in (reader for reader in readers if reader.channel == channel):
+        poll(20, lambda reader=reader: reader.error or len(reader.got) >= len(log))
+        if reader.got != (log[: len(reader.got)] if reader.error else log):
+            found.append(f"a reader got {len(reader.got)} of {len(log)} messages, or others")
+    return found
+
+
+def one_round(r: Report, nodes: Fleet, fault: str, turn: int, pause: float) -> tuple[float, float]:
+    """Returns the longest waits of the victim's channels and of another node's."""
+    victim, near, far = (NAMES[(turn + i) % 3] for i in range(3))
+    at = {name: node.grpc for name, node in nodes.nodes.items()}
+    channels = [nodes.name_of(owner, "acme/failover/") for owner in (victim, victim, near)]
+    outside = [Producer([at[(near, far)[i // 2 % 2]]], channels[i % 2], i + 1) for i in range(6)]
+    bystanders = [Producer([at[place]], channels[2], 7 + i) for i, place in enumerate((near, far))]
+    inside = [Producer([at[victim], at[near]], channels[i], 9 + i) for i in range(2)]
+    producers = outside + bystanders + inside
+    readers = [Follower(at[place], channel) for place in (near, far, victim) for channel in channels[:2]]
+    for reader in readers:
+        reader.start()
+    org = nodes.name_of(victim, "org-")
+    title = f"{fault} {victim}"
+    r.check(f"{title}: ten producers publish", go_on(producers) and nodes.succeeds(near, "tenant", "create", org))
+
+    began = time.monotonic()
+    mend = strike(nodes.nodes[victim], fault)
+    try:
+        r.check(f"{title}: its channels accept again", go_on(outside))
+        waits = max(p.longest_wait(began) for p in outside), max(p.longest_wait(began) for p in bystanders)
+        r.check(f"{title}: its last tenant is there", nodes.succeeds(far, "tenant", "show", org))
+        time.sleep(max(0.0, began + pause - time.monotonic()))
+        answered = [len(p.acked) for p in inside]
+        if fault.startswith("cut"):
+            time.sleep(0.3)
+            stale = [p for p, n in zip(inside, answered, strict=True) if p.streams == 1 and len(p.acked) > n]
+            r.check(f"{title}: it answers nothing once another node serves", not stale)
+    finally:
+        mend()
+    nodes.expect(f"{title}: it gets its slots back", lambda: not nodes.troubles(), 120)
+    r.check(f"{title}: all producers go on", go_on(producers))
+    for p in producers:
+        p.over.set()
+    for p in producers:
+        p.join(60)
+    r.check(
+        f"{title}: streams at the other nodes never ended",
+        all(p.streams == 1 for p in outside + bystanders) and not any(reader.error for reader in readers[:4]),
+        ([p.streams for p in producers], [reader.error for reader in readers[:4]]),
+    )
+    owner = nodes.json(near, "ring", "owner", channels[0])["owner"]
+    r.check(f"{title}: it owns its channels again", owner == victim)
+    found = [wrong for channel in channels for wrong in wrongs(at[far], channel, producers, readers)]
+    r.check(f"{title}: nothing is lost, doubled or out of order", not found, found[:5])
+    for reader in readers:
+        reader.close()
+    return waits
+
+
+def run(r: Report, a: argparse.Namespace, nodes: Fleet) -> None:
+    nodes.expect("three nodes have their copies", lambda: not nodes.troubles(), 90)
+    is_proof = a.counts == "proof"
+    faults = a.faults.split(",") if a.faults else FAULTS if is_proof else ("pause", "cut", "disk")
+    for first, fault in enumerate(faults):
+        rounds = range(a.rounds or (100 if is_proof else 1))
+        pauses = itertools.chain((2, 5, 30) if fault == "pause" else (), itertools.repeat(0))
+        waits = [one_round(r, nodes, fault, first + turn, next(pauses)) for turn in rounds]
+        own, others = (sorted(column) for column in zip(*waits, strict=True))
+        p99 = (len(own) * 99 - 1) // 100
+        median = own[len(own) // 2]
+        r.number(f"{fault} x{len(own)}: wait {median:.1f} s, p99 {own[p99]:.1f} s, others {others[p99]:.1f} s")
+        if is_proof:
+            r.check(f"{fault}: channels accept again within {FAILOVER} s", own[p99] <= FAILOVER, own)
+            r.check(f"{fault}: other channels wait less than {BYSTANDER} s", others[p99] < BYSTANDER, others)
+    verified = nodes.json("n1", "channel", "verify")
+    r.check("channel verify finds nothing wrong", verified and verified["ok"], verified)
+
+
+def main() -> int:
+    a = arguments(__doc__ or "", rounds=0, faults="")
+    r = Report("failover")
+    if reason := enter_own_network():
+        return r.skip(f"NOT RUN: {reason}")
+    with contextlib.closing(Net(3)) as net, Fleet(a, r) as nodes:
+        for place, name in enumerate(NAMES):
+            nodes.add(name, net.addresses[place], functools.partial(Reachable, place, net, auth="open"))
+        # A founder that has lost its disk finds the others by its seeds.
+        nodes.nodes["n1"].extra += ["--seeds", nodes.addresses["n2"]]
+        run(r, a, nodes)
+    return r.finish()
+
+
+if __name__ == "__main__":
+    sys.exit(main())
