@@ -250,11 +250,13 @@ extension SlotMoves {
     }
   }
 
-  /// Asks the map's host for these tries: all of them succeed or none does.
+  /// Asks the map's host for the tries that are still open: all of them succeed or none does.
   private func ask(
-    _ tries: [(slot: UInt16, attempt: UInt64)], for slots: [UInt16],
+    _ wanted: [(slot: UInt16, attempt: UInt64)], for slots: [UInt16],
     _ done: @escaping @Sendable () -> Void
   ) {
+    // A source repeats its question while a slow answer is on its way.
+    let tries = unfinished(wanted)
     cluster.move(.finish, tries, on: loop) { [self] result in
       switch result {
       case .success(let map):
@@ -266,16 +268,21 @@ extension SlotMoves {
         done()
       case .failure(let fault):
         guard fault.code == .conflict, !tries.isEmpty else { return done() }
-        if tries.count == 1 {
-          // Somebody was faster, or this was heard before: the map tells.
-          return ask([], for: slots, done)
+        // The map tells which tries have ended. The others go together again: each change of the map reaches all nodes.
+        ask([], for: slots) { [self] in
+          let left = unfinished(tries)
+          if left.isEmpty || left.count == tries.count { return done() }
+          ask(left, for: left.map(\.slot), done)
         }
-        let left = CountDown(tries.count + 1, done)
-        for one in tries { ask([one], for: [one.slot]) { left.step() } }
-        let others = Set(slots).subtracting(tries.map(\.slot))
-        ask([], for: others.sorted()) { left.step() }
       }
     }
+  }
+
+  /// Returns the tries that the newest map asks for.
+  private func unfinished(_ tries: [(slot: UInt16, attempt: UInt64)]) -> [(
+    slot: UInt16, attempt: UInt64
+  )] {
+    tries.filter { cluster.newest.move(of: $0.slot)?.attempt == $0.attempt }
   }
 
   private func seal(_ leaving: SlotLeaving) {
