@@ -50,6 +50,7 @@ class Peer:
         ports = dict(part.split("=") for part in line[1:])
         self.grpc, self.http = int(ports["port"]), int(ports["http"])
         self.tls, self.https = int(ports["tls"]), int(ports["https"])
+        self.quic = int(ports["quic"])
         self.unix, self.certificate = unix, certificate
 
     def command(self, text):
@@ -70,14 +71,15 @@ class Peer:
 class World:
     """What a case gets: the peer, a channel, a stub, the message classes."""
 
-    def __init__(self, peer, messages, stubs):
+    def __init__(self, peer, messages, stubs, target=None):
         self.peer, self.m, self.stubs = peer, messages, stubs
+        self.target = target or f"127.0.0.1:{peer.grpc}"
         self.channel = self.connect()
         self.stub = stubs.TestServiceStub(self.channel)
 
     def connect(self, target=None):
         size = 16 << 20
-        return grpc.insecure_channel(target or f"127.0.0.1:{self.peer.grpc}", options=[
+        return grpc.insecure_channel(target or self.target, options=[
             ("grpc.max_receive_message_length", size), ("grpc.max_send_message_length", size),
             ("grpc.use_local_subchannel_pool", 1)])
 
@@ -318,8 +320,7 @@ def reset_streams_leave_others_alone(w):
 
 @case
 def compressed_requests_are_refused(w):
-    channel = grpc.insecure_channel(f"127.0.0.1:{w.peer.grpc}",
-                                    compression=grpc.Compression.Gzip)
+    channel = grpc.insecure_channel(w.target, compression=grpc.Compression.Gzip)
     e = error_of(lambda: w.stubs.TestServiceStub(channel).UnaryCall(
         w.m.SimpleRequest(payload=w.payload(10_000)), timeout=5))
     equal(e.code(), grpc.StatusCode.UNIMPLEMENTED, "status")

@@ -61,6 +61,7 @@ TESTS = [
      "skytale-sdk 0.5.2 registers agents; key packages are given out once, at three nodes, over kill -9"),
     ("authz", ["authz_matrix.py"], (180, 300), "every endpoint and message type by whom it may be used"),
     ("grpc-interop", ["grpc_interop.py"], (240, 600), "standard gRPC interop cases from grpcio"),
+    ("grpc-http3", ["grpc_http3.py"], (900, 900), "the same cases, and tests of a node with published clients, over HTTP/3"),
     ("http3", ["http3.py"], (240, 900), "HTTP/3 with aioquic, pyqwest, ngtcp2, Chromium; migration, Retry, takeover"),
     ("killloop", ["killloop.py"], (300, 3600), "kill -9 in the middle of bursts"),
     ("powercut", ["powercut.py"], (240, 3600), "simulated power cut: nothing synced is lost"),
@@ -118,8 +119,8 @@ TESTS = [
 WAITING: set[str] = {"agent-loss"}
 
 # Only with --counts proof, or when --only names them.
-PROOF = {"cluster-power", "slim-versions", "cluster-cut", "p2p-peers", "p2p-relay", "upgrade", "etcd-members", "etcd-moves",
-         "etcd-leader", "agent-loss"}
+PROOF = {"slim-versions", "cluster-cut", "p2p-peers", "p2p-relay", "upgrade", "etcd-members", "etcd-moves",
+         "etcd-leader", "agent-loss", "grpc-http3", "cluster-power"}
 
 # They measure rates or delays, or bind the ports of the documents, or are about the milliseconds in which an app has no
 # connection (what 3.3.8 publishes then is lost in the app): nothing runs beside them.

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Self
 
 from aioquic.h3.connection import H3Connection
-from aioquic.h3.events import DataReceived, HeadersReceived
+from aioquic.h3.events import DataReceived, H3Event, HeadersReceived
 from aioquic.quic.configuration import QuicConfiguration
 from aioquic.quic.connection import QuicConnection
 from aioquic.quic.events import ConnectionTerminated, ProtocolNegotiated, StreamReset
@@ -71,16 +71,21 @@ class Peer:
             elif isinstance(event, ConnectionTerminated):
                 self.close_code = event.error_code
             elif isinstance(event, StreamReset):
-                self.streams[event.stream_id].reset = event.error_code
+                self.receive(event)
             for part in self.http.handle_event(event) if self.http else []:
-                stream = self.streams[part.stream_id]
-                if isinstance(part, HeadersReceived):
-                    stream.fields |= {name.decode(): value.decode() for name, value in part.headers}
-                elif isinstance(part, DataReceived):
-                    stream.body += part.data
-                stream.ended |= getattr(part, "stream_ended", False)
+                self.receive(part)
         for datagram, address in self.quic.datagrams_to_send(now):
             self.udp.sendto(datagram, address)
+
+    def receive(self, part: H3Event | StreamReset) -> None:
+        stream = self.streams[part.stream_id]
+        if isinstance(part, StreamReset):
+            stream.reset = part.error_code
+        elif isinstance(part, HeadersReceived):
+            stream.fields |= {name.decode(): value.decode() for name, value in part.headers}
+        elif isinstance(part, DataReceived):
+            stream.body += part.data
+        stream.ended |= getattr(part, "stream_ended", False)
 
 
 class Client(Peer):

@@ -148,7 +148,7 @@ class Node:
             pathlib.Path(self.config).write_text(config)
         self.log_path = os.path.join(self.home, "node.log")
         self.process: subprocess.Popen | None = None
-        self.grpc = self.http = self.admin = self.grpc_tls = self.registry = self.registry_api = self.p2p = ""
+        self.grpc = self.http = self.admin = self.grpc_tls = self.registry = self.registry_api = self.p2p = self.quic = ""
         self.runs = 0
 
     def __enter__(self) -> "Node":
@@ -215,6 +215,8 @@ class Node:
         self.registry_api = api.group(1) if api else ""
         p2p = re.search(r" p2p=(\S+)", first)
         self.p2p = p2p.group(1) if p2p else ""
+        quic = re.search(r" quic=(\S+)", first)
+        self.quic = quic.group(1) if quic else ""
         return self
 
     def _first_line(self, seconds: float) -> str:
