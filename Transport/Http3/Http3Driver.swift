@@ -27,6 +27,7 @@ extension QuicProfile {
     streamWindowBytes = UInt64(settings.streamWindowBytes)
     windowBytes = UInt64(settings.connectionWindowBytes)
     windowsGrow = false
+    repeatsPackets = true
     handshakeTimeout = settings.headTimeout
     keepalive =
       isServer

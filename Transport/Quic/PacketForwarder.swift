@@ -4,6 +4,9 @@ internal import Synchronization
 
 /// Carries packets from the loop that reads a socket to the endpoint of another loop, with one post for a batch of reads.
 final class PacketForwarder: @unchecked Sendable {
+  /// A batch leaves at this size, so the other loop works while this one reads on.
+  private static let batchBytes = 64 << 10
+
   private let endpoint: QuicEndpoint
   private let loop: EventLoop
   /// The batch being collected; touched on the reading loop only.
@@ -25,8 +28,10 @@ final class PacketForwarder: @unchecked Sendable {
     guard postedBytes.load(ordering: .relaxed) + cost < Limits.quicForwardBytes else {
       return TransportCounts.shared.quicDropped.increment()
     }
+    if bytes.count > 4_000 { bytes.reserveCapacity(Self.batchBytes) }
     packets.append((bytes.count..<bytes.count + packet.count, path))
     bytes.append(contentsOf: packet)
+    if bytes.count + packet.count > Self.batchBytes { post() }
   }
 
   func post() {

@@ -2,24 +2,6 @@ internal import Base
 internal import CNgtcp2
 public import Loop
 
-/// Speaks over a connection. Called on its loop's thread.
-open class QuicDriver {
-  /// Set before anything is received; kept alive by its endpoint.
-  public internal(set) final weak var connection: QuicConnection?
-
-  public init() {}
-
-  /// Why the peer is refused; nil accepts it. Nothing else of it has been received.
-  open func objection(to certificate: PeerCertificate) -> String? { "nobody is accepted" }
-  open func receive(_ events: [QuicEvent]) {}
-  /// Called between packets when little is left to send. The driver may open, append to and finish streams, and nothing else.
-  open func fill() {}
-  /// Called after the packets of a flush have left.
-  open func receiveFlushed() {}
-  /// This side's address may have changed. The peer finds out with the next packet.
-  open func receiveRouteChange() {}
-}
-
 /// One connection of an endpoint. Used on its loop's thread.
 public final class QuicConnection {
   enum State { case handshaking, open, closing, closed }
@@ -40,7 +22,7 @@ public final class QuicConnection {
   private var senders: [QuicStream] = []
   /// The sum over all streams.
   private var heldBytes = 0
-  private var events: [QuicEvent] = []
+  private var events = EventQueue()
   private var timer = TimerID.none
   private var timerDue = UInt64.max
   private var refusal: String?
@@ -49,6 +31,9 @@ public final class QuicConnection {
   /// The last packet, for a peer that has not heard it.
   private var farewell: [UInt8] = []
   private var farewells = 0
+  private var repeatPolicy = RepeatPolicy()
+  /// The costly part of the handshake is done.
+  var hasExchangedKeys = false
   var isDirty = false
   /// Where it was dialled; nil: the peer did.
   let dialled: DatagramAddress?
@@ -78,7 +63,7 @@ public final class QuicConnection {
       to: ngtcp2_crypto_conn_ref(
         get_conn: { quicConnection($0?.pointee.user_data).core },
         user_data: Unmanaged.passUnretained(self).toOpaque()))
-    driver.connection = self
+    driver.link = .passUnretained(self)
     var own = ConnectionName.random(endpoint.lane)
     let code = QuicSetup.make(
       &core, endpoint, route, &own, accepting: first, Unmanaged.passUnretained(self).toOpaque())
@@ -90,6 +75,7 @@ public final class QuicConnection {
   }
 
   deinit {
+    driver.link = nil
     ngtcp2_conn_del(core)
     tls = nil
     reference.deallocate()
@@ -229,15 +215,12 @@ public final class QuicConnection {
       tls = nil
     }
     endpoint.markDirty(self)
+    if events.isRipe { deliver() }
   }
 
   /// Delivers what the callbacks of ngtcp2 have noted: inside of them little of it may be called.
   func deliver() {
-    while !events.isEmpty {
-      let batch = events
-      events = []
-      driver.receive(batch)
-    }
+    while !events.isEmpty { driver.receive(events.take()) }
   }
 
   private func receive(fault code: Int32, _ doing: String) {
@@ -309,20 +292,60 @@ public final class QuicConnection {
     }
     // During the handshake ngtcp2 pads packets to the room that it is given.
     var batch = DatagramBatch(endpoint, state == .open ? endpoint.packetBytes : 1_200)
-    while !endpoint.isFull {
+    let before = statistics
+    var burst = state == .open ? before.burstBytes : .max
+    let isLossy = repeatPolicy.isLossy(at: endpoint.loop.now.monotonic)
+    var copies: [[UInt8]] = []
+    while !endpoint.isFull, burst > 0 {
       if state == .open, heldBytes < Limits.quicHeldBytes, isRunningDry { driver.fill() }
       let count = writePacket(to: batch.free)
       if count < 0 { return receive(fault: Int32(count), "sending") }
       if count == 0 { break }
       route = DatagramPath(path.pointee.path) ?? route
+      // Copies must not add to the bytes that an address gets before it is validated.
+      if isLossy, route.remote == validated, statistics.bytes_in_flight <= RepeatPolicy.flightBytes
+      {
+        copies.append(Array(batch.free[..<count]))
+      }
       batch.add(count, over: route)
+      burst -= count
     }
     batch.send()
+    let after = statistics
+    if state == .open, endpoint.profile.repeatsPackets {
+      repeatPackets(copies, before.bytes_in_flight, after)
+    }
     // Before the first answer the library takes a third of a second for a round trip: paced by that, a handshake would wait.
-    if state != .handshaking, !endpoint.isNear(core) {
+    if state != .handshaking, before.isPaced {
       ngtcp2_conn_update_pkt_tx_time(core, endpoint.time)
     }
     setTimer()
+  }
+
+  private var statistics: ngtcp2_conn_stat {
+    var stat = ngtcp2_conn_stat()
+    ngtcp2_conn_get_conn_stat_versioned(core, NGTCP2_CONN_STAT_VERSION, &stat)
+    return stat
+  }
+
+  /// Tells the policy of the last loss, and sends the copies of a flush if the policy wants them.
+  private func repeatPackets(_ copies: [[UInt8]], _ flightBefore: UInt64, _ stat: ngtcp2_conn_stat)
+  {
+    // ngtcp2 counts no losses, but each loss begins a recovery period or falls into one.
+    if stat.congestion_recovery_start_ts != .max, stat.min_rtt != .max {
+      repeatPolicy.receiveLoss(
+        at: Instant(nanoseconds: Int64(stat.congestion_recovery_start_ts)),
+        roundTrip: Interval(nanoseconds: Int64(stat.min_rtt)))
+    }
+    guard !copies.isEmpty,
+      RepeatPolicy.repeats(
+        flightBefore: Int(flightBefore), flightAfter: Int(stat.bytes_in_flight),
+        hasBacklog: nextSender() != nil)
+    else { return }
+    endpoint.loop.schedule(after: RepeatPolicy.delay) { [self, route] in
+      guard state == .open, route.remote == validated else { return }
+      for copy in copies { endpoint.sendPacket(copy, over: route) }
+    }
   }
 
   /// True when the queued bytes would not fill a packet.
@@ -383,12 +406,11 @@ public final class QuicConnection {
   /// A timer that is due early looks again; only one that is due too late is set anew.
   private func setTimer() {
     let due = ngtcp2_conn_get_expiry(core)
-    if due == .max || due >= timerDue { return }
+    if due == .max || due >= timerDue || state == .closed || state == .closing { return }
     endpoint.loop.cancel(timer)
     timerDue = due
     let pause = due > endpoint.time ? Int64(due - endpoint.time) : 0
-    timer = endpoint.loop.schedule(after: Interval(nanoseconds: pause)) { [weak self] in
-      guard let self else { return }
+    timer = endpoint.loop.schedule(after: Interval(nanoseconds: pause)) { [self] in
       timerDue = .max
       endpoint.markDirty(self)
     }
@@ -434,7 +456,7 @@ public final class QuicConnection {
   }
 
   func note(_ id: Int64, _ bytes: UnsafeBufferPointer<UInt8>, isLast: Bool) {
-    if !bytes.isEmpty { events.append(.bytes(id, Array(bytes))) }
+    if !bytes.isEmpty { events.append(bytes, of: id) }
     if isLast { events.append(.ended(id)) }
   }
 

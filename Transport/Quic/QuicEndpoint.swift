@@ -14,7 +14,11 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
   var forwarders: [PacketForwarder] = []
   /// Room for one packet. With more than 1,200 bytes ngtcp2 probes the path's MTU.
   private(set) var packetBytes = 1_200
-  private var initials: InitialQueue?
+  /// A listener's Initial packets: first they are screened, which is cheap, and then the admitted ones get a key exchange.
+  private var screenings: InitialQueue?
+  private var keyExchanges: InitialQueue?
+  /// The time that both queues have worked.
+  var initialNanoseconds: Int64 = 0
   var isRefusing = false
   /// Closes the connections in order when the loop stops, so that peers need no timeout.
   public var closesWithLoop = false
@@ -65,7 +69,12 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
   /// Makes this endpoint a lane of a listener, before it starts.
   func join(_ lane: Lane) {
     self.lane = lane
-    initials = InitialQueue(self)
+    screenings = InitialQueue(self, leastShare: Limits.quicScreeningShare) { [unowned self] in
+      screen($0, $1)
+    }
+    keyExchanges = InitialQueue(self, leastShare: Limits.quicKeyExchangeShare) { [unowned self] in
+      dispatch($0, $1)
+    }
     trackPaths()
     packetBytes = 1_452
     closesWithLoop = true
@@ -159,13 +168,6 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
     }
   }
 
-  /// Pacing needs finer timers than the loop has where a round trip is shorter than those.
-  func isNear(_ core: OpaquePointer?) -> Bool {
-    var stat = ngtcp2_conn_stat()
-    ngtcp2_conn_get_conn_stat_versioned(core, NGTCP2_CONN_STAT_VERSION, &stat)
-    return stat.smoothed_rtt < 2_000_000
-  }
-
   /// Sends packets. Those that a full socket refuses are lost, and sent again as other losses are.
   func sendPackets(_ bytes: UnsafeRawBufferPointer, segment: Int, over path: DatagramPath) {
     if !send(bytes, segment: segment, over: path) { isFull = true }
@@ -221,10 +223,30 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
 
   func receivePacket(_ packet: UnsafeRawBufferPointer, _ path: DatagramPath) {
     let start = packet.baseAddress?.assumingMemoryBound(to: UInt8.self)
-    if let initials, ngtcp2_accept(nil, start, packet.count) == 0 {
-      initials.add(packet, path)
+    var head = ngtcp2_pkt_hd()
+    guard let screenings, ngtcp2_accept(&head, start, packet.count) == 0 else {
+      return dispatch(packet, path)
+    }
+    guard let connection = table[ConnectionName(head.dcid)] else {
+      return screenings.add(packet, path)
+    }
+    if connection.hasExchangedKeys {
+      connection.receive(packet, over: path)
     } else {
-      dispatch(packet, path)
+      keyExchanges?.add(packet, path)
+    }
+  }
+
+  /// Queues a stranger's Initial packet for a key exchange, or turns the stranger away.
+  private func screen(_ packet: UnsafeRawBufferPointer, _ path: DatagramPath) {
+    let start = packet.baseAddress?.assumingMemoryBound(to: UInt8.self)
+    var head = ngtcp2_pkt_hd()
+    guard let keyExchanges, ngtcp2_accept(&head, start, packet.count) == 0 else { return }
+    var first = AcceptedPacket(head)
+    if table[first.destination] != nil
+      || admit(&first, path, handshakes: unproved + keyExchanges.count)
+    {
+      keyExchanges.add(packet, path)
     }
   }
 
@@ -238,11 +260,11 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
     if let connection = table[name] { return connection.receive(packet, over: path) }
     // A short header belongs to a connection that was there.
     if packet[0] & 0x80 == 0 { return receiveNameless(packet, head, path) }
-    guard let maker, isAccepting, !isClosed else { return }
+    guard let maker else { return }
     var first = ngtcp2_pkt_hd()
     guard ngtcp2_accept(&first, start, packet.count) == 0 else { return }
     var accepted = AcceptedPacket(first)
-    guard admit(&accepted, path),
+    guard admit(&accepted, path, handshakes: unproved),
       let connection = try? QuicConnection(self, path, maker(path.remote.peer), accepting: accepted)
     else { return }
     keep(connection)
@@ -251,14 +273,15 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
   }
 
   /// Returns true when a connection may be made for a first packet. Otherwise keeps nothing; may answer with a shorter packet.
-  private func admit(_ first: inout AcceptedPacket, _ path: DatagramPath) -> Bool {
+  private func admit(_ first: inout AcceptedPacket, _ path: DatagramPath, handshakes: Int) -> Bool {
+    guard isAccepting, !isClosed else { return false }
     if isRefusing || open.count >= profile.connections {
       if !isRefusing { TransportCounts.shared.refusedFull.increment() }
       sendPacket(first.refusal(UInt64(NGTCP2_CONNECTION_REFUSED)), over: path)
     } else if !first.hasRetryToken {
-      if unproved < Limits.quicUnproved { return true }
+      if handshakes < Limits.quicUnproved { return true }
       sendRetry(first, path)
-    } else if unproved < Limits.quicHandshakes {
+    } else if handshakes < Limits.quicHandshakes {
       if first.checkToken(retrySecret, path.remote, time) { return true }
       sendPacket(first.refusal(UInt64(NGTCP2_INVALID_TOKEN)), over: path)
     }

@@ -18,6 +18,8 @@ public struct QuicProfile: Sendable {
   public var keepalive = Interval.seconds(Int64(Limits.quicIdleSeconds) / 3)
   /// The round trip assumed before the first sample. A lost first packet is repeated after three times this interval.
   public var initialRoundTrip = Interval.milliseconds(333)
+  /// Sends sparse packets twice on a lossy path (`RepeatPolicy`).
+  public var repeatsPackets = false
   /// Connections of one endpoint; further ones are refused.
   public var connections = Limits.quicConnections
   /// The application's error code for an orderly close.
@@ -29,8 +31,13 @@ public struct QuicProfile: Sendable {
 extension Limits {
   /// Handshakes in progress on one endpoint. Further Initial packets are dropped, and their senders repeat them.
   static let quicHandshakes = 512
-  /// Bytes of Initial packets that wait for their turn on one loop. Further ones are dropped.
+  /// Bytes of Initial packets in each of a loop's two queues. Further ones are dropped.
   static let quicInitialBytes = 2 << 20
+  /// An Initial packet that has waited longer is dropped: its sender has repeated the packet or given up.
+  static let quicInitialWait = Interval.seconds(3)
+  /// The parts of a busy loop's time for checking addresses, and for key exchanges. Further Initial packets wait.
+  static let quicScreeningShare = 0.1
+  static let quicKeyExchangeShare = 0.05
   /// Unacknowledged bytes over all streams of a connection at which its driver is no longer asked to `fill`.
   static let quicHeldBytes = 16 << 20
   /// Bytes of packets on their way from the reading loop to another loop. Further packets are dropped.

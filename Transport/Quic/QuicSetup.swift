@@ -113,6 +113,10 @@ enum QuicSetup {
       guard ngtcp2_conn_get_tls_native_handle(core) != nil else { return NGTCP2_ERR_CRYPTO }
       return ngtcp2_crypto_recv_crypto_data_cb(core, level, offset, bytes, count, user)
     }
+    calls.recv_tx_key = { _, level, user in
+      if level == NGTCP2_CRYPTO_LEVEL_HANDSHAKE { quicConnection(user).hasExchangedKeys = true }
+      return 0
+    }
     calls.path_validation = { _, _, path, result, user in
       if result == NGTCP2_PATH_VALIDATION_RESULT_SUCCESS,
         let path = path.flatMap({ DatagramPath($0.pointee) })
