@@ -52,6 +52,9 @@ public struct CopyStanding: Hashable, Sendable {
     (promisedVersion, promisedEpoch) = (map.version, map.epoch(of: slot))
   }
 
+  /// Forgets a promise that no longer binds, so that no later epoch passes for its failover.
+  public mutating func dropPromise() { (promisedVersion, promisedEpoch) = (0, 0) }
+
   /// Whether the promise binds. A promise ends with the map's version or the slot's epoch, as a failover needs both unchanged.
   public func isPromised(_ slot: UInt16, in map: RingMap) -> Bool {
     promisedVersion == map.version && promisedEpoch == map.epoch(of: slot)

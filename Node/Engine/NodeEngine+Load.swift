@@ -132,6 +132,12 @@ extension NodeEngine {
     guard let c = channels[ref.id], case .loading = c.phase else { return }
     c.phase = .broken(fault)
     let waiting = c.waiting
+    // The slot is being deposed: no later publish of these sessions may reach the heir ahead of the ones that waited here.
+    for i in 0..<waiting.count where fault == NodeEngine.ownerChanged {
+      guard case .publish(let item, _) = waiting[i] else { continue }
+      deposedSlots[c.slot, default: []].insert(item.session.id)
+      end(item.session, fault)
+    }
     drain(c, at: now)
     // A Skytale stream cannot be told that its publish was lost, other than by its end.
     for i in 0..<waiting.count {

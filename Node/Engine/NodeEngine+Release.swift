@@ -131,9 +131,13 @@ extension NodeEngine {
 
   private mutating func endPublishers(of part: Part) {
     for item in part.items { endInDoubt(item.session, part.channel) }
-    let waiting = part.channel.latecomers
-    part.channel.latecomers = []
-    for item in waiting { endWithoutMajority(item, part.channel) }
+    endLatecomers(of: part.channel)
+  }
+
+  private mutating func endLatecomers(of c: Channel) {
+    let waiting = c.latecomers
+    c.latecomers = []
+    for item in waiting { endWithoutMajority(item, c) }
   }
 
   /// Drops a publish that has no place in the channel, and ends its stream.
@@ -143,7 +147,7 @@ extension NodeEngine {
   }
 
   private mutating func endInDoubt(_ session: Session, _ c: Channel) {
-    let isDeposed = deposedSlots[c.slot]?.insert(session.id) != nil
+    let isDeposed = isSealed(c.slot) && deposedSlots[c.slot]?.insert(session.id) != nil
     end(session, isDeposed ? NodeEngine.ownerChanged : NodeEngine.noMajority)
   }
 
@@ -157,6 +161,8 @@ extension NodeEngine {
     for c in dropUnreleased(slot) {
       if c.deleteToken != nil, c.partsInFlight == 0 { failDelete(c, NodeEngine.ownerChanged) }
       drain(c, at: now)
+      // A request that was drained just now may wait for a part that is gone.
+      endLatecomers(of: c)
     }
     resumePaused()
     rollBackIfDue(at: now)

@@ -90,6 +90,7 @@ extension NodeEngine {
     precondition(Int(slot) % shards == shard && next > 0, "slot \(slot) in shard \(shard)")
     if ownership[slot] == epoch, slotNext[Int(slot)] >= next { return }
     abandonUnreleased(slot, at: now)
+    deposedSlots[slot] = nil
     bases[slot] = base == 0 ? nil : base
     // No session used the slot here; a channel that was loaded all the same is as old as the rows
     // were then.

@@ -261,6 +261,13 @@ public struct NoticeBoard: Sendable {
     return gone.known.values.filter { !stands($0.subject) }.map { NoticeLine($0, stands: false) }
   }
 
+  /// Drops a node's notices that another book gives too, so that the other book alone can take them back.
+  public mutating func dropShared(of node: NodeID) {
+    guard var reading = readings.removeValue(forKey: node) else { return }
+    reading.known = reading.known.filter { !stands($0.key) }
+    readings[node] = reading
+  }
+
   /// Nodes whose books were begun.
   public var nodes: [NodeID] { readings.keys.sorted() }
 

@@ -131,6 +131,22 @@ import Testing
     #expect(late == nil, "not from its start")
   }
 
+  @Test("A silent node keeps the notices that only it gives, and an heir can take back the others")
+  func shared() {
+    var board = NoticeBoard(epoch: 1)
+    var (silent, heir) = (NoticeBook(epoch: 2), NoticeBook(epoch: 3))
+    let (moved, kept) = (Notice.slow(TenantID(1)), Notice.slow(TenantID(2)))
+    silent.replace([moved, kept])
+    heir.say(moved)
+    _ = board.receive(silent.page(epoch: 0, after: 0), from: NodeID(1))
+    _ = board.receive(heir.page(epoch: 0, after: 0), from: NodeID(2))
+    board.dropShared(of: NodeID(1))
+    heir.say(moved, stands: false)
+    let changes = board.receive(heir.page(epoch: 3, after: 1), from: NodeID(2))
+    #expect(changes == [NoticeLine(moved, stands: false)])
+    #expect(board.stands(kept.subject))
+  }
+
   @Test("Saying the same again tells nobody anything")
   func again() {
     var board = NoticeBoard(epoch: 1)

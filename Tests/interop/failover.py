@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Three real nodes, each in a network namespace, under ten publishers and six readers. An owner is killed, paused, cut
-off, or loses its disk, and nobody types a command: its channels accept again within seconds, with the next sequence;
-streams at the other nodes go on; nothing answered is lost, doubled or out of order; the node gets its slots back.
-Needs root.  --rounds N of each fault: 1 (ci), 100 (proof).  --faults NAME,..."""
+off, or loses its disk (and comes back empty, or on a backup). Its channels accept again within seconds, with the next
+sequence; streams at the other nodes go on; nothing answered is lost, doubled or out of order; the node gets its slots
+back without a command. Needs root.  --rounds N of each fault: 1 (ci), 100 (proof).  --faults NAME,..."""
 
 import argparse
 import contextlib
@@ -24,7 +24,7 @@ from kit.network import enter_own_network
 from kit.node import Publisher, Report, arguments, poll, read_channel
 
 NAMES = ("n1", "n2", "n3")
-FAULTS = ("kill", "pause", "cut", "cut-out", "cut-in", "disk")
+FAULTS = ("kill", "pause", "cut", "cut-out", "cut-in", "disk", "backup")
 # Seconds from a fault to the next answer, and the longest wait of another node's channel.
 FAILOVER, BYSTANDER = 3.0, 1.0
 
@@ -111,10 +111,13 @@ def strike(node: Relay, fault: str) -> Callable[[], None]:
                 node.net.cut(other, node.place)
         return node.net.heal
     node.kill9()
-    if fault == "disk":
+    if fault in ("disk", "backup"):
         shutil.rmtree(node.data)
 
     def start() -> None:
+        if fault == "backup":
+            node.posthouse("backup", "restore", "--from", f"{node.home}/backup", offline=True)
+            shutil.rmtree(f"{node.home}/backup")
         node.start()
 
     return start
@@ -146,6 +149,8 @@ def one_round(r: Report, nodes: Fleet, fault: str, turn: int, pause: float) -> t
     bystanders = [Producer([at[place]], channels[2], 7 + i) for i, place in enumerate((near, far))]
     inside = [Producer([at[victim], at[near]], channels[i], 9 + i) for i in range(2)]
     producers = outside + bystanders + inside
+    if fault == "backup":
+        nodes.nodes[victim].posthouse("backup", "create", f"{nodes.nodes[victim].home}/backup")
     readers = [Follower(at[place], channel) for place in (near, far, victim) for channel in channels[:2]]
     for reader in readers:
         reader.start()

@@ -6,8 +6,8 @@ import Token
 // A node whose slots have failed over no longer speaks for their tenants. A notice stands while any book has it, so that node's
 // book would keep alive a grant which the heir has withdrawn. On loop 0.
 extension ClusterTokens {
-  /// Drops the books of the nodes from which a map has taken slots, once the heirs have had time to give their notices. A node
-  /// without slots is not read until it has some again.
+  /// Drops the notices of the nodes from which a map has taken slots, once the heirs have had time to give theirs: the whole
+  /// book of a node without slots, which is not read until it has some again, and else the notices that an heir repeats.
   func noteDeposed(by map: RingMap) {
     defer { lastMap = map }
     deposed = deposed.filter { map.node($0) != nil && map.load(of: $0).owned == 0 }
@@ -17,7 +17,12 @@ extension ClusterTokens {
       let since = loop.now.monotonic
       loop.schedule(after: ClusterTokens.parting) { [self] in
         // A node that answers has taken its old notices back by itself.
-        if bookReadAt[node] ?? .zero <= since + .seconds(1) { carry(out: board.forget(node)) }
+        guard bookReadAt[node] ?? .zero <= since + .seconds(1) else { return }
+        if deposed.contains(node) {
+          carry(out: board.forget(node))
+        } else {
+          board.dropShared(of: node)
+        }
       }
     }
   }

@@ -166,6 +166,7 @@ final class CopyKeeper: @unchecked Sendable {
       let isNew = copies[slot] == nil
       (copy.owner, copy.run, copy.claimed) = (from, run, step.epoch)
       if copy.state == .sealed { copy.state = .whole }
+      copy.standing.dropPromise()
       copies[slot] = copy
       work.jobs.append(
         .hold(

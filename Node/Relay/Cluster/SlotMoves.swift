@@ -129,9 +129,12 @@ final class SlotMoves: @unchecked Sendable {
       gate.depose(slot, over, serial: nextSerial()) { [self] in
         loop.post { [self] in
           deposed.remove(slot)
-          // Writes that were in flight have begun to wait since.
-          if deposed.isEmpty { cluster.copies?.abandon(slots.filter { map.owner(of: $0) != own }) }
-          if map.owner(of: slot) == own { cluster.copyKeeper?.takeOver(map) }
+          if map.owner(of: slot) == own {
+            cluster.copyKeeper?.takeOver(map)
+          } else {
+            // Writes that were in flight have begun to wait since.
+            cluster.copies?.abandon([slot])
+          }
         }
       }
     }
