@@ -1,6 +1,6 @@
 /// Speaks over a connection. Called on its loop's thread.
 open class QuicDriver {
-  /// SAFETY: the connection clears this reference in its `deinit`. A weak reference would slow down every retain of the connection.
+  /// SAFETY: the connection clears this reference in its `deinit`. A weak reference would slow down every retain.
   final var link: Unmanaged<QuicConnection>?
 
   /// Set before anything is received; kept alive by its endpoint.
