@@ -111,7 +111,7 @@ TESTS = [
     ("cluster-token", ["cluster_token.py"], (180, 180), "tenants, keys, JWTs, invites and their ends on three nodes"),
     ("federation", ["federation.py"], (400, 1500), "two federated clusters: kills, partitions, clocks, a cluster gone"),
     ("cluster-agents", ["cluster_agents.py"], (400, 900), "Skytale and SLIM agents whose ends and owner are on three nodes"),
-    ("cluster-rolling", ["cluster_rolling.py"], (300, 1500), "three nodes restarted in turn under agents and ChannelService load"),
+    ("cluster-rolling", ["cluster_rolling.py"], (300, 1500), "nodes restarted in turn under agents and ChannelService load"),
     ("slim-versions", ["slim_versions.py"], (600, 600), "slim-bindings 1.0.1 to 3.3.1"),
 ]
 

@@ -59,7 +59,8 @@ extension SlotMoves {
 }
 
 extension SlotCopies {
-  /// Reports the state of the target's copy; `missing` while the target does not answer, or has only just come back. From any thread.
+  /// Reports the state of the target's copy; `missing` while the target does not answer, or has only just come back.
+  /// From any thread.
   func vote(of move: SlotMoveID, _ done: @escaping @Sendable (CopyVote) -> Void) {
     withTarget(move) { [self] target in
       done(target.isSteady(at: now) || target.isOld ? target.vote(on: move.slot) : .missing)
