@@ -21,6 +21,8 @@ from record import record
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 SKIPPED = 77
+# No time limit is shorter: a test's first run installs its clients, beside another test.
+LEAST_SECONDS = 600
 
 # name, script and options, time limit in seconds (ci, proof), what it shows.
 TESTS = [
@@ -192,7 +194,8 @@ class Runs:
 
         if at_once:
             print(said[0], flush=True)
-        result, seconds, detail = run(name, words, limits[self.a.counts == "proof"], self.a, show)
+        limit = max(LEAST_SECONDS, limits[self.a.counts == "proof"])
+        result, seconds, detail = run(name, words, limit, self.a, show)
         show(f"  {result} in {seconds:.0f} s")
         with self.lock:
             if not at_once:
