@@ -15,7 +15,7 @@ from kit.node import Publisher, Report, Stubs, arguments, dial, poll, read_chann
 from test_cluster import Cluster
 
 CHANNELS = 48
-PER_SECOND = 6  # of each producer; two to a channel
+PER_SECOND = 2  # of each producer, two to a channel; at higher rates the waits are those of this process
 
 
 class Timed(Publisher):
