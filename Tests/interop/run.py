@@ -118,7 +118,7 @@ TESTS = [
 ]
 
 # Tests that do not pass on every run yet: they run only when --only names them.
-WAITING: set[str] = {"agent-loss"}
+WAITING: set[str] = set()
 
 # Only with --counts proof, or when --only names them.
 PROOF = {"slim-versions", "cluster-cut", "p2p-peers", "p2p-relay", "upgrade", "etcd-members", "etcd-moves",
