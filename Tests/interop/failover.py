@@ -219,8 +219,6 @@ def main() -> int:
     with contextlib.closing(Net(3)) as net, Fleet(a, r) as nodes:
         for place, name in enumerate(NAMES):
             nodes.add(name, net.addresses[place], functools.partial(Reachable, place, net, auth="open"))
-        # A founder that has lost its disk finds the others by its seeds.
-        nodes.nodes["n1"].extra += ["--seeds", nodes.addresses["n2"]]
         run(r, a, nodes)
     return r.finish()
 
