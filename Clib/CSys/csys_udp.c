@@ -72,6 +72,10 @@ static void tune(int fd) {
   setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &bytes, sizeof bytes);
   // Without it datagrams come one by one.
   setsockopt(fd, SOL_UDP, UDP_GRO, &one, sizeof one);
+  // No fragments (RFC 9000 section 14), so that probes find the path's MTU. The option of the other family fails or is unused.
+  int probe = IP_PMTUDISC_PROBE, probe6 = IPV6_PMTUDISC_PROBE;
+  setsockopt(fd, IPPROTO_IP, IP_MTU_DISCOVER, &probe, sizeof probe);
+  setsockopt(fd, IPPROTO_IPV6, IPV6_MTU_DISCOVER, &probe6, sizeof probe6);
 }
 
 int sys_udp_adopt(int fd, sys_place *place) {
@@ -112,9 +116,8 @@ union control {
 };
 
 void sys_udp_track_paths(int fd, int v6) {
-  int one = 1, level = v6 ? IPPROTO_IPV6 : IPPROTO_IP, probe = v6 ? IPV6_PMTUDISC_PROBE : IP_PMTUDISC_PROBE;
-  setsockopt(fd, level, v6 ? IPV6_RECVPKTINFO : IP_PKTINFO, &one, sizeof one);
-  setsockopt(fd, level, v6 ? IPV6_MTU_DISCOVER : IP_MTU_DISCOVER, &probe, sizeof probe);
+  int one = 1;
+  setsockopt(fd, v6 ? IPPROTO_IPV6 : IPPROTO_IP, v6 ? IPV6_RECVPKTINFO : IP_PKTINFO, &one, sizeof one);
 }
 
 void sys_udp_track_errors(int fd, int v6) {

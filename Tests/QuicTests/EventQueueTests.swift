@@ -26,6 +26,15 @@ import Testing
     #expect(queue.isEmpty)
   }
 
+  @Test("Streams that take turns get no room in advance, and are delivered soon") func turns() {
+    var queue = EventQueue()
+    queue.expectedBytes = 64_000
+    for turn in 0..<9 { add([UInt8](repeating: 7, count: 1_000), of: Int64(turn % 2), to: &queue) }
+    #expect(queue.isRipe)
+    for case .bytes(_, let bytes) in queue.take() { #expect(bytes.capacity < 2_000) }
+    #expect(!queue.isRipe)
+  }
+
   @Test("A joined event has at most 64 KiB") func bound() {
     var queue = EventQueue()
     for _ in 0..<66 { add([UInt8](repeating: 7, count: 1_000), of: 0, to: &queue) }

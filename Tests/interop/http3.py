@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""HTTP/3 with other implementations, a change of address, Retry, and a node's reload, takeover and drain.
+"""HTTP/3 with other implementations, a change of address or MTU, Retry, and a node's reload, takeover and drain.
 With --counts proof also packet loss, floods and 10,000 idle connections. Runs in a network namespace of its own."""
 
 import base64
@@ -212,6 +212,23 @@ def address_change(report: Report, scene: Scene, node: Node) -> None:
     report.check("publisher and reader moved without a handshake", counts == (2, 2), counts)
 
 
+def black_hole(report: Report, scene: Scene, node: Node) -> None:
+    # The filter must see single packets.
+    run("ip link set lo gso_max_segs 1")
+    run("nft add table ip mtu { chain arrivals { type filter hook input priority 0 ; } ; }")
+    with scene.load("relay 1 1 16384 4 1000 120000") as load:
+        assert [load.stdout.readline(), load.stdout.readline()] == ["READY\n", "HALF\n"]
+        load.send_signal(signal.SIGSTOP)
+        run("nft add rule ip mtu arrivals udp length > 1300 counter drop")
+        load.send_signal(signal.SIGCONT)
+        done = result(load)
+    dropped = re.search(r"packets (\d+)", subprocess.check_output(["nft", "list", "ruleset"], text=True))
+    run("nft delete table ip mtu")
+    run("ip link set lo gso_max_segs 65535")
+    report.check("long packets are found to fit the path", dropped and int(dropped[1]) > 0)
+    report.check("messages go on when the path begins to drop long packets", done["deliveries"] == 1_000, done)
+
+
 def unproved_addresses(report: Report, scene: Scene, node: Node) -> None:
     with udp_socket() as silent:
         sent, got = send_all(silent, scene.hello()), 0
@@ -362,7 +379,7 @@ def clients(report: Report, scene: Scene) -> None:
 
 def life_cycle(report: Report, scene: Scene) -> None:
     with scene.node() as node:
-        for part in (address_change, unproved_addresses, reload, succession):
+        for part in (address_change, black_hole, unproved_addresses, reload, succession):
             part(report, scene, node)
 
 

@@ -28,6 +28,7 @@ extension QuicProfile {
     windowBytes = UInt64(settings.connectionWindowBytes)
     windowsGrow = false
     repeatsPackets = true
+    packetBytes = Limits.http3PacketBytes
     handshakeTimeout = settings.headTimeout
     keepalive =
       isServer

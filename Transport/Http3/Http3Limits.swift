@@ -9,6 +9,8 @@ extension Limits {
   static let http3OneWayStreams = 16
   /// Bytes of a DATA frame that is sent: a stream's share before the next stream has its turn.
   static let http3FrameBytes = 16_000
+  /// Bytes of a UDP payload that fit an Ethernet frame over IPv6. A connection probes whether its path carries them.
+  static let http3PacketBytes = 1_452
   /// A client's requests that wait for the handshake or for the server's stream limit; further ones fail.
   static let http3WaitingRequests = 10_000
   /// Seconds of silence after which a client sends a PING at the latest. NATs forget UDP flows early, and a server learns a

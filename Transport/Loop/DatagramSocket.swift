@@ -107,7 +107,6 @@ open class DatagramSocket: EventSource, @unchecked Sendable {
   }
 
   /// Puts real local addresses into paths, so that a socket bound to all addresses answers from the address that was asked.
-  /// Datagrams are no longer fragmented.
   public final func trackPaths() {
     tracksPaths = true
     sys_udp_track_paths(descriptor, address.isV6 ? 1 : 0)

@@ -7,9 +7,10 @@ struct DatagramBatch {
   private let largest: Int
   private var used = 0
   private var segment = 0
-  private var path: DatagramPath?
+  private var path: DatagramPath
 
-  init(_ endpoint: QuicEndpoint, _ largest: Int) {
+  init(_ endpoint: QuicEndpoint, _ largest: Int, over path: DatagramPath) {
+    self.path = path
     self.endpoint = endpoint
     self.largest = largest
     output = endpoint.output
@@ -20,23 +21,23 @@ struct DatagramBatch {
     UnsafeMutableBufferPointer(rebasing: output[used..<used + largest])
   }
 
-  /// Takes the packet that stands at the beginning of `free`.
-  mutating func add(_ count: Int, over path: DatagramPath) {
-    if segment != 0, count > segment || self.path != path {
+  /// Takes the packet that stands at the beginning of `free`. `newPath`: nil when the packet goes the way of the last one.
+  mutating func add(_ count: Int, over newPath: DatagramPath?) {
+    if segment != 0, count > segment || newPath != nil {
       // Longer than the packets before it, or for another address: they leave first.
       let start = used
       send()
       UnsafeMutableRawBufferPointer(output).copyMemory(
         from: UnsafeRawBufferPointer(UnsafeBufferPointer(rebasing: output[start..<start + count])))
     }
-    self.path = path
+    if let newPath { path = newPath }
     if segment == 0 { segment = count }
     used += count
     if count < segment || used + largest > output.count { send() }
   }
 
   mutating func send() {
-    if used > 0, let path {
+    if used > 0 {
       endpoint.sendPackets(
         UnsafeRawBufferPointer(UnsafeBufferPointer(rebasing: output[..<used])), segment: segment,
         over: path)

@@ -5,13 +5,13 @@ internal import Synchronization
 /// Carries packets from the loop that reads a socket to the endpoint of another loop, with one post for a batch of reads.
 final class PacketForwarder: @unchecked Sendable {
   /// A batch leaves at this size, so the other loop works while this one reads on.
-  private static let batchBytes = 64 << 10
+  private static let batchBytes = 8 << 10
 
   private let endpoint: QuicEndpoint
   private let loop: EventLoop
   /// The batch being collected; touched on the reading loop only.
   private var bytes: [UInt8] = []
-  private var packets: [(range: Range<Int>, path: DatagramPath)] = []
+  private var trains: [(range: Range<Int>, segment: Int, path: DatagramPath)] = []
   private let postedBytes = Atomic<Int>(0)
 
   init(to endpoint: QuicEndpoint) {
@@ -21,32 +21,35 @@ final class PacketForwarder: @unchecked Sendable {
 
   /// The memory of the batch.
   private var cost: Int {
-    bytes.count + packets.count * MemoryLayout<(Range<Int>, DatagramPath)>.stride
+    bytes.count + trains.count * MemoryLayout<(Range<Int>, Int, DatagramPath)>.stride
   }
 
-  func add(_ packet: UnsafeRawBufferPointer, _ path: DatagramPath) {
+  func add(_ train: PacketTrain, _ path: DatagramPath) {
     guard postedBytes.load(ordering: .relaxed) + cost < Limits.quicForwardBytes else {
-      return TransportCounts.shared.quicDropped.increment()
+      for _ in train { TransportCounts.shared.quicDropped.increment() }
+      return
     }
-    if bytes.count > 4_000 { bytes.reserveCapacity(Self.batchBytes) }
-    packets.append((bytes.count..<bytes.count + packet.count, path))
-    bytes.append(contentsOf: packet)
-    if bytes.count + packet.count > Self.batchBytes { post() }
+    // A long train is a batch of its own, so its bytes are copied once.
+    if train.bytes.count >= Self.batchBytes { post() }
+    trains.append((bytes.count..<bytes.count + train.bytes.count, train.segment, path))
+    bytes.append(contentsOf: train.bytes)
+    if bytes.count >= Self.batchBytes { post() }
   }
 
   func post() {
-    if packets.isEmpty { return }
+    if trains.isEmpty { return }
     postedBytes.wrappingAdd(cost, ordering: .relaxed)
-    loop.post { [self, bytes, packets, cost] in
+    loop.post { [self, bytes, trains, cost] in
       bytes.withUnsafeBytes { all in
-        for (range, path) in packets {
-          endpoint.receivePacket(UnsafeRawBufferPointer(rebasing: all[range]), path)
+        for (range, segment, path) in trains {
+          endpoint.receive(
+            PacketTrain(UnsafeRawBufferPointer(rebasing: all[range]), segment: segment), path)
         }
       }
       postedBytes.wrappingSubtract(cost, ordering: .relaxed)
       endpoint.receiveBatchEnd()
     }
     bytes = []
-    packets = []
+    trains = []
   }
 }

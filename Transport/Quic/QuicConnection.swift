@@ -13,6 +13,8 @@ public final class QuicConnection {
   private var tls: QuicTls?
   private let reference = UnsafeMutablePointer<ngtcp2_crypto_conn_ref>.allocate(capacity: 1)
   private let path = UnsafeMutablePointer<ngtcp2_path_storage>.allocate(capacity: 1)
+  /// `route` in the library's form.
+  private let lastPath = UnsafeMutablePointer<ngtcp2_path_storage>.allocate(capacity: 1)
   private let vectors = UnsafeMutableBufferPointer<ngtcp2_vec>.allocate(capacity: 3)
   /// The path of the last packet sent, and the peer's last validated address.
   private var route: DatagramPath
@@ -32,6 +34,9 @@ public final class QuicConnection {
   private var farewell: [UInt8] = []
   private var farewells = 0
   private var repeatPolicy = RepeatPolicy()
+  private var pacer = Pacer()
+  /// Room for one packet.
+  private var packetBytes: Int
   /// The costly part of the handshake is done.
   var hasExchangedKeys = false
   var isDirty = false
@@ -58,7 +63,10 @@ public final class QuicConnection {
     validated = route.remote
     dialled = first == nil ? route.remote : nil
     self.driver = driver
+    packetBytes = endpoint.profile.packetBytes
     ngtcp2_path_storage_zero(path)
+    lastPath.initialize(to: ngtcp2_path_storage())
+    ngtcp2_path_storage_zero(lastPath)
     reference.initialize(
       to: ngtcp2_crypto_conn_ref(
         get_conn: { quicConnection($0?.pointee.user_data).core },
@@ -80,6 +88,7 @@ public final class QuicConnection {
     tls = nil
     reference.deallocate()
     path.deallocate()
+    lastPath.deallocate()
     vectors.deallocate()
   }
 
@@ -200,13 +209,24 @@ public final class QuicConnection {
   // MARK: packets in
 
   func receive(_ bytes: UnsafeRawBufferPointer, over path: DatagramPath) {
+    receive(PacketTrain(bytes, segment: bytes.count), over: path)
+  }
+
+  func receive(_ train: PacketTrain, over path: DatagramPath) {
     if state == .closing { return repeatFarewell() }
     guard state != .closed else { return }
-    var info = ngtcp2_pkt_info()
-    let code = QuicSetup.withPath(path) { way in
-      ngtcp2_conn_read_pkt_versioned(
-        core, way, NGTCP2_PKT_INFO_VERSION, &info,
-        bytes.baseAddress?.assumingMemoryBound(to: UInt8.self), bytes.count, endpoint.time)
+    let time = endpoint.time
+    let code: Int32 = QuicSetup.withPath(path) { way in
+      var info = ngtcp2_pkt_info()
+      var rest = train
+      while let packet = rest.next() {
+        events.expectedBytes = packet.count + rest.bytes.count
+        let code = ngtcp2_conn_read_pkt_versioned(
+          core, way, NGTCP2_PKT_INFO_VERSION, &info,
+          packet.baseAddress?.assumingMemoryBound(to: UInt8.self), packet.count, time)
+        if code != 0 { return code }
+      }
+      return 0
     }
     if code != 0 { receive(fault: code, "the peer sent what does not fit") }
     if state == .open, dialled == nil, tls != nil {
@@ -216,6 +236,12 @@ public final class QuicConnection {
     }
     endpoint.markDirty(self)
     if events.isRipe { deliver() }
+  }
+
+  /// Falls back to short packets: ngtcp2 does not see that a dialled connection has another path, whose MTU may be smaller.
+  func receiveRouteChange() {
+    packetBytes = Limits.quicSafePacketBytes
+    driver.receiveRouteChange()
   }
 
   /// Delivers what the callbacks of ngtcp2 have noted: inside of them little of it may be called.
@@ -290,36 +316,46 @@ public final class QuicConnection {
       let code = ngtcp2_conn_handle_expiry(core, endpoint.time)
       if code != 0 { return receive(fault: code, "waiting for the peer") }
     }
-    // During the handshake ngtcp2 pads packets to the room that it is given.
-    var batch = DatagramBatch(endpoint, state == .open ? endpoint.packetBytes : 1_200)
     let before = statistics
-    var burst = state == .open ? before.burstBytes : .max
+    // ngtcp2 never lowers a path's MTU.
+    if before.suggestsBlackHole { packetBytes = Limits.quicSafePacketBytes }
+    // During the handshake ngtcp2 pads packets to the room that it is given.
+    var batch = DatagramBatch(
+      endpoint, state == .open ? packetBytes : Limits.quicSafePacketBytes, over: route)
+    let time = endpoint.time
+    pacer.refill(window: before.cwnd, roundTrip: before.min_rtt, at: time)
     let isLossy = repeatPolicy.isLossy(at: endpoint.loop.now.monotonic)
     var copies: [[UInt8]] = []
-    while !endpoint.isFull, burst > 0 {
+    while !endpoint.isFull {
       if state == .open, heldBytes < Limits.quicHeldBytes, isRunningDry { driver.fill() }
-      let count = writePacket(to: batch.free)
+      let count = writePacket(to: batch.free, at: time)
       if count < 0 { return receive(fault: Int32(count), "sending") }
       if count == 0 { break }
-      route = DatagramPath(path.pointee.path) ?? route
+      let newRoute = takeNewRoute()
       // Copies must not add to the bytes that an address gets before it is validated.
       if isLossy, route.remote == validated, statistics.bytes_in_flight <= RepeatPolicy.flightBytes
       {
         copies.append(Array(batch.free[..<count]))
       }
-      batch.add(count, over: route)
-      burst -= count
+      batch.add(count, over: newRoute)
+      pacer.spend(count)
     }
     batch.send()
     let after = statistics
     if state == .open, endpoint.profile.repeatsPackets {
       repeatPackets(copies, before.bytes_in_flight, after)
     }
-    // Before the first answer the library takes a third of a second for a round trip: paced by that, a handshake would wait.
-    if state != .handshaking, before.isPaced {
-      ngtcp2_conn_update_pkt_tx_time(core, endpoint.time)
-    }
     setTimer()
+  }
+
+  /// Returns the path of the packet just written, or nil when the last packet had the same.
+  private func takeNewRoute() -> DatagramPath? {
+    guard ngtcp2_path_eq(&path.pointee.path, &lastPath.pointee.path) == 0,
+      let next = DatagramPath(path.pointee.path)
+    else { return nil }
+    ngtcp2_path_copy(&lastPath.pointee.path, &path.pointee.path)
+    route = next
+    return next
   }
 
   private var statistics: ngtcp2_conn_stat {
@@ -353,16 +389,17 @@ public final class QuicConnection {
     var bytes = 0
     for stream in senders where stream.hasOutput {
       bytes += stream.unsentBytes
-      if bytes >= endpoint.packetBytes { return false }
+      if bytes >= packetBytes { return false }
     }
     return true
   }
 
   /// One packet of whatever is to be sent, with bytes of as many streams as fit. Returns its length, 0 when there is none, or the
   /// library's fault.
-  private func writePacket(to place: UnsafeMutableBufferPointer<UInt8>) -> Int {
+  private func writePacket(to place: UnsafeMutableBufferPointer<UInt8>, at time: UInt64) -> Int {
     while true {
-      let stream = nextSender()
+      // Acknowledgements and retransmissions do not wait for the pacer.
+      let stream = pacer.hasCredit ? nextSender() : nil
       var flags = UInt32(stream == nil ? 0 : NGTCP2_WRITE_STREAM_FLAG_MORE)
       var parts = 0
       if let stream {
@@ -374,7 +411,7 @@ public final class QuicConnection {
       var info = ngtcp2_pkt_info()
       let count = ngtcp2_conn_writev_stream_versioned(
         core, &path.pointee.path, NGTCP2_PKT_INFO_VERSION, &info, place.baseAddress, place.count,
-        &accepted, flags, stream?.id ?? -1, vectors.baseAddress, parts, endpoint.time)
+        &accepted, flags, stream?.id ?? -1, vectors.baseAddress, parts, time)
       if let stream, accepted >= 0 {
         stream.noteSent(accepted, withEnd: flags & UInt32(NGTCP2_WRITE_STREAM_FLAG_FIN) != 0)
       }
@@ -405,7 +442,7 @@ public final class QuicConnection {
 
   /// A timer that is due early looks again; only one that is due too late is set anew.
   private func setTimer() {
-    let due = ngtcp2_conn_get_expiry(core)
+    let due = min(ngtcp2_conn_get_expiry(core), pacer.due)
     if due == .max || due >= timerDue || state == .closed || state == .closing { return }
     endpoint.loop.cancel(timer)
     timerDue = due

@@ -12,8 +12,6 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
   private(set) var lane = Lane()
   /// On the endpoint that reads a shared socket: the ways to lanes 1 and up.
   var forwarders: [PacketForwarder] = []
-  /// Room for one packet. With more than 1,200 bytes ngtcp2 probes the path's MTU.
-  private(set) var packetBytes = 1_200
   /// A listener's Initial packets: first they are screened, which is cheap, and then the admitted ones get a key exchange.
   private var screenings: InitialQueue?
   private var keyExchanges: InitialQueue?
@@ -76,7 +74,6 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
       dispatch($0, $1)
     }
     trackPaths()
-    packetBytes = 1_452
     closesWithLoop = true
   }
 
@@ -187,13 +184,11 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
   public override func receive(
     _ bytes: UnsafeRawBufferPointer, segment: Int, over path: DatagramPath
   ) {
-    var at = 0
-    while at < bytes.count {
-      let end = min(at + segment, bytes.count)
-      let packet = UnsafeRawBufferPointer(rebasing: bytes[at..<end])
-      let index = lane.index(of: packet)
-      if index == 0 { receivePacket(packet, path) } else { forwarders[index - 1].add(packet, path) }
-      at = end
+    var rest = bytes
+    while !rest.isEmpty {
+      let train = PacketTrain(taking: &rest, segment: segment)
+      let index = lane.index(of: train.bytes)
+      if index == 0 { receive(train, path) } else { forwarders[index - 1].add(train, path) }
     }
   }
 
@@ -204,7 +199,7 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
   }
 
   public override func receiveRouteChange() {
-    for connection in dialled.values.joined() { connection.driver.receiveRouteChange() }
+    for connection in dialled.values.joined() { connection.receiveRouteChange() }
   }
 
   public override func receiveRefused(_ quoted: UnsafeRawBufferPointer) {
@@ -221,7 +216,14 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
     }
   }
 
-  func receivePacket(_ packet: UnsafeRawBufferPointer, _ path: DatagramPath) {
+  func receive(_ train: PacketTrain, _ path: DatagramPath) {
+    if let name = train.destination, let connection = table[name] {
+      return connection.receive(train, over: path)
+    }
+    for packet in train { receivePacket(packet, path) }
+  }
+
+  private func receivePacket(_ packet: UnsafeRawBufferPointer, _ path: DatagramPath) {
     let start = packet.baseAddress?.assumingMemoryBound(to: UInt8.self)
     var head = ngtcp2_pkt_hd()
     guard let screenings, ngtcp2_accept(&head, start, packet.count) == 0 else {

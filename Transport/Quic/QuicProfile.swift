@@ -20,6 +20,8 @@ public struct QuicProfile: Sendable {
   public var initialRoundTrip = Interval.milliseconds(333)
   /// Sends sparse packets twice on a lossy path (`RepeatPolicy`).
   public var repeatsPackets = false
+  /// The longest packet. With more than `Limits.quicSafePacketBytes` a connection probes its path's MTU.
+  public var packetBytes = Limits.quicSafePacketBytes
   /// Connections of one endpoint; further ones are refused.
   public var connections = Limits.quicConnections
   /// The application's error code for an orderly close.
@@ -29,6 +31,10 @@ public struct QuicProfile: Sendable {
 }
 
 extension Limits {
+  /// The packet size that every path carries (RFC 9000 section 14).
+  static let quicSafePacketBytes = 1_200
+  /// Probe timeouts in a row after which a connection sends only packets of that size.
+  static let quicBlackHoleTimeouts = 3
   /// Handshakes in progress on one endpoint. Further Initial packets are dropped, and their senders repeat them.
   static let quicHandshakes = 512
   /// Bytes of Initial packets in each of a loop's two queues. Further ones are dropped.

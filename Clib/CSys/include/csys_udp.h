@@ -16,11 +16,11 @@ int sys_place_find(const char *host, uint16_t port, int names, sys_place *place)
 int sys_place_text(const sys_place *place, char *text, size_t room);
 uint16_t sys_place_port(const sys_place *place);
 
-/// A bound UDP socket, with room for 4 MiB each way if the kernel allows it; `place` gets the real port.
+/// A bound UDP socket, with room for 4 MiB each way if the kernel allows it, that sends no fragments; `place` gets the real port.
 int sys_udp_bind(sys_place *place);
 /// Makes a descriptor that came from elsewhere such a socket. 0 or -errno: it is no bound UDP socket; it stays open.
 int sys_udp_adopt(int fd, sys_place *place);
-/// Makes `sys_udp_receive` report destination addresses, and forbids fragments so that probes find the path's MTU.
+/// Makes `sys_udp_receive` report destination addresses.
 void sys_udp_track_paths(int fd, int v6);
 /// Makes the kernel queue ICMP errors for `sys_udp_refused`.
 void sys_udp_track_errors(int fd, int v6);
