@@ -36,7 +36,7 @@ struct RelayChoice: Sendable {
   private var nextFullSurvey = Instant.zero
   /// Surveys left in which a better route is taken at once.
   private var openingSurveys = AgentLimits.openingSurveys
-  private var hasList = false
+  private var hasCompleteList = false
 
   private var nextHeartbeat = Instant.zero
   private var heartbeatSent: Instant?
@@ -59,14 +59,19 @@ struct RelayChoice: Sendable {
 
   // MARK: inputs
 
-  /// Replaces the routes. The route in use stays, even when the list lacks it.
-  mutating func receiveRoutes(_ listed: [RelayRoute], into effects: inout [Effect]) {
+  /// Replaces the routes. The route in use stays, even when the list lacks it. Up to the first complete list, new routes get
+  /// opening surveys.
+  mutating func receiveRoutes(
+    _ listed: [RelayRoute], isComplete: Bool, into effects: inout [Effect]
+  ) {
+    let reopens = !hasCompleteList && !listed.allSatisfy(routes.contains)
+    if isComplete { hasCompleteList = true }
     let all = listed.contains(current) ? listed : listed + [current]
     routes = all
     roundTrips = roundTrips.filter { all.contains($0.key) }
-    if hasList { return }
+    guard reopens else { return }
     endSurvey(&effects)
-    (hasList, openingSurveys, nextSurvey) = (true, AgentLimits.openingSurveys, .zero)
+    (openingSurveys, nextSurvey) = (AgentLimits.openingSurveys, .zero)
   }
 
   mutating func receiveHeartbeat(isServing: Bool, at now: Instant) {

@@ -79,9 +79,9 @@ final class RelayFinder: RelaySelector, @unchecked Sendable {
       var retry = AgentLimits.shortestRest
       while !Task.isCancelled {
         var pause = AgentLimits.listPause
-        if let list = try? await api.relays() {
-          self?.post(list)
-        } else {
+        let list = try? await api.relays()
+        if let list { self?.post(list) }
+        if list?.isComplete != true {
           retry = min(retry * 4, pause)
           pause = retry
         }
@@ -96,7 +96,7 @@ final class RelayFinder: RelaySelector, @unchecked Sendable {
       let inUse = target(choice.current)
       targets = listed + [inUse].compactMap { $0 }
       var effects: [RelayChoice.Effect] = []
-      choice.receiveRoutes(listed.map(\.route), into: &effects)
+      choice.receiveRoutes(listed.map(\.route), isComplete: list.isComplete, into: &effects)
       advance(after: effects)
     }
   }

@@ -13,6 +13,11 @@ struct RelayList: Decodable, Sendable {
   }
   var relays: [Node]
 
+  /// False while a node has no address: for its first seconds in a cluster, a node is listed without.
+  var isComplete: Bool {
+    relays.allSatisfy { $0.available == false || $0.grpc != nil || $0.grpcTls != nil }
+  }
+
   /// Takes one node of each region in turn, available nodes first, so that a cut list still covers the regions.
   var acrossRegions: [Node] {
     var counts: [String?: Int] = [:]

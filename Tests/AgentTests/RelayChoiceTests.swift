@@ -33,9 +33,9 @@ private struct Network {
     run(time)
   }
 
-  mutating func list(_ routes: [RelayRoute]) {
+  mutating func list(_ routes: [RelayRoute], isComplete: Bool = true) {
     var effects: [RelayChoice.Effect] = []
-    choice.receiveRoutes(routes, into: &effects)
+    choice.receiveRoutes(routes, isComplete: isComplete, into: &effects)
     for effect in effects { apply(effect) }
   }
 
@@ -112,6 +112,19 @@ struct RelayChoiceTests {
     network.run(700_000)
     #expect(network.moves == [near])
     #expect(network.probes == 3)
+  }
+
+  @Test(
+    "A node that the first list lacked is taken at once, if that list was incomplete",
+    arguments: [false, true])
+  func late(_ wasComplete: Bool) {
+    var network = Network([named: .answers(90), near: .answers(5)], for: 0)
+    network.choice = RelayChoice(named: [named])
+    network.list([named], isComplete: wasComplete)
+    network.run(4_000)
+    network.list([named, near])
+    network.run(4_000)
+    #expect(network.moves == (wasComplete ? [] : [near]))
   }
 
   @Test("An agent with one route sends nothing")
