@@ -26,6 +26,8 @@ extension NodeSettings {
     public var majority: Bool
     /// The silence of an owner after which this node votes for a failover; 0: never.
     public var failoverAfter: Interval
+    /// Connections to a node that does not answer directly go through a third node.
+    public var detours: Bool
   }
   /// How far nodes are from each other.
   public enum Profile: String, Sendable { case local, lan, wan }
@@ -55,6 +57,7 @@ extension NodeSettings.Cluster {
     scrubInterval = s.duration("cluster.scrub_interval")
     copies = s.flag("cluster.copies")
     majority = copies && s.flag("cluster.majority")
+    detours = s.flag("cluster.detours")
     failoverAfter = s.duration("cluster.failover_after")
     if profile == .wan, s["cluster.failover_after"].origin == .standard {
       failoverAfter = .milliseconds(Limits.failoverWanMilliseconds)

@@ -307,6 +307,10 @@ extension SettingSchema {
       "cluster.failover_after", .duration, "\(Limits.failoverMilliseconds)ms",
       "Followers serve the slots of a node that is silent for so long; wan: 4 s; 0s: never."),
     SettingKey(
+      "cluster.detours", .boolean, "true",
+      "Reach a node through a third one while the direct way is cut, and carry such detours for others."
+    ),
+    SettingKey(
       "cluster.found_after", .duration, "\(Limits.clusterFoundSeconds)s",
       "A first node waits so long for others that know it, then it founds the cluster; local: 1.5 s."
     ),

@@ -4,8 +4,8 @@ extension Check {
   /// Seconds that a link may be down after a restart.
   private static let linkPatience: Int64 = 5_000_000_000
 
-  /// Two nodes that do not reach each other while a third reaches both: each is alive by all accounts, and what agents of
-  /// one ask of the other's channels waits.
+  /// Two nodes that do not reach each other while a third reaches both: each is alive by all accounts. Without a detour,
+  /// requests of one's agents for the other's channels wait.
   static let links = Check(name: "links") { health in
     let reports = health.reports.filter { !$0.nodeID.isEmpty }
     guard reports.count > 1 || health.missing.count > 0 else { return [] }
@@ -22,7 +22,18 @@ extension Check {
     }
     var found: [Finding] = []
     var seen: Set<Set<String>> = []
+    func advice(_ a: String, _ b: String) -> String {
+      "let \(a) and \(b) reach each other's cluster.listen: firewall, routes, cluster.advertise"
+    }
     for report in reports {
+      for peer in report.peers where peer.linked && !peer.through.isEmpty {
+        guard seen.insert([report.nodeID, peer.nodeID]).inserted else { continue }
+        found.append(
+          Finding(
+            check: "links", grade: .warning,
+            text: "reaches \(peer.name) only through \(peer.through)",
+            advice: advice(report.name, peer.name), node: report.name))
+      }
       for peer in report.peers where !peer.linked && peer.sinceNs >= linkPatience {
         guard !isUp(report.nodeID, peer.nodeID),
           let third = reports.first(where: { reachesBoth($0, report.nodeID, peer.nodeID) }),
@@ -32,8 +43,7 @@ extension Check {
           Finding(
             check: "links", grade: .bad,
             text: "no way to \(peer.name), though \(third.name) reaches both",
-            advice: "let \(report.name) and \(peer.name) reach each other's cluster.listen: "
-              + "firewall, routes, cluster.advertise", node: report.name))
+            advice: advice(report.name, peer.name), node: report.name))
       }
     }
     return found.isEmpty

@@ -5765,6 +5765,9 @@ public struct AdminPeerReport: ProtoMessage {
   public var rttMedianNs: Int64 = 0
   /// `congested`, field 8. Publishers to the peer wait.
   public var congested: Bool = false
+  /// `through`, field 9. The name of the node that carries a detour to the peer; empty: the way is
+  /// direct.
+  public var through: String = ""
 
   public static var fullName: String { "posthouse.v1.PeerReport" }
 
@@ -5777,7 +5780,8 @@ public struct AdminPeerReport: ProtoMessage {
     clockAheadNs: Int64 = 0,
     clockErrorNs: Int64 = 0,
     rttMedianNs: Int64 = 0,
-    congested: Bool = false
+    congested: Bool = false,
+    through: String = ""
   ) {
     self.nodeID = nodeID
     self.name = name
@@ -5787,6 +5791,7 @@ public struct AdminPeerReport: ProtoMessage {
     self.clockErrorNs = clockErrorNs
     self.rttMedianNs = rttMedianNs
     self.congested = congested
+    self.through = through
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -5800,6 +5805,7 @@ public struct AdminPeerReport: ProtoMessage {
       case 48: clockErrorNs = try r.int64()
       case 56: rttMedianNs = try r.int64()
       case 64: congested = try r.bool()
+      case 74: through = try r.string()
       default: try r.skip(tag)
       }
     }
@@ -5815,6 +5821,7 @@ public struct AdminPeerReport: ProtoMessage {
     if clockErrorNs != 0 { n &+= 1 &+ WireSize.int64(clockErrorNs) }
     if rttMedianNs != 0 { n &+= 1 &+ WireSize.int64(rttMedianNs) }
     if congested { n &+= 1 &+ WireSize.bool(congested) }
+    if !through.isEmpty { n &+= 1 &+ WireSize.string(through) }
     return n
   }
 
@@ -5850,6 +5857,10 @@ public struct AdminPeerReport: ProtoMessage {
     if congested {
       w.tag(64)
       w.bool(congested)
+    }
+    if !through.isEmpty {
+      w.tag(74)
+      w.string(through)
     }
   }
 }

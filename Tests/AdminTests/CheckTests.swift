@@ -104,6 +104,13 @@ struct CheckTests {
     if isCut { #expect(line(.links, health)?.grade == .bad) }
   }
 
+  @Test("A detour is a warning that names the helper") func detour() {
+    var health = three()
+    health.reports[0].peers[0].through = "n3"
+    let found = line(.links, health)
+    #expect(found?.grade == .warning && found?.text == "n1: reaches n2 only through n3")
+  }
+
   @Test(
     "A clock that differs from the others' is named, and only as far as the round trip lets it be certain",
     arguments: [

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Three real nodes, each in a network namespace of its own. `posthouse check`, asked of any of them, says that two do
 not reach each other though the third reaches both, that two have one relay id, and that all is well again afterwards.
-Needs root."""
+With detours it only warns, and the two work together. Needs root."""
 
 import argparse
 import json
@@ -15,7 +15,7 @@ from kit.network import enter_own_network
 from kit.node import Report, arguments, poll
 
 
-def nodes(a: argparse.Namespace, net: Net, folder: str) -> list[Relay]:
+def nodes(a: argparse.Namespace, net: Net, folder: str, detours: bool) -> list[Relay]:
     """Three that found a cluster; the second and the third go by one name among relays."""
 
     def posthouse(*words: str) -> None:
@@ -35,6 +35,8 @@ def nodes(a: argparse.Namespace, net: Net, folder: str) -> list[Relay]:
             f"{folder}/{name}",
             "--set",
             "cluster.profile=local",
+            "--set",
+            f"cluster.detours={str(detours).lower()}",
             "--registry",
             "127.0.0.1:0",
             "--relay-id",
@@ -50,8 +52,8 @@ def checked(node: Relay) -> dict[str, dict]:
     return {row["check"]: row for row in json.loads(node.posthouse("check", "-o", "json", check=False).stdout)}
 
 
-def run(report: Report, a: argparse.Namespace, net: Net, folder: str) -> None:
-    three = nodes(a, net, folder)
+def run(report: Report, a: argparse.Namespace, net: Net, folder: str, detours: bool) -> None:
+    three = nodes(a, net, folder, detours)
     try:
         for node in three:
             node.start()
@@ -73,13 +75,27 @@ def run(report: Report, a: argparse.Namespace, net: Net, folder: str) -> None:
             and "n2, n3 have the same relay id" in checked(three[0])["relays"]["found"],
             checked(three[0]).get("relays"),
         )
+        report.check("the metadata has its three members", every("metadata", "ok", set(), 60), checked(three[0]))
         net.cut(1, 2)
         net.cut(2, 1)
         report.check(
             "n2 and n3 are cut from each other: every node says so",
-            every("links", "bad", {"n2", "n3"}, 40),
+            every("links", "warning" if detours else "bad", {"n2", "n3"}, 40),
             [checked(node).get("links") for node in three],
         )
+        if detours:
+            counts = [node.gauge("cluster_detours") for node in three]
+            report.check("each of the two has one detour", counts == [0, 1, 1], counts)
+            for name in ("metadata", "copies"):
+                report.check(
+                    f"{name}: all is well over the detour", every(name, "ok", set(), 30), checked(three[1]).get(name)
+                )
+            made = [
+                node.posthouse("tenant", "create", f"org-{node.place}-{i}", check=False)
+                for node in three
+                for i in range(8)
+            ]
+            report.check("every node makes tenants, whoever owns them", not any(done.returncode for done in made))
         members = json.loads(three[0].posthouse("node", "ls", "-o", "json").stdout)
         report.check("though all are alive", {row["member"] for row in members} == {"self", "alive"}, members)
         net.heal()
@@ -102,7 +118,8 @@ def main() -> int:
     except RuntimeError as error:
         return report.skip(f"NOT RUN: {error}")
     try:
-        run(report, a, net, folder)
+        for detours in (True, False):
+            run(report, a, net, f"{folder}/{detours}", detours)
     finally:
         net.close()
         shutil.rmtree(folder, ignore_errors=True)

@@ -2,7 +2,8 @@
 """Three real nodes, each in a network namespace, under ten publishers and six readers. An owner is killed, paused, cut
 off, or loses its disk (and comes back empty, or on a backup). Its channels accept again within seconds, with the next
 sequence; streams at the other nodes go on; nothing answered is lost, doubled or out of order; the node gets its slots
-back without a command. Needs root.  --rounds N of each fault: 1 (ci), 100 (proof).  --faults NAME,..."""
+back without a command. Cut off from one node only, it keeps them and is reached through the third.
+Needs root.  --rounds N of each fault: 1 (ci), 100 (proof).  --faults NAME,..."""
 
 import argparse
 import contextlib
@@ -24,7 +25,7 @@ from kit.network import enter_own_network
 from kit.node import Publisher, Report, arguments, poll, read_channel
 
 NAMES = ("n1", "n2", "n3")
-FAULTS = ("kill", "pause", "cut", "cut-out", "cut-in", "disk", "backup")
+FAULTS = ("kill", "pause", "cut", "cut-out", "cut-in", "cut-some", "disk", "backup")
 # Seconds from a fault to the next answer, and the longest wait of another node's channel.
 FAILOVER, BYSTANDER = 3.0, 1.0
 
@@ -103,6 +104,12 @@ def strike(node: Relay, fault: str) -> Callable[[], None]:
     if fault == "pause":
         os.kill(node.pid, signal.SIGSTOP)
         return lambda: os.kill(node.pid, signal.SIGCONT)
+    if fault == "cut-some":
+        # In turn both ways, outwards and inwards.
+        ends = (node.place, (node.place + 1) % 3)
+        for source, target in ((ends, ends[::-1]), (ends,), (ends[::-1],))[node.place]:
+            node.net.cut(source, target)
+        return node.net.heal
     if fault.startswith("cut"):
         for other in {0, 1, 2} - {node.place}:
             if fault != "cut-in":
@@ -166,7 +173,10 @@ def one_round(r: Report, nodes: Fleet, fault: str, turn: int, pause: float) -> t
         r.check(f"{title}: its last tenant is there", nodes.succeeds(far, "tenant", "show", org))
         time.sleep(max(0.0, began + pause - time.monotonic()))
         answered = [len(p.acked) for p in inside]
-        if fault.startswith("cut"):
+        if fault == "cut-some":
+            r.check(f"{title}: its own agents go on", go_on(inside))
+            r.check(f"{title}: it keeps its slots", nodes.json(near, "ring", "owner", channels[0])["owner"] == victim)
+        elif fault.startswith("cut"):
             time.sleep(0.3)
             stale = [p for p, n in zip(inside, answered, strict=True) if p.streams == 1 and len(p.acked) > n]
             r.check(f"{title}: it answers nothing once another node serves", not stale)
@@ -195,7 +205,7 @@ def one_round(r: Report, nodes: Fleet, fault: str, turn: int, pause: float) -> t
 def run(r: Report, a: argparse.Namespace, nodes: Fleet) -> None:
     nodes.expect("three nodes have their copies", lambda: not nodes.troubles(), 90)
     is_proof = a.counts == "proof"
-    faults = a.faults.split(",") if a.faults else FAULTS if is_proof else ("pause", "cut", "disk")
+    faults = a.faults.split(",") if a.faults else FAULTS if is_proof else ("pause", "cut", "cut-some", "disk")
     for first, fault in enumerate(faults):
         rounds = range(a.rounds or (100 if is_proof else 1))
         pauses = itertools.chain((2, 5, 30) if fault == "pause" else (), itertools.repeat(0))

@@ -108,6 +108,11 @@ groups:
         for: 2m
         annotations:
           summary: "{{ $labels.instance }} does not reach {{ $labels.peer }}, though another node does; run posthouse check"
+      - alert: PosthouseDetour
+        expr: posthouse_cluster_detours > 0
+        for: 2m
+        annotations:
+          summary: "{{ $labels.instance }} reaches a node only through a third one; run posthouse check"
       - alert: PosthouseClocksDiffer
         expr: posthouse_cluster_clock_difference_seconds > 1
         for: 5m

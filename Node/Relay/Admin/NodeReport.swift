@@ -81,6 +81,8 @@ extension AdminCalls {
           guard let relay = cluster.relays[link.node], !relay.forgotten else { return nil }
           var peer = AdminPeerReport(nodeID: link.node.description, name: relay.name)
           peer.linked = link.isUp
+          peer.through =
+            cluster.detoured[link.node].flatMap { cluster.relays[$0.helper]?.name } ?? ""
           peer.congested = link.isCongested
           peer.rttMedianNs = roundTrips[link.node]?.median ?? 0
           peer.sinceNs = (now - link.since).nanoseconds

@@ -25,6 +25,9 @@ final class ClusterCalls: @unchecked Sendable {
   private var serving: EventLoop?
   private let barred = Guarded<Set<NodeID>>([])
   private var peers: [NodeID: Peer] = [:]
+  private var addresses: [NodeID: HostPort] = [:]
+  /// Addresses on loopback that take the place of a node's own.
+  private var detours: [NodeID: HostPort] = [:]
   private var strangers: [HostPort: Peer] = [:]
   private var isStopped = false
   /// Another run has taken this node's place: others are shown this one's data directory, and hear
@@ -118,13 +121,31 @@ final class ClusterCalls: @unchecked Sendable {
 
   /// Where a node is. Another address than before: its connection is made anew. On the cluster's loop.
   func setAddress(_ peer: NodeID, _ address: HostPort) {
-    if peer == own || isStopped || peers[peer]?.address == address { return }
-    peers.removeValue(forKey: peer)?.close()
-    peers[peer] = Peer(address, peer, tls, loop)
+    addresses[peer] = address
+    reconnect(peer)?.close()
+  }
+
+  /// Leads calls over a detour, or with nil the direct way. Calls under way end as `unreachable` unless the old way works. On
+  /// the cluster's loop.
+  func setDetour(_ peer: NodeID, _ address: HostPort?, oldWayWorks: Bool) {
+    detours[peer] = address
+    let old = reconnect(peer)
+    if oldWayWorks { old?.drain() } else { old?.close() }
+  }
+
+  /// Returns the peer's old end when its address has changed.
+  private func reconnect(_ peer: NodeID) -> Peer? {
+    guard peer != own, !isStopped, let direct = addresses[peer] else { return nil }
+    let address = detours[peer] ?? direct
+    if peers[peer]?.address == address { return nil }
+    return peers.updateValue(Peer(address, peer, tls, loop), forKey: peer)
   }
 
   /// Calls under way end as `unavailable`. On the cluster's loop.
-  func remove(_ peer: NodeID) { peers.removeValue(forKey: peer)?.close() }
+  func remove(_ peer: NodeID) {
+    addresses[peer] = nil
+    peers.removeValue(forKey: peer)?.close()
+  }
 
   /// Closes connections to seeds, which are not needed once the nodes are known. On the cluster's
   /// loop.
@@ -215,6 +236,7 @@ private final class Peer: @unchecked Sendable {
   }
 
   func close() { client.close() }
+  func drain() { client.drain() }
 }
 
 /// Hears the one answer of a call.

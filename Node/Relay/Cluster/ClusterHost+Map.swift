@@ -190,6 +190,7 @@ extension ClusterHost {
       if let links { node.loops[0].post { links.removePeer(id) } }
     }
     linked = wanted
+    tellDetours()
   }
 
   /// Says which slots of this node the others are to follow.
@@ -220,6 +221,7 @@ extension ClusterHost {
 
   private func link(_ id: NodeID, _ name: String, _ address: HostPort) {
     guard let links else { return }
+    let address = detoured[id]?.address ?? address
     let endpoint = Endpoint.tcp(host: address.host, port: address.port)
     node.loops[0].post { links.setPeer(id, name: name, endpoint: endpoint) }
   }

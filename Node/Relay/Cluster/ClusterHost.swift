@@ -47,6 +47,8 @@ final class ClusterHost: @unchecked Sendable {
   var copies: SlotCopies?
   var copyKeeper: CopyKeeper?
   var failover: Failover?
+  /// nil: `cluster.detours` is off. Set once, before `open`.
+  var detours: Detours?
   /// What the copies were last told: the map's revision, and whether this node serves.
   var copiesTold: (revision: UInt64, serves: Bool) = (0, false)
   /// Which of these slots of this node have never held anything. `done` from any thread.
@@ -71,6 +73,8 @@ final class ClusterHost: @unchecked Sendable {
   var relays: [NodeID: ClusterRelay] = [:]
   /// The address of each node that `links` was given last.
   var linked: [NodeID: HostPort] = [:]
+  /// The nodes that are reached through a third one.
+  var detoured: [NodeID: Detour] = [:]
   /// The address that each node gave of itself in membership packets, since `relays` last changed
   /// for it.
   var seenMembers: [NodeID: Member] = [:]
@@ -117,6 +121,7 @@ final class ClusterHost: @unchecked Sendable {
     var host = NodeID.none
     var usesEtcd = false
     var isEtcdAway = false
+    var detours = 0
     var mapPushes = 0
     var syncFailures = 0
     /// The largest certain difference between another node's clock and this one's.
@@ -314,6 +319,7 @@ final class ClusterHost: @unchecked Sendable {
       $0.members = members
       $0.roundTrips = trips
       $0.host = host
+      $0.detours = detoured.count
       $0.usesEtcd = usesEtcd
       $0.clockDifference = difference
     }
@@ -379,6 +385,7 @@ final class ClusterHost: @unchecked Sendable {
     loop.post { [self] in
       seal()
       calls.stop()
+      detours?.stop()
       loop.stop()
     }
     loop.join()

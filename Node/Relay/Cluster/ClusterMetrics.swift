@@ -16,6 +16,9 @@ extension NodeHost {
         ["state": .init("\(state)")]
       ) { Double(standing.value.members.values.count { $0 == state }) }
     }
+    metrics.gauge("posthouse_cluster_detours", "Nodes that are reached only through a third one") {
+      Double(standing.value.detours)
+    }
     metrics.gauge("posthouse_ring_version", "Layout of the ring that this node goes by") {
       Double(map.value.version)
     }

@@ -233,9 +233,10 @@ extension NodeHost {
     host.calls.register(on: server, home: loops[0])
     links?.register(on: server)
     EtcdTunnel.register(on: server, offer: host.etcd.offer)
+    host.detours?.register(on: server)
     let tls = host.tls
     addresses.cluster = try listen("cluster.listen", host.settings.listen) {
-      server.listen($0, tls: { tls.makeServerWire() }, maximumConnections: Limits.ringNodes * 4)
+      server.listen($0, tls: { tls.makeServerWire() }, maximumConnections: Limits.ringNodes * 8)
     }
     listeners.cluster = server
     guard let place = HostPort(addresses.cluster) else {

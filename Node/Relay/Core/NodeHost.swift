@@ -211,6 +211,7 @@ public final class NodeHost: @unchecked Sendable {
         let calls = ClusterCalls(own: host.own, tls: host.tls, loop: loop)
         host.copies = SlotCopies(
           node: self, calls: calls, loop: loop, incarnation: host.incarnation)
+        try host.prepareDetours(index: shardCount + 7)
       } catch {
         throw Fault(.unavailable, "\(error)")
       }

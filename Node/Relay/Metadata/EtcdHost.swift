@@ -165,7 +165,8 @@ final class EtcdHost: @unchecked Sendable {
       let id = NodeID(member.node)
       // A forgotten node's vote may be needed for its own removal.
       offered.barred.remove(id)
-      let address = cluster.linked[id] ?? cluster.relays[id].flatMap { HostPort($0.address) }
+      let address =
+        cluster.dialAddress(of: id) ?? cluster.relays[id].flatMap { HostPort($0.address) }
       for socket in [member.peerSocket, member.clientSocket] {
         if id == cluster.own {
           offered.sockets[socket] = folder.socket(socket)

@@ -66,7 +66,7 @@ final class EtcdTunnel: @unchecked Sendable {
         loop: loop, endpoint: .tcp(host: target.address.host, port: target.address.port),
         tls: { [tls] _ in tls.makeClientWire(expecting: target.node) })
     clients[target] = client
-    let end = TunnelEnd()
+    let end = TunnelEnd(mostBytes: Limits.etcdTunnelBytes)
     let call = client.call(Self.method, metadata: [(Self.socketField, socket)], end)
     end.attach(call) { call.halfClose() }
     loop.schedule(after: Self.patience) { if !call.isOver, !end.isAccepted { client.close() } }
@@ -88,7 +88,7 @@ final class EtcdTunnel: @unchecked Sendable {
         call.refuse(.permissionDenied, "only nodes of the cluster reach its etcd")
         return nil
       }
-      let end = TunnelEnd()
+      let end = TunnelEnd(mostBytes: Limits.etcdTunnelBytes)
       guard let socket = offer.sockets[call.metadata(socketField) ?? ""],
         (try? Connection.dial(socket, on: call.loop, wire: nil, driver: end)) != nil
       else {
@@ -99,80 +99,4 @@ final class EtcdTunnel: @unchecked Sendable {
       return end
     }
   }
-}
-
-/// Copies bytes between a Unix socket and a gRPC stream, with back pressure both ways. The end of either ends the other.
-private final class TunnelEnd: ConnectionDriver, GrpcHandler, GrpcClientHandler {
-  private var stream: GrpcStream?
-  private var endStream: (() -> Void)?
-  /// Bytes on their way to the socket.
-  private var pending: [UInt8] = []
-  private var isClosed = false
-  private(set) var isAccepted = false
-  private var socket: Connection? {
-    if isClosed { return nil }
-    return unsafe connection
-  }
-
-  func attach(_ stream: GrpcStream, end: @escaping () -> Void) {
-    self.stream = stream
-    endStream = end
-  }
-
-  // MARK: the socket
-
-  override func receiveBytes(_ bytes: UnsafeRawBufferPointer) {
-    guard let stream else { return }
-    stream.send(unsafe framed(bytes))
-    if stream.queuedBytes > Limits.etcdTunnelBytes { socket?.pauseReading() }
-  }
-
-  override func fill() {
-    guard let socket, socket.output.isEmpty, !pending.isEmpty else { return }
-    socket.output.append(pending)
-    pending = []
-    stream?.resumeReading()
-  }
-
-  override var isFinished: Bool { stream == nil && pending.isEmpty }
-
-  override func receiveClosed(_ reason: String) {
-    isClosed = true
-    stream?.resumeReading()
-    endStream?()
-    detach()
-  }
-
-  // MARK: the stream
-
-  private func pass(_ bytes: UnsafeRawBufferPointer) {
-    guard let socket else { return }
-    unsafe pending.append(contentsOf: bytes)
-    if pending.count > Limits.etcdTunnelBytes { stream?.pauseReading() }
-    socket.markDirty()
-  }
-
-  private func readOn() {
-    if stream?.queuedBytes ?? 0 <= Limits.etcdTunnelBytes { socket?.resumeReading() }
-  }
-
-  private func detach() {
-    (stream, endStream) = (nil, nil)
-    socket?.markDirty()
-  }
-
-  func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) { unsafe pass(bytes) }
-  func receiveDrained(_ bytes: Int, on call: GrpcCall) { readOn() }
-  func receiveClosed(on call: GrpcCall) { detach() }
-  func receiveHalfClose(on call: GrpcCall) {
-    call.finish(.ok)
-    detach()
-  }
-
-  func receiveHeaders(on call: GrpcClientCall) { isAccepted = true }
-  func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcClientCall) {
-    unsafe pass(bytes)
-  }
-  func receiveDrained(_ bytes: Int, on call: GrpcClientCall) { readOn() }
-  func receiveStatus(_ status: GrpcStatus, _ message: String, on call: GrpcClientCall) { detach() }
 }

@@ -1,0 +1,96 @@
+public import Base
+
+/// Chooses the way to one peer: direct, or through a third node while only that way answers.
+///
+/// The host calls `tick` at a steady pace, sends a ping over each way that `tick` returns, and reports the answers.
+public struct DetourChoice: Sendable {
+  public enum Way: Hashable, Sendable {
+    case direct
+    case through(NodeID)
+  }
+
+  /// The answers over one way since the way's last silence.
+  private struct Streak {
+    var first: Instant
+    var last: Instant
+    var count = 1
+  }
+
+  public private(set) var way = Way.direct
+  /// The silence after which a way counts as cut.
+  private let patience: Interval
+  /// The last answer over `way`.
+  private var heardAt: Instant
+  /// Of the other ways.
+  private var streaks: [Way: Streak] = [:]
+  /// The third node that the search tries, and since when.
+  private var trial: (node: NodeID, since: Instant)?
+  private var ticks = 0
+
+  public init(patience: Interval, at now: Instant) {
+    self.patience = patience
+    heardAt = now
+  }
+
+  /// True while the peer answers directly, so that it can carry detours to others.
+  public func canHelp(at now: Instant) -> Bool { way == .direct && !isSilent(at: now) }
+
+  /// Returns the ways to ping; may end a detour. `helpers`: the nodes that could carry a detour, the best first.
+  public mutating func tick(at now: Instant, helpers: [NodeID]) -> Set<Way> {
+    ticks += 1
+    streaks = streaks.filter { [patience] in now - $0.value.last <= patience }
+    guard isSilent(at: now) else {
+      trial = nil
+      return [way, .direct]
+    }
+    // A peer that is gone has no detour, and is sought less often.
+    if now - heardAt > patience(times: Limits.detourEagerPatiences), streaks.isEmpty {
+      way = .direct
+      if ticks % Limits.detourLazyTicks != 0 { return [.direct] }
+    }
+    advanceTrial(among: helpers.filter { way != .through($0) }, at: now)
+    return Set([way, .direct, trial.map { .through($0.node) } ?? .direct])
+  }
+
+  public mutating func receiveAnswer(over other: Way, at now: Instant) {
+    if other == way {
+      heardAt = now
+      streaks = streaks.filter { $0.key == .direct }
+      return
+    }
+    var streak = Streak(first: now, last: now)
+    if let old = streaks[other], now - old.last <= patience {
+      streak = Streak(first: old.first, last: now, count: old.count + 1)
+    }
+    streaks[other] = streak
+    // One answer proves little: a peer that stood still answers all ways at once.
+    let isOnlyWay = isSilent(at: now) && streak.count >= 2
+    let isHealed =
+      other == .direct && now - streak.first >= patience(times: Limits.detourReturnPatiences)
+    if isOnlyWay || isHealed { (way, heardAt, streaks, trial) = (other, now, [:], nil) }
+  }
+
+  public func isSilent(at now: Instant) -> Bool { now - heardAt > patience }
+
+  /// Keeps a helper that answers or has had too little time, and otherwise takes the next one.
+  private mutating func advanceTrial(among helpers: [NodeID], at now: Instant) {
+    var next = 0
+    if let trial, let place = helpers.firstIndex(of: trial.node) {
+      if streaks[.through(trial.node)] != nil || now - trial.since < patience { return }
+      next = (place + 1) % helpers.count
+    }
+    trial = helpers.isEmpty ? nil : (helpers[next], now)
+  }
+
+  private func patience(times: Int64) -> Interval {
+    Interval(nanoseconds: patience.nanoseconds * times)
+  }
+}
+
+extension Limits {
+  /// The time for which the direct way must answer without a gap before a detour ends, in multiples of the patience.
+  static let detourReturnPatiences: Int64 = 10
+  /// After a silence of so many patiences, a detour is sought only on every `detourLazyTicks`th tick.
+  static let detourEagerPatiences: Int64 = 20
+  static let detourLazyTicks = 8
+}

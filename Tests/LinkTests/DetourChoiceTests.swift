@@ -1,0 +1,75 @@
+import Base
+import Link
+import Testing
+
+@Suite("The way to a peer") struct DetourChoiceTests {
+  private typealias Way = DetourChoice.Way
+  private static let (b, c) = (Way.through(NodeID(2)), Way.through(NodeID(3)))
+
+  /// A choice with a patience of 500 ms, which ticks every 200 ms.
+  private struct World {
+    var now = Instant.zero
+    var choice = DetourChoice(patience: .milliseconds(500), at: .zero)
+    var pings: [Way: Int] = [:]
+
+    /// Lets time pass, in which the `open` ways answer. Returns the way afterwards.
+    @discardableResult mutating func run(_ milliseconds: Int, open: [Way]) -> Way {
+      for _ in 0..<milliseconds / 200 {
+        now = now + .milliseconds(200)
+        let ways = choice.tick(at: now, helpers: [NodeID(2), NodeID(3)])
+        for way in ways { pings[way, default: 0] += 1 }
+        for way in open where ways.contains(way) { choice.receiveAnswer(over: way, at: now) }
+      }
+      return choice.way
+    }
+  }
+
+  @Test("A peer that answers is pinged directly and no other way") func direct() {
+    var world = World()
+    #expect(world.run(10_000, open: [Self.b, .direct]) == .direct)
+    #expect(world.pings == [.direct: 50] && world.choice.canHelp(at: world.now))
+  }
+
+  @Test("A cut leads to the first helper that reaches the peer") func cut() {
+    var world = World()
+    #expect(world.run(800, open: [Self.b, Self.c]) == Self.b)
+    #expect(!world.choice.canHelp(at: world.now))
+    world = World()
+    #expect(world.run(1_400, open: [Self.c]) == Self.c)
+  }
+
+  @Test("A helper that fails is replaced, by the direct way too") func helperFails() {
+    var world = World()
+    world.run(800, open: [Self.b])
+    #expect(world.run(800, open: [Self.c]) == Self.c)
+    #expect(world.run(800, open: [.direct]) == .direct)
+  }
+
+  @Test("A peer that stood still keeps its way, whichever answer comes first") func pause() {
+    var world = World()
+    #expect(world.run(3_000, open: []) == .direct)
+    #expect(!world.choice.canHelp(at: world.now))
+    for _ in 0..<10 { #expect(world.run(200, open: [Self.b, Self.c, .direct]) == .direct) }
+  }
+
+  @Test("A detour ends after five seconds of direct answers without a gap") func heals() {
+    var world = World()
+    world.run(800, open: [Self.b])
+    for _ in 0..<3 {
+      #expect(world.run(4_000, open: [Self.b, .direct]) == Self.b)
+      world.run(600, open: [Self.b])
+    }
+    #expect(world.run(5_000, open: [Self.b, .direct]) == Self.b)
+    #expect(world.run(200, open: [Self.b, .direct]) == .direct)
+  }
+
+  @Test("A peer that is gone loses its detour, is sought rarely, and still found") func gone() {
+    var world = World()
+    world.run(800, open: [Self.b])
+    #expect(world.run(11_000, open: []) == .direct)
+    world.pings = [:]
+    world.run(16_000, open: [])
+    #expect(world.pings == [.direct: 80, Self.b: 5, Self.c: 5])
+    #expect(world.run(3_600, open: [Self.c]) == Self.c)
+  }
+}
