@@ -7,7 +7,9 @@ let common: [SwiftSetting] = [
   .enableUpcomingFeature("InternalImportsByDefault"),
   .enableUpcomingFeature("MemberImportVisibility"),
   .treatAllWarnings(as: .error),
-  .unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release)),
+  // The suites run against the release build, so that `make test` builds once and tests the code that ships.
+  .unsafeFlags(
+    ["-enforce-exclusivity=unchecked", "-enable-testing"], .when(configuration: .release)),
 ]
 let strict: [SwiftSetting] = common + [.strictMemorySafety()]
 
@@ -32,12 +34,13 @@ func program(
     name: name, dependencies: needs, path: path, exclude: excluding, swiftSettings: common)
 }
 
+/// A suite is never optimised: that would take longer than its run.
 func suite(
   _ name: String, _ needs: [Target.Dependency], excluding: [String] = []
 ) -> Target {
   .testTarget(
     name: name, dependencies: needs, path: "Tests/\(name)", exclude: excluding,
-    swiftSettings: common)
+    swiftSettings: common + [.unsafeFlags(["-Onone"])])
 }
 
 /// Load programs and yardsticks in C: optimised in every build, they measure others.
@@ -242,7 +245,7 @@ let package = Package(
       "RelayTests",
       [
         "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "Messages", "Loop",
-        "Tls",
+        "Tls", "Http3",
         "Http", "Grpc", "Engine", "Slim", "Token", "HttpApi", "Ring", "Membership", "Link",
         "LinkMail", "Metadata", "Etcd", "Relay", "TestKit",
       ]),

@@ -26,12 +26,11 @@ struct AgentApiTests {
     deinit { host.drain() }
 
     private static func start(_ folder: String) throws -> NodeHost {
-      let start = try NodeStart.read(
-        arguments: [
+      let settings = try nodeSettings(
+        [
           "--data", folder, "--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0", "--registry", "off",
           "--set", "loops=2", "--set", "rate.requests=10000", "--set", "rate.requests_burst=10000",
-        ], environment: [:])
-      guard case .run(let settings, _) = start else { throw Fault(.internal) }
+        ])
       return try NodeHost(settings: settings, log: .silent)
     }
 

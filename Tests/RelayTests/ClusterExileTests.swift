@@ -49,7 +49,7 @@ struct ClusterExileTests {
 
   /// The sequence, or what the stream ended with.
   private func publish(_ channel: String, at node: NodeHost) throws -> (UInt64, String) {
-    let client = try GrpcBlockingClient(try #require(Endpoint(node.addresses.grpc)))
+    let client = try node.agent()
     let call = client.bidi(ChannelService.publish.path)
     call.send(message(channel))
     call.halfClose()
@@ -74,7 +74,7 @@ struct ClusterExileTests {
     let name = try channel(of: third)
     #expect(try publish(name, at: third).0 == 1)
     // A stream that was open before.
-    let client = try GrpcBlockingClient(try #require(Endpoint(third.addresses.grpc)))
+    let client = try third.agent()
     let stream = client.bidi(ChannelService.publish.path)
     stream.send(message(name))
     #expect(try stream.next(PublishResponse.self, timeout: .seconds(20))?.sequence == 2)

@@ -59,9 +59,7 @@ final class TestCluster: @unchecked Sendable {
       "cluster.metadata=embedded", "--set", "cluster.failover_after=0s",
     ]
     if !seeds.isEmpty { words += ["--seeds", seeds.joined(separator: ",")] }
-    guard
-      case .run(let settings, _) = try NodeStart.read(arguments: words + more, environment: [:])
-    else { throw Fault(.internal) }
+    let settings = try nodeSettings(words + more)
     let writer = LogWriter { [lines] bytes in
       let text = String(decoding: bytes, as: UTF8.self)
       lines.withLock { $0 += text }
@@ -247,7 +245,7 @@ struct ClusterHostTests {
     let cluster = try TestCluster()
     let first = try cluster.start(1, ["--auth", "open"])
     defer { first.drain() }
-    let client = try GrpcBlockingClient(try #require(Endpoint(first.addresses.grpc)))
+    let client = try first.agent()
     let call = client.bidi(ChannelService.publish.path)
     var request = PublishRequest()
     request.channel = "acme/team/used"
@@ -267,7 +265,7 @@ struct ClusterHostTests {
       first.cluster!.moves!.facts.value.left == 2_048
         && second.cluster!.moves!.facts.value.came == 2_048
     }
-    let other = try GrpcBlockingClient(try #require(Endpoint(second.addresses.grpc)))
+    let other = try second.agent()
     let read = other.bidi(ChannelService.read.path)
     var wanted = ReadRequest()
     wanted.channel = "acme/team/used"
@@ -285,12 +283,11 @@ struct ClusterHostTests {
     defer { first.drain() }
     // A node of its own has a tenant.
     do {
-      let start = try NodeStart.read(
-        arguments: [
+      let settings = try nodeSettings(
+        [
           "--data", "\(cluster.folder.path)/n2", "--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0",
           "--registry", "off",
-        ], environment: [:])
-      guard case .run(let settings, _) = start else { throw Fault(.internal) }
+        ])
       let single = try NodeHost(settings: settings, log: .silent)
       let made: AdminCreateTenantResponse = try ask(
         single, AdminService.createTenant, AdminCreateTenantRequest(tenant: "acme"))
@@ -305,12 +302,11 @@ struct ClusterHostTests {
     #expect(other?.code == .badSetting)
     #expect(other?.detail.contains("0000000000000002") == true)
     // Alone a node of a cluster would take every slot for its own.
-    let start = try NodeStart.read(
-      arguments: [
+    let settings = try nodeSettings(
+      [
         "--data", "\(cluster.folder.path)/n2", "--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0",
         "--registry", "off",
-      ], environment: [:])
-    guard case .run(let settings, _) = start else { throw Fault(.internal) }
+      ])
     let alone = #expect(throws: Fault.self) { try NodeHost(settings: settings, log: .silent) }
     #expect(alone?.code == .badSetting)
   }

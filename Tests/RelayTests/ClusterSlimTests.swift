@@ -33,7 +33,7 @@ struct ClusterSlimTests {
     _ cluster: LinkedNodes, _ node: Int, _ family: Family, _ number: UInt64
   ) throws -> SlimApp {
     try SlimApp(
-      try #require(Endpoint(cluster.nodes[node].host.addresses.grpc)), family, number)
+      cluster.nodes[node].host, family, number)
   }
 
   private static func group(_ family: Family) -> SlimName {

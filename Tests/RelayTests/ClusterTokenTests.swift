@@ -52,8 +52,7 @@ private final class TokenCluster: @unchecked Sendable {
       "--set", "cluster.failover_after=\(failoverAfter)",
     ]
     if !seeds.isEmpty { words += ["--seeds", seeds.joined(separator: ",")] }
-    guard case .run(let settings, _) = try NodeStart.read(arguments: words, environment: [:])
-    else { throw Fault(.internal) }
+    let settings = try nodeSettings(words)
     let end = Timestamp.now() + .seconds(30)
     let node = try NodeHost(
       settings: settings, log: .silent, goOnWaiting: { Timestamp.now() < end })
@@ -163,9 +162,7 @@ private final class TokenCluster: @unchecked Sendable {
   func stream(
     _ place: Int, _ jwt: String, _ channel: String
   ) throws -> (GrpcBlockingClient, GrpcBlockingStream) {
-    let client = try GrpcBlockingClient(
-      try #require(Endpoint(nodes[place].addresses.grpc)),
-      metadata: [("authorization", "Bearer \(jwt)")])
+    let client = try nodes[place].agent(metadata: [("authorization", "Bearer \(jwt)")])
     let stream = client.bidi(ChannelService.publish.path)
     var request = PublishRequest()
     request.channel = channel
@@ -179,9 +176,7 @@ private final class TokenCluster: @unchecked Sendable {
   func reader(
     _ place: Int, _ jwt: String, _ channel: String
   ) throws -> (GrpcBlockingClient, GrpcBlockingStream) {
-    let client = try GrpcBlockingClient(
-      try #require(Endpoint(nodes[place].addresses.grpc)),
-      metadata: [("authorization", "Bearer \(jwt)")])
+    let client = try nodes[place].agent(metadata: [("authorization", "Bearer \(jwt)")])
     var request = ReadRequest()
     request.channel = channel
     request.follow = true
@@ -495,9 +490,7 @@ struct ClusterTokenTests {
     else { throw Fault(.internal) }
     #expect(list.code == .unavailable)
     // A key that lived a moment ago still opens streams.
-    let client = try GrpcBlockingClient(
-      try #require(Endpoint(cluster.nodes[0].addresses.grpc)),
-      metadata: [("authorization", "Bearer \(token)")])
+    let client = try cluster.nodes[0].agent(metadata: [("authorization", "Bearer \(token)")])
     let stream = client.bidi(ChannelService.publish.path)
     #expect(throws: GrpcError.self) { try stream.next(timeout: .seconds(4)) }
     stream.halfClose()

@@ -22,12 +22,11 @@ struct DoorTests {
 
     init(_ more: [String]) throws {
       folder = try TestFolder()
-      let start = try NodeStart.read(
-        arguments: [
+      let settings = try nodeSettings(
+        [
           "--data", folder.path, "--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0", "--registry",
           "off", "--set", "loops=2",
-        ] + more, environment: [:])
-      guard case .run(let settings, _) = start else { throw Fault(.internal) }
+        ] + more)
       host = try NodeHost(settings: settings, log: .silent)
     }
     deinit { host.drain() }
@@ -59,9 +58,7 @@ struct DoorTests {
 
     /// `credential`: an authorization field.
     func client(_ credential: String?) throws -> GrpcBlockingClient {
-      try GrpcBlockingClient(
-        try #require(Endpoint(host.addresses.grpc)),
-        metadata: credential.map { [("authorization", $0)] } ?? [])
+      try host.agent(metadata: credential.map { [("authorization", $0)] } ?? [])
     }
   }
 

@@ -197,8 +197,7 @@ struct GroupCallTests {
     let cluster = try MovingCluster(2)
     let name = cluster.channel(at: 0, "group")
     func caller(_ place: Int) throws -> Caller {
-      let endpoint = try #require(Endpoint(cluster.nodes[place].addresses.grpc))
-      return Caller(try GrpcBlockingClient(endpoint), name)
+      return Caller(try cluster.nodes[place].agent(), name)
     }
     try tell(try caller(0), try caller(1), try caller(0))
     let joiners = try [0, 1].map { try caller($0) }
@@ -217,8 +216,7 @@ struct GroupCallTests {
   func olderTarget() throws {
     let cluster = try MovingCluster(2)
     let (group, plain) = (cluster.channel(at: 0, "group"), cluster.channel(at: 0, "plain"))
-    let endpoint = try #require(Endpoint(cluster.nodes[0].addresses.grpc))
-    let caller = Caller(try GrpcBlockingClient(endpoint), group)
+    let caller = Caller(try cluster.nodes[0].agent(), group)
     #expect(try caller.commit(0, 1, welcome: [7]).sequence == 1)
     let links = try #require(cluster.nodes[0].cluster?.moves?.links)
     func speak(_ version: UInt32) {

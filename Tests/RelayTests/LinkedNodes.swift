@@ -124,12 +124,12 @@ final class LinkedNode {
   ) throws {
     self.id = id
     self.incarnation = incarnation
-    let start = try NodeStart.read(
-      arguments: [
+    let settings = try nodeSettings(
+      [
         "--data", data, "--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0", "--auth", "open",
         "--registry", "off",
-      ], environment: ["POSTHOUSE_LOOPS": "\(loops)"])
-    guard case .run(let settings, _) = start else { throw Fault(.internal) }
+      ],
+      environment: ["POSTHOUSE_LOOPS": "\(loops)"])
     host = try NodeHost(settings: settings, log: .silent)
     links = LinkHost(
       node: host, own: id, incarnation: incarnation, tls: tls, settings: linkSettings)
@@ -170,9 +170,7 @@ final class LinkedNode {
   }
 
   /// An agent's connection; which loop it meets is chance.
-  func agent() throws -> GrpcBlockingClient {
-    try GrpcBlockingClient(try #require(Endpoint(host.addresses.grpc)))
-  }
+  func agent() throws -> GrpcBlockingClient { try host.agent() }
 }
 
 func wallClock() -> Instant { Instant(nanoseconds: Timestamp.now().nanoseconds) }

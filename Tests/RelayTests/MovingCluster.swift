@@ -62,8 +62,7 @@ final class MovingCluster: @unchecked Sendable {
     ]
     words += more
     if !seeds.isEmpty { words += ["--seeds", seeds.joined(separator: ",")] }
-    guard case .run(let settings, _) = try NodeStart.read(arguments: words, environment: [:])
-    else { throw Fault(.internal) }
+    let settings = try nodeSettings(words)
     let writer = LogWriter { [lines] bytes in
       let text = String(decoding: bytes, as: UTF8.self)
       lines.withLock { $0 += "n\(place + 1) \(text)" }
@@ -221,7 +220,7 @@ final class MovingPublisher: @unchecked Sendable {
 
   init(_ node: NodeHost, _ channel: String, _ name: String) throws {
     self.name = name
-    let made = try GrpcBlockingClient(try #require(Endpoint(node.addresses.grpc)))
+    let made = try node.agent()
     client = made
     call = made.bidi(ChannelService.publish.path)
     _ = WorkerThread(named: "publisher") { [self] in
@@ -280,7 +279,7 @@ final class MovingReader {
   private(set) var texts: [String] = []
 
   init(_ node: NodeHost, _ channel: String, follow: Bool = true) throws {
-    client = try GrpcBlockingClient(try #require(Endpoint(node.addresses.grpc)))
+    client = try node.agent()
     var request = ReadRequest()
     request.channel = channel
     request.fromSequence = 1

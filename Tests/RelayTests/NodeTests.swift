@@ -19,13 +19,12 @@ struct NodeTests {
     let host: NodeHost
     init(_ data: String, _ more: [String] = [], grpc: String = "127.0.0.1:0") throws {
       self.data = data
-      let start = try NodeStart.read(
-        arguments: [
+      let settings = try nodeSettings(
+        [
           "--data", data, "--grpc", grpc, "--http", "127.0.0.1:0", "--auth", "open",
           "--registry", "off",
         ]
-          + more, environment: [:])
-      guard case .run(let settings, _) = start else { throw Fault(.internal) }
+          + more)
       host = try NodeHost(settings: settings, log: .silent)
     }
     func link() throws -> GrpcBlockingClient {

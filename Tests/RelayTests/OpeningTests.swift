@@ -15,7 +15,8 @@ import Token
 
 @testable import Relay
 
-/// A node that follows another on the same sockets, before its database is open.
+/// A node that follows another on the same sockets, before its database is open. Only TCP is accepted that early, for SLIM
+/// apps; QUIC's first packets wait in the socket.
 @Suite("A node whose store opens", .timeLimit(.minutes(10)), .serialized)
 struct OpeningTests {
   /// Looks at every table of its database before it opens it, and waits at one that is a pipe.
@@ -26,13 +27,12 @@ struct OpeningTests {
     private let started = Handoff<NodeHost?>()
 
     init(_ folder: TestFolder, _ more: [String] = ["--auth", "open"], loops: Int = 1) throws {
-      let start = try NodeStart.read(
-        arguments: ["--data", folder.path] + more,
+      let settings = try nodeSettings(
+        ["--data", folder.path] + more,
         environment: [
           "POSTHOUSE_GRPC": "127.0.0.1:0", "POSTHOUSE_HTTP": "127.0.0.1:0",
           "POSTHOUSE_LOOPS": "\(loops)", "POSTHOUSE_REGISTRY_LISTEN": "127.0.0.1:0",
         ])
-      guard case .run(let settings, _) = start else { throw Fault(.internal) }
       self.folder = folder
       try NodeHost(settings: settings, log: .silent).drain()
       pipe = folder.path + "/db/000001.sst"

@@ -6,6 +6,8 @@ import Loop
 import Messages
 import Testing
 
+@testable import Relay
+
 /// One SLIM app of either family.
 final class SlimApp: @unchecked Sendable {
   let family: Family
@@ -14,10 +16,10 @@ final class SlimApp: @unchecked Sendable {
   private let stream: GrpcBlockingStream
   private var mac: LinkMac?
 
-  init(_ endpoint: Endpoint, _ family: Family, _ number: UInt64) throws {
+  init(_ node: NodeHost, _ family: Family, _ number: UInt64) throws {
     self.family = family
     name = SlimName(c0: 1, c1: 2, c2: 900, idHigh: family == .slimA ? 0 : number, idLow: number)
-    client = try GrpcBlockingClient(endpoint)
+    client = try node.agent()
     stream = client.bidi(DataPlaneService.openChannel.path)
     if family == .slimB { try negotiate("link-\(number)") }
   }

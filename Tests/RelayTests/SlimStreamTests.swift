@@ -18,19 +18,18 @@ struct SlimStreamTests {
   final class Running {
     let host: NodeHost
     init(_ folder: TestFolder, loops: Int = 1) throws {
-      let start = try NodeStart.read(
-        arguments: ["--data", folder.path, "--auth", "open", "--registry", "off"],
+      let settings = try nodeSettings(
+        ["--data", folder.path, "--auth", "open", "--registry", "off"],
         environment: [
           "POSTHOUSE_GRPC": "127.0.0.1:0", "POSTHOUSE_HTTP": "127.0.0.1:0",
           "POSTHOUSE_LOOPS": "\(loops)",
         ])
-      guard case .run(let settings, _) = start else { throw Fault(.internal) }
       host = try NodeHost(settings: settings, log: .silent)
     }
     deinit { host.drain() }
 
     func app(_ number: UInt64) throws -> App {
-      App(try GrpcBlockingClient(try #require(Endpoint(host.addresses.grpc))), number)
+      App(try host.agent(), number)
     }
     /// Sessions the engines know of.
     func engineSessions() -> Int {

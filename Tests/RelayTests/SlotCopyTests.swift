@@ -30,7 +30,10 @@ struct SlotCopyTests {
     try cluster.until("all copies are whole: \(last)") {
       last = "\(places.map { copies(cluster.nodes[$0]).facts.value })"
       return places.reduce(0) { $0 + copies(cluster.nodes[$1]).facts.value.whole } == wanted
-        && places.allSatisfy { copies(cluster.nodes[$0]).isCaughtUp }
+        && places.map { copies(cluster.nodes[$0]) }.allSatisfy {
+          // A follower that is just back counts as whole and as caught up until it answers again.
+          $0.facts.value.followers.values.allSatisfy(\.trouble.isEmpty) && $0.isCaughtUp
+        }
     }
     var rows = 0
     let used = try places.flatMap { try SlotRows.used(in: cluster.nodes[$0].store) }

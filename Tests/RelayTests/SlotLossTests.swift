@@ -19,7 +19,7 @@ struct SlotLossTests {
   private let base = Limits.lossStride
 
   private func publish(_ node: NodeHost, _ channel: String, _ texts: [String]) throws -> [UInt64] {
-    let client = try GrpcBlockingClient(try #require(Endpoint(node.addresses.grpc)))
+    let client = try node.agent()
     let call = client.bidi(ChannelService.publish.path)
     defer { call.cancel() }
     return try texts.map { text in

@@ -109,17 +109,13 @@ struct SlotMoveTests {
     #expect(channels.map { cluster.map.epoch(of: cluster.slot($0)) } == epochs.map { $0 + 3 })
   }
 
-  private func endpoint(_ node: NodeHost) throws -> Endpoint {
-    try #require(Endpoint(node.addresses.grpc))
-  }
-
   @Test(
     "Skytale agents on all nodes hear each other in order while their channel's slot goes round")
   func skytale() throws {
     let cluster = try MovingCluster()
     let channel = cluster.channel(at: 0, "agents")
     let slot = cluster.slot(channel)
-    let agents = try cluster.nodes.map { TestAgent(try GrpcBlockingClient(try endpoint($0))) }
+    let agents = try cluster.nodes.map { TestAgent(try $0.agent()) }
     for agent in agents { try agent.subscribe(channel) }
     try cluster.until("three subscriptions") {
       cluster.nodes.reduce(0) { sum, node in
@@ -157,7 +153,7 @@ struct SlotMoveTests {
     let slot = SlimChannel.ref(family, group, by: .init()).id.slot
     let first = cluster.place(of: slot)
     let members = try (0..<6).map {
-      try SlimApp(try endpoint(cluster.nodes[$0 % 3]), family, UInt64($0 + 1))
+      try SlimApp(cluster.nodes[$0 % 3], family, UInt64($0 + 1))
     }
     for member in members { try member.join(group) }
     for round in 0..<90 as Range<UInt8> {
@@ -184,8 +180,7 @@ struct SlotMoveTests {
     _ cluster: MovingCluster, at place: Int, _ count: Int, bytes: Int = 8 << 10
   ) throws -> String {
     let channel = cluster.channel(at: place, "filled")
-    let client = try GrpcBlockingClient(
-      try #require(Endpoint(cluster.nodes[place].addresses.grpc)))
+    let client = try cluster.nodes[place].agent()
     let call = client.bidi(ChannelService.publish.path)
     for n in 1...count {
       var request = PublishRequest()
@@ -204,7 +199,7 @@ struct SlotMoveTests {
   func publish(
     _ node: NodeHost, _ channel: String, producer: UInt64, number: UInt64
   ) throws -> PublishResponse {
-    let client = try GrpcBlockingClient(try endpoint(node))
+    let client = try node.agent()
     let call = client.bidi(ChannelService.publish.path)
     var request = PublishRequest()
     request.channel = channel
@@ -270,7 +265,7 @@ struct SlotMoveTests {
       #expect(reader.sequences == (0..<count).map { UInt64($0 + 1) })
       #expect(
         reader.texts.enumerated().allSatisfy { $0.element.hasPrefix("\($0.offset + 1) ") })
-      let client = try GrpcBlockingClient(try #require(Endpoint(node.addresses.grpc)))
+      let client = try node.agent()
       let call = client.bidi(ChannelService.publish.path)
       for n in [1, count] {
         var request = PublishRequest()

@@ -47,11 +47,9 @@ struct TakeoverTests {
   }
 
   private func settings(_ data: String, _ more: [String] = []) throws -> NodeSettings {
-    let start = try NodeStart.read(
-      arguments: ["--data", data, "--auth", "open", "--registry", "off"] + more,
+    try nodeSettings(
+      ["--data", data, "--auth", "open", "--registry", "off"] + more,
       environment: ["POSTHOUSE_GRPC": "127.0.0.1:0", "POSTHOUSE_HTTP": "127.0.0.1:0"])
-    guard case .run(let settings, _) = start else { throw Fault(.internal) }
-    return settings
   }
 
   private func takeOver(_ settings: NodeSettings) throws -> Inheritance {
@@ -73,8 +71,8 @@ struct TakeoverTests {
     let folder = try TestFolder()
     let settings = try settings(folder.path)
     let first = try Running(settings)
-    let place = try #require(Endpoint(first.host.addresses.grpc))
-    let old = try GrpcBlockingClient(place)
+    let place = try first.host.agentEndpoint()
+    let old = try AgentHttp.client(place)
     let publisher = old.bidi(ChannelService.publish.path)
     for n in 1...100 { publisher.send(request(UInt64(n))) }
     _ = try publisher.next(PublishResponse.self, timeout: .seconds(20))
@@ -86,7 +84,7 @@ struct TakeoverTests {
 
     let inheritance = try takeOver(settings)
     // Before anybody accepts: it waits in the backlog.
-    let new = try GrpcBlockingClient(place)
+    let new = try AgentHttp.client(place)
     let early = new.serverStream(
       AdminService.getStatus.path, AdminGetStatusRequest().encoded(), timeout: .seconds(20))
     let second = try Running(settings, inheritance)
@@ -128,7 +126,8 @@ struct TakeoverTests {
     let first = try Running(settings)
     let inheritance = try takeOver(settings)
     let inherited = inheritance.sockets
-    #expect(inherited.keys.sorted() == ["grpc", "http", "p2p.listen", "p2p.quic"])
+    #expect(
+      inherited.keys.filter { $0 != "quic" }.sorted() == ["grpc", "http", "p2p.listen", "p2p.quic"])
     #expect(inherited["p2p.quic"]?.isDatagram == true)
     #expect(inherited["p2p.quic"]?.endpoint == inherited["p2p.listen"]?.endpoint)
     let second = try Running(settings, inheritance)
@@ -148,11 +147,11 @@ struct TakeoverTests {
       try line.send(TakeoverWords.hello)
       let answer = try #require(try line.receive(within: .seconds(5)))
       let offer = try #require(TakeoverOffer(line: answer.line))
-      #expect(offer.sockets == ["grpc", "http"])
+      #expect(offer.sockets == ["grpc", "http"] + (AgentHttp.isVersion3 ? ["quic"] : []))
       #expect(offer.process == Int(getpid()))
-      #expect(answer.sockets.count == 2)
+      #expect(answer.sockets.count == offer.sockets.count)
     }
-    let client = try GrpcBlockingClient(try #require(Endpoint(node.host.addresses.grpc)))
+    let client = try node.host.agent()
     let status = try client.unary(
       AdminService.getStatus, AdminGetStatusRequest(), AdminNodeStatus.self)
     #expect(status.ready && !status.draining)

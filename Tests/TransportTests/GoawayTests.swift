@@ -1,25 +1,39 @@
 import Base
 import Grpc
 import Http
+import Http3
 import Loop
+import Quic
 import Report
 import Synchronization
 import Testing
 
 @Suite("A server that takes no new calls (GOAWAY)", .timeLimit(.minutes(10))) struct GoawayTests {
-  @Test("The next call goes to a new connection, and the one under way goes on") func moves() throws
-  {
+  @Test(
+    "The next call goes to a new connection, and the one under way goes on",
+    arguments: HttpVersion.allCases)
+  func moves(_ version: HttpVersion) throws {
     let old = try Rig()
-    let place = try old.server.listen(.tcp(host: "127.0.0.1", port: 0)).endpoint
-    let client = try GrpcBlockingClient(place)
+    let keys = try QuicKeys.shared.get()
+    let place =
+      version == .http3
+      ? try old.listenQuic(keys).socket.endpoint
+      : try old.server.listen(.tcp(host: "127.0.0.1", port: 0)).endpoint
+    let balancer = Balancer(keys, to: place)
+    let client = try GrpcBlockingClient(place, dialer: version == .http3 ? balancer : nil)
     let lasting = client.bidi("/t.T/Echo")
     lasting.send([1])
     #expect(try lasting.next() == [1])
 
     old.server.drain()
     let new = try Rig()
-    // The port is free once the old server's loop has closed it.
-    #expect(poll { (try? new.server.listen(place)) != nil })
+    if version == .http3 {
+      let next = try new.listenQuic(keys).socket.endpoint
+      balancer.target.withLock { $0 = next }
+    } else {
+      // The port is free once the old server's loop has closed it.
+      #expect(poll { (try? new.server.listen(place)) != nil })
+    }
     // Until the notice has come the client may take the old connection, whose server still answers.
     #expect(poll { (try? client.unary("/t.T/Reverse", [1, 2])) == [2, 1] && new.accepted == 1 })
     for _ in 0..<3 { #expect(try client.unary("/t.T/Reverse", [1, 2]) == [2, 1]) }
@@ -65,6 +79,23 @@ import Testing
 extension Rig {
   /// Connections that are open.
   fileprivate var accepted: Int { server.sessionCount.load(ordering: .relaxed) }
+}
+
+/// Leads new QUIC connections to `target`: an old server needs its UDP port until its last call ends.
+private final class Balancer: HttpDialer {
+  let target: Lock<Endpoint>
+  private let dialer: any HttpDialer
+
+  init(_ keys: QuicKeys, to target: Endpoint) {
+    dialer = keys.dialer
+    self.target = Lock(target)
+  }
+
+  func dial(_: Endpoint, on loop: EventLoop, owner: HttpOwner, settings: HttpSettings)
+    throws(SocketError) -> HttpSession
+  {
+    try dialer.dial(target.withLock { $0 }, on: loop, owner: owner, settings: settings)
+  }
 }
 
 /// Answers a call with one message, or says that it has looked at none and leaves.

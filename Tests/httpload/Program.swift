@@ -16,6 +16,9 @@ import Tls
       relay CHANNELS READERS BYTES WINDOW MESSAGES MILLISECONDS
                     publishes until either bound is reached; prints READY, HALF after half of MESSAGES, and a JSON result
       paced ...     the same over one connection, with ten messages a second for each channel
+      bridge HOST:PORT MARK
+                    (h3 only) prints the address at which it takes HTTP/2 in plaintext, and passes all calls on until its
+                    input ends; makes the file MARK when the first call is answered
     """
 
   static func main() {
@@ -40,6 +43,17 @@ import Tls
     case "get":
       guard let dialer else { fail(usage) }
       loop.post { Download().start(words[4], endpoint, dialer, on: loop) }
+    case "bridge" where words.count == 6:
+      guard let dialer, let place = Endpoint(words[4]) else { fail(usage) }
+      let listener = try Listener(place, loops: [loop]) { loop, _ in
+        (Bridge(to: endpoint, dialer, on: loop, mark: words[5]).makeDriver(), nil)
+      }
+      say("\(listener.endpoint)")
+      while readLine() != nil {}
+      listener.close()
+      // The last answers leave.
+      usleep(50_000)
+      _exit(0)
     case "idle" where numbers.count == 1:
       loop.post { IdleReaders(count: numbers[0], connect).start() }
       while readLine() != nil {}

@@ -1,12 +1,8 @@
 #!/usr/bin/env python3
-"""The gRPC tests over HTTP/3: the cases of grpc_interop.py, then tests of a whole node. grpcio and the published SDKs
-speak only HTTP/2, so a bridge on aioquic carries their calls."""
+"""The cases of grpc_interop.py over HTTP/3. grpcio speaks only HTTP/2, so a bridge on aioquic carries its calls."""
 
 import contextlib
 import os
-import runpy
-import subprocess
-import sys
 import tempfile
 from collections.abc import Callable
 
@@ -15,15 +11,12 @@ from aioquic.h3.exceptions import InvalidConnectionStateError
 from grpc_interop import Peer, World, equal, expect, still_serves
 from kit.h3 import GRPC, Client
 from kit.h3_bridge import H3_REQUEST_CANCELLED, Bridge, self_signed
-from kit.node import Node, Report, arguments
+from kit.node import Report, arguments
 
 ECHO, H3_EXCESSIVE_LOAD = "/posthouse.test.Echo/Stream", 0x107
 
 # Cases about TCP, its TLS, HTTP/1.1 or frames that HTTP/3 does not have. http3.py tests QUIC's counterparts.
 OF_TCP = ("unix_socket", "tls", "ping_flood", "settings_flood", "continuation_flood", "garbage", "http", "slow", "idle")
-
-# Tests whose clients call a node's plaintext gRPC address.
-NODE_TESTS = ["authz_matrix.py", "doors.py", "mls_talk.py", "slim_absent.py", "slim_tail.py"]
 
 
 def declared_gigabyte(w: World) -> None:
@@ -93,46 +86,12 @@ def interop_cases(report: Report, programs: str, only: str) -> None:
             peer.process.kill()
 
 
-def run_bridged(script: str) -> None:
-    """Becomes a test whose nodes have a bridge in the place of their plaintext gRPC address."""
-    command, finish_start = Node.command, Node.finish_start
-
-    def with_quic(node: Node) -> list[str]:
-        certificate, key = self_signed(node.home)
-        return [*command(node), "--quic", "127.0.0.1:0", "--cert", certificate, "--key", key]
-
-    def with_bridge(node: Node, seconds: float = 60) -> Node:
-        finish_start(node, seconds)
-        node.grpc = Bridge(int(node.quic.rpartition(":")[2]), f"{node.home}/h3-cert.pem").address
-        return node
-
-    Node.command, Node.finish_start = with_quic, with_bridge
-    sys.argv = sys.argv[2:]
-    runpy.run_path(script, run_name="__main__")
-
-
-def node_test(report: Report, programs: str, name: str) -> None:
-    script = os.path.join(os.path.dirname(__file__), name)
-    words = [sys.executable, __file__, "--bridged", script, "--bin", programs]
-    done = subprocess.run(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=300)
-    failures = [line for line in done.stdout.splitlines() if line.startswith("FAIL")]
-    report.check(name, done.returncode == 0, done.returncode and (failures or done.stdout[-2000:]) or "")
-
-
 def main() -> int:
     options, report = arguments(__doc__ or "", only=""), Report("gRPC over HTTP/3")
-    if options.only.endswith(".py"):
-        node_test(report, options.bin, options.only)
-        return report.finish()
     interop_cases(report, options.bin, options.only)
-    for name in [] if options.only else NODE_TESTS:
-        node_test(report, options.bin, name)
     return report.finish()
 
 
 if __name__ == "__main__":
-    if sys.argv[1:2] == ["--bridged"]:
-        run_bridged(sys.argv[2])
-    else:
-        # grpcio's threads of cancelled calls would hold the interpreter.
-        os._exit(main())
+    # grpcio's threads of cancelled calls would hold the interpreter.
+    os._exit(main())

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """gRPC health and reflection through grpcio's own packages; liveness, readiness and metrics over HTTP."""
 
+import os
 import sys
 import threading
 import time
@@ -28,7 +29,8 @@ def wrong_port(report: Report, node: Node) -> None:
         except grpc.RpcError as error:
             report.check("gRPC on the HTTP port is UNIMPLEMENTED at once",
                          error.code() == grpc.StatusCode.UNIMPLEMENTED and time.monotonic() - began < 5, error.code())
-            report.check("and says where gRPC is", node.grpc in error.details(), error.details())
+            if "POSTHOUSE_TEST_HTTP3" not in os.environ:  # else node.grpc is a bridge's address
+                report.check("and says where gRPC is", node.grpc in error.details(), error.details())
         said.set()
 
 

@@ -4,7 +4,7 @@ proof`. Every test is a process of its own with a time limit and a node of its o
 measure time or bind fixed ports, one after another; then the others, with `--counts ci` two at a time (--lanes).
 Exit status 0: all passed (what needs root or is not on this machine is SKIPped, loudly).
   --only NAME[,NAME]  --list  --record FILE (each result becomes a row of that page's table as soon as it is there;
-other rows stay)."""
+other rows stay)  --http3 (the tests of OVER_HTTP3, with nodes whose gRPC address leads over HTTP/3)."""
 
 import argparse
 import os
@@ -13,9 +13,11 @@ import re
 import signal
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 
+from kit import h3_node
 from record import record
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -63,7 +65,7 @@ TESTS = [
      "skytale-sdk 0.5.2 registers agents; key packages are given out once, at three nodes, over kill -9"),
     ("authz", ["authz_matrix.py"], (180, 300), "every endpoint and message type by whom it may be used"),
     ("grpc-interop", ["grpc_interop.py"], (240, 600), "standard gRPC interop cases from grpcio"),
-    ("grpc-http3", ["grpc_http3.py"], (900, 900), "the same cases, and tests of a node with published clients, over HTTP/3"),
+    ("grpc-http3", ["grpc_http3.py"], (900, 900), "the same cases over HTTP/3, with aioquic as the peer"),
     ("http3", ["http3.py"], (240, 900), "HTTP/3 with aioquic, pyqwest, ngtcp2, Chromium; migration, Retry, takeover"),
     ("killloop", ["killloop.py"], (300, 3600), "kill -9 in the middle of bursts"),
     ("powercut", ["powercut.py"], (240, 3600), "simulated power cut: nothing synced is lost"),
@@ -134,8 +136,22 @@ HEAVY = {"killloop", "mls-race", "mls-steps", "agent-failover", "agents-director
          "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions",
          "failover"}
 
+# Every test that calls a node's gRPC address, but for those about TCP itself.
+OVER_HTTP3: set[str] = set()
 
-def run(name: str, words: list[str], limit: float, a: argparse.Namespace, show) -> tuple[str, float, str]:
+
+def run_over_http3(words: list[str], limit: float, a: argparse.Namespace, show) -> tuple[str, float, str]:
+    """The same as `run`; fails when no call took the way over HTTP/3."""
+    with tempfile.TemporaryDirectory(prefix="posthouse-h3-") as folder:
+        h3_node.prepare(a.bin, folder)
+        os.environ["POSTHOUSE_TEST_HTTP3"] = "1"
+        result, seconds, detail = run(words, limit, argparse.Namespace(**vars(a) | {"bin": folder}), show)
+        if result == "PASS" and not os.path.exists(f"{folder}/crossed"):
+            return "FAIL", seconds, "no call crossed to HTTP/3"
+        return result, seconds, detail
+
+
+def run(words: list[str], limit: float, a: argparse.Namespace, show) -> tuple[str, float, str]:
     """(result, seconds, last line)."""
     script = HERE / words[0]
     if not script.exists():
@@ -195,14 +211,15 @@ class Runs:
         if at_once:
             print(said[0], flush=True)
         limit = max(LEAST_SECONDS, limits[self.a.counts == "proof"])
-        result, seconds, detail = run(name, words, limit, self.a, show)
+        result, seconds, detail = (run_over_http3 if self.a.http3 else run)(words, limit, self.a, show)
         show(f"  {result} in {seconds:.0f} s")
         with self.lock:
             if not at_once:
                 print("\n".join(said), flush=True)
             self.results[name] = (name, result, seconds, detail)
             if self.a.record:
-                record(self.a.record, self.a.counts, name, shows, result, seconds, summary(detail))
+                row = name + " over HTTP/3" * self.a.http3
+                record(self.a.record, self.a.counts, row, shows, result, seconds, summary(detail))
 
     def all(self, tests: list[tuple], lanes: int) -> None:
         alone = [test for test in tests if lanes == 1 or test[0] in ALONE
@@ -251,6 +268,7 @@ def main() -> int:
     parser.add_argument("--record", default="")
     parser.add_argument("--verbose", action="store_true", help="PASS lines too")
     parser.add_argument("--lanes", type=int, default=0, help="tests at a time; 0: 2 for ci, 1 for proof")
+    parser.add_argument("--http3", action="store_true")
     parser.add_argument("--list", action="store_true")
     a = parser.parse_args()
     a.bin = str(pathlib.Path(a.bin).resolve())
@@ -267,7 +285,7 @@ def main() -> int:
     if unknown:
         print(f"no such test: {', '.join(sorted(unknown))}; --list shows them", file=sys.stderr)
         return 2
-    tests = [test for test in TESTS if (test[0] in wanted if wanted else
+    tests = [test for test in TESTS if (test[0] in wanted if wanted else test[0] in OVER_HTTP3 if a.http3 else
              test[0] not in WAITING and (test[0] not in PROOF or a.counts == "proof"))]
     runs = Runs(a)
     runs.all(tests, a.lanes or (2 if a.counts == "ci" else 1))
