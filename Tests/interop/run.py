@@ -124,7 +124,8 @@ WAITING: set[str] = set()
 
 # Only with --counts proof, or when --only names them.
 PROOF = {"slim-versions", "cluster-cut", "p2p-peers", "p2p-relay", "upgrade", "etcd-members", "etcd-moves",
-         "etcd-leader", "agent-loss", "grpc-http3", "cluster-power"}
+         "etcd-leader", "agent-loss", "grpc-http3", "cluster-power", "join-million", "p2p-hostile", "slim-slow",
+         "slim-windows", "cluster-moves"}
 
 # They measure rates or delays, or bind the ports of the documents, or are about the milliseconds in which an app has no
 # connection (what 3.3.8 publishes then is lost in the app): nothing runs beside them.
@@ -136,8 +137,12 @@ HEAVY = {"killloop", "mls-race", "mls-steps", "agent-failover", "agents-director
          "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions",
          "failover"}
 
-# Every test that calls a node's gRPC address, but for those about TCP itself.
-OVER_HTTP3: set[str] = set()
+# The tests of --http3. docs/quic.md says why others are not among them.
+OVER_HTTP3 = {"health", "skytale", "python", "python-calls", "agent-failover", "mls-talk", "mls-steps", "mls-race",
+              "agents-directory", "authz", "killloop", "powercut", "bitflips", "repair", "fsyncgate", "slow-subscriber",
+              "join-million", "markers", "fulldisk", "drain", "slim", "slim-auth", "doors", "slim-tail", "slim-absent",
+              "slim-slow", "slim-versions", "etcd", "restored", "directories", "copies", "majority", "regions", "failover",
+              "cluster-power", "cluster-moves", "cluster-token", "cluster-agents", "cluster-rolling"}
 
 
 def run_over_http3(words: list[str], limit: float, a: argparse.Namespace, show) -> tuple[str, float, str]:

@@ -42,11 +42,14 @@ def main() -> None:
         place, words[at] = words[at], words[at].rpartition(":")[0] + ":0"
         words += ["--quic", words[at], "--cert", f"{folder}/cert.pem", "--key", f"{folder}/key.pem"]
         reading, writing = os.pipe()
+        # Two forks, so that the node has no child but its own.
         if os.fork() == 0:
-            os.close(writing)
-            os.dup2(reading, 0)
-            start_bridge(programs, folder, place)
+            if os.fork() == 0:
+                os.close(writing)
+                os.dup2(reading, 0)
+                start_bridge(programs, folder, place)
             os._exit(0)
+        os.wait()
         os.dup2(writing, 1)
     os.execv(f"{programs}/posthoused", [f"{programs}/posthoused", *words])
 
