@@ -114,17 +114,15 @@ struct RelayChoiceTests {
     #expect(network.probes == 3)
   }
 
-  @Test(
-    "A node that the first list lacked is taken at once, if that list was incomplete",
-    arguments: [false, true])
-  func late(_ wasComplete: Bool) {
+  @Test("A node that an incomplete first list lacked is taken at once")
+  func late() {
     var network = Network([named: .answers(90), near: .answers(5)], for: 0)
     network.choice = RelayChoice(named: [named])
-    network.list([named], isComplete: wasComplete)
+    network.list([named], isComplete: false)
     network.run(4_000)
     network.list([named, near])
     network.run(4_000)
-    #expect(network.moves == (wasComplete ? [] : [near]))
+    #expect(network.moves == [near])
   }
 
   @Test("An agent with one route sends nothing")

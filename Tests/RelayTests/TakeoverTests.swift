@@ -186,7 +186,8 @@ struct TakeoverTests {
       ([], other.path, .badSetting),
       (
         ["--grpc-tls", "127.0.0.1:0", "--cert", "/none", "--key", "/none"], folder.path,
-        .unavailable
+        // Over HTTP/3 these flags also turn `quic` off, which is refused first.
+        AgentHttp.isVersion3 ? FaultCode.badSetting : FaultCode.unavailable
       ),
     ] {
       let fault = #expect(throws: Fault.self) { try takeOver(settings(data, socket + more)) }
