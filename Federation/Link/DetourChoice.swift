@@ -21,7 +21,7 @@ public struct DetourChoice: Sendable {
   private let patience: Interval
   /// The last answer over `way`.
   private var heardAt: Instant
-  /// Of the other ways.
+  /// The streaks of the ways that are not in use.
   private var streaks: [Way: Streak] = [:]
   /// The third node that the search tries, and since when.
   private var trial: (node: NodeID, since: Instant)?

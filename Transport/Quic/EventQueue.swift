@@ -10,7 +10,7 @@ struct EventQueue {
   /// The last event while it can still grow.
   private var stream: Int64 = -1
   private var bytes: [UInt8] = []
-  /// Of all events.
+  /// The bytes of all waiting events.
   private var queuedBytes = 0
 
   var isEmpty: Bool { events.isEmpty && bytes.isEmpty }
