@@ -14,15 +14,18 @@ public enum CopyVote: Sendable, Equatable {
   /// followers that are all learners: a large archive would be out of service for as long as its first copy takes.
   public static func majority(of votes: [CopyVote]) -> UInt64? {
     var (followers, learners) = (0, 0)
-    var positions: [UInt64] = []
+    var highest: UInt64?
     for vote in votes where vote != .exempt {
       followers += 1
       if vote == .learner { learners += 1 }
-      if case .has(let position) = vote { positions.append(position) }
+      if case .has(let position) = vote { highest = max(highest ?? 0, position) }
     }
     if followers < 2 || learners == followers { return .max }
     let needed = needed(of: followers)
-    if needed == 1 { return positions.max() }
+    if needed == 1 { return highest }
+    let positions = votes.compactMap { vote -> UInt64? in
+      if case .has(let position) = vote { position } else { nil }
+    }
     return positions.count < needed ? nil : positions.sorted(by: >)[needed - 1]
   }
 
@@ -38,7 +41,7 @@ public struct CopyQuorum: Sendable {
     public var slots: [UInt16]
   }
   /// Ascending by position. No queue is empty.
-  private var queues: [UInt16: [(position: UInt64, waiter: UInt64)]] = [:]
+  private var queues = SlotTable<[(position: UInt64, waiter: UInt64)]>()
 
   public init() {}
 
@@ -48,7 +51,8 @@ public struct CopyQuorum: Sendable {
   public mutating func add(_ waiter: UInt64, for slots: [UInt16], position: UInt64) {
     for slot in slots {
       let before = queues[slot]?.lastIndex { $0.position <= position }
-      queues[slot, default: []].insert((position, waiter), at: (before ?? -1) + 1)
+      if queues[slot] == nil { queues[slot] = [] }
+      queues[slot]!.insert((position, waiter), at: (before ?? -1) + 1)
     }
   }
 
@@ -61,7 +65,7 @@ public struct CopyQuorum: Sendable {
 
   /// Removes the waits of a slot, and returns their waiters.
   public mutating func removeAll(of slot: UInt16) -> [UInt64] {
-    queues.removeValue(forKey: slot)?.map(\.waiter) ?? []
+    queues[slot].take()?.map(\.waiter) ?? []
   }
 
   /// Removes and returns the waits that `majority` covers, ascending by waiter. `among`: nil is every slot.

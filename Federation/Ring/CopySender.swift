@@ -27,7 +27,6 @@ public struct CopySender: Sendable {
   struct Slot {
     var epoch: UInt64
     var phase: Phase
-    var held = OperationPieces()
     var isFresh = false
     /// The node has said that it has the whole copy.
     var isConfirmed = false
@@ -41,11 +40,13 @@ public struct CopySender: Sendable {
     var isLearner = false
     /// Claims in a row that the node put off.
     var refusals: Int64 = 0
-    /// The last page of the log, which goes out together with the other rows.
-    var lastPage: CopyStep?
   }
 
-  private(set) var slots: [UInt16: Slot] = [:]
+  private(set) var slots = SlotTable<Slot>()
+  /// The changes of slots that are being compared or joined.
+  private var held: [UInt16: OperationPieces] = [:]
+  /// The last page of a joining slot's log, which goes out together with the other rows.
+  private var lastPages: [UInt16: CopyStep] = [:]
   /// Those that wait to be claimed.
   private var unclaimed: Set<UInt16> = []
   /// The time of the earliest claim that waits.
@@ -106,7 +107,7 @@ public struct CopySender: Sendable {
   public var waitingBytes: Int { queuedBytes + heldBytes + changes.bytes }
   /// Whether changes wait, less than a page of them, and no other step.
   public var hasFewChanges: Bool { queue.isEmpty && changes.bytes > 0 && changes.bytes < pageBytes }
-  public var wantedSlots: [UInt16] { Array(slots.keys) }
+  public var wantedSlots: [UInt16] { slots.keys }
   /// A copy that the node had is being replaced as a whole.
   public func isReplacing(_ slot: UInt16) -> Bool {
     slots[slot].map { $0.isFresh && !$0.isConfirmed && $0.phase != .kept } ?? false
@@ -117,12 +118,10 @@ public struct CopySender: Sendable {
 
   /// Returns the node's part in the slot's majority, given the changes handed in so far.
   public func vote(on slot: UInt16) -> CopyVote {
-    guard let at = slots.index(forKey: slot) else { return .missing }
-    if slots.values[at].isConfirmed {
-      return .has(slots.values[at].lastChange <= takenPosition ? .max : takenPosition)
-    }
-    if slots.values[at].phase == .kept { return .exempt }
-    return slots.values[at].isLearner ? .learner : .missing
+    guard let state = slots[slot] else { return .missing }
+    if state.isConfirmed { return .has(state.lastChange <= takenPosition ? .max : takenPosition) }
+    if state.phase == .kept { return .exempt }
+    return state.isLearner ? .learner : .missing
   }
 
   /// Brings the slot's copy up before the copies that no request waits for.
@@ -150,7 +149,7 @@ public struct CopySender: Sendable {
   // MARK: from the map
 
   /// The slots that the node is to follow, with their ownership epochs.
-  public mutating func receiveWanted(_ wanted: [UInt16: UInt64]) {
+  public mutating func receiveWanted(_ wanted: SlotTable<UInt64>) {
     let gone = Set(slots.keys.filter { wanted[$0] != slots[$0]?.epoch })
     for slot in gone {
       if case .sealed = slots[slot]!.phase { slots[slot]!.phase = .whole }
@@ -221,13 +220,12 @@ public struct CopySender: Sendable {
     nextClaim = min(nextClaim, time)
     drop(some)
     for slot in some where slots[slot] != nil {
-      heldBytes -= slots[slot]!.held.bytes
-      slots[slot]!.held = OperationPieces()
+      _ = takeHeld(slot)
       slots[slot]!.phase = .waiting(time)
       slots[slot]!.isConfirmed = false
       slots[slot]!.isFresh = false
       slots[slot]!.isLearner = false
-      slots[slot]!.lastPage = nil
+      lastPages[slot] = nil
       unclaimed.insert(slot)
     }
   }
@@ -238,16 +236,16 @@ public struct CopySender: Sendable {
   public mutating func receiveChange(
     of slot: UInt16, _ operation: UnsafeRawBufferPointer, isSynced: Bool
   ) {
-    guard let at = slots.index(forKey: slot) else { return }
-    switch slots.values[at].phase {
+    switch slots[slot]?.phase {
     case .whole:
       unsafe changes.append(operation, of: position, pageBytes: pageBytes)
-      slots.values[at].lastChange = position
+      slots[slot]!.lastChange = position
       if isSynced { syncPosition = position }
     case .comparing, .joining:
-      unsafe slots.values[at].held.append(operation, of: position, pageBytes: pageBytes)
+      unsafe held[slot, default: OperationPieces()].append(
+        operation, of: position, pageBytes: pageBytes)
       heldBytes += operation.count
-    case .sealed: slots.values[at].isConfirmed = false
+    case .sealed: slots[slot]!.isConfirmed = false
     default: return
     }
     if waitingBytes > waitingMost { overflow() }
@@ -275,8 +273,7 @@ public struct CopySender: Sendable {
         finish(slot)
         continue
       }
-      heldBytes -= slots[slot]!.held.bytes
-      slots[slot]!.held = OperationPieces()
+      _ = takeHeld(slot)
       if start == .newer {
         slots[slot]!.phase = .kept
         put(.vouch(slot, layout: 0))
@@ -303,7 +300,7 @@ public struct CopySender: Sendable {
     slots[slot]!.isLearner =
       !isNear && !slots[slot]!.isVouched && (slots[slot]!.isFresh || slots[slot]!.isPartial)
     if isNear {
-      slots[slot]!.lastPage = page
+      lastPages[slot] = page
       slots[slot]!.phase = .joining
       let isFresh = slots[slot]!.isFresh
       effects.append(
@@ -323,7 +320,7 @@ public struct CopySender: Sendable {
     _ parts: [[UInt8]], log: [UInt8], ticket: UInt64, into effects: inout [CopyEffect]
   ) {
     guard let slot = take(ticket), slots[slot]?.phase == .joining else { return }
-    if let page = slots[slot]!.lastPage.take() { put(page) }
+    if let page = lastPages.removeValue(forKey: slot) { put(page) }
     if !log.isEmpty { put(.log(slot, log, anew: false)) }
     for (at, part) in parts.enumerated() { put(.state(slot, part, isFirst: at == 0)) }
     finish(slot)
@@ -356,13 +353,18 @@ public struct CopySender: Sendable {
 
   /// What was read is queued: the changes that were held follow it.
   private mutating func finish(_ slot: UInt16) {
-    heldBytes -= slots[slot]!.held.bytes
     slots[slot]!.phase = .whole
-    for step in slots[slot]!.held.take() { put(step) }
+    for step in takeHeld(slot) { put(step) }
     put(.whole(slot, position: position))
     if let layout { put(.vouch(slot, layout: layout)) }
     slots[slot]!.isLearner = false
     urgent.remove(slot)
+  }
+
+  private mutating func takeHeld(_ slot: UInt16) -> [CopyStep] {
+    guard var pieces = held.removeValue(forKey: slot) else { return [] }
+    heldBytes -= pieces.bytes
+    return pieces.take()
   }
 
   private mutating func put(_ step: CopyStep) {

@@ -23,12 +23,12 @@ public struct OwnerWatch: Sendable {
 
   /// Watches the owners whose slots this node follows. An owner that is new among them gets the whole patience.
   public mutating func receive(_ map: RingMap, at now: Instant) {
-    var next: [NodeID: Owner] = [:]
-    for slot in 0..<map.slotCount where next[map.owners[slot]] == nil {
-      guard map.followers(of: slot).contains(own) else { continue }
-      next[map.owners[slot]] = owners[map.owners[slot]] ?? Owner(since: now)
+    var followed: [NodeID] = []
+    for slot in 0..<map.slotCount where !followed.contains(map.owners[slot]) {
+      if map.followerSlice(of: UInt16(slot)).contains(own) { followed.append(map.owners[slot]) }
     }
-    owners = next
+    owners = Dictionary(
+      uniqueKeysWithValues: followed.map { ($0, owners[$0] ?? Owner(since: now)) })
   }
 
   /// Notes a request of an owner, or the answer to it.

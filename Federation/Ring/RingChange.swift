@@ -50,7 +50,7 @@ extension RingMap {
   private func differs(_ slot: Int, from old: RingMap) -> Bool {
     if owners[slot] != old.owners[slot] || epochs[slot] != old.epochs[slot] { return true }
     if moves[UInt16(slot)] != old.moves[UInt16(slot)] { return true }
-    return followers(of: slot) != old.followers(of: slot)
+    return followerSlice(of: UInt16(slot)) != old.followerSlice(of: UInt16(slot))
   }
 
   /// The bytes that turn `old` into this map, for a node that has `old`. A hand-over that ended takes some 40 bytes and the
@@ -72,9 +72,10 @@ extension RingMap {
     if !regions.isEmpty { regions.write(to: &out) }
     let changed = (0..<slotCount).filter { differs($0, from: old) }
     out.append(varint: UInt64(changed.count))
+    let ids = nodes.map(\.id)
     for slot in changed {
       out.append(bigEndian: UInt16(slot))
-      writeRow(slot, to: &out)
+      writeRow(slot, ids, to: &out)
     }
     out.append(bigEndian: crc32c(out.array))
     return out.array
@@ -106,12 +107,14 @@ extension RingMap {
     next.nodes = try RingNode.read(from: &r)
     next.regions = hasRegions ? try RingRegions(from: &r, slotCount: slotCount) : RingRegions()
     next.widen(to: copies)
+    let ids = next.nodes.map(\.id)
     var last = -1
+    var row = Placement(owner: .none, followers: [])
     for _ in 0..<(try r.varint(atMost: slotCount)) {
       let slot = Int(try r.bigEndian(UInt16.self))
       guard slot > last, slot < slotCount else { throw RingCodecError.damaged }
       last = slot
-      try next.readRow(slot, from: &r)
+      try next.readRow(slot, ids, &row, from: &r)
     }
     guard r.atEnd, next.namesOnlyItsNodes else { throw RingCodecError.damaged }
     return next
@@ -119,10 +122,11 @@ extension RingMap {
 
   /// Whether every node that a slot names is one of `nodes`.
   private var namesOnlyItsNodes: Bool {
-    let known = Set(nodes.map(\.id)).union([.none])
-    return owners.allSatisfy(known.contains) && followers.allSatisfy(known.contains)
-      && moves.values.allSatisfy { move in
-        known.contains(move.target.owner) && move.target.followers.allSatisfy(known.contains)
+    let ids = nodes.map(\.id)
+    func isKnown(_ id: NodeID) -> Bool { RingMap.number(of: id, among: ids) != nil }
+    return owners.allSatisfy(isKnown) && followers.allSatisfy(isKnown)
+      && moves.values.allSatisfy {
+        isKnown($0.target.owner) && $0.target.followers.allSatisfy(isKnown)
       }
   }
 }

@@ -45,7 +45,8 @@ extension RingMap {
     out.append(varint: revision)
     RingNode.write(nodes, to: &out)
     if !regions.isEmpty { regions.write(to: &out) }
-    for slot in 0..<slotCount { writeRow(slot, to: &out) }
+    let ids = nodes.map(\.id)
+    for slot in 0..<slotCount { writeRow(slot, ids, to: &out) }
     out.append(bigEndian: crc32c(out.array))
     return out.array
   }
@@ -74,48 +75,59 @@ extension RingMap {
     revision = try r.varint()
     nodes = try RingNode.read(from: &r)
     if hasRegions { regions = try RingRegions(from: &r, slotCount: slotCount) }
-    for slot in 0..<slotCount { try readRow(slot, from: &r) }
+    let ids = nodes.map(\.id)
+    var row = Placement(owner: .none, followers: [])
+    for slot in 0..<slotCount { try readRow(slot, ids, &row, from: &r) }
     guard r.atEnd else { throw RingCodecError.damaged }
   }
 
-  func writeRow(_ slot: Int, to out: inout ByteWriter) {
-    let move = moves[UInt16(slot)]
-    let owner = index(owners[slot])
-    out.append(varint: UInt64(owner * 2 + (move == nil ? 0 : 1)))
-    for i in 0..<replicas - 1 {
-      out.append(varint: UInt64(index(followers[slot * (replicas - 1) + i])))
+  /// `ids`: the ids of `nodes`.
+  func writeRow(_ slot: Int, _ ids: [NodeID], to out: inout ByteWriter) {
+    func number(_ id: NodeID) -> UInt64 {
+      guard let found = RingMap.number(of: id, among: ids) else {
+        preconditionFailure("the map names \(id), not its node")
+      }
+      return UInt64(found)
     }
+    let move = moves[UInt16(slot)]
+    out.append(varint: number(owners[slot]) * 2 + (move == nil ? 0 : 1))
+    for i in 0..<replicas - 1 { out.append(varint: number(followers[slot * (replicas - 1) + i])) }
     out.append(varint: epochs[slot])
     guard let move else { return }
-    out.append(varint: UInt64(index(move.target.owner)))
+    out.append(varint: number(move.target.owner))
     for i in 0..<replicas - 1 {
-      let follower = i < move.target.followers.count ? move.target.followers[i] : .none
-      out.append(varint: UInt64(index(follower)))
+      out.append(varint: i < move.target.followers.count ? number(move.target.followers[i]) : 0)
     }
     out.append(varint: move.attempt)
   }
 
-  mutating func readRow(_ slot: Int, from r: inout ByteReader) throws {
-    let first = try r.varint(atMost: nodes.count * 2 + 1)
-    let placement = try readPlacement(owner: first / 2, from: &r)
-    set(placement, of: slot)
+  /// `ids`: the ids of `nodes`. `row` is scratch space, so that a row without a move allocates nothing.
+  mutating func readRow(
+    _ slot: Int, _ ids: [NodeID], _ row: inout Placement, from r: inout ByteReader
+  ) throws {
+    let first = try r.varint(atMost: ids.count * 2 + 1)
+    try readPlacement(owner: first / 2, ids, into: &row, from: &r)
+    set(row, of: slot)
     epochs[slot] = try r.varint()
     moves[UInt16(slot)] = nil
     if first & 1 == 0 { return }
-    let target = try readPlacement(owner: r.varint(atMost: nodes.count), from: &r)
+    try readPlacement(owner: r.varint(atMost: ids.count), ids, into: &row, from: &r)
     let attempt = try r.varint()
-    guard target.owner != .none, placement.owner != .none, target.owner != placement.owner,
-      attempt <= revision
+    guard row.owner != .none, owners[slot] != .none, row.owner != owners[slot], attempt <= revision
     else { throw RingCodecError.damaged }
-    moves[UInt16(slot)] = RingMove(target: target, attempt: attempt)
+    moves[UInt16(slot)] = RingMove(target: row, attempt: attempt)
   }
 
-  /// Followers are distinct, none is the owner, and none comes after a gap.
-  private func readPlacement(owner: Int, from r: inout ByteReader) throws -> Placement {
-    var placement = Placement(owner: id(owner), followers: [])
+  /// Followers are distinct, no follower is the owner, and no follower comes after a gap.
+  private func readPlacement(
+    owner: Int, _ ids: [NodeID], into placement: inout Placement, from r: inout ByteReader
+  ) throws {
+    func id(_ number: Int) -> NodeID { number == 0 ? .none : ids[number - 1] }
+    placement.owner = id(owner)
+    placement.followers.removeAll(keepingCapacity: true)
     var ended = owner == 0
     for _ in 0..<replicas - 1 {
-      let follower = id(try r.varint(atMost: nodes.count))
+      let follower = id(try r.varint(atMost: ids.count))
       if follower == .none {
         ended = true
       } else if ended || follower == placement.owner || placement.followers.contains(follower) {
@@ -124,18 +136,18 @@ extension RingMap {
         placement.followers.append(follower)
       }
     }
-    return placement
   }
 
-  private func index(_ id: NodeID) -> Int {
+  /// Returns a node's number in rows: 1 + its index in the ascending `ids`, or 0 for nobody. nil: the node is not among them.
+  static func number(of id: NodeID, among ids: [NodeID]) -> Int? {
     if id == .none { return 0 }
-    guard let place = place(of: id) else {
-      preconditionFailure("the map names \(id), not its node")
+    var (low, high) = (0, ids.count)
+    while low < high {
+      let middle = (low + high) / 2
+      if ids[middle].value < id.value { low = middle + 1 } else { high = middle }
     }
-    return place + 1
+    return low < ids.count && ids[low] == id ? low + 1 : nil
   }
-
-  private func id(_ index: Int) -> NodeID { index == 0 ? .none : nodes[index - 1].id }
 }
 
 extension RingNode {

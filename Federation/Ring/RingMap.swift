@@ -56,7 +56,7 @@ public struct RingMap: Hashable, Sendable {
   var epochs: [UInt64]
   /// `replicas - 1` for each slot, `none` where there is none.
   var followers: [NodeID]
-  var moves: [UInt16: RingMove] = [:]
+  var moves = SlotTable<RingMove>()
 
   /// A map in which nobody owns anything: version and revision 0. The bounds are the caller's to keep.
   public init(slotBits: Int = Limits.slotBits, replicas: Int = 3) {
@@ -86,6 +86,11 @@ public struct RingMap: Hashable, Sendable {
   public func move(of slot: UInt16) -> RingMove? { moves[slot] }
   public func placement(of slot: UInt16) -> Placement {
     Placement(owner: owners[Int(slot)], followers: followers(of: Int(slot)))
+  }
+  /// The slot's followers, without a copy of their list.
+  public func followerSlice(of slot: UInt16) -> ArraySlice<NodeID> {
+    let wide = replicas - 1
+    return followers[Int(slot) * wide..<Int(slot) * wide + wide].prefix { $0 != .none }
   }
   public subscript(slot: UInt16) -> RingSlot {
     RingSlot(
@@ -196,10 +201,7 @@ public struct RingMap: Hashable, Sendable {
     return low < nodes.count && nodes[low].id == id ? low : nil
   }
 
-  func followers(of slot: Int) -> [NodeID] {
-    let wide = replicas - 1
-    return followers[slot * wide..<slot * wide + wide].filter { $0 != .none }
-  }
+  func followers(of slot: Int) -> [NodeID] { Array(followerSlice(of: UInt16(slot))) }
 
   mutating func set(_ placement: Placement, of slot: Int) {
     owners[slot] = placement.owner

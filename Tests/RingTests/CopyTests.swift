@@ -264,7 +264,7 @@ private struct CopyWorld {
   }
 }
 
-private struct SimpleRandom {
+struct SimpleRandom {
   var state: UInt64
   mutating func below(_ bound: Int) -> Int {
     state = state &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
@@ -278,7 +278,7 @@ private struct SimpleRandom {
     var (overflows, votes, seals) = (0, 0, 0)
     for seed in 1...150 {
       var world = CopyWorld(random: SimpleRandom(state: UInt64(seed) &* 0x9e37_79b9))
-      var epochs: [UInt16: UInt64] = [0: 1, 1: 1, 2: 1, 3: 1]
+      var epochs: SlotTable<UInt64> = [0: 1, 1: 1, 2: 1, 3: 1]
       world.sender.receiveWanted(epochs)
       for _ in 0..<600 {
         world.now = world.now + .milliseconds(40)

@@ -201,11 +201,12 @@ extension ClusterHost {
     copiesTold = (map.revision, serves)
     var wanted = SlotCopies.Wanted()
     if serves, map.version > 0 {
+      let resumed = moves?.sources.compactMapValues { $0.isResumed ? $0.id.target : nil } ?? [:]
       for slot in 0..<UInt16(clamping: map.slotCount) where map.owner(of: slot) == own {
-        let followers = map.placement(of: slot).followers
+        let followers = map.followerSlice(of: slot)
         wanted.followerCounts[slot] = followers.count
         // A copy that an earlier run sealed must stay as it is.
-        let sealed = moves?.sources[slot].flatMap { $0.isResumed ? $0.id.target : nil }
+        let sealed = resumed[slot]
         for follower in followers where follower != sealed {
           wanted.slots[follower, default: [:]][slot] = map.epoch(of: slot)
         }

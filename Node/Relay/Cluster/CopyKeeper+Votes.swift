@@ -70,7 +70,10 @@ extension CopyKeeper {
   /// Gives up the votes on the slots of an owner that waits for no majority.
   func abstain(for owner: NodeID) {
     let map = cluster.map.value
-    var changed = copies.filter { map.owner(of: $0.key) == owner && $0.value.standing.layout > 0 }
+    var changed: [UInt16: Copy] = [:]
+    for (slot, copy) in copies where map.owner(of: slot) == owner && copy.standing.layout > 0 {
+      changed[slot] = copy
+    }
     if changed.isEmpty || cluster.isSealed { return }
     for slot in changed.keys { changed[slot]!.standing.receiveVouch(layout: 0, directoryLosses: 0) }
     var set = WriteSet()

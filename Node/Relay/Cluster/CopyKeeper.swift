@@ -32,9 +32,9 @@ final class CopyKeeper: @unchecked Sendable {
   @safe unowned(unsafe) let node: NodeHost
   let loop: EventLoop
   private let run = Random.uint64() | 1
-  private(set) var copies: [UInt16: Copy] = [:]
+  private(set) var copies = SlotTable<Copy>()
   /// The slots whose changes each owner's process sends; made anew when that may be others.
-  private var followed: [NodeID: Set<UInt16>] = [:]
+  private var followed: [NodeID: SlotTable<Void>] = [:]
   private var senders: [NodeID: Sender] = [:]
   /// Slots that were handed over to this node, and whose copies are being opened.
   var promoted: Set<UInt16> = []
@@ -67,14 +67,14 @@ final class CopyKeeper: @unchecked Sendable {
       guard let request = try? ClusterCopiedRequest(decoding: bytes),
         let slots = try? SlotList.read(request.slots)
       else { return reply(.failure(Fault(.badRequest))) }
-      let copied = cluster.copies?.copied.value ?? []
+      let copied = cluster.copies?.copied.value ?? [:]
       let map = cluster.map.value
       let mayGo = slots.filter { slot in
         guard Int(slot) < map.slotCount, map.owner(of: slot) == cluster.own else { return false }
         // A copy that is sent no changes is worth less each day.
         if !cluster.settings.copies { return true }
         let followers = map.placement(of: slot).followers
-        return !followers.contains(from) && (followers.isEmpty || copied.contains(slot))
+        return !followers.contains(from) && (followers.isEmpty || copied[slot] == true)
       }
       reply(.success(ClusterCopiedResponse(slots: SlotList.write(mayGo)).encoded()))
     }
@@ -151,7 +151,8 @@ final class CopyKeeper: @unchecked Sendable {
     }
     switch step.kind {
     case .changes, .changesOpen:
-      let slots = followed[from] ?? Set(copies.filter { isFollowed($0.key) }.keys)
+      let slots =
+        followed[from] ?? copies.keys.reduce(into: [:]) { if isFollowed($1) { $0[$1] = () } }
       followed[from] = slots
       work.jobs.append(
         .changes(step.rows, isOpen: step.kind == .changesOpen, position: step.position, slots))
@@ -220,7 +221,7 @@ final class CopyKeeper: @unchecked Sendable {
   private func mayFollow(_ slot: UInt16, _ owner: NodeID, epoch: UInt64) -> Bool {
     let map = cluster.map.value
     guard Int(slot) < map.slotCount, map.owner(of: slot) == owner, map.epoch(of: slot) == epoch,
-      map.placement(of: slot).followers.contains(cluster.own), let moves = cluster.moves,
+      map.followerSlice(of: slot).contains(cluster.own), let moves = cluster.moves,
       copies[slot]?.standing.isPromised(slot, in: map) != true
     else { return false }
     // Changes from the last owner may still be on their way to the disk.
@@ -310,7 +311,7 @@ final class CopyKeeper: @unchecked Sendable {
 
   /// Sets copies whose rows are written.
   func put(_ changed: [UInt16: Copy]) {
-    copies.merge(changed) { $1 }
+    for (slot, copy) in changed { copies[slot] = copy }
     followed = [:]
     count.value = copies.count
   }
@@ -322,7 +323,7 @@ final class CopyKeeper: @unchecked Sendable {
   func giveUp(_ slot: UInt16, into set: inout WriteSet) -> Copy? {
     // Also when nothing is known of a copy: the write that was to delete the row may have failed.
     set.delete(.meta, key: CopyKeeper.key(slot))
-    guard let copy = copies.removeValue(forKey: slot) else { return nil }
+    guard let copy = copies[slot].take() else { return nil }
     followed = [:]
     count.value = copies.count
     return copy

@@ -10,7 +10,7 @@ struct CopyWork: Sendable {
     case hold(UInt16, isNew: Bool, isOfOwner: Bool, isPartial: Bool, isVouched: Bool)
     case log(UInt16, [UInt8], anew: Bool)
     case state(UInt16, [UInt8], isFirst: Bool)
-    case changes([UInt8], isOpen: Bool, position: UInt64, Set<UInt16>)
+    case changes([UInt8], isOpen: Bool, position: UInt64, SlotTable<Void>)
   }
   struct Made: Sendable {
     var set = WriteSet()
@@ -72,7 +72,7 @@ struct CopyWork: Sendable {
         made.holdings.append(holding)
       case .log(let slot, let rows, let anew):
         if anew, store.delete(SlotRows.copied(slot), into: &made.set) { made.isWhole = true }
-        try put(rows, [slot], position: nil, store, &made)
+        try put(rows, [slot: ()], position: nil, store, &made)
       case .state(let slot, let rows, let isFirst):
         var set = WriteSet()
         guard set.append(operations: rows) else { throw CopyWork.unreadable }
@@ -100,7 +100,8 @@ struct CopyWork: Sendable {
 
   /// Adds operations of slots that are followed; those of others are passed over.
   private func put(
-    _ rows: [UInt8], _ followed: Set<UInt16>, position: UInt64?, _ store: Store, _ made: inout Made
+    _ rows: [UInt8], _ followed: SlotTable<Void>, position: UInt64?, _ store: Store,
+    _ made: inout Made
   ) throws(Fault) {
     var given = WriteSet()
     guard given.append(operations: rows) else { throw CopyWork.unreadable }
@@ -110,7 +111,7 @@ struct CopyWork: Sendable {
     unsafe given.forEachOperation { op, table, key, value, whole in
       guard let slot = unsafe SlotRows.slot(of: table, key) else { return }
       if slot != last {
-        guard followed.contains(slot) else {
+        guard followed[slot] != nil else {
           made.passedOver.insert(slot)
           return
         }

@@ -36,9 +36,9 @@ final class SlotCopies: @unchecked Sendable {
   /// The copies that a map asks of this node.
   struct Wanted: Sendable {
     /// The slots that each node is to follow, with their ownership epochs.
-    var slots: [NodeID: [UInt16: UInt64]] = [:]
+    var slots: [NodeID: SlotTable<UInt64>] = [:]
     /// The number of followers of each slot that this node owns and serves.
-    var followerCounts: [UInt16: Int] = [:]
+    var followerCounts = SlotTable<Int>()
     /// The map's version; 0: this node waits for no majority.
     var layout: UInt64 = 0
   }
@@ -101,7 +101,7 @@ final class SlotCopies: @unchecked Sendable {
   private(set) var followers: [Follower] = []
   /// The followers of each slot.
   private(set) var listeners = [[Follower]](repeating: [], count: 1 << Limits.slotBits)
-  private(set) var followerCounts: [UInt16: Int] = [:]
+  private(set) var followerCounts = SlotTable<Int>()
   var quorum = CopyQuorum()
   var waiters: [UInt64: Waiter] = [:]
   var lastWaiter: UInt64 = 0
@@ -121,8 +121,8 @@ final class SlotCopies: @unchecked Sendable {
   private let isStopped = Lock(false)
   private var counted = CopiesFacts()
   let facts = Guarded(CopiesFacts())
-  /// The slots that have a whole copy wherever one is wanted. From any thread.
-  let copied = Guarded<Set<UInt16>>([])
+  /// Whether a slot has a whole copy wherever one is wanted. From any thread.
+  let copied = Guarded(SlotTable<Bool>())
 
   init(node: NodeHost, calls: ClusterCalls, loop: EventLoop, incarnation: UInt64) {
     self.incarnation = incarnation
@@ -358,8 +358,7 @@ final class SlotCopies: @unchecked Sendable {
     vouch()
     counted.followers = [:]
     counted.overflows = 0
-    var short: Set<UInt16> = []
-    var all: Set<UInt16> = []
+    var isCopied = SlotTable<Bool>()
     for one in followers {
       counted.overflows += one.sender.overflows
       if one.sender.wantedCount == 0 { continue }
@@ -368,13 +367,12 @@ final class SlotCopies: @unchecked Sendable {
         wanted: one.sender.wantedCount, whole: isBehind ? 0 : one.sender.wholeCount,
         waitingBytes: one.sender.waitingBytes, trouble: one.trouble)
       for slot in one.sender.wantedSlots {
-        all.insert(slot)
-        if isBehind || !one.sender.isWhole(slot) { short.insert(slot) }
+        isCopied[slot] = isCopied[slot] != false && !isBehind && one.sender.isWhole(slot)
       }
     }
     counted.slotsWaiting = quorum.slotCount
     facts.value = counted
-    copied.value = all.subtracting(short)
+    copied.value = isCopied
     loop.schedule(after: .milliseconds(Limits.copyTickMilliseconds)) { [self] in tick() }
   }
 }

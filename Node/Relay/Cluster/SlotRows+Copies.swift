@@ -8,8 +8,8 @@ import Token
 // Rows of slots as copies on other nodes have them.
 extension SlotRows {
   /// Kinds of rows in tables `state` and `tokens` that go with a slot. Grants do not: every node has them all.
-  private static let copiedKinds: (state: Set<UInt8>, tokens: Set<UInt8>) = (
-    Set(stateKinds + [StateKind.base, StateKind.producer]), Set(TokenRows.kinds)
+  private static let copiedKinds: (state: [UInt8], tokens: [UInt8]) = (
+    stateKinds + [StateKind.base, StateKind.producer], TokenRows.kinds
   )
 
   private static let slotShift = UInt16(16 - Limits.slotBits)
@@ -65,48 +65,40 @@ extension SlotRows {
 
   /// The slots that have any row here that a copy would have; usage apart, which every node counts. Blocks on the disk.
   static func used(in store: Store) throws(Fault) -> Set<UInt16> {
+    try used(of: Array(0..<UInt16(1 << Limits.slotBits)), in: store)
+  }
+
+  /// The same, among these slots. One read passes over all empty slots up to the next used one.
+  static func used(of slots: [UInt16], in store: Store) throws(Fault) -> Set<UInt16> {
+    let asked = slots.sorted()
     var found: Set<UInt16> = []
+    func range(_ table: Table, _ kind: [UInt8], _ slot: UInt16) -> SlotRange {
+      table == .slots ? SlotRange(logOf: slot) : SlotRange(table, prefix: kind, slot: slot)
+    }
     func look(_ table: Table, _ kind: [UInt8]) throws(Fault) {
       do throws(Fault) { try skim(table, kind) } catch {
         guard error.code == .damaged else { throw error }
         // Damage in one slot must not keep the other slots from having copies.
-        for slot in 0..<UInt16(1 << Limits.slotBits) where !found.contains(slot) {
-          let range =
-            table == .slots ? SlotRange(logOf: slot) : SlotRange(table, prefix: kind, slot: slot)
-          if try hasRows(range, in: store) { found.insert(slot) }
+        for slot in asked where !found.contains(slot) {
+          if try hasRows(range(table, kind, slot), in: store) { found.insert(slot) }
         }
       }
     }
     func skim(_ table: Table, _ kind: [UInt8]) throws(Fault) {
-      // One row of each slot, and on with the next slot.
-      var from = kind
-      while let row = try store.rows(
-        table, from: from, to: kind.first.map { [$0 + 1] }, limitBytes: 1
-      ).first {
-        guard let slot = unsafe row.key.withUnsafeBytes({ unsafe SlotRows.slot(of: table, $0) })
+      var left = asked.filter { !found.contains($0) }[...]
+      while let first = left.first, let last = left.last {
+        let (from, to) = (range(table, kind, first).from, range(table, kind, last).to)
+        guard let row = try store.rows(table, from: from, to: to, limitBytes: 1).first,
+          let slot = unsafe row.key.withUnsafeBytes({ unsafe SlotRows.slot(of: table, $0) })
         else { return }
-        found.insert(slot)
-        if Int(slot) + 1 >= 1 << Limits.slotBits { return }
-        from = kind + bigEndianBytes(table == .slots ? slot + 1 : (slot + 1) << slotShift)
+        left = left.drop { $0 < slot }
+        if left.first == slot { found.insert(left.removeFirst()) }
       }
     }
     try look(.slots, [])
     try look(.records, [])
     for kind in copiedKinds.state { try look(.state, [kind]) }
     for kind in copiedKinds.tokens where kind != UsageRow.kind { try look(.tokens, [kind]) }
-    return found
-  }
-
-  /// The same, of these slots only: cheaper for a few.
-  static func used(of slots: [UInt16], in store: Store) throws(Fault) -> Set<UInt16> {
-    if slots.count > 32 { return try used(in: store) }
-    var found: Set<UInt16> = []
-    for slot in slots {
-      for range in copied(slot) where try hasRows(range, in: store) {
-        found.insert(slot)
-        break
-      }
-    }
     return found
   }
 
