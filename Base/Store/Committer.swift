@@ -39,6 +39,8 @@ final class Committer: @unchecked Sendable {
     /// The thread sleeps and must be woken.
     var idle = false
     var stopping = false
+    /// Counts the commits that have ended.
+    var turn: UInt64 = 0
   }
 
   /// Counters, for metrics.
@@ -121,6 +123,8 @@ final class Committer: @unchecked Sendable {
     }
   }
 
+  var turnUnderWay: UInt64? { queue.withLock { $0.idle ? nil : $0.turn } }
+
   // MARK: commit thread
 
   private func runCommits() {
@@ -181,6 +185,7 @@ final class Committer: @unchecked Sendable {
         end += 1
       }
       commit(waiting[start..<end], bytes)
+      queue.withLock { $0.turn += 1 }
       start = end
     }
   }
@@ -245,7 +250,9 @@ final class Committer: @unchecked Sendable {
   private func roomFor(_ bytes: Int) -> Fault? {
     guard options.minFreeBytes > 0 else { return nil }
     let now = monotonicMilliseconds()
-    if now != freeAt { (free, freeAt) = (Volume(path)?.free, now) }
+    // No disk is written at 50 GB/s, so a gigabyte to spare lasts 20 ms.
+    let patience = free ?? 0 > options.minFreeBytes + (1 << 30) ? 20 : 1
+    if now - freeAt >= patience { (free, freeAt) = (Volume(path)?.free, now) }
     guard let free else { return nil }
     guard free < options.minFreeBytes + bytes else { return nil }
     return Fault(

@@ -100,6 +100,9 @@ public final class Store: Sendable {
     committer.observer.withLock { $0 = observer.map(WriteObserver.init) }
   }
 
+  /// The number of the commit that is under way; nil: no write waits. The number stays the same while the disk hangs.
+  public var commitUnderWay: UInt64? { committer.turnUnderWay }
+
   /// Writes and waits. For cold paths; never from the commit thread.
   public func write(_ set: WriteSet, synced: Bool) throws(Fault) {
     let signal = Signal()

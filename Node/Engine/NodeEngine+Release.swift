@@ -129,6 +129,15 @@ extension NodeEngine {
     watchMajorities(at: now)
   }
 
+  /// Ends the streams that wait for new messages of archived channels in these slots, as no majority answers.
+  public mutating func endReaders(of slots: Set<UInt16>, sparing spared: SessionID) {
+    for c in loaded.filter({ $0.ref.archived && slots.contains($0.slot) }) {
+      for s in c.subscriptions where s.until == .max && s.session.id != spared {
+        end(s.session, NodeEngine.noMajority)
+      }
+    }
+  }
+
   private mutating func endPublishers(of part: Part) {
     for item in part.items { endInDoubt(item.session, part.channel) }
     endLatecomers(of: part.channel)

@@ -84,6 +84,17 @@ struct MajorityTests {
     #expect(rig.heldWrites.isEmpty && rig.engine.counters.pendingBytes == 0)
   }
 
+  @Test("A cut-off owner ends the readers of the named slots, but for the spared one")
+  func cutOff() throws {
+    let other = EngineRig.channel("acme/ns/other")
+    try #require(other.id.slot != ref.id.slot)
+    rig.subscribe(7, other)
+    rig.subscribe(8, ref)
+    _ = rig.hear()
+    rig.turn { engine, _ in engine.endReaders(of: [ref.id.slot], sparing: EngineRig.session(8)) }
+    #expect(rig.hear() == ["end 9 unavailable"])
+  }
+
   @Test("A failed write does not take back the waiting one before it")
   func failedBehind() {
     rig.publish(1, ref, "a")

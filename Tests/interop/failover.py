@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Three real nodes, each in a network namespace, under ten publishers and six readers. An owner is killed, paused, cut
-off, or loses its disk (and comes back empty, or on a backup). Its channels accept again within seconds, with the next
-sequence; streams at the other nodes go on; nothing answered is lost, doubled or out of order; the node gets its slots
-back without a command. Cut off from one node only, it keeps them and is reached through the third.
+off, or its disk hangs or is lost (and it comes back empty, or on a backup). Its channels accept again within seconds,
+with the next sequence; streams at the other nodes go on; nothing answered is lost, doubled or out of order; the node
+gets its slots back without a command. Cut off from one node only, it keeps them and is reached through the third.
 Needs root.  --rounds N of each fault: 1 (ci), 100 (proof).  --faults NAME,..."""
 
 import argparse
@@ -10,6 +10,7 @@ import contextlib
 import functools
 import itertools
 import os
+import pathlib
 import shutil
 import signal
 import struct
@@ -18,16 +19,22 @@ import threading
 import time
 from collections.abc import Callable
 
+import grpc
 from cluster_moves import Follower
 from federation import Net, Relay
+from kit import hung_disk
 from kit.fleet import Fleet
 from kit.network import enter_own_network
 from kit.node import Publisher, Report, arguments, poll, read_channel
 
 NAMES = ("n1", "n2", "n3")
-FAULTS = ("kill", "pause", "cut", "cut-out", "cut-in", "cut-some", "disk", "backup")
+FAULTS = ("kill", "pause", "cut", "cut-out", "cut-in", "cut-some", "disk", "backup", "hang")
 # Seconds from a fault to the next answer, and the longest wait of another node's channel.
 FAILOVER, BYSTANDER = 3.0, 1.0
+# Seconds until a node takes its disk for hung, or itself for cut off.
+PATIENCE = 11.0
+# Seconds for which the first rounds of a fault last.
+DURATIONS = {"pause": (2, 5, 30), "cut": (PATIENCE + 1,)}
 
 
 class Reachable(Relay):
@@ -38,14 +45,18 @@ class Reachable(Relay):
         words[words.index("--grpc") + 1] = f"{self.net.addresses[self.place]}:5000"
         return [*words, "--insecure"]
 
+    def begin(self) -> None:
+        self.environment |= hung_disk.environment(pathlib.Path(self.home), pathlib.Path(self.home, "hang"))
+        super().begin()
+
 
 class Producer(threading.Thread):
     """Publishes 1, 2, 3, ... to one channel, eight at a time. When its stream ends, it repeats the unanswered messages
     at the next address."""
 
-    def __init__(self, addresses: list[str], channel: str, identity: int) -> None:
+    def __init__(self, addresses: list[str], channel: str, identity: int, period: float = 0.02) -> None:
         super().__init__(daemon=True)
-        self.addresses, self.channel, self.identity = addresses, channel, identity
+        self.addresses, self.channel, self.identity, self.period = addresses, channel, identity, period
         self.acked = TimedAnswers()
         self.sent = 0
         self.streams = 0
@@ -68,7 +79,7 @@ class Producer(threading.Thread):
                 body, synced = self.payload(number), self.identity % 2 == 0
                 if not stream.publish(self.channel, body, producer=self.identity, number=number, synced=synced):
                     break
-                self.over.wait(0.02)
+                self.over.wait(self.period)
             stream.finish(20)
             if self.over.is_set() and len(self.acked) == self.sent:
                 return
@@ -104,6 +115,10 @@ def strike(node: Relay, fault: str) -> Callable[[], None]:
     if fault == "pause":
         os.kill(node.pid, signal.SIGSTOP)
         return lambda: os.kill(node.pid, signal.SIGCONT)
+    if fault == "hang":
+        trigger = pathlib.Path(node.home, "hang")
+        trigger.touch()
+        return trigger.unlink
     if fault == "cut-some":
         # In turn both ways, outwards and inwards.
         ends = (node.place, (node.place + 1) % 3)
@@ -180,6 +195,12 @@ def one_round(r: Report, nodes: Fleet, fault: str, turn: int, pause: float) -> t
             time.sleep(0.3)
             stale = [p for p, n in zip(inside, answered, strict=True) if p.streams == 1 and len(p.acked) > n]
             r.check(f"{title}: it answers nothing once another node serves", not stale)
+            if pause > PATIENCE:
+                poll(10, lambda: all(reader.error for reader in readers[4:]))
+                codes = {reader.error and reader.error.code() for reader in readers[4:]}
+                r.check(f"{title}: its readers are told to go elsewhere", codes == {grpc.StatusCode.UNAVAILABLE}, codes)
+        elif fault == "hang":
+            r.check(f"{title}: it says that its disk hangs", "the disk hangs" in nodes.nodes[victim].log())
     finally:
         mend()
     nodes.expect(f"{title}: it gets its slots back", lambda: not nodes.troubles(), 120)
@@ -208,14 +229,15 @@ def run(r: Report, a: argparse.Namespace, nodes: Fleet) -> None:
     faults = a.faults.split(",") if a.faults else FAULTS if is_proof else ("pause", "cut", "cut-some", "disk")
     for first, fault in enumerate(faults):
         rounds = range(a.rounds or (100 if is_proof else 1))
-        pauses = itertools.chain((2, 5, 30) if fault == "pause" else (), itertools.repeat(0))
+        pauses = itertools.chain(DURATIONS.get(fault, ()), itertools.repeat(0))
         waits = [one_round(r, nodes, fault, first + turn, next(pauses)) for turn in rounds]
         own, others = (sorted(column) for column in zip(*waits, strict=True))
         p99 = (len(own) * 99 - 1) // 100
         median = own[len(own) // 2]
         r.number(f"{fault} x{len(own)}: wait {median:.1f} s, p99 {own[p99]:.1f} s, others {others[p99]:.1f} s")
         if is_proof:
-            r.check(f"{fault}: channels accept again within {FAILOVER} s", own[p99] <= FAILOVER, own)
+            most = FAILOVER + PATIENCE * (fault == "hang")
+            r.check(f"{fault}: channels accept again within {most} s", own[p99] <= most, own)
             r.check(f"{fault}: other channels wait less than {BYSTANDER} s", others[p99] < BYSTANDER, others)
     verified = nodes.json("n1", "channel", "verify")
     r.check("channel verify finds nothing wrong", verified and verified["ok"], verified)

@@ -2,6 +2,7 @@ import Base
 import Engine
 import Loop
 import Ring
+import Settings
 
 // Requests that wait until a majority of a slot's copies has a position of this node's log.
 extension SlotCopies {
@@ -96,6 +97,28 @@ extension SlotCopies {
     let position = CopyVote.majority(of: votes)
     if position == nil { for one in following { one.sender.hurry(slot) } }
     return position
+  }
+
+  /// Ends the readers of slots whose majority has been silent for the hold time, and again after each further one. Another node
+  /// may serve these slots, and readers here would wait for ever. Called at each tick.
+  func endReadersIfCutOff() {
+    let patience = Limits.publishHoldSeconds * 1_000 / Int(Limits.copyTickMilliseconds)
+    for one in followers { one.silentTicks = one.sender.wantedCount > 0 ? one.silentTicks + 1 : 0 }
+    guard followers.contains(where: { $0.silentTicks > 0 && $0.silentTicks % patience == 0 }),
+      isAwaited.value, node.cluster?.settings.failoverAfter.nanoseconds ?? 0 > 0
+    else { return }
+    let slots = Set(
+      followerCounts.keys.filter { slot in
+        let votes = listeners[Int(slot)].map { one -> CopyVote in
+          one.isOld ? .exempt : one.silentTicks < patience ? .has(0) : .missing
+        }
+        return CopyVote.majority(of: votes) == nil
+      })
+    if slots.isEmpty { return }
+    node.eachShard { shard in
+      shard.engine.endReaders(of: slots, sparing: SlimHub.session)
+      shard.runEffects()
+    }
   }
 }
 

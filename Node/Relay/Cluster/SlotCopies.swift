@@ -59,6 +59,8 @@ final class SlotCopies: @unchecked Sendable {
     var wakeAt = Instant.distantFuture
     /// The node's version keeps no copies.
     var isOld = false
+    /// Ticks since its last word. Counts no time in which this node stood still.
+    var silentTicks = 0
     /// Hand-overs that wait until the node has their seal.
     var seals: [UInt16: @Sendable () -> Void] = [:]
     private(set) var trouble = ""
@@ -115,6 +117,8 @@ final class SlotCopies: @unchecked Sendable {
   /// The position of the log up to which the senders have all changes.
   private var position: UInt64 = 0
   private var isObserving = false
+  /// While the disk hangs the followers hear nothing, so that the slots fail over.
+  private var isDiskHung = false
   /// The time until which the pages sent so far use up the rate.
   var paidUntil = Instant.zero
   private(set) var isOver = false
@@ -247,7 +251,7 @@ final class SlotCopies: @unchecked Sendable {
   /// Carries out the effects of a follower's sender, and sends the next request.
   func goOn(_ one: Follower, _ effects: [CopyEffect] = []) {
     for effect in effects { carry(effect, one) }
-    guard !one.isCalling, !isOver else { return }
+    guard !one.isCalling, !isOver, !isDiskHung else { return }
     if one.request == nil {
       let batchDue = one.lastCall + .milliseconds(Limits.spareCopyMilliseconds)
       if !one.isNeeded, one.sender.hasFewChanges, now < batchDue { return wake(one, at: batchDue) }
@@ -286,6 +290,7 @@ final class SlotCopies: @unchecked Sendable {
     ) { [self] result in
       one.isCalling = false
       if isOver { return }
+      if !result.isUnanswered { one.silentTicks = 0 }
       switch result {
       case .success(let bytes):
         guard let answer = try? ClusterCopyResponse(decoding: bytes),
@@ -355,7 +360,9 @@ final class SlotCopies: @unchecked Sendable {
   /// Renews the vouches, and refreshes the figures.
   private func tick() {
     if isOver { return }
+    isDiskHung = node.readiness.isDiskHung
     vouch()
+    endReadersIfCutOff()
     counted.followers = [:]
     counted.overflows = 0
     var isCopied = SlotTable<Bool>()
@@ -374,5 +381,13 @@ final class SlotCopies: @unchecked Sendable {
     facts.value = counted
     copied.value = isCopied
     loop.schedule(after: .milliseconds(Limits.copyTickMilliseconds)) { [self] in tick() }
+  }
+}
+
+extension Result where Failure == Fault {
+  /// Whether a call has ended without a word from the node.
+  fileprivate var isUnanswered: Bool {
+    guard case .failure(let fault) = self else { return false }
+    return fault.code == .unreachable || fault.code == .deadlineExceeded
   }
 }

@@ -49,6 +49,8 @@ public final class NodeHost: @unchecked Sendable {
   /// `addresses`, from any thread.
   let publicAddresses = Guarded(Addresses())
   let readiness = Readiness()
+  /// On loop 0.
+  private var hangWatch = HangWatch()
   /// nil: the data never was a backup, or only the admin socket is served.
   let restoration = Guarded<Restoration?>(nil)
   /// The highest base behind which channels went on after the loss of a disk, here or on another
@@ -275,6 +277,11 @@ public final class NodeHost: @unchecked Sendable {
       }
     }
     readiness.setTrouble(store.writeTrouble().map { "store: \($0)" })
+    hangWatch.receive(commit: store.commitUnderWay)
+    if hangWatch.isHung != readiness.isDiskHung {
+      readiness.setDiskHung(hangWatch.isHung)
+      log.warn(hangWatch.isHung ? "the disk hangs" : "the disk writes again")
+    }
   }
 
   // MARK: facts

@@ -5,6 +5,7 @@ import Report
 final class Readiness: Sendable {
   private struct State {
     var diskFull = false
+    var diskHung = false
     var draining = false
     var moving = false
     var starting = true
@@ -31,6 +32,8 @@ final class Readiness: Sendable {
       return s.diskFull != full
     }
   }
+  func setDiskHung(_ hung: Bool) { state.withLock { $0.diskHung = hung } }
+  var isDiskHung: Bool { state.withLock { $0.diskHung } }
   func setTrouble(_ trouble: String?) { state.withLock { $0.trouble = trouble } }
   /// Notes the condition that must be met before the node serves at all; nil: none.
   func setWaiting(_ waiting: String?) { state.withLock { $0.waiting = waiting } }
@@ -65,6 +68,9 @@ final class Readiness: Sendable {
       if s.starting { out.append("starting") }
       if s.draining { out.append("draining") }
       if s.diskFull { out.append("disk below disk.min_free: new messages are refused") }
+      if s.diskHung {
+        out.append("the disk hangs: a write has not returned for \(Limits.publishHoldSeconds) s")
+      }
       if let waiting = s.waiting { out.append(waiting) }
       if let forgotten = s.forgotten { out.append(forgotten) }
       if let restored = s.restored { out.append(restored) }
