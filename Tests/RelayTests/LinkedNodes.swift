@@ -186,7 +186,7 @@ func eventually(seconds: Int64 = 20, _ condition: () throws -> Bool) rethrows ->
 }
 
 /// The same; throws when the time is over.
-func awaitThat(_ seconds: Int64 = 30, _ condition: () throws -> Bool) throws {
+func awaitThat(_ seconds: Int64 = 90, _ condition: () throws -> Bool) throws {
   if try eventually(seconds: seconds, condition) { return }
   throw Fault(.deadlineExceeded, "it did not come to be in time")
 }

@@ -16,6 +16,7 @@ struct SlotsWaitingTests {
     var out: [UInt16] = []
     let now = Instant.zero + .seconds(seconds)
     while let slot = waiting.next(to: target, taken: taken, at: now) {
+      waiting.pace.receiveTick(lateBy: .milliseconds(0))
       out.append(slot)
       taken[target, default: Places()][waiting.size(slot)] += 1
     }
@@ -60,6 +61,25 @@ struct SlotsWaitingTests {
     taken[to] = Places(empty: 0, small: 0, large: 16)
     #expect(leave(&waiting, to: to, &taken) == Array(0..<UInt16(Limits.moveEmptySlotsAtOnce)))
     #expect(waiting.count == 3 + 300 - Limits.moveEmptySlotsAtOnce)
+  }
+
+  @Test("More empty slots begin while ticks are on time, fewer when late, and none during a rest")
+  func pace() {
+    var pace = EmptySlotPace()
+    func tick(late: Int64 = 0, at now: Instant = .zero) -> Int {
+      pace.receiveTick(lateBy: .milliseconds(late))
+      var count = 0
+      while pace.allowsOne(at: now) {
+        pace.noteBegun()
+        count += 1
+      }
+      return count
+    }
+    #expect((0..<31).map { _ in tick() } == Array(4...32) + [32, 32])
+    #expect((0..<5).map { _ in tick(late: 10) } == [16, 8, 4, 4, 4])
+    pace.rest(at: .zero)
+    #expect(tick(at: .zero + .milliseconds(Limits.moveRestMilliseconds - 1)) == 0)
+    #expect(tick(at: .zero + .milliseconds(Limits.moveRestMilliseconds)) == 5)
   }
 
   @Test("A target whose places are taken keeps no slot from going to another")

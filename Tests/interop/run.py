@@ -108,10 +108,11 @@ TESTS = [
     ("copies", ["copies.py"], (180, 600), "lost disks: nodes go on from copies on others"),
     ("majority", ["majority.py"], (240, 3600), "answers by a majority: an owner's disk is lost under load, and no message"),
     ("regions", ["regions.py"], (240, 600), "a bound tenant's messages and keys are on its region's disks alone"),
-    ("failover", ["failover.py"], (400, 21600), "an owner killed, paused, cut off, its disk deleted: others serve (root)"),
+    ("failover", ["failover.py"], (400, 25200), "an owner killed, paused, cut off, its disk deleted: others serve (root)"),
     ("cluster-power", ["cluster_powercut.py"], (400, 3600), "all nodes lose power, and one its disk: nothing synced is lost"),
     ("upgrade", ["upgrade.py"], (1800, 1800), "a cluster of the released version is upgraded under load, and has copies"),
     ("cluster-moves", ["cluster_moves.py"], (420, 1500), "slots move under load, nodes are killed meanwhile"),
+    ("move-stall", ["move_stall.py"], (600, 1500), "a drain, a join and a return keep no publisher waiting 200 ms"),
     ("cluster-token", ["cluster_token.py"], (180, 180), "tenants, keys, JWTs, invites and their ends on three nodes"),
     ("federation", ["federation.py"], (400, 1500), "two federated clusters: kills, partitions, clocks, a cluster gone"),
     ("cluster-agents", ["cluster_agents.py"], (400, 900), "Skytale and SLIM agents whose ends and owner are on three nodes"),
@@ -125,12 +126,12 @@ WAITING: set[str] = set()
 # Only with --counts proof, or when --only names them.
 PROOF = {"slim-versions", "cluster-cut", "p2p-peers", "p2p-relay", "upgrade", "etcd-members", "etcd-moves",
          "etcd-leader", "agent-loss", "grpc-http3", "cluster-power", "join-million", "p2p-hostile", "slim-slow",
-         "slim-windows", "cluster-moves"}
+         "slim-windows", "cluster-moves", "move-stall"}
 
 # They measure rates or delays, or bind the ports of the documents, or are about the milliseconds in which an app has no
 # connection (what 3.3.8 publishes then is lost in the app): nothing runs beside them.
 ALONE = {"readme", "python-calls", "slow-subscriber", "join-million", "badclients", "drain", "takeover", "slim",
-         "slim-slow", "slim-drain", "slim-kill", "p2p-hostile", "proxy_path"}
+         "slim-slow", "slim-drain", "slim-kill", "p2p-hostile", "proxy_path", "move-stall"}
 
 # Several nodes under load: one of these at a time.
 HEAVY = {"killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",

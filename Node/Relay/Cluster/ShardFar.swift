@@ -47,7 +47,8 @@ final class ShardFar: @unchecked Sendable {
   private var effects: [FarEffect] = []
   private var isRunning = false
   private var waiting: [ChannelID: Waiting] = [:]
-  private var isTicking = false
+  /// The time for which the next tick is set.
+  private var tickAt = Instant.distantFuture
   private(set) var stray = 0
   /// The requests that wait for slots on their way.
   var held: [UInt16: HeldSlot] = [:]
@@ -60,6 +61,7 @@ final class ShardFar: @unchecked Sendable {
     /// When the owner was asked again; when it does not refuse within a second, all is well.
     var askedAt: Instant?
     var nextTry: Instant
+    var pauseMilliseconds: Int64
   }
 
   init(_ shard: Shard, _ links: LinkHost, writer: UInt64) {
@@ -237,19 +239,25 @@ final class ShardFar: @unchecked Sendable {
 
   private func wait(for ref: ChannelRef, after revision: UInt64) {
     let now = shard.loop.now.monotonic
+    // Each session of the channel reports the same refusal.
+    if let known = waiting[ref.id], known.askedAt == nil, known.after >= revision { return }
     let since = waiting[ref.id]?.since ?? now
+    let bounds = NodeLimits.farRetryMilliseconds
+    let pause = min(
+      waiting[ref.id].map { 2 * $0.pauseMilliseconds } ?? bounds.lowerBound, bounds.upperBound)
     waiting[ref.id] = Waiting(
-      ref: ref, since: since, after: revision, askedAt: nil,
-      nextTry: now + .milliseconds(NodeLimits.farRetryMilliseconds))
+      ref: ref, since: since, after: revision, askedAt: nil, nextTry: now + .milliseconds(pause),
+      pauseMilliseconds: pause)
     if routes.revision < revision { links.askForMap(after: revision) }
-    tickLater()
+    tick(at: now + .milliseconds(pause))
   }
 
-  private func tickLater() {
-    if isTicking || waiting.isEmpty { return }
-    isTicking = true
-    shard.loop.schedule(after: .milliseconds(NodeLimits.farRetryMilliseconds)) { [self] in
-      isTicking = false
+  private func tick(at due: Instant) {
+    guard due < tickAt else { return }
+    tickAt = due
+    shard.loop.schedule(after: due - shard.loop.now.monotonic) { [self] in
+      guard tickAt == due else { return }
+      tickAt = .distantFuture
       tick()
     }
   }
@@ -268,7 +276,9 @@ final class ShardFar: @unchecked Sendable {
       }
     }
     run()
-    tickLater()
+    if waiting.isEmpty { return }
+    let latest = now + .milliseconds(NodeLimits.farRetryMilliseconds.upperBound)
+    tick(at: waiting.values.map(\.nextTry).filter { $0 > now }.reduce(latest, min))
   }
 
   private func ask(_ one: Waiting) {

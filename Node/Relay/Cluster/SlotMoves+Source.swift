@@ -26,6 +26,8 @@ final class SlotLeaving: @unchecked Sendable {
   var isPromotion = false
   /// An earlier run wrote the intent, and may have sealed the target's copy.
   var isResumed = false
+  /// The slot had records when the move began.
+  var isUsed = true
   var isLooking = false
   var isEnded = false
   var sealSerial: UInt64 = 0
@@ -59,6 +61,9 @@ final class SlotLeaving: @unchecked Sendable {
     default: true
     }
   }
+
+  /// True from the seal until the map is asked for the hand-over.
+  var isAboutToCommit: Bool { [.sealing, .completing, .intending].contains(machine.phase) }
 
   /// The target says where to go on: the machine sends from there.
   func receiveReady() {
@@ -110,6 +115,7 @@ extension SlotMoves {
       SlotSource(
         id, head: look.head, behind: look.behind, run: run, at: now, into: &effects))
     leaving.isPromotion = isPromotion
+    leaving.isUsed = waiting.size(id.slot) != .empty
     sources[id.slot] = leaving
     for effect in effects { carry(effect, leaving) }
     tick()
@@ -219,20 +225,22 @@ extension SlotMoves {
     askSoon()
   }
 
-  /// Empty slots leave by the hundred, and every change of the map goes to all nodes: questions about them wait a moment for
-  /// others.
+  /// Every change of the map goes to all nodes, so questions wait a moment for others: empty slots leave by the hundred, and a
+  /// slot in use that misses one change waits for the whole of it.
   private func askSoon() {
     if isAsking || questions.isEmpty { return }
-    if questions.keys.allSatisfy({ waiting.size($0) == .empty }) {
-      if isGathering { return }
-      isGathering = true
-      loop.schedule(after: .milliseconds(Limits.moveGatherMilliseconds)) { [self] in
-        isGathering = false
-        if !isAsking { askNext() }
-      }
-    } else {
-      isAsking = true
-      loop.post { [self] in askNext() }
+    let pause =
+      questions.keys.allSatisfy { waiting.size($0) == .empty }
+      ? Limits.moveGatherMilliseconds
+      : sources.values.contains { $0.isUsed && $0.isAboutToCommit }
+        ? Limits.moveCompanyMilliseconds : 0
+    let due = now + .milliseconds(pause)
+    guard due < askAt else { return }
+    askAt = due
+    loop.schedule(after: .milliseconds(pause)) { [self] in
+      guard askAt == due else { return }
+      askAt = .distantFuture
+      if !isAsking { askNext() }
     }
   }
 
@@ -292,6 +300,7 @@ extension SlotMoves {
     leaving.sealedSince = now
     leaving.isQuiet = false
     count { $0.seals += 1 }
+    if leaving.isUsed { waiting.pace.rest(at: now) }
     // From here on nobody waits for a rate.
     goOn(leaving)
     gate.seal(slot, serial: serial) { [self] in
@@ -326,6 +335,7 @@ extension SlotMoves {
   private func handOver(_ leaving: SlotLeaving) {
     noteEpoch(nil, of: leaving.slot)
     waiting.noteProgress(to: leaving.id.target, at: now)
+    if leaving.isUsed { waiting.pace.rest(at: now) }
     // `depose` has the loops let go of the slot.
     if leaving.wasTaken { return }
     guard leaving.isQuiet else {

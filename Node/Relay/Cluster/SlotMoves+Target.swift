@@ -105,9 +105,18 @@ extension SlotMoves {
       // The slot was opened and the copy's note deleted, or the slot was handed on already.
       tell(call.id.source, SlotMoveCall(id: call.id, run: 0, .message(.opened)))
     } else if case .offer = message {
+      if call.id.attempt > map.revision { earlyOffers[slot] = (call.id, call.run) }
       begin(call.id, call.run)
     }
     reply(.success([]))
+  }
+
+  /// Takes the offers that came before the map which asks for their moves.
+  func takeEarlyOffers() {
+    for (slot, offer) in earlyOffers where offer.id.attempt <= map.revision {
+      earlyOffers[slot] = nil
+      begin(offer.id, offer.run)
+    }
   }
 
   private func isOpen(_ coming: SlotComing) -> Bool {

@@ -51,6 +51,7 @@ struct SlotsWaiting {
   /// Slots that nobody has looked into yet.
   var unseen: [UInt16] = []
   var isLooking = false
+  var pace = EmptySlotPace()
   /// Slots with a place that are not sources yet, and where they go.
   var beginning: [UInt16: NodeID] = [:]
   /// When something went to a target last, or began to when nothing was on its way there.
@@ -76,10 +77,11 @@ struct SlotsWaiting {
   mutating func next(to target: NodeID, taken: [NodeID: Places], at now: Instant) -> UInt16? {
     for size in [Size.small, .large, .empty] {
       let left = Places.most[size] - (taken[target]?[size] ?? 0)
-      guard left > 0, size != .empty || !isSmallUnderWay(taken, at: now),
+      guard left > 0, size != .empty || pace.allowsOne(at: now) && !isSmallUnderWay(taken, at: now),
         let slot = lists[target]?[size]?.popLast()
       else { continue }
       if progress[target] == nil { noteProgress(to: target, at: now) }
+      if size == .empty { pace.noteBegun() }
       return slot
     }
     return nil
@@ -160,7 +162,13 @@ extension SlotMoves {
         lookIntoSlots()
       }
     }
-    beginSources()
+    // Slots end by the hundred in one turn.
+    if isBeginning { return }
+    isBeginning = true
+    loop.post { [self] in
+      isBeginning = false
+      beginSources()
+    }
   }
 
   /// Lets as many slots leave at once as are allowed.
@@ -181,6 +189,7 @@ extension SlotMoves {
       }
     }
     refreshFacts()
+    tick()
   }
 
   private func placesTaken() -> [NodeID: SlotsWaiting.Places] {

@@ -29,6 +29,7 @@ final class SlotMoves: @unchecked Sendable {
   let run: UInt64
   var sources: [UInt16: SlotLeaving] = [:]
   var targets: [UInt16: SlotComing] = [:]
+  var earlyOffers = SlotTable<(id: SlotMoveID, run: UInt64)>()
   /// Slots whose source or target is being made, or unmade, on the disk.
   var isChanging: Set<UInt16> = []
   /// Slots that were taken from this node, and that its loops have not let go of yet.
@@ -45,7 +46,10 @@ final class SlotMoves: @unchecked Sendable {
   /// to hand over that try.
   var questions: [UInt16: UInt64?] = [:]
   var isAsking = false
-  var isGathering = false
+  /// The time for which the next question is set.
+  var askAt = Instant.distantFuture
+  /// A look for slots that may begin is posted.
+  var isBeginning = false
   /// When the log last told of a target that is too old for what a slot has.
   var oldTargetNotedAt: Instant?
   private var isTicking = false
@@ -149,6 +153,8 @@ final class SlotMoves: @unchecked Sendable {
   private func receive(_ next: RingMap) {
     guard next.revision > map.revision || !hasBegun, next.slotCount == epochs.count else { return }
     hasBegun = true
+    // Other nodes hand over their slots in use first, too.
+    if next.version != map.version { waiting.pace.rest(at: now) }
     map = next
     stampEpochs()
     for slot in sources.keys.sorted() { tellMap(slot) }
@@ -158,6 +164,7 @@ final class SlotMoves: @unchecked Sendable {
       }
       abandonIfAlone(slot)
     }
+    takeEarlyOffers()
     lookForSources()
   }
 
@@ -192,9 +199,10 @@ final class SlotMoves: @unchecked Sendable {
 
   /// Does, while slots move, what waits for a time, and looks how far the logs have grown.
   func tick() {
-    if isTicking || isOver || (sources.isEmpty && targets.isEmpty) { return }
+    if isTicking || isOver || (sources.isEmpty && targets.isEmpty && waiting.count == 0) { return }
     isTicking = true
-    loop.schedule(after: .milliseconds(Limits.moveTickMilliseconds)) { [self] in
+    let due = now + .milliseconds(Limits.moveTickMilliseconds)
+    loop.schedule(after: due - now) { [self] in
       isTicking = false
       if isOver { return }
       for slot in sources.keys.sorted() {
@@ -204,6 +212,7 @@ final class SlotMoves: @unchecked Sendable {
       for slot in targets.keys.sorted() {
         withTarget(slot) { $0.receiveTick(at: $1, into: &$2) }
       }
+      waiting.pace.receiveTick(lateBy: now - due)
       // A move that rests, or waits for the map only, has given its place up.
       beginSources()
       tick()

@@ -24,6 +24,6 @@ enum NodeLimits {
   static let refusalPeriod = Interval.seconds(10)
   /// Pause after each message of a stream whose tenant is over quota.
   static let overQuotaPauseMilliseconds: Int64 = 250
-  /// Milliseconds until a channel that nobody took is asked for again.
-  static let farRetryMilliseconds: Int64 = 100
+  /// Milliseconds until a channel that nobody took is asked for again: doubled each time, from the first bound to the second.
+  static let farRetryMilliseconds: ClosedRange<Int64> = 4...100
 }

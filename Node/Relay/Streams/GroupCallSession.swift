@@ -120,7 +120,8 @@ final class GroupCallSession: Session, GrpcHandler {
     guard now - first < .seconds(Int64(Limits.publishHoldSeconds)) else { return false }
     refused = (first, now)
     let id = id
-    shard.loop.schedule(after: .milliseconds(NodeLimits.farRetryMilliseconds)) { [shard] in
+    shard.loop.schedule(after: .milliseconds(NodeLimits.farRetryMilliseconds.upperBound)) {
+      [shard] in
       (shard.sessions.find(id) as? GroupCallSession)?.ask()
     }
     return true
