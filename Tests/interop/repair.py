@@ -128,10 +128,10 @@ class Trial:
         self.r.check("no reader was told of damage", not self.refused, self.refused[:1])
         self.r.check("no chain differs", self.metric("scrub_different_chains") == 0)
         self.expect("channel verify finds nothing", lambda: self.c.json("n1", "channel", "verify"))
-        # A copy whose last record is damaged when its owner claims it is sent anew, and goes through the log.
         self.expect("each slot has its copies", lambda: whole(self.c))
         self.stop()
-        stored = b"".join(path.read_bytes() for path in self.runs())
+        # A copy whose last record is damaged when its owner claims it is sent anew, into RocksDB's tables.
+        stored = b"".join(path.read_bytes() for path in [*self.runs(), *self.data().glob("db/*")])
         missing = sum(message not in stored for messages in self.said.values() for message in messages)
         self.r.check("the files hold every message again, of followed slots too", missing == 0, missing)
 
