@@ -18,6 +18,7 @@ from kit.node import Node, Publisher, Report, arguments, poll, read_channel
 
 CHANNELS = ["acme/power/one", "acme/power/two"]
 IMAGE_MIB = 1024
+CONTROL_CUTS = 10
 
 
 def sh(*words: str) -> None:
@@ -194,15 +195,18 @@ class Cycles:
         self.report.check("channel verify agrees", verified.returncode == 0,
                           " ".join((verified.stdout + verified.stderr)[-300:].split()))
 
-    def control(self, volume: Volume, node: Node, cycle: int) -> Node:
-        """Without a single sync asked for, a cut must cost something: else these cuts cut nothing."""
-        bursts = self.burst(node, cycle, synced=0)
-        volume, node = self.cut(volume, node, cycle)
-        self.settle(bursts)
+    def control(self, volume: Volume, node: Node, first: int) -> Node:
+        """Without a single sync asked for, a cut must cost something: else these cuts cut nothing. A cut just behind
+        the node's periodic sync costs nothing, so there are several."""
         wrong: list[str] = []
-        found = read_all(node, node.token(self.key), wrong)
         self.written = self.written_lost = 0
-        self.compare(found, bursts, wrong, cycle)
+        for cycle in range(first, first + CONTROL_CUTS):
+            bursts = self.burst(node, cycle, synced=0)
+            volume, node = self.cut(volume, node, cycle)
+            self.settle(bursts)
+            self.compare(read_all(node, node.token(self.key), wrong), bursts, wrong, cycle)
+            if self.written_lost:
+                break
         self.report.check("and nothing synced before the last cut is lost either", not wrong,
                           "; ".join(wrong[:5]))
         self.report.check("control: of what was only written, a cut takes some", self.written_lost > 0,
