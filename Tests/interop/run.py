@@ -25,6 +25,9 @@ ROOT = HERE.parents[1]
 SKIPPED = 77
 # No time limit is shorter: a test's first run installs its clients, beside another test.
 LEAST_SECONDS = 600
+# grpcio reads this when it is imported, which many tests do before kit/node.py sets it. With its fork handlers on, a
+# program that a test starts dies now and then.
+os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
 
 # name, script and options, time limit in seconds (ci, proof), what it shows.
 TESTS = [
