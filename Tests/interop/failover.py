@@ -19,7 +19,6 @@ import threading
 import time
 from collections.abc import Callable
 
-import grpc
 from cluster_moves import Follower
 from federation import Net, Relay
 from kit import hung_disk
@@ -185,6 +184,10 @@ def one_round(r: Report, nodes: Fleet, fault: str, turn: int, pause: float) -> t
     try:
         r.check(f"{title}: its channels accept again", go_on(outside))
         waits = max(p.longest_wait(began) for p in outside), max(p.longest_wait(began) for p in bystanders)
+        if fault == "pause":
+            # Its requests lie in the old owner's socket when that resumes.
+            served = max(max(list(p.acked.values())) for p in outside if p.channel == channels[0])
+            producers.append(Producer([at[victim], at[near]], channels[0], 11))
         r.check(f"{title}: its last tenant is there", nodes.succeeds(far, "tenant", "show", org))
         time.sleep(max(0.0, began + pause - time.monotonic()))
         answered = [len(p.acked) for p in inside]
@@ -197,14 +200,17 @@ def one_round(r: Report, nodes: Fleet, fault: str, turn: int, pause: float) -> t
             r.check(f"{title}: it answers nothing once another node serves", not stale)
             if pause > PATIENCE:
                 poll(10, lambda: all(reader.error for reader in readers[4:]))
-                codes = {reader.error and reader.error.code() for reader in readers[4:]}
-                r.check(f"{title}: its readers are told to go elsewhere", codes == {grpc.StatusCode.UNAVAILABLE}, codes)
+                codes = {reader.error and reader.error.code().name for reader in readers[4:]}
+                r.check(f"{title}: its readers are told to go elsewhere", codes == {"UNAVAILABLE"}, codes)
         elif fault == "hang":
             r.check(f"{title}: it says that its disk hangs", "the disk hangs" in nodes.nodes[victim].log())
     finally:
         mend()
     nodes.expect(f"{title}: it gets its slots back", lambda: not nodes.troubles(), 120)
     r.check(f"{title}: all producers go on", go_on(producers))
+    if fault == "pause":
+        first = min(list(producers[-1].acked.values()), default=0)
+        r.check(f"{title}: it gives no sequence of its own once another node serves", first > served, (first, served))
     for p in producers:
         p.over.set()
     for p in producers:
