@@ -10,7 +10,6 @@ import os
 import pathlib
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -20,6 +19,7 @@ import urllib.error
 import urllib.request
 from collections.abc import Callable
 
+from kit.fleet import free_port
 from kit.node import Report, Stubs, _die_with_parent, arguments, dial, poll
 
 # What `check` says of each.
@@ -36,9 +36,7 @@ lock = threading.Lock()
 def port() -> int:
     """A free one that no other case has."""
     while True:
-        with socket.socket() as found:
-            found.bind(("127.0.0.1", 0))
-            number = found.getsockname()[1]
+        number = free_port()
         with lock:
             if number not in taken:
                 taken.add(number)
@@ -55,6 +53,7 @@ class Member:
         self.seeds = [f"127.0.0.1:{one.cluster}" for one in seeds]
         self.grpc, self.http, self.cluster = port(), port(), port()
         self.weight = 100
+        self.more: list[str] = []
         self.process: subprocess.Popen[str] | None = None
 
     @property
@@ -70,7 +69,7 @@ class Member:
         line += ["--set", "cluster.profile=local", "--set", "disk.min_free=64MiB", "--set", "loops=1"]
         line += ["--set", "cluster.failover_after=0s"]
         line += ["--seeds", ",".join(self.seeds)] if self.seeds else []
-        line += ["--weight", str(self.weight)]
+        line += ["--weight", str(self.weight), *self.more]
         out = self.folder / "out"
         with open(out, "w") as ready, open(self.folder / "log", "a") as log:
             self.process = subprocess.Popen(
@@ -222,6 +221,8 @@ class Case:
             aside.rename(data)
         if self.kind == "other":
             shutil.copytree(self.third.data, data, ignore=shutil.ignore_patterns("*.sock"))
+        # On a busy machine the other node may call only after an empty founder has founded a cluster of its own.
+        self.victim.more = ["--set", "cluster.found_after=20s"]
         self.victim.start()
 
     def look(self) -> None:

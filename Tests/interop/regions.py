@@ -166,8 +166,13 @@ def grades(c: Cluster, node: str) -> dict[str, str]:
 
 def grow(c: Cluster) -> bool:
     """Lets the nodes join one by one: a busy owner would hand its empty slots over singly, ahead of a binding's."""
-    if not c.ready.wait(90) or any(c.run("start", node).returncode for node in list(REGIONS)[1:]):
+    if not c.ready.wait(90):
+        print(f"     n1 does not serve: {c.lines}")
         return False
+    for node in list(REGIONS)[1:]:
+        if (started := c.run("start", node)).returncode:
+            print(f"     {node} does not start: {started.stderr}")
+            return False
     return bool(poll(90, lambda: agree(c, REGIONS) and grades(c, "n1").get("metadata") == "ok", 0.2))
 
 
