@@ -14,6 +14,7 @@ import pathlib
 import shutil
 import signal
 import struct
+import subprocess
 import sys
 import threading
 import time
@@ -47,6 +48,11 @@ class Reachable(Relay):
     def begin(self) -> None:
         self.environment |= hung_disk.environment(pathlib.Path(self.home), pathlib.Path(self.home, "hang"))
         super().begin()
+
+    def readiness(self) -> str:
+        """Asks /readyz from within the node's namespace."""
+        words = ["ip", "netns", "exec", self.net.names[self.place], "curl", "-s", f"http://{self.http}/readyz"]
+        return subprocess.run(words, capture_output=True, text=True, timeout=20, check=False).stdout
 
 
 class Producer(threading.Thread):
@@ -203,7 +209,8 @@ def one_round(r: Report, nodes: Fleet, fault: str, turn: int, pause: float) -> t
                 codes = {reader.error and reader.error.code().name for reader in readers[4:]}
                 r.check(f"{title}: its readers are told to go elsewhere", codes == {"UNAVAILABLE"}, codes)
         elif fault == "hang":
-            r.check(f"{title}: it says that its disk hangs", "the disk hangs" in nodes.nodes[victim].log())
+            said = nodes.nodes[victim].log(), nodes.nodes[victim].readiness()
+            r.check(f"{title}: its log and /readyz say so", all("the disk hangs" in text for text in said), said[1])
     finally:
         mend()
     nodes.expect(f"{title}: it gets its slots back", lambda: not nodes.troubles(), 120)
