@@ -116,10 +116,12 @@ public struct CopySender: Sendable {
   /// Whether the node has the seal on its disk, behind all changes of the slot.
   public func isSealed(_ slot: UInt16) -> Bool { slots[slot]?.phase == .sealed(isTaken: true) }
 
-  /// Returns the node's part in the slot's majority, given the changes handed in so far.
+  /// Returns the node's part in the slot's majority. The vote never passes `position`: a later write may have changed the slot.
   public func vote(on slot: UInt16) -> CopyVote {
     guard let state = slots[slot] else { return .missing }
-    if state.isConfirmed { return .has(state.lastChange <= takenPosition ? .max : takenPosition) }
+    if state.isConfirmed {
+      return .has(state.lastChange <= takenPosition ? position : takenPosition)
+    }
     if state.phase == .kept { return .exempt }
     return state.isLearner ? .learner : .missing
   }

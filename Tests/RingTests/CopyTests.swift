@@ -107,6 +107,7 @@ private struct CopyWorld {
         continue
       }
       checked.votes += 1
+      if position > writes { trouble = "slot \(slot) counts for writes that are still to come" }
       let counted = changes[slot, default: []].prefix { $0.position <= position }
       if !states[counted.count...].contains(follower[slot] ?? Rows()) {
         trouble = "slot \(slot) counts up to \(position), and lacks changes"

@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
-"""Three real nodes, each in a network namespace, under ten publishers and six readers. An owner is killed, paused, cut
-off, or its disk hangs or is lost (and it comes back empty, or on a backup). Its channels accept again within seconds,
-with the next sequence; streams at the other nodes go on; nothing answered is lost, doubled or out of order; the node
-gets its slots back without a command. Cut off from one node only, it keeps them and is reached through the third.
+"""Three real nodes, each in a network namespace, under ten publishers and six readers. An owner is killed, told to end,
+paused, cut off, or its disk hangs or is lost (and it comes back empty, or on a backup). Its channels accept again
+within seconds, with the next sequence; streams at the other nodes go on; nothing answered is lost, doubled or out of
+order; the node gets its slots back without a command. Cut off from one node only, it keeps them and is reached through
+the third.
 Needs root.  --rounds N of each fault: 1 (ci), 100 (proof).  --faults NAME,..."""
 
 import argparse
@@ -28,7 +29,7 @@ from kit.network import enter_own_network
 from kit.node import Publisher, Report, arguments, poll, read_channel
 
 NAMES = ("n1", "n2", "n3")
-FAULTS = ("kill", "pause", "cut", "cut-out", "cut-in", "cut-some", "disk", "backup", "hang")
+FAULTS = ("kill", "stop", "pause", "cut", "cut-out", "cut-in", "cut-some", "disk", "backup", "hang")
 # Seconds from a fault to the next answer, and the longest wait of another node's channel.
 FAILOVER, BYSTANDER = 3.0, 1.0
 # Seconds until a node takes its disk for hung, or itself for cut off.
@@ -137,6 +138,8 @@ def strike(node: Relay, fault: str) -> Callable[[], None]:
             if fault != "cut-out":
                 node.net.cut(other, node.place)
         return node.net.heal
+    if fault == "stop":
+        node.terminate(30)
     node.kill9()
     if fault in ("disk", "backup"):
         shutil.rmtree(node.data)

@@ -330,7 +330,9 @@ extension ClusterHost {
     case (.proved, .held):
       setAside(false)
       proveAndServe()
-    case (.accepted(let losses), .held): begin(without: losses)
+    case (.accepted(let losses), .held):
+      setAside(false)
+      begin(without: losses)
     case (.accepted, .proved):
       // An operator took it for lost: nothing is served while the loss is written down, with the next word.
       hold(DirectoryHold(doubt: .other, by: name))

@@ -6,6 +6,7 @@ import Loop
 import Messages
 import Report
 import Ring
+import Settings
 import Store
 
 /// Copies of this node's slots on other nodes, as far as an operator is concerned.
@@ -107,8 +108,8 @@ final class SlotCopies: @unchecked Sendable {
   var quorum = CopyQuorum()
   var waiters: [UInt64: Waiter] = [:]
   var lastWaiter: UInt64 = 0
-  /// Whether writes wait for majorities. From any thread.
-  let isAwaited = Guarded(false)
+  /// Whether writes wait for majorities: true until a map shows that there is no need. From any thread.
+  let isAwaited: Guarded<Bool>
   private var feed: CommitFeed!
   /// What the last map wants: read before write sets are looked at, as those that follow a map may delete what has left.
   private let wanted = Lock<(serial: UInt64, Wanted)>((0, Wanted()))
@@ -129,6 +130,7 @@ final class SlotCopies: @unchecked Sendable {
   let copied = Guarded(SlotTable<Bool>())
 
   init(node: NodeHost, calls: ClusterCalls, loop: EventLoop, incarnation: UInt64) {
+    isAwaited = Guarded(node.settings.cluster?.majority == true)
     self.incarnation = incarnation
     self.node = node
     self.calls = calls
@@ -189,15 +191,27 @@ final class SlotCopies: @unchecked Sendable {
       one.sender.receiveWanted(slots)
       for slot in slots.keys { listeners[Int(slot)].append(one) }
     }
-    if !isObserving, !next.slots.isEmpty {
-      isObserving = true
-      node.store.observe { [feed] entry in feed!.receive(entry) }
-    }
+    if !isObserving, !next.slots.isEmpty { observe() }
     for one in followers { goOn(one) }
     releaseWaiters()
   }
 
   // MARK: changes
+
+  /// Begins to follow the log. An empty write tells the log's position: earlier writes reach the followers with the whole copies.
+  private func observe() {
+    isObserving = true
+    node.store.observe { [feed] entry in feed!.receive(entry) }
+    node.store.submit(WriteSet(), synced: false) { [self] result in
+      guard case .success(let reached) = result else { return }
+      loop.post { [self] in
+        drain()
+        if isOver || reached <= position { return }
+        advance(to: reached)
+        releaseWaiters()
+      }
+    }
+  }
 
   /// Hands the senders all changes that are written so far.
   func drain() {
