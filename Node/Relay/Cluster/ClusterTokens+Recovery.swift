@@ -225,7 +225,8 @@ extension ClusterTokens {
     node.log.warn("what ended since the backup ends again", ["count": .of(actions.count)])
     for action in actions {
       endingsUnderWay += 1
-      authority.submitHere(TokenRequest(.admin(actor: "restore"), action)) { [self] result in
+      authority.submitHere(TokenRequest(.admin(actor: Authority.restorer), action)) {
+        [self] result in
         endingsUnderWay -= 1
         if case .failure(let fault) = result, fault.code != .notFound {
           node.log.error("what ended before does not end again", ["why": .of(fault)])

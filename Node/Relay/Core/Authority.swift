@@ -13,15 +13,19 @@ import Token
 /// from the HTTP API, the admin service and streams that open on any loop.
 final class Authority: @unchecked Sendable {
   typealias Reply = (Result<TokenReply, Fault>) -> Void
+  /// The actor of changes that a restored node makes again.
+  static let restorer = "restore"
   unowned let node: NodeHost
   let loop: EventLoop
   private var engine: TokenEngine
   private var effects: [TokenEffect] = []
-  private var waiting: [UInt64: (action: TokenAction, reply: Reply)] = [:]
+  private var waiting: [UInt64: (request: TokenRequest, reply: Reply)] = [:]
   /// The number of changes in each slot whose replies wait for a majority.
   private var unconfirmed: [UInt16: Int] = [:]
   /// Replies that wait for a majority, by token.
-  private var held: [UInt64: TokenReply] = [:]
+  private var held: [UInt64: Result<TokenReply, Fault>] = [:]
+  /// The log position of the last write of accounts.
+  private var lastWrite: UInt64 = 0
   private var nextToken: UInt64 = 1
   /// The keys that every loop verifies JWTs with.
   private(set) var keys: SigningKeySet
@@ -109,7 +113,7 @@ final class Authority: @unchecked Sendable {
   private func run(_ request: TokenRequest, _ reply: @escaping Reply) {
     let token = nextToken
     nextToken += 1
-    waiting[token] = (request.action, reply)
+    waiting[token] = (request, reply)
     engine.receive(
       request, token: token, entropy: Random.bytes(64), at: loop.now, into: &effects)
     runEffects()
@@ -201,7 +205,8 @@ final class Authority: @unchecked Sendable {
           switch result {
           case .success(let position):
             engine.receiveWritten(ticket, at: loop.now, into: &effects)
-            holdReplies(for: set, at: position)
+            lastWrite = position
+            holdReplies(for: set)
           case .failure(let fault):
             engine.receiveWriteFailed(ticket, fault, at: loop.now, into: &effects)
           }
@@ -210,8 +215,14 @@ final class Authority: @unchecked Sendable {
       }
     case .reply(let token, let result):
       guard let asked = waiting[token] else { return }
-      if case .success(let done) = result { receiveDone(asked.action, done) }
-      if held[token] == nil { waiting.removeValue(forKey: token)?.reply(result) }
+      if case .success(let done) = result { receiveDone(asked.request.action, done) }
+      if held[token] != nil { return }
+      if let copies = node.awaitedCopies, !isReplay(token),
+        let tenant = asked.request.tenant(changedBefore: result)
+      {
+        return hold([token: result], [tenant.slot], copies, doubt: "the answer cannot be confirmed")
+      }
+      waiting.removeValue(forKey: token)?.reply(result)
     case .granted(let channel, let tenant, let org):
       changeGrant(channel, tenant, granted: true)
       cluster?.say(.granted(channel, tenant, org: org))
@@ -230,27 +241,42 @@ final class Authority: @unchecked Sendable {
 
   /// Holds the replies among the effects until a majority of copies has the write. The change itself takes effect at once, so
   /// that a key can be revoked while followers are away.
-  private func holdReplies(for set: WriteSet, at position: UInt64) {
+  private func holdReplies(for set: WriteSet) {
     guard let copies = node.awaitedCopies else { return }
-    var tokens: [UInt64] = []
-    for case .reply(let token, .success(let reply)) in effects {
-      held[token] = reply
-      tokens.append(token)
+    var replies: [UInt64: Result<TokenReply, Fault>] = [:]
+    for case .reply(let token, .success(let reply)) in effects where !isReplay(token) {
+      replies[token] = .success(reply)
     }
-    if tokens.isEmpty { return }
-    let slots = SlotRows.slots(of: set)
+    if replies.isEmpty { return }
+    hold(replies, SlotRows.slots(of: set), copies, doubt: "the change is made on one node only")
+  }
+
+  /// Whether the request repeats, on a restored disk, a change that other nodes have already.
+  private func isReplay(_ token: UInt64) -> Bool {
+    if case .admin(actor: Authority.restorer) = waiting[token]?.request.caller {
+      true
+    } else {
+      false
+    }
+  }
+
+  /// Gives the replies once a majority of each slot's copies has all writes so far, or else a fault that begins with `doubt`.
+  private func hold(
+    _ replies: [UInt64: Result<TokenReply, Fault>], _ slots: [UInt16], _ copies: SlotCopies,
+    doubt: String
+  ) {
+    let tokens = replies.keys.sorted()
+    held.merge(replies) { $1 }
     for slot in slots { unconfirmed[slot, default: 0] += 1 }
-    copies.confirm(slots, at: position) { [self, tokens] fault in
+    copies.confirm(slots, at: lastWrite) { [self] fault in
       loop.post { [self] in
         for slot in slots {
           unconfirmed[slot] = unconfirmed[slot].flatMap { $0 > 1 ? $0 - 1 : nil }
         }
-        let doubt = fault.map {
-          Fault($0.code, "the change is made on one node only: \($0.detail)")
-        }
+        let failure = fault.map { Fault($0.code, "\(doubt): \($0.detail)") }
         for token in tokens {
           guard let reply = held.removeValue(forKey: token) else { continue }
-          waiting.removeValue(forKey: token)?.reply(doubt.map { .failure($0) } ?? .success(reply))
+          waiting.removeValue(forKey: token)?.reply(failure.map { .failure($0) } ?? reply)
         }
       }
     }
