@@ -130,6 +130,52 @@ struct SlotCopyTests {
     #expect(refusals.isEmpty && open == 0 && places == Array(1...UInt64(places.count)))
   }
 
+  @Test("must have a revocation before its repetition is answered")
+  func repeated() throws {
+    let cluster = try MovingCluster(copies: true)
+    let (org, _) = try tenant(cluster, at: 0)
+    guard case .keys(let keys) = try ask(cluster, 0, .listKeys(org: org)) else {
+      throw Fault(.internal)
+    }
+    for place in [1, 2] { cluster.stop(place) }
+    let node = cluster.nodes[0]
+    let answers = Handoff<Result<TokenReply, Fault>>()
+    for _ in 0..<2 {
+      let request = TokenRequest(.admin(actor: "test"), .revokeKey(id: keys[0].id))
+      node.authority.submit(request, from: node.loops[1]) { answers.put($0) }
+      try cluster.until("the key is revoked on one node") {
+        guard case .keys(let now)? = try? ask(cluster, 0, .listKeys(org: org)) else { return false }
+        return now[0].revoked != nil
+      }
+    }
+    for _ in 0..<2 {
+      guard case .element(.failure(let fault)) = answers.take(timeout: .seconds(60)) else {
+        throw Fault(.internal, "a revocation is confirmed without a majority")
+      }
+      #expect(fault.code == .unavailable)
+    }
+  }
+
+  @Test("end the streams of a revoked key at an heir that has not read the notice")
+  func untold() throws {
+    let cluster = try MovingCluster(2, copies: true)
+    let (org, _) = try tenant(cluster, at: 1)
+    guard case .keys(let keys) = try ask(cluster, 0, .listKeys(org: org)) else {
+      throw Fault(.internal)
+    }
+    _ = try ask(cluster, 0, .revokeKey(id: keys[0].id))
+    try compare(cluster)
+    cluster.stop(1)
+    let (heir, slot) = (cluster.nodes[0], TenantID(org: org).slot)
+    let rows = try SlotRows.accounts(slot).flatMap { try heir.store.rows(in: $0, limitBytes: .max) }
+    _ = heir.loops[0].call {
+      _ = heir.authority.cluster?.board.forget(NodeID(2))
+      heir.shards[0].ended.keys = []
+      heir.authority.cluster?.takeAccounts(slot, rows)
+    }
+    #expect(heir.loops[0].call { heir.shards[0].ended.keys.count } == 1)
+  }
+
   @Test("serve when their owner is given up: messages, keys and new publishes")
   func lost() throws {
     let cluster = try MovingCluster(copies: true)

@@ -239,9 +239,12 @@ extension ClusterTokens {
       }
     }
     for notice in notices {
-      if case .granted(let channel, let tenant, let org) = notice {
-        // A node that came a moment ago may not have its copy of the grant yet.
-        keep(GrantKey(channel: channel, tenant: tenant), org, granted: true)
+      // The last owner may have fallen silent before this node read its notice.
+      switch notice {
+      case .granted, .tenant: carry(out: NoticeLine(notice, stands: true))
+      case .keyEnded where !board.stands(notice.subject):
+        carry(out: NoticeLine(notice, stands: true))
+      case .keyEnded, .slow: break
       }
       say(notice)
     }
