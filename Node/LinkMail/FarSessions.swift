@@ -449,6 +449,13 @@ public struct FarSessions {
     _ owner: NodeID, _ effects: inout [FarEffect]
   ) {
     guard let (far, use) = find(id, channel, owner) else { return }
+    // A refusal would say that the message is not in the channel.
+    if case .refused(let fault, _) = outcome, fault.code == .unavailable,
+      number & ~FarSessions.awaited <= use.doubtfulThrough, use.pending.find(number) != nil,
+      far.kind == .service
+    {
+      return giveUp(far, fault, &effects)
+    }
     if settle(far, use, number, mls, outcome, &effects) { answered(far, &effects) }
   }
 
@@ -592,6 +599,7 @@ public struct FarSessions {
 
   /// The cursor goes first: so the session hears what its publishes bring about.
   private mutating func ask(_ far: Far, _ use: FarUse, _ effects: inout [FarEffect]) {
+    use.doubtfulThrough = far.number
     sendCursor(far, use, &effects)
     use.pending.forEach { send($0.publication, far, use, &effects) }
   }

@@ -127,6 +127,8 @@ final class FarUse {
   /// The owner refused the channel as not its own: no request is sent until a newer map names
   /// another.
   var waits = false
+  /// Publishes up to this number were sent again: an earlier owner may have taken them without an answer.
+  var doubtfulThrough: UInt64 = 0
   var cursor: FarCursor?
   /// Publishes without an answer, in the order they came.
   fileprivate(set) var pending = PendingQueue()

@@ -1,0 +1,38 @@
+import Base
+import Engine
+import TestKit
+import Testing
+
+@testable import LinkMail
+
+@Suite("Publishes that an earlier owner may have taken") struct FarDoubtTests {
+  enum History: CaseIterable { case firstTry, refusedAsNotOwner, ownerRestarted, failedOver }
+
+  @Test("end their stream where others are refused", arguments: History.allCases)
+  func refusal(after history: History) {
+    var far = FarSessions(loop: 0, writer: 1)
+    let (id, first, ref) = (SessionID(1), NodeID(5), EngineRig.channel("acme/ns/c"))
+    let token = 1 | FarSessions.awaited
+    var owner = first
+    var made: [FarEffect] = []
+    let publication = Publication(
+      frame: Bytes([UInt8](repeating: 0, count: 32)), hasSuffix: true, type: 1, token: 7)
+    far.publish(id, EngineRig.principal("acme"), .service, ref, publication, to: first, into: &made)
+    if history == .refusedAsNotOwner {
+      far.receive(.notOwner(id, channel: 0, token: token, revision: 2), from: first, into: &made)
+    }
+    if history == .ownerRestarted {
+      far.receiveForgotten(first, into: &made)
+    } else if history != .firstTry {
+      owner = NodeID(6)
+      far.receiveOwner(of: ref, owner, into: &made)
+    }
+    made = []
+    let refusal = LinkOutcome.refused(NodeEngine.noMajority, winner: 0)
+    far.receive(
+      .answer(id, channel: 0, token: token, mls: .none, refusal), from: owner, into: &made)
+    let isInDoubt = history != .firstTry
+    #expect(made.contains { if case .end = $0 { true } else { false } } == isInDoubt)
+    #expect(made.contains { if case .answer = $0 { true } else { false } } == !isInDoubt)
+  }
+}
