@@ -32,7 +32,11 @@ struct SlotGateTests {
     gate.seal(slot, serial: 1_000_002) {}
     try cluster.until("it is held anew") { holding().serials == [1_000_002] }
     #expect(holding().asked > 0)
-    gate.open(slot)
+    // An opening that was decided before this seal leaves its holds alone.
+    gate.open(slot, serial: 1_000_001)
+    for _ in 0..<2 { _ = holding() }
+    #expect(holding().serials == [1_000_002])
+    gate.open(slot, serial: 1_000_003)
     let before = publishers.map(\.count)
     try cluster.until("they go on") { zip(publishers, before).allSatisfy { $0.count >= $1 + 8 } }
     for publisher in publishers {

@@ -258,7 +258,7 @@ final class AdminCalls: @unchecked Sendable {
         let before = try? inventory.channel(text)
         shard.loop.post {
           guard let channel = shard.channel(named: text) else { return }
-          if shard.far?.routes.isHeld(id.slot, for: .sessions) == true {
+          if let far = shard.far, far.routes.route(of: id.slot, for: .sessions) != .here {
             let fault = Fault(.unavailable, "the channel moves to another node: try again")
             return home.post { reply(.failure(fault)) }
           }

@@ -163,18 +163,24 @@ struct SlotGate: Sendable {
     }
   }
 
-  /// The slot is served as ever: the held requests go into it before anything new.
-  func open(_ slot: UInt16) {
+  /// The slot is served as ever: the held requests go into it before anything new. Holds with a larger serial stay: they
+  /// come later, and may reach a loop first.
+  func open(_ slot: UInt16, serial: UInt64) {
     let home = shard(of: slot)
     let (node, links) = (node, links)
     home.loop.post {
       home.sealing[slot] = nil
       home.engine.unsealSlot(slot)
       links.loop.post {
-        links.release(slot)
-        node.authority.cluster?.releaseAccounts(slot)
+        if links.heldMail[slot]?.serial ?? 0 < serial { links.release(slot) }
+        guard let tokens = node.authority.cluster else { return }
+        if tokens.held[slot]?.serial ?? 0 < serial { tokens.releaseAccounts(slot) }
       }
-      for shard in node.shards { shard.loop.post { shard.far?.release(slot) } }
+      for shard in node.shards {
+        shard.loop.post {
+          if shard.far?.held[slot]?.serial ?? 0 < serial { shard.far?.release(slot) }
+        }
+      }
     }
   }
 

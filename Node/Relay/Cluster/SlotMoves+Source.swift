@@ -5,6 +5,7 @@ import Loop
 import Messages
 import Report
 import Ring
+import Settings
 import Store
 
 /// A slot that leaves this node. On the cluster's loop.
@@ -141,6 +142,9 @@ extension SlotMoves {
     // No session has used the slot since the start.
     leaving.isQuiet = true
     leaving.isResumed = true
+    // A promotion sends no log, and ends without the target's word: the target may be gone. The rows stay as a copy.
+    leaving.isPromotion =
+      cluster.settings.copies && intent.sealedAt == 0 && !map.followerSlice(of: slot).isEmpty
     sources[slot] = leaving
     for effect in effects { carry(effect, leaving) }
     tick()
@@ -173,7 +177,7 @@ extension SlotMoves {
       leaving.jobs.removeAll()
       count { $0.opens += 1 }
       if leaving.isPromotion { cluster.copies?.unseal(leaving.id) }
-      gate.open(slot)
+      gate.open(slot, serial: nextSerial())
     case .writeIntent(let intent): write(intent, leaving)
     case .clearIntent:
       var set = WriteSet()
@@ -343,7 +347,7 @@ extension SlotMoves {
       node.log.error(
         "a slot was given to another node without this one: what it has of it is kept, and not served",
         ["slot": .of(Int(leaving.slot)), "owner": .of(map.owner(of: leaving.slot))])
-      gate.open(leaving.slot)
+      gate.open(leaving.slot, serial: nextSerial())
       return gate.clear(leaving.slot)
     }
     if let since = leaving.sealedSince {
