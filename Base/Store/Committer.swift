@@ -239,6 +239,7 @@ final class Committer: @unchecked Sendable {
       return Fault(.unavailable, "an earlier write of the same shard failed")
     }
     guard let room, !submission.freesRoom else { return nil }
+    if !submission.usesReserve, submission.set.isOnlyMeta { return nil }
     if submission.usesReserve, free ?? 0 > options.minFreeBytes / 2 + submission.set.bytes.count {
       return nil
     }
@@ -469,6 +470,13 @@ final class Committer: @unchecked Sendable {
 }
 
 extension WriteSet {
+  /// Whether the set changes no table but `meta`. A node needs these few rows to start, and to follow the ring.
+  var isOnlyMeta: Bool {
+    var isOnly = true
+    forEach { _, table, _, _ in if table != .meta { isOnly = false } }
+    return isOnly
+  }
+
   /// Whether it deletes messages and adds none: what gives room back is taken when there is little.
   var deletesMessages: Bool {
     var (deletes, adds) = (false, false)

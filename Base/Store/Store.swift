@@ -79,10 +79,11 @@ public final class Store: Sendable {
   }
 
   /// Queues a write set; everything waiting is written as one entry of the log. `synced`: on disk before `done`. `reclaims`:
-  /// it frees space, so the check of free space does not refuse it; nor does that refuse a set that deletes messages. `done`
-  /// runs on the commit thread, in the order of submission, and must not block. `chain`: writes that must not overtake a
-  /// failed one.
-  /// `usesReserve`: taken down to half of `disk.min_free`, so that on equal disks owners refuse before their followers do.
+  /// it frees space, so the check of free space does not refuse it; nor does that refuse a set that deletes messages, or one
+  /// for table `meta` alone. `done` runs on the commit thread, in the order of submission, and must not block. `chain`: writes
+  /// that must not overtake a failed one.
+  /// `usesReserve`: taken down to half of `disk.min_free` and no further, in any table, so that on equal disks owners refuse
+  /// before their followers do.
   public func submit(
     _ set: WriteSet, synced: Bool, reclaims: Bool = false, usesReserve: Bool = false,
     chain: WriteChain? = nil,

@@ -87,6 +87,11 @@ import Testing
       #expect(store.writeTrouble()?.code == .diskFull)
       for n in 0..<100 { #expect(try store.get(.state, key: key(n)) == value(n)) }
       #expect(try store.get(.state, key: key(100)) == nil)
+      var own = WriteSet()
+      own.put(.meta, key: key(0), value: value(0))
+      #expect(outcome(store, own) == nil, "a node's own rows are taken")
+      own.put(.state, key: key(100), value: value(100))
+      #expect(outcome(store, own)?.code == .diskFull)
       let reclaimed = Lock<CommitResult?>(nil)
       var less = WriteSet()
       less.delete(.state, key: key(0))

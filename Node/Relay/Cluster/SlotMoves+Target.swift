@@ -134,6 +134,8 @@ extension SlotMoves {
     guard SlotMoveID(map, slot: slot) == id, map.owner(of: slot) != own, isIdle(slot) else {
       return
     }
+    // An empty slot needs no room to come, and would refuse every message here.
+    if node.store.writeTrouble()?.code == .diskFull { return }
     isChanging.insert(slot)
     let copy = SlotMoveRow.Copy(id: id, run: run, have: 0, complete: nil)
     var set = WriteSet()
