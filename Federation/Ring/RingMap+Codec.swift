@@ -140,13 +140,7 @@ extension RingMap {
 
   /// Returns a node's number in rows: 1 + its index in the ascending `ids`, or 0 for nobody. nil: the node is not among them.
   static func number(of id: NodeID, among ids: [NodeID]) -> Int? {
-    if id == .none { return 0 }
-    var (low, high) = (0, ids.count)
-    while low < high {
-      let middle = (low + high) / 2
-      if ids[middle].value < id.value { low = middle + 1 } else { high = middle }
-    }
-    return low < ids.count && ids[low] == id ? low + 1 : nil
+    id == .none ? 0 : index(of: id, count: ids.count) { ids[$0] }.map { $0 + 1 }
   }
 }
 

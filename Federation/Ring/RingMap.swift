@@ -191,14 +191,16 @@ public struct RingMap: Hashable, Sendable {
 
   // MARK: inside
 
-  func place(of id: NodeID) -> Int? {
-    var low = 0
-    var high = nodes.count
+  func place(of id: NodeID) -> Int? { RingMap.index(of: id, count: nodes.count) { nodes[$0].id } }
+
+  /// Finds a node among `count` ascending ids.
+  @inline(__always) static func index(of id: NodeID, count: Int, _ idAt: (Int) -> NodeID) -> Int? {
+    var (low, high) = (0, count)
     while low < high {
       let middle = (low + high) / 2
-      if nodes[middle].id < id { low = middle + 1 } else { high = middle }
+      if idAt(middle).value < id.value { low = middle + 1 } else { high = middle }
     }
-    return low < nodes.count && nodes[low].id == id ? low : nil
+    return low < count && idAt(low) == id ? low : nil
   }
 
   func followers(of slot: Int) -> [NodeID] { Array(followerSlice(of: UInt16(slot))) }
