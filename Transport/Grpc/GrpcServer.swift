@@ -170,7 +170,7 @@ public final class GrpcServer: @unchecked Sendable {
   ) -> Session {
     let shard = shards[loops.firstIndex { $0 === loop }!]
     let session = make(shard)
-    shard.sessions[ObjectIdentifier(session)] = session
+    shard.add(session)
     sessionCount.increment()
     // A session accepted just before the listener closed must be drained, too, once it has a connection.
     if shard.isDraining { loop.schedule(after: .milliseconds(0)) { session.drain() } }
@@ -188,7 +188,7 @@ public final class GrpcServer: @unchecked Sendable {
     for (loop, shard) in zip(loops, shards) {
       loop.post {
         shard.isDraining = true
-        for session in shard.sessions.values where !(sparingLasting && session.isLasting) {
+        for session in shard.sessions where !(sparingLasting && session.isLasting) {
           session.drain()
         }
       }
@@ -209,7 +209,7 @@ public final class GrpcServer: @unchecked Sendable {
     if !butLasting { return sessionCount.load(ordering: .relaxed) }
     var sum = 0
     for (loop, shard) in zip(loops, shards) {
-      sum += loop.call { shard.sessions.values.reduce(0) { $0 + ($1.isLasting ? 0 : 1) } } ?? 0
+      sum += loop.call { shard.passingCount } ?? 0
     }
     return sum
   }
@@ -220,12 +220,12 @@ public final class GrpcServer: @unchecked Sendable {
     closeListeners()
     for (loop, shard) in zip(loops, shards) {
       loop.post {
-        for session in shard.sessions.values where !(sparingLasting && session.isLasting) {
+        for session in shard.sessions where !(sparingLasting && session.isLasting) {
           session.forEachStream { ($0 as? GrpcCall)?.finish(status, message, discarding: true) }
           session.drain()
         }
         loop.schedule(after: .seconds(1)) {
-          for session in Array(shard.sessions.values) where !(sparingLasting && session.isLasting) {
+          for session in shard.sessions where !(sparingLasting && session.isLasting) {
             session.close("server closed")
           }
         }
@@ -240,7 +240,8 @@ public final class GrpcServer: @unchecked Sendable {
 final class GrpcShard: HttpOwner, @unchecked Sendable {
   let routes: GrpcRoutes
   let turnedAway: TurnedAway?
-  var sessions: [ObjectIdentifier: HttpSession] = [:]
+  private var open: [ObjectIdentifier: (number: UInt64, session: HttpSession)] = [:]
+  private var lastNumber: UInt64 = 0
   var isDraining = false
   var isHolding = false
   private var held: [UInt64: GrpcCall] = [:]
@@ -253,6 +254,16 @@ final class GrpcShard: HttpOwner, @unchecked Sendable {
   init(_ routes: GrpcRoutes, _ turnedAway: TurnedAway?) {
     self.routes = routes
     self.turnedAway = turnedAway
+  }
+
+  /// The sessions, oldest first: an order by addresses would differ between two simulated runs.
+  var sessions: [HttpSession] { open.values.sorted { $0.number < $1.number }.map(\.session) }
+  /// Counts the sessions without a lasting call.
+  var passingCount: Int { open.values.count { !$0.session.isLasting } }
+
+  func add(_ session: HttpSession) {
+    lastNumber += 1
+    open[ObjectIdentifier(session)] = (lastNumber, session)
   }
 
   /// A call's path and its method; nil: there is none.
@@ -272,7 +283,7 @@ final class GrpcShard: HttpOwner, @unchecked Sendable {
 
   func callsUnderWay() -> Int {
     var count = 0
-    for session in sessions.values {
+    for (_, session) in open.values {
       session.forEachStream { if ($0 as? GrpcCall)?.owesAnswer == true { count += 1 } }
     }
     return count
@@ -299,7 +310,7 @@ final class GrpcShard: HttpOwner, @unchecked Sendable {
   }
 
   override func receiveClosed(_ session: HttpSession, reason: String) {
-    if sessions.removeValue(forKey: ObjectIdentifier(session)) != nil { server?.receiveClosed() }
+    if open.removeValue(forKey: ObjectIdentifier(session)) != nil { server?.receiveClosed() }
   }
 }
 

@@ -15,11 +15,14 @@ final class ClusterCalls: @unchecked Sendable {
   /// Called on loop 0. `from` is proved by its certificate.
   typealias Handler =
     @Sendable (_ from: NodeID, _ request: [UInt8], _ reply: @escaping Reply) -> Void
+  /// Returns the handler that takes the place of a method's own.
+  typealias Tap = @Sendable (_ method: String, _ handler: @escaping Handler) -> Handler
 
   let own: NodeID
   /// The cluster's loop.
   private let loop: EventLoop
   private let tls: ClusterTlsContext
+  private let tap: Tap?
   /// Before the listener opens, then only read.
   private var handlers: [String: Handler] = [:]
   private var serving: EventLoop?
@@ -34,7 +37,8 @@ final class ClusterCalls: @unchecked Sendable {
   /// nothing else from it. On the cluster's loop.
   var isMuted = false
 
-  init(own: NodeID, tls: ClusterTlsContext, loop: EventLoop) {
+  init(own: NodeID, tls: ClusterTlsContext, loop: EventLoop, tap: Tap? = nil) {
+    self.tap = tap
     self.own = own
     self.tls = tls
     self.loop = loop
@@ -45,7 +49,7 @@ final class ClusterCalls: @unchecked Sendable {
   /// Answers calls of this method: `Sync`, say. Before the node listens for others.
   func serve(_ method: String, _ handler: @escaping Handler) {
     precondition(serving == nil, "\(method) is served before the node listens")
-    handlers[method] = handler
+    handlers[method] = tap?(method, handler) ?? handler
   }
 
   /// Binds every method to the server, whose one loop is `home`.

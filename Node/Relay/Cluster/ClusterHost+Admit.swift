@@ -187,7 +187,8 @@ extension ClusterHost {
     node.gatherFacts { facts in
       guard facts.sessions == 0, facts.channels == 0, facts.tenants == 0 else { return done([]) }
       node.store.read { store in
-        guard let heads = try? store.slotHeads(), let lost = try? SlotLossRows(store: store).bases()
+        guard let heads = try? store.slotHeads(below: 1 << node.seams.slotBits),
+          let lost = try? SlotLossRows(store: store).bases()
         else { return done([]) }
         let used = Set(heads.map(\.slot)).union(lost.keys)
         done(slots.filter { !used.contains($0) })

@@ -161,8 +161,8 @@ final class ClusterHost: @unchecked Sendable {
     } catch {
       throw Fault(.unavailable, "\(error)")
     }
-    calls = ClusterCalls(own: own, tls: tls, loop: loop)
-    newest = RingMap()
+    calls = ClusterCalls(own: own, tls: tls, loop: loop, tap: node.seams.tap)
+    newest = RingMap(slotBits: node.seams.slotBits)
     map = Guarded(newest)
     advertised = settings.advertise ?? settings.listen
     try recall()

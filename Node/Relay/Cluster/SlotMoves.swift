@@ -35,11 +35,11 @@ final class SlotMoves: @unchecked Sendable {
   /// Slots that were taken from this node, and that its loops have not let go of yet.
   private(set) var deposed: Set<UInt16> = []
   /// The last map, on disk here.
-  private(set) var map = RingMap()
+  private(set) var map: RingMap
   /// True once a map came; the first may be the one that an earlier run kept.
   private var hasBegun = false
   /// The ownership epoch that records of each slot are stamped with here; 0: not known.
-  private var epochs = [UInt64](repeating: 0, count: 1 << Limits.slotBits)
+  private var epochs: [UInt64]
   var waiting = SlotsWaiting()
   private var lastSerial: UInt64 = 0
   /// The next question of each source to the map's host: nil asks how things stand, a number asks
@@ -61,6 +61,8 @@ final class SlotMoves: @unchecked Sendable {
   init(cluster: ClusterHost, links: LinkHost) {
     self.cluster = cluster
     node = cluster.node
+    map = RingMap(slotBits: cluster.node.seams.slotBits)
+    epochs = [UInt64](repeating: 0, count: map.slotCount)
     own = cluster.own
     loop = cluster.loop
     gate = SlotGate(node: cluster.node, links: links)

@@ -17,6 +17,7 @@ import Token
 public final class NodeHost: @unchecked Sendable {
   public let settings: NodeSettings
   public let log: Log
+  let seams: NodeSeams
   /// Open before anything but links is served.
   private(set) var store: Store!
   let shardCount: Int
@@ -96,11 +97,22 @@ public final class NodeHost: @unchecked Sendable {
   /// Opens the data directory and brings the node up: it listens when this returns. `askForDrain`: somebody
   /// wants `drain` called. `goOnWaiting`: false ends the wait for a directory that another node holds.
   /// - Throws: the fault that keeps it from serving; what was opened is closed again.
-  public init(
+  public convenience init(
     settings: NodeSettings, log: Log, serving: Serving = .all, inheritance: Inheritance = .none,
     askForDrain: @escaping @Sendable () -> Void = {},
     goOnWaiting: @escaping @Sendable () -> Bool = { true }
   ) throws(Fault) {
+    try self.init(
+      NodeSeams(), settings: settings, log: log, serving: serving, inheritance: inheritance,
+      askForDrain: askForDrain, goOnWaiting: goOnWaiting)
+  }
+
+  init(
+    _ seams: NodeSeams, settings: NodeSettings, log: Log, serving: Serving = .all,
+    inheritance: Inheritance = .none, askForDrain: @escaping @Sendable () -> Void = {},
+    goOnWaiting: @escaping @Sendable () -> Bool = { true }
+  ) throws(Fault) {
+    self.seams = seams
     self.settings = settings
     self.log = log
     refusals = CallerRefusals(log)
@@ -132,6 +144,7 @@ public final class NodeHost: @unchecked Sendable {
   ) throws(Fault) {
     var options = settings.storeOptions
     options.createIfMissing = serving == .all
+    options.logSegmentBytes = seams.logSegmentBytes
     options.onNote = { [log] in log.warn("store: \($0)") }
     if inheritance.mayWait {
       options.whenInUse = waitForDirectory(settings.takeoverWait, log, goOnWaiting)
@@ -145,17 +158,19 @@ public final class NodeHost: @unchecked Sendable {
     if serving == .all {
       restoration.value = try Restoration.begin(settings.data, store, log)
     }
-    let heads = try store.slotHeads()
+    let heads = try store.slotHeads(below: 1 << seams.slotBits)
     let losses = SlotLossRows(store: store)
     let bases = try losses.bases()
     highestBase.value = try losses.highest()
     // A node of a cluster refuses a damaged map when it joins; operators can still look at the directory.
     regions.value = (try? ClusterRows(store: store).map())?.regions ?? RingRegions()
     let keys = signing.value.set
+    var engineSettings = settings.engineSettings
+    engineSettings.faults = seams.engineFaults
     shards = loops.map { loop in
       let engine = NodeEngine(
         shard: loop.index, shards: shardCount, writer: Random.uint64(),
-        settings: settings.engineSettings,
+        settings: engineSettings,
         slotHeads: heads.filter { Int($0.slot) % shardCount == loop.index },
         bases: bases.filter { Int($0.key) % shardCount == loop.index })
       return Shard(index: loop.index, loop: loop, node: self, engine: engine, signingKeys: keys)

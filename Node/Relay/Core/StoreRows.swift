@@ -14,9 +14,9 @@ extension Store {
   }
 
   /// The next log index of every slot that has one.
-  func slotHeads() throws(Fault) -> [(slot: UInt16, next: UInt64)] {
+  func slotHeads(below count: Int) throws(Fault) -> [(slot: UInt16, next: UInt64)] {
     var heads: [(slot: UInt16, next: UInt64)] = []
-    for slot in 0..<(1 << Limits.slotBits) {
+    for slot in 0..<count {
       let head = try slotHead(UInt16(slot))
       if head > 0 { heads.append((UInt16(slot), head + 1)) }
     }

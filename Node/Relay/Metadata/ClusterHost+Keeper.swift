@@ -24,7 +24,9 @@ extension ClusterHost {
     let keeper: RingKeeper
     do throws(Fault) {
       let store = try EmbeddedMetadata(store: node.store, loop: loop, log: node.log)
-      keeper = RingKeeper(store: store, loop: loop, own: own)
+      let unplanned = RingLedger(current: RingMap(slotBits: newest.slotBits))
+      keeper = RingKeeper(
+        store: store, loop: loop, own: own, known: RingKeeper.Draft(ledger: unplanned))
       store.client = keeper
     } catch {
       standing.change { $0.fault = error }

@@ -120,7 +120,7 @@ final class RingKeeper: MetadataClient, @unchecked Sendable {
     }
     let draft: Draft
     do throws(Fault) {
-      draft = try RingRows.draft(&read)
+      draft = try RingRows.draft(&read, slotBits: now.ledger.current.slotBits)
     } catch {
       return error
     }
@@ -192,7 +192,9 @@ final class RingKeeper: MetadataClient, @unchecked Sendable {
       }
     }
     if last == head { return }
-    guard let draft = try? RingRows.draft(&next) else { return stopWatching() }
+    guard let draft = try? RingRows.draft(&next, slotBits: now.ledger.current.slotBits) else {
+      return stopWatching()
+    }
     install(draft, next, at: last)
   }
 

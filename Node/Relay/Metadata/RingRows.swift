@@ -90,9 +90,9 @@ enum RingRows {
   }
 
   /// Decodes the rows, and leaves the decoded maps in them.
-  static func draft(_ rows: inout [[UInt8]: Row]) throws(Fault) -> RingKeeper.Draft {
+  static func draft(_ rows: inout [[UInt8]: Row], slotBits: Int) throws(Fault) -> RingKeeper.Draft {
     var draft = RingKeeper.Draft()
-    var current = RingMap()
+    var current = RingMap(slotBits: slotBits)
     var bound = RingRegions()
     var nodes: [RingNode]?
     var (copies, reverting) = (0, UInt64(0))
