@@ -54,6 +54,18 @@ func loader(_ name: String, _ libraries: [String]) -> Target {
     linkerSettings: libraries.map { .linkedLibrary($0) })
 }
 
+/// The calls that `Tests/machine` takes over in the program that links it.
+let simulatedCalls = """
+  RAND_bytes swift_stdlib_random clock_gettime usleep sem_post sem_timedwait sem_wait sys_thread_id
+  pthread_cond_broadcast pthread_cond_timedwait pthread_cond_wait pthread_create pthread_join
+  pthread_mutex_lock pthread_mutex_unlock pthread_setname_np pthread_sigmask
+  close fdatasync flock pwrite statvfs
+  rocksdb_close rocksdb_create_iterator_cf rocksdb_iter_destroy rocksdb_open_column_families
+  SSL_set_fd sys_accept sys_close sys_connect_result sys_connect_tcp sys_epoll_create sys_epoll_ctl
+  sys_epoll_wait sys_eventfd sys_listen_tcp sys_listen_unix sys_quickack sys_recv sys_send
+  sys_shutdown_write sys_wake sys_wake_clear
+  """.split(whereSeparator: \.isWhitespace)
+
 let package = Package(
   name: "posthouse",
   products: [
@@ -286,6 +298,15 @@ let package = Package(
     program(
       "simulate", "Tests/simulate",
       ["Base", "Digest", "Codec", "Engine", "Registry", "Token", "Tasks", "TestKit"]),
+    .target(
+      name: "machine", path: "Tests/machine", cSettings: loadSettings,
+      linkerSettings: [.unsafeFlags(simulatedCalls.flatMap { ["-Xlinker", "--wrap=\($0)"] })]),
+    program(
+      "simnodes", "Tests/simnodes",
+      [
+        "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "Messages", "Loop",
+        "Http", "Grpc", "Engine", "Token", "Ring", "Metadata", "Relay", "TestKit", "machine",
+      ]),
     program(
       "bench", "Tests/bench", ["Base", "Report", "TestKit"],
       excluding: ["agent_peer.py", "mls_peer.py"]),

@@ -1,0 +1,128 @@
+// Disks: real files whose writes take simulated time, and can be taken back until they are synced. RocksDB's own files count
+// as synced.
+#include "shared.h"
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+/// The bytes that an unsynced write replaced. Writes behind the end of a file stay.
+struct undo {
+  struct undo *older;
+  uint64_t number;
+  int descriptor;
+  off_t offset;
+  size_t count;
+  char bytes[];
+};
+
+static struct disk {
+  struct undo *newest;
+  /// The descriptor that locks the data directory, plus one.
+  int lock;
+  bool hangs, is_full, skips_syncs;
+} disks[MACHINES];
+static uint64_t writes;
+
+ssize_t __real_pwrite(int, const void *, size_t, off_t);
+int __real_close(int);
+int __real_flock(int, int);
+
+void machine_skip_syncs(int machine) { disks[machine].skips_syncs = true; }
+void machine_fill_disk(int machine, bool is_full) { disks[machine].is_full = is_full; }
+void machine_hang_disk(int machine, bool hangs) {
+  disks[machine].hangs = hangs;
+  wake(&disks[machine]);
+}
+
+/// Returns the running fiber's disk once it answers.
+static struct disk *await_disk(int64_t usual) {
+  struct disk *disk = &disks[current_machine()];
+  machine_sleep(draw_delay(usual));
+  while (disk->hangs) wait_for(disk, NEVER);
+  return disk;
+}
+
+/// Makes a file's writes up to this number durable.
+static void keep(struct disk *disk, int descriptor, uint64_t through) {
+  for (struct undo **link = &disk->newest; *link;) {
+    struct undo *one = *link;
+    if (one->descriptor == descriptor && one->number <= through) {
+      *link = one->older;
+      free(one);
+    } else {
+      link = &one->older;
+    }
+  }
+}
+
+/// Returns the undo of a write. A mark that is overwritten again and again has one, back to its synced bytes.
+static struct undo *take_undo(struct disk *disk, int descriptor, off_t offset, size_t count) {
+  for (struct undo **link = &disk->newest; *link; link = &(*link)->older) {
+    struct undo *one = *link;
+    if (one->descriptor != descriptor || one->offset != offset || one->count != count) continue;
+    *link = one->older;
+    return one;
+  }
+  struct undo *made = zeroed(sizeof *made + count);
+  ssize_t old = pread(descriptor, made->bytes, count, offset);
+  *made = (struct undo){.descriptor = descriptor, .offset = offset, .count = old > 0 ? (size_t)old : 0};
+  return made;
+}
+
+ssize_t __wrap_pwrite(int descriptor, const void *bytes, size_t count, off_t offset) {
+  if (current_machine() < 0) return __real_pwrite(descriptor, bytes, count, offset);
+  struct disk *disk = await_disk(20 * MICROSECONDS);
+  struct undo *undo = take_undo(disk, descriptor, offset, count);
+  undo->older = disk->newest;
+  undo->number = ++writes;
+  disk->newest = undo;
+  return __real_pwrite(descriptor, bytes, count, offset);
+}
+
+int __wrap_fdatasync(int descriptor) {
+  if (current_machine() < 0) return 0;
+  uint64_t through = writes;
+  struct disk *disk = await_disk(2 * MILLISECONDS);
+  if (!disk->skips_syncs) keep(disk, descriptor, through);
+  return 0;
+}
+
+/// A full disk has room to open a database, and less than any `disk.min_free`.
+int __wrap_statvfs(const char *path, struct statvfs *facts) {
+  *facts = (struct statvfs){.f_frsize = 4096, .f_blocks = 1 << 24, .f_bavail = disks[current_machine()].is_full ? 100 : 1 << 23};
+  return 0;
+}
+
+int __wrap_close(int descriptor) {
+  if (current_machine() >= 0) {
+    struct disk *disk = &disks[current_machine()];
+    keep(disk, descriptor, writes);
+    if (disk->lock == descriptor + 1) disk->lock = 0;
+  }
+  return __real_close(descriptor);
+}
+
+int __wrap_flock(int descriptor, int operation) {
+  if (current_machine() >= 0) disks[current_machine()].lock = descriptor + 1;
+  return __real_flock(descriptor, operation);
+}
+
+void disk_close_all(int machine, bool loses_writes) {
+  struct disk *disk = &disks[machine];
+  // Mostly all unsynced writes are lost, now and then only the newest few.
+  int64_t lost = !loses_writes ? 0 : draw(4) ? INT64_MAX : draw(8);
+  for (struct undo *one; (one = disk->newest); free(one)) {
+    if (lost-- > 0 && __real_pwrite(one->descriptor, one->bytes, one->count, one->offset) < 0) abort();
+    disk->newest = one->older;
+  }
+  database_close(machine);
+  if (disk->lock) __real_close(disk->lock - 1);
+  disk->lock = 0;
+  disk->hangs = false;
+}
+
+// These functions replace the C library's, for RocksDB too: no run needs its files after a real power cut.
+int fsync(int descriptor) { return 0; }
+int fdatasync(int descriptor) { return 0; }
+int fallocate(int descriptor, int mode, off_t offset, off_t count) { return 0; }

@@ -1,0 +1,51 @@
+// Simulated machines in one thread: their threads, clocks, network and disks, all by one seed.
+//
+// The linker sends the product's system calls here (`--wrap`, listed in Package.swift). Threads become fibers, and time passes
+// only while all of them wait. RocksDB keeps its real threads and files.
+#ifndef MACHINE_H
+#define MACHINE_H
+#include <stdbool.h>
+#include <stdint.h>
+
+#define MACHINES 8
+
+typedef void *(*machine_work)(void *);
+
+/// Runs `work` on machine 0, and all that it starts, until `work` returns. Once in a process.
+/// Returns false when every fiber waits for ever.
+bool machine_run(uint64_t seed, machine_work work, void *argument);
+/// Starts a process's first fiber on a machine.
+void machine_start(int machine, machine_work work, void *argument);
+/// Ends the machine's process as kill -9 does. Not from that machine.
+void machine_kill(int machine);
+/// Ends the process, takes back unsynced writes unless told to keep them, and leaves the machine silent until `machine_start`.
+void machine_power_off(int machine, bool keeps_writes);
+/// Stops or continues the machine's fibers, as SIGSTOP and SIGCONT do.
+void machine_pause(int machine, bool paused);
+void machine_set_clock_offset(int machine, int64_t nanoseconds);
+
+/// Holds back, or lets pass again, the packets of one direction.
+void machine_cut(int from, int to, bool cut);
+/// Resets the connections between two machines.
+void machine_reset_connections(int one, int other);
+/// Sets the longest usual time of a packet.
+void machine_set_latency(int from, int to, int64_t nanoseconds);
+
+/// Blocks, or lets go on, the machine's writes and syncs.
+void machine_hang_disk(int machine, bool hangs);
+/// Has the machine's volume report no free room, or plenty again.
+void machine_fill_disk(int machine, bool is_full);
+/// Has syncs return without making anything durable.
+void machine_skip_syncs(int machine);
+
+void machine_sleep(int64_t nanoseconds);
+/// Nanoseconds since `machine_run` began.
+int64_t machine_elapsed(void);
+/// A hash of the schedule so far: equal for equal runs.
+uint64_t machine_digest(void);
+
+/// Starts this program again with the environment that makes runs repeatable; returns in that run.
+void machine_make_repeatable(char **arguments);
+/// fork(2), which Swift does not offer.
+int machine_fork(void);
+#endif

@@ -1,0 +1,337 @@
+// TCP and epoll without a kernel. Packets of a connection arrive in order; a cut holds them back, as retransmission would.
+// Every event is edge-triggered, and a socket takes any number of bytes.
+#include "shared.h"
+#include <errno.h>
+#include <openssl/ssl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/epoll.h>
+
+/// Above every real descriptor.
+#define FIRST_DESCRIPTOR (1 << 24)
+#define MOST_DESCRIPTORS (1 << 16)
+/// `SYS_PEER_LOOPBACK`.
+#define PEER_LOOPBACK 1
+
+enum packet_kind { SYN, SYN_ACK, DATA, FIN, RST };
+struct packet {
+  struct packet *next;
+  struct file *from, *to;
+  enum packet_kind kind;
+  int64_t arrival;
+  size_t count, taken;
+  char bytes[];
+};
+struct queue {
+  struct packet *first, *last;
+};
+
+enum file_kind { POLLER, WAKER, LISTENER, STREAM };
+struct file {
+  enum file_kind kind;
+  int descriptor, machine;
+  bool is_closed;
+  /// The epoll set, and this file's place in its list of events.
+  struct file *poller, *next_ready;
+  uint64_t poll_data;
+  bool is_ready;
+  /// A listener's address, or the one that a stream dials.
+  char address[128];
+  /// A stream's packets to read, or a listener's connections to accept.
+  struct queue inbox;
+  struct file *peer;
+  int64_t last_arrival;
+  bool is_connected, has_ended, is_shut;
+  int error;
+};
+
+static struct file *files[MOST_DESCRIPTORS];
+static int file_count;
+static uint16_t last_port = 40000;
+/// Ascending by arrival.
+static struct packet *in_flight;
+static struct queue held;
+static bool is_cut[MACHINES][MACHINES], is_off[MACHINES];
+static int64_t latencies[MACHINES][MACHINES];
+
+static struct file *make_file(enum file_kind kind, int machine) {
+  if (file_count == MOST_DESCRIPTORS || machine < 0) abort();
+  struct file *made = zeroed(sizeof *made);
+  *made = (struct file){.kind = kind, .descriptor = FIRST_DESCRIPTOR + file_count, .machine = machine};
+  return files[file_count++] = made;
+}
+
+static struct file *file_of(int descriptor) { return files[descriptor - FIRST_DESCRIPTOR]; }
+
+static void append(struct queue *queue, struct packet *packet) {
+  packet->next = NULL;
+  if (queue->first) queue->last->next = packet;
+  else queue->first = packet;
+  queue->last = packet;
+}
+
+// MARK: epoll
+
+static void notify(struct file *file) {
+  if (!file->poller || file->is_ready) return;
+  file->is_ready = true;
+  struct file **link = &file->poller->next_ready;
+  while (*link) link = &(*link)->next_ready;
+  *link = file;
+  file->next_ready = NULL;
+  wake(file->poller);
+}
+
+static uint32_t events_of(const struct file *file) {
+  if (file->kind != STREAM) return EPOLLIN;
+  if (file->error) return EPOLLIN | EPOLLERR | EPOLLHUP;
+  return (file->is_connected ? EPOLLOUT : 0) | (file->inbox.first ? EPOLLIN : 0) | (file->has_ended ? EPOLLIN | EPOLLRDHUP : 0);
+}
+
+int __wrap_sys_epoll_create(void) { return make_file(POLLER, current_machine())->descriptor; }
+int __wrap_sys_eventfd(void) { return make_file(WAKER, current_machine())->descriptor; }
+void __wrap_sys_wake_clear(int descriptor) {}
+void __wrap_sys_wake(int descriptor) {
+  notify(file_of(descriptor));
+  preempt();
+}
+
+int __wrap_sys_epoll_ctl(int poller, int operation, int descriptor, uint32_t events, uint64_t data) {
+  struct file *file = file_of(descriptor);
+  file->poller = operation == EPOLL_CTL_DEL || events == 0 ? NULL : file_of(poller);
+  file->poll_data = data;
+  notify(file);
+  return 0;
+}
+
+int __wrap_sys_epoll_wait(int descriptor, struct epoll_event *events, int room, int milliseconds) {
+  struct file *poller = file_of(descriptor);
+  // A turn takes time, so that events gather.
+  machine_sleep(draw(20 * MICROSECONDS));
+  if (!poller->next_ready && milliseconds != 0)
+    wait_for(poller, milliseconds < 0 ? NEVER : current_time() + milliseconds * MILLISECONDS);
+  int count = 0;
+  for (struct file *one; count < room && (one = poller->next_ready);) {
+    poller->next_ready = one->next_ready;
+    one->is_ready = false;
+    if (one->poller && events_of(one)) events[count++] = (struct epoll_event){events_of(one), {.u64 = one->poll_data}};
+  }
+  return count;
+}
+
+// MARK: packets
+
+static void transmit(struct file *from, enum packet_kind kind, const void *bytes, size_t count) {
+  struct packet *packet = zeroed(sizeof *packet + count);
+  *packet = (struct packet){.from = from, .to = from->peer, .kind = kind, .count = count};
+  if (count) memcpy(packet->bytes, bytes, count);
+  int64_t usual = latencies[from->machine][from->peer->machine];
+  int64_t arrival = current_time() + draw_delay(usual ? usual : 100 * MICROSECONDS);
+  if (arrival > from->last_arrival) from->last_arrival = arrival;
+  packet->arrival = from->last_arrival;
+  struct packet **link = &in_flight;
+  while (*link && (*link)->arrival <= packet->arrival) link = &(*link)->next;
+  packet->next = *link;
+  *link = packet;
+}
+
+static void reset(struct file *stream, int error) {
+  if (!stream->error) stream->error = error;
+  notify(stream);
+}
+
+static struct file *listener_at(const char *address) {
+  for (int i = file_count - 1; i >= 0; i--)
+    if (files[i]->kind == LISTENER && strcmp(files[i]->address, address) == 0) return files[i];
+  return NULL;
+}
+
+/// Returns true when the packet has gone into a queue.
+static bool receive(struct packet *packet) {
+  struct file *to = packet->to;
+  if (packet->kind == SYN) {
+    struct file *listener = listener_at(packet->from->address);
+    to->is_closed = listener->is_closed;
+    transmit(to, to->is_closed ? RST : SYN_ACK, NULL, 0);
+    if (to->is_closed) return false;
+    to->is_connected = true;
+    append(&listener->inbox, packet);
+    notify(listener);
+    return true;
+  }
+  if (to->is_closed) {
+    if (packet->kind == DATA) transmit(to, RST, NULL, 0);
+    return false;
+  }
+  if (packet->kind == RST) reset(to, to->is_connected ? ECONNRESET : ECONNREFUSED);
+  if (packet->kind == SYN_ACK) to->is_connected = true;
+  if (packet->kind == FIN) to->has_ended = true;
+  if (packet->kind == DATA) append(&to->inbox, packet);
+  notify(to);
+  return packet->kind == DATA;
+}
+
+int64_t network_next(void) { return in_flight ? in_flight->arrival : NEVER; }
+
+void network_deliver(void) {
+  struct packet *packet = in_flight;
+  in_flight = packet->next;
+  int from = packet->from->machine, to = packet->to->machine;
+  if (is_cut[from][to] || is_off[to]) append(&held, packet);
+  else if (!receive(packet)) free(packet);
+}
+
+/// Sends the held packets again, ahead of all later ones.
+static void retransmit(void) {
+  if (!held.first) return;
+  held.last->next = in_flight;
+  in_flight = held.first;
+  held.first = NULL;
+}
+
+void machine_cut(int from, int to, bool cut) {
+  is_cut[from][to] = cut;
+  retransmit();
+}
+
+void network_set_power(int machine, bool on) {
+  is_off[machine] = !on;
+  retransmit();
+}
+
+void machine_set_latency(int from, int to, int64_t nanoseconds) { latencies[from][to] = nanoseconds; }
+
+void machine_reset_connections(int one, int other) {
+  for (int i = 0; i < file_count; i++) {
+    struct file *file = files[i];
+    if (file->kind != STREAM || file->machine != one || file->peer->machine != other || !file->is_connected) continue;
+    reset(file, ECONNRESET);
+    reset(file->peer, ECONNRESET);
+  }
+}
+
+// MARK: sockets
+
+static void close_file(struct file *file) {
+  if (file->is_closed) return;
+  file->is_closed = true;
+  file->poller = NULL;
+  if (file->kind == STREAM && !is_off[file->machine]) transmit(file, file->inbox.first ? RST : FIN, NULL, 0);
+  if (file->kind != LISTENER) return;
+  for (struct packet *waiting = file->inbox.first; waiting; waiting = waiting->next) close_file(waiting->to);
+}
+
+void network_close_all(int machine) {
+  for (int i = 0; i < file_count; i++)
+    if (files[i]->machine == machine) close_file(files[i]);
+}
+
+void __real_sys_close(int);
+void __wrap_sys_close(int descriptor) {
+  if (descriptor < FIRST_DESCRIPTOR) __real_sys_close(descriptor);
+  else close_file(file_of(descriptor));
+}
+
+int __wrap_sys_listen_unix(const char *path) { return make_file(LISTENER, current_machine())->descriptor; }
+
+int __wrap_sys_listen_tcp(const char *host, uint16_t port, uint16_t *bound) {
+  struct file *made = make_file(LISTENER, current_machine());
+  *bound = port ? port : ++last_port;
+  snprintf(made->address, sizeof made->address, "%s:%u", host, *bound);
+  return made->descriptor;
+}
+
+/// Both ends are made at once; the far one opens when the SYN arrives.
+int __wrap_sys_connect_tcp(const char *host, uint16_t port, int names, int *kind) {
+  char address[sizeof files[0]->address];
+  snprintf(address, sizeof address, "%s:%u", host, port);
+  struct file *listener = listener_at(address);
+  if (!listener) return -ECONNREFUSED;
+  struct file *near = make_file(STREAM, current_machine()), *far = make_file(STREAM, listener->machine);
+  strcpy(near->address, address);
+  near->peer = far;
+  far->peer = near;
+  far->is_closed = true;
+  *kind = PEER_LOOPBACK;
+  transmit(near, SYN, NULL, 0);
+  return near->descriptor;
+}
+
+int __wrap_sys_connect_result(int descriptor) { return -file_of(descriptor)->error; }
+
+int __wrap_sys_accept(int descriptor, char *text, size_t room, int *kind, uint32_t *user) {
+  struct queue *backlog = &file_of(descriptor)->inbox;
+  struct packet *syn = backlog->first;
+  if (!syn) return -EAGAIN;
+  backlog->first = syn->next;
+  int accepted = syn->to->descriptor;
+  snprintf(text, room, "127.0.1.%d:%d", syn->from->machine, accepted - FIRST_DESCRIPTOR);
+  *kind = PEER_LOOPBACK;
+  free(syn);
+  return accepted;
+}
+
+ssize_t __wrap_sys_send(int descriptor, const void *bytes, size_t count) {
+  struct file *stream = file_of(descriptor);
+  if (stream->error || stream->is_shut || stream->is_closed) return -EPIPE;
+  transmit(stream, DATA, bytes, count);
+  return (ssize_t)count;
+}
+
+ssize_t __wrap_sys_recv(int descriptor, void *to, size_t room) {
+  struct file *stream = file_of(descriptor);
+  if (stream->error) return -stream->error;
+  size_t done = 0;
+  for (struct packet *packet; done < room && (packet = stream->inbox.first);) {
+    size_t left = packet->count - packet->taken, part = left < room - done ? left : room - done;
+    memcpy((char *)to + done, packet->bytes + packet->taken, part);
+    done += part;
+    packet->taken += part;
+    if (part < left) break;
+    stream->inbox.first = packet->next;
+    free(packet);
+  }
+  return done > 0 || stream->has_ended ? (ssize_t)done : -EAGAIN;
+}
+
+void __wrap_sys_shutdown_write(int descriptor) {
+  file_of(descriptor)->is_shut = true;
+  transmit(file_of(descriptor), FIN, NULL, 0);
+}
+
+void __wrap_sys_quickack(int descriptor) {}
+
+// MARK: TLS
+
+static int descriptor_of(BIO *bio) { return (int)(intptr_t)BIO_get_data(bio); }
+
+static int bio_read(BIO *bio, char *to, int room) {
+  ssize_t count = __wrap_sys_recv(descriptor_of(bio), to, (size_t)room);
+  BIO_clear_retry_flags(bio);
+  if (count == -EAGAIN) BIO_set_retry_read(bio);
+  return count < 0 ? -1 : (int)count;
+}
+
+static int bio_write(BIO *bio, const char *bytes, int count) {
+  return __wrap_sys_send(descriptor_of(bio), bytes, (size_t)count) < 0 ? -1 : count;
+}
+
+static long bio_control(BIO *bio, int command, long number, void *pointer) {
+  return command == BIO_CTRL_EOF ? file_of(descriptor_of(bio))->has_ended : command == BIO_CTRL_FLUSH;
+}
+
+/// OpenSSL would read and write the descriptor by itself.
+int __wrap_SSL_set_fd(SSL *ssl, int descriptor) {
+  static BIO_METHOD *method;
+  if (!method) {
+    method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "machine");
+    BIO_meth_set_read(method, bio_read);
+    BIO_meth_set_write(method, bio_write);
+    BIO_meth_set_ctrl(method, bio_control);
+  }
+  BIO *bio = BIO_new(method);
+  BIO_set_data(bio, (void *)(intptr_t)descriptor);
+  BIO_set_init(bio, 1);
+  SSL_set_bio(ssl, bio, bio);
+  return 1;
+}

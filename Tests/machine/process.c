@@ -1,0 +1,21 @@
+// The real process that the simulated machines run in.
+#include "machine.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+void machine_make_repeatable(char **arguments) {
+  // A run that ends in a trap has printed all its lines.
+  setlinebuf(stdout);
+  if (getenv("SWIFT_DETERMINISTIC_HASHING")) return;
+  setenv("SWIFT_DETERMINISTIC_HASHING", "1", 1);
+  // The runtime's backtrace takes seconds, and a planted bug may end in a trap.
+  setenv("SWIFT_BACKTRACE", "enable=no", 0);
+  // A machine's configuration may prefer key exchanges that take most of a run's time.
+  setenv("OPENSSL_CONF", "/dev/null", 1);
+  execv("/proc/self/exe", arguments);
+  perror("starting again");
+  exit(2);
+}
+
+int machine_fork(void) { return fork(); }

@@ -1,0 +1,98 @@
+import Base
+import Codec
+import Digest
+import Grpc
+import Messages
+
+/// A message as its payload names it.
+struct MessageID: Hashable, CustomStringConvertible {
+  var publisher: UInt64
+  var number: UInt64
+
+  init(publisher: UInt64, number: UInt64) { (self.publisher, self.number) = (publisher, number) }
+  init(payload: [UInt8]) {
+    publisher = UInt64(bigEndianBytes: payload[0..<8])
+    number = UInt64(bigEndianBytes: payload[8..<16])
+  }
+
+  var payload: [UInt8] {
+    bigEndianBytes(publisher) + bigEndianBytes(number)
+      + [UInt8](repeating: 7, count: Int(number * 131 % 700))
+  }
+  var description: String { "message \(number) of publisher \(publisher)" }
+}
+
+/// Everything that any node has said about one channel. No two statements may contradict each other, or the archive at the end.
+final class ChannelLedger {
+  let name: String
+  let slot: UInt16
+  private unowned let world: World
+  private var messages: [UInt64: MessageID] = [:]
+  private var sequences: [MessageID: UInt64] = [:]
+  private var refused: Set<MessageID> = []
+  private var gapless: Set<UInt64> = []
+  private var expected: [MessageID] = []
+  private(set) var last: UInt64 = 0
+
+  init(_ name: String, in world: World) {
+    self.name = name
+    slot = ChannelID(family: .skytale, name: name).slot
+    self.world = world
+  }
+
+  /// Takes an acknowledgement or a delivery.
+  func record(_ message: MessageID, at sequence: UInt64) {
+    if let other = messages.updateValue(message, forKey: sequence), other != message {
+      fail("sequence \(sequence) was \(other), and is \(message)")
+    }
+    if let other = sequences.updateValue(sequence, forKey: message), other != sequence {
+      fail("\(message) is at \(other) and at \(sequence)")
+    }
+    if refused.contains(message) { fail("\(message) was refused, and is at \(sequence)") }
+    last = max(last, sequence)
+  }
+
+  /// Takes a refusal that leaves no doubt, of a message that is not sent again.
+  func recordRefusal(of message: MessageID) {
+    if let sequence = sequences[message] { fail("\(message) is at \(sequence), and was refused") }
+    refused.insert(message)
+  }
+
+  func expectNoGap(from publisher: UInt64) { gapless.insert(publisher) }
+  func expectInArchive(_ message: MessageID) { expected.append(message) }
+
+  /// Takes the next message of a read.
+  func record(_ response: ReadResponse, due: UInt64) {
+    if response.sequence != due { fail("a reader got \(response.sequence) in place of \(due)") }
+    record(MessageID(payload: response.payload), at: due)
+  }
+
+  /// Reads the whole channel: all that was acknowledged or delivered is there, each publisher's in its order.
+  func checkArchive() {
+    let client = NodeClients(in: world).any()
+    let stream = client.serverStream(ChannelService.read.path, ReadRequest(channel: name).encoded())
+    var numbers: [UInt64: UInt64] = [:]
+    var due: UInt64 = 1
+    do {
+      while let response = try stream.next(ReadResponse.self, timeout: .seconds(30)) {
+        record(response, due: due)
+        due += 1
+        let message = MessageID(payload: response.payload)
+        let before = numbers.updateValue(message.number, forKey: message.publisher) ?? 0
+        if before >= message.number
+          || gapless.contains(message.publisher) && before + 1 < message.number
+        {
+          fail("\(message) follows number \(before)")
+        }
+      }
+    } catch {
+      fail("the archive cannot be read: \(error)")
+    }
+    if due <= last { fail("the archive ends at \(due - 1), before \(last)") }
+    for message in expected where sequences[message] == nil {
+      fail("\(message) is lost, and its stream has not ended")
+    }
+  }
+
+  func fail(_ violation: String) -> Never { world.fail("slot \(slot): \(violation)") }
+}

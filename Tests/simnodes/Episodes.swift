@@ -1,0 +1,279 @@
+import Base
+import Codec
+import Grpc
+import Messages
+import Ring
+import TestKit
+import machine
+
+@testable import Relay
+
+/// Brings faults about, and ends each of them. At most one disk is lost at a time, and only in a cluster at rest; all other
+/// faults may overlap.
+final class Episodes {
+  private enum Kind: CaseIterable {
+    case kill, stop, pause, isolate, cutOut, cutIn, powerOff
+    case cutPair, cutEtcd, pauseEtcd, resetConnections, hangDisk, fillDisk, drain
+
+    /// The faults after which a node's channels accept again within `failoverLimit`.
+    static let ofOwners: [Kind] = [.kill, .stop, .pause, .isolate, .cutOut, .cutIn, .powerOff]
+  }
+  private static let failoverLimit = Interval.seconds(3)
+  private static let stallLimit = Interval.milliseconds(200)
+  private unowned let world: World
+  private let clients: NodeClients
+  private var cuts: [[Int32]: Int] = [:]
+
+  init(in world: World) {
+    self.world = world
+    clients = NodeClients(in: world)
+  }
+
+  func runOne() {
+    switch world.random.below(10) {
+    case 0, 1: singleFault()
+    case 2: world.random.oneIn(3) ? lostTarget() : lostDisk()
+    case 3...4 where world.isSynced: blackout()
+    default: overlappingFaults()
+    }
+    sleep(duration(upTo: 2_500))
+  }
+
+  private func duration(upTo milliseconds: Int) -> Interval {
+    Interval(nanoseconds: Int64(world.random.below(milliseconds * 1_000_000)))
+  }
+
+  private func announce(_ fault: String) {
+    world.hurry(for: .milliseconds(20))
+    sleep(.milliseconds(5))
+    sleep(duration(upTo: 10))
+    world.note("fault", fault)
+    world.outcome.faults += 1
+  }
+
+  // MARK: episodes
+
+  /// One fault in a cluster at rest, and the time until the node's channel answers.
+  private func singleFault() {
+    world.awaitCalm()
+    let channel = world.random.pick(world.channels)
+    let (kind, victim) = (world.random.pick(Kind.ofOwners), world.owner(of: channel.slot))
+    let entry = world.random.pick(world.nodes.filter { $0 !== victim })
+    announce("\(kind) \(victim.name) alone")
+    let began = elapsed
+    let probe = { [world] in
+      sleep(.milliseconds(20))
+      guard Publisher(channel, in: world).publishOnce(at: entry, within: Self.failoverLimit) else {
+        channel.fail("no answer within \(Self.failoverLimit) of \(kind) \(victim.name)")
+      }
+      let wait = (elapsed - began).nanoseconds / 1_000_000
+      world.outcome.longestWaitMilliseconds = max(world.outcome.longestWaitMilliseconds, wait)
+    }
+    together([{ self.strike(kind, victim, for: self.duration(upTo: 5_000)) }, probe])
+  }
+
+  /// Drains a node and lets it join again, before any fault, and times the publishers' answers.
+  func plannedMoves() {
+    let node = world.random.pick(world.nodes)
+    stage(node, as: "draining")
+    world.expect("\(node.name) is drained") { world.newestMap.load(of: node.id).owned == 0 }
+    sleep(duration(upTo: 1_000))
+    stage(node, as: "serving")
+    world.awaitCalm()
+    world.outcome.longestStallMilliseconds = world.longestAnswer.nanoseconds / 1_000_000
+    if world.longestAnswer > Self.stallLimit {
+      world.fail(
+        "a planned move stalls a publisher for \(world.outcome.longestStallMilliseconds) ms")
+    }
+  }
+
+  private func overlappingFaults() {
+    together(
+      (0...world.random.below(4)).map { _ in
+        { [self] in
+          let kind = world.random.pick(Kind.allCases + [.kill, .kill, .pause, .drain])
+          var victim = world.random.pick(world.nodes)
+          if world.random.oneIn(2), let involved = awaitStep() {
+            if !world.random.oneIn(3) { victim = involved }
+            world.note("fault", "\(kind) \(victim.name) in a step")
+            world.outcome.faults += 1
+          } else {
+            sleep(duration(upTo: 2_000))
+            announce("\(kind) \(victim.name)")
+          }
+          strike(kind, victim, for: duration(upTo: world.random.pick([300, 4_000, 4_000, 13_000])))
+        }
+      })
+  }
+
+  /// Waits for a short step of a hand-over or a failover, and returns a node that takes part.
+  private func awaitStep() -> SimulatedNode? {
+    let phases: [SlotSource.Phase] = [.sealing, .completing, .intending, .committing, .handed]
+    let phase = world.random.pick(phases)
+    let takesFailovers = world.random.oneIn(3)
+    var found: NodeID?
+    poll(.seconds(5), every: Interval(nanoseconds: 700_000)) {
+      for host in world.clusterHosts {
+        if takesFailovers, !host.copyKeeper!.opening.isEmpty { found = host.own }
+        for channel in world.channels {
+          guard let leaving = host.moves!.sources[channel.slot], leaving.machine.phase == phase
+          else { continue }
+          found = world.random.pick([leaving.id.source, leaving.id.target])
+        }
+      }
+      return found != nil
+    }
+    return world.nodes.first { $0.id == found }
+  }
+
+  /// A node comes back empty. Half of the time it was the only follower that the owner reached, and that owner is killed.
+  private func lostDisk() {
+    world.awaitCalm()
+    let slot = world.random.pick(world.channels).slot
+    let owner = world.owner(of: slot)
+    let followers = world.nodes.filter { world.newestMap.followerSlice(of: slot).contains($0.id) }
+    let isOwnerLost = world.random.oneIn(2)
+    let (victim, lagging) = (isOwnerLost ? owner : followers[0], followers[1])
+    if !isOwnerLost {
+      cut([(owner.number, lagging.number)], true)
+      world.hurry(for: .milliseconds(40))
+      sleep(.milliseconds(40))
+    }
+    announce("\(victim.name) loses its disk")
+    victim.kill()
+    victim.loseDisk()
+    if !isOwnerLost {
+      owner.powerOff(keepingWrites: true)
+      machine_reset_connections(owner.number, lagging.number)
+      cut([(owner.number, lagging.number)], false)
+    }
+    sleep(duration(upTo: 2_000))
+    victim.start()
+    if !isOwnerLost {
+      sleep(duration(upTo: 6_000))
+      owner.start()
+    }
+    world.awaitCalm()
+  }
+
+  /// A node gets its slots back after a failover, and loses its disk while the source of a hand-over is killed.
+  private func lostTarget() {
+    world.awaitCalm()
+    let target = world.owner(of: world.random.pick(world.channels).slot)
+    announce("pause \(target.name), before it loses its disk")
+    strike(.pause, target, for: .seconds(2))
+    var source: SimulatedNode?
+    poll(.seconds(5), every: .milliseconds(1)) {
+      source = world.nodes.first { node in
+        node.host?.cluster?.moves?.sources.values.contains { $0.machine.phase == .committing }
+          == true
+      }
+      return source != nil
+    }
+    guard let source else { return }
+    sleep(duration(upTo: 20))
+    world.note("fault", "kill \(source.name), and \(target.name) loses its disk")
+    for node in [source, target] { node.kill() }
+    target.loseDisk()
+    restart([source, target])
+  }
+
+  private func restart(_ nodes: [SimulatedNode]) {
+    together(
+      nodes.map { node in
+        { [self] in
+          sleep(duration(upTo: 2_000))
+          node.start()
+        }
+      })
+    world.awaitCalm()
+  }
+
+  /// All machines lose power, and half of the time one of them its disk.
+  private func blackout() {
+    world.awaitCalm()
+    let victim =
+      world.random.oneIn(2) ? world.owner(of: world.random.pick(world.channels).slot) : nil
+    announce("blackout, and the disk of \(victim?.name ?? "nobody") is lost")
+    for node in world.nodes { node.powerOff() }
+    victim?.loseDisk()
+    restart(world.nodes)
+  }
+
+  // MARK: faults
+
+  private func strike(_ kind: Kind, _ node: SimulatedNode, for time: Interval) {
+    let own = node.number
+    let others = world.nodes.map(\.number).filter { $0 != own }
+    let (outwards, inwards) = (others.map { (own, $0) }, others.map { ($0, own) })
+    let withEtcd = [(own, etcdMachine), (etcdMachine, own)]
+    let other = world.random.pick(others)
+    func during(_ set: (Bool) -> Void) {
+      set(true)
+      sleep(time)
+      set(false)
+    }
+    switch kind {
+    case .kill, .stop, .pause, .powerOff, .hangDisk: strikeProcess(kind, node, during)
+    case .isolate: during { cut(outwards + inwards + withEtcd, $0) }
+    case .cutOut: during { cut(outwards, $0) }
+    case .cutIn: during { cut(inwards, $0) }
+    case .cutPair: during { cut([(own, other), (other, own)], $0) }
+    case .cutEtcd: during { cut(withEtcd, $0) }
+    case .pauseEtcd: during { machine_pause(etcdMachine, $0) }
+    case .fillDisk: during { machine_fill_disk(own, $0) }
+    case .resetConnections:
+      for peer in others + [etcdMachine] where !world.random.oneIn(3) {
+        machine_reset_connections(own, peer)
+      }
+    case .drain: during { stage(node, as: $0 ? "draining" : "serving") }
+    }
+  }
+
+  private func strikeProcess(
+    _ kind: Kind, _ node: SimulatedNode, _ during: ((Bool) -> Void) -> Void
+  ) {
+    if node.isStruck { return }
+    node.isStruck = true
+    defer { node.isStruck = false }
+    switch kind {
+    case .pause: during { machine_pause(node.number, $0) }
+    case .hangDisk: during { machine_hang_disk(node.number, $0) }
+    case .powerOff: during { $0 ? node.powerOff(keepingWrites: !world.isSynced) : node.start() }
+    case .stop:
+      // Publishes are under way while the node takes its last steps.
+      spawn { [world, cluster = node.host?.cluster] in
+        poll(.seconds(10), every: .milliseconds(1)) { cluster?.isSealed != false }
+        world.hurry(for: .milliseconds(40))
+      }
+      during { $0 ? node.stop() : node.start() }
+    default: during { $0 ? node.kill() : node.start() }
+    }
+  }
+
+  /// Cuts directions, or ends these cuts; other faults may keep the same directions cut.
+  private func cut(_ directions: [(from: Int32, to: Int32)], _ isCut: Bool) {
+    for (from, to) in directions {
+      cuts[[from, to], default: 0] += isCut ? 1 : -1
+      machine_cut(from, to, cuts[[from, to]]! > 0)
+    }
+  }
+
+  /// Changes the node's state in the ring, as `posthouse node drain` and `node join` do. A drain may be refused.
+  private func stage(_ node: SimulatedNode, as state: String) {
+    let request = AdminStageRingRequest(node: node.name, state: state, apply: true)
+    var refusal = ""
+    let isDone = poll(.seconds(120), every: .milliseconds(300)) {
+      do {
+        _ = try clients.any().unary(
+          AdminService.stageRing.path, request.encoded(), timeout: .seconds(30))
+        return true
+      } catch {
+        refusal = "\(error)"
+        world.note("operator", "\(node.name) is not \(state): \(error)")
+        return state == "draining"
+      }
+    }
+    if !isDone { world.fail("\(node.name) cannot join again: \(refusal)") }
+  }
+}

@@ -1,0 +1,122 @@
+import Base
+import Codec
+import Grpc
+import Loop
+import Messages
+import TestKit
+import Token
+
+@testable import Relay
+
+/// Makes and revokes a tenant's keys through any node. An acknowledged key stays; an acknowledged revocation stays, and ends the
+/// key's streams.
+final class KeyOperator {
+  private struct Key {
+    var id: String
+    /// A JWT of the key, and a stream that was opened with it; nil: no node gave one.
+    var use: (token: String, stream: GrpcBlockingStream)?
+    /// The stream's node, and the number of its power cuts before the stream.
+    var node: SimulatedNode
+    var powerCuts: Int
+  }
+  private let tenant: String
+  private unowned let world: World
+  private let clients: NodeClients
+  private let holders: NodeClients
+  private var live: [Key] = []
+  private var revoked: [Key] = []
+
+  init(_ tenant: String, in world: World) {
+    (self.tenant, self.world) = (tenant, world)
+    clients = NodeClients(in: world)
+    holders = NodeClients(in: world)
+    let made: AdminCreateTenantResponse? = ask(
+      AdminService.createTenant, AdminCreateTenantRequest(tenant: tenant, withoutKey: true))
+    if made == nil { world.fail("a cluster at rest makes no tenant") }
+  }
+
+  private func ask<Response: ProtoMessage>(
+    _ method: MethodDescriptor, _ request: some ProtoMessage, through: GrpcBlockingClient? = nil
+  ) -> Response? {
+    let patience = Interval.milliseconds(world.random.pick([300, 2_000]))
+    do {
+      return try (through ?? clients.any()).unary(method, request, timeout: patience)
+    } catch {
+      if error.status == .notFound { world.fail("\(request) finds nothing: \(error)") }
+      return nil
+    }
+  }
+
+  /// Asks the node's token engine, as the HTTP API does.
+  private func token(for key: String, at node: SimulatedNode) -> String? {
+    guard let authority = node.host?.authority else { return nil }
+    let answer = Handoff<Result<TokenReply, Fault>>()
+    let request = TokenRequest(
+      .bearer(key, peer: "agent"), .issueToken(ttlSeconds: nil, scope: nil))
+    authority.loop.post { authority.submit(request) { answer.put($0) } }
+    guard case .element(.success(.token(let text, _, _))) = answer.take(timeout: .seconds(1)) else {
+      return nil
+    }
+    return text
+  }
+
+  private func read(with token: String, at node: SimulatedNode) -> GrpcBlockingStream {
+    let request = ReadRequest(channel: world.channels[0].name, fromSequence: 1 << 20, follow: true)
+    return holders.client(of: node).serverStream(
+      ChannelService.read.path, request.encoded(), metadata: [("authorization", "Bearer \(token)")])
+  }
+
+  func run() {
+    while !world.isEnding {
+      world.rest(upTo: 1_000)
+      if live.count > world.random.below(6) { revoke(live.removeFirst()) } else { create() }
+    }
+  }
+
+  private func create() {
+    let made: AdminCreateKeyResponse? = ask(
+      AdminService.createKey, AdminCreateKeyRequest(tenant: tenant))
+    guard let made, let id = made.key?.keyID else { return }
+    let node = world.random.pick(world.nodes)
+    let use = token(for: made.apiKey, at: node).map { ($0, read(with: $0, at: node)) }
+    live.append(Key(id: id, use: use, node: node, powerCuts: node.powerCuts))
+    world.note("operator", "key \(id) is made, and used at \(node.name)")
+    world.outcome.keyChanges += 1
+  }
+
+  /// Repeats the request until it is acknowledged, at the same node at first.
+  private func revoke(_ key: Key) {
+    var client = clients.any()
+    let isRevoked = poll(.seconds(300), every: .milliseconds(100)) {
+      let request = AdminRevokeKeyRequest(keyID: key.id)
+      let answer: AdminKey? = ask(AdminService.revokeKey, request, through: client)
+      if world.random.oneIn(2) { client = clients.any() }
+      return answer != nil
+    }
+    if !isRevoked { world.fail("key \(key.id) cannot be revoked") }
+    revoked.append(key)
+    world.note("operator", "key \(key.id) is revoked")
+    world.outcome.keyChanges += 1
+  }
+
+  func check() {
+    var list: AdminListKeysResponse?
+    world.expect("a cluster at rest lists keys") {
+      list = ask(AdminService.listKeys, AdminTenantRequest(tenant: tenant))
+      return list != nil
+    }
+    let isRevoked = Dictionary(
+      uniqueKeysWithValues: list?.keys.map { ($0.keyID, $0.revokedUnixNs != 0) } ?? [])
+    for key in live where isRevoked[key.id] != false { world.fail("key \(key.id) is lost") }
+    for key in revoked {
+      if isRevoked[key.id] != true { world.fail("the revocation of key \(key.id) is lost") }
+      guard let use = key.use else { continue }
+      // A stream to a machine that lost power is silent, and not open.
+      let old = key.node.powerCuts == key.powerCuts ? [use.stream] : []
+      for stream in old + [read(with: use.token, at: world.random.pick(world.nodes))]
+      where stream.staysOpen(for: .seconds(5)) {
+        world.fail("the revoked key \(key.id) has a stream")
+      }
+    }
+  }
+}

@@ -1,0 +1,126 @@
+import Base
+import FoundationEssentials
+import Glibc
+import machine
+
+/// `simnodes [--seed N] [--seeds M] [--jobs J] [--plant NAME] [--verbose]`: whole nodes on simulated machines, a process for each
+/// seed. Exit status 1: a promise was broken. `simnodes --plants` lists the planted bugs.
+@main struct Program {
+  var first: UInt64 = 1
+  var count: UInt64 = 1
+  var jobs = 1
+  var plant: Plant?
+  var isVerbose = false
+
+  static func main() throws {
+    machine_make_repeatable(CommandLine.unsafeArgv)
+    var program = Program()
+    var words = CommandLine.arguments.dropFirst()
+    while let name = words.popFirst() {
+      func value<T>(_ read: (String) -> T?) -> T {
+        guard let found = words.popFirst().flatMap(read) else {
+          usage("\(name) wants another value")
+        }
+        return found
+      }
+      switch name {
+      case "--seed": program.first = value { UInt32($0).map(UInt64.init) }
+      case "--seeds": program.count = max(1, value { UInt32($0).map(UInt64.init) })
+      case "--jobs": program.jobs = max(1, value { Int($0) })
+      case "--plant": program.plant = value { Plant(rawValue: $0) }
+      case "--verbose": program.isVerbose = true
+      case "--plants": return print(Plant.allCases.map(\.rawValue).joined(separator: "\n"))
+      default: usage("unknown option \(name)")
+      }
+    }
+    exit(try program.run())
+  }
+
+  private static func usage(_ problem: String) -> Never {
+    print(problem)
+    print("usage: simnodes [--seed N] [--seeds M] [--jobs J] [--plant NAME] [--verbose] | --plants")
+    exit(2)
+  }
+
+  /// Runs the seeds until one fails, and returns the exit status.
+  private func run() throws -> Int32 {
+    let home = FileManager.default.temporaryDirectory.path + "/simnodes-\(getpid())"
+    try FileManager.default.createDirectory(atPath: home, withIntermediateDirectories: true)
+    defer { try? FileManager.default.removeItem(atPath: home) }
+    try SimulatedNode.issueCertificates(in: home)
+    var waiting = first..<first + count
+    var running: [pid_t: UInt64] = [:]
+    var total = Outcome()
+    var exitStatus: Int32 = 0
+    while !running.isEmpty || !waiting.isEmpty && exitStatus == 0 {
+      while running.count < jobs, exitStatus == 0, let seed = waiting.popFirst() {
+        running[begin(seed, in: home)] = seed
+      }
+      var status: Int32 = 0
+      guard let seed = running.removeValue(forKey: wait(&status)) else { continue }
+      let folder = "\(home)/\(seed)"
+      if status == 0 {
+        let data = try Data(contentsOf: URL(filePath: folder + "/outcome"))
+        total.add(try JSONDecoder().decode(Outcome.self, from: data))
+      } else {
+        let signal = status & 0x7f
+        if signal != 0 { print("seed \(seed): ended by signal \(signal)") }
+        // A trap in a node is a violation. Other signals tell of the simulator's own limits.
+        exitStatus = max(exitStatus, [0, SIGILL, SIGTRAP].contains(signal) ? 1 : 2)
+        let planted = plant.map { " --plant \($0.rawValue)" } ?? ""
+        print("replay: simnodes --seed \(seed)\(planted) --verbose")
+      }
+      try? FileManager.default.removeItem(atPath: folder)
+    }
+    if exitStatus == 0 { print("\(count) seeds: \(total)") }
+    return exitStatus
+  }
+
+  private func begin(_ seed: UInt64, in home: String) -> pid_t {
+    let child = machine_fork()
+    precondition(child >= 0, "no process for seed \(seed)")
+    if child > 0 { return child }
+    // A fiber that never waits would keep the run from ending.
+    alarm(600)
+    let world = World(seed: seed, home: home, plant: plant, isVerbose: isVerbose)
+    guard machine_run(seed, runFiber, FiberWork { world.run() }.pointer),
+      let data = try? JSONEncoder().encode(world.outcome),
+      (try? data.write(to: URL(filePath: world.folder + "/outcome"))) != nil
+    else { world.fail("the run did not come to its end") }
+    _exit(0)
+  }
+}
+
+/// The figures of runs without a violation.
+struct Outcome: Codable, CustomStringConvertible {
+  var acknowledged = 0
+  var delivered = 0
+  var keyChanges = 0
+  var faults = 0
+  /// Changes of a slot's owner.
+  var failovers = 0
+  var handOvers = 0
+  /// From a single fault to the next answer in one of the struck node's channels.
+  var longestWaitMilliseconds: Int64 = 0
+  /// Of a publisher, in a planned move.
+  var longestStallMilliseconds: Int64 = 0
+  var digest: UInt64 = 0
+
+  mutating func add(_ other: Outcome) {
+    acknowledged += other.acknowledged
+    delivered += other.delivered
+    keyChanges += other.keyChanges
+    faults += other.faults
+    failovers += other.failovers
+    handOvers += other.handOvers
+    longestWaitMilliseconds = max(longestWaitMilliseconds, other.longestWaitMilliseconds)
+    longestStallMilliseconds = max(longestStallMilliseconds, other.longestStallMilliseconds)
+    digest ^= other.digest
+  }
+
+  var description: String {
+    "\(acknowledged) acknowledged, \(delivered) delivered, \(keyChanges) key changes, \(faults) faults, "
+      + "\(failovers) failovers, \(handOvers) hand-overs, longest wait \(longestWaitMilliseconds) ms, "
+      + "longest stall \(longestStallMilliseconds) ms, 0 violations; digest \(String(digest, radix: 16))"
+  }
+}

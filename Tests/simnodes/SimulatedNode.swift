@@ -1,0 +1,123 @@
+import Base
+import BaseCrypto
+import FoundationEssentials
+import Loop
+import Report
+import Settings
+import machine
+
+@testable import Relay
+
+/// A machine that runs the product's `NodeHost`.
+final class SimulatedNode: @unchecked Sendable {
+  static let most = 4
+  let number: Int32
+  private unowned let world: World
+  /// nil: no process runs, or it does not serve yet.
+  private(set) var host: NodeHost?
+  /// A fault has the process, and no other may end or start it.
+  var isStruck = false
+  private(set) var hasLostDisk = false
+  /// Counts the times that the machine fell silent without closing its connections.
+  private(set) var powerCuts = 0
+  private var starts = 0
+  private var endSignal = Signal()
+
+  init(_ number: Int32, in world: World) {
+    self.number = number
+    self.world = world
+  }
+
+  var name: String { "n\(number)" }
+  var id: NodeID { NodeID(UInt64(number)) }
+  var agentEndpoint: Endpoint { .tcp(host: "127.0.0.\(number)", port: 5_000) }
+  private var clusterAddress: String { "127.0.0.\(number):7000" }
+  private var data: String { "\(world.folder)/\(name)" }
+
+  /// OpenSSL judges certificates by the real clock, the nodes by the simulated one: they hold by both.
+  static func issueCertificates(in home: String) throws {
+    let (since, days) = (Instant(nanoseconds: 1_700_000_000 * 1_000_000_000), 30_000)
+    let authority = try ClusterAuthority.make(cluster: "simulated", days: days, at: since)
+    for number in 1...most {
+      let made = try authority.issue(
+        node: NodeID(UInt64(number)), name: "n\(number)", days: days, at: since)
+      let folder = "\(home)/certs-n\(number)"
+      try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+      try PrivateFile.write("\(folder)/ca.pem", authority.own.certificatePem)
+      try PrivateFile.write("\(folder)/node.pem", made.certificatePem)
+      try PrivateFile.write("\(folder)/node.key", made.keyPem)
+    }
+  }
+
+  private var arguments: [String] {
+    let isFounder = number == 1 && starts == 1
+    let seeds = world.nodes.filter { $0 !== self }.map(\.clusterAddress)
+    let settings = [
+      "loops=2", "loop_block=1", "disk.min_free=1MiB", "cluster.scrub_interval=0s",
+      "cluster.metadata=etcd://\(SimulatedEtcd.endpoint)", "cluster.detours=\(world.hasDetours)",
+      "archive.durability=\(world.isSynced ? "synced" : "written")",
+    ]
+    return [
+      "--data", data, "--node-name", name, "--grpc", "\(agentEndpoint)", "--http", "off",
+      "--registry", "off", "--auth", "open", "--admin-socket", "/tmp/\(name).sock", "--cluster",
+      clusterAddress, "--cert-dir", "\(world.home)/certs-\(name)", "--zone", name,
+    ] + settings.flatMap { ["--set", $0] }
+      + (isFounder
+        ? ["--set", "cluster.found_after=0s"] : ["--seeds", seeds.joined(separator: ",")])
+  }
+
+  /// Starts a process, and returns before it serves.
+  func start() {
+    starts += 1
+    endSignal = Signal()
+    spawn(on: number) { [self, endSignal] in
+      let writer = LogWriter { [self] in
+        world.note(name, String(decoding: $0.dropLast(), as: UTF8.self))
+      }
+      var seams = NodeSeams(slotBits: World.slotBits, logSegmentBytes: 128 << 10)
+      world.plant?.apply(to: &seams, of: self, in: world)
+      do throws(Fault) {
+        guard
+          case .run(let settings, _) = try NodeStart.read(arguments: arguments, environment: [:])
+        else { throw Fault(.usage) }
+        let log = Log(minimum: .info, format: .text(color: false), writer: writer)
+        let made = try NodeHost(seams, settings: settings, log: log)
+        // A process that is killed runs no destructors.
+        _ = Unmanaged.passRetained(made)
+        host = made
+        endSignal.wait()
+        made.drain()
+        host = nil
+      } catch {
+        world.fail("\(name) does not start: \(error)")
+      }
+    }
+  }
+
+  /// Ends the process as SIGTERM does.
+  func stop() {
+    endSignal.raise()
+    guard poll(.seconds(90), every: .milliseconds(5), { host == nil }) else {
+      world.fail("\(name) does not end when told to")
+    }
+    kill()
+  }
+
+  func kill() {
+    host = nil
+    machine_kill(number)
+  }
+
+  /// `keepingWrites`: the disk has a cache that outlasts the cut.
+  func powerOff(keepingWrites: Bool = false) {
+    host = nil
+    powerCuts += 1
+    machine_power_off(number, keepingWrites)
+  }
+
+  /// Only while no process runs.
+  func loseDisk() {
+    hasLostDisk = true
+    do { try FileManager.default.removeItem(atPath: data) } catch { world.fail("\(error)") }
+  }
+}

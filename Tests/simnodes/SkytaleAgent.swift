@@ -1,0 +1,50 @@
+import Base
+import Codec
+import Grpc
+import Messages
+import TestKit
+
+/// Publishes as a Skytale agent does: without answers. So the channel must have each stream's messages without a gap, and all
+/// of them unless the stream has ended.
+final class SkytaleAgent {
+  private let ledger: ChannelLedger
+  private unowned let world: World
+
+  init(_ ledger: ChannelLedger, in world: World) { (self.ledger, self.world) = (ledger, world) }
+
+  func run() {
+    let clients = NodeClients(in: world)
+    while !world.isEnding {
+      let stream = clients.any().bidi(DataPlaneService.openChannel.path)
+      var message = MessageID(publisher: UInt64(world.random.within(1...1 << 40)), number: 0)
+      ledger.expectNoGap(from: message.publisher)
+      repeat {
+        world.rest(upTo: 400)
+        message.number += 1
+        stream.send(framed: frame(of: message))
+      } while stream.staysOpen(for: .milliseconds(0)) && !world.isEnding
+      if stream.staysOpen(for: .seconds(1)) { ledger.expectInArchive(message) }
+    }
+  }
+
+  private func frame(of message: MessageID) -> Bytes {
+    let name = ChannelName(ledger.name)!
+    return message.payload.withUnsafeBytes {
+      SkytaleFrame.make(
+        org: name.org, namespace: name.namespace, service: name.service, messageType: 1,
+        payloadType: "", payload: $0)!
+    }
+  }
+}
+
+extension GrpcBlockingStream {
+  /// Drops the messages that come meanwhile.
+  func staysOpen(for time: Interval) -> Bool {
+    do {
+      while try next(timeout: time) != nil {}
+      return false
+    } catch {
+      return error.status == .deadlineExceeded
+    }
+  }
+}

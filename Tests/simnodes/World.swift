@@ -1,0 +1,223 @@
+import Base
+import Digest
+import FoundationEssentials
+import Glibc
+import Report
+import Ring
+import Store
+import TestKit
+import Token
+import machine
+
+@testable import Relay
+
+/// One run: three or four nodes and an etcd, agents and an operator, a few episodes of faults, and the checks.
+final class World: @unchecked Sendable {
+  static let slotBits = 4
+  let seed: UInt64
+  let home: String
+  var folder: String { "\(home)/\(seed)" }
+  let plant: Plant?
+  private let isVerbose: Bool
+  var random: SimRandom
+  private(set) var nodes: [SimulatedNode] = []
+  private(set) var channels: [ChannelLedger] = []
+  let hasDetours: Bool
+  /// Every publish asks for a sync, so machines may lose power.
+  let isSynced: Bool
+  var outcome = Outcome()
+  /// The longest time that a publisher has waited for an answer.
+  var longestAnswer = Interval(nanoseconds: 0)
+  /// Agents begin nothing new.
+  private(set) var isEnding = false
+  private var busyUntil = Instant.zero
+  private var hurried: Set<SlotMoveID> = []
+  private var resting: [Signal] = []
+  /// The first map that a node showed of each revision.
+  private var maps: [UInt64: RingMap] = [:]
+  private(set) var newestMap = RingMap(slotBits: World.slotBits)
+
+  init(seed: UInt64, home: String, plant: Plant?, isVerbose: Bool) {
+    (self.seed, self.home, self.plant, self.isVerbose) = (seed, home, plant, isVerbose)
+    random = SimRandom(seed: seed)
+    hasDetours = random.oneIn(2)
+    isSynced = random.oneIn(2)
+    nodes = (1...(random.oneIn(3) ? 4 : 3)).map { SimulatedNode($0, in: self) }
+  }
+
+  func run() {
+    form()
+    let organisation = name("org-") { TenantID(org: $0).slot }
+    note("world", "the tenant has slot \(TenantID(org: organisation).slot)")
+    channels = (0..<5).map { _ in
+      let channel = name("\(organisation)/sim/") { ChannelID(family: .skytale, name: $0).slot }
+      return ChannelLedger(channel, in: self)
+    }
+    let publishers =
+      (0..<6).map {
+        Publisher(channels[$0 % channels.count], hasProducerID: $0 != 5, in: self).run
+      } + channels.suffix(2).map { SkytaleAgent($0, in: self).run }
+    let readers = channels.prefix(3).map { Reader($0, in: self) }
+    let keys = KeyOperator(organisation, in: self)
+    for reader in readers { spawn(reader.run) }
+    let faults = { [self] in
+      let episodes = Episodes(in: self)
+      if random.oneIn(4) { episodes.plannedMoves() }
+      for _ in 0..<3 { episodes.runOne() }
+      awaitCalm()
+      isEnding = true
+    }
+    together(publishers + [keys.run, faults])
+    for channel in channels { channel.checkArchive() }
+    for reader in readers { reader.checkComplete() }
+    keys.check()
+    checkCopies()
+    outcome.digest = machine_digest()
+  }
+
+  private func form() {
+    try? FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+    note("world", "\(nodes.count) nodes, synced: \(isSynced), detours: \(hasDetours)")
+    spawn(on: etcdMachine) { [self] in
+      do { _ = try SimulatedEtcd(ignoresCompares: plant == .mapWithoutCompare) } catch {
+        fail("\(error)")
+      }
+    }
+    for node in nodes {
+      machine_set_clock_offset(node.number, Int64(random.within(-200...200)) * 1_000_000)
+      for other in nodes where other !== node {
+        machine_set_latency(node.number, other.number, random.pick([100_000, 300_000, 2_000_000]))
+      }
+      node.start()
+      expect("\(node.name) joins") { node.host != nil }
+    }
+    spawn { [self] in while true { watch() } }
+    awaitCalm()
+    (outcome.failovers, outcome.handOvers) = (0, 0)
+  }
+
+  /// Draws a name whose slot the small ring has.
+  func name(_ prefix: String, slot: (String) -> UInt16) -> String {
+    (random.below(1 << 30)...).lazy.map { prefix + String($0) }
+      .first { Int(slot($0)) < 1 << World.slotBits }!
+  }
+
+  // MARK: reports
+
+  func note(_ source: String, _ text: String) {
+    if isVerbose { print("\(elapsed.nanoseconds / 1_000) \(source) \(text)") }
+  }
+
+  func fail(_ violation: String) -> Never {
+    print("seed \(seed), after \(elapsed.nanoseconds / 1_000_000) ms: \(violation)")
+    _exit(1)
+  }
+
+  func expect(_ claim: String, within limit: Interval = .seconds(60), _ holds: () -> Bool) {
+    if !poll(limit, holds) { fail("not in time: \(claim)") }
+  }
+
+  // MARK: the pace of agents
+
+  /// Has agents send without rest for a moment: most races need a message under way.
+  func hurry(for time: Interval) {
+    busyUntil = max(busyUntil, elapsed + time)
+    let woken = resting
+    resting = []
+    for signal in woken { signal.raise() }
+  }
+
+  /// Lets an agent wait between two requests.
+  func rest(upTo milliseconds: Int) {
+    if elapsed < busyUntil { return sleep(Interval(nanoseconds: Int64(random.below(2_000_000)))) }
+    let signal = Signal()
+    resting.append(signal)
+    _ = signal.wait(milliseconds: random.within(1...milliseconds))
+    resting.removeAll { $0 === signal }
+  }
+
+  // MARK: the cluster
+
+  var clusterHosts: [ClusterHost] { nodes.compactMap { $0.host?.cluster } }
+
+  func owner(of slot: UInt16) -> SimulatedNode { nodes[Int(newestMap.owner(of: slot).value) - 1] }
+
+  /// Compares the nodes' maps, counts changes of owners, and hurries agents whose slot is about to be sealed.
+  private func watch() {
+    sleep(.milliseconds(4))
+    for host in clusterHosts {
+      let map = host.map.value
+      if maps[map.revision, default: map] != map { fail("two maps have revision \(map.revision)") }
+      maps[map.revision] = map
+      if map.revision > newestMap.revision { count(changesTo: map) }
+      for channel in channels {
+        guard let move = host.moves?.sources[channel.slot]?.id else { continue }
+        if host.moves?.sources[channel.slot]?.machine.phase != .offering,
+          hurried.insert(move).inserted
+        {
+          hurry(for: .milliseconds(10))
+        }
+      }
+    }
+  }
+
+  private func count(changesTo map: RingMap) {
+    for slot in 0..<UInt16(map.slotCount) where map.owner(of: slot) != newestMap.owner(of: slot) {
+      let isHandOver = map.epoch(of: slot) == newestMap.epoch(of: slot) + 1
+      if isHandOver { outcome.handOvers += 1 } else { outcome.failovers += 1 }
+    }
+    newestMap = map
+    let owners = (0..<UInt16(map.slotCount)).map { "\(map.owner(of: $0).value)" }
+    note("world", "revision \(map.revision) has the owners \(owners.joined())")
+  }
+
+  /// The reason why the cluster is not at rest with all its copies; nil: it is.
+  private var unrest: String? {
+    if let node = nodes.first(where: { $0.host == nil }) { return "\(node.name) does not serve" }
+    if !newestMap.movingSlots.isEmpty { return "slots \(newestMap.movingSlots) are to move" }
+    for host in clusterHosts {
+      let (map, copies) = (host.map.value, host.copies!.facts.value)
+      let owned = map.load(of: host.own).owned
+      if !host.usesEtcd || host.proof.phase != .proved { return "\(host.name) is not proved" }
+      if map.revision != newestMap.revision || owned == 0 { return "\(host.name) has another map" }
+      if !host.moves!.sources.isEmpty || !host.moves!.targets.isEmpty {
+        return "\(host.name) has moves under way"
+      }
+      if copies.whole != 2 * owned {
+        return "\(host.name) has \(copies.whole) copies of \(owned) slots"
+      }
+    }
+    return nil
+  }
+
+  /// Waits until the cluster has been at rest for longer than its figures may lag.
+  func awaitCalm() {
+    var since = elapsed
+    let isCalm = poll(.seconds(90)) {
+      if unrest != nil { since = elapsed }
+      return elapsed > since + .milliseconds(Limits.copyTickMilliseconds + 100)
+    }
+    if !isCalm { fail("the cluster does not come to rest: \(unrest ?? "")") }
+  }
+
+  /// Every follower has its owner's rows. A call to a machine that lost power may still have to time out.
+  private func checkCopies() {
+    var difference = ""
+    let areEqual = poll(.milliseconds(2 * Limits.copyCallMilliseconds), every: .milliseconds(500)) {
+      for slot in 0..<UInt16(newestMap.slotCount) {
+        let stores = ([newestMap.owner(of: slot)] + newestMap.followerSlice(of: slot)).map {
+          nodes[Int($0.value) - 1].host!.store!
+        }
+        for range in SlotRows.copied(slot) {
+          let rows = stores.map { try? $0.rows(in: range, limitBytes: .max) }
+          if rows.allSatisfy({ $0 != nil && $0 == rows[0] }) { continue }
+          difference =
+            "slot \(slot), \(range.table) \(range.from): \(rows.map { $0?.count ?? -1 }) rows"
+          return false
+        }
+      }
+      return true
+    }
+    if !areEqual { fail("copies differ: \(difference)") }
+  }
+}
