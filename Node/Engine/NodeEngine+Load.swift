@@ -135,7 +135,6 @@ extension NodeEngine {
     // The slot is being deposed: no later publish of these sessions may reach the heir ahead of the ones that waited here.
     for i in 0..<waiting.count where fault == NodeEngine.ownerChanged {
       guard case .publish(let item, _) = waiting[i] else { continue }
-      deposedSlots[c.slot, default: []].insert(item.session.id)
       end(item.session, fault)
     }
     drain(c, at: now)

@@ -156,16 +156,14 @@ extension NodeEngine {
   }
 
   private mutating func endInDoubt(_ session: Session, _ c: Channel) {
-    let isDeposed = isSealed(c.slot) && deposedSlots[c.slot]?.insert(session.id) != nil
+    let isDeposed = isSealed(c.slot) && deposedSlots.contains(c.slot)
     end(session, isDeposed ? NodeEngine.ownerChanged : NodeEngine.noMajority)
   }
 
   /// Drops the publishes of a sealed slot that another node has taken, and ends their streams. Readers stay, for
   /// `releaseSlot`. Writes in flight come back later, so the host repeats the call until the slot is quiet.
-  /// - Returns: the sessions that were ended so far.
-  @discardableResult
-  public mutating func deposeSlot(_ slot: UInt16, at now: Now) -> Set<SessionID> {
-    if deposedSlots[slot] == nil { deposedSlots[slot] = [] }
+  public mutating func deposeSlot(_ slot: UInt16, at now: Now) {
+    deposedSlots.insert(slot)
     overdueSlots.insert(slot)
     for c in dropUnreleased(slot) {
       if c.deleteToken != nil, c.partsInFlight == 0 { failDelete(c, NodeEngine.ownerChanged) }
@@ -175,7 +173,6 @@ extension NodeEngine {
     }
     resumePaused()
     rollBackIfDue(at: now)
-    return deposedSlots[slot] ?? []
   }
 
   /// Drops the waiting parts of a slot that has had another owner since, ends their streams, and forgets its channels.

@@ -65,7 +65,7 @@ extension NodeEngine {
   public mutating func releaseSlot(_ slot: UInt16, at now: Now) -> [MovedCursor] {
     sealedSlots.remove(slot)
     overdueSlots.remove(slot)
-    deposedSlots[slot] = nil
+    deposedSlots.remove(slot)
     ownership[slot] = nil
     var moved: [MovedCursor] = []
     for c in loaded.filter({ $0.slot == slot }) {
@@ -90,7 +90,7 @@ extension NodeEngine {
     precondition(Int(slot) % shards == shard && next > 0, "slot \(slot) in shard \(shard)")
     if ownership[slot] == epoch, slotNext[Int(slot)] >= next { return }
     abandonUnreleased(slot, at: now)
-    deposedSlots[slot] = nil
+    deposedSlots.remove(slot)
     bases[slot] = base == 0 ? nil : base
     // No session used the slot here; a channel that was loaded all the same is as old as the rows
     // were then.

@@ -88,8 +88,8 @@ public struct NodeEngine {
   var unreleased: [UInt16: Ring<UnreleasedPart>] = [:]
   /// Slots that have waited for copies longer than the hold time, and take no publishes.
   var overdueSlots: Set<UInt16> = []
-  /// Slots that another node has taken, with the sessions whose publishes were dropped there.
-  var deposedSlots: [UInt16: Set<SessionID>] = [:]
+  /// Slots that another node has taken, until they are released.
+  var deposedSlots: Set<UInt16> = []
   var majorityTimer = false
   var nextTicket: UInt64 = 1
   /// Failed writes whose successors are not all reported yet.

@@ -61,12 +61,12 @@ struct MajorityTests {
     #expect(rig.hear() == ["end 2 unavailable"])
     #expect(!rig.engine.slotIsQuiet(slot), "a write is in flight")
     _ = rig.writeLocally()
-    var (ended, moved) = (0, [UInt64]())
-    rig.turn { ended = $0.deposeSlot(slot, at: $1).count }
+    var moved: [UInt64] = []
+    rig.turn { $0.deposeSlot(slot, at: $1) }
     #expect(rig.engine.slotIsQuiet(slot))
     rig.turn { moved = $0.releaseSlot(slot, at: $1).map(\.next) }
     #expect(rig.hear() == ["end 3 unavailable"])
-    #expect(ended == 2 && moved == [2] && rig.engine.counters.pendingBytes == 0)
+    #expect(moved == [2] && rig.engine.counters.pendingBytes == 0)
   }
 
   @Test("Without a majority streams end unanswered, and a retry finds the message later")

@@ -46,6 +46,31 @@ struct SlotGateTests {
     }
   }
 
+  @Test("Held publishes of a stream that the engine has ended reach no channel")
+  func endedWhileHeld() throws {
+    let cluster = try MovingCluster(2)
+    let node = cluster.nodes[1]
+    let channel = cluster.channel(at: 1, "ended")
+    let id = ChannelID(family: .skytale, name: channel)
+    let gate = try #require(node.cluster?.moves?.gate)
+    let isSealed = Guarded(false)
+    gate.seal(id.slot, serial: 1_000_001) { isSealed.value = true }
+    try cluster.until("the slot is sealed") { isSealed.value }
+    let first = try MovingPublisher(node, channel, "dropped")
+    try cluster.until("a stream with a held publish is ended") {
+      node.shards.contains { shard in
+        shard.loop.call {
+          shard.far?.held[id.slot]?.items.first?.session.receiveEnd(Fault(.unavailable)) != nil
+        } == true
+      }
+    }
+    #expect(first.finish().places.isEmpty)
+    gate.open(id.slot, serial: 1_000_002)
+    let next = try MovingPublisher(node, channel, "next")
+    try cluster.until("it is published to") { next.count > 0 }
+    #expect(next.finish().places.first == 1)
+  }
+
   @Test(
     "A node that serves nothing does not begin to when a hand-over goes on, until it is told to")
   func withheld() throws {

@@ -21,7 +21,10 @@ extension ShardFar {
     held[slot] = HeldSlot(serial: serial, after: held[slot])
     shard.loop.schedule(after: .seconds(Int64(Limits.publishHoldSeconds))) { [self] in
       guard let late = held[slot]?.expire(serial) else { return }
-      for one in late { refuse(one) }
+      for one in late {
+        if one.session.kind == .skytale { one.session.dropsHeld = true }
+        refuse(one)
+      }
       resume(late)
     }
   }
@@ -62,9 +65,7 @@ extension ShardFar {
 
   /// The slot has gone: cursors of this loop's sessions go on at its owner, then the held requests
   /// follow.
-  func handOver(
-    _ slot: UInt16, _ over: SlotOverride, _ cursors: [MovedCursor], without ended: Set<SessionID>
-  ) {
+  func handOver(_ slot: UInt16, _ over: SlotOverride, _ cursors: [MovedCursor]) {
     let was = held.removeValue(forKey: slot)
     routes.release(slot, for: .sessions)
     let known = routes.owner(of: slot)
@@ -74,11 +75,11 @@ extension ShardFar {
       guard let session = shard.sessions.find(cursor.session) else { continue }
       receiveMoved(cursor, session, to: over.owner)
     }
-    askAgain(was?.items ?? [], without: ended)
+    askAgain(was?.items ?? [])
   }
 
-  private func askAgain(_ asked: [SlotAsk], without ended: Set<SessionID> = []) {
-    for one in asked where !ended.contains(one.session.id) {
+  private func askAgain(_ asked: [SlotAsk]) {
+    for one in asked where !one.session.dropsHeld {
       switch one {
       case .publish(let session, let channel, let publication):
         shard.publish(session, channel, publication)

@@ -327,24 +327,20 @@ extension Shard {
 
   private func waitForQuiet(_ slot: UInt16, _ serial: UInt64) {
     guard let state = sealing[slot], state.serial == serial else { return }
-    var ended: Set<SessionID> = []
     if state.heir != nil {
-      ended = engine.deposeSlot(slot, at: loop.now)
+      engine.deposeSlot(slot, at: loop.now)
       runEffects()
     }
     if engine.slotIsQuiet(slot) {
       sealing[slot] = nil
-      if let heir = state.heir { handOver(slot, heir, without: ended) }
+      if let heir = state.heir { handOver(slot, heir) }
       return state.done()
     }
     loop.schedule(after: .milliseconds(1)) { [weak self] in self?.waitForQuiet(slot, serial) }
   }
 
   /// Tells every loop where the cursors of its sessions stand, behind all that was delivered to them.
-  /// `ended`: sessions whose publishes were dropped, so that their later ones must not go on.
-  fileprivate func handOver(
-    _ slot: UInt16, _ over: SlotOverride, without ended: Set<SessionID> = []
-  ) {
+  fileprivate func handOver(_ slot: UInt16, _ over: SlotOverride) {
     // A slot that was sealed before a restart holds nothing here.
     var moved = engine.releaseSlot(slot, at: loop.now)
     runEffects()
@@ -353,9 +349,9 @@ extension Shard {
     for to in 0..<node.shardCount {
       let cursors = moved.filter { $0.session.loop == to }
       if to == index {
-        far?.handOver(slot, over, cursors, without: ended)
+        far?.handOver(slot, over, cursors)
       } else {
-        post(.run { $0.far?.handOver(slot, over, cursors, without: ended) }, to: to)
+        post(.run { $0.far?.handOver(slot, over, cursors) }, to: to)
       }
     }
     post(

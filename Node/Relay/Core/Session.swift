@@ -21,6 +21,8 @@ class Session {
   final private(set) var borrowedSlim: Borrowed<SlimStream>?
   /// The session's stream is over. The session keeps its place while a request of it is held.
   final var hasEnded = false
+  /// A publish of the session may have been dropped: the held ones behind it must not reach a channel.
+  final var dropsHeld = false
   /// Cost of what each shard has sent and this stream has not yet put on the socket.
   private var owed: [Int]
   /// The same cost, of what other nodes have sent.
@@ -83,6 +85,7 @@ class Session {
 
   /// Ends the stream by order of the engine, which knows the session no more.
   final func receiveEnd(_ fault: Fault) {
+    dropsHeld = true
     end(fault)
     slim?.receiveEnd()
   }
