@@ -12,6 +12,8 @@ import Token
 final class Shard: @unchecked Sendable {
   let index: Int
   let loop: EventLoop
+  /// The level of publishes that name none.
+  let durability: Engine.Durability
   /// The node holds its shards and stops their loops before it goes.
   @safe unowned(unsafe) let node: NodeHost
   var engine: NodeEngine
@@ -72,6 +74,7 @@ final class Shard: @unchecked Sendable {
     self.index = index
     self.loop = loop
     self.node = node
+    durability = node.settings.engineDurability
     self.engine = engine
     self.signingKeys = signingKeys
     regions = node.regions.value

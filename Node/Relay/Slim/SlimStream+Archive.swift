@@ -77,7 +77,8 @@ extension SlimStream {
       return
     }
     var publication = Publication(
-      frame: frame, hasSuffix: false, type: type, token: Publication.counted)
+      frame: frame, hasSuffix: false, type: type, durability: session.shard.durability,
+      token: Publication.counted)
     publication.header = header
     guard held.isEmpty else { return hold(.archived(channel, publication)) }
     unwritten += 1

@@ -18,18 +18,10 @@ final class PublishSession: Session, GrpcHandler {
   private var firstToken: UInt64 = 1
   private var halfClosed = false
   private var isRetiring = false
-  private let defaultDurability: Engine.Durability
 
   private struct Waiting {
     var producerSequence: UInt64
     var answer: PublishResponse?
-  }
-
-  override init(
-    id: SessionID, shard: Shard, principal: Principal, kind: SessionKind, call: GrpcCall
-  ) {
-    defaultDurability = shard.node.settings.engineDurability
-    super.init(id: id, shard: shard, principal: principal, kind: kind, call: call)
   }
 
   func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
@@ -109,7 +101,7 @@ final class PublishSession: Session, GrpcHandler {
     switch request.durability {
     case .synced: .synced
     case .written: .written
-    default: defaultDurability
+    default: shard.durability
     }
   }
 

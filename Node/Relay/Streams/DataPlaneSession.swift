@@ -122,7 +122,7 @@ final class DataPlaneSession: Session, GrpcHandler {
     }
     var publication = Publication(
       frame: built.frame, hasSuffix: built.hasSuffix,
-      type: UInt8(truncatingIfNeeded: view.sessionMessageType))
+      type: UInt8(truncatingIfNeeded: view.sessionMessageType), durability: shard.durability)
     if let range = view.payload {
       unsafe describe(UnsafeRawBufferPointer(rebasing: bytes[range]), in: &publication)
     }
