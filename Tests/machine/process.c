@@ -1,5 +1,6 @@
 // The real process that the simulated machines run in.
 #include "machine.h"
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -7,6 +8,8 @@
 void machine_make_repeatable(char **arguments) {
   // A run that ends in a trap has printed all its lines.
   setlinebuf(stdout);
+  // A reader that has seen enough must not keep the runs' files from being removed.
+  signal(SIGPIPE, SIG_IGN);
   if (getenv("SWIFT_DETERMINISTIC_HASHING")) return;
   setenv("SWIFT_DETERMINISTIC_HASHING", "1", 1);
   // The runtime's backtrace takes seconds, and a planted bug may end in a trap.

@@ -15,13 +15,15 @@ final class SkytaleAgent {
   func run() {
     let clients = NodeClients(in: world)
     while !world.isEnding {
-      let stream = clients.any().bidi(DataPlaneService.openChannel.path)
+      let node = world.random.pick(world.nodes)
+      let stream = clients.client(of: node).bidi(DataPlaneService.openChannel.path)
       var message = MessageID(publisher: UInt64(world.random.within(1...1 << 40)), number: 0)
       ledger.expectNoGap(from: message.publisher)
       repeat {
         world.rest(upTo: 400)
         message.number += 1
         stream.send(framed: frame(of: message))
+        world.note("agent", "slot \(ledger.slot): \(message) goes to \(node.name)")
       } while stream.staysOpen(for: .milliseconds(0)) && !world.isEnding
       if stream.staysOpen(for: .seconds(1)) { ledger.expectInArchive(message) }
     }

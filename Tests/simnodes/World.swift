@@ -57,7 +57,7 @@ final class World: @unchecked Sendable {
       (0..<6).map {
         Publisher(channels[$0 % channels.count], hasProducerID: $0 != 5, in: self).run
       } + channels.suffix(2).map { SkytaleAgent($0, in: self).run }
-    let readers = channels.prefix(3).map { Reader($0, in: self) }
+    let readers = channels.suffix(3).map { Reader($0, in: self) }
     let keys = KeyOperator(organisation, in: self)
     for reader in readers { spawn(reader.run) }
     let faults = { [self] in
