@@ -23,7 +23,7 @@ uninstall: ## Remove the files of make install; keeps configuration and data
 	@ops/package/install --uninstall
 demo: ## Three nodes form a cluster; two real agents talk from node to node
 	@ops/dev/demo $(if $(KEEP),--keep)
-test: ## Everything at reduced counts, 30 to 45 minutes on two cores
+test: ## Everything at reduced counts, 35 to 55 minutes on two cores
 	@ops/dev/test
 proof: ## The full counts (hours); results in build/proofs/results.md
 	@ops/dev/proof $(if $(TRY),--try) $(STEPS)
