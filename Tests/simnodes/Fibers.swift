@@ -49,5 +49,5 @@ func together(_ bodies: [() -> Void]) {
       left -= 1
     }
   }
-  poll(.seconds(3_600)) { left == 0 }
+  guard poll(.seconds(3_600), { left == 0 }) else { fatalError("\(left) fibers never end") }
 }
