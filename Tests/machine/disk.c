@@ -88,7 +88,7 @@ int __wrap_fdatasync(int descriptor) {
   return 0;
 }
 
-/// A full disk has room to open a database, and less than any `disk.min_free`.
+/// A full disk has room to open a database, and less than the nodes' `disk.min_free`.
 int __wrap_statvfs(const char *path, struct statvfs *facts) {
   *facts = (struct statvfs){.f_frsize = 4096, .f_blocks = 1 << 24, .f_bavail = disks[current_machine()].is_full ? 100 : 1 << 23};
   return 0;

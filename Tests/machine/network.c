@@ -7,7 +7,7 @@
 #include <string.h>
 #include <sys/epoll.h>
 
-/// Above every real descriptor.
+/// Simulated descriptors lie above every real one.
 #define FIRST_DESCRIPTOR (1 << 24)
 #define MOST_DESCRIPTORS (1 << 16)
 /// `SYS_PEER_LOOPBACK`.
@@ -48,7 +48,7 @@ struct file {
 static struct file *files[MOST_DESCRIPTORS];
 static int file_count;
 static uint16_t last_port = 40000;
-/// Ascending by arrival.
+/// The packets under way, ascending by arrival.
 static struct packet *in_flight;
 static struct queue held;
 static bool is_cut[MACHINES][MACHINES], is_off[MACHINES];

@@ -97,12 +97,12 @@ struct Outcome: Codable, CustomStringConvertible {
   var delivered = 0
   var keyChanges = 0
   var faults = 0
-  /// Changes of a slot's owner.
+  /// The changes of slots' owners, by their cause.
   var failovers = 0
   var handOvers = 0
-  /// From a single fault to the next answer in one of the struck node's channels.
+  /// The time from a single fault to the next answer in one of the struck node's channels.
   var longestWaitMilliseconds: Int64 = 0
-  /// Of a publisher, in a planned move.
+  /// A publisher's longest wait in a planned move.
   var longestStallMilliseconds: Int64 = 0
   var digest: UInt64 = 0
 

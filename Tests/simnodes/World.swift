@@ -23,7 +23,7 @@ final class World: @unchecked Sendable {
   private(set) var nodes: [SimulatedNode] = []
   private(set) var channels: [ChannelLedger] = []
   let hasDetours: Bool
-  /// Every publish asks for a sync, so machines may lose power.
+  /// Every publish asks for a sync, so a power cut may take unsynced writes.
   let isSynced: Bool
   var outcome = Outcome()
   /// The longest time that a publisher has waited for an answer.
