@@ -63,7 +63,7 @@ let simulatedCalls = """
   rocksdb_close rocksdb_create_iterator_cf rocksdb_iter_destroy rocksdb_open_column_families
   SSL_set_fd sys_accept sys_close sys_connect_result sys_connect_tcp sys_epoll_create sys_epoll_ctl
   sys_epoll_wait sys_eventfd sys_listen_tcp sys_listen_unix sys_quickack sys_recv sys_send
-  sys_shutdown_write sys_wake sys_wake_clear
+  sys_shutdown_write sys_wake
   """.split(whereSeparator: \.isWhitespace)
 
 let package = Package(

@@ -433,12 +433,7 @@ int sys_process_id(void) { return (int)getpid(); }
 void sys_wake(int fd) {
   uint64_t one = 1;
   ssize_t n = write(fd, &one, sizeof one);
-  (void)n;  // a full counter wakes as well
-}
-void sys_wake_clear(int fd) {
-  uint64_t count;
-  ssize_t n = read(fd, &count, sizeof count);
-  (void)n;
+  (void)n;  // the counter is full after 2^64 writes
 }
 void sys_ignore_sigpipe(void) { signal(SIGPIPE, SIG_IGN); }
 

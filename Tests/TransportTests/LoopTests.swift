@@ -72,16 +72,32 @@ import Testing
     #expect(log.withLock { Array($0.prefix(4)) } == ["post", "end", "flush", "end"])
   }
 
-  @Test("an end that comes together with the last bytes is noticed") func endWithBytes() throws {
-    final class Reader: ConnectionDriver, @unchecked Sendable {
-      let log: Handoff<String>
-      init(_ log: Handoff<String>) { self.log = log }
-      override func receiveOpened() { log.put("open") }
-      override func receiveBytes(_ bytes: UnsafeRawBufferPointer) {
-        log.put("\(bytes.count) bytes")
-      }
-      override func receiveClosed(_ reason: String) { log.put("closed") }
+  private final class Reader: ConnectionDriver, @unchecked Sendable {
+    let log: Handoff<String>
+    init(_ log: Handoff<String>) { self.log = log }
+    override func receiveOpened() { log.put("open") }
+    override func receiveBytes(_ bytes: UnsafeRawBufferPointer) {
+      log.put("\(bytes.count) bytes")
     }
+    override func receiveClosed(_ reason: String) { log.put("closed") }
+  }
+
+  @Test("a post wakes a loop that is just falling asleep") func wakeUps() throws {
+    let loops = try (0..<2).map { try EventLoop.start(index: $0) }
+    defer { for loop in loops { loop.stop() } }
+    let done = Handoff<Void>()
+    @Sendable func pass(_ left: Int) {
+      if left == 0 { done.put(()) } else { loops[left % 2].post { pass(left - 1) } }
+    }
+    pass(10_000)
+    guard case .element = done.take(timeout: .seconds(120)) else {
+      Issue.record("a loop slept on with a post in its inbox")
+      return
+    }
+  }
+
+  @Test("a post runs before later bytes, and an end that comes with the last bytes is noticed")
+  func endWithBytes() throws {
     let loop = try EventLoop.start(index: 0)
     defer { loop.stop() }
     let log = Handoff<String>()
@@ -102,9 +118,11 @@ import Testing
       _ = go.take(timeout: .seconds(5))
     }
     #expect(next() == "still")
+    loop.post { log.put("posted") }
     #expect(sys_send(peer, "abc", 3) == 3)
     sys_close(peer)
     go.put(())
+    #expect(next() == "posted")
     #expect(next() == "3 bytes")
     #expect(next() == "closed")
   }

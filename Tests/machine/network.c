@@ -90,7 +90,6 @@ static uint32_t events_of(const struct file *file) {
 
 int __wrap_sys_epoll_create(void) { return make_file(POLLER, current_machine())->descriptor; }
 int __wrap_sys_eventfd(void) { return make_file(WAKER, current_machine())->descriptor; }
-void __wrap_sys_wake_clear(int descriptor) {}
 void __wrap_sys_wake(int descriptor) {
   notify(file_of(descriptor));
   preempt();

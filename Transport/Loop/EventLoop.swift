@@ -33,7 +33,7 @@ open class EventSource: @unchecked Sendable {
 /// One thread, one epoll set. Everything registered here runs only on that thread; `post`, `stop` and
 /// `isCurrent` may be called from any.
 ///
-/// A turn: events, due timers, posts; then `onTurnEnd`; then one flush of every dirty source.
+/// A turn: posts, events, due timers; then `onTurnEnd`; then one flush of every dirty source.
 public final class EventLoop: @unchecked Sendable {
   public let index: Int
   /// Both clocks, read once per turn.
@@ -44,10 +44,13 @@ public final class EventLoop: @unchecked Sendable {
 
   private struct Inbox {
     var posts: [@Sendable () -> Void] = []
-    var woken = false
     var ended = false
   }
   private let inbox = Lock(Inbox())
+  /// The posts that are being run. The array trades places with the inbox's, so that neither is allocated again.
+  private var running: [@Sendable () -> Void] = []
+  /// Only a post to a sleeping loop costs a system call.
+  private let isAsleep = Atomic(false)
   private let epoll: Int32
   private let wakeup: Int32
   private var timers = TimerHeap()
@@ -73,7 +76,8 @@ public final class EventLoop: @unchecked Sendable {
   /// sleeps: sleeping and waking take as long as a small write to a fast disk.
   public func expectSoon() { if eventsInTurn == 1 { expectsSoon = true } }
   private var expectsSoon = false
-  private var eventsInTurn: Int32 = 0
+  /// Events of sources in this turn, and one for all posts.
+  private var eventsInTurn = 0
   private var answerComesSoon = Guess()
   /// The loop's one read buffer and the memory lent to connections that write.
   let readBuffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 64)
@@ -85,8 +89,8 @@ public final class EventLoop: @unchecked Sendable {
     wakeup = sys_eventfd()
     now = EventLoop.readClocks()
     if epoll < 0 || wakeup < 0 { throw SocketError("no descriptor left for an event loop") }
-    // 0 names the wake-up; sources are their place + 1.
-    _ = sys_epoll_ctl(epoll, EPOLL_CTL_ADD, wakeup, EPOLLIN.rawValue, 0)
+    // 0 names the wake-up; sources are their place + 1. Each write to an eventfd is an edge, so its counter is never read.
+    _ = sys_epoll_ctl(epoll, EPOLL_CTL_ADD, wakeup, EPOLLIN.rawValue | EPOLLET.rawValue, 0)
   }
 
   deinit {
@@ -122,14 +126,8 @@ public final class EventLoop: @unchecked Sendable {
 
   /// Runs `work` on the loop, in order of posting. Dropped once the loop has ended.
   public func post(_ work: @escaping @Sendable () -> Void) {
-    let wake = inbox.withLock { box -> Bool in
-      if box.ended { return false }
-      box.posts.append(work)
-      if box.woken { return false }
-      box.woken = true
-      return true
-    }
-    if wake { sys_wake(wakeup) }
+    inbox.withLock { box in if !box.ended { box.posts.append(work) } }
+    if isAsleep.exchange(false, ordering: .sequentiallyConsistent) { sys_wake(wakeup) }
   }
 
   /// Ends the loop after the turn it is in; its sources are closed.
@@ -208,8 +206,10 @@ public final class EventLoop: @unchecked Sendable {
     while !stopping {
       let n = waitForEvents(events, room)
       precondition(n >= 0, "epoll_wait failed with \(n)")
-      eventsInTurn = n
+      eventsInTurn = (0..<Int(n)).count { sys_event_data(events + $0) != 0 }
       now = EventLoop.readClocks()
+      // Before the events: a client may have sent its bytes after it heard of a change that a post brings.
+      runPosts()
       readOnPending()
       var i = 0
       while i < Int(n) {
@@ -233,24 +233,26 @@ public final class EventLoop: @unchecked Sendable {
       let until = sys_monotonic_ns() + Int64(Limits.shortWaitMicroseconds) * 1_000
       repeat {
         let n = sys_epoll_wait(epoll, events, Int32(room), 0)
-        if n != 0 {
+        if n != 0 || hasPosts {
           answerComesSoon.note(isRight: true)
           return n
         }
       } while sys_monotonic_ns() < until
       answerComesSoon.note(isRight: false)
     }
-    return sys_epoll_wait(epoll, events, Int32(room), milliseconds)
+    if milliseconds == 0 { return sys_epoll_wait(epoll, events, Int32(room), 0) }
+    // The flag is set before the look at the inbox: a later post finds the flag.
+    isAsleep.store(true, ordering: .sequentiallyConsistent)
+    defer { isAsleep.store(false, ordering: .relaxed) }
+    return sys_epoll_wait(epoll, events, Int32(room), hasPosts ? 0 : milliseconds)
   }
+
+  private var hasPosts: Bool { inbox.withLock { !$0.posts.isEmpty } }
 
   private func dispatch(_ event: UnsafePointer<epoll_event>) {
     let name = sys_event_data(event)
-    if name == 0 {
-      sys_wake_clear(wakeup)
-      runPosts()
-    } else if let source = sources[Int(name) - 1] {
-      source.receiveReady(sys_event_mask(event))
-    }
+    guard name != 0, let source = sources[Int(name) - 1] else { return }
+    source.receiveReady(sys_event_mask(event))
   }
 
   private func waitMilliseconds() -> Int32 {
@@ -270,13 +272,11 @@ public final class EventLoop: @unchecked Sendable {
   }
 
   private func runPosts() {
-    let list = inbox.withLock { box -> [@Sendable () -> Void] in
-      let taken = box.posts
-      box.posts = []
-      box.woken = false
-      return taken
-    }
-    for work in list { work() }
+    inbox.withLock { swap(&$0.posts, &running) }
+    if running.isEmpty { return }
+    eventsInTurn &+= 1
+    for work in running { work() }
+    running.removeAll(keepingCapacity: running.count < 256)
   }
 
   private func runTimers() {

@@ -62,7 +62,6 @@ int sys_is_descriptor_shortage(ssize_t negative);
 int sys_process_id(void);
 
 void sys_wake(int eventfd);
-void sys_wake_clear(int eventfd);
 void sys_ignore_sigpipe(void);
 /// Raises the soft limit on open files to the hard one; returns the limit now in force.
 uint64_t sys_raise_file_limit(void);
