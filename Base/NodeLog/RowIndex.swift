@@ -10,7 +10,9 @@ internal import Glibc
 struct RowIndex: ~Copyable {
   private static let mostLevels = 12
   private static let links = 8
-  private static let hintLevels = 2
+  private static let hintLevels = 4
+  /// Nodes that are passed behind a hint before the search begins at the start.
+  private static let hintSteps = 6
 
   private var words: UnsafeMutablePointer<UInt32>
   private var capacity: Int
@@ -64,7 +66,7 @@ struct RowIndex: ~Copyable {
   /// A key to compare with those of nodes: its first 24 bytes as numbers, behind short ones zeros.
   private struct Probe {
     static let bytes = 24
-    static let hashBits = 10
+    static let hashBits = 11
     let key: UnsafeRawBufferPointer
     var words: (UInt64, UInt64, UInt64) = (0, 0, 0)
 
@@ -142,9 +144,7 @@ struct RowIndex: ~Copyable {
     withUnsafeTemporaryAllocation(of: UInt32.self, capacity: RowIndex.mostLevels) { path in
       let levels = nextHeight()
       let hint = probe.group * RowIndex.hintLevels
-      if fitsBehind(hint, probe, levels: levels) {
-        for level in 0..<levels { path[level] = hints[hint + level] }
-      } else {
+      if !follow(hint, probe, levels: levels, path: path.baseAddress!) {
         let found = descend(probe, path: path.baseAddress!)
         if found.next != 0, compare(found.next, probe) == 0 {
           words[Int(found.next)] = place
@@ -173,14 +173,23 @@ struct RowIndex: ~Copyable {
     }
   }
 
-  /// Whether a key is new, and stands right behind the nodes of a hint on so many levels.
-  private func fitsBehind(_ hint: Int, _ probe: Probe, levels: Int) -> Bool {
+  /// Finds the nodes before a new key on so many levels, a few steps behind the nodes of a hint.
+  /// - Returns: false: the key is not new, or stands elsewhere.
+  private func follow(
+    _ hint: Int, _ probe: Probe, levels: Int, path: UnsafeMutablePointer<UInt32>
+  ) -> Bool {
     guard levels <= RowIndex.hintLevels else { return false }
+    var steps = RowIndex.hintSteps
     for level in 0..<levels {
-      let before = hints[hint + level]
-      guard before != 0, compare(before, probe) < 0 else { return false }
-      let next = words[Int(before) + RowIndex.links + level]
-      if next != 0, compare(next, probe) <= 0 { return false }
+      var before = hints[hint + level]
+      guard before == 0 || compare(before, probe) < 0 else { return false }
+      while case let next = words[Int(before) + RowIndex.links + level], next != 0 {
+        let order = compare(next, probe)
+        if order > 0 { break }
+        if order == 0 || steps == 0 { return false }
+        (before, steps) = (next, steps - 1)
+      }
+      path[level] = before
     }
     return true
   }

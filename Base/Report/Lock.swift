@@ -4,7 +4,7 @@ internal import CSys
 /// (`Synchronization.Mutex` gives false races under the thread sanitizer on Linux.)
 public final class Lock<Value>: @unchecked Sendable {
   private let mutex: UnsafeMutablePointer<pthread_mutex_t>
-  private var value: Value
+  @usableFromInline var value: Value
 
   public init(_ value: Value) {
     self.value = value
@@ -18,9 +18,12 @@ public final class Lock<Value>: @unchecked Sendable {
     mutex.deallocate()
   }
 
-  public func withLock<R>(_ body: (inout Value) throws -> R) rethrows -> R {
-    pthread_mutex_lock(mutex)
-    defer { pthread_mutex_unlock(mutex) }
+  @inlinable public func withLock<R>(_ body: (inout Value) throws -> R) rethrows -> R {
+    lock()
+    defer { unlock() }
     return try body(&value)
   }
+
+  @usableFromInline func lock() { pthread_mutex_lock(mutex) }
+  @usableFromInline func unlock() { pthread_mutex_unlock(mutex) }
 }

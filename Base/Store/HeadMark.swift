@@ -28,10 +28,16 @@ package struct HeadMark: Equatable {
 
   /// magic u32, version u32, sequence u64, boot (16), device u64, reserved u64, CRC-32C u32: big-endian.
   package var encoded: [UInt8] {
-    var out = bigEndianBytes(HeadMark.magic) + bigEndianBytes(HeadMark.version)
-    out += bigEndianBytes(sequence) + bigEndianBytes(boot.high) + bigEndianBytes(boot.low)
-    out += bigEndianBytes(device) + bigEndianBytes(UInt64(0))
-    return out + bigEndianBytes(crc32c(out))
+    var out = ByteWriter(capacity: HeadMark.copyBytes)
+    out.append(bigEndian: HeadMark.magic)
+    out.append(bigEndian: HeadMark.version)
+    out.append(bigEndian: sequence)
+    out.append(bigEndian: boot.high)
+    out.append(bigEndian: boot.low)
+    out.append(bigEndian: device)
+    out.append(bigEndian: UInt64(0))
+    out.append(bigEndian: out.withUnsafeBytes { crc32c($0) })
+    return out.array
   }
 
   /// nil when the copy is not whole.

@@ -176,9 +176,8 @@ extension NodeEngine {
   }
 
   mutating func order(_ item: Item, _ c: Channel, at now: Now) {
-    let p = item.publication
-    if p.producer != 0, !orderProducer(item, c, at: now) { return }
-    if p.mls == .commit {
+    if item.publication.producer != 0, !orderProducer(item, c, at: now) { return }
+    if item.publication.mls == .commit {
       orderCommit(item, c, at: now)
     } else {
       place(item, c, generation: c.gate.generation, at: now)
@@ -187,8 +186,8 @@ extension NodeEngine {
 
   /// - Returns: true when the publish is new and goes on.
   private mutating func orderProducer(_ item: Item, _ c: Channel, at now: Now) -> Bool {
-    let p = item.publication
-    switch c.producers.judge(p.producer, p.producerSequence) {
+    let (producer, number) = (item.publication.producer, item.publication.producerSequence)
+    switch c.producers.judge(producer, number) {
     case .append: return true
     case .same(let sequence): answerAgain(item, c, sequence)
     case .lookUp:
@@ -196,11 +195,11 @@ extension NodeEngine {
         refuse(item, c, Fault(.producerStale))
         return false
       }
-      seek(c, p.producer, p.producerSequence, .retry(c, item))
+      seek(c, producer, number, .retry(c, item))
     case .unknown:
       c.blocked = true
       c.blockedItem = item
-      seek(c, p.producer, .max, .producer(c))
+      seek(c, producer, .max, .producer(c))
     }
     return false
   }

@@ -61,7 +61,7 @@ struct Ring<Element> {
   }
 
   private mutating func grow() {
-    var wider = ContiguousArray<Element?>(repeating: nil, count: max(8, slots.count * 2))
+    var wider = ContiguousArray<Element?>(repeating: nil, count: max(2, slots.count * 2))
     for i in 0..<count { wider[i] = slots[place(i)] }
     slots = wider
     head = 0

@@ -10,6 +10,14 @@ struct UsageTable {
     var messages: UInt64 = 0
     var bytes: UInt64 = 0
     var touched = false
+
+    /// - Returns: true when the total was untouched.
+    mutating func add(messages: UInt64, bytes: UInt64) -> Bool {
+      self.messages += messages
+      self.bytes += bytes
+      defer { touched = true }
+      return !touched
+    }
   }
   private var totals: [Key: Total] = [:]
   /// The tenants and days whose rows go into the next write set, in the order in which they were
@@ -17,14 +25,7 @@ struct UsageTable {
   private(set) var touched: [Key] = []
 
   mutating func add(_ key: Key, messages: UInt64, bytes: UInt64) {
-    var total = totals.removeValue(forKey: key) ?? Total()
-    total.messages += messages
-    total.bytes += bytes
-    if !total.touched {
-      total.touched = true
-      touched.append(key)
-    }
-    totals[key] = total
+    if totals[key, default: Total()].add(messages: messages, bytes: bytes) { touched.append(key) }
   }
 
   /// Takes back what a failed write counted; the row is written again.

@@ -146,13 +146,16 @@ open class HttpSession {
   /// Tells streams how many bytes were taken since the last report.
   package final func reportDrained() {
     if drainedStreams.isEmpty { return }
-    let list = drainedStreams
-    drainedStreams.removeAll(keepingCapacity: true)
+    var list: [HttpStream] = []
+    swap(&list, &drainedStreams)
     for stream in list {
       let count = stream.drained
       stream.drained = 0
       stream.receiveDrained(count)
     }
+    // The next flush uses the array's memory again.
+    list.removeAll(keepingCapacity: true)
+    if drainedStreams.isEmpty { drainedStreams = list }
   }
 
   /// Counts a reset that a client sent or provoked. Returns false when the resets amount to a flood.
