@@ -50,9 +50,12 @@ public struct CopyQuorum: Sendable {
 
   public mutating func add(_ waiter: UInt64, for slots: [UInt16], position: UInt64) {
     for slot in slots {
-      let before = queues[slot]?.lastIndex { $0.position <= position }
-      if queues[slot] == nil { queues[slot] = [] }
-      queues[slot]!.insert((position, waiter), at: (before ?? -1) + 1)
+      if queues[slot] == nil {
+        queues[slot] = [(position, waiter)]
+      } else {
+        let before = queues[slot]!.lastIndex { $0.position <= position }
+        queues[slot]!.insert((position, waiter), at: (before ?? -1) + 1)
+      }
     }
   }
 
@@ -72,14 +75,20 @@ public struct CopyQuorum: Sendable {
   public mutating func release(
     among slots: [UInt16]? = nil, majority: (UInt16) -> UInt64?
   ) -> [Release] {
-    var released: [UInt64: [UInt16]] = [:]
+    var released: [(waiter: UInt64, slot: UInt16)] = []
     for slot in slots ?? queues.keys.sorted() {
       guard let position = majority(slot), let queue = queues[slot] else { continue }
       let due = queue.prefix { $0.position <= position }
       if due.isEmpty { continue }
-      for wait in due { released[wait.waiter, default: []].append(slot) }
+      for wait in due { released.append((wait.waiter, slot)) }
       queues[slot] = due.count == queue.count ? nil : Array(queue[due.count...])
     }
-    return released.sorted { $0.key < $1.key }.map { Release(waiter: $0.key, slots: $0.value) }
+    released.sort { $0.waiter < $1.waiter }
+    var all: [Release] = []
+    for (waiter, slot) in released {
+      if all.last?.waiter != waiter { all.append(Release(waiter: waiter, slots: [])) }
+      all[all.count - 1].slots.append(slot)
+    }
+    return all
   }
 }

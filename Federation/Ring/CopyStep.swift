@@ -103,12 +103,15 @@ struct OperationPieces: Sendable {
   private(set) var bytes = 0
   private var last: [UInt8] = []
   private var lastWrite: UInt64 = 0
+  /// Twice the size of the piece before: an array that grows step by step is copied at each.
+  private var expectedBytes = 0
 
   /// `write`: the position of the operation's write.
   mutating func append(
     _ operation: UnsafeRawBufferPointer, of write: UInt64, pageBytes: Int
   ) {
     if last.count >= pageBytes { close(isOpen: write == lastWrite) }
+    if last.isEmpty { last.reserveCapacity(expectedBytes) }
     unsafe last.append(contentsOf: operation)
     lastWrite = write
     bytes += operation.count
@@ -121,8 +124,11 @@ struct OperationPieces: Sendable {
 
   /// Takes all pieces out.
   mutating func take() -> [CopyStep] {
-    if !last.isEmpty { close(isOpen: false) }
-    defer { self = OperationPieces() }
+    if !last.isEmpty {
+      expectedBytes = 2 * last.count
+      close(isOpen: false)
+    }
+    defer { (pieces, bytes, lastWrite) = ([], 0, 0) }
     return pieces
   }
 }

@@ -10,6 +10,9 @@ import Tls
 /// hangs costs its calls their deadlines, and no other call anything.
 final class ClusterCalls: @unchecked Sendable {
   static let prefix = "/posthouse.cluster.v1.Cluster/"
+  /// The method whose calls follow each other so closely that they share a `CallStream`, and that stream's path.
+  static let streamed = SlotCopies.method
+  static let streamPath = prefix + streamed + "Stream"
   /// Answers a call, from any thread, once.
   typealias Reply = @Sendable (Result<[UInt8], Fault>) -> Void
   /// Called on loop 0. `from` is proved by its certificate.
@@ -27,11 +30,11 @@ final class ClusterCalls: @unchecked Sendable {
   private var handlers: [String: Handler] = [:]
   private var serving: EventLoop?
   private let barred = Guarded<Set<NodeID>>([])
-  private var peers: [NodeID: Peer] = [:]
+  private var peers: [NodeID: ClusterPeer] = [:]
   private var addresses: [NodeID: HostPort] = [:]
   /// Addresses on loopback that take the place of a node's own.
   private var detours: [NodeID: HostPort] = [:]
-  private var strangers: [HostPort: Peer] = [:]
+  private var strangers: [HostPort: ClusterPeer] = [:]
   private var isStopped = false
   /// Another run has taken this node's place: others are shown this one's data directory, and hear
   /// nothing else from it. On the cluster's loop.
@@ -57,7 +60,7 @@ final class ClusterCalls: @unchecked Sendable {
     serving = home
     let limits = GrpcLimits(messageBytes: Limits.clusterCallBytes)
     for (method, handler) in handlers {
-      server.registerUnary(ClusterCalls.prefix + method, limits: limits) {
+      let serve: @Sendable (GrpcCall, [UInt8], @escaping GrpcServer.Reply<[UInt8]>) -> Void = {
         [barred] call, request, reply in
         guard let from = call.peerNode?.node else {
           reply(.failure(Fault(.unauthorized, "only nodes of the cluster are answered")))
@@ -69,6 +72,10 @@ final class ClusterCalls: @unchecked Sendable {
         }
         let answer = ReplyHolder(reply)
         handler(from, request) { result in home.post { answer.give(result) } }
+      }
+      server.registerUnary(ClusterCalls.prefix + method, limits: limits, serve)
+      if method == ClusterCalls.streamed {
+        server.register(ClusterCalls.streamPath, limits: limits) { _ in CallStreamServer(serve) }
       }
     }
   }
@@ -110,7 +117,7 @@ final class ClusterCalls: @unchecked Sendable {
     _ done: @escaping @Sendable (Result<[UInt8], Fault>, NodeID?) -> Void
   ) {
     if isStopped { return done(.failure(Fault(.draining)), nil) }
-    let stranger = strangers[address] ?? Peer(address, nil, tls, loop)
+    let stranger = strangers[address] ?? ClusterPeer(address, nil, tls, loop)
     strangers[address] = stranger
     stranger.ask(method, request, timeout, done)
   }
@@ -138,11 +145,11 @@ final class ClusterCalls: @unchecked Sendable {
   }
 
   /// Returns the peer's old end when its address has changed.
-  private func reconnect(_ peer: NodeID) -> Peer? {
+  private func reconnect(_ peer: NodeID) -> ClusterPeer? {
     guard peer != own, !isStopped, let direct = addresses[peer] else { return nil }
     let address = detours[peer] ?? direct
     if peers[peer]?.address == address { return nil }
-    return peers.updateValue(Peer(address, peer, tls, loop), forKey: peer)
+    return peers.updateValue(ClusterPeer(address, peer, tls, loop), forKey: peer)
   }
 
   /// Calls under way end as `unavailable`. On the cluster's loop.
@@ -175,114 +182,5 @@ private final class ReplyHolder: @unchecked Sendable {
     let reply = reply
     self.reply = nil
     reply?(result)
-  }
-}
-
-/// Another node's end, on the cluster's loop.
-private final class Peer: @unchecked Sendable {
-  typealias Done = @Sendable (Result<[UInt8], Fault>, NodeID?) -> Void
-  let address: HostPort
-  private let client: GrpcClient
-  private let loop: EventLoop
-  private var underWay = 0
-  /// The number of calls in a row that got no answer; those that ran side by side count once.
-  private var silent = 0
-  private var lastSilence = Instant.zero
-
-  /// `expecting` nil: whichever node of the cluster answers.
-  init(
-    _ address: HostPort, _ expecting: NodeID?, _ tls: ClusterTlsContext, _ loop: EventLoop
-  ) {
-    self.address = address
-    self.loop = loop
-    var settings = Http2Settings()
-    settings.keepalive = .seconds(10)
-    settings.keepaliveTimeout = .seconds(5)
-    settings.stallTimeout = .seconds(10)
-    client = GrpcClient(
-      loop: loop, endpoint: .tcp(host: address.host, port: address.port),
-      tls: { _ in tls.makeClientWire(expecting: expecting) }, resolvingNames: true,
-      settings: settings)
-  }
-
-  func ask(_ method: String, _ request: [UInt8], _ timeout: Interval, _ done: @escaping Done) {
-    if underWay >= Limits.clusterCalls {
-      return done(.failure(Fault(.unavailable, "too many calls wait for \(address)")), nil)
-    }
-    if request.count > Limits.clusterCallBytes {
-      return done(.failure(Fault(.tooLarge, "a call of \(request.count) bytes")), nil)
-    }
-    underWay += 1
-    let began = loop.now.monotonic
-    let answer = PeerAnswer { [self] result, node in
-      underWay -= 1
-      receive(result, began)
-      done(result, node)
-    }
-    client.ask(
-      ClusterCalls.prefix + method, framed(request), timeout: timeout,
-      limits: GrpcLimits(messageBytes: Limits.clusterCallBytes), answer)
-  }
-
-  /// A connection over which nothing comes back may be dead without anybody saying so.
-  private func receive(_ result: Result<[UInt8], Fault>, _ began: Instant) {
-    guard case .failure(let fault) = result, fault.code == .deadlineExceeded else {
-      silent = 0
-      return
-    }
-    guard began >= lastSilence else { return }
-    silent += 1
-    lastSilence = loop.now.monotonic
-    if silent >= Limits.clusterSilentCalls {
-      silent = 0
-      client.close()
-    }
-  }
-
-  func close() { client.close() }
-  func drain() { client.drain() }
-}
-
-/// Hears the one answer of a call.
-private final class PeerAnswer: GrpcClientHandler {
-  private var answer: [UInt8]?
-  private var node: NodeID?
-  private let done: (Result<[UInt8], Fault>, NodeID?) -> Void
-  init(_ done: @escaping (Result<[UInt8], Fault>, NodeID?) -> Void) { self.done = done }
-
-  func receiveHeaders(on call: GrpcClientCall) { node = call.peerNode?.node }
-
-  func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcClientCall) {
-    node = call.peerNode?.node
-    answer = unsafe [UInt8](bytes)
-  }
-
-  func receiveStatus(_ status: GrpcStatus, _ message: String, on call: GrpcClientCall) {
-    if status == .ok, let answer {
-      done(.success(answer), node)
-      return
-    }
-    done(.failure(PeerAnswer.fault(status, message, call.trailers["posthouse-code"])), node)
-  }
-
-  /// The node's own fault, or what kept its answer away.
-  static func fault(_ status: GrpcStatus, _ message: String, _ code: String?) -> Fault {
-    if let code = code.flatMap({ FaultCode(rawValue: $0) }) { return fault(code, message) }
-    return switch status {
-    case .ok: Fault(.internal, "no answer in it")
-    case .unavailable: Fault(.unreachable, message)
-    case .deadlineExceeded: Fault(.deadlineExceeded, message)
-    case .unimplemented: Fault(.unimplemented, message)
-    case .resourceExhausted: fault(.tooLarge, message)
-    case .permissionDenied, .unauthenticated: Fault(.forbidden, message)
-    default: Fault(.internal, "\(status): \(message)")
-    }
-  }
-
-  /// The text may name the code, too.
-  private static func fault(_ code: FaultCode, _ message: String) -> Fault {
-    let prefix = code.rawValue + ": "
-    return Fault(
-      code, message.hasPrefix(prefix) ? String(message.dropFirst(prefix.count)) : message)
   }
 }

@@ -240,7 +240,7 @@ final class CopyKeeper: @unchecked Sendable {
     _ made: Result<CopyWork.Made, Fault>, _ work: CopyWork, _ request: ClusterCopyRequest,
     _ from: NodeID, _ reply: @escaping ClusterCalls.Reply
   ) {
-    @Sendable func end(_ result: Result<[UInt8], Fault>) {
+    @Sendable func end(_ result: Result<[UInt8], Fault>, isAnswered: Bool = false) {
       senders[from]?.isBusy = false
       senders[from]?.fenced = []
       if case .success(let answer) = result {
@@ -260,7 +260,7 @@ final class CopyKeeper: @unchecked Sendable {
       }
       count.value = copies.count
       cluster.failover?.receiveWord(of: from)
-      reply(result)
+      if !isAnswered { reply(result) }
       let idle = senders[from]?.whenIdle ?? []
       senders[from]?.whenIdle = []
       for one in idle { one() }
@@ -268,7 +268,7 @@ final class CopyKeeper: @unchecked Sendable {
     switch made {
     case .failure(let fault): end(.failure(fault))
     case .success(var made):
-      for slot in work.marks.union(made.positions.keys) {
+      for slot in work.marks + made.positions.keys.filter({ !work.marks.contains($0) }) {
         guard var copy = copies[slot] else { continue }
         copy.advance(to: made.positions[slot] ?? 0, request)
         made.set.put(.meta, key: CopyKeeper.key(slot), value: CopyKeeper.value(copy))
@@ -284,8 +284,13 @@ final class CopyKeeper: @unchecked Sendable {
       ).encoded()
       if made.set.isEmpty { return end(.success(answer)) }
       if made.isWhole { cluster.moves?.flushSoon() }
+      // Publishes wait for the answer to plain changes, so that answer leaves from the commit thread.
+      let isQuick = work.isLight && work.marks.isEmpty
       node.store.submit(made.set, synced: request.synced, usesReserve: true) { [self] result in
-        loop.post { end(result.map { _ in answer }) }
+        let outcome = result.map { _ in answer }
+        loop.post { end(outcome, isAnswered: isQuick) }
+        // Behind the post, which therefore runs before the owner's next request.
+        if isQuick { reply(outcome) }
       }
     }
   }

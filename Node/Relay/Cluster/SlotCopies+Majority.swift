@@ -91,8 +91,9 @@ extension SlotCopies {
   private func majority(_ slot: UInt16) -> UInt64? {
     guard let count = followerCounts[slot] else { return nil }
     let following = listeners[Int(slot)]
-    let votes = (0..<count).map {
-      $0 < following.count ? following[$0].vote(on: slot) : .missing
+    votes.removeAll(keepingCapacity: true)
+    for at in 0..<count {
+      votes.append(at < following.count ? following[at].vote(on: slot) : .missing)
     }
     let position = CopyVote.majority(of: votes)
     if position == nil { for one in following { one.sender.hurry(slot) } }

@@ -17,6 +17,8 @@ struct CopiesFacts: Sendable, Equatable {
     var waitingBytes = 0
     /// Why it takes nothing at the moment; empty: it does.
     var trouble = ""
+    /// The node does not answer, or has only just come back.
+    var isAway = false
   }
   var followers: [NodeID: Follower] = [:]
   var bytesSent = 0
@@ -51,11 +53,7 @@ final class SlotCopies: @unchecked Sendable {
     var request: [UInt8]?
     /// A call is under way, or the pause before its repetition.
     var isCalling = false
-    var lastCall = Instant.zero
-    /// The smoothed time that its answers take.
-    var answerNanoseconds: Int64 = 0
-    /// A change waits for which this follower is the quickest way to a majority.
-    var isNeeded = false
+    var pace = FollowerPace()
     /// The time for which a timer is set.
     var wakeAt = Instant.distantFuture
     /// The node's version keeps no copies.
@@ -76,9 +74,9 @@ final class SlotCopies: @unchecked Sendable {
     }
     /// Notes the answer to the last call.
     func noteAnswer(at now: Instant) {
-      let silence = now - (trouble.isEmpty ? lastCall : troubledSince)
+      let silence = now - (trouble.isEmpty ? pace.lastCall : troubledSince)
       if silence > .milliseconds(Limits.failoverLeastMilliseconds) { backSince = now }
-      answerNanoseconds += ((now - lastCall).nanoseconds - answerNanoseconds) / 8
+      pace.noteAnswer(at: now)
       note("", at: now)
     }
     /// Whether slots may be handed to it: a node that comes and goes would cost them a failover each time.
@@ -86,9 +84,16 @@ final class SlotCopies: @unchecked Sendable {
       trouble.isEmpty
         && backSince.map { now - $0 >= .milliseconds(Limits.copySteadyMilliseconds) } ?? true
     }
+    /// Whether it does not answer, or has only just come back. A node that refuses copies answers.
+    func isAway(at now: Instant) -> Bool {
+      if isCalling, now - pace.lastCall > .milliseconds(Limits.failoverLeastMilliseconds) {
+        return true
+      }
+      return !isSteady(at: now) && (request != nil || trouble.isEmpty)
+    }
     /// Estimates how long the next answer takes.
     func delay(at now: Instant) -> Int64 {
-      trouble.isEmpty ? max(answerNanoseconds, isCalling ? (now - lastCall).nanoseconds : 0) : .max
+      trouble.isEmpty ? pace.delay(at: now, isCalling: isCalling) : .max
     }
     /// It has taken nothing for a while: copies there fall behind.
     func isBehind(at now: Instant) -> Bool { !trouble.isEmpty && now - troubledSince > .seconds(2) }
@@ -106,6 +111,8 @@ final class SlotCopies: @unchecked Sendable {
   private(set) var listeners = [[Follower]](repeating: [], count: 1 << Limits.slotBits)
   private(set) var followerCounts = SlotTable<Int>()
   var quorum = CopyQuorum()
+  /// Memory for the votes on one slot.
+  var votes: [CopyVote] = []
   var waiters: [UInt64: Waiter] = [:]
   var lastWaiter: UInt64 = 0
   /// Whether writes wait for majorities: true until a map shows that there is no need. From any thread.
@@ -236,28 +243,28 @@ final class SlotCopies: @unchecked Sendable {
 
   private func pass(_ set: WriteSet, isSynced: Bool) {
     var last: UInt16?
+    var following: [Follower] = []
     unsafe set.forEachOperation { op, table, key, value, whole in
       guard let slot = unsafe SlotRows.slot(of: table, key), Int(slot) < listeners.count else {
         return
       }
-      if slot != last { markNeeded(slot) }
-      last = slot
-      for one in listeners[Int(slot)] {
-        unsafe one.sender.receiveChange(of: slot, whole, isSynced: isSynced)
+      if slot != last {
+        (last, following) = (slot, listeners[Int(slot)])
+        markNeeded(slot)
       }
+      for one in following { unsafe one.sender.receiveChange(of: slot, whole, isSynced: isSynced) }
     }
   }
 
-  /// Marks the followers that get a change at once. Of two, the quicker one makes the majority, and the other gets changes in
-  /// batches: a request costs far more than a message in it.
+  /// Marks the followers that get a change at once.
   private func markNeeded(_ slot: UInt16) {
     let all = listeners[Int(slot)]
     if all.count == 2 {
       let quicker = all[all[0].delay(at: now) <= all[1].delay(at: now) ? 0 : 1]
-      quicker.isNeeded = true
+      quicker.pace.isNeeded = true
       if quicker.sender.isWhole(slot) { return }
     }
-    for one in all { one.isNeeded = true }
+    for one in all { one.pace.isNeeded = true }
   }
 
   // MARK: requests
@@ -267,12 +274,12 @@ final class SlotCopies: @unchecked Sendable {
     for effect in effects { carry(effect, one) }
     guard !one.isCalling, !isOver, !isDiskHung else { return }
     if one.request == nil {
-      let batchDue = one.lastCall + .milliseconds(Limits.spareCopyMilliseconds)
-      if !one.isNeeded, one.sender.hasFewChanges, now < batchDue { return wake(one, at: batchDue) }
-      one.isNeeded = false
+      let batchDue = one.pace.batchDue
+      if one.sender.hasFewChanges, now < batchDue { return wake(one, at: batchDue) }
+      one.pace.isNeeded = false
       let probeDue =
         one.trouble.isEmpty && one.sender.wantedCount > 0
-        ? one.lastCall + .milliseconds(Limits.copyProbeMilliseconds) : .distantFuture
+        ? one.pace.lastCall + .milliseconds(Limits.copyProbeMilliseconds) : .distantFuture
       guard let next = one.sender.next(at: now, evenEmpty: probeDue <= now) else {
         return wake(one, at: min(probeDue, one.sender.nextClaim))
       }
@@ -298,7 +305,7 @@ final class SlotCopies: @unchecked Sendable {
   private func send(_ one: Follower) {
     guard let request = one.request else { return }
     one.isCalling = true
-    one.lastCall = now
+    one.pace.noteCall(at: now)
     calls.ask(
       one.id, SlotCopies.method, request, timeout: .milliseconds(Limits.copyCallMilliseconds)
     ) { [self] result in
@@ -386,7 +393,7 @@ final class SlotCopies: @unchecked Sendable {
       let isBehind = one.isBehind(at: now)
       counted.followers[one.id] = CopiesFacts.Follower(
         wanted: one.sender.wantedCount, whole: isBehind ? 0 : one.sender.wholeCount,
-        waitingBytes: one.sender.waitingBytes, trouble: one.trouble)
+        waitingBytes: one.sender.waitingBytes, trouble: one.trouble, isAway: one.isAway(at: now))
       for slot in one.sender.wantedSlots {
         isCopied[slot] = isCopied[slot] != false && !isBehind && one.sender.isWhole(slot)
       }
