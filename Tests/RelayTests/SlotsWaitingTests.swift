@@ -78,8 +78,39 @@ struct SlotsWaitingTests {
     #expect((0..<31).map { _ in tick() } == Array(4...32) + [32, 32])
     #expect((0..<5).map { _ in tick(late: 10) } == [16, 8, 4, 4, 4])
     pace.rest(at: .zero)
+    // An earlier rest does not shorten the last one.
+    pace.rest(at: Instant(nanoseconds: -1_000_000))
     #expect(tick(at: .zero + .milliseconds(Limits.moveRestMilliseconds - 1)) == 0)
     #expect(tick(at: .zero + .milliseconds(Limits.moveRestMilliseconds)) == 5)
+  }
+
+  @Test("After a new layout slots in use wait for a calm loop, but not for ever")
+  func calm() {
+    var pace = UsedSlotPace()
+    let layout = Instant.zero + .seconds(10)
+    func allows(after milliseconds: Int64) -> Bool {
+      pace.allowsOne(at: layout + .milliseconds(milliseconds))
+    }
+    #expect(allows(after: 0))
+    pace.noteLayout(at: layout)
+    #expect(!allows(after: 599) && allows(after: 600))
+    pace.receiveTick(lateBy: .milliseconds(10), at: layout + .milliseconds(700))
+    pace.receiveTick(lateBy: .milliseconds(1), at: layout + .milliseconds(780))
+    #expect(!allows(after: 799) && allows(after: 800))
+    pace.receiveTick(lateBy: .milliseconds(10), at: layout + .milliseconds(2_990))
+    #expect(!allows(after: 2_999) && allows(after: 3_000))
+  }
+
+  @Test("Empty slots go to a node that was away a second after its slots in use may")
+  func away() {
+    let (back, other) = (NodeID(2), NodeID(3))
+    var waiting = filled([(.empty, 0..<3), (.large, 3..<5)], to: back)
+    fill(&waiting, [(.empty, 200..<203)], to: other)
+    var taken: [NodeID: Places] = [:]
+    waiting.noteAway(back, at: .zero + .seconds(20))
+    #expect(leave(&waiting, to: back, &taken, after: 20) == [3, 4])
+    #expect(leave(&waiting, to: other, &taken, after: 20) == [200, 201, 202])
+    #expect(leave(&waiting, to: back, &taken, after: 21) == [0, 1, 2])
   }
 
   @Test("A target whose places are taken keeps no slot from going to another")

@@ -34,7 +34,8 @@ def one_round(r: Report, nodes: Fleet, turn: int, stalls: dict[str, list[float]]
     def measure(what: str, begin: Callable[[], object], has_slots: bool) -> None:
         began = time.monotonic()
         begin()
-        ended = poll(120, lambda: (slots := owns(nodes, near, moved)) is not None and bool(slots) == has_slots, 0.5)
+        # Seldom, as each look starts a process beside the nodes that are being timed.
+        ended = poll(120, lambda: (slots := owns(nodes, near, moved)) is not None and bool(slots) == has_slots, 2)
         r.check(f"{what} of {moved} ends", ended and go_on(producers))
         stalls.setdefault(what, []).extend(p.longest_wait(began) for p in producers)
 

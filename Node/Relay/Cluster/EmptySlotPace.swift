@@ -13,7 +13,7 @@ struct EmptySlotPace {
 
   /// Keeps empty slots back for a moment, as publishes wait for a slot in use.
   mutating func rest(at now: Instant) {
-    restUntil = now + .milliseconds(Limits.moveRestMilliseconds)
+    restUntil = max(restUntil, now + .milliseconds(Limits.moveRestMilliseconds))
   }
 
   mutating func receiveTick(lateBy delay: Interval) {

@@ -52,6 +52,9 @@ struct SlotsWaiting {
   var unseen: [UInt16] = []
   var isLooking = false
   var pace = EmptySlotPace()
+  private var usedPace = UsedSlotPace()
+  /// The time at which a target was last known to be away, or only just back.
+  private var awayAt: [NodeID: Instant] = [:]
   /// Slots with a place that are not sources yet, and where they go.
   var beginning: [UInt16: NodeID] = [:]
   /// When something went to a target last, or began to when nothing was on its way there.
@@ -64,6 +67,8 @@ struct SlotsWaiting {
 
   func size(_ slot: UInt16) -> Size { looks[slot]?.size ?? .large }
 
+  func nextEmpty(to target: NodeID) -> UInt16? { lists[target]?[.empty]?.last }
+
   mutating func removeAll() {
     lists = [:]
     unseen = []
@@ -73,11 +78,35 @@ struct SlotsWaiting {
     lists[target, default: [:]][size(slot), default: []].append(slot)
   }
 
+  mutating func noteLayout(at now: Instant) {
+    usedPace.noteLayout(at: now)
+    // Other nodes hand over their slots in use first, too.
+    pace.rest(at: now + UsedSlotPace.least)
+  }
+
+  mutating func receiveTick(lateBy delay: Interval, at now: Instant) {
+    pace.receiveTick(lateBy: delay)
+    usedPace.receiveTick(lateBy: delay, at: now)
+  }
+
+  /// Keeps empty slots from a target that is away: at its return they would all go together with the slots in use.
+  mutating func noteAway(_ target: NodeID, at now: Instant) { awayAt[target] = now }
+
+  private func allows(_ size: Size, to target: NodeID, taken: [NodeID: Places], at now: Instant)
+    -> Bool
+  {
+    guard size == .empty else { return usedPace.allowsOne(at: now) }
+    // Slots in use are offered once more within the first of these periods, and have gone after the second.
+    let patience = Interval.milliseconds(2 * Limits.moveRetryMilliseconds)
+    if let away = awayAt[target], now - away < patience { return false }
+    return pace.allowsOne(at: now) && !isSmallUnderWay(taken, at: now)
+  }
+
   /// The slot that leaves next for a target. `taken`: the places that others have now.
   mutating func next(to target: NodeID, taken: [NodeID: Places], at now: Instant) -> UInt16? {
     for size in [Size.small, .large, .empty] {
       let left = Places.most[size] - (taken[target]?[size] ?? 0)
-      guard left > 0, size != .empty || pace.allowsOne(at: now) && !isSmallUnderWay(taken, at: now),
+      guard left > 0, allows(size, to: target, taken: taken, at: now),
         let slot = lists[target]?[size]?.popLast()
       else { continue }
       if progress[target] == nil { noteProgress(to: target, at: now) }
@@ -179,7 +208,14 @@ extension SlotMoves {
     // Slots that nobody has looked into may be in use: empty ones wait for them.
     if waiting.unseen.isEmpty {
       var taken = placesTaken()
+      let followers = cluster.copies?.facts.value.followers
       for target in waiting.targets {
+        // Only promotions wait for a steady target; pages also go to a slow one.
+        if followers?[target]?.isAway == true,
+          waiting.nextEmpty(to: target).flatMap(wanted).map(canPromote) == true
+        {
+          waiting.noteAway(target, at: now)
+        }
         while let slot = waiting.next(to: target, taken: taken, at: now) {
           guard let id = wanted(slot) else { continue }
           taken[id.target, default: SlotsWaiting.Places()][waiting.size(slot)] += 1

@@ -155,8 +155,7 @@ final class SlotMoves: @unchecked Sendable {
   private func receive(_ next: RingMap) {
     guard next.revision > map.revision || !hasBegun, next.slotCount == epochs.count else { return }
     hasBegun = true
-    // Other nodes hand over their slots in use first, too.
-    if next.version != map.version { waiting.pace.rest(at: now) }
+    if next.version != map.version { waiting.noteLayout(at: now) }
     map = next
     stampEpochs()
     for slot in sources.keys.sorted() { tellMap(slot) }
@@ -214,7 +213,7 @@ final class SlotMoves: @unchecked Sendable {
       for slot in targets.keys.sorted() {
         withTarget(slot) { $0.receiveTick(at: $1, into: &$2) }
       }
-      waiting.pace.receiveTick(lateBy: now - due)
+      waiting.receiveTick(lateBy: now - due, at: now)
       // A move that rests, or waits for the map only, has given its place up.
       beginSources()
       tick()
