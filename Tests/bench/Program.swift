@@ -15,6 +15,7 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
     var kept: [KeptBench.Cell]?
     var durable: [AckRounds]?
     var copies: [AckRounds]?
+    var ownerCost: OwnerCostBench.Cell?
     var idle: [IdleBench.Cell]?
     var slim: [SlimBench.Cell]?
     var slimIdle: [SlimIdleBench.Cell]?
@@ -29,7 +30,9 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
     var tasks: [TaskBench.Cell]?
 
     /// The troubles of nodes, a line each.
-    var troubles: [String] { moreTroubles + (kept ?? []).flatMap(\.troubles) }
+    var troubles: [String] {
+      moreTroubles + (kept ?? []).flatMap(\.troubles) + (ownerCost?.troubles ?? [])
+    }
 
     private var moreTroubles: [String] {
       let relayed = (relay ?? []).compactMap { cell in
@@ -89,6 +92,9 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
         let cells = try CopiesBench(options: options).run()
         report.copies = cells
         tables.append(AckRounds.table("Copies", cells))
+        let cost = try OwnerCostBench(options: options).run()
+        report.ownerCost = cost
+        tables.append(OwnerCostBench.table(cost))
       case "kept":
         let cells = try KeptBench(options: options).run()
         report.kept = cells
