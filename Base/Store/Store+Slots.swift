@@ -89,9 +89,10 @@ extension Store {
     }
     var rows: [SlotLogRow] = []
     var bytes = 0
+    var records = RecordPrefetch(self, keys: entries.lazy.map(\.value))
     for entry in entries {
       let index = try Store.logIndex(entry.key)
-      let record = entry.value.count == 24 ? try get(.records, key: entry.value) : nil
+      let record = try records.record(entry.value)
       rows.append(SlotLogRow(index: index, key: entry.value, record: record))
       bytes += 48 + (record?.count ?? 0)
       if bytes >= limitBytes, index < through { return (rows, index) }
@@ -118,8 +119,9 @@ extension Store {
       return true
     }
     var bytes: UInt64 = 0
-    for key in keys where key.count == 24 {
-      bytes += UInt64(try get(.records, key: key)?.count ?? 0)
+    var records = RecordPrefetch(self, keys: keys)
+    for key in keys {
+      bytes += UInt64(try records.record(key)?.count ?? 0)
       if bytes > limitBytes { return nil }
     }
     return bytes

@@ -77,6 +77,33 @@ struct SlotRowsTests {
     #expect(tiny.rows.map(\.index) == [1] && tiny.through == 1)
   }
 
+  @Test("A long log has the records that single reads find, in files and in the node's log")
+  func longLog() throws {
+    let scratch = try Scratch()
+    var options = StoreOptions()
+    options.logSegmentBytes = 256 << 10
+    let store = try Store(path: scratch.data, options: options)
+    defer { try? store.close() }
+    try Self.fill(store, [7], 3_000)
+    try store.flush()
+    func record(_ number: UInt64) -> [UInt8] { Self.id(7, number % 3) + bigEndianBytes(number) }
+    // Records are deleted and replaced, a channel begins anew, and the last entry names no record.
+    var set = WriteSet()
+    for number in [1, 2, 700, 703, 3_000] as [UInt64] { set.delete(.records, key: record(number)) }
+    set.put(.records, key: record(1_500), value: [1, 2, 3])
+    for (index, key) in zip(UInt64(3_001)..., [record(3), record(6), Self.id(7, 1)]) {
+      set.put(.slots, key: bigEndianBytes(UInt16(7)) + bigEndianBytes(index), value: key)
+    }
+    try store.write(set, synced: false)
+    let rows = try store.slotLog(7, from: 1, through: 3_003, limitBytes: .max).rows
+    #expect(rows.map(\.index) == Array(1...3_003))
+    #expect(rows.map(\.record) == (try rows.map { try store.get(.records, key: $0.key) }))
+    #expect(rows.filter { $0.record == nil }.map(\.index) == [1, 2, 700, 703, 3_000, 3_003])
+    let bytes: UInt64 = 2_996 * 100 + 3
+    #expect(try store.slotLogBytes(7, from: 1, through: 3_003, limitBytes: bytes) == bytes)
+    #expect(try store.slotLogBytes(7, from: 1, through: 3_003, limitBytes: bytes - 1) == nil)
+  }
+
   @Test("Rows of a range come in pages; deleted, only they are gone")
   func deletion() throws {
     let scratch = try Scratch()
