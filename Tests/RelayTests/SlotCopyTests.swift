@@ -130,6 +130,15 @@ struct SlotCopyTests {
     #expect(refusals.isEmpty && open == 0 && places == Array(1...UInt64(places.count)))
   }
 
+  @Test("are still waited for when a failover leaves a node only slots with one follower")
+  func stillAwaited() throws {
+    let cluster = try MovingCluster(copies: true)
+    let copies = try #require(cluster.nodes[0].cluster?.copies)
+    #expect(eventually { copies.mostFollowers.value == 2 })
+    copies.noteFollowers(most: 1)
+    #expect(cluster.nodes[0].awaitedCopies === copies)
+  }
+
   @Test("must have a revocation before its repetition is answered")
   func repeated() throws {
     let cluster = try MovingCluster(copies: true)

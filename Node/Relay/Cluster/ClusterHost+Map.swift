@@ -213,9 +213,8 @@ extension ClusterHost {
       }
     }
     wanted.layout = settings.majority ? map.version : 0
-    // A node that has lost its slots goes on waiting: its last writes must not be answered.
     if !wanted.followerCounts.isEmpty {
-      copies.isAwaited.value = settings.majority && wanted.followerCounts.values.contains { $0 > 1 }
+      copies.noteFollowers(most: wanted.followerCounts.values.max() ?? 0)
     }
     copies.receive(wanted)
   }

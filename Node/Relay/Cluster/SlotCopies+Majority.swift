@@ -15,6 +15,13 @@ extension SlotCopies {
     var fail: () -> Void
   }
 
+  /// Decides by a map whether writes wait for majorities. Once a slot has needed one they wait for good: a failover may take
+  /// just that slot, and its last writes must not be answered. From any thread.
+  func noteFollowers(most: Int) {
+    mostFollowers.change { $0 = max($0, most) }
+    isAwaited.value = node.settings.cluster?.majority == true && mostFollowers.value > 1
+  }
+
   /// Calls `release` with these slots, some at a time, as majorities of their copies reach the position. Never for a slot that
   /// this node does not serve. From any thread, after the write.
   func release(

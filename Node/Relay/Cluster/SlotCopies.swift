@@ -115,8 +115,10 @@ final class SlotCopies: @unchecked Sendable {
   var votes: [CopyVote] = []
   var waiters: [UInt64: Waiter] = [:]
   var lastWaiter: UInt64 = 0
-  /// Whether writes wait for majorities: true until a map shows that there is no need. From any thread.
+  /// Whether writes wait for majorities. From any thread.
   let isAwaited: Guarded<Bool>
+  /// The most followers that a slot of this node has had in this run.
+  let mostFollowers = Guarded(0)
   private var feed: CommitFeed!
   /// What the last map wants: read before write sets are looked at, as those that follow a map may delete what has left.
   private let wanted = Lock<(serial: UInt64, Wanted)>((0, Wanted()))
