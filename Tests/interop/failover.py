@@ -267,6 +267,8 @@ def main() -> int:
     with contextlib.closing(Net(3)) as net, Fleet(a, r) as nodes:
         for place, name in enumerate(NAMES):
             nodes.add(name, net.addresses[place], functools.partial(Reachable, place, net, auth="open"))
+        # The first node has no seeds. On an empty disk it must hear from the others before it founds a cluster.
+        nodes.configure(NAMES[0], "cluster.found_after=30s")
         run(r, a, nodes)
     return r.finish()
 
