@@ -1,0 +1,24 @@
+import Base
+import Messages
+import Testing
+
+@testable import Relay
+@testable import Ring
+
+@Suite("The accepted loss of a node's disk") struct AcceptedLossTests {
+  @Test("ends hand-overs that were sealed on that disk, and no others") func moves() throws {
+    let (source, lost, other) = (NodeID(1), NodeID(2), NodeID(3))
+    var map = RingMap(slotBits: 4, replicas: 1)
+    (map.version, map.revision) = (1, 7)
+    map.owners = Array(repeating: source, count: map.slotCount)
+    map.moves[0] = RingMove(target: Placement(owner: lost, followers: []), attempt: 7)
+    map.moves[1] = RingMove(target: Placement(owner: other, followers: []), attempt: 7)
+    var draft = RingKeeper.Draft(ledger: RingLedger(current: map), relays: [lost: ClusterRelay()])
+    draft.acceptLoss(of: lost)
+    let next = draft.ledger.current
+    #expect(draft.relays[lost]?.losses == 1)
+    #expect(throws: RingError.self) { try next.finishing(0, attempt: 7) }
+    #expect(try next.finishing(0, attempt: 8).owner(of: 0) == lost)
+    #expect(try next.finishing(1, attempt: 7).owner(of: 1) == other)
+  }
+}
