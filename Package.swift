@@ -223,8 +223,7 @@ let package = Package(
       "TestKit", "Tests/TestKit",
       [
         "Base", "Digest", "BaseCrypto", "Report", "Store", "Codec", "Messages", "Engine", "Token",
-        "Registry", "Gossip", "Link", "LinkMail", "Membership", "Metadata", "Ring", "P2P", "Tasks",
-        "CSys",
+        "Registry", "Gossip", "P2P", "Tasks", "CSys",
       ]),
     suite("BaseTests", ["Base", "Digest", "BaseCrypto", "Report", "Settings"]),
     suite(

@@ -9,11 +9,15 @@ import TestKit
 final class NodeClients {
   private unowned let world: World
   private var clients: [Int32: GrpcBlockingClient] = [:]
-  init(in world: World) { self.world = world }
+  private let port: KeyPath<SimulatedNode, Endpoint>
+
+  init(in world: World, at port: KeyPath<SimulatedNode, Endpoint> = \.agentEndpoint) {
+    (self.world, self.port) = (world, port)
+  }
 
   func client(of node: SimulatedNode) -> GrpcBlockingClient {
     if let known = clients[node.number] { return known }
-    guard let made = try? GrpcBlockingClient(node.agentEndpoint) else { world.fail("no client") }
+    guard let made = try? GrpcBlockingClient(node[keyPath: port]) else { world.fail("no client") }
     clients[node.number] = made
     return made
   }

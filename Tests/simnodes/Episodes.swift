@@ -13,7 +13,7 @@ import machine
 final class Episodes {
   private enum Kind: CaseIterable {
     case kill, stop, pause, isolate, cutOut, cutIn, powerOff
-    case cutPair, cutEtcd, pauseEtcd, resetConnections, hangDisk, fillDisk, drain
+    case cutPair, cutEtcd, pauseEtcd, resetConnections, hangDisk, fillDisk, setClock, drain
 
     /// The faults after which a node's channels accept again within `failoverLimit`.
     static let ofOwners: [Kind] = [.kill, .stop, .pause, .isolate, .cutOut, .cutIn, .powerOff]
@@ -31,8 +31,8 @@ final class Episodes {
 
   func runOne() {
     switch world.random.below(10) {
-    case 0, 1: singleFault()
-    case 2: world.random.oneIn(3) ? lostTarget() : lostDisk()
+    case 0...1 where !world.isPair: singleFault()
+    case 2 where !world.isPair: world.random.oneIn(3) ? lostTarget() : lostDisk()
     case 3...4 where world.isSynced: blackout()
     default: overlappingFaults()
     }
@@ -126,7 +126,7 @@ final class Episodes {
     return world.nodes.first { $0.id == found }
   }
 
-  /// A node comes back empty. Half of the time it was the only follower that the owner reached, and that owner is killed.
+  /// A node comes back empty, or on a snapshot. Half of the time it was the only follower that the owner reached, and that owner is killed.
   private func lostDisk() {
     world.awaitCalm()
     let slot = world.random.pick(world.channels).slot
@@ -134,14 +134,16 @@ final class Episodes {
     let followers = world.nodes.filter { world.newestMap.followerSlice(of: slot).contains($0.id) }
     let isOwnerLost = world.random.oneIn(2)
     let (victim, lagging) = (isOwnerLost ? owner : followers[0], followers[1])
+    let replacement: SimulatedNode.Replacement = world.random.pick([.empty, .snapshot])
+    if replacement == .snapshot { takeBackup(of: victim) }
     if !isOwnerLost {
       cut([(owner.number, lagging.number)], true)
       world.hurry(for: .milliseconds(40))
       sleep(.milliseconds(40))
     }
-    announce("\(victim.name) loses its disk")
+    announce("\(victim.name) loses its disk, and comes back \(replacement)")
     victim.kill()
-    victim.loseDisk()
+    victim.loseDisk(for: replacement)
     if !isOwnerLost {
       owner.powerOff(keepingWrites: true)
       machine_reset_connections(owner.number, lagging.number)
@@ -156,10 +158,19 @@ final class Episodes {
     world.awaitCalm()
   }
 
+  /// Takes a backup, and waits until the other nodes have heard of later writes: only these tell them a snapshot's age.
+  private func takeBackup(of node: SimulatedNode) {
+    node.takeBackup()
+    world.hurry(for: .milliseconds(20))
+    sleep(.seconds(4))
+  }
+
   /// A node gets its slots back after a failover, and loses its disk while the source of a hand-over is killed.
   private func lostTarget() {
     world.awaitCalm()
     let target = world.owner(of: world.random.pick(world.channels).slot)
+    let wantsBackup = world.random.oneIn(2)
+    if wantsBackup { takeBackup(of: target) }
     announce("pause \(target.name), before it loses its disk")
     strike(.pause, target, for: .seconds(2))
     var source: SimulatedNode?
@@ -174,8 +185,21 @@ final class Episodes {
     sleep(duration(upTo: 20))
     world.note("fault", "kill \(source.name), and \(target.name) loses its disk")
     for node in [source, target] { node.kill() }
-    target.loseDisk()
-    restart([source, target])
+    if wantsBackup { sleep(.seconds(3)) }
+    // An operator who restores an owner gives up all that came after the backup.
+    guard wantsBackup, world.newestMap.load(of: target.id).owned == 0 else {
+      target.loseDisk()
+      return restart([source, target])
+    }
+    world.note("fault", "\(target.name) comes back on a backup")
+    let losses = { [world] in
+      world.clusterHosts.compactMap { $0.keeper?.now.relays[target.id]?.losses }.max()
+    }
+    let before = losses()
+    target.loseDisk(for: .backup)
+    target.start()
+    world.expect("the cluster hears of the backup") { losses() != before }
+    restart([source])
   }
 
   private func restart(_ nodes: [SimulatedNode]) {
@@ -193,7 +217,8 @@ final class Episodes {
   private func blackout() {
     world.awaitCalm()
     let victim =
-      world.random.oneIn(2) ? world.owner(of: world.random.pick(world.channels).slot) : nil
+      !world.isPair && world.random.oneIn(2)
+      ? world.owner(of: world.random.pick(world.channels).slot) : nil
     announce("blackout, and the disk of \(victim?.name ?? "nobody") is lost")
     for node in world.nodes { node.powerOff() }
     victim?.loseDisk()
@@ -222,6 +247,7 @@ final class Episodes {
     case .cutEtcd: during { cut(withEtcd, $0) }
     case .pauseEtcd: during { machine_pause(etcdMachine, $0) }
     case .fillDisk: during { machine_fill_disk(own, $0) }
+    case .setClock: world.setClock(of: node)
     case .resetConnections:
       for peer in others + [etcdMachine] where !world.random.oneIn(3) {
         machine_reset_connections(own, peer)

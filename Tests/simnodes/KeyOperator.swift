@@ -78,7 +78,9 @@ final class KeyOperator {
       AdminService.createKey, AdminCreateKeyRequest(tenant: tenant))
     guard let made, let id = made.key?.keyID else { return }
     let node = world.random.pick(world.nodes)
-    let use = token(for: made.apiKey, at: node).map { ($0, read(with: $0, at: node)) }
+    // These nodes take a token that is out of date by their clock for no token at all.
+    let jwt = world.hasWildClocks ? nil : token(for: made.apiKey, at: node)
+    let use = jwt.map { ($0, read(with: $0, at: node)) }
     live.append(Key(id: id, use: use, node: node, powerCuts: node.powerCuts))
     world.note("operator", "key \(id) is made, and used at \(node.name)")
     world.outcome.keyChanges += 1

@@ -4,13 +4,14 @@ import FoundationEssentials
 import Loop
 import Report
 import Settings
+import Store
 import machine
 
 @testable import Relay
 
 /// A machine that runs the product's `NodeHost`.
 final class SimulatedNode: @unchecked Sendable {
-  static let most = 4
+  static let most = 5
   let number: Int32
   private unowned let world: World
   /// nil: no process runs, or it does not serve yet.
@@ -31,8 +32,10 @@ final class SimulatedNode: @unchecked Sendable {
   var name: String { "n\(number)" }
   var id: NodeID { NodeID(UInt64(number)) }
   var agentEndpoint: Endpoint { .tcp(host: "127.0.0.\(number)", port: 5_000) }
+  var registryEndpoint: Endpoint { .tcp(host: "127.0.0.\(number)", port: 6_000) }
   private var clusterAddress: String { "127.0.0.\(number):7000" }
   private var data: String { "\(world.folder)/\(name)" }
+  private var backup: String { data + "-backup" }
 
   /// OpenSSL judges certificates by the real clock, the nodes by the simulated one: they hold by both.
   static func issueCertificates(in home: String) throws {
@@ -52,14 +55,16 @@ final class SimulatedNode: @unchecked Sendable {
   private var arguments: [String] {
     let isFounder = number == 1 && starts == 1
     let seeds = world.nodes.filter { $0 !== self }.map(\.clusterAddress)
-    let settings = [
-      "loops=2", "loop_block=1", "disk.min_free=1MiB", "cluster.scrub_interval=0s",
-      "cluster.metadata=etcd://\(SimulatedEtcd.endpoint)", "cluster.detours=\(world.hasDetours)",
-      "archive.durability=\(world.isSynced ? "synced" : "written")",
-    ]
+    let settings =
+      [
+        "loops=2", "loop_block=1", "disk.min_free=1MiB", "cluster.scrub_interval=0s",
+        "cluster.detours=\(world.hasDetours)", "registry.ttl=10s",
+        "archive.durability=\(world.isSynced ? "synced" : "written")",
+      ] + (world.isPair ? [] : ["cluster.metadata=etcd://\(SimulatedEtcd.endpoint)"])
     return [
       "--data", data, "--node-name", name, "--grpc", "\(agentEndpoint)", "--http", "off",
-      "--registry", "off", "--auth", "open", "--admin-socket", "/tmp/\(name).sock", "--cluster",
+      "--registry", world.hasRegistry ? "\(registryEndpoint)" : "off", "--auth", "open",
+      "--admin-socket", "/tmp/\(name).sock", "--cluster",
       clusterAddress, "--cert-dir", "\(world.home)/certs-\(name)", "--zone", name,
     ] + settings.flatMap { ["--set", $0] }
       + (isFounder
@@ -115,9 +120,37 @@ final class SimulatedNode: @unchecked Sendable {
     machine_power_off(number, keepingWrites)
   }
 
+  /// The directory on which a node comes back that has lost its disk.
+  enum Replacement: CaseIterable {
+    case empty
+    /// An earlier state, as a volume's snapshot has it: nothing in the directory says so.
+    case snapshot
+    case backup
+  }
+
+  /// Keeps the present state for `loseDisk`. Only while the node serves.
+  func takeBackup() {
+    try? FileManager.default.removeItem(atPath: backup)
+    let outcome = Guarded<Result<Void, Fault>?>(nil)
+    host!.store.upkeep { [backup] store in
+      outcome.value = Result { () throws(Fault) in
+        try store.checkpoint(to: backup, alsoCopy: [SigningKeys.fileName])
+      }
+    }
+    world.expect("\(name) takes a backup") { outcome.value != nil }
+    if case .failure(let fault)? = outcome.value { world.fail("\(name) takes no backup: \(fault)") }
+  }
+
   /// Only while no process runs.
-  func loseDisk() {
+  func loseDisk(for replacement: Replacement = .empty) {
     hasLostDisk = true
-    do { try FileManager.default.removeItem(atPath: data) } catch { world.fail("\(error)") }
+    do {
+      try FileManager.default.removeItem(atPath: data)
+      if replacement == .empty { return }
+      try FileManager.default.moveItem(atPath: backup, toPath: data)
+      if replacement == .snapshot {
+        try FileManager.default.removeItem(atPath: "\(data)/\(BackupMark.fileName)")
+      }
+    } catch { world.fail("\(error)") }
   }
 }

@@ -11,7 +11,7 @@ import machine
 
 @testable import Relay
 
-/// One run: three or four nodes and an etcd, agents and an operator, a few episodes of faults, and the checks.
+/// One run: two to five nodes and an etcd, agents and an operator, a few episodes of faults, and the checks.
 final class World: @unchecked Sendable {
   static let slotBits = 4
   let seed: UInt64
@@ -25,6 +25,11 @@ final class World: @unchecked Sendable {
   let hasDetours: Bool
   /// Every publish asks for a sync, so a power cut may take unsynced writes.
   let isSynced: Bool
+  let hasRegistry: Bool
+  /// The nodes' clocks are up to an hour off, and are set during the run.
+  let hasWildClocks: Bool
+  /// Two nodes keep the metadata themselves, wait for no majority, and never fail over.
+  var isPair: Bool { nodes.count == 2 }
   var outcome = Outcome()
   /// The longest time that a publisher has waited for an answer.
   var longestAnswer = Interval(nanoseconds: 0)
@@ -42,7 +47,9 @@ final class World: @unchecked Sendable {
     random = SimRandom(seed: seed)
     hasDetours = random.oneIn(2)
     isSynced = random.oneIn(2)
-    nodes = (1...(random.oneIn(3) ? 4 : 3)).map { SimulatedNode($0, in: self) }
+    hasRegistry = random.oneIn(4)
+    hasWildClocks = random.oneIn(4)
+    nodes = (1...random.pick([2, 3, 3, 3, 3, 3, 3, 4, 4, 5])).map { SimulatedNode($0, in: self) }
   }
 
   func run() {
@@ -60,6 +67,8 @@ final class World: @unchecked Sendable {
     let readers = channels.suffix(3).map { Reader($0, in: self) }
     let keys = KeyOperator(organisation, in: self)
     for reader in readers { spawn(reader.run) }
+    let skilled = (0..<(hasRegistry ? 4 : 0)).map { SkillAgent($0, in: self) }
+    for agent in skilled { spawn(agent.run) }
     let faults = { [self] in
       let episodes = Episodes(in: self)
       if random.oneIn(4) { episodes.plannedMoves() }
@@ -71,20 +80,24 @@ final class World: @unchecked Sendable {
     for channel in channels { channel.checkArchive() }
     for reader in readers { reader.checkComplete() }
     keys.check()
+    if hasRegistry { SkillAgent.check(skilled, in: self) }
     checkCopies()
     outcome.digest = machine_digest()
   }
 
   private func form() {
     try? FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
-    note("world", "\(nodes.count) nodes, synced: \(isSynced), detours: \(hasDetours)")
+    note(
+      "world",
+      "\(nodes.count) nodes, synced: \(isSynced), detours: \(hasDetours), wild clocks: \(hasWildClocks)"
+    )
     spawn(on: etcdMachine) { [self] in
       do { _ = try SimulatedEtcd(ignoresCompares: plant == .mapWithoutCompare) } catch {
         fail("\(error)")
       }
     }
     for node in nodes {
-      machine_set_clock_offset(node.number, Int64(random.within(-200...200)) * 1_000_000)
+      setClock(of: node)
       for other in nodes where other !== node {
         machine_set_latency(node.number, other.number, random.pick([100_000, 300_000, 2_000_000]))
       }
@@ -94,6 +107,11 @@ final class World: @unchecked Sendable {
     spawn { [self] in while true { watch() } }
     awaitCalm()
     (outcome.failovers, outcome.handOvers) = (0, 0)
+  }
+
+  func setClock(of node: SimulatedNode) {
+    let most = hasWildClocks ? 3_600_000 : 200
+    machine_set_clock_offset(node.number, Int64(random.within(-most...most)) * 1_000_000)
   }
 
   /// Draws a name whose slot the small ring has.
@@ -178,12 +196,21 @@ final class World: @unchecked Sendable {
     for host in clusterHosts {
       let (map, copies) = (host.map.value, host.copies!.facts.value)
       let owned = map.load(of: host.own).owned
-      if !host.usesEtcd || host.proof.phase != .proved { return "\(host.name) is not proved" }
+      if host.usesEtcd == isPair || host.proof.phase != .proved {
+        return "\(host.name) is not proved"
+      }
       if map.revision != newestMap.revision || owned == 0 { return "\(host.name) has another map" }
       if !host.moves!.sources.isEmpty || !host.moves!.targets.isEmpty {
         return "\(host.name) has moves under way"
       }
-      if copies.whole != 2 * owned {
+      // A request to a machine that has lost power meanwhile waits for its deadline.
+      let now = host.copies!.now
+      if host.copies!.followers.contains(where: {
+        $0.isCalling && now - $0.pace.lastCall > .milliseconds(200)
+      }) {
+        return "\(host.name) waits for a follower"
+      }
+      if copies.whole != (isPair ? 1 : 2) * owned {
         return "\(host.name) has \(copies.whole) copies of \(owned) slots"
       }
     }

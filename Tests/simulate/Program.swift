@@ -2,7 +2,6 @@ import Glibc
 import TestKit
 
 /// `simulate --seed N [--seeds M] [--seconds T] [--plant NAME]`: real engines under a seed.
-/// `simulate --nodes K --seed N [--minutes T] …`: a cluster of them.
 /// `simulate gossip [--check NAME] [--seed N] [--seeds M] [--plant NAME]`: registry and gossip.
 /// `simulate tasks [--seed N] [--seeds M] [--plant NAME]`: agents' daemons.
 @main struct Main {
@@ -10,7 +9,6 @@ import TestKit
     let words = Array(CommandLine.arguments.dropFirst())
     if words.first == "gossip" { return GossipRuns(words.dropFirst()).run() }
     if words.first == "tasks" { return TaskRuns(words.dropFirst()).run() }
-    if words.contains("--nodes") { return ClusterRuns(words).run() }
     engine()
   }
 
