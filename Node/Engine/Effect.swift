@@ -1,15 +1,5 @@
 public import Base
 
-/// The outcome of a publish.
-public enum PublishOutcome: Sendable {
-  /// Ordered, and as durable as was asked. `duplicate`: a retry, answered as the first time.
-  case accepted(sequence: UInt64, duplicate: Bool)
-  /// Not in the channel, never will be. `winner`: for commits, the sequence of the commit that won.
-  case refused(Fault, winner: UInt64)
-  /// Answers a question (`GroupRequest.isQuestion`).
-  case found(GroupAnswer)
-}
-
 /// An order of the engine to its host. Hosts carry effects out in order.
 public enum Effect: Sendable {
   /// Hand one message to a session. Costs the session `frame.count` bytes of credit.
@@ -18,15 +8,8 @@ public enum Effect: Sendable {
   case deliverRuns(SessionID, ChannelRef, [DeliveryRun])
   /// Hand one message to each of several sessions behind one link, so that the message crosses once.
   case deliverFar([SessionID], ChannelRef, Delivery)
-  /// Answer a publish. Answers of one session may come in another order than its publishes: match
-  /// them by token.
-  case answer(SessionID, ChannelRef, token: UInt64, mls: MLSKind, PublishOutcome)
-  /// So many of a session's publishes with the token `counted` are written.
-  case written(SessionID, count: Int)
-  /// A subscribe was refused (no right) or took effect, when `head` was the last sequence written.
-  case subscribed(SessionID, ChannelRef, token: UInt64, head: UInt64, Fault?)
-  /// A reader without `follow` reached the head, or its limit.
-  case readEnded(SessionID, ChannelRef)
+  /// Tell a session.
+  case event(SessionID, SessionEvent<ChannelRef>)
   /// Write as one batch; then `receiveWritten(ticket)` or `receiveWriteFailed(ticket)`. Tickets of a
   /// shard complete in order, and when one fails, those issued before the failure was reported fail
   /// with it, untried.
@@ -41,12 +24,6 @@ public enum Effect: Sendable {
   /// Read the last row of table `state` at or before `key` with the first `prefix` bytes equal; then
   /// `receiveRow(ticket, row)`.
   case seekBefore(ticket: UInt64, key: [UInt8], prefix: Int)
-  /// End a session's stream with this fault. The engine has forgotten the session already;
-  /// `receiveClose` for it is harmless.
-  case end(SessionID, Fault)
-  /// Stop or go on reading from a publisher.
-  case pause(SessionID)
-  case resume(SessionID)
   /// A delete is done, or failed.
   case deleted(ChannelRef, token: UInt64, Fault?)
   /// Call `receiveTick` at this (monotonic) time at the latest.

@@ -59,7 +59,7 @@ extension NodeEngine {
     else { return }
     s.paused = true
     pausedSessions.append(s)
-    effects.append(.pause(s.id))
+    effects.append(.event(s.id, .pause))
   }
 
   /// A publish is no longer in hand.
@@ -81,7 +81,7 @@ extension NodeEngine {
     for s in pausedSessions {
       if room, s.pendingBytes <= settings.sessionPendingBytes / 2 {
         s.paused = false
-        effects.append(.resume(s.id))
+        effects.append(.event(s.id, .resume))
       } else {
         kept.append(s)
       }
@@ -101,8 +101,9 @@ extension NodeEngine {
     }
     for _ in 0..<item.publication.count {
       effects.append(
-        .answer(
-          item.session.id, ref, token: item.publication.token, mls: item.publication.mls, outcome))
+        .event(
+          item.session.id,
+          .answer(ref, token: item.publication.token, mls: item.publication.mls, outcome)))
     }
   }
 

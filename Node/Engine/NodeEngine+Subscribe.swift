@@ -13,7 +13,7 @@ extension NodeEngine {
   ) {
     let session = session(id) ?? open(id, kind: kind, at: now)
     guard let c = touch(ref) else {
-      effects.append(.subscribed(id, ref, token: token, head: 0, Fault(.nameCollision)))
+      effects.append(.event(id, .subscribed(ref, token: token, head: 0, Fault(.nameCollision))))
       return
     }
     perform(
@@ -33,7 +33,7 @@ extension NodeEngine {
     guard !session.closed else { return }
     func answer(_ fault: Fault?) {
       effects.append(
-        .subscribed(session.id, c.ref, token: token, head: c.written.last, fault))
+        .event(session.id, .subscribed(c.ref, token: token, head: c.written.last, fault)))
     }
     if case .broken(let fault) = c.phase { return answer(fault) }
     guard mayUse(principal, c) else {
@@ -259,7 +259,7 @@ extension NodeEngine {
   private mutating func finish(_ s: Subscription) {
     let (session, ref) = (s.session.id, s.channel.ref)
     remove(s)
-    effects.append(.readEnded(session, ref))
+    effects.append(.event(session, .readEnded(ref)))
   }
 
   /// Delivers unarchived messages; those without credit queue in the session, up to a bound.

@@ -220,7 +220,7 @@ extension NodeEngine {
 
   private mutating func tell(_ run: (session: Session, count: Int)?) {
     guard let run, !run.session.closed else { return }
-    effects.append(.written(run.session.id, count: run.count))
+    effects.append(.event(run.session.id, .written(count: run.count)))
   }
 
   /// Answers what a confirmed part holds, and what waited for it.

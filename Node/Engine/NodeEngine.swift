@@ -235,7 +235,7 @@ public struct NodeEngine {
   /// Ends a session's stream.
   mutating func end(_ s: Session, _ fault: Fault) {
     guard !s.closed else { return }
-    effects.append(.end(s.id, fault))
+    effects.append(.event(s.id, .end(fault)))
     close(s)
   }
 

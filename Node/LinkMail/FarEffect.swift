@@ -7,14 +7,7 @@ public enum FarEffect: Sendable {
   // For sessions of this loop, in the words of an engine of this node.
   /// One effect for all sessions that get the message.
   case deliver([SessionID], ChannelRef, Delivery, from: NodeID)
-  case answer(SessionID, ChannelRef, token: UInt64, mls: MLSKind, PublishOutcome)
-  case written(SessionID, count: Int)
-  case subscribed(SessionID, ChannelRef, token: UInt64, head: UInt64, Fault?)
-  case readEnded(SessionID, ChannelRef)
-  /// Ends the session's stream; the session is forgotten here too.
-  case end(SessionID, Fault)
-  case pause(SessionID)
-  case resume(SessionID)
+  case event(SessionID, SessionEvent<ChannelRef>)
   /// Drops the credit that the session owed that node.
   case forgive(SessionID, NodeID)
   /// Asks for a newer map than this revision, and then for `receiveOwner` of that channel.

@@ -95,7 +95,7 @@ public struct FarSessions {
     guard let use = use(far, ref, owner, &effects) else { return }
     // One cursor per session and channel: it goes on as it is.
     if let cursor = use.cursor {
-      effects.append(.subscribed(id, ref, token: token, head: cursor.last ?? 0, nil))
+      effects.append(.event(id, .subscribed(ref, token: token, head: cursor.last ?? 0, nil)))
       return
     }
     use.cursor = FarCursor(start: start, follow: follow, limit: limit, token: token)
@@ -208,7 +208,7 @@ public struct FarSessions {
     let wanted = far.isCrowded || !far.pausedBy.isEmpty || !far.slowedBy.isEmpty
     guard wanted != far.isPaused else { return }
     far.isPaused = wanted
-    effects.append(wanted ? .pause(far.id) : .resume(far.id))
+    effects.append(.event(far.id, wanted ? .pause : .resume))
   }
 
   /// A cursor that a session had at an engine of this node: its channel is `owner`'s now, and there it goes on.
@@ -295,7 +295,7 @@ public struct FarSessions {
     // The cursor has had all it wanted, and the owner's `readEnded` was lost.
     if cursor.limit != 0, cursor.count >= cursor.limit {
       use.cursor = nil
-      return effects.append(.readEnded(far.id, use.ref))
+      return effects.append(.event(far.id, .readEnded(use.ref)))
     }
     lastAsked += 1
     // Asked again, it is the same cursor: what its owner sent before it heard that goes on in order.
@@ -323,22 +323,22 @@ public struct FarSessions {
     case .deliver(let ids, let channel, let delivery):
       guard let ref = ref(channel) else { return effects.append(.stray(owner)) }
       deliver(ids, ref, delivery, owner, &effects)
-    case .answer(let id, let channel, let token, let mls, let outcome):
+    case .event(let id, .answer(let channel, let token, let mls, let outcome)):
       answer(id, channel, token, mls, outcome, owner, &effects)
     case .answers(let id, let channel, let token, let sequence, let count):
       guard let (far, use) = find(id, channel, owner) else { return }
       for i in 0..<UInt64(count) {
-        let outcome = LinkOutcome.accepted(sequence: sequence &+ i, duplicate: false)
+        let outcome = PublishOutcome.accepted(sequence: sequence &+ i, duplicate: false)
         _ = settle(far, use, token &+ i, .none, outcome, &effects)
       }
       answered(far, &effects)
-    case .subscribed(let id, let channel, let token, let head, let fault):
+    case .event(let id, .subscribed(let channel, let token, let head, let fault)):
       subscribed(id, channel, token, head, fault, owner, &effects)
-    case .readEnded(let id, let channel):
+    case .event(let id, .readEnded(let channel)):
       guard let (_, use) = find(id, channel, owner), use.cursor?.isAnswered == true else { return }
       use.cursor = nil
-      effects.append(.readEnded(id, use.ref))
-    case .end(let id, let fault):
+      effects.append(.event(id, .readEnded(use.ref)))
+    case .event(let id, .end(let fault)):
       guard let far = sessions[id], far.isOpened(noMore: owner) else { return }
       introductionRound &+= 1
       // A node that has lost the session's channels ends nothing: their new owners answer.
@@ -348,13 +348,13 @@ public struct FarSessions {
         return askAgain(far, of: owner, &effects)
       }
       far.dropPending(of: owner)
-      effects.append(.end(id, fault))
+      effects.append(.event(id, .end(fault)))
       answered(far, &effects)
-    case .pause(let id):
+    case .event(let id, .pause):
       guard let far = sessions[id], far.opened.contains(owner) else { return }
       far.pausedBy.insert(owner)
       judge(far, &effects)
-    case .resume(let id):
+    case .event(let id, .resume):
       guard let far = sessions[id], far.pausedBy.remove(owner) != nil else { return }
       judge(far, &effects)
     case .notOwner(_, let channel, _, let revision):
@@ -424,7 +424,7 @@ public struct FarSessions {
     if let fault {
       use.cursor = nil
       // A session that has heard that it is subscribed cannot hear that it is not.
-      if cursor.isTold { return effects.append(.end(id, fault)) }
+      if cursor.isTold { return effects.append(.event(id, .end(fault))) }
     } else {
       if cursor.last == nil {
         switch cursor.start {
@@ -441,11 +441,11 @@ public struct FarSessions {
       use.cursor = cursor
       if wasTold { return }
     }
-    effects.append(.subscribed(id, use.ref, token: cursor.token, head: head, fault))
+    effects.append(.event(id, .subscribed(use.ref, token: cursor.token, head: head, fault)))
   }
 
   private mutating func answer(
-    _ id: SessionID, _ channel: UInt32, _ number: UInt64, _ mls: MLSKind, _ outcome: LinkOutcome,
+    _ id: SessionID, _ channel: UInt32, _ number: UInt64, _ mls: MLSKind, _ outcome: PublishOutcome,
     _ owner: NodeID, _ effects: inout [FarEffect]
   ) {
     guard let (far, use) = find(id, channel, owner) else { return }
@@ -471,27 +471,24 @@ public struct FarSessions {
 
   /// False: no publish waited for that answer.
   private func settle(
-    _ far: Far, _ use: FarUse, _ number: UInt64, _ mls: MLSKind, _ outcome: LinkOutcome,
+    _ far: Far, _ use: FarUse, _ number: UInt64, _ mls: MLSKind, _ outcome: PublishOutcome,
     _ effects: inout [FarEffect]
   ) -> Bool {
     guard let pending = far.take(number, of: use) else { return false }
-    let result: PublishOutcome
-    switch outcome {
-    case .accepted(let sequence, let duplicate):
+    var result = outcome
+    if case .accepted(let sequence, let duplicate) = outcome {
       // A second copy that this node sent is not the publisher's doing.
       let isOurs =
         pending.publication.producer == far.producer
         && pending.publication.request?.isRepair != true
       result = .accepted(sequence: sequence, duplicate: duplicate && !isOurs)
       if pending.token == Publication.counted {
-        effects.append(.written(far.id, count: 1))
+        effects.append(.event(far.id, .written(count: 1)))
         return true
       }
-    case .refused(let fault, let winner): result = .refused(fault, winner: winner)
-    case .found(let answer): result = .found(answer)
     }
     if pending.token != 0 || mls == .commit {
-      effects.append(.answer(far.id, use.ref, token: pending.token, mls: mls, result))
+      effects.append(.event(far.id, .answer(use.ref, token: pending.token, mls: mls, result)))
     }
     return true
   }
@@ -539,7 +536,7 @@ public struct FarSessions {
   private mutating func giveUp(_ far: Far, _ fault: Fault, _ effects: inout [FarEffect]) {
     sessions.remove(far.id)
     for other in far.opened.sorted() { effects.append(.mail(other, .closed(far.id))) }
-    effects.append(.end(far.id, fault))
+    effects.append(.event(far.id, .end(fault)))
   }
 
   /// Pauses the sessions that publish to a node whose link holds much, and lets them go on when it

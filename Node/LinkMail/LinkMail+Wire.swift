@@ -48,7 +48,7 @@ extension LinkMail {
       for session in sessions { w.append(bigEndian: session.value) }
       w.append(bigEndian: channel)
       w.append(delivery)
-    case .answer(let session, let channel, let token, let mls, let outcome):
+    case .event(let session, .answer(let channel, let token, let mls, let outcome)):
       w.append(9, session, channel)
       w.append(bigEndian: token)
       w.append(mls.rawValue)
@@ -58,21 +58,21 @@ extension LinkMail {
       w.append(bigEndian: token)
       w.append(bigEndian: sequence)
       w.append(bigEndian: count)
-    case .written(let session, let count):
+    case .event(let session, .written(let count)):
       w.append(10, session)
-      w.append(bigEndian: count)
-    case .subscribed(let session, let channel, let token, let head, let fault):
+      w.append(bigEndian: UInt32(clamping: count))
+    case .event(let session, .subscribed(let channel, let token, let head, let fault)):
       w.append(11, session, channel)
       w.append(bigEndian: token)
       w.append(bigEndian: head)
       w.append(UInt8(fault == nil ? 0 : 1))
       if let fault { w.append(fault) }
-    case .readEnded(let session, let channel): w.append(12, session, channel)
-    case .end(let session, let fault):
+    case .event(let session, .readEnded(let channel)): w.append(12, session, channel)
+    case .event(let session, .end(let fault)):
       w.append(13, session)
       w.append(fault)
-    case .pause(let session): w.append(14, session)
-    case .resume(let session): w.append(15, session)
+    case .event(let session, .pause): w.append(14, session)
+    case .event(let session, .resume): w.append(15, session)
     case .notOwner(let session, let channel, let token, let revision):
       w.append(16, session, channel)
       w.append(bigEndian: token)
@@ -145,18 +145,22 @@ extension LinkMail {
       for _ in 0..<count { sessions.append(try r.session()) }
       self = .deliver(sessions, channel: try r.bigEndian(), try r.delivery())
     case 9:
-      self = .answer(
-        try r.session(), channel: try r.bigEndian(), token: try r.bigEndian(), mls: try r.mls(),
-        try r.outcome())
-    case 10: self = .written(try r.session(), count: try r.bigEndian())
+      self = .event(
+        try r.session(),
+        .answer(
+          try r.bigEndian(), token: try r.bigEndian(), mls: try r.mls(),
+          try r.outcome()))
+    case 10: self = .event(try r.session(), .written(count: Int(try r.bigEndian(UInt32.self))))
     case 11:
-      self = .subscribed(
-        try r.session(), channel: try r.bigEndian(), token: try r.bigEndian(),
-        head: try r.bigEndian(), try r.mark() ? try r.fault() : nil)
-    case 12: self = .readEnded(try r.session(), channel: try r.bigEndian())
-    case 13: self = .end(try r.session(), try r.fault())
-    case 14: self = .pause(try r.session())
-    case 15: self = .resume(try r.session())
+      self = .event(
+        try r.session(),
+        .subscribed(
+          try r.bigEndian(), token: try r.bigEndian(),
+          head: try r.bigEndian(), try r.mark() ? try r.fault() : nil))
+    case 12: self = .event(try r.session(), .readEnded(try r.bigEndian()))
+    case 13: self = .event(try r.session(), .end(try r.fault()))
+    case 14: self = .event(try r.session(), .pause)
+    case 15: self = .event(try r.session(), .resume)
     case 16:
       self = .notOwner(
         try r.session(), channel: try r.bigEndian(), token: try r.bigEndian(),
@@ -273,7 +277,7 @@ extension ByteWriter {
     return ""
   }
 
-  fileprivate mutating func append(_ outcome: LinkOutcome) {
+  fileprivate mutating func append(_ outcome: PublishOutcome) {
     switch outcome {
     case .accepted(let sequence, let duplicate):
       append(UInt8(duplicate ? 2 : 1))
@@ -423,7 +427,7 @@ extension ByteReader {
     return Fault(code, detail)
   }
 
-  fileprivate mutating func outcome() throws(ReadError) -> LinkOutcome {
+  fileprivate mutating func outcome() throws(ReadError) -> PublishOutcome {
     let kind = try byte()
     let number = try bigEndian(UInt64.self)
     switch kind {

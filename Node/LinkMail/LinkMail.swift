@@ -19,16 +19,10 @@ public enum LinkMail: Sendable {
   // To the node that has the sessions.
   /// One message for all of these.
   case deliver([SessionID], channel: UInt32, Delivery)
-  case answer(SessionID, channel: UInt32, token: UInt64, mls: MLSKind, LinkOutcome)
+  case event(SessionID, SessionEvent<UInt32>)
   /// Answers `count` publishes with successive tokens, which took successive sequences: none was a
   /// commit, a second copy or refused. Only to a node that speaks version 2.
   case answers(SessionID, channel: UInt32, token: UInt64, sequence: UInt64, count: UInt32)
-  case written(SessionID, count: UInt32)
-  case subscribed(SessionID, channel: UInt32, token: UInt64, head: UInt64, Fault?)
-  case readEnded(SessionID, channel: UInt32)
-  case end(SessionID, Fault)
-  case pause(SessionID)
-  case resume(SessionID)
   /// The node does not own the channel's slot, by a map of that revision: nothing was done.
   case notOwner(SessionID, channel: UInt32, token: UInt64, revision: UInt64)
   // SLIM, between all nodes.
@@ -42,14 +36,6 @@ public enum LinkMail: Sendable {
   case slimReplay(SessionID, Family, SlimName)
   /// Answers the session's node: there is something to replay.
   case slimReplayable(SessionID, Family, SlimName)
-}
-
-/// `PublishOutcome`, to be compared.
-public enum LinkOutcome: Sendable, Equatable {
-  case accepted(sequence: UInt64, duplicate: Bool)
-  case refused(Fault, winner: UInt64)
-  /// Only for a publish with a question, which no node before version 3 sends.
-  case found(GroupAnswer)
 }
 
 extension LinkMail {

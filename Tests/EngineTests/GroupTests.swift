@@ -36,7 +36,7 @@ struct GroupTests {
     _ = rig.hear()
     for _ in 0..<2 {
       rig.askWelcome(2, ref, 6)
-      guard case .answer(_, _, _, _, .found(let found))? = rig.said.last else {
+      guard case .event(_, .answer(_, _, _, .found(let found)))? = rig.said.last else {
         Issue.record("no answer: \(rig.said)")
         return
       }

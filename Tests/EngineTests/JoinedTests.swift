@@ -64,7 +64,9 @@ struct JoinedTests {
     rig.subscribe(2, ref)
     _ = rig.hear()
     publish(["a", "b", "c"], to: ref, rig)
-    let written = rig.said.compactMap { if case .written(_, let count) = $0 { count } else { nil } }
+    let written = rig.said.compactMap {
+      if case .event(_, .written(let count)) = $0 { count } else { nil }
+    }
     #expect(written == [3])
     #expect(rig.hear() == ["deliver 2 1 a", "deliver 2 2 b", "deliver 2 3 c"])
   }

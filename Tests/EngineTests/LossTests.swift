@@ -288,8 +288,8 @@ struct LossTests {
         let ref = random.pick(refs)
         rig.publish(1, ref, "s\(step)")
         guard
-          case .answer(_, _, _, _, .accepted(let sequence, _))? = rig.said.last(where: {
-            if case .answer = $0 { true } else { false }
+          case .event(_, .answer(_, _, _, .accepted(let sequence, _)))? = rig.said.last(where: {
+            if case .event(_, .answer) = $0 { true } else { false }
           })
         else { continue }
         let old = given.updateValue("s\(step)", forKey: "\(ref.name) \(sequence)")

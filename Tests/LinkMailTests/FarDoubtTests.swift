@@ -28,11 +28,11 @@ import Testing
       far.receiveOwner(of: ref, owner, into: &made)
     }
     made = []
-    let refusal = LinkOutcome.refused(NodeEngine.noMajority, winner: 0)
+    let refusal = PublishOutcome.refused(NodeEngine.noMajority, winner: 0)
     far.receive(
-      .answer(id, channel: 0, token: token, mls: .none, refusal), from: owner, into: &made)
+      .event(id, .answer(0, token: token, mls: .none, refusal)), from: owner, into: &made)
     let isInDoubt = history != .firstTry
-    #expect(made.contains { if case .end = $0 { true } else { false } } == isInDoubt)
-    #expect(made.contains { if case .answer = $0 { true } else { false } } == !isInDoubt)
+    #expect(made.contains { if case .event(_, .end) = $0 { true } else { false } } == isInDoubt)
+    #expect(made.contains { if case .event(_, .answer) = $0 { true } else { false } } == !isInDoubt)
   }
 }

@@ -125,11 +125,13 @@ import Testing
       if case .mail(_, .channel(let number, _, _)) = effect { number } else { nil }
     }[0]
     far.receive(
-      .subscribed(id, channel: number, token: 1, head: 0, nil), from: old, into: &made)
+      .event(id, .subscribed(number, token: 1, head: 0, nil)), from: old, into: &made)
     far.receive(
-      .answer(
-        id, channel: number, token: 1 | FarSessions.awaited, mls: .none,
-        .accepted(sequence: 1, duplicate: false)), from: old, into: &made)
+      .event(
+        id,
+        .answer(
+          number, token: 1 | FarSessions.awaited, mls: .none,
+          .accepted(sequence: 1, duplicate: false))), from: old, into: &made)
     made = []
     far.receive(.notOwner(id, channel: number, token: 2, revision: 40), from: old, into: &made)
     guard case .wantMap(after: 40, _)? = made.first else {
@@ -152,9 +154,11 @@ import Testing
     // The old owner's late word means nothing any more.
     made = []
     far.receive(
-      .answer(
-        id, channel: number, token: 2 | FarSessions.awaited, mls: .none,
-        .accepted(sequence: 7, duplicate: false)), from: old, into: &made)
+      .event(
+        id,
+        .answer(
+          number, token: 2 | FarSessions.awaited, mls: .none,
+          .accepted(sequence: 7, duplicate: false))), from: old, into: &made)
     #expect(made.isEmpty)
   }
 
@@ -218,7 +222,8 @@ import Testing
     func answered() -> [String] {
       defer { made = [] }
       return made.map { effect in
-        guard case .answer(id, _, let token, _, .accepted(let sequence, false)) = effect else {
+        guard case .event(id, .answer(_, let token, _, .accepted(let sequence, false))) = effect
+        else {
           return "\(effect)"
         }
         return "\(token) at \(sequence)"
@@ -261,10 +266,10 @@ import Testing
       case .mail(_, .closed(let id)): "closed \(id.value)"
       case .mail(_, .credit(let id, _)): "credit \(id.value)"
       case .deliver(let ids, _, let delivery, _): "deliver \(delivery.sequence) \(ids.map(\.value))"
-      case .answer(let id, _, let token, _, _): "answer \(id.value) \(token)"
-      case .subscribed(let id, _, let token, _, _): "subscribed \(id.value) \(token)"
-      case .readEnded(let id, _): "ended \(id.value)"
-      case .end(let id, let fault): "end \(id.value): \(fault.code.rawValue)"
+      case .event(let id, .answer(_, let token, _, _)): "answer \(id.value) \(token)"
+      case .event(let id, .subscribed(_, let token, _, _)): "subscribed \(id.value) \(token)"
+      case .event(let id, .readEnded): "ended \(id.value)"
+      case .event(let id, .end(let fault)): "end \(id.value): \(fault.code.rawValue)"
       case .creditDue: "credit due"
       default: "\(effect)"
       }
@@ -297,16 +302,20 @@ import Testing
     #expect(words(&made) == ["publish \(old.value) 0 2"])
     for token in [1, 2] as [UInt64] {
       far.receive(
-        .answer(
-          old, channel: 0, token: token | FarSessions.awaited, mls: .none,
-          .accepted(sequence: token, duplicate: false)), from: owner, into: &made)
+        .event(
+          old,
+          .answer(
+            0, token: token | FarSessions.awaited, mls: .none,
+            .accepted(sequence: token, duplicate: false))), from: owner, into: &made)
     }
     #expect(
       words(&made) == ["answer \(old.value) 7", "answer \(old.value) 9", "closed \(old.value)"])
     far.receive(
-      .answer(
-        new, channel: 0, token: 1 | FarSessions.awaited, mls: .none,
-        .accepted(sequence: 3, duplicate: false)), from: owner, into: &made)
+      .event(
+        new,
+        .answer(
+          0, token: 1 | FarSessions.awaited, mls: .none,
+          .accepted(sequence: 3, duplicate: false))), from: owner, into: &made)
     #expect(words(&made) == ["answer \(new.value) 8"])
     far.close(new, into: &made)
     #expect(words(&made) == ["closed \(new.value)"])
@@ -328,7 +337,7 @@ import Testing
   ) -> FarSessions {
     var far = FarSessions(loop: 0, writer: 1)
     subscribe(id, ref, from: 1, at: owner, &far, into: &made)
-    far.receive(.subscribed(id, channel: 0, token: 1, head: 9, nil), from: owner, into: &made)
+    far.receive(.event(id, .subscribed(0, token: 1, head: 9, nil)), from: owner, into: &made)
     far.receive(.deliver([id], channel: 0, delivery(1)), from: owner, into: &made)
     return far
   }
@@ -345,11 +354,11 @@ import Testing
     for n in 2...8 as ClosedRange<UInt64> {
       far.receive(.deliver([id], channel: 0, delivery(n)), from: owner, into: &made)
     }
-    far.receive(.readEnded(id, channel: 0), from: owner, into: &made)
+    far.receive(.event(id, .readEnded(0)), from: owner, into: &made)
     #expect(words(&made) == ["credit due"])
     far.payCredit(into: &made)
     #expect(words(&made) == ["credit 1"])
-    far.receive(.subscribed(id, channel: 0, token: 2, head: 9, nil), from: owner, into: &made)
+    far.receive(.event(id, .subscribed(0, token: 2, head: 9, nil)), from: owner, into: &made)
     for n in 5...9 as ClosedRange<UInt64> {
       far.receive(.deliver([id], channel: 0, delivery(n)), from: owner, into: &made)
     }
@@ -367,7 +376,7 @@ import Testing
     far.receiveOwner(of: ref, owner, into: &made)
     made = []
     far.receive(.deliver([id], channel: 0, delivery(2)), from: owner, into: &made)
-    far.receive(.subscribed(id, channel: 0, token: 2, head: 9, nil), from: owner, into: &made)
+    far.receive(.event(id, .subscribed(0, token: 2, head: 9, nil)), from: owner, into: &made)
     far.receive(.deliver([id], channel: 0, delivery(3)), from: owner, into: &made)
     #expect(words(&made) == ["deliver 2 [1]", "deliver 3 [1]"])
   }
@@ -383,7 +392,7 @@ import Testing
         id, who, .service, ref, start: .sequence(1), follow: true, limit: limit, token: 77,
         to: owner, into: &made)
       far.receive(
-        .subscribed(id, channel: 0, token: id.value, head: 9, nil), from: owner, into: &made)
+        .event(id, .subscribed(0, token: id.value, head: 9, nil)), from: owner, into: &made)
     }
     // More than was asked for: an owner that breaks the rules ends nothing here.
     for n in 1...3 as ClosedRange<UInt64> {
@@ -486,15 +495,17 @@ import Testing
         into: &made)
     }
     made = []
-    far.receive(.end(id, Fault(.unavailable, "too many")), from: owner, into: &made)
+    far.receive(.event(id, .end(Fault(.unavailable, "too many"))), from: owner, into: &made)
     #expect(words(&made) == ["end 1: unavailable"])
     // The host ends its stream; the other owner's answer is still to come.
     far.close(id, into: &made)
     #expect(far.count == 1)
     far.receive(
-      .answer(
-        id, channel: 1, token: 3 | FarSessions.awaited, mls: .none,
-        .accepted(sequence: 1, duplicate: false)),
+      .event(
+        id,
+        .answer(
+          1, token: 3 | FarSessions.awaited, mls: .none,
+          .accepted(sequence: 1, duplicate: false))),
       from: other, into: &made)
     #expect(far.count == 0)
     #expect(words(&made) == ["answer 1 9", "closed 1"])

@@ -133,19 +133,20 @@ final class FarWorld {
     case .mail(_, let mail): enqueue(0, mail)
     case .deliver(let ids, let ref, let delivery, _):
       for id in ids { deliver(id, ref, delivery) }
-    case .answer(let id, let ref, let token, _, let outcome): answer(id, ref, token, outcome)
-    case .subscribed(let id, let ref, _, let head, let fault):
+    case .event(let id, .answer(let ref, let token, _, let outcome)):
+      answer(id, ref, token, outcome)
+    case .event(let id, .subscribed(let ref, _, let head, let fault)):
       guard fault == nil else { return faults.append("a subscription was refused") }
       agents[id]?.since[ref.id] = head
-    case .end(let id, let fault):
+    case .event(let id, .end(let fault)):
       guard let agent = agents[id] else { return }
       agent.ended = fault
       leave(agent)
-    case .pause(let id): agents[id]?.isPaused = true
-    case .resume(let id): agents[id]?.isPaused = false
+    case .event(let id, .pause): agents[id]?.isPaused = true
+    case .event(let id, .resume): agents[id]?.isPaused = false
     case .stray: faults.append("stray mail")
     case .creditDue: owesCredit = true
-    case .written, .readEnded, .forgive, .wantMap: break
+    case .event(_, .written), .event(_, .readEnded), .forgive, .wantMap: break
     }
   }
 
@@ -234,24 +235,17 @@ final class FarWorld {
           guard let (origin, number) = place(proxy, ref) else { continue }
           enqueue(1, .deliver([origin.session], channel: number, delivery))
         }
-      case .answer(let proxy, let ref, let token, let mls, let outcome):
+      case .event(let proxy, .answer(let ref, let token, let mls, let outcome)):
         guard let (origin, number) = place(proxy, ref) else { continue }
-        let result: LinkOutcome =
-          switch outcome {
-          case .accepted(let sequence, let duplicate):
-            .accepted(sequence: sequence, duplicate: duplicate)
-          case .refused(let fault, let winner): .refused(fault, winner: winner)
-          case .found(let answer): .found(answer)
-          }
-        enqueue(1, .answer(origin.session, channel: number, token: token, mls: mls, result))
-      case .subscribed(let proxy, let ref, let token, let head, let fault):
+        enqueue(1, .event(origin.session, .answer(number, token: token, mls: mls, outcome)))
+      case .event(let proxy, .subscribed(let ref, let token, let head, let fault)):
         guard let (origin, number) = place(proxy, ref) else { continue }
         enqueue(
-          1, .subscribed(origin.session, channel: number, token: token, head: head, fault))
-      case .end(let proxy, let fault):
+          1, .event(origin.session, .subscribed(number, token: token, head: head, fault)))
+      case .event(let proxy, .end(let fault)):
         guard let origin = near.origin(proxy) else { continue }
         near.close(origin.session, of: Self.home)
-        enqueue(1, .end(origin.session, fault))
+        enqueue(1, .event(origin.session, .end(fault)))
       default: break
       }
     }

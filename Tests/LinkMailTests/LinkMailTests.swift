@@ -83,17 +83,19 @@ import Testing
       Delivery(
         sequence: 1, frame: frame(3), type: 0, mls: .none, epoch: 0, generation: 0, producer: 0,
         producerSequence: 0, wall: .zero, hasSuffix: false)),
-    .answer(
-      session, channel: 1, token: 51, mls: .commit, .accepted(sequence: 52, duplicate: false)),
-    .answer(session, channel: 1, token: 51, mls: .none, .accepted(sequence: 52, duplicate: true)),
-    .answer(
-      session, channel: 1, token: 51, mls: .commit,
-      .refused(Fault(.epochTaken, "epoch 3"), winner: 53)),
-    .written(session, count: 61),
-    .subscribed(session, channel: 2, token: 62, head: 63, nil),
-    .subscribed(session, channel: 2, token: 62, head: 63, Fault(.forbidden)),
-    .readEnded(session, channel: 3), .end(session, Fault(.revoked, "gone")), .pause(session),
-    .resume(session), .notOwner(session, channel: 4, token: 71, revision: 72),
+    .event(session, .answer(1, token: 51, mls: .commit, .accepted(sequence: 52, duplicate: false))),
+    .event(session, .answer(1, token: 51, mls: .none, .accepted(sequence: 52, duplicate: true))),
+    .event(
+      session,
+      .answer(
+        1, token: 51, mls: .commit,
+        .refused(Fault(.epochTaken, "epoch 3"), winner: 53))),
+    .event(session, .written(count: 61)),
+    .event(session, .subscribed(2, token: 62, head: 63, nil)),
+    .event(session, .subscribed(2, token: 62, head: 63, Fault(.forbidden))),
+    .event(session, .readEnded(3)), .event(session, .end(Fault(.revoked, "gone"))),
+    .event(session, .pause),
+    .event(session, .resume), .notOwner(session, channel: 4, token: 71, revision: 72),
     .live(
       LinkMessage(
         family: .slimA, destination: name, isAnycast: true, repeats: false, hole: 0, hop: [],
@@ -108,9 +110,11 @@ import Testing
     ]), .interest([]), .sync(91), .synced(92), .slimReplay(session, .slimA, name),
     .slimReplayable(session, .slimB, name.any),
     .answers(session, channel: 1, token: 101, sequence: 102, count: 103),
-    .answer(
-      session, channel: 1, token: 111, mls: .none,
-      .found(GroupAnswer(bytes: frame(7), sequence: 112, epoch: 113, generation: 114))),
+    .event(
+      session,
+      .answer(
+        1, token: 111, mls: .none,
+        .found(GroupAnswer(bytes: frame(7), sequence: 112, epoch: 113, generation: 114)))),
   ]
 
   static let all = others + requests.map { .publish(session, channel: 5, $0) }
@@ -132,7 +136,7 @@ import Testing
         LinkHello(
           node: NodeID(1), incarnation: 2, epoch: 3, versions: 4...5, heardIncarnation: 6,
           heardEpoch: 7, received: 8)), .acknowledged(9),
-      .mails(first: 200, [.pause(session)]), .mails(first: .max, Array(all.suffix(20))),
+      .mails(first: 200, [.event(session, .pause)]), .mails(first: .max, Array(all.suffix(20))),
     ]
 
   private func encoded(_ frame: LinkFrame) -> [UInt8] {
@@ -224,20 +228,20 @@ import Testing
 
   private func holdsUnknownFault(_ mail: LinkMail) -> Bool {
     switch mail {
-    case .end, .answer(_, _, _, _, .refused): true
-    case .subscribed(_, _, _, _, let fault): fault != nil
+    case .event(_, .end), .event(_, .answer(_, _, _, .refused)): true
+    case .event(_, .subscribed(_, _, _, let fault)): fault != nil
     case .deliver(_, _, let delivery): delivery.publisher == nil
     default: false
     }
   }
 
   @Test("A fault of a later version keeps its name") func laterFault() throws {
-    let bytes = encoded(.mail(sequence: 1, .end(Self.session, Fault(.revoked, "x"))))
+    let bytes = encoded(.mail(sequence: 1, .event(Self.session, .end(Fault(.revoked, "x")))))
     let name = Array("revoked".utf8)
     let at = try #require(bytes.indices.first { bytes[$0...].starts(with: name) })
     var other = bytes
     other.replaceSubrange(at..<at + name.count, with: Array("rewoked".utf8))
-    guard case .mail(_, .end(_, let fault)) = try decoded(Array(other[5...])) else {
+    guard case .mail(_, .event(_, .end(let fault))) = try decoded(Array(other[5...])) else {
       Issue.record("not an end")
       return
     }

@@ -229,18 +229,18 @@ public final class EngineRig {
     case .deliver(let s, _, let d): "deliver \(s.index) \(d.sequence) \(text(d.frame))"
     case .deliverFar(let all, _, let d):
       "deliver \(all.map { "\($0.index)" }.joined(separator: ",")) \(d.sequence) \(text(d.frame))"
-    case .answer(let s, _, let token, _, .accepted(let sequence, let duplicate)):
+    case .event(let s, .answer(_, let token, _, .accepted(let sequence, let duplicate))):
       "accepted \(s.index) #\(token) \(sequence)\(duplicate ? " again" : "")"
-    case .answer(let s, _, let token, _, .refused(let fault, let winner)):
+    case .event(let s, .answer(_, let token, _, .refused(let fault, let winner))):
       "refused \(s.index) #\(token) \(fault.code.rawValue)\(winner > 0 ? " \(winner)" : "")"
-    case .answer(let s, _, let token, _, .found(let found)):
+    case .event(let s, .answer(_, let token, _, .found(let found))):
       "found \(s.index) #\(token) \(found.sequence) epoch \(found.epoch)"
-    case .subscribed(let s, _, _, _, let fault):
+    case .event(let s, .subscribed(_, _, _, let fault)):
       "subscribed \(s.index)\(fault.map { " \($0.code.rawValue)" } ?? "")"
-    case .readEnded(let s, _): "ended \(s.index)"
-    case .end(let s, let fault): "end \(s.index) \(fault.code.rawValue)"
-    case .pause(let s): "pause \(s.index)"
-    case .resume(let s): "resume \(s.index)"
+    case .event(let s, .readEnded): "ended \(s.index)"
+    case .event(let s, .end(let fault)): "end \(s.index) \(fault.code.rawValue)"
+    case .event(let s, .pause): "pause \(s.index)"
+    case .event(let s, .resume): "resume \(s.index)"
     case .deleted(_, _, let fault): "deleted\(fault.map { " \($0.code.rawValue)" } ?? "")"
     default: nil
     }

@@ -158,18 +158,18 @@ final class SimNode {
     case .deliverRuns(let id, let ref, let runs):
       for run in runs { run.forEach { deliver(id, ref, $0) } }
     case .deliverFar(let ids, let ref, let d): for id in ids { deliver(id, ref, d) }
-    case .answer(let id, let ref, let token, _, let outcome):
+    case .event(let id, .answer(let ref, let token, _, let outcome)):
       world.note(2, token)
       answered(ref, token, outcome)
       if let s = streams[id] { reply(s, .answer(ref, token: token, outcome)) }
-    case .written: break
-    case .subscribed(let id, let ref, _, _, let fault):
+    case .event(_, .written): break
+    case .event(let id, .subscribed(let ref, _, _, let fault)):
       world.note(3, id.value)
       if let s = streams[id] {
         if fault != nil { s.cursors[ref.id] = nil } else { s.cursors[ref.id]?.confirmed = true }
         reply(s, .subscribed(ref, fault))
       }
-    case .readEnded(let id, let ref):
+    case .event(let id, .readEnded(let ref)):
       world.note(4, id.value)
       if let s = streams[id] { reply(s, .readEnded(ref)) }
     case .write(let ticket, let set, let synced):
@@ -189,15 +189,15 @@ final class SimNode {
         let row = node.world.disk.seekBefore(.state, key, prefix: prefix)
         node.input(shard) { $0.receiveRow(ticket: ticket, row: row, at: $1) }
       }
-    case .end(let id, let fault):
+    case .event(let id, .end(let fault)):
       world.note(6, id.value)
       world.ended(fault)
       if let s = streams[id] {
         closed(s)
         world.break(s, notifyNode: false)
       }
-    case .pause(let id): paused.insert(id)
-    case .resume(let id): paused.remove(id)
+    case .event(let id, .pause): paused.insert(id)
+    case .event(let id, .resume): paused.remove(id)
     case .deleted(let ref, _, let fault): world.deleted(ref, fault)
     case .wake(let at): wake(shard, at.nanoseconds)
     case .note(let note): world.noted(note)

@@ -148,7 +148,7 @@ private struct EngineHost {
           try carryOut(.deliver(session, ref, run[at]), &engine, &random)
         }
       }
-    case .subscribed(_, _, _, _, let fault): subscribed = subscribed || fault == nil
+    case .event(_, .subscribed(_, _, _, let fault)): subscribed = subscribed || fault == nil
     case .wake(let at): if at < .distantFuture, now.monotonic < at { now.monotonic = at }
     default: break
     }

@@ -41,13 +41,14 @@ struct LinkTarget: FuzzTarget {
       .subscribe(session, channel: 1, start: .last(9), follow: true, limit: 0, token: 1),
       .unsubscribe(session, channel: 1), .credit(session, bytes: 9), .closed(session),
       .deliver([session, session], channel: 1, delivery),
-      .answer(session, channel: 1, token: 1, mls: .commit, .accepted(sequence: 1, duplicate: true)),
-      .answer(
-        session, channel: 1, token: 1, mls: .none, .refused(Fault(.forbidden, "no"), winner: 1)),
-      .written(session, count: 3), .subscribed(session, channel: 1, token: 1, head: 2, nil),
-      .subscribed(session, channel: 1, token: 1, head: 2, Fault(.notFound)),
-      .readEnded(session, channel: 1), .end(session, Fault(.revoked)), .pause(session),
-      .resume(session), .notOwner(session, channel: 1, token: 1, revision: 7),
+      .event(session, .answer(1, token: 1, mls: .commit, .accepted(sequence: 1, duplicate: true))),
+      .event(
+        session, .answer(1, token: 1, mls: .none, .refused(Fault(.forbidden, "no"), winner: 1))),
+      .event(session, .written(count: 3)), .event(session, .subscribed(1, token: 1, head: 2, nil)),
+      .event(session, .subscribed(1, token: 1, head: 2, Fault(.notFound))),
+      .event(session, .readEnded(1)), .event(session, .end(Fault(.revoked))),
+      .event(session, .pause),
+      .event(session, .resume), .notOwner(session, channel: 1, token: 1, revision: 7),
       .live(
         LinkMessage(
           family: .slimB, destination: name, isAnycast: true, repeats: true, hole: 10, hop: [1, 2],
@@ -63,7 +64,7 @@ struct LinkTarget: FuzzTarget {
       mail.map { .mail(sequence: 9, $0) } + [
         .hello(hello), .acknowledged(8),
         .mails(first: 3, [.credit(session, bytes: 1), .deliver([session], channel: 1, delivery)]),
-        .mails(first: 4, [.pause(session), .resume(session), .sync(2)]),
+        .mails(first: 4, [.event(session, .pause), .event(session, .resume), .sync(2)]),
       ]
     corpus = frames.map { frame in
       var writer = ByteWriter()

@@ -53,7 +53,7 @@ extension LinkHost {
       put(
         .mail(
           link.peer,
-          .answer(id, channel: channel, token: p.token, mls: p.mls, .refused(fault, winner: 0))),
+          .event(id, .answer(channel, token: p.token, mls: p.mls, .refused(fault, winner: 0)))),
         for: id.loop)
       link.stream?.send(sequence: sequence, .credit(id, bytes: 0))
     } else {
@@ -72,20 +72,17 @@ extension LinkHost {
     case .opened, .channel, .publish, .subscribe, .unsubscribe, .credit, .closed:
       receiveAsked(mail, on: link)
     case .deliver(let ids, let channel, let delivery): deliver(ids, channel, delivery, from: link)
-    case .answer(let id, let channel, let token, let mls, let outcome):
-      hand(id, channel, link) { .answer(id, channel: $0, token: token, mls: mls, outcome) }
+    case .event(let id, let event):
+      guard id.loop < node.shardCount,
+        let known = event.mapChannel({ numbers.find($0, for: id.loop) })
+      else { return link.traffic.stray &+= 1 }
+      put(.mail(link.peer, .event(id, known)), for: id.loop)
     case .answers(let id, let channel, let token, let sequence, let count):
       hand(id, channel, link) {
         .answers(id, channel: $0, token: token, sequence: sequence, count: count)
       }
-    case .subscribed(let id, let channel, let token, let head, let fault):
-      hand(id, channel, link) { .subscribed(id, channel: $0, token: token, head: head, fault) }
-    case .readEnded(let id, let channel): hand(id, channel, link) { .readEnded(id, channel: $0) }
     case .notOwner(let id, let channel, let token, let revision):
       hand(id, channel, link) { .notOwner(id, channel: $0, token: token, revision: revision) }
-    case .written(let id, _), .end(let id, _), .pause(let id), .resume(let id):
-      guard id.loop < node.shardCount else { return link.traffic.stray &+= 1 }
-      put(.mail(link.peer, mail), for: id.loop)
     case .live, .interest, .sync, .synced, .slimReplay, .slimReplayable:
       slim.receive(mail, on: link)
     }

@@ -61,7 +61,8 @@ extension LinkHost {
   ) {
     guard link.near.count < Limits.linkSessions || link.near.proxy(of: id, of: link.peer) != nil
     else {
-      _ = enqueue(.end(id, Fault(.unavailable, "too many sessions over one link")), on: link)
+      _ = enqueue(
+        .event(id, .end(Fault(.unavailable, "too many sessions over one link"))), on: link)
       return
     }
     let proxy = link.near.open(id, of: link.peer, principal, kind)
@@ -149,7 +150,11 @@ extension LinkHost {
 
   /// A cursor has gone with its slot.
   func tellNotOwner(_ proxy: SessionID, _ ref: ChannelRef, revision: UInt64) {
-    tell(proxy, ref) { .notOwner($0, channel: $1, token: 0, revision: revision) }
+    guard let (link, session) = find(proxy),
+      let number = link.near.number(of: ref.id, for: link.peer, loop: session.loop)
+    else { return }
+    flushAnswers(link)
+    _ = enqueue(.notOwner(session, channel: number, token: 0, revision: revision), on: link)
   }
 
   // MARK: back
@@ -158,91 +163,50 @@ extension LinkHost {
   func reply(_ mail: Mail, from shard: Int) {
     switch mail {
     case .deliverFar(let ready): deliver(ready, from: shard)
-    case .answer(let id, let ref, let token, let mls, let outcome):
-      answer(id, ref, token, mls, outcome)
-    case .written(let id, let count):
-      tell(id) { .written($0, count: UInt32(clamping: count)) }
-    case .subscribed(let id, let ref, let token, let head, let fault):
-      tell(id, ref) { .subscribed($0, channel: $1, token: token, head: head, fault) }
-    case .readEnded(let id, let ref): tell(id, ref) { .readEnded($0, channel: $1) }
-    case .end(let id, let fault):
-      guard let (link, origin) = place(id) else { return }
-      flushAnswers(link)
-      _ = enqueue(.end(origin.session, fault), on: link)
-      link.near.close(origin.session, of: link.peer)
-      end(id, on: link, sparing: shard)
-    case .pause(let id, let reason):
-      guard let (link, _) = place(id) else { return }
-      let isFirst = link.with(id) { proxy in
-        defer { proxy.pauses |= 1 << UInt64(reason) }
-        return proxy.pauses == 0
-      }
-      if isFirst { tell(id) { .pause($0) } }
-    case .resume(let id, let reason):
-      guard let (link, _) = place(id) else { return }
-      let isLast = link.with(id) { proxy in
-        guard proxy.pauses & (1 << UInt64(reason)) != 0 else { return false }
-        proxy.pauses &= ~(1 << UInt64(reason))
-        return proxy.pauses == 0
-      }
-      if isLast { tell(id) { .resume($0) } }
+    case .event(let proxy, let event, let source): pass(event, of: proxy, from: source)
     case .disown(let slot, let over, let cursors): disown(slot, over, cursors)
     default: break
     }
   }
 
-  private func place(_ proxy: SessionID) -> (NodeLink, NearProxies.Origin)? {
-    let index = proxy.loop - Self.firstLoop
-    guard index >= 0, index < links.count, let origin = links[index].near.origin(proxy) else {
-      return nil
-    }
-    return (links[index], origin)
-  }
-
-  /// The link of a proxy and the session behind it: cheaper than all of its origin.
-  private func find(_ proxy: SessionID) -> (NodeLink, SessionID)? {
-    let index = proxy.loop - Self.firstLoop
-    guard index >= 0, index < links.count, let session = links[index].near.session(proxy) else {
-      return nil
-    }
-    return (links[index], session)
-  }
-
-  private func tell(_ proxy: SessionID, _ make: (SessionID) -> LinkMail) {
-    guard let (link, session) = find(proxy) else { return }
-    flushAnswers(link)
-    _ = enqueue(make(session), on: link)
-  }
-
-  private func tell(
-    _ proxy: SessionID, _ ref: ChannelRef, _ make: (SessionID, UInt32) -> LinkMail
-  ) {
+  /// Sends an event to the session behind a proxy. Answers to successive publishes mostly make one mail.
+  private func pass(_ event: SessionEvent<ChannelRef>, of proxy: SessionID, from source: Int) {
     guard let (link, session) = find(proxy),
-      let number = link.near.number(of: ref.id, for: link.peer, loop: session.loop)
+      let numbered = event.mapChannel({
+        link.near.number(of: $0.id, for: link.peer, loop: session.loop)
+      })
     else { return }
-    flushAnswers(link)
-    _ = enqueue(make(session, number), on: link)
-  }
-
-  /// Answers one publish; answers to successive publishes mostly make one mail.
-  private func answer(
-    _ proxy: SessionID, _ ref: ChannelRef, _ token: UInt64, _ mls: MLSKind,
-    _ outcome: PublishOutcome
-  ) {
-    guard let (link, session) = find(proxy),
-      let number = link.near.number(of: ref.id, for: link.peer, loop: session.loop)
-    else { return }
-    if case .accepted(let sequence, false) = outcome, mls != .commit, link.version >= 2 {
+    switch (event, numbered) {
+    case (
+      .answer(let ref, let token, let mls, .accepted(let sequence, false)),
+      .answer(let number, _, _, _)
+    )
+    where mls != .commit && link.version >= 2:
       if link.answers?.takes(session, number, token: token, sequence: sequence) == true { return }
       flushAnswers(link)
       link.answers = AnswerRun(
         session: session, channel: number, token: token, sequence: sequence,
         isQuiet: token & FarSessions.awaited == 0 && ref.archived)
       return
+    case (.pause, _), (.resume, _):
+      let isPause = if case .pause = event { true } else { false }
+      guard link.notePause(isPause, of: proxy, by: source) else { return }
+    default: break
     }
     flushAnswers(link)
-    _ = enqueue(
-      .answer(session, channel: number, token: token, mls: mls, LinkOutcome(outcome)), on: link)
+    _ = enqueue(.event(session, numbered), on: link)
+    guard case .end = event else { return }
+    link.near.close(session, of: link.peer)
+    end(proxy, on: link, sparing: source)
+  }
+
+  /// The link of a proxy and the session behind it.
+  private func find(_ proxy: SessionID) -> (NodeLink, SessionID)? {
+    let index = proxy.loop - Self.firstLoop
+    guard index >= 0, index < links.count, let session = links[index].near.session(proxy) else {
+      return nil
+    }
+    return (links[index], session)
   }
 
   /// One message for several sessions of a node goes there once.
@@ -268,22 +232,24 @@ extension LinkHost {
     link.answers = nil
     _ = enqueue(
       run.count == 1
-        ? .answer(
-          run.session, channel: run.channel, token: run.token, mls: .none,
-          .accepted(sequence: run.sequence, duplicate: false))
+        ? .event(
+          run.session,
+          .answer(
+            run.channel, token: run.token, mls: .none,
+            .accepted(sequence: run.sequence, duplicate: false)))
         : .answers(
           run.session, channel: run.channel, token: run.token, sequence: run.sequence,
           count: run.count), on: link)
   }
 }
 
-extension LinkOutcome {
-  init(_ outcome: PublishOutcome) {
-    switch outcome {
-    case .accepted(let sequence, let duplicate):
-      self = .accepted(sequence: sequence, duplicate: duplicate)
-    case .refused(let fault, let winner): self = .refused(fault, winner: winner)
-    case .found(let answer): self = .found(answer)
+extension NodeLink {
+  /// Notes that a source pauses a proxy, or lets it go on. True: the first pause has begun, or the last has ended.
+  fileprivate func notePause(_ isPause: Bool, of proxy: SessionID, by source: Int) -> Bool {
+    with(proxy) { state in
+      let (bit, wasPaused) = (UInt64(1) << UInt64(source), state.pauses != 0)
+      state.pauses = isPause ? state.pauses | bit : state.pauses & ~bit
+      return wasPaused != (state.pauses != 0)
     }
   }
 }

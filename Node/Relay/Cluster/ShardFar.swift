@@ -198,16 +198,7 @@ final class ShardFar: @unchecked Sendable {
       outbox.append(FarMail(node: node, generation: generation(of: node), mail: mail))
     case .deliver(let ids, let channel, let delivery, let node):
       shard.deliver(ids, channel, delivery, from: node)
-    case .answer(let id, let channel, let token, let mls, let outcome):
-      shard.sessions.find(id)?.answer(channel, token: token, mls: mls, outcome)
-    case .written(let id, let count):
-      shard.sessions.find(id)?.slim?.receiveWritten(count)
-    case .subscribed(let id, let channel, let token, let head, let fault):
-      shard.sessions.find(id)?.subscribed(channel, token: token, head: head, fault)
-    case .readEnded(let id, let channel): shard.sessions.find(id)?.readEnded(channel)
-    case .end(let id, let fault): shard.sessions.find(id)?.receiveEnd(fault)
-    case .pause(let id): shard.sessions.find(id)?.pause(by: Session.farPause)
-    case .resume(let id): shard.sessions.find(id)?.resume(by: Session.farPause)
+    case .event(let id, let event): shard.sessions.find(id)?.receive(event, from: Session.farPause)
     case .forgive(let id, let node): shard.sessions.find(id)?.forgetOwed(to: node)
     case .wantMap(let revision, let ref): wait(for: ref, after: revision)
     case .stray: stray &+= 1

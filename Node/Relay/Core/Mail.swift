@@ -17,13 +17,8 @@ enum Mail: Sendable {
   case deliverRuns(SessionID, ChannelRef, [DeliveryRun])
   /// To loop 0: for sessions of one other node.
   case deliverFar(LinkGather.Ready)
-  case answer(SessionID, ChannelRef, token: UInt64, mls: MLSKind, PublishOutcome)
-  case written(SessionID, count: Int)
-  case subscribed(SessionID, ChannelRef, token: UInt64, head: UInt64, Fault?)
-  case readEnded(SessionID, ChannelRef)
-  case end(SessionID, Fault)
-  case pause(SessionID, by: Int)
-  case resume(SessionID, by: Int)
+  /// `source`: as `Session.receive` takes it.
+  case event(SessionID, SessionEvent<ChannelRef>, source: Int)
   /// To any shard, in the order of its mail.
   case run(@Sendable (Shard) -> Void)
   /// To loop 0: the slot has gone to another node, and with it the cursors of these sessions of

@@ -178,6 +178,21 @@ class Session {
     for index in owed.indices where known & (1 << UInt64(index)) != 0 { body(index) }
   }
 
+  /// Takes an event. `source`, a shard's index or a reason such as `farPause`, tells the sender's pauses from all others.
+  @inline(__always) final func receive(_ event: SessionEvent<ChannelRef>, from source: Int) {
+    switch event {
+    case .answer(let channel, let token, let mls, let outcome):
+      answer(channel, token: token, mls: mls, outcome)
+    case .written(let count): slim?.receiveWritten(count)
+    case .subscribed(let channel, let token, let head, let fault):
+      subscribed(channel, token: token, head: head, fault)
+    case .readEnded(let channel): readEnded(channel)
+    case .end(let fault): receiveEnd(fault)
+    case .pause: pause(by: source)
+    case .resume: resume(by: source)
+    }
+  }
+
   // MARK: pausing
 
   final func pause(by reason: Int) {

@@ -34,20 +34,8 @@ extension Shard {
       deliver(session, channel, delivery, from: sender)
     case .deliverRuns(let session, let channel, let runs):
       deliver(session, channel, runs, from: sender)
-    case .answer(let session, let channel, let token, let mls, let outcome):
-      sessions.find(session)?.answer(channel, token: token, mls: mls, outcome)
-    case .written(let session, let count):
-      sessions.find(session)?.slim?.receiveWritten(count)
-    case .subscribed(let session, let channel, let token, let head, let fault):
-      sessions.find(session)?.subscribed(channel, token: token, head: head, fault)
-    case .readEnded(let session, let channel):
-      sessions.find(session)?.readEnded(channel)
-    case .end(let session, let fault):
-      sessions.find(session)?.receiveEnd(fault)
-    case .pause(let session, let by):
-      sessions.find(session)?.pause(by: by)
-    case .resume(let session, let by):
-      sessions.find(session)?.resume(by: by)
+    case .event(let session, let event, let source):
+      sessions.find(session)?.receive(event, from: source)
     case .run(let work): work(self)
     case .disown, .deliverFar: break
     case .slimReplay(let session, let channel): slim.receiveReplay(session, channel)

@@ -92,7 +92,10 @@ final class Shard: @unchecked Sendable {
   @inline(__always) func post(_ mail: Mail, to loop: Int) {
     if loop < outbox.count { return outbox[loop].append(mail) }
     // An answer may pass messages; all other mail must come behind the messages before it.
-    if case .answer(_, _, _, let mls, _) = mail, mls != .commit {} else { takeGathered() }
+    if case .event(_, .answer(_, _, let mls, _), _) = mail, mls != .commit {
+    } else {
+      takeGathered()
+    }
     linkOutbox.append(mail)
   }
 
@@ -384,55 +387,8 @@ final class Shard: @unchecked Sendable {
       }
     case .deliverFar(let sessions, let channel, let delivery):
       gather(sessions, channel, delivery)
-    case .answer(let session, let channel, let token, let mls, let outcome):
-      count(outcome)
-      if session.loop == index {
-        sessions.find(session)?.answer(channel, token: token, mls: mls, outcome)
-      } else {
-        post(.answer(session, channel, token: token, mls: mls, outcome), to: session.loop)
-      }
-    case .written(let session, let count):
-      counts.answersAccepted &+= count
-      if session.loop == index {
-        sessions.find(session)?.slim?.receiveWritten(count)
-      } else {
-        post(.written(session, count: count), to: session.loop)
-      }
-    case .subscribed(let session, let channel, let token, let head, let fault):
-      if session.loop == index {
-        sessions.find(session)?.subscribed(channel, token: token, head: head, fault)
-      } else if session == SlimHub.session {
-        if fault != nil { slim.receiveNotFollowed(channel) }
-      } else {
-        post(
-          .subscribed(session, channel, token: token, head: head, fault), to: session.loop)
-      }
-    case .readEnded(let session, let channel):
-      if session.loop == index {
-        sessions.find(session)?.readEnded(channel)
-      } else {
-        post(.readEnded(session, channel), to: session.loop)
-      }
-    case .end(let session, let fault):
-      if session.loop == index {
-        sessions.find(session)?.receiveEnd(fault)
-      } else if session == SlimHub.session {
-        slim.receiveEnd(fault)
-      } else {
-        post(.end(session, fault), to: session.loop)
-      }
-    case .pause(let session):
-      if session.loop == index {
-        sessions.find(session)?.pause(by: index)
-      } else {
-        post(.pause(session, by: index), to: session.loop)
-      }
-    case .resume(let session):
-      if session.loop == index {
-        sessions.find(session)?.resume(by: index)
-      } else {
-        post(.resume(session, by: index), to: session.loop)
-      }
+    case .event(let session, let event):
+      pass(event, to: session)
     case .write(let ticket, let set, let synced):
       write(ticket, set, synced: synced)
     case .load(let channel):
@@ -448,6 +404,20 @@ final class Shard: @unchecked Sendable {
       wake(at)
     case .note(let note):
       receive(note)
+    }
+  }
+
+  @inline(__always) private func pass(_ event: SessionEvent<ChannelRef>, to session: SessionID) {
+    if case .answer(_, _, _, let outcome) = event { count(outcome) }
+    if case .written(let count) = event { counts.answersAccepted &+= count }
+    if session.loop == index {
+      sessions.find(session)?.receive(event, from: index)
+    } else if session != SlimHub.session {
+      post(.event(session, event, source: index), to: session.loop)
+    } else if case .subscribed(let channel, _, _, .some) = event {
+      slim.receiveNotFollowed(channel)
+    } else if case .end(let fault) = event {
+      slim.receiveEnd(fault)
     }
   }
 

@@ -259,7 +259,7 @@ final class SlimHub {
     if sender.loop == shard.index {
       shard.sessions.find(sender)?.pause(by: Session.mailPause)
     } else {
-      shard.post(.pause(sender, by: Session.mailPause), to: sender.loop)
+      shard.post(.event(sender, .pause, source: Session.mailPause), to: sender.loop)
     }
   }
 
@@ -506,7 +506,7 @@ final class SlimHub {
       if id.loop == shard.index {
         shard.sessions.find(id)?.resume(by: Session.mailPause)
       } else {
-        shard.post(.resume(id, by: Session.mailPause), to: id.loop)
+        shard.post(.event(id, .resume, source: Session.mailPause), to: id.loop)
       }
     }
   }
