@@ -24,13 +24,7 @@ struct CallStreamTests {
       folders = [try TestFolder(), try TestFolder()]
       let authority = try ClusterAuthority.make(cluster: "test", at: wallClock())
       let contexts = try folders.enumerated().map { place, folder in
-        let made = try authority.issue(
-          node: NodeID(UInt64(place + 1)), name: "n\(place + 1)", at: wallClock())
-        let files = ClusterTlsContext.Files(directory: folder.path)
-        try PrivateFile.write(files.authority, authority.own.certificatePem)
-        try PrivateFile.write(files.certificate, made.certificatePem)
-        try PrivateFile.write(files.key, made.keyPem)
-        return try ClusterTlsContext(files)
+        try ClusterTlsContext(authority.certify(UInt64(place + 1), in: folder.path))
       }
       loop = try EventLoop.start(index: 0)
       server = GrpcServer(loops: [loop])

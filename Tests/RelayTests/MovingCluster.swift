@@ -39,12 +39,7 @@ final class MovingCluster: @unchecked Sendable {
   private func certificates(_ place: Int) throws -> String {
     let certs = "\(folder.path)/certs-\(place)"
     if FileManager.default.fileExists(atPath: certs) { return certs }
-    let made = try authority.issue(
-      node: NodeID(UInt64(place + 1)), name: "n\(place + 1)", days: 30, at: Timestamp.now())
-    try FileManager.default.createDirectory(atPath: certs, withIntermediateDirectories: true)
-    try PrivateFile.write("\(certs)/ca.pem", authority.own.certificatePem)
-    try PrivateFile.write("\(certs)/node.pem", made.certificatePem)
-    try PrivateFile.write("\(certs)/node.key", made.keyPem)
+    try authority.certify(UInt64(place + 1), in: certs)
     return certs
   }
 
@@ -183,6 +178,9 @@ final class MovingCluster: @unchecked Sendable {
       throw Fault(.deadlineExceeded)
     }
     try result.get()
+    try until("the map is on disk") {
+      cluster.loop.call { cluster.map.value.revision >= cluster.newest.revision } ?? true
+    }
   }
 
   /// Until each of them is where it was asked to be, and serves there.
