@@ -28,10 +28,7 @@ extension NoticePage {
         let stands = try r.mark()
         page.lines.append(NoticeLine(try Notice(&r), stands: stands))
       }
-      // A page that moves nobody on would be asked for without end.
-      guard r.atEnd, page.to >= page.from, !page.more || page.to > page.from else {
-        throw .malformed
-      }
+      guard r.atEnd, page.isWellFormed else { throw .malformed }
       return page
     }
   }

@@ -2,7 +2,7 @@ public import Base
 
 // Notices tell every node of a cluster about tenants that others own: whose streams end, who may
 // use whose channel. Each node keeps a numbered book of its notices; the others read it from where
-// they stopped, every second and when asked to (`Told`), so that a lost message is made up for by
+// they stopped, every second and when asked to (`TellBook`), so that a lost message is made up for by
 // the next reading.
 
 /// Something a tenant's owner says to all nodes until it takes it back.
@@ -63,6 +63,15 @@ public struct NoticePage: Hashable, Sendable {
     self.to = to
     self.lines = lines
     self.more = more
+  }
+
+  /// Whether the page keeps its bounds. A page that moves no reader on would be asked for without end.
+  public var isWellFormed: Bool {
+    (more ? to > from : to >= from) && lines.count <= NoticeBook.pageLines
+      && lines.allSatisfy { line in
+        guard case .granted(_, _, let org) = line.notice else { return true }
+        return org.utf8.count <= Limits.nodeLabelBytes
+      }
   }
 }
 

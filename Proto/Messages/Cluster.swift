@@ -2481,6 +2481,276 @@ public struct ClusterCopiedResponse: ProtoMessage {
   }
 }
 
+/// `posthouse.cluster.v1.BookPlace`. A place in a node's book of notices: the request of
+/// `ReadBook`, and the answer to `TellBook`.
+public struct ClusterBookPlace: ProtoMessage {
+  /// `epoch`, field 1. Names one run of the book.
+  public var epoch: UInt64 = 0
+  /// `after`, field 2. The number of the last line read.
+  public var after: UInt64 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.BookPlace" }
+
+  public init() {}
+  public init(
+    epoch: UInt64 = 0,
+    after: UInt64 = 0
+  ) {
+    self.epoch = epoch
+    self.after = after
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 9: epoch = try r.fixed64()
+      case 16: after = try r.uint64()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if epoch != 0 { n &+= 1 &+ WireSize.fixed64(epoch) }
+    if after != 0 { n &+= 1 &+ WireSize.uint64(after) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if epoch != 0 {
+      w.tag(9)
+      w.fixed64(epoch)
+    }
+    if after != 0 {
+      w.tag(16)
+      w.uint64(after)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.BookPage`. Lines of a book: the answer to `ReadBook`, and the request of
+/// `TellBook`.
+public struct ClusterBookPage: ProtoMessage {
+  /// `epoch`, field 1.
+  public var epoch: UInt64 = 0
+  /// `after`, field 2. The lines follow this number; 0: the book begins here.
+  public var after: UInt64 = 0
+  /// `through`, field 3. The number up to which the reader has read with them.
+  public var through: UInt64 = 0
+  /// `notices`, field 4.
+  public var notices: [ClusterNotice] = []
+  /// `more`, field 5. There is more to read at once.
+  public var more: Bool = false
+
+  public static var fullName: String { "posthouse.cluster.v1.BookPage" }
+
+  public init() {}
+  public init(
+    epoch: UInt64 = 0,
+    after: UInt64 = 0,
+    through: UInt64 = 0,
+    notices: [ClusterNotice] = [],
+    more: Bool = false
+  ) {
+    self.epoch = epoch
+    self.after = after
+    self.through = through
+    self.notices = notices
+    self.more = more
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 9: epoch = try r.fixed64()
+      case 16: after = try r.uint64()
+      case 24: through = try r.uint64()
+      case 34:
+        var value = ClusterNotice()
+        try r.merge(into: &value)
+        notices.append(value)
+      case 40: more = try r.bool()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if epoch != 0 { n &+= 1 &+ WireSize.fixed64(epoch) }
+    if after != 0 { n &+= 1 &+ WireSize.uint64(after) }
+    if through != 0 { n &+= 1 &+ WireSize.uint64(through) }
+    for value in notices { n &+= 1 &+ WireSize.message(value) }
+    if more { n &+= 1 &+ WireSize.bool(more) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if epoch != 0 {
+      w.tag(9)
+      w.fixed64(epoch)
+    }
+    if after != 0 {
+      w.tag(16)
+      w.uint64(after)
+    }
+    if through != 0 {
+      w.tag(24)
+      w.uint64(through)
+    }
+    for value in notices {
+      w.tag(34)
+      w.message(value)
+    }
+    if more {
+      w.tag(40)
+      w.bool(more)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.Notice`. A word of a tenant's owner to all nodes. A reader passes over
+/// kinds that it does not know.
+public struct ClusterNotice: ProtoMessage {
+  /// `kind`, field 1.
+  public var kind: ClusterNoticeKind = ClusterNoticeKind()
+  /// `withdrawn`, field 2. The notice no longer stands.
+  public var withdrawn: Bool = false
+  /// `tenant`, field 3.
+  public var tenant: UInt64 = 0
+  /// `key`, field 4.
+  public var key: UInt64 = 0
+  /// `created_unix_ns`, field 5. Of the tenant.
+  public var createdUnixNs: Int64 = 0
+  /// `channel_high`, field 6. The halves of the channel's id.
+  public var channelHigh: UInt64 = 0
+  /// `channel_low`, field 7.
+  public var channelLow: UInt64 = 0
+  /// `org`, field 8. With a grant: the tenant's name.
+  public var org: String = ""
+
+  public static var fullName: String { "posthouse.cluster.v1.Notice" }
+
+  public init() {}
+  public init(
+    kind: ClusterNoticeKind = ClusterNoticeKind(),
+    withdrawn: Bool = false,
+    tenant: UInt64 = 0,
+    key: UInt64 = 0,
+    createdUnixNs: Int64 = 0,
+    channelHigh: UInt64 = 0,
+    channelLow: UInt64 = 0,
+    org: String = ""
+  ) {
+    self.kind = kind
+    self.withdrawn = withdrawn
+    self.tenant = tenant
+    self.key = key
+    self.createdUnixNs = createdUnixNs
+    self.channelHigh = channelHigh
+    self.channelLow = channelLow
+    self.org = org
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 8: kind = ClusterNoticeKind(rawValue: try r.int32())
+      case 16: withdrawn = try r.bool()
+      case 25: tenant = try r.fixed64()
+      case 33: key = try r.fixed64()
+      case 40: createdUnixNs = try r.int64()
+      case 49: channelHigh = try r.fixed64()
+      case 57: channelLow = try r.fixed64()
+      case 66: org = try r.string()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if kind.rawValue != 0 { n &+= 1 &+ WireSize.int32(kind.rawValue) }
+    if withdrawn { n &+= 1 &+ WireSize.bool(withdrawn) }
+    if tenant != 0 { n &+= 1 &+ WireSize.fixed64(tenant) }
+    if key != 0 { n &+= 1 &+ WireSize.fixed64(key) }
+    if createdUnixNs != 0 { n &+= 1 &+ WireSize.int64(createdUnixNs) }
+    if channelHigh != 0 { n &+= 1 &+ WireSize.fixed64(channelHigh) }
+    if channelLow != 0 { n &+= 1 &+ WireSize.fixed64(channelLow) }
+    if !org.isEmpty { n &+= 1 &+ WireSize.string(org) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if kind.rawValue != 0 {
+      w.tag(8)
+      w.int32(kind.rawValue)
+    }
+    if withdrawn {
+      w.tag(16)
+      w.bool(withdrawn)
+    }
+    if tenant != 0 {
+      w.tag(25)
+      w.fixed64(tenant)
+    }
+    if key != 0 {
+      w.tag(33)
+      w.fixed64(key)
+    }
+    if createdUnixNs != 0 {
+      w.tag(40)
+      w.int64(createdUnixNs)
+    }
+    if channelHigh != 0 {
+      w.tag(49)
+      w.fixed64(channelHigh)
+    }
+    if channelLow != 0 {
+      w.tag(57)
+      w.fixed64(channelLow)
+    }
+    if !org.isEmpty {
+      w.tag(66)
+      w.string(org)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.Notice.Kind`.
+public struct ClusterNoticeKind: ProtoEnum {
+  public var rawValue: Int32
+  @inlinable public init(rawValue: Int32) { self.rawValue = rawValue }
+  /// `KIND_UNSPECIFIED`.
+  @inlinable public static var unspecified: Self { Self(rawValue: 0) }
+  /// `KIND_KEY_ENDED`. No stream may live by `key`.
+  @inlinable public static var keyEnded: Self { Self(rawValue: 1) }
+  /// `KIND_TENANT_ACTIVE`. The name was deleted and made again: grants before `created_unix_ns`
+  /// were another's.
+  @inlinable public static var tenantActive: Self { Self(rawValue: 2) }
+  /// `KIND_TENANT_SUSPENDED`.
+  @inlinable public static var tenantSuspended: Self { Self(rawValue: 3) }
+  /// `KIND_TENANT_DELETED`.
+  @inlinable public static var tenantDeleted: Self { Self(rawValue: 4) }
+  /// `KIND_GRANTED`. The tenant may use the channel.
+  @inlinable public static var granted: Self { Self(rawValue: 5) }
+  /// `KIND_SLOW`. The tenant has used up its day.
+  @inlinable public static var slow: Self { Self(rawValue: 6) }
+  public var name: String? {
+    switch rawValue {
+    case 0: "KIND_UNSPECIFIED"
+    case 1: "KIND_KEY_ENDED"
+    case 2: "KIND_TENANT_ACTIVE"
+    case 3: "KIND_TENANT_SUSPENDED"
+    case 4: "KIND_TENANT_DELETED"
+    case 5: "KIND_GRANTED"
+    case 6: "KIND_SLOW"
+    default: nil
+    }
+  }
+}
+
 /// `posthouse.cluster.v1.OperatorRequest`. An operator's call, for the host of the metadata.
 public struct ClusterOperatorRequest: ProtoMessage {
   /// `method`, field 1. Of posthouse.v1.AdminService.

@@ -966,6 +966,10 @@ public enum DescriptorSet {
         "posthouse.cluster.v1.CopiesResponse",
         "posthouse.cluster.v1.CopiedRequest",
         "posthouse.cluster.v1.CopiedResponse",
+        "posthouse.cluster.v1.BookPlace",
+        "posthouse.cluster.v1.BookPage",
+        "posthouse.cluster.v1.Notice",
+        "posthouse.cluster.v1.Notice.Kind",
         "posthouse.cluster.v1.OperatorRequest",
         "posthouse.cluster.v1.OperatorResponse",
         "posthouse.cluster.v1.PacketResponse",
@@ -1052,12 +1056,21 @@ public enum DescriptorSet {
         dWVzdBIYCgd2ZXJzaW9uGAEgASgEUgd2ZXJzaW9uIiUKDUNvcGllc1JlcXVlc3QSFAoFc2xvdHMYASABKAxSBXNsb3\
         RzIk8KDkNvcGllc1Jlc3BvbnNlEj0KCGhvbGRpbmdzGAEgAygLMiEucG9zdGhvdXNlLmNsdXN0ZXIudjEuQ29weUhv\
         bGRpbmdSCGhvbGRpbmdzIiUKDUNvcGllZFJlcXVlc3QSFAoFc2xvdHMYASABKAxSBXNsb3RzIiYKDkNvcGllZFJlc3\
-        BvbnNlEhQKBXNsb3RzGAEgASgMUgVzbG90cyJDCg9PcGVyYXRvclJlcXVlc3QSFgoGbWV0aG9kGAEgASgJUgZtZXRo\
-        b2QSGAoHcmVxdWVzdBgCIAEoDFIHcmVxdWVzdCJHChBPcGVyYXRvclJlc3BvbnNlEhYKBmFuc3dlchgBIAEoDFIGYW\
-        5zd2VyEhsKCW5vdF9vd25lchgCIAEoCFIIbm90T3duZXIiKQoOUGFja2V0UmVzcG9uc2USFwoHdW5peF9ucxgBIAEo\
-        A1IGdW5peE5zIjsKDVZlcmlmeVJlcXVlc3QSEAoDcnVuGAEgASgEUgNydW4SGAoHcmVxdWVzdBgCIAEoDFIHcmVxdW\
-        VzdCI-Cg5WZXJpZnlSZXNwb25zZRIQCgNydW4YASABKARSA3J1bhIaCghwcm9ncmVzcxgCIAEoDFIIcHJvZ3Jlc3Ni\
-        BnByb3RvMw
+        BvbnNlEhQKBXNsb3RzGAEgASgMUgVzbG90cyI3CglCb29rUGxhY2USFAoFZXBvY2gYASABKAZSBWVwb2NoEhQKBWFm\
+        dGVyGAIgASgEUgVhZnRlciKcAQoIQm9va1BhZ2USFAoFZXBvY2gYASABKAZSBWVwb2NoEhQKBWFmdGVyGAIgASgEUg\
+        VhZnRlchIYCgd0aHJvdWdoGAMgASgEUgd0aHJvdWdoEjYKB25vdGljZXMYBCADKAsyHC5wb3N0aG91c2UuY2x1c3Rl\
+        ci52MS5Ob3RpY2VSB25vdGljZXMSEgoEbW9yZRgFIAEoCFIEbW9yZSKlAwoGTm90aWNlEjUKBGtpbmQYASABKA4yIS\
+        5wb3N0aG91c2UuY2x1c3Rlci52MS5Ob3RpY2UuS2luZFIEa2luZBIcCgl3aXRoZHJhd24YAiABKAhSCXdpdGhkcmF3\
+        bhIWCgZ0ZW5hbnQYAyABKAZSBnRlbmFudBIQCgNrZXkYBCABKAZSA2tleRImCg9jcmVhdGVkX3VuaXhfbnMYBSABKA\
+        NSDWNyZWF0ZWRVbml4TnMSIQoMY2hhbm5lbF9oaWdoGAYgASgGUgtjaGFubmVsSGlnaBIfCgtjaGFubmVsX2xvdxgH\
+        IAEoBlIKY2hhbm5lbExvdxIQCgNvcmcYCCABKAlSA29yZyKdAQoES2luZBIUChBLSU5EX1VOU1BFQ0lGSUVEEAASEg\
+        oOS0lORF9LRVlfRU5ERUQQARIWChJLSU5EX1RFTkFOVF9BQ1RJVkUQAhIZChVLSU5EX1RFTkFOVF9TVVNQRU5ERUQQ\
+        AxIXChNLSU5EX1RFTkFOVF9ERUxFVEVEEAQSEAoMS0lORF9HUkFOVEVEEAUSDQoJS0lORF9TTE9XEAYiQwoPT3Blcm\
+        F0b3JSZXF1ZXN0EhYKBm1ldGhvZBgBIAEoCVIGbWV0aG9kEhgKB3JlcXVlc3QYAiABKAxSB3JlcXVlc3QiRwoQT3Bl\
+        cmF0b3JSZXNwb25zZRIWCgZhbnN3ZXIYASABKAxSBmFuc3dlchIbCglub3Rfb3duZXIYAiABKAhSCG5vdE93bmVyIi\
+        kKDlBhY2tldFJlc3BvbnNlEhcKB3VuaXhfbnMYASABKANSBnVuaXhOcyI7Cg1WZXJpZnlSZXF1ZXN0EhAKA3J1bhgB\
+        IAEoBFIDcnVuEhgKB3JlcXVlc3QYAiABKAxSB3JlcXVlc3QiPgoOVmVyaWZ5UmVzcG9uc2USEAoDcnVuGAEgASgEUg\
+        NydW4SGgoIcHJvZ3Jlc3MYAiABKAxSCHByb2dyZXNzYgZwcm90bzM
         """)),
     FileDescriptor(
       name: "posthouse/cluster/v1/repair.proto",
@@ -1856,6 +1869,8 @@ public enum DescriptorSet {
     AnycastUpdateTaskStatusResponse.self,
     AnycastUrlPart.self,
     AnycastVectorElement.self,
+    ClusterBookPage.self,
+    ClusterBookPlace.self,
     ClusterChainHead.self,
     ClusterChainsRequest.self,
     ClusterChainsResponse.self,
@@ -1876,6 +1891,7 @@ public enum DescriptorSet {
     ClusterMoveResponse.self,
     ClusterNamesRequest.self,
     ClusterNamesResponse.self,
+    ClusterNotice.self,
     ClusterOperatorRequest.self,
     ClusterOperatorResponse.self,
     ClusterPacketResponse.self,

@@ -25,7 +25,12 @@ private final class TokenCluster: @unchecked Sendable {
 
   private let failoverAfter: String
 
-  init(_ count: Int = 3, failoverAfter: String = "0s") throws {
+  private var seams = NodeSeams()
+
+  /// `lackedMethods`: the nodes refuse these calls, as a version without them does.
+  init(_ count: Int = 3, failoverAfter: String = "0s", lackedMethods: [String] = []) throws {
+    let refusal: ClusterCalls.Handler = { _, _, reply in reply(.failure(Fault(.unimplemented))) }
+    seams.tap = { method, handler in lackedMethods.contains(method) ? refusal : handler }
     self.failoverAfter = failoverAfter
     folder = try TestFolder()
     authority = try ClusterAuthority.make(
@@ -36,14 +41,7 @@ private final class TokenCluster: @unchecked Sendable {
 
   func start(_ number: UInt64) throws {
     let certs = "\(folder.path)/certs-\(number)"
-    if !FileManager.default.fileExists(atPath: certs) {
-      let made = try authority.issue(
-        node: NodeID(number), name: "n\(number)", days: 30, at: Timestamp.now())
-      try FileManager.default.createDirectory(atPath: certs, withIntermediateDirectories: true)
-      try PrivateFile.write("\(certs)/ca.pem", authority.own.certificatePem)
-      try PrivateFile.write("\(certs)/node.pem", made.certificatePem)
-      try PrivateFile.write("\(certs)/node.key", made.keyPem)
-    }
+    if !FileManager.default.fileExists(atPath: certs) { try authority.certify(number, in: certs) }
     var words = [
       "--data", "\(folder.path)/n\(number)", "--node-name", "n\(number)", "--grpc", "127.0.0.1:0",
       "--http", "127.0.0.1:0", "--registry", "off", "--cluster", "127.0.0.1:0",
@@ -55,7 +53,7 @@ private final class TokenCluster: @unchecked Sendable {
     let settings = try nodeSettings(words)
     let end = Timestamp.now() + .seconds(30)
     let node = try NodeHost(
-      settings: settings, log: .silent, goOnWaiting: { Timestamp.now() < end })
+      seams, settings: settings, log: .silent, goOnWaiting: { Timestamp.now() < end })
     if seeds.isEmpty { seeds = [node.addresses.cluster] }
     nodes.append(node)
   }
@@ -377,9 +375,11 @@ struct ClusterTokenTests {
     #expect(cluster.fault(1, other, .takeKeyPackage(org: nil, did: "scout")) == .notFound)
   }
 
-  @Test("A key revoked on one node, a tenant suspended on another: their streams end everywhere")
-  func revoked() throws {
-    let cluster = try TokenCluster()
+  @Test(
+    "A key revoked on one node, a tenant suspended on another: their streams end everywhere",
+    arguments: [[], ["ReadBook", "TellBook"]])
+  func revoked(lackedMethods: [String]) throws {
+    let cluster = try TokenCluster(lackedMethods: lackedMethods)
     defer { cluster.end() }
     for place in 0..<3 {
       let org = cluster.org(at: place, "rev")

@@ -98,7 +98,7 @@ private final class PlantedCalls: @unchecked Sendable {
       edit(&call)
       return handler(from, call.encoded, reply)
     case ("Push", .staleMap) where node.number == 2: node.host?.cluster?.isKeeping = true
-    case ("Told", .revocationNotTold), ("Notices", .revocationNotTold):
+    case ("TellBook", .revocationNotTold), ("ReadBook", .revocationNotTold):
       return reply(.failure(Fault(.unavailable)))
     default: break
     }

@@ -11,7 +11,7 @@ struct GrantKey: Hashable, Sendable {
   var tenant: TenantID
 }
 
-/// A call (`Told`) that carries new lines of the book to a node.
+/// A call (`TellBook`) that carries new lines of the book to a node.
 struct Telling {
   /// More lines were written meanwhile: the node is called again.
   var again = false
@@ -33,7 +33,7 @@ struct Untold {
 
 // Notices say that keys and tenants end, that grants begin or end, that quotas are used up. The
 // tenant's node writes them into its book, which every other node reads. New lines are sent at once
-// (`Told`); every second each node reads on by itself, so that what was lost is made up for. A node
+// (`TellBook`); every second each node reads on by itself, so that what was lost is made up for. A node
 // that starts reads whole books.
 extension ClusterTokens {
   /// The time for which a node still gives its notices of tenants that left.
@@ -84,9 +84,10 @@ extension ClusterTokens {
     let page = board.own.page(epoch: board.own.epoch, after: linesRead[peer] ?? 0)
     if page.lines.isEmpty { return receiveTold(peer, upTo: page.to) }
     telling[peer] = Telling()
-    host.calls.call(peer, "Told", page.encoded, timeout: .seconds(1), on: loop) { [self] result in
+    let request: BookRequest = { ($0.tellMethod, $0.encode(page)) }
+    call(peer, request, timeout: .seconds(1)) { [self] bytes, wire in
       let again = telling.removeValue(forKey: peer)?.again ?? false
-      guard case .success(let bytes) = result, let place = try? NoticeQuery(decoding: bytes) else {
+      guard let place = bytes.flatMap(wire.query) else {
         // The peer reads the book by itself when it can be reached.
         return giveUpTelling(peer)
       }
@@ -99,6 +100,21 @@ extension ClusterTokens {
       } else if !isHere || place.after < page.to {
         giveUpTelling(peer)
       }
+    }
+  }
+
+  private typealias BookRequest = @Sendable (BookWire) -> (method: String, bytes: [UInt8])
+
+  /// Calls a peer, and again by the released call if it lacks this one. `done` gets nil when the call has failed.
+  private func call(
+    _ peer: NodeID, _ request: @escaping BookRequest, timeout: Interval, wire: BookWire = .messages,
+    _ done: @escaping @Sendable ([UInt8]?, BookWire) -> Void
+  ) {
+    let (method, bytes) = request(wire)
+    host.calls.call(peer, method, bytes, timeout: timeout, on: loop) { [self] result in
+      guard wire == .messages, case .failure(let fault) = result, fault.code == .unimplemented
+      else { return done(try? result.get(), wire) }
+      call(peer, request, timeout: timeout, wire: .released, done)
     }
   }
 
@@ -130,8 +146,10 @@ extension ClusterTokens {
 
   // MARK: hearing
 
-  func serveNotices(_ bytes: [UInt8], from peer: NodeID, _ reply: @escaping ClusterCalls.Reply) {
-    guard let query = try? NoticeQuery(decoding: bytes) else {
+  func serveBook(
+    _ bytes: [UInt8], _ wire: BookWire, from peer: NodeID, _ reply: @escaping ClusterCalls.Reply
+  ) {
+    guard let query = wire.query(bytes) else {
       return reply(.failure(Fault(.badRequest)))
     }
     guard isSaying, !unheard.contains(peer) else {
@@ -141,11 +159,13 @@ extension ClusterTokens {
       linesRead[peer] = query.after
       receiveTold(peer, upTo: query.after)
     }
-    reply(.success(board.own.page(epoch: query.epoch, after: query.after).encoded))
+    reply(.success(wire.encode(board.own.page(epoch: query.epoch, after: query.after))))
   }
 
-  func receiveTold(_ bytes: [UInt8], from peer: NodeID, _ reply: @escaping ClusterCalls.Reply) {
-    guard let page = try? NoticePage(decoding: bytes) else {
+  func receiveTold(
+    _ bytes: [UInt8], _ wire: BookWire, from peer: NodeID, _ reply: @escaping ClusterCalls.Reply
+  ) {
+    guard let page = wire.page(bytes) else {
       return reply(.failure(Fault(.badRequest)))
     }
     // New lines that do not follow on the last one read here: the book is read from there.
@@ -156,7 +176,9 @@ extension ClusterTokens {
       readBook(of: peer)
     }
     let now = board.place(peer)
-    afterGrantWrites { reply(.success(NoticeQuery(epoch: now.epoch, after: now.last).encoded)) }
+    afterGrantWrites {
+      reply(.success(wire.encode(NoticeQuery(epoch: now.epoch, after: now.last))))
+    }
   }
 
   /// Reads on in a node's book, to its end.
@@ -164,16 +186,15 @@ extension ClusterTokens {
     guard !deposed.contains(peer), asking.insert(peer).inserted else { return }
     let place = board.place(peer)
     let query = NoticeQuery(epoch: place.epoch, after: place.last)
-    // The query confirms the lines before it, as the answer to `Told` does.
+    // The query confirms the lines before it, as the answer to `TellBook` does.
     afterGrantWrites { [self] in ask(peer, for: query) }
   }
 
   private func ask(_ peer: NodeID, for query: NoticeQuery) {
-    host.calls.call(peer, "Notices", query.encoded, timeout: .seconds(2), on: loop) {
-      [self] result in
+    call(peer, { ($0.readMethod, $0.encode(query)) }, timeout: .seconds(2)) { [self] bytes, wire in
       asking.remove(peer)
-      guard case .success(let bytes) = result else { return }
-      guard let page = try? NoticePage(decoding: bytes) else {
+      guard let bytes else { return }
+      guard let page = wire.page(bytes) else {
         node.log.error("a node's notices cannot be read", ["peer": .of("\(peer)")])
         return
       }

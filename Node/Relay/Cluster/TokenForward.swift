@@ -101,8 +101,10 @@ final class ClusterTokens: @unchecked Sendable {
     try recallEnded()
     serve("Ended") { $0.serveEnded($2, from: $1, $3) }
     serve("Token") { $0.serveToken($2, $3) }
-    serve("Notices") { $0.serveNotices($2, from: $1, $3) }
-    serve("Told") { $0.receiveTold($2, from: $1, $3) }
+    for wire in BookWire.allCases {
+      serve(wire.readMethod) { $0.serveBook($2, wire, from: $1, $3) }
+      serve(wire.tellMethod) { $0.receiveTold($2, wire, from: $1, $3) }
+    }
     serve("Usage") { $0.serveUsage($2, $3) }
     serve("Keys") { $0.serveKeys($2, from: $1, $3) }
     serve("KeysChanged") { tokens, from, _, reply in
