@@ -14,9 +14,12 @@ import Testing
     map.moves[0] = RingMove(target: Placement(owner: lost, followers: []), attempt: 7)
     map.moves[1] = RingMove(target: Placement(owner: other, followers: []), attempt: 7)
     var draft = RingKeeper.Draft(ledger: RingLedger(current: map), relays: [lost: ClusterRelay()])
-    draft.acceptLoss(of: lost)
+    let before = draft
+    draft.renewMoves(toDisksLostSince: before)
+    #expect(draft.ledger.current == map)
+    draft.relays[lost]?.losses += 1
+    draft.renewMoves(toDisksLostSince: before)
     let next = draft.ledger.current
-    #expect(draft.relays[lost]?.losses == 1)
     #expect(throws: RingError.self) { try next.finishing(0, attempt: 7) }
     #expect(try next.finishing(0, attempt: 8).owner(of: 0) == lost)
     #expect(try next.finishing(1, attempt: 7).owner(of: 1) == other)

@@ -18,7 +18,7 @@ extension ClusterHost {
       keeper.change({ draft in
         isAdmitted =
           draft.relays[id]?.losses == losses && draft.ledger.current.load(of: id).owned == 0
-        if isAdmitted { draft.acceptLoss(of: id) }
+        if isAdmitted { draft.relays[id]?.losses += 1 }
       }) { [node] result in
         guard isAdmitted, case .success = result else { return }
         node.log.warn(
@@ -38,19 +38,5 @@ extension ClusterHost {
     // The last disk's votes may be needed for the slots of a node that is away.
     return load.owned == 0 && load.copies > 0
       && map.nodes.allSatisfy { $0.id == id || servesWell($0.id) }
-  }
-}
-
-extension RingKeeper.Draft {
-  /// Accepts that a node's disk is lost, and begins all moves to the node anew: a source may have sealed a copy on that disk,
-  /// and must not hand its slot to the empty one.
-  mutating func acceptLoss(of id: NodeID) {
-    relays[id]?.losses += 1
-    var map = ledger.current
-    for slot in map.movingSlots {
-      guard let move = map.move(of: slot), move.target.owner == id else { continue }
-      map = (try? map.retrying(slot, attempt: move.attempt)) ?? map
-    }
-    ledger.receive(map)
   }
 }

@@ -65,7 +65,7 @@ extension RingAdmin {
       guard allowLoss else { return reply(.success(out.encoded())) }
       let answer = out
       keeper.change({ draft throws(Fault) in
-        draft.acceptLoss(of: id)
+        draft.relays[id]?.losses += 1
         // Slots that were empty are so on the new disk, too.
         let full = heirs.nodes.filter {
           !heirs.empty.contains($0.key) && draft.ledger.current.owner(of: $0.key) == id

@@ -267,6 +267,7 @@ final class RingKeeper: MetadataClient, @unchecked Sendable {
     var draft = now
     do throws(Fault) {
       try change.work(&draft)
+      draft.renewMoves(toDisksLostSince: now)
       write(draft, change)
     } catch {
       confirm(change, .failure(error))
@@ -342,6 +343,21 @@ final class RingKeeper: MetadataClient, @unchecked Sendable {
   func receive(_ answer: MetadataAnswer, token: UInt64) {
     if token == watch { return receiveWatched(answer) }
     waiting.removeValue(forKey: token)?(answer)
+  }
+}
+
+extension RingKeeper.Draft {
+  /// Begins all moves anew whose target has lost its disk, or gone back to a backup: a source may have sealed a copy on the
+  /// former disk, and must not hand its slot to the present one.
+  mutating func renewMoves(toDisksLostSince before: Self) {
+    let lost = relays.filter { $0.value.losses > before.relays[$0.key]?.losses ?? .max }
+    if lost.isEmpty { return }
+    var map = ledger.current
+    for slot in map.movingSlots {
+      guard let move = map.move(of: slot), lost[move.target.owner] != nil else { continue }
+      map = (try? map.retrying(slot, attempt: move.attempt)) ?? map
+    }
+    ledger.receive(map)
   }
 }
 
