@@ -21,6 +21,9 @@ extension Limits {
   public static let copyProbeMilliseconds: Int64 = 250
   /// Milliseconds between two requests to a follower that no majority waits for.
   public static let spareCopyMilliseconds: Int64 = 10
+  /// Slow answers tell of busy machines: a spare follower then rests for so many answer times, up to so many usual pauses.
+  public static let spareCopyAnswers: Int64 = 8
+  public static let spareCopyPauses: Int64 = 4
   /// Bytes of a request up to which a follower's loop works on it by itself; larger ones go to a reader thread.
   public static let copyInlineBytes = 256 << 10
   /// Seconds until a follower that refused a request is tried again, and one of a version without copies.

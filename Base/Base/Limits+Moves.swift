@@ -49,6 +49,10 @@ extension Limits {
   public static let moveEmptySlotsATick = 4...32
   /// Milliseconds by which a tick may be late before fewer empty slots begin.
   public static let moveLateMilliseconds: Int64 = 3
+  /// After a new layout, slots in use wait until ticks have been on time for so many milliseconds, but no more than so many
+  /// seconds: a node that is always busy still gives its slots away.
+  public static let moveCalmMilliseconds: Int64 = 100
+  public static let moveCalmWaitSeconds: Int64 = 3
   /// Milliseconds between two looks for due steps of hand-overs, and at how far the logs have grown.
   public static let moveTickMilliseconds: Int64 = 20
 }

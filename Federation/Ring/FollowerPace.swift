@@ -9,10 +9,6 @@ public struct FollowerPace: Sendable {
   /// A change waits for which this follower is the quickest way to a majority.
   public var isNeeded = false
 
-  /// Slow answers tell of busy machines: a spare follower then rests for so many answer times, up to so many usual pauses.
-  private static let restingAnswers: Int64 = 8
-  private static let mostPauses: Int64 = 4
-
   public init() {}
 
   public mutating func noteCall(at now: Instant) { lastCall = now }
@@ -30,7 +26,7 @@ public struct FollowerPace: Sendable {
   public var batchDue: Instant {
     if isNeeded { return lastCall }
     let usual = Interval.milliseconds(Limits.spareCopyMilliseconds).nanoseconds
-    let rest = min(answerNanoseconds * Self.restingAnswers, usual * Self.mostPauses)
+    let rest = min(answerNanoseconds * Limits.spareCopyAnswers, usual * Limits.spareCopyPauses)
     return lastCall + Interval(nanoseconds: max(usual, rest))
   }
 }

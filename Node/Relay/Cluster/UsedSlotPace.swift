@@ -7,12 +7,10 @@ struct UsedSlotPace {
   private var layoutAt: Instant?
   private var lateAt = Instant.zero
 
-  /// The loop is calm when its ticks have been on time for so long.
-  static let calm = Interval.milliseconds(100)
+  static let calm = Interval.milliseconds(Limits.moveCalmMilliseconds)
   /// Vouches leave with the next tick of the copies.
   static let least = Interval.milliseconds(Limits.copyTickMilliseconds + 100)
-  /// A node that is always busy still gives its slots away.
-  static let most = Interval.seconds(3)
+  static let most = Interval.seconds(Limits.moveCalmWaitSeconds)
 
   func allowsOne(at now: Instant) -> Bool {
     guard let layoutAt, now - layoutAt < Self.most else { return true }
