@@ -82,23 +82,23 @@ extension RingMap {
   }
 
   /// `ids`: the ids of `nodes`.
-  func writeRow(_ slot: Int, _ ids: [NodeID], to out: inout ByteWriter) {
-    func number(_ id: NodeID) -> UInt64 {
+  @inline(__always) func writeRow(_ slot: Int, _ ids: [NodeID], to out: inout ByteWriter) {
+    @inline(__always) func number(_ id: NodeID) -> UInt64 {
       guard let found = RingMap.number(of: id, among: ids) else {
         preconditionFailure("the map names \(id), not its node")
       }
       return UInt64(found)
     }
     let move = moves[UInt16(slot)]
-    out.append(varint: number(owners[slot]) * 2 + (move == nil ? 0 : 1))
-    for i in 0..<replicas - 1 { out.append(varint: number(followers[slot * (replicas - 1) + i])) }
-    out.append(varint: epochs[slot])
+    out.append(small: number(owners[slot]) * 2 + (move == nil ? 0 : 1))
+    for i in 0..<replicas - 1 { out.append(small: number(followers[slot * (replicas - 1) + i])) }
+    out.append(small: epochs[slot])
     guard let move else { return }
-    out.append(varint: number(move.target.owner))
+    out.append(small: number(move.target.owner))
     for i in 0..<replicas - 1 {
-      out.append(varint: i < move.target.followers.count ? number(move.target.followers[i]) : 0)
+      out.append(small: i < move.target.followers.count ? number(move.target.followers[i]) : 0)
     }
-    out.append(varint: move.attempt)
+    out.append(small: move.attempt)
   }
 
   /// `ids`: the ids of `nodes`. `row` is scratch space, so that a row without a move allocates nothing.
@@ -139,8 +139,15 @@ extension RingMap {
   }
 
   /// Returns a node's number in rows: 1 + its index in the ascending `ids`, or 0 for nobody. nil: the node is not among them.
-  static func number(of id: NodeID, among ids: [NodeID]) -> Int? {
+  @inline(__always) static func number(of id: NodeID, among ids: [NodeID]) -> Int? {
     id == .none ? 0 : index(of: id, count: ids.count) { ids[$0] }.map { $0 + 1 }
+  }
+}
+
+extension ByteWriter {
+  /// Appends a varint that mostly takes one byte.
+  @inline(__always) fileprivate mutating func append(small value: UInt64) {
+    if value < 0x80 { append(UInt8(truncatingIfNeeded: value)) } else { append(varint: value) }
   }
 }
 

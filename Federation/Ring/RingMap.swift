@@ -193,14 +193,17 @@ public struct RingMap: Hashable, Sendable {
 
   func place(of id: NodeID) -> Int? { RingMap.index(of: id, count: nodes.count) { nodes[$0].id } }
 
-  /// Finds a node among `count` ascending ids.
+  /// Finds a node among `count` ascending ids. The steps do not branch: owners follow each other in no order that a processor
+  /// could predict.
   @inline(__always) static func index(of id: NodeID, count: Int, _ idAt: (Int) -> NodeID) -> Int? {
-    var (low, high) = (0, count)
-    while low < high {
-      let middle = (low + high) / 2
-      if idAt(middle).value < id.value { low = middle + 1 } else { high = middle }
+    if count == 0 { return nil }
+    var (low, left) = (0, count)
+    while left > 1 {
+      let half = left / 2
+      low &+= half & (idAt(low &+ half).value <= id.value ? -1 : 0)
+      left &-= half
     }
-    return low < count && idAt(low) == id ? low : nil
+    return idAt(low) == id ? low : nil
   }
 
   func followers(of slot: Int) -> [NodeID] { Array(followerSlice(of: UInt16(slot))) }
