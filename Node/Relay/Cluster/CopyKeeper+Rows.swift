@@ -51,7 +51,7 @@ extension CopyKeeper {
 
   static let prefix = Array("cc".utf8)
   static func key(_ slot: UInt16) -> [UInt8] {
-    [prefix[0], prefix[1], UInt8(slot >> 8), UInt8(slot & 0xff)]
+    prefix + bigEndianBytes(slot)
   }
 
   static func value(_ copy: Copy) -> [UInt8] {
