@@ -27,6 +27,8 @@ public struct SlotSource: Sendable {
   public private(set) var phase: Phase = .offering
   /// Last index of the slot's log.
   public private(set) var head: UInt64
+  /// The log's last index when the move began. No publish waits for these records: they go before any seal.
+  private let backlog: UInt64
   /// Log indexes up to which the target has records, and up to which the host was asked to send them.
   public private(set) var copied: UInt64 = 0
   private var sent: UInt64 = 0
@@ -53,6 +55,7 @@ public struct SlotSource: Sendable {
   ) {
     self.id = id
     self.head = head
+    backlog = head
     self.behind = behind
     seal = SlotSeal(run: run, count: 0)
     retryAt = now
@@ -71,6 +74,9 @@ public struct SlotSource: Sendable {
 
   /// Whether publishes go into the slot here.
   public var serves: Bool { phase == .offering || phase == .copying || phase == .asking }
+
+  /// Whether the target still lacks records that were there when the move began.
+  public var hasBacklog: Bool { copied < backlog }
 
   /// Whether it waits after a seal that failed: it needs hardly anything of the node meanwhile.
   public func isResting(at now: Instant) -> Bool { serves && now < sealAfter }
@@ -246,7 +252,7 @@ public struct SlotSource: Sendable {
   /// Whether the missing records would go over in a moment.
   private func isClose(at now: Instant) -> Bool {
     if copied == head { return true }
-    guard let caughtUpAt else { return false }
+    guard !hasBacklog, let caughtUpAt else { return false }
     let waited = (now - caughtUpAt).nanoseconds / (Limits.moveLagSeconds * 1_000_000_000)
     let doublings = min(waited, Limits.moveLagDoublings)
     return head - copied <= Limits.moveSealLag << doublings

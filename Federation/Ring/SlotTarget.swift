@@ -61,6 +61,11 @@ public struct SlotTarget: Sendable {
     completeIfAll(&effects)
   }
 
+  /// A page of rows has come: the source is at work, and is not asked to begin again.
+  public mutating func receivePage(at now: Instant) {
+    retryAt = now + .milliseconds(Limits.moveRetryMilliseconds)
+  }
+
   /// The rows beside the log, as of this seal, are on disk.
   public mutating func receiveStateWritten(
     seal: SlotSeal, at now: Instant, into effects: inout [SlotTargetEffect]

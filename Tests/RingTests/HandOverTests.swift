@@ -144,7 +144,8 @@ struct HandOverTests {
   func largeRecords() {
     var effects: [SlotSourceEffect] = []
     var source = SlotSource(
-      Self.id, head: 20, behind: .max, run: 2, at: .zero, into: &effects)
+      Self.id, head: 10, behind: .max, run: 2, at: .zero, into: &effects)
+    source.receiveHead(20, behind: .max, at: .zero, into: &effects)
     source.receive(.ready(have: 0), at: at(1), into: &effects)
     #expect(source.phase == .copying && effects.contains(.copy(from: 1, through: 20)))
     source.receive(.copied(upTo: 10), at: at(40), into: &effects)
@@ -156,6 +157,41 @@ struct HandOverTests {
     effects = []
     source.receiveHead(30, behind: 1, at: at(90), into: &effects)
     #expect(effects == [.copy(from: 22, through: 30)])
+  }
+
+  @Test("Records from before the move are copied before the seal, however few they are")
+  func backlog() {
+    var effects: [SlotSourceEffect] = []
+    var source = SlotSource(Self.id, head: 3, behind: 30, run: 2, at: .zero, into: &effects)
+    source.receive(.ready(have: 0), at: at(1), into: &effects)
+    source.receiveHead(5, behind: 50, at: at(20), into: &effects)
+    source.receive(.copied(upTo: 2), at: at(21), into: &effects)
+    #expect(source.phase == .copying)
+    source.receive(.copied(upTo: 3), at: at(22), into: &effects)
+    #expect(source.phase == .asking)
+  }
+
+  @Test("A target that gets pages of rows does not ask the source to begin again")
+  func pagesOfRows() {
+    var effects: [SlotTargetEffect] = []
+    var target = SlotTarget(Self.id, at: .zero, into: &effects)
+    let retry = Limits.moveRetryMilliseconds
+    effects = []
+    target.receivePage(at: at(retry - 1))
+    target.receiveTick(at: at(retry), into: &effects)
+    #expect(effects.isEmpty)
+    target.receiveTick(at: at(2 * retry), into: &effects)
+    #expect(effects.contains(.send(.ready(have: 0))))
+  }
+
+  @Test("Served slots read one at a time, and a sealed slot's reads leave the lane")
+  func readLane() {
+    var lane = ReadLane<String>()
+    let begun = [("a", 1), ("b", 2), ("c", 3), ("d", 2)].map { lane.add($0.0, for: $0.1) }
+    #expect(begun == ["a", nil, nil, nil])
+    let sealed = lane.takeReads(of: 2)
+    let rest = [lane.finish(), lane.finish(), lane.add("e", for: 4)]
+    #expect(sealed == ["b", "d"] && rest == ["c", nil, "e"])
   }
 
   @Test("A slot that is written to faster than it is copied is sealed in the end, not at once")

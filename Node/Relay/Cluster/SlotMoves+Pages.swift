@@ -24,9 +24,23 @@ extension SlotMoves {
     send(leaving)
   }
 
+  /// Runs `work` on a reader thread: at once for a sealed slot, else in the lane.
+  func read(for leaving: SlotLeaving, _ work: @escaping @Sendable (Store) -> Void) {
+    guard leaving.machine.serves else { return node.store.read(work) }
+    runInLane(lane.add(work, for: leaving.slot))
+  }
+
+  private func runInLane(_ work: (@Sendable (Store) -> Void)?) {
+    guard let work else { return }
+    node.store.read { [self] store in
+      work(store)
+      loop.post { [self] in runInLane(lane.finish()) }
+    }
+  }
+
   private func sendLog(_ leaving: SlotLeaving, _ from: UInt64, _ through: UInt64) {
     let (id, run) = (leaving.id, run)
-    node.store.read { [self] store in
+    read(for: leaving) { [self] store in
       let page = Result { () throws(Fault) in
         try store.slotLog(
           id.slot, from: from, through: through, limitBytes: Limits.movePageBytes)
@@ -88,7 +102,8 @@ extension SlotMoves {
 
   private func sendLeftovers(_ leaving: SlotLeaving) {
     let (id, run) = (leaving.id, run)
-    node.store.read { [self] store in
+    leaving.isReadingLeftovers = true
+    read(for: leaving) { [self] store in
       let found = Result { () throws(Fault) in
         let oldest = try SlotRows.oldest(id.slot, in: store)
         var rows: [SlotMoveCall.TableRow] = []
@@ -100,6 +115,7 @@ extension SlotMoves {
         return (oldest, SlotPages.cut(rows, SlotSeal(run: run, count: 0), id, run))
       }
       self.loop.post {
+        leaving.isReadingLeftovers = false
         guard case .success(let (oldest, pages)) = found else {
           return self.end(leaving, failed: true)
         }

@@ -29,6 +29,8 @@ final class SlotLeaving: @unchecked Sendable {
   var isResumed = false
   /// The slot had records when the move began.
   var isUsed = true
+  /// The leftovers wait for the disk. A target that asks again meanwhile gets these, or a slow disk would keep the log back for good.
+  var isReadingLeftovers = false
   var isLooking = false
   var isEnded = false
   var sealSerial: UInt64 = 0
@@ -94,7 +96,7 @@ extension SlotMoves {
       self.node.store.read { [self] store in
         let look = Result { () throws(Fault) in
           isPromotion
-            ? SlotLook(head: 0, behind: 0) : try SlotRows.look(id.slot, after: 0, in: store)
+            ? SlotLook(head: 0, behind: 0) : try SlotRows.look(id.slot, after: nil, in: store)
         }
         self.loop.post { self.begin(id, look, isPromotion: isPromotion) }
       }
@@ -160,7 +162,7 @@ extension SlotMoves {
     case .send(let message):
       tell(leaving.id.target, SlotMoveCall(id: leaving.id, run: run, .message(message)))
     case .copy(let from, let through):
-      if from == 1 { leaving.jobs.append(.leftovers) }
+      if from == 1, !leaving.isReadingLeftovers { leaving.jobs.append(.leftovers) }
       leaving.jobs.append(.log(from: from, through: through))
       send(leaving)
     case .copyState(_, let seal):
@@ -307,6 +309,7 @@ extension SlotMoves {
     if leaving.isUsed { waiting.pace.rest(at: now) }
     // From here on nobody waits for a rate.
     goOn(leaving)
+    for work in lane.takeReads(of: slot) { node.store.read(work) }
     gate.seal(slot, serial: serial) { [self] in
       self.node.store.read { [self] store in
         let head = try? store.slotHead(slot)

@@ -198,6 +198,7 @@ extension SlotMoves {
         try SlotRows.put(slot, rows, isFirst: isFirst, in: store, into: &set)
       }, reply
     ) { machine, now, effects in
+      machine.receivePage(at: now)
       guard isLast, seal.count > 0 else { return }
       machine.receiveStateWritten(seal: seal, at: now, into: &effects)
     }

@@ -19,6 +19,7 @@ final class SlotMoves: @unchecked Sendable {
   @safe unowned(unsafe) let cluster: ClusterHost
   let gate: SlotGate
   let links: LinkHost
+  var lane = ReadLane<@Sendable (Store) -> Void>()
   /// The rate for all slots together, while they are served. Tests have it slower.
   var bytesPerSecond = Limits.moveBytesPerSecond
   /// The time until which the pages sent so far use up that rate.
@@ -226,7 +227,7 @@ final class SlotMoves: @unchecked Sendable {
       leaving.machine.phase == .copying || leaving.machine.phase == .asking
     else { return }
     leaving.isLooking = true
-    let copied = leaving.machine.copied
+    let copied = leaving.machine.hasBacklog ? nil : leaving.machine.copied
     node.store.read { [self] store in
       let look = try? SlotRows.look(slot, after: copied, in: store)
       self.loop.post {

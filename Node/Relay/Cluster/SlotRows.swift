@@ -71,11 +71,13 @@ package enum SlotRows {
     return sum
   }
 
-  /// How far the log goes, and how much of it a target lacks that has it up to `copied`. Blocks on the disk.
+  /// How far the log goes, and how much of it a target lacks that has it up to `copied`; with nil the records are not
+  /// weighed, and count as many. Blocks on the disk.
   static func look(
-    _ slot: UInt16, after copied: UInt64, in store: Store
+    _ slot: UInt16, after copied: UInt64?, in store: Store
   ) throws(Fault) -> SlotLook {
     let head = try store.slotHead(slot)
+    guard let copied else { return SlotLook(head: head, behind: .max) }
     if head <= copied { return SlotLook(head: head, behind: 0) }
     let most = Limits.moveSealLag << Limits.moveLagDoublings
     if head - copied > most { return SlotLook(head: head, behind: .max) }
