@@ -1,4 +1,6 @@
 import Base
+import Codec
+import Loop
 import Messages
 import Testing
 
@@ -23,5 +25,28 @@ import Testing
     #expect(throws: RingError.self) { try next.finishing(0, attempt: 7) }
     #expect(try next.finishing(0, attempt: 8).owner(of: 0) == lost)
     #expect(try next.finishing(1, attempt: 7).owner(of: 1) == other)
+  }
+
+  @Test("can follow from another witness's doubt, which this witness does not repeat")
+  func otherWitness() throws {
+    let cluster = try MovingCluster()
+    let (witness, held) = (cluster.nodes[0].cluster!, cluster.nodes[1].cluster!)
+    let bytes = try #require(
+      held.loop.call { () -> [UInt8] in
+        var request = ClusterProveRequest()
+        (request.relay, request.directory, request.asks) = (
+          held.shown(), held.shownDirectory(), true
+        )
+        request.relay?.held = DirectoryDoubt.old.word
+        return request.encoded()
+      })
+    let answered = Guarded<DirectoryDoubt?>(nil)
+    let noted = witness.loop.call { () -> Bool in
+      witness.serveProof(bytes, from: held.own) { result in
+        answered.value = (try? ClusterProveResponse(decoding: result.get()))?.doubt
+      }
+      return witness.proof.doubted[held.own]?.doubt == .old
+    }
+    #expect(noted == true && answered.value == .unspecified)
   }
 }

@@ -79,6 +79,8 @@ extension ClusterHost {
       note(doubt, of: id, relay)
       return doubt
     }
+    // Another witness may know of later writes than this one, which forgets the latest with a restart.
+    if asks, relay.held == DirectoryDoubt.old.word { note(.old, of: id, relay) }
     if asks { return .unspecified }
     proof.doubted[id] = nil
     var record = known[id] ?? .awaited(losses: 0)
