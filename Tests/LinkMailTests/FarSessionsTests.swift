@@ -13,6 +13,13 @@ import Testing
     return world
   }
 
+  private func accepted(_ id: SessionID, _ channel: UInt32, token: UInt64, at sequence: UInt64)
+    -> LinkMail
+  {
+    let outcome = PublishOutcome.accepted(sequence: sequence, duplicate: false)
+    return .event(id, .answer(channel, token: token | FarSessions.awaited, mls: .none, outcome))
+  }
+
   @Test("A publish crosses, gets its place, and comes back to the others") func plain() {
     let world = open()
     let (alice, bob) = (world.join(), world.join())
@@ -127,11 +134,7 @@ import Testing
     far.receive(
       .event(id, .subscribed(number, token: 1, head: 0, nil)), from: old, into: &made)
     far.receive(
-      .event(
-        id,
-        .answer(
-          number, token: 1 | FarSessions.awaited, mls: .none,
-          .accepted(sequence: 1, duplicate: false))), from: old, into: &made)
+      accepted(id, number, token: 1, at: 1), from: old, into: &made)
     made = []
     far.receive(.notOwner(id, channel: number, token: 2, revision: 40), from: old, into: &made)
     guard case .wantMap(after: 40, _)? = made.first else {
@@ -154,11 +157,7 @@ import Testing
     // The old owner's late word means nothing any more.
     made = []
     far.receive(
-      .event(
-        id,
-        .answer(
-          number, token: 2 | FarSessions.awaited, mls: .none,
-          .accepted(sequence: 7, duplicate: false))), from: old, into: &made)
+      accepted(id, number, token: 2, at: 7), from: old, into: &made)
     #expect(made.isEmpty)
   }
 
@@ -302,20 +301,12 @@ import Testing
     #expect(words(&made) == ["publish \(old.value) 0 2"])
     for token in [1, 2] as [UInt64] {
       far.receive(
-        .event(
-          old,
-          .answer(
-            0, token: token | FarSessions.awaited, mls: .none,
-            .accepted(sequence: token, duplicate: false))), from: owner, into: &made)
+        accepted(old, 0, token: token, at: token), from: owner, into: &made)
     }
     #expect(
       words(&made) == ["answer \(old.value) 7", "answer \(old.value) 9", "closed \(old.value)"])
     far.receive(
-      .event(
-        new,
-        .answer(
-          0, token: 1 | FarSessions.awaited, mls: .none,
-          .accepted(sequence: 3, duplicate: false))), from: owner, into: &made)
+      accepted(new, 0, token: 1, at: 3), from: owner, into: &made)
     #expect(words(&made) == ["answer \(new.value) 8"])
     far.close(new, into: &made)
     #expect(words(&made) == ["closed \(new.value)"])
@@ -501,11 +492,7 @@ import Testing
     far.close(id, into: &made)
     #expect(far.count == 1)
     far.receive(
-      .event(
-        id,
-        .answer(
-          1, token: 3 | FarSessions.awaited, mls: .none,
-          .accepted(sequence: 1, duplicate: false))),
+      accepted(id, 1, token: 3, at: 1),
       from: other, into: &made)
     #expect(far.count == 0)
     #expect(words(&made) == ["answer 1 9", "closed 1"])

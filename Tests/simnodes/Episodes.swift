@@ -126,7 +126,8 @@ final class Episodes {
     return world.nodes.first { $0.id == found }
   }
 
-  /// A node comes back empty, or on a snapshot. Half of the time it was the only follower that the owner reached, and that owner is killed.
+  /// A node comes back empty, or on a snapshot. Half of the time it was the only follower that the owner reached, and
+  /// that owner is killed.
   private func lostDisk() {
     world.awaitCalm()
     let slot = world.random.pick(world.channels).slot

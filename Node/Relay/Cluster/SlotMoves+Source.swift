@@ -29,7 +29,7 @@ final class SlotLeaving: @unchecked Sendable {
   var isResumed = false
   /// The slot had records when the move began.
   var isUsed = true
-  /// The leftovers wait for the disk. A target that asks again meanwhile gets these, or a slow disk would keep the log back for good.
+  /// The leftovers wait for the disk. A target that asks again meanwhile gets no second ones: they would keep the log back.
   var isReadingLeftovers = false
   var isLooking = false
   var isEnded = false
