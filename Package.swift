@@ -56,7 +56,7 @@ func loader(_ name: String, _ libraries: [String]) -> Target {
 
 /// The calls that `Tests/machine` takes over in the program that links it.
 let simulatedCalls = """
-  RAND_bytes swift_stdlib_random clock_gettime usleep sem_post sem_timedwait sem_wait sys_thread_id
+  RAND_bytes swift_stdlib_random clock_gettime usleep sem_post sem_clockwait sem_wait sys_thread_id
   pthread_cond_broadcast pthread_cond_timedwait pthread_cond_wait pthread_create pthread_join
   pthread_mutex_lock pthread_mutex_unlock pthread_setname_np pthread_sigmask
   close fdatasync flock pwrite statvfs

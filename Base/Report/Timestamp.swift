@@ -6,6 +6,9 @@ public enum Timestamp {
   /// The wall clock now.
   public static func now() -> Instant { Instant(nanoseconds: sys_wall_ns()) }
 
+  /// The clock for deadlines, which nobody sets.
+  public static func monotonic() -> Instant { Instant(nanoseconds: sys_monotonic_ns()) }
+
   /// `2026-11-21T04:02:25.123Z`.
   public static func text(_ wall: Instant) -> String {
     let milliseconds = floorDivide(wall.nanoseconds, 1_000_000)

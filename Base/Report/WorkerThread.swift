@@ -68,17 +68,7 @@ public final class Signal: @unchecked Sendable {
 
   /// False when `milliseconds` passed first.
   public func wait(milliseconds: Int) -> Bool {
-    var until = timespec()
-    clock_gettime(CLOCK_REALTIME, &until)
-    until.tv_sec += milliseconds / 1000
-    until.tv_nsec += (milliseconds % 1000) * 1_000_000
-    if until.tv_nsec >= 1_000_000_000 {
-      until.tv_sec += 1
-      until.tv_nsec -= 1_000_000_000
-    }
-    while sem_timedwait(semaphore, &until) != 0 {
-      if errno != EINTR { return false }
-    }
-    return true
+    // The bound, 34 years, keeps the nanoseconds from overflowing.
+    sys_semaphore_wait(semaphore, Int64(min(milliseconds, 1 << 40)) * 1_000_000) == 0
   }
 }

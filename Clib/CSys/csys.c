@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <malloc.h>
 #include <fcntl.h>
+#include <semaphore.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
@@ -28,6 +29,19 @@ static int64_t clock_ns(clockid_t id) {
 
 int64_t sys_monotonic_ns(void) { return clock_ns(CLOCK_MONOTONIC); }
 int64_t sys_wall_ns(void) { return clock_ns(CLOCK_REALTIME); }
+
+// There only under the thread sanitizer, which does not know that sem_clockwait synchronizes.
+extern void __tsan_acquire(void *) __attribute__((weak));
+
+int sys_semaphore_wait(void *semaphore, int64_t nanoseconds) {
+  int64_t end = sys_monotonic_ns() + nanoseconds;
+  struct timespec until = {.tv_sec = end / 1000000000, .tv_nsec = end % 1000000000};
+  while (sem_clockwait(semaphore, CLOCK_MONOTONIC, &until) != 0) {
+    if (errno != EINTR) return -1;
+  }
+  if (__tsan_acquire) __tsan_acquire(semaphore);
+  return 0;
+}
 
 void sys_name_thread(const char *name) { pthread_setname_np(pthread_self(), name); }
 

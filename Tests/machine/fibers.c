@@ -310,10 +310,10 @@ static int wait_for_semaphore(sem_t *semaphore, int64_t until) {
 int __real_sem_wait(sem_t *);
 int __wrap_sem_wait(sem_t *semaphore) { return running ? wait_for_semaphore(semaphore, NEVER) : __real_sem_wait(semaphore); }
 
-int __real_sem_timedwait(sem_t *, const struct timespec *);
-int __wrap_sem_timedwait(sem_t *semaphore, const struct timespec *until) {
-  if (!running) return __real_sem_timedwait(semaphore, until);
-  return wait_for_semaphore(semaphore, nanoseconds_of(until) - WALL_OFFSET - clock_offsets[running->machine]);
+int __real_sem_clockwait(sem_t *, clockid_t, const struct timespec *);
+int __wrap_sem_clockwait(sem_t *semaphore, clockid_t clock, const struct timespec *until) {
+  if (!running) return __real_sem_clockwait(semaphore, clock, until);
+  return wait_for_semaphore(semaphore, nanoseconds_of(until));
 }
 
 int __real_sem_post(sem_t *);

@@ -54,8 +54,8 @@ enum TenantRegion: Command {
   /// Waits until the owner of the tenant's slot answers: it opens the slot a moment after the map names it.
   private static func awaitOwner(of name: String, _ call: Call) throws(Fault) {
     let timeout = try call.timeout()
-    let end = Timestamp.now() + timeout
-    while Timestamp.now() < end {
+    let end = Timestamp.monotonic() + timeout
+    while Timestamp.monotonic() < end {
       do throws(Fault) {
         let _: AdminTenant = try call.link().call(
           AdminService.getTenant, AdminTenantRequest(tenant: name), timeout: timeout)
@@ -88,11 +88,11 @@ enum TenantRegion: Command {
   /// The binding once its slots have moved, or when `--timeout` is over.
   private static func awaitSlots(of name: String, _ call: Call) throws(Fault) -> AdminRegionBinding?
   {
-    let end = Timestamp.now() + (try call.timeout())
+    let end = Timestamp.monotonic() + (try call.timeout())
     while true {
       let found = try binding(of: name, call)
       // The asked node may show its own, older map while the metadata is slow.
-      if ["kept", "broken"].contains(found?.state) || Timestamp.now() >= end { return found }
+      if ["kept", "broken"].contains(found?.state) || Timestamp.monotonic() >= end { return found }
       TopShow.wait(.milliseconds(100))
     }
   }

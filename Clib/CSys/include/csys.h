@@ -20,6 +20,8 @@ int sys_eventfd(void);
 /// Monotonic and wall clocks in nanoseconds.
 int64_t sys_monotonic_ns(void);
 int64_t sys_wall_ns(void);
+/// Waits for a `sem_t` by the monotonic clock. Returns 0, or -1 when the time has passed first.
+int sys_semaphore_wait(void *semaphore, int64_t nanoseconds);
 
 /// Names the calling thread as `top -H` shows it: 15 bytes at most.
 void sys_name_thread(const char *name);

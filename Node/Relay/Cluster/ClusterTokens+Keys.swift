@@ -84,8 +84,8 @@ extension ClusterTokens {
   /// This node knows the map. Waits until it has the cluster's keys, or for a while. Not on a loop.
   func waitForKeys(_ goOn: () -> Bool) {
     loop.post { [self] in openBook() }
-    let end = Timestamp.now() + ClusterTokens.patience
-    while !hasKeys.value, Timestamp.now() < end, goOn() { pauseThread(.milliseconds(10)) }
+    let end = Timestamp.monotonic() + ClusterTokens.patience
+    while !hasKeys.value, Timestamp.monotonic() < end, goOn() { pauseThread(.milliseconds(10)) }
     if !hasKeys.value {
       node.log.error("the cluster's signing keys cannot be had: tokens of other nodes are refused")
     }

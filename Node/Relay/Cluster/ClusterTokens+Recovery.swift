@@ -103,8 +103,8 @@ extension ClusterTokens {
       for peer in unheard { askEnded(peer, since: taken) }
       finishAsking()
     }
-    let end = Timestamp.now() + Self.startPatience
-    while !isDone.value, Timestamp.now() < end, goOn() { pauseThread(.milliseconds(5)) }
+    let end = Timestamp.monotonic() + Self.startPatience
+    while !isDone.value, Timestamp.monotonic() < end, goOn() { pauseThread(.milliseconds(5)) }
     _ = loop.call { [self] in
       whenAsked = nil
       node.receiveRevocations(hasHeardAll ? .known : .missing)

@@ -204,9 +204,9 @@ extension NodeHost {
   /// Polls; false when the time is over first.
   @discardableResult
   private func waitUntil(_ limit: Interval, _ done: () -> Bool) -> Bool {
-    let end = Timestamp.now() + limit
+    let end = Timestamp.monotonic() + limit
     while !done() {
-      if Timestamp.now() > end { return false }
+      if Timestamp.monotonic() > end { return false }
       pauseThread(.milliseconds(5))
     }
     return true

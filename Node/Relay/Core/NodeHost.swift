@@ -366,7 +366,7 @@ public final class NodeHost: @unchecked Sendable {
 private func waitForDirectory(
   _ limit: Interval, _ log: Log, _ goOn: @escaping @Sendable () -> Bool
 ) -> @Sendable (String) -> Bool {
-  let end = Timestamp.now() + limit
+  let end = Timestamp.monotonic() + limit
   let hasSaid = Guarded(false)
   return { holder in
     if !hasSaid.value {
@@ -374,7 +374,7 @@ private func waitForDirectory(
     }
     hasSaid.value = true
     if !goOn() { return false }
-    if limit.nanoseconds > 0, Timestamp.now() > end {
+    if limit.nanoseconds > 0, Timestamp.monotonic() > end {
       log.error("the data directory did not come free in time: takeover_wait is over")
       return false
     }
