@@ -66,6 +66,14 @@ struct DirectoryProofTests {
     #expect(row.known.doubt(of: row.shown) == row.doubt)
   }
 
+  @Test("A witness adopts only the doubt that it may have forgotten, by the words on the wire")
+  func reportedDoubt() {
+    #expect(ClusterRelay(held: "an old copy of its data directory").reportedDoubt == .old)
+    for held in ["", DirectoryDoubt.new.word, DirectoryDoubt.copy.word, DirectoryDoubt.other.word] {
+      #expect(ClusterRelay(held: held).reportedDoubt == nil)
+    }
+  }
+
   @Test("Who has heard of the latest accepted loss knows best")
   func verdicts() {
     let own = Directory(id: 8, start: 1, run: 60, isNew: true)

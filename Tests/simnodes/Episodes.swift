@@ -31,7 +31,7 @@ final class Episodes {
 
   func runOne() {
     switch world.random.below(10) {
-    case 0...1 where !world.isPair: singleFault()
+    case 0...1 where !world.isPair: world.random.oneIn(4) ? rebootedFollower() : singleFault()
     case 2 where !world.isPair: world.random.oneIn(3) ? lostTarget() : lostDisk()
     case 3...4 where world.isSynced: blackout()
     default: overlappingFaults()
@@ -60,16 +60,42 @@ final class Episodes {
     let (kind, victim) = (world.random.pick(Kind.ofOwners), world.owner(of: channel.slot))
     let entry = world.random.pick(world.nodes.filter { $0 !== victim })
     announce("\(kind) \(victim.name) alone")
-    let began = elapsed
-    let probe = { [world] in
-      sleep(.milliseconds(20))
-      guard Publisher(channel, in: world).publishOnce(at: entry, within: Self.failoverLimit) else {
-        channel.fail("no answer within \(Self.failoverLimit) of \(kind) \(victim.name)")
-      }
-      let wait = (elapsed - began).nanoseconds / 1_000_000
-      world.outcome.longestWaitMilliseconds = max(world.outcome.longestWaitMilliseconds, wait)
+    together([
+      { self.strike(kind, victim, for: self.duration(upTo: 5_000)) },
+      { self.expectAnswer(in: channel, at: entry, after: "\(kind) \(victim.name)") },
+    ])
+  }
+
+  /// A follower loses power with a request on its way to the disk. Once it is back, the owner's majority rests on it.
+  private func rebootedFollower() {
+    world.awaitCalm()
+    let channel = world.random.pick(world.channels)
+    let owner = world.owner(of: channel.slot)
+    let followers = world.newestMap.followerSlice(of: channel.slot)
+    let pair = world.nodes.filter { followers.contains($0.id) }
+    announce("\(pair[0].name) loses power as a follower")
+    poll(.seconds(1), every: Interval(nanoseconds: 100_000)) {
+      pair[0].host?.cluster?.copyKeeper?.isBusy(with: owner.id) == true
     }
-    together([{ self.strike(kind, victim, for: self.duration(upTo: 5_000)) }, probe])
+    strike(.powerOff, pair[0], for: duration(upTo: 1_000))
+    world.awaitCalm()
+    announce("kill \(pair[1].name), the other follower")
+    together([
+      { self.strike(.kill, pair[1], for: .seconds(4)) },
+      { self.expectAnswer(in: channel, at: owner, after: "the reboot of \(pair[0].name)") },
+    ])
+  }
+
+  /// Times the first answer after a fault that strikes at this moment.
+  private func expectAnswer(in channel: ChannelLedger, at entry: SimulatedNode, after fault: String)
+  {
+    let began = elapsed
+    sleep(.milliseconds(20))
+    guard Publisher(channel, in: world).publishOnce(at: entry, within: Self.failoverLimit) else {
+      channel.fail("no answer within \(Self.failoverLimit) of \(fault)")
+    }
+    let wait = (elapsed - began).nanoseconds / 1_000_000
+    world.outcome.longestWaitMilliseconds = max(world.outcome.longestWaitMilliseconds, wait)
   }
 
   /// Drains a node and lets it join again, before any fault, and times the publishers' answers.

@@ -121,7 +121,7 @@ final class SimulatedNode: @unchecked Sendable {
   }
 
   /// The directory on which a node comes back that has lost its disk.
-  enum Replacement: CaseIterable {
+  enum Replacement {
     case empty
     /// An earlier state, as a volume's snapshot has it: nothing in the directory says so.
     case snapshot

@@ -203,13 +203,6 @@ final class World: @unchecked Sendable {
       if !host.moves!.sources.isEmpty || !host.moves!.targets.isEmpty {
         return "\(host.name) has moves under way"
       }
-      // A request to a machine that has lost power meanwhile waits for its deadline.
-      let now = host.copies!.now
-      if host.copies!.followers.contains(where: {
-        $0.isCalling && now - $0.pace.lastCall > .milliseconds(200)
-      }) {
-        return "\(host.name) waits for a follower"
-      }
       if copies.whole != (isPair ? 1 : 2) * owned {
         return "\(host.name) has \(copies.whole) copies of \(owned) slots"
       }
@@ -227,10 +220,10 @@ final class World: @unchecked Sendable {
     if !isCalm { fail("the cluster does not come to rest: \(unrest ?? "")") }
   }
 
-  /// Every follower has its owner's rows. A call to a machine that lost power may still have to time out.
+  /// Every follower has its owner's rows.
   private func checkCopies() {
     var difference = ""
-    let areEqual = poll(.milliseconds(2 * Limits.copyCallMilliseconds), every: .milliseconds(500)) {
+    let areEqual = poll(.seconds(3), every: .milliseconds(500)) {
       for slot in 0..<UInt16(newestMap.slotCount) {
         let stores = ([newestMap.owner(of: slot)] + newestMap.followerSlice(of: slot)).map {
           nodes[Int($0.value) - 1].host!.store!

@@ -152,6 +152,9 @@ final class ClusterCalls: @unchecked Sendable {
     return peers.updateValue(ClusterPeer(address, peer, tls, loop), forKey: peer)
   }
 
+  /// Ends the calls under way to a node as `unreachable`; the next call connects anew. On the cluster's loop.
+  func disconnect(_ peer: NodeID) { peers[peer]?.close() }
+
   /// Calls under way end as `unavailable`. On the cluster's loop.
   func remove(_ peer: NodeID) {
     addresses[peer] = nil

@@ -79,14 +79,16 @@ extension ClusterHost {
       note(doubt, of: id, relay)
       return doubt
     }
-    // Another witness may know of later writes than this one, which forgets the latest with a restart.
-    if asks, relay.held == DirectoryDoubt.old.word { note(.old, of: id, relay) }
+    if asks, let reported = relay.reportedDoubt { note(reported, of: id, relay) }
     if asks { return .unspecified }
     proof.doubted[id] = nil
     var record = known[id] ?? .awaited(losses: 0)
     let isNews = record.receive(shown)
     known[id] = record
-    if isNews { keepKnown([id], synced: true) }
+    if isNews {
+      keepKnown([id], synced: true)
+      copies?.receiveRestart(of: id)
+    }
     noteAddress(Member(id: id, address: relay.address, incarnation: relay.incarnation))
     return .unspecified
   }

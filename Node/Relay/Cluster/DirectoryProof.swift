@@ -43,6 +43,12 @@ extension ClusterDataDirectory {
   }
 }
 
+extension ClusterRelay {
+  /// The doubt of another witness that holds this node back, if a witness without that doubt may adopt it. A witness forgets
+  /// the latest writes with a restart, but no directory and no start. Nodes report the doubt by its words alone.
+  var reportedDoubt: DirectoryDoubt? { held == DirectoryDoubt.old.word ? .old : nil }
+}
+
 /// The word of another node, or of this one's other run, on this node's directory.
 struct DirectoryWord {
   var doubt: DirectoryDoubt

@@ -62,41 +62,17 @@ final class SlotCopies: @unchecked Sendable {
     var silentTicks = 0
     /// Hand-overs that wait until the node has their seal.
     var seals: [UInt16: @Sendable () -> Void] = [:]
-    private(set) var trouble = ""
-    private var troubledSince = Instant.zero
-    /// The time of its first answer after an absence.
-    private var backSince: Instant?
+    var health = FollowerHealth()
     init(_ id: NodeID) { self.id = id }
 
-    func note(_ text: String, at now: Instant) {
-      if trouble.isEmpty { troubledSince = now }
-      trouble = text
-    }
-    /// Notes the answer to the last call.
-    func noteAnswer(at now: Instant) {
-      let silence = now - (trouble.isEmpty ? pace.lastCall : troubledSince)
-      if silence > .milliseconds(Limits.failoverLeastMilliseconds) { backSince = now }
-      pace.noteAnswer(at: now)
-      note("", at: now)
-    }
-    /// Whether slots may be handed to it: a node that comes and goes would cost them a failover each time.
-    func isSteady(at now: Instant) -> Bool {
-      trouble.isEmpty
-        && backSince.map { now - $0 >= .milliseconds(Limits.copySteadyMilliseconds) } ?? true
-    }
-    /// Whether it does not answer, or has only just come back. A node that refuses copies answers.
+    var trouble: String { health.trouble }
     func isAway(at now: Instant) -> Bool {
-      if isCalling, now - pace.lastCall > .milliseconds(Limits.failoverLeastMilliseconds) {
-        return true
-      }
-      return !isSteady(at: now) && (request != nil || trouble.isEmpty)
+      health.isAway(at: now, called: isCalling ? pace.lastCall : nil, hasRequest: request != nil)
     }
     /// Estimates how long the next answer takes.
     func delay(at now: Instant) -> Int64 {
       trouble.isEmpty ? pace.delay(at: now, isCalling: isCalling) : .max
     }
-    /// It has taken nothing for a while: copies there fall behind.
-    func isBehind(at now: Instant) -> Bool { !trouble.isEmpty && now - troubledSince > .seconds(2) }
   }
 
   @safe unowned(unsafe) let node: NodeHost
@@ -153,6 +129,10 @@ final class SlotCopies: @unchecked Sendable {
     wanted.withLock { $0 = ($0.serial + 1, next) }
     loop.post { [self] in takeWanted() }
   }
+
+  /// Ends the call to a node that has started anew. A machine that lost power with a request taken resets no connection, and
+  /// the call would wait for its deadline. From any thread.
+  func receiveRestart(of peer: NodeID) { loop.post { [self] in calls.disconnect(peer) } }
 
   /// Whether the followers have everything that was written here, as far as they answer. Not from the loop.
   var isCaughtUp: Bool {
@@ -324,7 +304,8 @@ final class SlotCopies: @unchecked Sendable {
         counted.bytesSent += request.count
         one.request = nil
         one.isOld = false
-        one.noteAnswer(at: now)
+        one.health.noteAnswer(toCallAt: one.pace.lastCall, at: now)
+        one.pace.noteAnswer(at: now)
         var effects: [CopyEffect] = []
         one.sender.receiveTaken(
           run: answer.run, answer.holdings.map(CopyHolding.init), passedOver: passedOver, at: now,
@@ -336,7 +317,7 @@ final class SlotCopies: @unchecked Sendable {
         switch fault.code {
         case .unimplemented, .badRequest, .tooLarge, .forbidden, .conflict: refuse(one, fault)
         default:
-          one.note("\(fault)", at: now)
+          one.health.noteTrouble("\(fault)", at: now)
           if one.sender.wantedCount == 0 {
             // It follows nothing any more, and may be gone.
             return followers.removeAll { $0 === one }
@@ -358,7 +339,7 @@ final class SlotCopies: @unchecked Sendable {
     if one.trouble != text {
       node.log.warn("a node takes no copies", ["node": .of(one.id), "why": .of(text)])
     }
-    one.note(text, at: now)
+    one.health.noteTrouble(text, at: now)
     one.request = nil
     one.sender.receiveRefused(until: now + .seconds(Limits.copyRefusedSeconds))
     one.isOld = isOld
@@ -392,7 +373,7 @@ final class SlotCopies: @unchecked Sendable {
     for one in followers {
       counted.overflows += one.sender.overflows
       if one.sender.wantedCount == 0 { continue }
-      let isBehind = one.isBehind(at: now)
+      let isBehind = one.health.isBehind(at: now)
       counted.followers[one.id] = CopiesFacts.Follower(
         wanted: one.sender.wantedCount, whole: isBehind ? 0 : one.sender.wholeCount,
         waitingBytes: one.sender.waitingBytes, trouble: one.trouble, isAway: one.isAway(at: now))

@@ -63,7 +63,7 @@ extension SlotCopies {
   /// From any thread.
   func vote(of move: SlotMoveID, _ done: @escaping @Sendable (CopyVote) -> Void) {
     withTarget(move) { [self] target in
-      done(target.isSteady(at: now) || target.isOld ? target.vote(on: move.slot) : .missing)
+      done(target.health.isSteady(at: now) || target.isOld ? target.vote(on: move.slot) : .missing)
     }
   }
 

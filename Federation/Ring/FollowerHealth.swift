@@ -1,0 +1,43 @@
+public import Base
+
+/// Judges a follower by its answers: whether its copies keep up, and whether slots may be handed to it.
+public struct FollowerHealth: Sendable {
+  /// The reason why the follower takes no requests; empty while it takes them.
+  public private(set) var trouble = ""
+  private var troubledSince = Instant.zero
+  /// The time of the first answer after an absence.
+  private var backSince: Instant?
+
+  /// A silence that may be the follower's absence.
+  private static let absence = Interval.milliseconds(Limits.failoverLeastMilliseconds)
+
+  public init() {}
+
+  public mutating func noteTrouble(_ text: String, at now: Instant) {
+    if trouble.isEmpty { troubledSince = now }
+    trouble = text
+  }
+
+  public mutating func noteAnswer(toCallAt called: Instant, at now: Instant) {
+    if now - (trouble.isEmpty ? called : troubledSince) > Self.absence { backSince = now }
+    trouble = ""
+  }
+
+  /// Whether slots may be handed to the follower: a node that comes and goes would cost them a failover each time.
+  public func isSteady(at now: Instant) -> Bool {
+    trouble.isEmpty
+      && backSince.map { now - $0 >= .milliseconds(Limits.copySteadyMilliseconds) } ?? true
+  }
+
+  /// Whether the follower does not answer, or has only just come back. A follower that refuses copies answers, and no request
+  /// waits for it. `called`: the start of the call under way.
+  public func isAway(at now: Instant, called: Instant?, hasRequest: Bool) -> Bool {
+    if let called, now - called > Self.absence { return true }
+    return !isSteady(at: now) && (hasRequest || trouble.isEmpty)
+  }
+
+  /// Whether the follower has taken no request for so long that its copies count as behind.
+  public func isBehind(at now: Instant) -> Bool {
+    !trouble.isEmpty && now - troubledSince > .seconds(2)
+  }
+}
