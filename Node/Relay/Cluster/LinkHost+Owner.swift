@@ -176,21 +176,11 @@ extension LinkHost {
         link.near.number(of: $0.id, for: link.peer, loop: session.loop)
       })
     else { return }
-    switch (event, numbered) {
-    case (
-      .answer(let ref, let token, let mls, .accepted(let sequence, false)),
-      .answer(let number, _, _, _)
-    )
-    where mls != .commit && link.version >= 2:
-      if link.answers?.takes(session, number, token: token, sequence: sequence) == true { return }
-      flushAnswers(link)
-      link.answers = AnswerRun(
-        session: session, channel: number, token: token, sequence: sequence,
-        isQuiet: token & FarSessions.awaited == 0 && ref.archived)
-      return
-    case (.pause, _), (.resume, _):
-      let isPause = if case .pause = event { true } else { false }
-      guard link.notePause(isPause, of: proxy, by: source) else { return }
+    switch event {
+    case .answer(let ref, _, _, _):
+      if gather(numbered, for: session, isArchived: ref.archived, on: link) { return }
+    case .pause: guard link.notePause(true, of: proxy, by: source) else { return }
+    case .resume: guard link.notePause(false, of: proxy, by: source) else { return }
     default: break
     }
     flushAnswers(link)
@@ -198,6 +188,22 @@ extension LinkHost {
     guard case .end = event else { return }
     link.near.close(session, of: link.peer)
     end(proxy, on: link, sparing: source)
+  }
+
+  /// Adds an answer to the link's run of answers. Returns false for an answer that needs a mail of its own.
+  private func gather(
+    _ answer: SessionEvent<UInt32>, for session: SessionID, isArchived: Bool, on link: NodeLink
+  ) -> Bool {
+    guard case .answer(let channel, let token, let mls, .accepted(let sequence, false)) = answer,
+      mls != .commit, link.version >= 2
+    else { return false }
+    if link.answers?.takes(session, channel, token: token, sequence: sequence) != true {
+      flushAnswers(link)
+      link.answers = AnswerRun(
+        session: session, channel: channel, token: token, sequence: sequence,
+        isQuiet: token & FarSessions.awaited == 0 && isArchived)
+    }
+    return true
   }
 
   /// The link of a proxy and the session behind it.
