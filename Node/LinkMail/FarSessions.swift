@@ -351,7 +351,9 @@ public struct FarSessions {
       effects.append(.event(id, .end(fault)))
       answered(far, &effects)
     case .event(let id, .pause):
-      guard let far = sessions[id], far.opened.contains(owner) else { return }
+      // A former owner that has resumed may die before it ends the pause.
+      guard let far = sessions[id], far.opened.contains(owner), far.hasChannel(at: owner)
+      else { return }
       far.pausedBy.insert(owner)
       judge(far, &effects)
     case .event(let id, .resume):
