@@ -19,6 +19,8 @@ public final class SlimRoute {
   public internal(set) final var isCurrent = true
   public let family: Family
   public let name: SlimName
+  /// Used when the name is an archived group's.
+  public var position = SlimPosition()
   /// The last count that the other loops heard (`countAtLoops`), and the last that the other nodes heard.
   var countAtLoops: UInt32 = 0
   var countAtNodes: UInt32 = 0

@@ -157,6 +157,8 @@ public struct SlimRouter {
     precondition(
       index < route.members.count && route.members[index] == session, "a place in a route is lost")
     let last = route.members.removeLast()
+    // No more messages come to this loop, so the position would grow old.
+    if route.members.isEmpty { route.position = SlimPosition() }
     if last != session {
       route.members[index] = last
       peers[last]?.places[name]?.index = index

@@ -153,6 +153,85 @@ struct ClusterSlimTests {
     #expect(try writer.next() == [4])
   }
 
+  @Test(
+    "Members get the messages that their node has missed, in order",
+    arguments: families)
+  func missed(family: Family) throws {
+    let cluster = try linked(2, patience: .milliseconds(300))
+    let group = Self.group(family)
+    let members = try (0..<4 as Range<UInt64>).map { try app(cluster, 0, family, 10 + $0) }
+    let (writer, witness) = (try app(cluster, 1, family, 1), try app(cluster, 1, family, 2))
+    for member in members + [witness] { try member.join(group) }
+    func say(_ number: UInt8) throws {
+      try writer.publish(group, [number], group: true)
+      #expect(try witness.next() == [number])
+    }
+    func isKnown() -> Bool {
+      cluster.nodes[1].host.shards.allSatisfy { shard in
+        shard.loop.call { shard.slim.router.route(family, group)?.linkTotal ?? 0 } ?? 0 > 0
+      }
+    }
+    try say(0)
+    for member in members { #expect(try member.next() == [0]) }
+    cluster.nodes[0].links.setPeer(
+      cluster.nodes[1].id, name: "n2", endpoint: .tcp(host: "127.0.0.1", port: 1))
+    cluster.nodes[0].cut()
+    #expect(eventually { !isKnown() })
+    for number in 1..<4 as Range<UInt8> { try say(number) }
+    cluster.introduce()
+    #expect(eventually { isKnown() })
+    for number in 4..<8 as Range<UInt8> { try say(number) }
+    for member in members { #expect(try member.drain(7).map { $0[0] } == Array(1..<8)) }
+  }
+
+  @Test(
+    "A group's anycast reaches one member, though it leaves a gap for the others",
+    arguments: families)
+  func groupAnycast(family: Family) throws {
+    let cluster = try linked(3)
+    let group = Self.group(family)
+    let members = try (0..<3).map { try app(cluster, $0, family, UInt64(10 + $0)) }
+    let writer = try app(cluster, 2, family, 1)
+    for member in members { try member.join(group) }
+    var anycasts: [UInt8] = []
+    for round in 0..<6 as Range<UInt8> {
+      try writer.publish(group, [1, round], group: true, fanout: 1)
+      try writer.publish(group, [0, round], group: true)
+    }
+    for member in members {
+      let got = try member.drain(8)
+      #expect(got.filter { $0[0] == 0 }.map { $0[1] } == Array(0..<6))
+      anycasts += got.filter { $0[0] == 1 }.map { $0[1] }
+    }
+    #expect(anycasts.sorted() == Array(0..<6))
+  }
+
+  @Test(
+    "A member that subscribes while the map names a dead owner gets its replay from the next one",
+    arguments: [0, 1])
+  func replayFromHeir(place: Int) throws {
+    let cluster = try linked(3)
+    let group = Self.group(.slimA)
+    func give(to node: Int) {
+      cluster.give(everythingTo: node)
+      for shard in cluster.nodes.prefix(2).flatMap(\.host.shards) {
+        let revision = cluster.map.revision
+        #expect(eventually { shard.loop.call { shard.far?.routes.revision == revision } == true })
+      }
+    }
+    give(to: 1)
+    let (writer, witness) = (try app(cluster, 1, .slimA, 1), try app(cluster, 1, .slimA, 2))
+    try witness.join(group)
+    try writer.publish(group, [7], group: true)
+    #expect(try witness.next() == [7])
+    cluster.stop(2)
+    give(to: 2)
+    let member = try app(cluster, place, .slimA, 3)
+    try member.join(group)
+    give(to: 1)
+    #expect(try member.next() == [7])
+  }
+
   @Test("A node that confirms nothing makes publishers wait, and loses nothing") func crowded()
     throws
   {

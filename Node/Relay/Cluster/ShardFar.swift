@@ -206,7 +206,7 @@ final class ShardFar: @unchecked Sendable {
     }
   }
 
-  private func generation(of node: NodeID) -> UInt32 {
+  func generation(of node: NodeID) -> UInt32 {
     for one in generations where one.node == node { return one.generation }
     return 0
   }

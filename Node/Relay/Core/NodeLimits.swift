@@ -26,4 +26,11 @@ enum NodeLimits {
   static let overQuotaPauseMilliseconds: Int64 = 250
   /// Milliseconds until a channel that nobody took is asked for again: doubled each time, from the first bound to the second.
   static let farRetryMilliseconds: ClosedRange<Int64> = 4...100
+  /// Requests for the replay of SLIM groups that a loop keeps for repetition; further ones are sent once.
+  static let replayRequests = 65_536
+  /// How long such a request is kept: as long as publishes wait for an owner.
+  static let replayRequestLife = Interval.seconds(Int64(Limits.publishHoldSeconds))
+  /// How often a new owner gets such a request, and the time between two.
+  static let replayRequestRepetitions = 8
+  static let replayRequestPause = Interval.milliseconds(250)
 }

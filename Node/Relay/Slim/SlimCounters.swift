@@ -10,7 +10,7 @@ struct SlimCounters: Sendable {
   var expired = 0
   /// Archived publishes that could not be written.
   var refused = 0
-  /// Streams that read an archived channel on by themselves, because their queue ran over.
+  /// Streams that read an archived channel on by themselves, because their queue ran over or they had missed messages.
   var lagging = 0
   /// Streams ended because their queue ran over, and messages dropped from such queues.
   var overflows = 0

@@ -20,8 +20,54 @@ extension SlimHub {
 
   /// Asks the node that owns a channel whether there is something to replay to a session.
   func askReplay(_ session: SessionID, _ channel: ChannelRef, of node: NodeID) {
+    if replayRequests.isEmpty { repeatReplayRequestsSoon() }
+    replayRequests.add(session, channel, to: contact(for: channel), at: shard.loop.now.monotonic)
+    sendReplayRequest(session, channel, to: node)
+  }
+
+  private func sendReplayRequest(_ session: SessionID, _ channel: ChannelRef, to node: NodeID) {
     guard node != .none, let links = shard.far?.links else { return }
     links.loop.post { links.slim.askReplay(session, channel, of: node) }
+  }
+
+  private func contact(for channel: ChannelRef) -> SlimReplayRequests.Contact {
+    let owner = shard.far?.routes.owner(of: channel.id.slot) ?? .none
+    return .init(node: owner, generation: shard.far?.generation(of: owner) ?? 0)
+  }
+
+  private func repeatReplayRequestsSoon() {
+    shard.loop.schedule(after: NodeLimits.replayRequestPause) { [self] in
+      if shard.isSealed { return }
+      for (session, channel) in replayRequests.takeDue(at: shard.loop.now.monotonic, contact) {
+        guard let stream = shard.sessions.find(session)?.slim, stream.cursors[channel.id] == nil
+        else { continue }
+        if let node = shard.far?.route(of: channel.id, for: SlimHub.session).elsewhere {
+          sendReplayRequest(session, channel, to: node)
+        } else {
+          askReplayHere(session, channel)
+        }
+      }
+      shard.runEffects()
+      if !replayRequests.isEmpty { repeatReplayRequestsSoon() }
+    }
+  }
+
+  /// Asks the shard of this node that owns a channel whether there is something to replay to a session.
+  func askReplayHere(_ session: SessionID, _ channel: ChannelRef) {
+    let owner = shard.owner(of: channel.id)
+    if owner == shard.index {
+      receiveReplay(session, channel)
+    } else {
+      shard.post(.slimReplay(session, channel), to: owner)
+    }
+  }
+
+  /// Moves a group's position to an archived message. Subscribers that have missed earlier messages read on from the archive.
+  @inline(__always) func advance(_ route: SlimRoute, to message: borrowing SlimMessage) {
+    guard let channel = message.channel,
+      let gap = route.position.receive(message.sequence, count: message.count, for: route.members)
+    else { return }
+    for id in gap.sessions { shard.sessions.find(id)?.slim?.closeGap(in: channel, from: gap.first) }
   }
 
   /// A channel of this node, as far as it knows.

@@ -55,6 +55,7 @@ final class SlimHub {
   private(set) var queuedBytes = 0
   var lookAt = Instant.zero
   private var unclaimed = SlimUnclaimed()
+  var replayRequests = SlimReplayRequests()
 
   /// The session that follows archived channels for SLIM inside the engine. No loop has that
   /// number.
@@ -132,12 +133,7 @@ final class SlimHub {
     if let node = shard.far?.route(of: channel.id, for: session.id).elsewhere {
       return askReplay(session.id, channel, of: node)
     }
-    let owner = shard.owner(of: channel.id)
-    if owner == shard.index {
-      receiveReplay(session.id, channel)
-    } else {
-      shard.post(.slimReplay(session.id, channel), to: owner)
-    }
+    askReplayHere(session.id, channel)
   }
 
   func unsubscribe(_ stream: SlimStream, _ name: SlimName, id: UInt64) {
@@ -179,6 +175,7 @@ final class SlimHub {
   /// `route`: what the sender's stream knows, looked up for this destination.
   /// The sender's stream is paused when a loop that gets this is behind.
   func publish(_ message: borrowing SlimMessage, on route: SlimRoute, from sender: SessionID?) {
+    advance(route, to: message)
     if message.isAnycast {
       if !message.more.isEmpty, route.hasChoice() {
         return message.forEachMessage { publish($0, on: route, from: sender) }
@@ -457,6 +454,7 @@ final class SlimHub {
 
   @inline(__always) private func receive(_ message: borrowing SlimMessage) {
     guard let route = lastRoutes.find(message, router) else { return }
+    advance(route, to: message)
     if message.isAnycast {
       if !message.more.isEmpty, route.hasChoice(of: .loop) {
         return message.forEachMessage { receive($0) }
@@ -476,6 +474,7 @@ final class SlimHub {
       counts.unrouted &+= 1
       return
     }
+    advance(route, to: message)
     if message.isAnycast {
       switch route.pick(from: message.sender, of: .node) {
       case .none: counts.unrouted &+= 1

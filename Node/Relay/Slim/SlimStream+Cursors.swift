@@ -8,18 +8,24 @@ import Report
 import Settings
 import Slim
 
-// Archived channels that this stream reads by itself: replays, and what its app was too slow for.
+// Archived channels that this stream reads by itself: replays, and messages that its app was too slow for or has missed.
 extension SlimStream {
   /// A cursor is asked of the engine under a token; the engine delivers once it has said yes.
   struct Cursor {
     let token: UInt64
-    /// True while this cursor replaces the messages of the hub: at once when the queue ran over,
+    /// True while this cursor replaces the messages of the hub: at once for `readOn`,
     /// else from the engine's yes on.
     var isAlone: Bool
+    /// False: the channel's anycasts come from the hub.
+    let hasAnycasts: Bool
     var hasBegun = false
     /// The last sequence written when the cursor began: messages up to it are replayed.
     var head: UInt64 = 0
     var since = Instant.zero
+
+    func replaces(_ message: borrowing SlimMessage) -> Bool {
+      isAlone && (hasAnycasts || !message.isAnycast)
+    }
   }
 
   /// Reads the last messages of a channel it just subscribed to, and goes on from there.
@@ -28,9 +34,22 @@ extension SlimStream {
     read(channel, .last(UInt64(session.shard.node.settings.slimReplay)), alone: false)
   }
 
-  private func read(_ channel: ChannelRef, _ start: Start, alone: Bool) {
+  /// Reads on from the first message that the hub has missed. That message may be an anycast for another subscriber, so
+  /// anycasts stay with the hub.
+  func closeGap(in channel: ChannelRef, from sequence: UInt64) {
+    guard !isClosed, cursors[channel.id]?.isAlone != true else { return }
+    readOn(channel, from: sequence, withAnycasts: false)
+  }
+
+  private func readOn(_ channel: ChannelRef, from sequence: UInt64, withAnycasts: Bool) {
+    cursorEnds(channel)
+    hub.counts.lagging &+= 1
+    read(channel, .sequence(sequence), alone: true, withAnycasts: withAnycasts)
+  }
+
+  private func read(_ channel: ChannelRef, _ start: Start, alone: Bool, withAnycasts: Bool = true) {
     lastToken += 1
-    cursors[channel.id] = Cursor(token: lastToken, isAlone: alone)
+    cursors[channel.id] = Cursor(token: lastToken, isAlone: alone, hasAnycasts: withAnycasts)
     session.shard.subscribe(
       session, channel, Subscription(start: start, follow: true, limit: 0, token: lastToken))
   }
@@ -66,6 +85,9 @@ extension SlimStream {
     let (record, repeats) = SlimHeaderRecord.of(delivery.frame, family, lastDelivered)
     guard let record else { return }
     lastDelivered = record.isShort ? record : nil
+    if record.fanout == 1, !cursor.hasAnycasts {
+      return session.forgive(delivery.frame.count, of: channel.id)
+    }
     send(record.holed(delivery.frame), record.hop, repeats: repeats)
   }
 
@@ -81,10 +103,7 @@ extension SlimStream {
   func overflow(_ message: borrowing SlimMessage) {
     guard session.call.isOpen, !session.call.isFinished else { return }
     if let channel = message.channel, !message.isAnycast {
-      cursorEnds(channel)
-      hub.counts.lagging &+= 1
-      read(channel, .sequence(message.sequence), alone: true)
-      return
+      return readOn(channel, from: message.sequence, withAnycasts: true)
     }
     if message.isAnycast, session.shard.node.settings.slimDropsOldest {
       hub.counts.dropped &+= session.call.dropOldest(to: hub.queueLimit - message.frame.count)

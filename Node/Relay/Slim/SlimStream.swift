@@ -263,7 +263,9 @@ final class SlimStream {
 
   func forward(_ message: borrowing SlimMessage) {
     if isClosed { return }
-    if !cursors.isEmpty, let channel = message.channel, cursors[channel.id]?.isAlone == true {
+    if !cursors.isEmpty, let channel = message.channel,
+      cursors[channel.id]?.replaces(message) == true
+    {
       return
     }
     let size = message.bytes
