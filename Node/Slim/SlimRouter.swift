@@ -63,6 +63,11 @@ public struct SlimRouter {
     return place.unnamed > 0 || !place.ids.isEmpty
   }
 
+  /// Whether the session gets the name's messages: by its own subscription, or by one to an instance under that prefix.
+  public func isMember(_ session: SessionID, _ name: SlimName) -> Bool {
+    peers[session]?.places[name] != nil
+  }
+
   // MARK: subscribing
 
   /// Adds a reference. `id`: the message's subscription_id, 0 for none.

@@ -6,6 +6,7 @@ import Grpc
 import Link
 import LinkMail
 import Loop
+import Messages
 import Ring
 import Settings
 import Slim
@@ -207,6 +208,35 @@ struct ClusterSlimTests {
   }
 
   @Test(
+    "A gap whose messages are deleted ends no stream, and its cursor ends with the subscription")
+  func expiredGap() throws {
+    let cluster = try linked(2)
+    let group = Self.group(.slimA)
+    let instance = SlimName(c0: group.c0, c1: group.c1, c2: group.c2, idHigh: 0, idLow: 5)
+    let members = try (0..<2).map { try app(cluster, $0, .slimA, UInt64(10 + $0)) }
+    let writer = try app(cluster, 1, .slimA, 1)
+    for member in members { try member.join(instance) }
+    func expectAll(_ payload: [UInt8]) throws {
+      for member in members { #expect(try member.next() == payload) }
+    }
+    try writer.publish(group, [0], group: true)
+    try expectAll([0])
+    // The owner's own subscriber has the first turn, so the other node misses the anycast.
+    try writer.publish(group, [1], group: true, fanout: 1)
+    #expect(try members[1].next() == [1])
+    let name = SlimChannel.ref(.slimA, group, by: .init()).name
+    let _: AdminDeleteChannelResponse = try ask(
+      cluster.nodes[1].host, AdminService.deleteChannel,
+      AdminDeleteChannelRequest(name: name, confirm: true))
+    try writer.publish(group, [2], group: true)
+    try expectAll([2])
+    try members[0].leave(instance)
+    try writer.publish(group, [3], group: true)
+    #expect(try members[1].next() == [3])
+    #expect(try members[0].next(within: .milliseconds(300)) == nil)
+  }
+
+  @Test(
     "A member that subscribes while the map names a dead owner gets its replay from the next one",
     arguments: [0, 1])
   func replayFromHeir(place: Int) throws {
@@ -228,6 +258,9 @@ struct ClusterSlimTests {
     give(to: 2)
     let member = try app(cluster, place, .slimA, 3)
     try member.join(group)
+    // The member's node hears of the heir first.
+    cluster.give(everythingTo: 1, telling: [place])
+    pauseThread(.milliseconds(400))
     give(to: 1)
     #expect(try member.next() == [7])
   }

@@ -83,11 +83,14 @@ final class LinkedNodes {
     }
   }
 
-  func give(everythingTo index: Int?) {
+  /// `telling`: the nodes that get the map; nil: all.
+  func give(everythingTo index: Int?, telling: [Int]? = nil) {
     let owner = index.map { NodeID(UInt64($0 + 1)) } ?? .none
     map.owners = Array(repeating: owner, count: map.slotCount)
     map.revision += 1
-    for node in nodes where !node.isStopped { node.links.receive(map: map) }
+    for node in telling?.map({ nodes[$0] }) ?? nodes where !node.isStopped {
+      node.links.receive(map: map)
+    }
   }
 
   func restart(_ index: Int) throws {

@@ -102,6 +102,18 @@ final class SlimApp: @unchecked Sendable {
   /// Subscribes and waits for the answer; what else comes first is returned by `next` later.
   func join(_ to: SlimName, id: UInt64 = 7) throws {
     try subscribe(to, id: id)
+    try awaitAcknowledgement(id)
+  }
+
+  /// Unsubscribes an app of family A, and waits for the answer.
+  func leave(_ from: SlimName, id: UInt64 = 7) throws {
+    let header = SlimAHeader(source: nameA(name), destination: nameA(from))
+    stream.send(
+      SlimAMessage(messageType: .unsubscribe(SlimAUnsubscribe(header: header, subscriptionID: id))))
+    try awaitAcknowledgement(id)
+  }
+
+  private func awaitAcknowledgement(_ id: UInt64) throws {
     while true {
       let bytes = try #require(try stream.next(timeout: .seconds(20)))
       if try isAcknowledgement(bytes, id) { return }

@@ -390,10 +390,11 @@ final class LinkSlim: @unchecked Sendable {
     let channel = SlimChannel.ref(family, name, by: links.home.shard.regions)
     let (shard, links, index) = (node.shard(of: channel.id), links, peer.link.index)
     shard.loop.post {
-      guard !shard.isSealed, shard.slim.isOwn(channel) else { return }
-      shard.slim.whenReplayable(channel) {
-        links.loop.post {
-          _ = links.enqueue(.slimReplayable(session, family, name), on: links.links[index])
+      shard.slim.whenOwn(channel) {
+        shard.slim.whenReplayable(channel) {
+          links.loop.post {
+            _ = links.enqueue(.slimReplayable(session, family, name), on: links.links[index])
+          }
         }
       }
     }

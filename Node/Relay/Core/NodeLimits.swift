@@ -30,7 +30,8 @@ enum NodeLimits {
   static let replayRequests = 65_536
   /// How long such a request is kept: as long as publishes wait for an owner.
   static let replayRequestLife = Interval.seconds(Int64(Limits.publishHoldSeconds))
-  /// How often a new owner gets such a request, and the time between two.
-  static let replayRequestRepetitions = 8
+  /// How often a node looks whether it has become the owner that such a request was meant for; then it drops the request.
+  static let replayRequestLooks = 8
+  /// The time between two such looks, and between two looks for requests to repeat.
   static let replayRequestPause = Interval.milliseconds(250)
 }

@@ -75,6 +75,18 @@ extension SlimHub {
     shard.far?.route(of: channel.id, for: SlimHub.session).elsewhere == nil
   }
 
+  /// Calls back if the channel is this node's, or soon becomes so: another node may hear of a new owner before that owner has
+  /// opened the slot.
+  func whenOwn(
+    _ channel: ChannelRef, looks: Int = NodeLimits.replayRequestLooks, _ yes: @escaping () -> Void
+  ) {
+    guard !shard.isSealed, looks > 0 else { return }
+    if isOwn(channel) { return yes() }
+    shard.loop.schedule(after: NodeLimits.replayRequestPause) { [self] in
+      whenOwn(channel, looks: looks - 1, yes)
+    }
+  }
+
   /// Messages of another node, on a loop that has no links. Returns their bytes.
   func receiveHanded(_ messages: [SlimMessage]) -> Int {
     let bytes = receive(messages)

@@ -139,8 +139,10 @@ final class SlimHub {
   func unsubscribe(_ stream: SlimStream, _ name: SlimName, id: UInt64) {
     router.receiveUnsubscribe(stream.session.id, stream.family, name, id: id)
     acknowledge(stream.session.id, id: id, nil)
-    if router.isSubscribed(stream.session.id, name) { return }
+    if stream.cursors.isEmpty || router.isSubscribed(stream.session.id, name) { return }
     stream.cursorEnds(SlimChannel.ref(stream.family, name, by: shard.regions))
+    if router.isMember(stream.session.id, name.any) { return }
+    stream.cursorEnds(SlimChannel.ref(stream.family, name.any, by: shard.regions))
   }
 
   /// An id of 0 wants no answer.

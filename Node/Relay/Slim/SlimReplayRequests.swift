@@ -15,8 +15,6 @@ struct SlimReplayRequests {
     let channel: ChannelRef
     let expiry: Instant
     var contact: Contact
-    /// A new owner ignores requests until it has opened the slot.
-    var repetitionsLeft = 0
   }
 
   private var requests: [Request] = []
@@ -38,15 +36,11 @@ struct SlimReplayRequests {
     var due: [(SessionID, ChannelRef)] = []
     for at in requests.indices {
       let present = contact(requests[at].channel)
-      if present != requests[at].contact {
-        requests[at].contact = present
-        requests[at].repetitionsLeft = NodeLimits.replayRequestRepetitions
-      }
-      guard requests[at].repetitionsLeft > 0 else { continue }
-      requests[at].repetitionsLeft -= 1
+      if present == requests[at].contact { continue }
+      requests[at].contact = present
       due.append((requests[at].session, requests[at].channel))
     }
-    requests.removeAll { now >= $0.expiry && $0.repetitionsLeft == 0 }
+    requests.removeAll { now >= $0.expiry }
     return due
   }
 }

@@ -35,9 +35,9 @@ extension SlimStream {
   }
 
   /// Reads on from the first message that the hub has missed. That message may be an anycast for another subscriber, so
-  /// anycasts stay with the hub.
+  /// anycasts stay with the hub. A replay that is about to begin closes the gap by itself.
   func closeGap(in channel: ChannelRef, from sequence: UInt64) {
-    guard !isClosed, cursors[channel.id]?.isAlone != true else { return }
+    guard !isClosed, cursors[channel.id] == nil else { return }
     readOn(channel, from: sequence, withAnycasts: false)
   }
 
@@ -59,6 +59,10 @@ extension SlimStream {
     guard var cursor = cursors[channel.id], cursor.token == token else { return }
     if let fault {
       cursors[channel.id] = nil
+      // A gap whose beginning has expired closes with the oldest message, which sequence 1 stands for.
+      if fault.code == .retentionPassed, !cursor.hasAnycasts {
+        return read(channel, .sequence(1), alone: true, withAnycasts: false)
+      }
       // The session would miss messages from here on.
       if cursor.isAlone { session.end(fault) }
       return
