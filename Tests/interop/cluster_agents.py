@@ -14,10 +14,10 @@ import re
 import shutil
 import sys
 import tempfile
-import threading
 import urllib.request
 import uuid
 
+from kit.chat import Chat
 from kit.node import Report, arguments, poll
 from kit.skytale_pair import Peer
 from kit.skytale_pair import converse as skytale_converse
@@ -143,49 +143,12 @@ def together(t: Talks, versions: list[str]) -> None:
 # --- nodes that come and go ----------------------------------------------------------------------
 
 
-class Chat:
-    """Two Skytale agents that send each other a message every half second, until told to end."""
-
-    def __init__(self, t: Talks, place: tuple[str, str, str]):
-        first, second, third = place
-        self.t, self.place = t, place
-        self.channel = drawn(t.c, third, "acme/team/c*")
-        self.sent = [0, 0]
-        self.got: list[list[str]] = [[], []]
-        self.fault = ""
-        self.over = threading.Event()
-        self.peers = [
-            Peer(role, mode="keyless", grpc=t.c.nodes[name]["grpc"], http=t.c.nodes[name]["http"], key=t.key,
-                 channel=self.channel) for role, name in (("alice", first), ("bob", second))]
-        alice, bob = self.peers
-        alice.do("create")
-        bob.do("join", token=alice.do("invite")["token"], seconds=60)
-        self.thread = threading.Thread(target=self.run, daemon=True)
-        self.thread.start()
-
-    def run(self) -> None:
-        try:
-            while not self.over.is_set():
-                for i, peer in enumerate(self.peers):
-                    peer.do("send", text=f"{peer.role}:{self.sent[i]}")
-                    self.sent[i] += 1
-                for i, peer in enumerate(self.peers):
-                    self.got[i] += peer.receive(self.sent[1 - i] - len(self.got[i]), seconds=10)
-                self.over.wait(0.5)
-        except Exception as error:
-            self.fault = f"{type(error).__name__}: {error}"
-
-    def end(self, check) -> None:
-        self.over.set()
-        self.thread.join(60)
-        for i, peer in enumerate(self.peers):
-            other = self.peers[1 - i].role
-            wanted = [f"{other}:{n}" for n in range(self.sent[1 - i])]
-            check(f"{peer.role} got all that {other} said, in order",
-                  not self.fault and self.got[i] == wanted and len(wanted) > 5,
-                  self.fault or f"{len(self.got[i])} of {len(wanted)}")
-        for peer in self.peers:
-            peer.end()
+def skytale_chat(t: Talks, place: tuple[str, str, str]) -> Chat:
+    first, second, third = place
+    channel = drawn(t.c, third, "acme/team/c*")
+    return Chat(*(
+        Peer(role, mode="keyless", grpc=t.c.nodes[name]["grpc"], http=t.c.nodes[name]["http"], key=t.key,
+             channel=channel) for role, name in (("alice", first), ("bob", second))))
 
 
 def begin(t: Talks, chat: Chat, pool: concurrent.futures.Executor, talks: list[tuple], **changes) -> list:
@@ -201,7 +164,7 @@ def middle(t: Talks, versions: list[str]) -> None:
     """All talk from n1 to n2 over n3 while n4 joins and one leaves: n3 with its channels when slots move, else n4."""
     r, c = t.r, t.c
     place = PLACES[0]
-    chat = Chat(t, place)
+    chat = skytale_chat(t, place)
     with concurrent.futures.ThreadPoolExecutor(8) as pool:
         talks = begin(t, chat, pool, [("while nodes come and go", version, scenario, place)
                                       for version in versions for scenario in t.a.only.split(",")],

@@ -14,7 +14,7 @@ import time
 
 import grpc
 
-from cluster_agents import FAMILIES, Chat, Talks, begin, cluster, drawn
+from cluster_agents import FAMILIES, Talks, begin, cluster, drawn, skytale_chat
 from kit.node import Publisher, Report, Stubs, arguments, dial, poll, read_channel
 from kit.slim_pair import NotInstalled, slim_python
 from test_cluster import Cluster, agree
@@ -184,7 +184,7 @@ def restart(r: Report, t: Talks, versions: list[str], name: str, kills: bool) ->
     c = t.c
     first, second = [n for n in NODES if n != name]
     place = (first, second, name)
-    chat = Chat(t, place)
+    chat = skytale_chat(t, place)
     with concurrent.futures.ThreadPoolExecutor(8) as pool:
         talks = begin(t, chat, pool, [(f"while {name} restarts", version, scenario, place)
                                       for version in versions for scenario in ("p2p-mls", "grp-mls")],

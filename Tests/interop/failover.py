@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Three real nodes, each in a network namespace, under ten publishers and six readers. An owner is killed, told to end,
-paused, cut off, or its disk hangs or is lost (and it comes back empty, or on a backup). Its channels accept again
-within seconds, with the next sequence; streams at the other nodes go on; nothing answered is lost, doubled or out of
-order; the node gets its slots back without a command. Cut off from one node only, it keeps them and is reached through
-the third.
+"""Three real nodes, each in a network namespace, under ten publishers, six readers, and agents of Skytale, SLIM and our
+SDK. An owner is killed, told to end, paused, cut off, or its disk hangs or is lost (and it comes back empty, or on a
+backup). Its channels accept again within seconds, with the next sequence; streams at the other nodes go on; nothing
+answered is lost, doubled or out of order; the node gets its slots back without a command. Cut off from one node only,
+it keeps them and is reached through the third.
 Needs root.  --rounds N of each fault: 1 (ci), 100 (proof).  --faults NAME,..."""
 
 import argparse
@@ -19,14 +19,17 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Generator, Iterator
 
+from cluster_agents import FAMILIES
 from cluster_moves import Follower
+from failover_agents import Agents
 from federation import Net, Relay
 from kit import hung_disk
 from kit.fleet import Fleet
 from kit.network import enter_own_network
 from kit.node import Publisher, Report, arguments, poll, read_channel
+from kit.slim_pair import NotInstalled, slim_python
 
 NAMES = ("n1", "n2", "n3")
 FAULTS = ("kill", "stop", "pause", "cut", "cut-out", "cut-in", "cut-some", "disk", "backup", "hang")
@@ -36,6 +39,10 @@ FAILOVER, BYSTANDER = 3.0, 1.0
 PATIENCE = 11.0
 # Seconds for which the first rounds of a fault last.
 DURATIONS = {"pause": (2, 5, 30), "cut": (PATIENCE + 1,)}
+# Rounds in a row with one victim and the same agents, by counts.
+SERIES = {"ci": 2, "proof": 4}
+# Seconds between a producer's messages, and the same while it only accompanies the slots' return.
+PERIOD, SLOW_PERIOD = 0.02, 0.2
 
 
 class Reachable(Relay):
@@ -43,7 +50,8 @@ class Reachable(Relay):
 
     def command(self) -> list[str]:
         words = super().command()
-        words[words.index("--grpc") + 1] = f"{self.net.addresses[self.place]}:5000"
+        for flag, port in (("--grpc", 5000), ("--http", 5080)):
+            words[words.index(flag) + 1] = f"{self.net.addresses[self.place]}:{port}"
         return [*words, "--insecure"]
 
     def begin(self) -> None:
@@ -60,7 +68,7 @@ class Producer(threading.Thread):
     """Publishes 1, 2, 3, ... to one channel, eight at a time. When its stream ends, it repeats the unanswered messages
     at the next address."""
 
-    def __init__(self, addresses: list[str], channel: str, identity: int, period: float = 0.02) -> None:
+    def __init__(self, addresses: list[str], channel: str, identity: int, period: float = PERIOD) -> None:
         super().__init__(daemon=True)
         self.addresses, self.channel, self.identity, self.period = addresses, channel, identity, period
         self.acked = TimedAnswers()
@@ -170,9 +178,19 @@ def wrongs(address: str, channel: str, producers: list[Producer], readers: list[
     return found
 
 
-def one_round(r: Report, nodes: Fleet, fault: str, turn: int, pause: float) -> tuple[float, float]:
+def await_return(nodes: Fleet, title: str, asked: str, producers: list[Producer]) -> None:
+    """Waits until the cluster is whole again. Looks start processes, so the cheap one comes first."""
+    for p in producers:
+        p.period = SLOW_PERIOD
+    poll(120, lambda: not nodes.json(asked, "ring", "show", "--here")["moving"], 0.5)
+    nodes.expect(f"{title}: it gets its slots back", lambda: not nodes.troubles(), 120)
+    for p in producers:
+        p.period = PERIOD
+
+
+def one_round(r: Report, nodes: Fleet, agents: Agents, fault: str, pause: float) -> tuple[float, float]:
     """Returns the longest waits of the victim's channels and of another node's."""
-    victim, near, far = (NAMES[(turn + i) % 3] for i in range(3))
+    victim, near, far = agents.places
     at = {name: node.grpc for name, node in nodes.nodes.items()}
     channels = [nodes.name_of(owner, "acme/failover/") for owner in (victim, victim, near)]
     outside = [Producer([at[(near, far)[i // 2 % 2]]], channels[i % 2], i + 1) for i in range(6)]
@@ -198,6 +216,7 @@ def one_round(r: Report, nodes: Fleet, fault: str, turn: int, pause: float) -> t
             served = max(max(list(p.acked.values())) for p in outside if p.channel == channels[0])
             producers.append(Producer([at[victim], at[near]], channels[0], 11))
         r.check(f"{title}: its last tenant is there", nodes.succeeds(far, "tenant", "show", org))
+        agents.check_progress(f"{title}: agents at the other nodes go on without it", spared="SDK")
         time.sleep(max(0.0, began + pause - time.monotonic()))
         answered = [len(p.acked) for p in inside]
         if fault == "cut-some":
@@ -216,7 +235,7 @@ def one_round(r: Report, nodes: Fleet, fault: str, turn: int, pause: float) -> t
             r.check(f"{title}: its log and /readyz say so", all("the disk hangs" in text for text in said), said[1])
     finally:
         mend()
-    nodes.expect(f"{title}: it gets its slots back", lambda: not nodes.troubles(), 120)
+    await_return(nodes, title, near, producers)
     r.check(f"{title}: all producers go on", go_on(producers))
     if fault == "pause":
         first = min(list(producers[-1].acked.values()), default=0)
@@ -236,17 +255,29 @@ def one_round(r: Report, nodes: Fleet, fault: str, turn: int, pause: float) -> t
     r.check(f"{title}: nothing is lost, doubled or out of order", not found, found[:5])
     for reader in readers:
         reader.close()
+    agents.check_progress(f"{title}: all agents go on")
     return waits
 
 
-def run(r: Report, a: argparse.Namespace, nodes: Fleet) -> None:
+def agents_by_round(r: Report, nodes: Fleet) -> Generator[Agents, None, None]:
+    """Yields the agents of each round. Each series has the next victim, and the other family of SLIM."""
+    key = nodes.json("n1", "tenant", "create", "acme")["api_key"]
+    for turn, version in enumerate(itertools.cycle(FAMILIES)):
+        agents = Agents(r, nodes, key, [NAMES[(turn + i) % 3] for i in range(3)], version)
+        try:
+            yield from itertools.repeat(agents, SERIES[nodes.a.counts])
+        finally:
+            agents.end()
+
+
+def run(r: Report, a: argparse.Namespace, nodes: Fleet, agents: Iterator[Agents]) -> None:
     nodes.expect("three nodes have their copies", lambda: not nodes.troubles(), 90)
     is_proof = a.counts == "proof"
-    faults = a.faults.split(",") if a.faults else FAULTS if is_proof else ("pause", "cut", "cut-some", "disk")
-    for first, fault in enumerate(faults):
+    faults = a.faults.split(",") if a.faults else FAULTS if is_proof else ("pause", "disk", "cut", "cut-some")
+    for fault in faults:
         rounds = range(a.rounds or (100 if is_proof else 1))
         pauses = itertools.chain(DURATIONS.get(fault, ()), itertools.repeat(0))
-        waits = [one_round(r, nodes, fault, first + turn, next(pauses)) for turn in rounds]
+        waits = [one_round(r, nodes, next(agents), fault, next(pauses)) for _ in rounds]
         own, others = (sorted(column) for column in zip(*waits, strict=True))
         p99 = (len(own) * 99 - 1) // 100
         median = own[len(own) // 2]
@@ -262,6 +293,11 @@ def run(r: Report, a: argparse.Namespace, nodes: Fleet) -> None:
 def main() -> int:
     a = arguments(__doc__ or "", rounds=0, faults="")
     r = Report("failover")
+    try:
+        for version in FAMILIES:
+            slim_python(version)
+    except NotInstalled as error:
+        return r.absent(str(error))
     if reason := enter_own_network():
         return r.skip(f"NOT RUN: {reason}")
     with contextlib.closing(Net(3)) as net, Fleet(a, r) as nodes:
@@ -269,7 +305,8 @@ def main() -> int:
             nodes.add(name, net.addresses[place], functools.partial(Reachable, place, net, auth="open"))
         # The first node has no seeds. On an empty disk it must hear from the others before it founds a cluster.
         nodes.configure(NAMES[0], "cluster.found_after=30s")
-        run(r, a, nodes)
+        with contextlib.closing(agents_by_round(r, nodes)) as agents:
+            run(r, a, nodes, agents)
     return r.finish()
 
 

@@ -276,9 +276,9 @@ class Node:
                   seconds: float = 300) -> subprocess.CompletedProcess:
         """Runs the posthouse command against this node (or, `offline`, its data directory)."""
         where = ["--data", self.data] if offline else ["--admin-socket", self.admin]
+        # Without preexec_fn Python uses vfork, and does not copy this process for each command.
         done = subprocess.run(
-            [str(self.programs / "posthouse"), *words, *where], capture_output=True, text=True,
-            timeout=seconds, preexec_fn=_die_with_parent)
+            [str(self.programs / "posthouse"), *words, *where], capture_output=True, text=True, timeout=seconds)
         if check and done.returncode != 0:
             raise RuntimeError(f"posthouse {' '.join(words)}: exit {done.returncode}: "
                                f"{done.stdout[-800:]}{done.stderr[-800:]}")

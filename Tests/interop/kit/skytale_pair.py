@@ -29,7 +29,8 @@ class Agent:
     """One SDK client, told what to do by lines of JSON on stdin."""
 
     def __init__(self, role: str, mode: str, grpc: str, http: str, key: str, folder: str):
-        endpoint, api = f"http://{grpc}", f"http://{http}"
+        # Our own package takes the addresses of several nodes.
+        endpoint, api = (",".join(f"http://{one}" for one in some.split(",")) for some in (grpc, http))
         if mode == "posthouse":
             import posthouse
             self.sdk = posthouse
