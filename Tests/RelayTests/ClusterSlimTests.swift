@@ -259,7 +259,7 @@ struct ClusterSlimTests {
     let member = try app(cluster, place, .slimA, 3)
     try member.join(group)
     // The member's node hears of the heir first.
-    cluster.give(everythingTo: 1, telling: [place])
+    cluster.failOver(to: 1, telling: place)
     pauseThread(.milliseconds(400))
     give(to: 1)
     #expect(try member.next() == [7])

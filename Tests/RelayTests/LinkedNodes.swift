@@ -83,14 +83,19 @@ final class LinkedNodes {
     }
   }
 
-  /// `telling`: the nodes that get the map; nil: all.
-  func give(everythingTo index: Int?, telling: [Int]? = nil) {
+  /// Gives every slot to an heir as a failover does, and tells one node.
+  func failOver(to heir: Int, telling told: Int) {
+    map.owners = Array(repeating: nodes[heir].id, count: map.slotCount)
+    map.epochs = map.epochs.map { $0 + RingMap.failoverEpochs }
+    map.revision += 1
+    nodes[told].links.receive(map: map)
+  }
+
+  func give(everythingTo index: Int?) {
     let owner = index.map { NodeID(UInt64($0 + 1)) } ?? .none
     map.owners = Array(repeating: owner, count: map.slotCount)
     map.revision += 1
-    for node in telling?.map({ nodes[$0] }) ?? nodes where !node.isStopped {
-      node.links.receive(map: map)
-    }
+    for node in nodes where !node.isStopped { node.links.receive(map: map) }
   }
 
   func restart(_ index: Int) throws {

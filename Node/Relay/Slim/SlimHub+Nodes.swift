@@ -30,9 +30,12 @@ extension SlimHub {
     links.loop.post { links.slim.askReplay(session, channel, of: node) }
   }
 
-  private func contact(for channel: ChannelRef) -> SlimReplayRequests.Contact {
-    let owner = shard.far?.routes.owner(of: channel.id.slot) ?? .none
-    return .init(node: owner, generation: shard.far?.generation(of: owner) ?? 0)
+  func contact(for channel: ChannelRef) -> SlimReplayRequests.Contact {
+    guard let far = shard.far else { return .init(node: .none, generation: 0, epoch: 0) }
+    let owner = far.routes.owner(of: channel.id.slot)
+    return .init(
+      node: owner, generation: far.generation(of: owner),
+      epoch: far.routes.map?.epoch(of: channel.id.slot) ?? 0)
   }
 
   private func repeatReplayRequestsSoon() {

@@ -371,6 +371,7 @@ final class SlimHub {
   /// Channels may have other owners now.
   func receiveMap() {
     for known in attached.values where !isOwn(known.channel) { known.isForeign = true }
+    replayRequests.receiveMap(revision: shard.far?.routes.revision ?? 0, contact)
   }
 
   /// The engine ended the hub's own session: it follows on at once, for what is written next.
