@@ -24,15 +24,23 @@ final class MovingCluster: @unchecked Sendable {
   let lines = Lock("")
 
   private let more: [String]
+  private let seams: NodeSeams
 
   /// `more`: settings of every node. `copies`: nodes keep copies of each other's slots.
-  init(_ count: Int = 3, _ more: [String] = [], copies: Bool = false) throws {
+  init(
+    _ count: Int = 3, _ more: [String] = [], copies: Bool = false, seams: NodeSeams = NodeSeams()
+  ) throws {
+    self.seams = seams
     self.more = more + (copies ? [] : ["--set", "cluster.copies=false"])
     folder = try TestFolder()
     authority = try ClusterAuthority.make(
       cluster: "test", days: 100, at: Timestamp.now() + .seconds(-86_400))
     for place in 0..<count { nodes.append(try start(place)) }
     try settle()
+    // Tests count their own moves, and the joins may have needed some.
+    for moves in nodes.compactMap(\.cluster?.moves) {
+      moves.loop.call { moves.facts.value = SlotMovesFacts() }
+    }
   }
   deinit { for place in nodes.indices { stop(place) } }
 
@@ -64,7 +72,8 @@ final class MovingCluster: @unchecked Sendable {
     }
     let log = Log(minimum: .info, format: .text(color: false), writer: writer)
     let end = Timestamp.now() + .seconds(30)
-    let node = try NodeHost(settings: settings, log: log, goOnWaiting: { Timestamp.now() < end })
+    let node = try NodeHost(
+      seams, settings: settings, log: log, goOnWaiting: { Timestamp.now() < end })
     if seeds.isEmpty { seeds = [node.addresses.cluster] }
     return node
   }

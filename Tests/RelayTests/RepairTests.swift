@@ -43,7 +43,10 @@ import Testing
   @Test(
     "Chains prove the rows of trimmed runs, and a copy with another chain is reported, not used")
   func chains() throws {
-    let cluster = try MovingCluster(3, ["--set", "cluster.scrub_interval=100ms"], copies: true)
+    // A node that has read the runs lately would repair the file from its cache, and ask nobody.
+    let cluster = try MovingCluster(
+      3, ["--set", "cluster.scrub_interval=100ms"], copies: true,
+      seams: NodeSeams(blockCacheBytes: 0))
     let name = cluster.channel(at: 0, "repaired")
     let id = ChannelID(family: .skytale, name: name)
     let stores: [Store] = cluster.nodes.map(\.store)
@@ -60,6 +63,8 @@ import Testing
     set.put(.meta, key: Array("test".utf8), value: [UInt8](repeating: 0, count: 200_000))
     try stores[1].write(set, synced: false)
     try stores[1].flush()
+    #expect(try stores[1].rows(in: range, limitBytes: .max) == records)
+    _ = try stores[1].rows(in: SlotRange(logOf: id.slot), limitBytes: .max)
 
     // A head that lags is no difference; a head with another hash is one.
     var old = try #require(try stores[0].chainHead(id))

@@ -9,12 +9,13 @@ import Testing
   }
 
   /// Opens a store whose one file has three runs, and a flipped bit. A negative `byte` counts from the end.
-  private func damaged(_ path: String, at byte: Int) throws -> Store {
+  private func damaged(_ path: String, at byte: Int, isCached: Bool = false) throws -> Store {
     let store = try Store(path: path, options: small())
     var set = WriteSet()
     for row in rows { set.put(.records, key: row.key, value: row.value) }
     try store.write(set, synced: false)
     try store.flush()
+    if isCached { _ = try store.rows(.records) }
     var bytes = try readFile("\(path)/runs/\(name)")
     bytes[byte < 0 ? bytes.count + byte : byte] ^= 4
     try writeFile("\(path)/runs/\(name)", bytes)
@@ -51,6 +52,15 @@ import Testing
     #expect(store.files.compactMap { store.damage(in: $0)?.name } == [name])
     #expect(try store.salvage(name).isEmpty)
     #expect(store.files.allSatisfy { store.damage(in: $0) == nil })
+    #expect(try store.rows(.records) == rows)
+  }
+
+  @Test("A damaged run that is still in the cache needs no other copy") func cached() throws {
+    let scratch = try Scratch()
+    let store = try damaged(scratch.data, at: 80_000, isCached: true)
+    #expect(store.files.compactMap { store.damage(in: $0)?.name } == [name])
+    #expect(try store.salvage(name).isEmpty)
+    #expect(!entries(scratch.data + "/runs").contains(name))
     #expect(try store.rows(.records) == rows)
   }
 

@@ -145,6 +145,7 @@ public final class NodeHost: @unchecked Sendable {
     var options = settings.storeOptions
     options.createIfMissing = serving == .all
     options.logSegmentBytes = seams.logSegmentBytes
+    options.blockCacheBytes = seams.blockCacheBytes
     options.onNote = { [log] in log.warn("store: \($0)") }
     if inheritance.mayWait {
       options.whenInUse = waitForDirectory(settings.takeoverWait, log, goOnWaiting)
