@@ -12,44 +12,51 @@ import Slim
 extension SlimStream {
   /// A cursor is asked of the engine under a token; the engine delivers once it has said yes.
   struct Cursor {
+    enum Kind {
+      /// Begins with the last messages before a subscription.
+      case replay
+      /// Begins with the message for which the stream's queue had no room.
+      case overflow
+      /// Begins with a message that the hub has missed. That message may be an anycast for another subscriber, so anycasts
+      /// stay with the hub.
+      case gap
+    }
+
+    let kind: Kind
     let token: UInt64
-    /// True while this cursor replaces the messages of the hub: at once for `readOn`,
-    /// else from the engine's yes on.
+    /// True while this cursor replaces the messages of the hub: for a replay from the engine's yes on, else at once.
     var isAlone: Bool
-    /// False: the channel's anycasts come from the hub.
-    let hasAnycasts: Bool
     var hasBegun = false
     /// The last sequence written when the cursor began: messages up to it are replayed.
     var head: UInt64 = 0
     var since = Instant.zero
 
     func replaces(_ message: borrowing SlimMessage) -> Bool {
-      isAlone && (hasAnycasts || !message.isAnycast)
+      isAlone && (kind != .gap || !message.isAnycast)
     }
   }
 
   /// Reads the last messages of a channel it just subscribed to, and goes on from there.
   func replay(_ channel: ChannelRef) {
     guard cursors[channel.id] == nil, !isClosed else { return }
-    read(channel, .last(UInt64(session.shard.node.settings.slimReplay)), alone: false)
+    read(channel, .last(UInt64(session.shard.node.settings.slimReplay)), as: .replay)
   }
 
-  /// Reads on from the first message that the hub has missed. That message may be an anycast for another subscriber, so
-  /// anycasts stay with the hub. A replay that is about to begin closes the gap by itself.
+  /// Reads on from the first message that the hub has missed. A replay that is about to begin closes the gap by itself.
   func closeGap(in channel: ChannelRef, from sequence: UInt64) {
     guard !isClosed, cursors[channel.id] == nil else { return }
-    readOn(channel, from: sequence, withAnycasts: false)
+    readOn(channel, from: sequence, as: .gap)
   }
 
-  private func readOn(_ channel: ChannelRef, from sequence: UInt64, withAnycasts: Bool) {
+  private func readOn(_ channel: ChannelRef, from sequence: UInt64, as kind: Cursor.Kind) {
     cursorEnds(channel)
     hub.counts.lagging &+= 1
-    read(channel, .sequence(sequence), alone: true, withAnycasts: withAnycasts)
+    read(channel, .sequence(sequence), as: kind)
   }
 
-  private func read(_ channel: ChannelRef, _ start: Start, alone: Bool, withAnycasts: Bool = true) {
+  private func read(_ channel: ChannelRef, _ start: Start, as kind: Cursor.Kind) {
     lastToken += 1
-    cursors[channel.id] = Cursor(token: lastToken, isAlone: alone, hasAnycasts: withAnycasts)
+    cursors[channel.id] = Cursor(kind: kind, token: lastToken, isAlone: kind != .replay)
     session.shard.subscribe(
       session, channel, Subscription(start: start, follow: true, limit: 0, token: lastToken))
   }
@@ -60,8 +67,8 @@ extension SlimStream {
     if let fault {
       cursors[channel.id] = nil
       // A gap whose beginning has expired closes with the oldest message, which sequence 1 stands for.
-      if fault.code == .retentionPassed, !cursor.hasAnycasts {
-        return read(channel, .sequence(1), alone: true, withAnycasts: false)
+      if fault.code == .retentionPassed, cursor.kind == .gap {
+        return read(channel, .sequence(1), as: .gap)
       }
       // The session would miss messages from here on.
       if cursor.isAlone { session.end(fault) }
@@ -89,7 +96,7 @@ extension SlimStream {
     let (record, repeats) = SlimHeaderRecord.of(delivery.frame, family, lastDelivered)
     guard let record else { return }
     lastDelivered = record.isShort ? record : nil
-    if record.fanout == 1, !cursor.hasAnycasts {
+    if record.fanout == 1, cursor.kind == .gap {
       return session.forgive(delivery.frame.count, of: channel.id)
     }
     send(record.holed(delivery.frame), record.hop, repeats: repeats)
@@ -107,7 +114,7 @@ extension SlimStream {
   func overflow(_ message: borrowing SlimMessage) {
     guard session.call.isOpen, !session.call.isFinished else { return }
     if let channel = message.channel, !message.isAnycast {
-      return readOn(channel, from: message.sequence, withAnycasts: true)
+      return readOn(channel, from: message.sequence, as: .overflow)
     }
     if message.isAnycast, session.shard.node.settings.slimDropsOldest {
       hub.counts.dropped &+= session.call.dropOldest(to: hub.queueLimit - message.frame.count)
