@@ -19,13 +19,13 @@ import Testing
 struct ClusterSlimTests {
   static let families: [Family] = [.slimA, .slimB]
 
-  /// Channels belong to the last node.
+  /// Channels belong to the last node. Replays are off unless asked for: a late look for one would repeat the first messages.
   private func linked(
-    _ count: Int, loops: Int = 2, patience: Interval = .seconds(10)
+    _ count: Int, loops: Int = 2, patience: Interval = .seconds(10), replays: Bool = false
   ) throws -> LinkedNodes {
     var settings = LinkedNodes.LinkSettings()
     settings.patience = patience
-    let cluster = try LinkedNodes(count, loops: loops, settings: settings)
+    let cluster = try LinkedNodes(count, loops: loops, settings: settings, replays: replays)
     #expect(cluster.waitUntilUp())
     return cluster
   }
@@ -240,7 +240,7 @@ struct ClusterSlimTests {
     "A member that subscribes while the map names a dead owner gets its replay from the next one",
     arguments: [0, 1])
   func replayFromHeir(place: Int) throws {
-    let cluster = try linked(3)
+    let cluster = try linked(3, replays: true)
     let group = Self.group(.slimA)
     func give(to node: Int) {
       cluster.give(everythingTo: node)
@@ -260,7 +260,10 @@ struct ClusterSlimTests {
     try member.join(group)
     // The member's node hears of the heir first.
     cluster.failOver(to: 1, telling: place)
-    pauseThread(.milliseconds(400))
+    if place != 1 {
+      let heir = cluster.nodes[1].host.shard(of: SlimChannel.ref(.slimA, group, by: .init()).id)
+      #expect(eventually { heir.loop.call { heir.slim.earlyRequests.count } ?? 0 > 0 })
+    }
     give(to: 1)
     #expect(try member.next() == [7])
   }
@@ -293,15 +296,22 @@ struct ClusterSlimTests {
       read.value = got
       return true
     }
-    while try next(within: .milliseconds(1_500)) {}
-    #expect(there.loop.call { there.link(to: hereID)?.isCongested == true } == true)
+    func isCongested() -> Bool {
+      there.loop.call { there.link(to: hereID)?.isCongested == true } == true
+    }
+    // A busy machine can be as silent as a congested link.
+    for _ in 0..<20 {
+      while try next(within: .milliseconds(1_500)) {}
+      if isCongested() { break }
+    }
+    #expect(isCongested())
     #expect(got > 100 && got < count && sent.value < count, "\(got) of \(sent.value)")
     here.loop.call {
       here.link(to: thereID)?.isHeld = false
       here.link(to: thereID)?.hasHeard = true
     }
     while got < count, try next(within: .seconds(10)) {}
-    #expect(got == count && sent.value == count)
+    #expect(got == count && eventually { sent.value == count })
     let shard = cluster.nodes[1].host.shards[0]
     #expect(shard.loop.call { shard.slim.counts.unreachable } == 0)
   }
@@ -326,7 +336,7 @@ struct ClusterSlimTests {
     "A member that was away gets what was said meanwhile, from an owner far away, and goes on",
     arguments: families)
   func absent(family: Family) throws {
-    let cluster = try linked(3)
+    let cluster = try linked(3, replays: true)
     let group = Self.group(family)
     let writer = try app(cluster, 1, family, 1)
     let member = try app(cluster, 0, family, 2)

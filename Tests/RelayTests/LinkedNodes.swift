@@ -22,18 +22,22 @@ final class LinkedNodes {
   private let authority: ClusterAuthority
   let settings: LinkSettings
   private let older: Int?
-  private let loops: Int
+  private let environment: [String: String]
   private(set) var nodes: [LinkedNode] = []
   private(set) var map: RingMap
 
-  /// The last node owns every slot. `older`: speaks the previous version of the link only.
+  /// The last node owns every slot. `older`: speaks the previous version of the link only. `replays`: apps that
+  /// subscribe to a group get its last messages.
   init(
-    _ count: Int, loops: Int = 2, settings: LinkSettings = LinkHost.linkSettings, older: Int? = nil
+    _ count: Int, loops: Int = 2, settings: LinkSettings = LinkHost.linkSettings, older: Int? = nil,
+    replays: Bool = true
   ) throws {
     folder = try TestFolder()
     self.settings = settings
     self.older = older
-    self.loops = loops
+    var environment = ["POSTHOUSE_LOOPS": "\(loops)"]
+    if !replays { environment["POSTHOUSE_SLIM_REPLAY"] = "0" }
+    self.environment = environment
     authority = try ClusterAuthority.make(cluster: "test", at: wallClock())
     map = RingMap(replicas: 1)
     map.nodes = (1...count).map {
@@ -68,7 +72,7 @@ final class LinkedNodes {
       settings.versions = last...last
     }
     return try LinkedNode(
-      id: id, data: "\(folder.path)/n\(index + 1)", loops: loops,
+      id: id, data: "\(folder.path)/n\(index + 1)", environment: environment,
       tls: ClusterTlsContext(try certificates(id, "n\(index + 1)")), incarnation: incarnation,
       settings: settings)
   }
@@ -127,7 +131,8 @@ final class LinkedNode {
   private(set) var isStopped = false
 
   init(
-    id: NodeID, data: String, loops: Int, tls: ClusterTlsContext, incarnation: UInt64,
+    id: NodeID, data: String, environment: [String: String], tls: ClusterTlsContext,
+    incarnation: UInt64,
     settings linkSettings: LinkedNodes.LinkSettings
   ) throws {
     self.id = id
@@ -137,7 +142,7 @@ final class LinkedNode {
         "--data", data, "--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0", "--auth", "open",
         "--registry", "off",
       ],
-      environment: ["POSTHOUSE_LOOPS": "\(loops)"])
+      environment: environment)
     host = try NodeHost(settings: settings, log: .silent)
     links = LinkHost(
       node: host, own: id, incarnation: incarnation, tls: tls, settings: linkSettings)

@@ -26,12 +26,12 @@ enum NodeLimits {
   static let overQuotaPauseMilliseconds: Int64 = 250
   /// Milliseconds until a channel that nobody took is asked for again: doubled each time, from the first bound to the second.
   static let farRetryMilliseconds: ClosedRange<Int64> = 4...100
-  /// Requests for the replay of SLIM groups that a loop keeps for repetition; further ones are sent once.
+  /// Requests for the replay of SLIM groups that a loop keeps for repetition, and as many that came too early. No more are kept.
   static let replayRequests = 65_536
   /// How long such a request is kept: as long as publishes wait for an owner.
   static let replayRequestLife = Interval.seconds(Int64(Limits.publishHoldSeconds))
-  /// How often a node looks whether it has become the owner that such a request was meant for; then it drops the request.
-  static let replayRequestLooks = 8
-  /// The time between two such looks, and between two looks for requests to repeat.
+  /// How long a node keeps such a request for a group that it does not own. A later replay would only double messages.
+  static let earlyRequestLife = Interval.seconds(2)
+  /// The time between two looks for requests to repeat.
   static let replayRequestPause = Interval.milliseconds(250)
 }

@@ -78,16 +78,17 @@ extension SlimHub {
     shard.far?.route(of: channel.id, for: SlimHub.session).elsewhere == nil
   }
 
-  /// Calls back if the channel is this node's, or soon becomes so: another node may hear of a new owner before that owner has
-  /// opened the slot.
-  func whenOwn(
-    _ channel: ChannelRef, looks: Int = NodeLimits.replayRequestLooks, _ yes: @escaping () -> Void
-  ) {
-    guard !shard.isSealed, looks > 0 else { return }
-    if isOwn(channel) { return yes() }
-    shard.loop.schedule(after: NodeLimits.replayRequestPause) { [self] in
-      whenOwn(channel, looks: looks - 1, yes)
-    }
+  /// Calls back if the channel is this node's, or soon becomes so.
+  func whenOwn(_ channel: ChannelRef, _ answer: @escaping () -> Void) {
+    if shard.isSealed { return }
+    if isOwn(channel) { return answer() }
+    earlyRequests.add((channel, answer), at: shard.loop.now.monotonic)
+  }
+
+  /// Answers the early requests for channels that have become this node's.
+  func answerEarlyRequests() {
+    let due = earlyRequests.take(at: shard.loop.now.monotonic) { isOwn($0.channel) }
+    for request in due where !shard.isSealed { request.answer() }
   }
 
   /// Messages of another node, on a loop that has no links. Returns their bytes.

@@ -56,6 +56,7 @@ final class SlimHub {
   var lookAt = Instant.zero
   private var unclaimed = SlimUnclaimed()
   var replayRequests = SlimReplayRequests()
+  var earlyRequests = SlimEarlyRequests<(channel: ChannelRef, answer: () -> Void)>()
 
   /// The session that follows archived channels for SLIM inside the engine. No loop has that
   /// number.
@@ -372,6 +373,7 @@ final class SlimHub {
   func receiveMap() {
     for known in attached.values where !isOwn(known.channel) { known.isForeign = true }
     replayRequests.receiveMap(revision: shard.far?.routes.revision ?? 0, contact)
+    answerEarlyRequests()
   }
 
   /// The engine ended the hub's own session: it follows on at once, for what is written next.
