@@ -16,6 +16,13 @@ import Token
 struct SlotCopyTests {
   private func copies(_ node: NodeHost) -> SlotCopies { node.cluster!.copies! }
 
+  /// Asks the loop, as `facts` may be older than the last move.
+  private func isWhole(_ copies: SlotCopies) -> Bool {
+    copies.loop.call {
+      copies.followers.allSatisfy { $0.sender.wholeCount == $0.sender.wantedCount }
+    } == true
+  }
+
   /// Waits until every node that lives has the others' slots as these have them, and compares all rows.
   private func compare(_ cluster: MovingCluster) throws {
     let map = cluster.map
@@ -33,6 +40,7 @@ struct SlotCopyTests {
         && places.map { copies(cluster.nodes[$0]) }.allSatisfy {
           // A follower that is just back counts as whole and as caught up until it answers again.
           $0.facts.value.followers.values.allSatisfy(\.trouble.isEmpty) && $0.isCaughtUp
+            && isWhole($0)
         }
     }
     var rows = 0

@@ -70,7 +70,7 @@ struct SlotLossTests {
     try cluster.settle()
     #expect(cluster.place(of: cluster.slot(channel)) != 1)
     #expect(try publish(cluster.nodes[2], channel, ["c", "d"]) == [base, base + 1])
-    #expect(cluster.logged("owner gone"))
+    #expect(eventually { cluster.logged("owner gone") })
   }
 
   /// As a backup that somebody copied by hand.

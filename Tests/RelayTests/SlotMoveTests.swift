@@ -146,7 +146,8 @@ struct SlotMoveTests {
     "Members of a SLIM group on all nodes get each message once and in order while its slot goes round",
     arguments: [Family.slimA, .slimB])
   func slim(family: Family) throws {
-    let cluster = try MovingCluster()
+    // A late look for a replay would repeat the first messages.
+    let cluster = try MovingCluster(3, ["--set", "slim.replay=0"])
     let group =
       family == .slimA
       ? SlimName(c0: 1, c1: 2, c2: 70) : SlimName(c0: 1, c1: 2, c2: 3, idHigh: 70, idLow: 77)
@@ -484,7 +485,7 @@ struct SlotMoveTests {
     cluster.stop(1)
     try cluster.lose(1)
     try cluster.settle()
-    #expect(cluster.place(of: slot) == 2 && cluster.logged("begins empty"))
+    #expect(cluster.place(of: slot) == 2 && eventually { cluster.logged("begins empty") })
     let publisher = try MovingPublisher(cluster.nodes[0], channel, "anew")
     try cluster.until("it is published to") { publisher.count >= 8 }
     let (places, refusals, open, _) = publisher.finish()

@@ -114,8 +114,10 @@ class Trial:
         self.start()
         while self.flips < flips:
             hit: set[pathlib.Path] = set()
+            # Listed before the first flip: a repair cuts the end off its new file, and a flip there would vanish.
+            files = self.runs()
             for _ in range(FLIPS_A_ROUND):
-                path = self.dice.choice(self.runs())
+                path = self.dice.choice(files)
                 try:
                     flip(path, self.dice.randrange(path.stat().st_size), self.dice.randrange(8))
                 except (FileNotFoundError, ValueError, IndexError):
