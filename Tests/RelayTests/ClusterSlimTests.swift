@@ -238,8 +238,8 @@ struct ClusterSlimTests {
 
   @Test(
     "A member that subscribes while the map names a dead owner gets its replay from the next one",
-    arguments: [0, 1])
-  func replayFromHeir(place: Int) throws {
+    arguments: [(0, false), (0, true), (1, false)])
+  func replayFromHeir(place: Int, opensLate: Bool) throws {
     let cluster = try linked(3, replays: true)
     let group = Self.group(.slimA)
     func give(to node: Int) {
@@ -258,13 +258,18 @@ struct ClusterSlimTests {
     give(to: 2)
     let member = try app(cluster, place, .slimA, 3)
     try member.join(group)
+    let id = SlimChannel.ref(.slimA, group, by: .init()).id
+    let heir = cluster.nodes[1].host.shard(of: id)
+    if opensLate {
+      heir.loop.call { heir.far?.set(SlotOverride(owner: .none, until: 0), of: id.slot) }
+    }
     // The member's node hears of the heir first.
     cluster.failOver(to: 1, telling: place)
+    if opensLate { give(to: 1) }
     if place != 1 {
-      let heir = cluster.nodes[1].host.shard(of: SlimChannel.ref(.slimA, group, by: .init()).id)
       #expect(eventually { heir.loop.call { heir.slim.earlyRequests.count } ?? 0 > 0 })
     }
-    give(to: 1)
+    if opensLate { heir.loop.call { heir.far?.set(nil, of: id.slot) } } else { give(to: 1) }
     #expect(try member.next() == [7])
   }
 

@@ -146,8 +146,7 @@ struct SlotMoveTests {
     "Members of a SLIM group on all nodes get each message once and in order while its slot goes round",
     arguments: [Family.slimA, .slimB])
   func slim(family: Family) throws {
-    // A late look for a replay would repeat the first messages.
-    let cluster = try MovingCluster(3, ["--set", "slim.replay=0"])
+    let cluster = try MovingCluster()
     let group =
       family == .slimA
       ? SlimName(c0: 1, c1: 2, c2: 70) : SlimName(c0: 1, c1: 2, c2: 3, idHigh: 70, idLow: 77)
@@ -157,6 +156,10 @@ struct SlotMoveTests {
       try SlimApp(cluster.nodes[$0 % 3], family, UInt64($0 + 1))
     }
     for member in members { try member.join(group) }
+    // A late look for a replay repeats the first messages, so the first one does not count.
+    try members[0].publish(group, [.max, 0], group: true)
+    for member in members.dropFirst() { #expect(try member.next() == [.max, 0]) }
+    for member in members { _ = try member.drain(0, quiet: .milliseconds(100)) }
     for round in 0..<90 as Range<UInt8> {
       for (index, member) in members.enumerated() {
         try member.publish(group, [UInt8(index), round], group: true)
