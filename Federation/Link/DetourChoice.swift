@@ -63,8 +63,9 @@ public struct DetourChoice: Sendable {
       streak = Streak(first: old.first, last: now, count: old.count + 1)
     }
     streaks[other] = streak
-    // One answer proves little: a peer that stood still answers all ways at once.
-    let isOnlyWay = isSilent(at: now) && streak.count >= 2
+    // One answer proves little: a peer that stood still answers all ways at once. A detour needs a third answer: when a peer
+    // starts, the helper may connect first, and the second answer then overtakes the direct way's handshake.
+    let isOnlyWay = isSilent(at: now) && streak.count >= (other == .direct ? 2 : 3)
     let isHealed =
       other == .direct && now - streak.first >= patience(times: Limits.detourReturnPatiences)
     if isOnlyWay || isHealed { (way, heardAt, streaks, trial) = (other, now, [:], nil) }

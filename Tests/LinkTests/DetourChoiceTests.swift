@@ -32,16 +32,16 @@ import Testing
 
   @Test("A cut leads to the first helper that reaches the peer") func cut() {
     var world = World()
-    #expect(world.run(800, open: [Self.b, Self.c]) == Self.b)
+    #expect(world.run(1_000, open: [Self.b, Self.c]) == Self.b)
     #expect(!world.choice.canHelp(at: world.now))
     world = World()
-    #expect(world.run(1_400, open: [Self.c]) == Self.c)
+    #expect(world.run(1_600, open: [Self.c]) == Self.c)
   }
 
   @Test("A helper that fails is replaced, by the direct way too") func helperFails() {
     var world = World()
-    world.run(800, open: [Self.b])
-    #expect(world.run(800, open: [Self.c]) == Self.c)
+    world.run(1_000, open: [Self.b])
+    #expect(world.run(1_000, open: [Self.c]) == Self.c)
     #expect(world.run(800, open: [.direct]) == .direct)
   }
 
@@ -52,9 +52,17 @@ import Testing
     for _ in 0..<10 { #expect(world.run(200, open: [Self.b, Self.c, .direct]) == .direct) }
   }
 
+  @Test("A peer that starts anew keeps its way, though a helper connects to it first")
+  func restart() {
+    var world = World()
+    world.run(400, open: [])
+    #expect(world.run(200, open: [Self.b]) == .direct)
+    for _ in 0..<10 { #expect(world.run(200, open: [Self.b, .direct]) == .direct) }
+  }
+
   @Test("A detour ends after five seconds of direct answers without a gap") func heals() {
     var world = World()
-    world.run(800, open: [Self.b])
+    world.run(1_000, open: [Self.b])
     for _ in 0..<3 {
       #expect(world.run(4_000, open: [Self.b, .direct]) == Self.b)
       world.run(600, open: [Self.b])
@@ -65,11 +73,11 @@ import Testing
 
   @Test("A peer that is gone loses its detour, is sought rarely, and still found") func gone() {
     var world = World()
-    world.run(800, open: [Self.b])
+    world.run(1_000, open: [Self.b])
     #expect(world.run(11_000, open: []) == .direct)
     world.pings = [:]
     world.run(16_000, open: [])
     #expect(world.pings == [.direct: 80, Self.b: 5, Self.c: 5])
-    #expect(world.run(3_600, open: [Self.c]) == Self.c)
+    #expect(world.run(3_800, open: [Self.c]) == Self.c)
   }
 }
