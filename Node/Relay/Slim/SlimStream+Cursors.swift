@@ -24,12 +24,13 @@ extension SlimStream {
 
     let kind: Kind
     let token: UInt64
-    /// True while this cursor replaces the messages of the hub: for a replay from the engine's yes on, else at once.
-    var isAlone: Bool
     var hasBegun = false
     /// The last sequence written when the cursor began: messages up to it are replayed.
     var head: UInt64 = 0
     var since = Instant.zero
+
+    /// True while this cursor replaces the messages of the hub.
+    var isAlone: Bool { hasBegun || kind != .replay }
 
     func replaces(_ message: borrowing SlimMessage) -> Bool {
       isAlone && (kind != .gap || !message.isAnycast)
@@ -56,7 +57,7 @@ extension SlimStream {
 
   private func read(_ channel: ChannelRef, _ start: Start, as kind: Cursor.Kind) {
     lastToken += 1
-    cursors[channel.id] = Cursor(kind: kind, token: lastToken, isAlone: kind != .replay)
+    cursors[channel.id] = Cursor(kind: kind, token: lastToken)
     session.shard.subscribe(
       session, channel, Subscription(start: start, follow: true, limit: 0, token: lastToken))
   }
@@ -75,7 +76,6 @@ extension SlimStream {
       return
     }
     if !cursor.isAlone { (cursor.head, cursor.since) = (head, session.shard.loop.now.wall) }
-    cursor.isAlone = true
     cursor.hasBegun = true
     cursors[channel.id] = cursor
   }
