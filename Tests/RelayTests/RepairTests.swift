@@ -63,6 +63,7 @@ import Testing
     set.put(.meta, key: Array("test".utf8), value: [UInt8](repeating: 0, count: 200_000))
     try stores[1].write(set, synced: false)
     try stores[1].flush()
+    // These reads would fill a cache, so a node that has one fails this test every time.
     #expect(try stores[1].rows(in: range, limitBytes: .max) == records)
     _ = try stores[1].rows(in: SlotRange(logOf: id.slot), limitBytes: .max)
 
