@@ -266,7 +266,8 @@ extension SettingSchema {
       "Nodes to ask when this one knows none; none, or only itself: it founds the cluster.",
       flag: "--seeds", placeholder: "HOST:PORT,..."),
     SettingKey(
-      "cluster.zone", .string, "", "What fails together, such as a rack: shown beside the node.",
+      "cluster.zone", .string, "",
+      "Failure domain, such as a rack: replicas and etcd members are spread over zones.",
       flag: "--zone", placeholder: "NAME"),
     SettingKey(
       "cluster.region", .string, "", "Where the node is, for clients that choose the nearest.",
