@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""The commands of docs/operating.md for a lost disk, a replaced machine and a cluster whose addresses change, typed as
-they stand there: `systemctl` starts the node of the machine it is typed on."""
+"""The commands of docs/operating/failures.md for a lost disk, a replaced machine and a cluster whose addresses change,
+typed as they stand there: `systemctl` starts the node of the machine it is typed on."""
 
 import argparse
 import json
@@ -110,7 +110,7 @@ class Machines:
 def main() -> int:
     a: argparse.Namespace = arguments(__doc__ or "")
     report = Report("manual-cluster")
-    commands = dict(BLOCK.findall((ROOT / "docs/operating.md").read_text()))
+    commands = dict(BLOCK.findall((ROOT / "docs/operating/failures.md").read_text()))
     if not report.check("the manual has the commands", set(commands) == {"disk", "certificate", "addresses"}, commands):
         return report.finish()
     machines = Machines(a.bin)

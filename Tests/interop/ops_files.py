@@ -23,7 +23,7 @@ HEAD = """# Metrics
 <!-- Made from what nodes say by Tests/interop/ops_files.py --write. Do not edit. -->
 
 `GET /metrics` of the HTTP API, in Prometheus' text format: of a node alone, with a registry, and in a cluster. Who may ask:
-[operating](../operating.md#who-is-an-operator). Alerts: [rules.yml](../../ops/prometheus/rules.yml).
+[operating](../operating/access.md#who-is-an-operator). Alerts: [rules.yml](../../ops/prometheus/rules.yml).
 
 | metric | type | labels | what it says |
 |---|---|---|---|

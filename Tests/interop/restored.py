@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Nodes that are put back from backups, by the commands of docs/operating.md. No sequence is given twice. Readers past
-the old end get what is new and hear of the loss. What ended since the backup stays ended where other nodes know of it;
-where nobody does, the operator hears since when to repeat it."""
+"""Nodes that are put back from backups, by the commands of docs/operating/backup.md. No sequence is given twice.
+Readers past the old end get what is new and hear of the loss. What ended since the backup stays ended where other nodes
+know of it; where nobody does, the operator hears since when to repeat it."""
 
 import argparse
 import json
@@ -24,10 +24,8 @@ BLOCK = re.compile(r"^<!-- run: (\w+) -->\n```bash\n(.*?)^```$", re.M | re.S)
 
 
 def manual() -> dict[str, str]:
-    """The commands of the manual's section on backups, by what they are for."""
-    page = (ROOT / "docs/operating.md").read_text()
-    section = page[page.index("## Backup and restore") : page.index("## The disk")]
-    return dict(BLOCK.findall(section))
+    """The commands of the manual's page on backups, by what they are for."""
+    return dict(BLOCK.findall((ROOT / "docs/operating/backup.md").read_text()))
 
 
 def type_in(text: str, programs: str, home: str, data: str, admin: str) -> subprocess.CompletedProcess[str]:

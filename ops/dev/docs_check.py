@@ -84,7 +84,8 @@ def check_guide(guide: pathlib.Path) -> list[str]:
     text = guide.read_text()
     found = [] if re.match(r"# .+\n\n> .+\n", text) else [f"{guide}: begins without title and summary"]
     listed = {match.group(1) for match in LINK.finditer(text)}
-    pages = [*pathlib.Path("docs").glob("*.md"), *pathlib.Path("docs/reference").glob("*.md")]
+    folders = ("docs", "docs/operating", "docs/reference")
+    pages = [page for folder in folders for page in pathlib.Path(folder).glob("*.md")]
     return found + [f"{page}: not listed in {guide}" for page in sorted(pages) if str(page) not in listed]
 
 

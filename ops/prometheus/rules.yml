@@ -147,4 +147,4 @@ groups:
         expr: rate(posthouse_cluster_handshakes_refused_total[10m]) > 0.1
         for: 10m
         annotations:
-          summary: "{{ $labels.instance }} refuses node handshakes; the log says which and why (docs/operating.md)"
+          summary: "{{ $labels.instance }} refuses node handshakes; the log says which and why (docs/operating/tls.md)"
