@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Extracts the commands of README.md and docs/start.md and runs them in the order of the page.
+"""Extracts the commands of the pages in PAGES and runs them in the order of the page.
 
 A ```bash block is run when the line before it is an HTML comment that says so:
 
@@ -20,7 +20,7 @@ import tempfile
 
 from kit.node import ROOT, Report, _die_with_parent, arguments, poll
 
-PAGES = ["README.md", "docs/start.md"]
+PAGES = ["README.md", "docs/start.md", "docs/compatibility.md"]
 BLOCK = re.compile(r"(?:^<!-- (run|run: server|skip: [^\n]+?) -->\n)?^```bash\n(.*?)^```$", re.M | re.S)
 
 
