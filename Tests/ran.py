@@ -3,6 +3,8 @@
 
 ran.py LOG XUNIT    prints each test that was skipped or cancelled, with its reason; exit status 1 when one of them
                     could have run here, or a folder Tests/*Tests had no test that ran
+
+Two reasons excuse a test: "needs root", and "needs ../shared" in a clone that has no such folder beside it.
 """
 
 import pathlib
@@ -11,8 +13,12 @@ import sys
 import xml.etree.ElementTree as xml
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
-# Reasons that no installation cures.
-RIGHTS = re.compile(r"needs root\b")
+SHARED = ROOT.parent / "shared"
+
+
+def is_excused(line: str, shared: pathlib.Path = SHARED) -> bool:
+    """Whether the test was left out for a reason that no installation cures."""
+    return bool(re.search(r"needs root\b", line)) or ("needs ../shared" in line and not shared.exists())
 
 
 def left_out(log: str) -> list[str]:
@@ -28,7 +34,7 @@ def targets_that_ran(xunit: pathlib.Path) -> set[str]:
 def main() -> int:
     log, xunit = (pathlib.Path(word) for word in sys.argv[1:3])
     lines = left_out(log.read_text(errors="replace"))
-    wrong = [line for line in lines if not RIGHTS.search(line)]
+    wrong = [line for line in lines if not is_excused(line)]
     ran = targets_that_ran(xunit)
     silent = sorted(folder.name for folder in ROOT.glob("Tests/*Tests") if folder.name not in ran)
     for line in lines:

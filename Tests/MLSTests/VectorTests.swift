@@ -5,7 +5,7 @@ import Testing
 @testable import MLS
 @testable import MLSCrypto
 
-@Suite("RFC 9420 test vectors", .timeLimit(.minutes(10)), .enabled(if: Vectors.areThere))
+@Suite("RFC 9420 test vectors", .timeLimit(.minutes(10)), .needsVectors)
 struct VectorTests {
   @Test("Labels, references, signatures and HPKE of all seven suites")
   func cryptoBasics() throws {
