@@ -202,7 +202,7 @@ def framework_python(scene: Scene, name: str) -> str:
     folder = ROOT / ".venv-anycast" / name
     if (folder / "posthouse-installed").exists():
         return str(folder / "bin/python")
-    scene.report.number(f"{name} is not installed (ops/dev/anycast_venv {name})")
+    scene.report.skip_part(f"{name} (ops/dev/anycast_venv {name})")
     return ""
 
 

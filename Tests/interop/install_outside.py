@@ -329,7 +329,7 @@ def main() -> int:
         sys.exit(f"no such part: {', '.join(sorted(unknown))}; there are {', '.join(PARTS)}")
     for part in chosen:
         if part == "debian" and os.geteuid() != 0:
-            report.skip("debian needs root")
+            report.skip_part("debian (needs root)")
             continue
         began = time.monotonic()
         with tempfile.TemporaryDirectory(prefix="posthouse-outside-") as home:

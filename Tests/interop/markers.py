@@ -126,8 +126,6 @@ def core_of(node: Node, kind: str) -> str | None:
         node.process.wait(30)
         cores = [p for p in glob.glob(os.path.join(node.home, "core*")) if os.path.getsize(p)]
         return cores[0] if cores else None
-    if not shutil.which("gcore"):
-        return None
     base = os.path.join(node.home, kind)
     subprocess.run(["gcore", *(["-a"] if kind == "everything" else []), "-o", base, str(node.pid)],
                    capture_output=True, timeout=120, check=False)
@@ -138,6 +136,8 @@ def core_of(node: Node, kind: str) -> str | None:
 def main() -> int:
     a = arguments(__doc__)
     report = Report("markers")
+    if not shutil.which("gcore"):
+        return report.absent("there is no gcore (gdb)")
     plain, secret = Search(), Search()
     with Node(a.bin, keep=a.keep, core_dumps=True, extra=["--set", "log.level=debug"]) as node:
         key = node.create_tenant("acme")
@@ -185,7 +185,7 @@ def main() -> int:
         for kind in ("everything", "gcore", "abort"):
             core = core_of(node, kind)
             if core is None:
-                report.number(f"core ({kind}): none")
+                report.skip_part(f"core ({kind}): none was written")
                 continue
             size = os.path.getsize(core) >> 20
             report.check(f"core ({kind}, {size} MiB): no plaintext", not plain.found_in_file(core))

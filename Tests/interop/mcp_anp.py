@@ -170,7 +170,7 @@ def main() -> int:
     report = Report("mcp-anp")
     made = subprocess.run([str(ROOT / "ops/dev/mcp_venv"), "mcp-2", "mcp-1"], capture_output=True, text=True)
     if made.returncode != 0:
-        return report.skip("NOT RUN: " + (made.stderr.strip().splitlines() or ["mcp_venv failed"])[-1])
+        return report.absent((made.stderr.strip().splitlines() or ["mcp_venv failed"])[-1])
     pythons = made.stdout.split()
     home = pathlib.Path(tempfile.mkdtemp(prefix="mcp-", dir="/tmp"))  # short: a socket's path has 107 bytes
     daemon = str(pathlib.Path(a.bin).resolve() / "agentanycastd")

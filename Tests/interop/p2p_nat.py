@@ -129,7 +129,7 @@ def main() -> int:
     a = arguments(__doc__)
     report = Report("agents behind NATs")
     if shutil.which("nft") is None:
-        return report.skip("NOT RUN: needs nft (ops/dev/setup)")
+        return report.absent("there is no program nft")
     if (status := move_out(report, others=False)) is not None:
         return status
     pathlib.Path("/proc/sys/net/ipv4/ip_forward").write_text("1")

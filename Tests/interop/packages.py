@@ -173,6 +173,8 @@ def test_deb(report: Report, f: Fixture) -> None:
     check_linked_data(report, f.home / "linked")
     if os.geteuid() == 0:
         check_foreign_link(report, f.programs / "posthouse", f.home / "foreign")
+    else:
+        report.skip_part("another user's link (needs root)")
     if f.a.counts == "proof":
         done = run("lintian", "--allow-root", "--fail-on", "error,warning", package, check=False)
         report.check("lintian has no error or warning", done.returncode == 0, done.stdout)
@@ -302,7 +304,7 @@ def main() -> int:
         fixture = Fixture(a, pathlib.Path(home))
         for part in chosen:
             if part in IN_A_ROOT and os.geteuid() != 0:
-                report.skip(f"{part} needs root")
+                report.skip_part(f"{part} (needs root)")
             else:
                 PARTS[part](report, fixture)
     return report.finish()

@@ -225,14 +225,14 @@ def main() -> int:
     report = Report("proxies")
     for program in ("haproxy", "nginx", "curl"):
         if not shutil.which(program):
-            return report.skip(f"{program} is not installed (ops/dev/setup)")
+            return report.absent(f"there is no program {program}")
     if not STREAM_MODULE.exists():
-        return report.skip("nginx has no module stream (ops/dev/setup)")
+        return report.absent("nginx has no module stream")
     try:
         for version in ("1.4.1", "3.3.8"):
             slim_python(version)
     except NotInstalled as error:
-        return report.skip(str(error))
+        return report.absent(str(error))
     home = tempfile.mkdtemp(prefix="posthouse-proxies-")
     authority, certificate, key_file = certificates(home)
     both = pathlib.Path(home, "proxy.pem")

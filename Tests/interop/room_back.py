@@ -101,7 +101,7 @@ def main() -> int:
     try:
         shim = build(folder)
         if not shim:
-            return report.skip("NOT RUN: needs a C compiler")
+            return report.absent("there is no C compiler")
         for what in TROUBLES:
             environment = {"LD_PRELOAD": shim, "FAIL_WITH": os.path.join(folder, "fail")}
             with Node(a.bin, keep=a.keep, environment=environment) as node:

@@ -111,9 +111,7 @@ FAKETIME = next(iter(glob.glob("/usr/lib/*/faketime/libfaketime.so.1")), "")
 
 
 def ahead(c: Cluster) -> str:
-    """A folder whose posthoused runs with a clock three minutes ahead; empty: without faketime there is none."""
-    if not FAKETIME:
-        return ""
+    """A folder whose posthoused runs with a clock three minutes ahead."""
     folder = pathlib.Path(c.home) / "ahead"
     folder.mkdir()
     programs = pathlib.Path(c.a.bin).resolve()
@@ -224,6 +222,8 @@ def with_one_away(r: Report, c: Cluster, away: str, channels: dict[str, str]) ->
 def main() -> int:
     a = arguments(__doc__)
     r = Report("cluster")
+    if not FAKETIME:
+        return r.absent("there is no libfaketime")
     home = tempfile.mkdtemp(prefix="ph-cluster-")
     c = Cluster(a, 3, home, "required", *NO_FAILOVER)
     try:
@@ -304,7 +304,7 @@ def main() -> int:
             r.check(f"{name} is back", poll(30, lambda: all(
                 members(c, n).get(name) == "alive" for n in others)),
                 [members(c, n) for n in others])
-            if name == "n2" and FAKETIME:
+            if name == "n2":
                 r.check("check on every node says whose clock is wrong", poll(20, lambda: all(
                     (row := checks(c, n).get("clocks"))["result"] == "bad" and row["nodes"] == ["n2"]
                     for n in everyone)), [checks(c, n).get("clocks") for n in everyone])

@@ -59,6 +59,7 @@ class Report:
         self.checks = 0
         self.began = time.monotonic()
         self.numbers: list[str] = []
+        self.parts_not_run: list[str] = []
 
     def check(self, what: str, condition, detail="") -> bool:
         self.checks += 1
@@ -79,6 +80,11 @@ class Report:
         print(f"SKIP {self.name}: {why}", flush=True)
         return 77
 
+    def skip_part(self, what: str) -> None:
+        """For checks that are left out while the rest of the test runs: its last line names them."""
+        self.parts_not_run.append(what)
+        print(f"SKIP {self.name}: NOT RUN: {what}", flush=True)
+
     def absent(self, what: str) -> int:
         """For what can be installed: a test that should run and cannot has failed."""
         print(f"FAIL {self.name}: NOT RUN: {what}; ops/dev/setup installs what the tests need", flush=True)
@@ -89,6 +95,7 @@ class Report:
         seconds = time.monotonic() - self.began
         print(f"{'PASS' if passed else 'FAIL'} {self.name}: {self.checks - self.failures} of "
               f"{self.checks} checks in {seconds:.0f} s"
+              + (f"; NOT RUN: {', '.join(self.parts_not_run)}" if self.parts_not_run else "")
               + (f"; {'; '.join(self.numbers)}" if self.numbers else ""), flush=True)
         return 0 if passed else 1
 
