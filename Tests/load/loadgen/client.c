@@ -162,20 +162,44 @@ static int receive_header(
     c->open = true;
     if (!is_named("200", value, value_count)) note_error("HTTP status is not 200", 22);
   } else if (is_named("grpc-status", name, name_count)) {
-    char text[40];
-    int count = snprintf(text, sizeof text, "grpc-status %.*s", (int)(value_count % 20), value);
-    if (!is_named("0", value, value_count)) note_error(text, (size_t)count);
-  } else if (is_named("grpc-message", name, name_count) && value_count > 0) {
-    // Says more than the status that came before it.
-    net.last_error[0] = 0;
-    note_error((const char *)value, value_count);
+    snprintf(c->status, sizeof c->status, "%.*s", (int)value_count, (const char *)value);
+  } else if (is_named("grpc-message", name, name_count)) {
+    snprintf(c->message, sizeof c->message, "%.*s", (int)value_count, (const char *)value);
   }
+  return 0;
+}
+
+static void describe_status(const client *c, char *text, size_t capacity) {
+  snprintf(text, capacity, "grpc-status %s%s%s", c->status, c->message[0] != 0 ? ": " : "", c->message);
+}
+
+/// An error status closes a streaming call, even when our half of the stream is still open.
+static int receive_frame(nghttp2_session *session, const nghttp2_frame *frame, void *user) {
+  client *c = user;
+  if (frame->hd.type != NGHTTP2_HEADERS || c->status[0] == 0) return 0;
+  if (strcmp(c->status, "0") != 0) {
+    char reason[sizeof net.last_error];
+    describe_status(c, reason, sizeof reason);
+    if (c->is_unary) {
+      note_error(reason, strlen(reason));
+    } else {
+      end_connection(c, reason);
+    }
+  }
+  if (c->is_unary) c->status[0] = c->message[0] = 0;
   return 0;
 }
 
 static int receive_stream_end(nghttp2_session *session, int32_t stream, uint32_t code, void *user) {
   client *c = user;
-  if (!c->is_unary || code != NGHTTP2_NO_ERROR) end_connection(c, "stream ended by the server");
+  if (c->is_unary && code == NGHTTP2_NO_ERROR) return 0;
+  char reason[sizeof net.last_error];
+  if (c->status[0] != 0) {
+    describe_status(c, reason, sizeof reason);
+  } else {
+    snprintf(reason, sizeof reason, "stream reset with error code %u", code);
+  }
+  end_connection(c, reason);
   return 0;
 }
 
@@ -262,6 +286,7 @@ void network_start(const options *o, message_handler handler) {
   nghttp2_session_callbacks_new(&callbacks);
   nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, receive_data);
   nghttp2_session_callbacks_set_on_header_callback(callbacks, receive_header);
+  nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, receive_frame);
   nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, receive_stream_end);
 }
 

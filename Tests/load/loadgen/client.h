@@ -21,6 +21,8 @@ struct client {
   bool open;            // response headers came
   bool is_unary;        // each call has a stream of its own
   bool closed;
+  char status[8];       // grpc-status of the call; empty until it comes
+  char message[160];    // its grpc-message, percent-encoded
   client *next_dirty;
   void *owner;          // what the mode makes of it: a subscriber, a publisher
 };

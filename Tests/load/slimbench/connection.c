@@ -1,4 +1,5 @@
 #include "plain.h"
+#include "trailers.h"
 
 #include <errno.h>
 #include <netinet/in.h>
@@ -198,6 +199,22 @@ static void receive_window_update(connection *c, const uint8_t *bytes, bool of_s
   net.receive_window(c);
 }
 
+static void receive_trailers(connection *c, byte_range block) {
+  char reason[sizeof net.last_error];
+  trailers_describe(block, reason, sizeof reason);
+  connection_end(c, reason);
+}
+
+/// `bytes`: an HTTP/2 error code (RFC 9113 section 7) and, in a GOAWAY, the server's debug text.
+static void receive_error_code(connection *c, const char *frame, byte_range bytes) {
+  if (bytes.count < 4) return;
+  char reason[sizeof net.last_error];
+  snprintf(
+      reason, sizeof reason, "%s with error code %u%s%.*s", frame, read_u32(bytes.bytes),
+      bytes.count > 4 ? ": " : "", (int)(bytes.count - 4), (const char *)bytes.bytes + 4);
+  connection_end(c, reason);
+}
+
 static void receive_frame(connection *c, const uint8_t *head, byte_range bytes, uint64_t now) {
   int flags = head[4];
   bool of_stream = (read_u32(head + 5) & 0x7fffffff) != 0;
@@ -205,7 +222,7 @@ static void receive_frame(connection *c, const uint8_t *head, byte_range bytes, 
     case frame_data: receive_data(c, bytes, now); break;
     case frame_headers:
       c->open = true;
-      if (flags & flag_end_stream) connection_end(c, "the server answered with an error status");
+      if (flags & flag_end_stream) receive_trailers(c, bytes);
       return;
     case frame_settings:
       if (!(flags & flag_ack)) receive_settings(c, bytes);
@@ -219,8 +236,10 @@ static void receive_frame(connection *c, const uint8_t *head, byte_range bytes, 
     case frame_window:
       if (bytes.count == 4) receive_window_update(c, bytes.bytes, of_stream);
       break;
-    case frame_reset: connection_end(c, "the server reset the stream"); break;
-    case frame_goaway: connection_end(c, "the server sent GOAWAY"); break;
+    case frame_reset: receive_error_code(c, "RST_STREAM", bytes); break;
+    case frame_goaway:
+      if (bytes.count >= 4) receive_error_code(c, "GOAWAY", (byte_range){bytes.bytes + 4, bytes.count - 4});
+      break;
     default: break;
   }
 }
