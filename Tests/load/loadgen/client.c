@@ -203,20 +203,24 @@ static int receive_stream_end(nghttp2_session *session, int32_t stream, uint32_t
   return 0;
 }
 
+/// Empties the socket: at a fixed rate, a subscriber that read less in a turn than its publisher sends would fall behind.
 static void read_client(client *c) {
   static uint8_t scratch[1 << 18];
-  ssize_t count = recv(c->fd, scratch, sizeof scratch, 0);
-  if (count < 0 && (errno == EAGAIN || errno == EINTR)) return;
-  if (count <= 0) {
-    end_connection(c, count == 0 ? "connection closed by the server" : strerror(errno));
-    return;
-  }
-  turn_time = clock_now_ns();
-  if (nghttp2_session_mem_recv(c->session, scratch, (size_t)count) < 0) {
-    end_connection(c, "HTTP/2 error");
-    return;
-  }
-  mark_dirty(c);
+  ssize_t count;
+  do {
+    count = recv(c->fd, scratch, sizeof scratch, 0);
+    if (count < 0 && (errno == EAGAIN || errno == EINTR)) return;
+    if (count <= 0) {
+      end_connection(c, count == 0 ? "connection closed by the server" : strerror(errno));
+      return;
+    }
+    turn_time = clock_now_ns();
+    if (nghttp2_session_mem_recv(c->session, scratch, (size_t)count) < 0) {
+      end_connection(c, "HTTP/2 error");
+      return;
+    }
+    mark_dirty(c);
+  } while ((size_t)count == sizeof scratch && !c->closed);
 }
 
 // MARK: life

@@ -257,13 +257,14 @@ static size_t receive_frames(connection *c, byte_range bytes, uint64_t now) {
   return taken;
 }
 
-static void read_connection(connection *c) {
+/// Answers whether more may wait in the socket.
+static bool read_some(connection *c) {
   static uint8_t scratch[1 << 18];
   ssize_t count = recv(c->fd, scratch, sizeof scratch, 0);
-  if (count < 0 && (errno == EAGAIN || errno == EINTR)) return;
+  if (count < 0 && (errno == EAGAIN || errno == EINTR)) return false;
   if (count <= 0) {
     connection_end(c, count == 0 ? "connection closed by the server" : strerror(errno));
-    return;
+    return false;
   }
   // The kernel forgets this option with every acknowledgement.
   int on = 1;
@@ -275,10 +276,17 @@ static void read_connection(connection *c) {
   if (byte_queue_count(&c->unparsed) == 0) {
     size_t taken = receive(c, bytes, now);
     if (taken < bytes.count) byte_queue_append(&c->unparsed, scratch + taken, bytes.count - taken);
-    return;
+  } else {
+    byte_queue_append(&c->unparsed, scratch, bytes.count);
+    byte_queue_consume(&c->unparsed, receive(c, byte_queue_range(&c->unparsed), now));
   }
-  byte_queue_append(&c->unparsed, scratch, bytes.count);
-  byte_queue_consume(&c->unparsed, receive(c, byte_queue_range(&c->unparsed), now));
+  return bytes.count == sizeof scratch && !c->closed;
+}
+
+/// Empties the socket. At a fixed rate a publisher may send its whole HTTP/2 window in one turn: a subscriber that read less
+/// in a turn would fall behind until the node closes its stream.
+static void read_connection(connection *c) {
+  while (read_some(c)) {}
 }
 
 // MARK: life
