@@ -14,6 +14,9 @@ struct ArchiveBench {
     case jetstream = "JetStream, file storage"
     case redis = "Redis streams, append-only file"
 
+    /// Our node with its archive off.
+    var isRelayed: Bool { self == .relayed || self == .slimRelayed }
+
     /// The row that this one is measured against.
     var ours: Place { self == .slimKept || self == .slimRelayed ? .slimKept : .kept }
   }
@@ -38,26 +41,29 @@ struct ArchiveBench {
     }
 
     var troubles: [String] {
-      runs.merging(halfRate, uniquingKeysWith: +).flatMap { place, results in
-        results.compactMap(\.trouble).prefix(1).map {
-          "archive \(shape.name) \(size) B, \(place.rawValue): \($0)"
-        }
+      firstTroubles(runs, "full rate") + firstTroubles(halfRate, "half rate")
+    }
+
+    private func firstTroubles(_ byPlace: [Place: [LoadResult]], _ load: String) -> [String] {
+      Place.allCases.compactMap { place -> String? in
+        guard let trouble = byPlace[place]?.compactMap(\.trouble).first else { return nil }
+        return "archive \(shape.name) \(size) B, \(place.rawValue), \(load): \(trouble)"
       }
     }
   }
 
   func run() throws -> [Cell] {
-    for (name, program) in [("nats-server", Server.nats), ("redis-server", Server.redis)]
+    for (name, program) in [("nats-server", options.nats), ("redis-server", options.redis)]
     where program == nil {
       say("\(name) is not installed: its rows stay empty (apt-get install \(name))")
     }
+    let places = Place.allCases.filter { !$0.isRelayed || options.archive.contains(false) }
     var cells: [Cell] = []
     for shape in options.shapes.compactMap({ Shape($0) }) {
       for size in options.sizes {
         var cell = Cell(shape: shape, size: size)
         for round in 0..<options.medianRounds {
           // Another one comes first in each round.
-          let places = Place.allCases
           for index in places.indices {
             try visit(places[(index + round) % places.count], &cell)
           }
@@ -96,14 +102,14 @@ struct ArchiveBench {
     case .kept, .relayed: (try Server.posthoused(archive: place == .kept, options), nil)
     case .slimKept, .slimRelayed:
       (try Server.posthoused(archive: place == .slimKept, options), "B")
-    case .jetstream: try Server.nats.map { (try Server.jetstream($0, options), "jetstream") }
-    case .redis: try Server.redis.map { (try Server.redis($0, options), "redis") }
+    case .jetstream: try options.nats.map { (try Server.jetstream($0, options), "jetstream") }
+    case .redis: try options.redis.map { (try Server.redis($0, options), "redis") }
     }
   }
 
   static func table(_ cells: [Cell]) -> Table {
     var table = Table(
-      title: "Messages that are kept, beside JetStream and Redis streams",
+      title: "Stored messages, beside JetStream and Redis streams",
       columns: [
         "shape, size, server", "deliveries/s", "ours over it", "CPU us/delivery", "ours over it",
         "p99 us", "half rate: p99 us", "longest us",

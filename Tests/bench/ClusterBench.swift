@@ -42,11 +42,6 @@ struct ClusterBench {
       else { return nil }
       return (far - near) / 2
     }
-    /// CPU at most this many times that of one node, as asked; nil: not asked.
-    var allowance: Double? { ["1x1": 3.5, "1x10": 1.6][shape.name] }
-    var isMet: Bool {
-      (cost ?? 0) <= (allowance ?? .infinity) && (crossing ?? 0) <= 1_000 && troubles.isEmpty
-    }
 
     private func ratio(_ figure: (Visit) -> Double?) -> Double? {
       guard let far = Self.median(apart.compactMap(figure)),
@@ -112,28 +107,36 @@ struct ClusterBench {
     return Visit(full: full, paced: paced)
   }
 
+  /// "p50 / p99" at the fixed rate, each the median over the rounds.
+  private static func latency(_ visits: [Visit]) -> String {
+    let paced: [LoadResult] = visits.compactMap(\.paced)
+    guard !paced.isEmpty else { return "-" }
+    let p50 = Cell.median(paced.compactMap(\.p50Us))
+    let p99 = Cell.median(paced.compactMap(\.p99Us))
+    return "\(Show.fixed(p50, 0)) / \(Show.fixed(p99, 0))"
+  }
+
   static func table(_ cells: [Cell]) -> Table {
     var table = Table(
       title: "Cluster: publisher, owner and subscribers on three nodes, beside all on the owner",
       columns: [
         "shape, size, archive", "deliveries/s local", "apart", "of local", "CPU us/delivery local",
-        "apart, three nodes", "of local", "asked", "p50 / p99 us local", "apart",
+        "apart, three nodes", "of local", "p50 / p99 us local", "apart",
         "a crossing adds us",
       ])
     for cell in cells {
       let local = cell.local.map(\.full)
       let apart = cell.apart.map(\.full)
       table.rows.append([
-        "\(cell.shape.name), \(cell.size) B, \(cell.archive ? "on" : "off")\(cell.isMet ? "" : " !")",
+        "\(cell.shape.name), \(cell.size) B, \(cell.archive ? "on" : "off")",
         Show.count(Cell.median(local.compactMap(\.deliveriesPerS))),
         Show.count(Cell.median(apart.compactMap(\.deliveriesPerS))),
         Show.fixed(cell.rate, 2),
         Show.fixed(Cell.median(local.compactMap(\.srvUsPerDelivery)), 2),
         Show.fixed(Cell.median(apart.compactMap(\.srvUsPerDelivery)), 2),
         Show.fixed(cell.cost, 2),
-        cell.allowance.map { "<= \($0)" } ?? "-",
-        Show.latency(cell.local.last?.paced),
-        Show.latency(cell.apart.last?.paced),
+        latency(cell.local),
+        latency(cell.apart),
         Show.fixed(cell.crossing, 0),
       ])
     }

@@ -1,6 +1,6 @@
 import Foundation
 
-/// Publishes that two of three nodes acknowledge, beside one node alone, and JetStream, etcd and RabbitMQ with three replicas.
+/// Publishes that two of three nodes acknowledge, beside JetStream, etcd and RabbitMQ with three replicas.
 /// Publishers connect to the owner of the first channel, or to the peer's leader. CPU time is that of all three servers.
 struct CopiesBench {
   let options: Options
@@ -8,10 +8,7 @@ struct CopiesBench {
   func run() throws -> [AckRounds] {
     let cluster = try ClusterServers(archive: true, options)
     defer { cluster.end() }
-    let alone = try Server.posthoused(archive: true, options)
-    defer { alone.end() }
     let first = cluster.ends(subscribersAt: cluster.nodes[0])
-    try AckRounds.fillLog(alone, options)
     try AckRounds.fillLog(first, options)
     return try ["synced", "written"].flatMap { durability in
       var three = AckRounds.Entrant(node: "three nodes", first, durability: durability)
@@ -19,7 +16,7 @@ struct CopiesBench {
         cluster.ends(
           subscribersAt: try cluster.order(for: String(format: "acme/bench-%08x/ch0", run))[0])
       }
-      var entrants = [three, AckRounds.Entrant(node: "one node", alone, durability: durability)]
+      var entrants = [three]
       let peers = jetstream(syncsAlways: durability == "synced")
       defer { for peer in peers { peer.end() } }
       if let peer = peers.first {
@@ -55,7 +52,7 @@ struct CopiesBench {
   private func jetstream(syncsAlways: Bool) -> [Server] {
     var servers: [Server] = []
     do {
-      guard let program = options.nats ?? Server.nats else { throw BenchTrouble("no nats-server") }
+      guard let program = options.nats else { throw BenchTrouble("no nats-server") }
       let ports = try ClusterServers.freePorts(6)
       let routes = ports[3...].map { "nats://127.0.0.1:\($0)" }.joined(separator: ", ")
       for place in 0..<3 {
@@ -75,7 +72,7 @@ struct CopiesBench {
       return servers
     } catch {
       say(
-        "JetStream is left out: \(error). `sync always` takes nats-server 2.10 or newer: --nats PATH"
+        "JetStream is left out: \(error). `sync always` requires nats-server 2.10 or newer: --nats PATH"
       )
       for server in servers { server.end() }
       return []

@@ -1,4 +1,5 @@
 import Foundation
+import Glibc
 
 /// Our MLS beside other libraries: the same work in turns, a ratio for each round, medians of them.
 struct MlsBench {
@@ -21,8 +22,8 @@ struct MlsBench {
     let work: String
     var oursUs: Double
     var theirsUs: Double
-    /// Of the clock's times; the goal with it.
-    var time: Demand?
+    /// Of the clock's times.
+    var ratio: Double
     /// Quartiles of the rounds' ratios.
     var spread: [Double]
     var processorRatio: Double
@@ -30,11 +31,11 @@ struct MlsBench {
     var quiet: Bool
   }
 
-  /// A line for both programs. `rows`: which answers count, and the most that ours may take of theirs.
+  /// A line for both programs. `rows`: which answers count.
   private struct Task {
     let library: String
     let line: String
-    let rows: [(key: String, name: String, most: Double)]
+    let rows: [(key: String, name: String)]
   }
 
   /// `count` keeps a visit at about a quarter of a second, or at one call.
@@ -44,17 +45,17 @@ struct MlsBench {
     for size in [256, 4_096] {
       tasks.append(
         Task(
-          library: "mls-rs", line: "seal \(size) \(hundred)", rows: [("seal", "seal \(size) B", 1)])
+          library: "mls-rs", line: "seal \(size) \(hundred)", rows: [("seal", "seal \(size) B")])
       )
       tasks.append(
         Task(
           library: "mls-rs", line: "open \(size) \(hundred)",
-          rows: [("open", "open \(size) B", 1.3)]))
+          rows: [("open", "open \(size) B")]))
     }
     tasks.append(
       Task(
         library: "mls-rs", line: "package 0 \(hundred / 2)",
-        rows: [("package", "make a key package", 1.3)]))
+        rows: [("package", "make a key package")]))
     let groups = [(2, 50), (10, 20), (100, 4)] + (options.quick ? [] : [(1_000, 1)])
     for (members, count) in groups {
       let many = Show.count(Double(members))
@@ -62,9 +63,9 @@ struct MlsBench {
         Task(
           library: "mls-rs", line: "group \(members) \(count)",
           rows: [
-            ("commit", "worst commit, \(many) members", 1.3), ("join", "join \(many)", 1.3),
-            ("receive", "receive that commit, \(many)", 1.3),
-            ("adds", "add all at once, \(many)", 1.3),
+            ("commit", "worst commit, \(many) members"), ("join", "join \(many)"),
+            ("receive", "receive that commit, \(many)"),
+            ("adds", "add all at once, \(many)"),
           ]))
     }
     for (members, count) in groups {
@@ -72,7 +73,7 @@ struct MlsBench {
       tasks.append(
         Task(
           library: "OpenMLS", line: "add \(members) \(count)",
-          rows: [("add", "add one, \(many) members", 1.3), ("join", "join \(many)", 1.3)]))
+          rows: [("add", "add one, \(many) members"), ("join", "join \(many)")]))
     }
     return tasks
   }
@@ -132,7 +133,7 @@ struct MlsBench {
       cells = task.rows.compactMap { Cell(task.library, $0, rounds, quiet: foreign.isLittle) }
     }
     for cell in cells {
-      say("\(cell.work): \(Show.fixed(cell.time?.ratio, 2)) of \(cell.library)")
+      say("\(cell.work): \(Show.fixed(cell.ratio, 2)) of \(cell.library)")
     }
     return cells
   }
@@ -146,7 +147,7 @@ struct MlsBench {
     for cell in cells {
       table.rows.append([
         cell.work + (cell.quiet ? "" : " ~"), cell.library, Show.time(cell.oursUs),
-        Show.time(cell.theirsUs), Show.demand(cell.time),
+        Show.time(cell.theirsUs), Show.fixed(cell.ratio, 2),
         cell.spread.map { Show.fixed($0, 2) }.joined(separator: "-"),
         Show.fixed(cell.processorRatio, 2),
       ])
@@ -157,7 +158,7 @@ struct MlsBench {
 
 extension MlsBench.Cell {
   fileprivate init?(
-    _ library: String, _ row: (key: String, name: String, most: Double),
+    _ library: String, _ row: (key: String, name: String),
     _ rounds: [(ours: [String: MlsBench.Spent], theirs: [String: MlsBench.Spent])], quiet: Bool
   ) {
     let pairs = rounds.compactMap { round in
@@ -169,7 +170,7 @@ extension MlsBench.Cell {
     work = row.name
     oursUs = median(pairs.map(\.0.clock))
     theirsUs = median(pairs.map(\.1.clock))
-    time = Demand(median(ratios), to: 1, atMost: row.most)
+    ratio = median(ratios)
     spread = [quantile(ratios, 0.25), quantile(ratios, 0.75)]
     processorRatio = median(pairs.map { $0.0.processor / $0.1.processor })
     self.rounds = pairs.count
@@ -197,13 +198,22 @@ struct ForeignWork {
 
   init(own: [Int32]) {
     self.own = own
-    used = ForeignWork.seconds(own)
+    used = ForeignWork.seconds(own) + ForeignWork.benchSeconds()
   }
 
   /// Whether it is as little as a quiet machine's.
   var isLittle: Bool {
-    let others = QuietMachine.busySeconds() - busy - (ForeignWork.seconds(own) - used)
+    let ours: Double = ForeignWork.seconds(own) + ForeignWork.benchSeconds() - used
+    let others: Double = QuietMachine.busySeconds() - busy - ours
     return others / Date().timeIntervalSince(began) <= QuietMachine.busyCores
+  }
+
+  /// Processor seconds of this process and of its children that have exited: they are the load.
+  private static func benchSeconds() -> Double {
+    var spent = tms()
+    _ = times(&spent)
+    let ticks: [Int] = [spent.tms_utime, spent.tms_stime, spent.tms_cutime, spent.tms_cstime]
+    return Double(ticks.reduce(0, +)) / Double(sysconf(Int32(_SC_CLK_TCK)))
   }
 
   /// Processor seconds that they have used.

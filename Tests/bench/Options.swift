@@ -30,8 +30,9 @@ struct Options {
   var python = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
     .deletingLastPathComponent().deletingLastPathComponent().appendingPathComponent(
       ".venv/bin/python")
-  /// The nats-server of `copies`; nil: Debian's.
-  var nats: URL?
+  /// The peers of `archive`, `copies` and `slim`; nil: not installed.
+  var nats: URL? = Server.installed("nats-server")
+  let redis: URL? = Server.installed("redis-server")
   /// Seconds of `slim-soak`.
   var soakSeconds = 60.0
   /// Payloads that `kept` publishes, in GB.
@@ -44,9 +45,9 @@ struct Options {
   static let usage = """
     usage: bench COMMAND ... [options]
       relay     messages through channels to their subscribers, beside limitgrpc
-      archive   messages that are kept and delivered, beside JetStream and Redis streams
+      archive   messages that are stored and delivered, beside JetStream and Redis streams
       durable   acknowledged publishes at `synced`, beside limitlog
-      copies    publishes acknowledged by two of three nodes, beside one node, JetStream, etcd, RabbitMQ
+      copies    publishes acknowledged by two of three nodes, beside JetStream, etcd and RabbitMQ
       kept      what the archive writes to disk for each byte, and a start with all of it after kill -9
       idle      memory of waiting subscribers, beside limitgrpc
       registry  a million agents: registering, finding, memory of each
@@ -70,18 +71,18 @@ struct Options {
                             .venv-slim: ops/dev/slim_venv makes them); each one's family is measured
       --rounds N            `slim`, `cluster`, `quic`: how often the servers take turns (2); others with medians: 7
       --python PATH         `mls`, `agent`: a Python with the other libraries (.venv, by ops/dev/setup)
-      --nats PATH           `copies`: a nats-server, 2.10 or newer for `sync always` (Debian's)
+      --nats PATH           nats-server (on the PATH); `copies` requires 2.10 or newer for `sync always`
       --soak S              seconds of `slim-soak` (60)
       --gb N                payloads of `kept`, in GB (2)
       --shapes 1x1,1x10     channels x subscribers of `relay`, `archive`, `cluster` and `slim`
       --sizes 100,1024      payload bytes of the same
-      --archive on|off|both (both)
+      --archive on|off|both (both); `archive` always has the rows with the archive on
       --no-pace             leave out the fixed-rate runs
       --connections N       subscribers of `idle` and `slim-idle` (10000)
       --agents N            agents of `registry` (1000000)
       --tries N             repeats while other processes are busy (3)
       --quiet-wait S        how long to wait for a quiet machine before each run (20)
-    Exit codes: 0 done, 1 something was lost or failed or `slim-soak` missed what is asked, 2 usage.
+    Exit codes: 0 done, 1 something was lost or failed, 2 usage.
     """
 
   /// Nil: the usage was wrong.

@@ -35,18 +35,13 @@ struct OwnerCostBench {
 
   static func table(_ cell: Cell) -> Table {
     let median = ClusterBench.Cell.median
-    var table = Table(
-      title: "The owner's cost of copies, 1x10",
-      columns: ["server", "deliveries/s", "CPU us/delivery", "of one node's"])
-    for (name, runs) in [("owner with two followers", cell.copied), ("one node", cell.alone)] {
-      let ratios = zip(runs, cell.alone).compactMap { ours, alone in
-        ours.srvUsPerDelivery.flatMap { ours in alone.srvUsPerDelivery.map { ours / $0 } }
-      }
-      table.rows.append([
-        name, Show.count(median(runs.compactMap(\.deliveriesPerS))),
-        Show.fixed(median(runs.compactMap(\.srvUsPerDelivery)), 2), Show.fixed(median(ratios), 2),
-      ])
+    let ratios: [Double] = zip(cell.copied, cell.alone).compactMap { ours, alone in
+      ours.srvUsPerDelivery.flatMap { ours in alone.srvUsPerDelivery.map { ours / $0 } }
     }
-    return table
+    let cpu = median(cell.copied.compactMap(\.srvUsPerDelivery))
+    return Table(
+      title: "What replication costs the owner",
+      columns: ["shape, size", "owner's CPU us/delivery", "of a single node's"],
+      rows: [["1x10, 1024 B", Show.fixed(cpu, 2), Show.fixed(median(ratios), 2)]])
   }
 }

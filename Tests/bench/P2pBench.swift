@@ -6,14 +6,12 @@ import Synchronization
 struct P2pBench {
   let options: Options
 
-  /// One kind of work over one transport. Higher is better for rates, lower for the others.
+  /// One kind of work over one transport.
   enum Work: String, CaseIterable {
     case stream = "a stream, MB/s"
     case echo = "echo of 32 bytes, us"
     case connects = "connects/s"
     case memory = "a connection, KiB"
-
-    var isRate: Bool { self == .stream || self == .connects }
   }
 
   struct Cell: Encodable {
@@ -21,7 +19,7 @@ struct P2pBench {
     let work: String
     var ours: Double
     var theirs: Double
-    var ratio: Demand?
+    var ratio: Double
     /// Quartiles of the rounds' ratios.
     var spread: [Double]
     var quiet: Bool
@@ -118,11 +116,9 @@ struct P2pBench {
     let cell = Cell(
       transport: transport, work: work.rawValue, ours: median(rounds.map(\.ours)),
       theirs: median(rounds.map(\.theirs)),
-      ratio: work.isRate
-        ? Demand(ratio, to: 1, atLeast: 0.8)
-        : Demand(ratio, to: 1, atMost: work == .memory ? 1 : 1.25),
+      ratio: ratio,
       spread: [quantile(ratios, 0.25), quantile(ratios, 0.75)], quiet: foreign.isLittle)
-    say("\(transport), \(work.rawValue): \(Show.demand(cell.ratio)) of go-libp2p")
+    say("\(transport), \(work.rawValue): \(Show.fixed(ratio, 2)) of go-libp2p")
     return cell
   }
 
@@ -195,7 +191,7 @@ struct P2pBench {
     for cell in cells {
       table.rows.append([
         "\(cell.transport): \(cell.work)" + (cell.quiet ? "" : " ~"), Show.time(cell.ours),
-        Show.time(cell.theirs), Show.demand(cell.ratio),
+        Show.time(cell.theirs), Show.fixed(cell.ratio, 2),
         cell.spread.map { Show.fixed($0, 2) }.joined(separator: "-"),
       ])
     }

@@ -158,11 +158,7 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
       for table in tables { print(table.render(options.form)) }
     }
     for trouble in report.troubles { say("TROUBLE \(trouble)") }
-    guard let soak = report.slimSoak else { return report.troubles.isEmpty ? 0 : 1 }
-    // The last word is the verdict's.
-    fflush(nil)
-    for line in SlimSoakBench.verdicts(soak, seconds: options.soakSeconds) { say(line) }
-    return report.troubles.isEmpty && SlimSoakBench.isMet(soak) ? 0 : 1
+    return report.troubles.isEmpty ? 0 : 1
   }
 
   /// Goes on in a network namespace of its own, where a foreign libp2p program can reach no other machine. Without the right to

@@ -41,7 +41,7 @@ struct RegistryBench {
     // Registering cannot be done twice.
     let registering = try visit(server, "register", 8, 16, [])
     let each = Double(server.memoryKiB - base) * 1_024 / Double(options.agents)
-    var cells = [cell("register, kept", 8, 16, registering, each)]
+    var cells = [cell("register, stored", 8, 16, registering, each)]
     for (connections, inFlight) in [(1, 1), (8, 16)] {
       for (what, operation, more) in [
         ("discover, 1 of 10", "discover", ["--limit", "1"]),

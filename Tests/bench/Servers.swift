@@ -73,10 +73,12 @@ final class Server: LoadTarget {
     try Server(python, { _ in [script.path, "0"] }, key: "grpc", options)
   }
 
-  /// Where Debian's package puts it; nil: not installed.
-  static var nats: URL? {
-    ["/usr/sbin/nats-server", "/usr/bin/nats-server", "/usr/local/bin/nats-server"]
-      .first { FileManager.default.isExecutableFile(atPath: $0) }.map { URL(fileURLWithPath: $0) }
+  /// A program on the PATH, or where Debian's packages put servers; nil: not installed.
+  static func installed(_ name: String) -> URL? {
+    let path: String = ProcessInfo.processInfo.environment["PATH"] ?? ""
+    let folders = "\(path):/usr/sbin:/usr/bin".split(separator: ":")
+    let programs: [URL] = folders.map { URL(fileURLWithPath: "\($0)/\(name)") }
+    return programs.first { FileManager.default.isExecutableFile(atPath: $0.path) }
   }
 
   /// nats-server as it comes, on a port of its choice.
@@ -108,12 +110,6 @@ final class Server: LoadTarget {
       }
       throw BenchTrouble("nats-server wrote no ports file")
     }
-  }
-
-  /// Where Debian's package puts it; nil: not installed.
-  static var redis: URL? {
-    ["/usr/bin/redis-server", "/usr/local/bin/redis-server"]
-      .first { FileManager.default.isExecutableFile(atPath: $0) }.map { URL(fileURLWithPath: $0) }
   }
 
   /// Redis that writes each command to its append-only file and syncs every second, as it comes.

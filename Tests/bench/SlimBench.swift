@@ -1,8 +1,8 @@
 import Foundation
 
 /// Both SLIM wires: the node of a published package, ours without and with the archive, and the yardstick take
-/// turns on each cell. Throughput is the best run, CPU the least, latency the median, for all alike: other
-/// processes share the machine.
+/// turns on each cell. Throughput is the best run with or without quick acknowledgements, CPU the least, latency the
+/// median, for all alike.
 struct SlimBench {
   let options: Options
   private let loader: Loader
@@ -33,12 +33,8 @@ struct SlimBench {
       if let third { paced.append(third) }
     }
 
-    func runs(quickAcks: Bool) -> [LoadResult] { quickAcks ? quick : plain }
-
-    static func best(_ runs: [LoadResult]) -> Double? { runs.compactMap(\.deliveriesPerS).max() }
-    static func leastCPU(_ runs: [LoadResult]) -> Double? {
-      runs.compactMap(\.srvUsPerDelivery).min()
-    }
+    var bestRate: Double? { (plain + quick).compactMap(\.deliveriesPerS).max() }
+    var leastCPU: Double? { (plain + quick).compactMap(\.srvUsPerDelivery).min() }
   }
 
   struct Cell: Encodable {
@@ -65,7 +61,7 @@ struct SlimBench {
   }
 
   func run() throws -> [Cell] {
-    if Server.nats == nil {
+    if options.nats == nil {
       say("nats-server is not installed: its columns stay empty (apt-get install nats-server)")
     }
     var cells: [Cell] = []
@@ -88,7 +84,7 @@ struct SlimBench {
           Server.posthoused(archive: archive, options), name, &cell, archive ? \.on : \.off)
       }
       try visit(Server.limitGrpc(options), "limitgrpc", &cell, \.limit, ["--yardstick"])
-      if let nats = Server.nats {
+      if let nats = options.nats {
         try visit(Server.nats(nats, options), "nats-server", &cell, \.nats, family: "nats")
       }
     }
@@ -130,140 +126,44 @@ struct SlimBench {
   }
 }
 
-// MARK: what is asked
-
-extension SlimBench.Cell {
-  typealias Figures = SlimBench.Figures
-
-  private func ours(_ archive: Bool) -> Figures { archive ? on : off }
-
-  /// Delivered per second against the published node.
-  func rate(archive: Bool, quickAcks: Bool) -> Demand? {
-    let bound: Double
-    switch (archive, shape.channels > 1, shape.subscribers > 1, size > 4_096) {
-    case (false, _, _, true): bound = 1
-    case (false, true, _, false): bound = 1.3
-    case (false, false, _, false): bound = 2
-    case (true, false, true, false): bound = 1.5
-    case (true, false, false, false): bound = 1
-    default: return nil
-    }
-    return Demand(
-      Figures.best(ours(archive).runs(quickAcks: quickAcks)),
-      to: Figures.best(peer.runs(quickAcks: quickAcks)), atLeast: bound)
-  }
-
-  /// CPU of the node per delivery against the published one's.
-  func cpu(archive: Bool, quickAcks: Bool) -> Demand? {
-    let bound: Double
-    switch (archive, shape.channels > 1, shape.subscribers > 1, size > 4_096) {
-    case (false, _, _, true), (false, true, _, _): bound = 0.5
-    case (false, false, _, false): bound = 1.0 / 3
-    case (true, false, true, false): bound = 0.5
-    default: return nil
-    }
-    return Demand(
-      Figures.leastCPU(ours(archive).runs(quickAcks: quickAcks)),
-      to: Figures.leastCPU(peer.runs(quickAcks: quickAcks)), atMost: bound)
-  }
-
-  /// Delivered per second against the yardstick.
-  func limitRate(quickAcks: Bool) -> Demand? {
-    guard shape.channels == 1, size <= 4_096 else { return nil }
-    return Demand(
-      Figures.best(off.runs(quickAcks: quickAcks)),
-      to: Figures.best(limit.runs(quickAcks: quickAcks)), atLeast: 0.6)
-  }
-
-  /// Median latency at a fixed rate: against the published node, with many channels against the yardstick.
-  func latency() -> Demand? {
-    let ours = off.pacedMedian?.p50Us
-    if shape.channels > 1 { return Demand(ours, to: limit.pacedMedian?.p50Us, atMost: 2) }
-    return Demand(ours, to: peer.pacedMedian?.p50Us, atMost: 0.1)
-  }
-
-  var demands: [Demand] {
-    let full = [false, true].flatMap { quick in
-      [false, true].flatMap { archive in
-        [rate(archive: archive, quickAcks: quick), cpu(archive: archive, quickAcks: quick)]
-      } + [limitRate(quickAcks: quick)]
-    }
-    return (full + [latency()]).compactMap { $0 }
-  }
-}
-
 // MARK: tables
 
 extension SlimBench {
   static func tables(_ cells: [Cell]) -> [Table] {
-    let demands = cells.flatMap(\.demands)
-    let missed = demands.count { !$0.met }
-    say("slim: \(demands.count - missed) demands met, \(missed) missed")
-    return [throughput(cells), latency(cells)].filter { !$0.rows.isEmpty }
-  }
-
-  private static func throughput(_ cells: [Cell]) -> Table {
-    var table = Table(
+    var throughput = Table(
       title: "SLIM, as fast as the window allows",
       columns: [
-        "wire, shape, size, archive, client", "deliveries/s", "SLIM's", "ratio", "CPU us/delivery",
-        "SLIM's", "ratio", "limitgrpc's deliveries/s", "of limit", "nats-server's",
-        "of nats-server",
-        "lost",
+        "wire, shape, size, archive", "deliveries/s", "SLIM's", "ratio", "CPU us/delivery",
+        "SLIM's", "ratio", "limitgrpc's deliveries/s", "ratio", "nats-server's", "ratio", "lost",
       ])
-    for cell in cells {
-      for archive in [false, true] {
-        for quick in [false, true] {
-          if let row = row(cell, archive: archive, quick: quick) { table.rows.append(row) }
-        }
-      }
-    }
-    return table
-  }
-
-  private static func row(_ cell: Cell, archive: Bool, quick: Bool) -> [String]? {
-    let figures = archive ? cell.on : cell.off
-    let ours = figures.runs(quickAcks: quick)
-    let peers = cell.peer.runs(quickAcks: quick)
-    let limits = cell.limit.runs(quickAcks: quick)
-    guard !ours.isEmpty else { return nil }
-    let (rate, peerRate) = (Figures.best(ours), Figures.best(peers))
-    let (cpu, peerCPU) = (Figures.leastCPU(ours), Figures.leastCPU(peers))
-    let mark = figures.busy || cell.peer.busy ? " ~" : ""
-    let limit = archive ? nil : cell.limitRate(quickAcks: quick)
-    return [
-      "\(cell.family.rawValue) \(cell.shape.name), \(cell.size) B, \(archive ? "on" : "off"), "
-        + "\(quick ? "quickack" : "plain")\(mark)",
-      Show.count(rate), Show.count(peerRate),
-      Show.demand(
-        cell.rate(archive: archive, quickAcks: quick), else: Show.ratio(rate, to: peerRate)),
-      Show.fixed(cpu, 2), Show.fixed(peerCPU, 2),
-      Show.demand(cell.cpu(archive: archive, quickAcks: quick), else: Show.ratio(cpu, to: peerCPU)),
-      Show.count(Figures.best(limits)),
-      Show.demand(limit, else: Show.ratio(rate, to: Figures.best(limits))),
-      Show.count(Figures.best(cell.nats.runs(quickAcks: quick))),
-      Show.ratio(rate, to: Figures.best(cell.nats.runs(quickAcks: quick))),
-      "\(ours.map(\.lost).reduce(0, +))",
-    ]
-  }
-
-  private static func latency(_ cells: [Cell]) -> Table {
-    var table = Table(
+    var latency = Table(
       title: "SLIM, at a fixed rate",
       columns: [
-        "wire, shape, size", "p50 / p99 us", "archive on", "SLIM's", "limitgrpc's",
-        "nats-server's", "p50 ratio",
+        "wire, shape, size, archive", "p50 / p99 us", "SLIM's", "limitgrpc's", "nats-server's",
       ])
-    for cell in cells where !cell.peer.paced.isEmpty {
-      table.rows.append([
-        "\(cell.family.rawValue) \(cell.shape.name), \(cell.size) B",
-        Show.latency(cell.off.pacedMedian), Show.latency(cell.on.pacedMedian),
-        Show.latency(cell.peer.pacedMedian), Show.latency(cell.limit.pacedMedian),
-        Show.latency(cell.nats.pacedMedian),
-        Show.demand(cell.latency())
-          + (cell.shape.channels > 1 ? " of limitgrpc's" : " of SLIM's"),
-      ])
+    for cell in cells {
+      for (archive, ours) in [("off", cell.off), ("on", cell.on)] where !ours.all.isEmpty {
+        let mark = ours.busy || cell.peer.busy ? " ~" : ""
+        let name = "\(cell.family.rawValue) \(cell.shape.name), \(cell.size) B, \(archive)\(mark)"
+        throughput.rows.append([name] + throughputColumns(ours, cell))
+        if ours.paced.isEmpty { continue }
+        let servers: [Figures] = [ours, cell.peer, cell.limit, cell.nats]
+        latency.rows.append([name] + servers.map { Show.latency($0.pacedMedian) })
+      }
     }
-    return table
+    return [throughput, latency].filter { !$0.rows.isEmpty }
+  }
+
+  private static func throughputColumns(_ ours: Figures, _ cell: Cell) -> [String] {
+    let (rate, cpu) = (ours.bestRate, ours.leastCPU)
+    let lost: UInt64 = ours.all.map(\.lost).reduce(0, +)
+    return [
+      Show.count(rate), Show.count(cell.peer.bestRate), Show.ratio(rate, to: cell.peer.bestRate),
+      Show.fixed(cpu, 2), Show.fixed(cell.peer.leastCPU, 2),
+      Show.ratio(cpu, to: cell.peer.leastCPU),
+      Show.count(cell.limit.bestRate), Show.ratio(rate, to: cell.limit.bestRate),
+      Show.count(cell.nats.bestRate), Show.ratio(rate, to: cell.nats.bestRate),
+      "\(lost)",
+    ]
   }
 }

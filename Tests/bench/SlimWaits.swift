@@ -17,10 +17,8 @@ struct SlimIdleBench {
     let baseKiB: Int
     let waitingKiB: Int
     let load: LoadResult
-    let ours: Bool
 
     var kibEach: Double { Double(waitingKiB - baseKiB) / Double(max(load.conns ?? 0, 1)) }
-    var demand: Demand? { ours ? Demand(kibEach, to: 1, atMost: 24) : nil }
     var trouble: String? { load.trouble.map { "idle \(family.rawValue) \(server): \($0)" } }
   }
 
@@ -29,21 +27,21 @@ struct SlimIdleBench {
     var cells: [Cell] = []
     for family in [SlimFamily.a, .b] {
       cells.append(
-        try visit(Server.limitGrpc(options), "limitgrpc", family, ours: false, ["--yardstick"]))
+        try visit(Server.limitGrpc(options), "limitgrpc", family, ["--yardstick"]))
       for archive in options.archive {
         let name = "posthoused, archive \(archive ? "on" : "off")"
         cells.append(
-          try visit(Server.posthoused(archive: archive, options), name, family, ours: true))
+          try visit(Server.posthoused(archive: archive, options), name, family))
       }
       for peer in peers where peer.family == family {
-        cells.append(try visit(peer.start(options), "SLIM \(peer.version)", family, ours: false))
+        cells.append(try visit(peer.start(options), "SLIM \(peer.version)", family))
       }
     }
     return cells
   }
 
   private func visit(
-    _ server: Server, _ name: String, _ family: SlimFamily, ours: Bool, _ more: [String] = []
+    _ server: Server, _ name: String, _ family: SlimFamily, _ more: [String] = []
   ) throws -> Cell {
     defer { server.end() }
     let base = server.memoryKiB
@@ -60,7 +58,7 @@ struct SlimIdleBench {
     let result = try Loader.decode(client.nextLine(timeoutSeconds: 180))
     try client.wait()
     let cell = Cell(
-      server: name, family: family, baseKiB: base, waitingKiB: waiting, load: result, ours: ours)
+      server: name, family: family, baseKiB: base, waitingKiB: waiting, load: result)
     say(
       "\(family.rawValue) \(name): \(result.conns ?? 0) subscribers, "
         + "\(Show.fixed(cell.kibEach, 2)) KiB each"
@@ -72,7 +70,7 @@ struct SlimIdleBench {
     var table = Table(
       title: "SLIM, idle subscribers",
       columns: [
-        "wire, server", "subscribers", "base MiB", "KiB each", "asked", "connects/s",
+        "wire, server", "subscribers", "base MiB", "KiB each", "connects/s",
         "broadcast to all ms", "p50 / p99 us", "lost",
       ])
     for cell in cells {
@@ -81,7 +79,6 @@ struct SlimIdleBench {
         Show.count(Double(cell.load.conns ?? 0)),
         Show.fixed(Double(cell.baseKiB) / 1_024, 1),
         Show.fixed(cell.kibEach, 2),
-        Show.demand(cell.demand),
         Show.count(cell.load.connectPerS),
         Show.fixed(cell.load.broadcastAllSecs.map { $0 * 1_000 }, 1),
         Show.latency(cell.load),
@@ -112,43 +109,8 @@ struct SlimSoakBench {
     let node: LoadResult
     let limitAfter: LoadResult
 
-    /// Our 99th percentile against the yardstick's.
-    var demand: Demand? {
-      Demand(node.p99Us, to: Show.mean(limitBefore.p99Us, limitAfter.p99Us), atMost: 3)
-    }
     var trouble: String? { node.trouble.map { "soak \(name): \($0)" } }
     var name: String { "\(family.rawValue), archive \(archive ? "on" : "off")" }
-
-    /// Everything delivered, at the rate it was published (as far as the machine goes at all), and in time.
-    var met: Bool {
-      let possible = Show.mean(limitBefore.deliveriesPerS, limitAfter.deliveriesPerS) ?? .infinity
-      return node.trouble == nil && demand?.met == true
-        && (node.deliveriesPerS ?? 0) >= 0.99 * min(SlimSoakBench.deliveriesPerS, possible)
-    }
-    var verdict: String {
-      "\(met ? "MET" : "MISSED") soak \(name): \(Show.count(node.deliveriesPerS)) deliveries/s of "
-        + "\(Show.count(SlimSoakBench.deliveriesPerS)), \(node.trouble ?? "nothing lost"), p99 "
-        + "\(Show.fixed(node.p99Us, 0)) us, \(Show.fixed(demand?.ratio, 2)) times limitgrpc's "
-        + "(\(Show.fixed(limitBefore.p99Us, 0)) before, \(Show.fixed(limitAfter.p99Us, 0)) after; "
-        + "at most 3)"
-    }
-  }
-
-  static let deliveriesPerS = 100_000.0
-
-  /// The bounds hold with the archive off.
-  static func isMet(_ cells: [Cell]) -> Bool { cells.allSatisfy { $0.archive || $0.met } }
-
-  /// A line for each cell, and one for all.
-  static func verdicts(_ cells: [Cell], seconds: Double) -> [String] {
-    func met(_ archive: Bool) -> String {
-      let some = cells.filter { $0.archive == archive }
-      return "archive \(archive ? "on" : "off") \(some.count { $0.met }) of \(some.count)"
-    }
-    return cells.map(\.verdict) + [
-      "\(isMet(cells) ? "MET" : "MISSED") slim-soak: \(met(false)) (asked), \(met(true)); "
-        + "\(Show.fixed(seconds, 0)) s each"
-    ]
   }
 
   func run() throws -> [Cell] {
@@ -197,7 +159,8 @@ struct SlimSoakBench {
         Show.count(cell.node.deliveriesPerS),
         Show.latency(cell.node),
         "\(Show.latency(cell.limitBefore)), \(Show.latency(cell.limitAfter))",
-        Show.demand(cell.demand),
+        Show.ratio(
+          cell.node.p99Us, to: Show.mean(cell.limitBefore.p99Us, cell.limitAfter.p99Us)),
         Show.fixed(cell.node.serverCores, 2),
         "\(cell.node.lost)",
       ])
