@@ -43,6 +43,9 @@ func suite(
     swiftSettings: common + [.unsafeFlags(["-Onone"])])
 }
 
+/// The commit that the programs report. ops/dev/lib.sh sets it.
+let commit = Context.environment["POSTHOUSE_COMMIT"] ?? ""
+
 /// Load programs and yardsticks in C: optimised in every build, they measure others.
 let loadSettings: [CSetting] = [
   .define("_GNU_SOURCE"), .unsafeFlags(["-O2", "-Wall", "-Wextra", "-Wno-unused-parameter"]),
@@ -80,6 +83,9 @@ let package = Package(
   targets: [
     // Clib: module maps and shims, the reason beside every line there.
     .target(name: "CSys", path: "Clib/CSys"),
+    .target(
+      name: "CCommit", path: "Clib/CCommit",
+      cSettings: [.define("POSTHOUSE_COMMIT", to: "\"\(commit)\"")]),
     .systemLibrary(
       name: "CDigest", path: "Clib/CDigest", providers: [.apt(["libxxhash-dev", "libisal-dev"])]),
     .systemLibrary(
@@ -172,7 +178,7 @@ let package = Package(
         "Gossip", "Ring", "Metadata", "Membership", "Link", "LinkMail", "Checks", "Console",
         "Etcd", "Pipes", "DiskFiles",
       ]),
-    program("posthoused", "Node/posthoused", ["Base", "Report", "Settings", "Relay"]),
+    program("posthoused", "Node/posthoused", ["Base", "Report", "Settings", "Relay", "CCommit"]),
 
     // Admin: what operators type.
     room(
@@ -181,7 +187,7 @@ let package = Package(
         "Base", "BaseCrypto", "Report", "Settings", "Codec", "Messages", "Loop", "Tls", "Grpc",
         "Http", "Json", "Store", "Checks", "Relay",
       ]),
-    program("posthouse", "Admin/posthouse", ["Base", "Settings", "Control"]),
+    program("posthouse", "Admin/posthouse", ["Base", "Settings", "Control", "CCommit"]),
 
     // Agent: the side that encrypts. No room of the relay can reach it.
     .systemLibrary(
@@ -211,7 +217,8 @@ let package = Package(
         "Grpc", "P2P", "P2PHost", "AgentStore", "AgentKit", "Tasks", "Json", "Mcp", "Pipes",
       ]),
     program(
-      "agentanycastd", "Agent/agentanycastd", ["Base", "Report", "Loop", "Pipes", "Sidecar"]),
+      "agentanycastd", "Agent/agentanycastd",
+      ["Base", "Report", "Loop", "Pipes", "Sidecar", "CCommit"]),
     adapter("AgentABI", "Agent/AgentABI", ["AgentKit"]),
     room("Tasks", "Agent/Tasks", ["Base", "Digest", "Codec", "Messages", "P2P"]),
     room(

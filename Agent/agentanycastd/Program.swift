@@ -18,7 +18,7 @@ import Sidecar
     }
     switch start {
     case .help(let text): say(text)
-    case .version: say("agentanycastd \(PosthouseVersion.text)")
+    case .version: say("agentanycastd \(PosthouseVersion.full)")
     case .run(let settings): serve(settings)
     }
   }

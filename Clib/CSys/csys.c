@@ -120,3 +120,8 @@ void sys_exit(int code) { exit(code); }
 void sys_begin_writing(int fd, int64_t from, int64_t count) {
   (void)sync_file_range(fd, from, count, SYNC_FILE_RANGE_WRITE);
 }
+
+// Weak: CCommit defines it, and libraries and tests do not link that.
+extern const char posthouse_commit[] __attribute__((weak));
+
+const char *sys_commit(void) { return posthouse_commit ? posthouse_commit : ""; }

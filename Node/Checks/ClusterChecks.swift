@@ -111,13 +111,19 @@ extension Check {
       advice: "start nodes that are away, upgrade older ones; the rest comes by itself")
   }
 
-  static let versions = clustered("versions") { nodes, _ in
-    let versions = Set(nodes.map(\.version).filter { !$0.isEmpty }).sorted()
-    if versions.count < 2 {
-      return Finding(check: "versions", grade: .ok, text: Readable.list(versions))
+  static let versions = clustered("versions") { nodes, _ in compareVersions(nodes) }
+
+  static func compareVersions(_ nodes: [AdminClusterNode]) -> Finding {
+    let known = nodes.filter { !$0.version.isEmpty }
+    let builds = Dictionary(grouping: known, by: \.build).sorted { $0.key < $1.key }
+    // A node that does not know its commit may run any.
+    let commits = Set(known.map(\.commit)).subtracting([""])
+    if Set(known.map(\.version)).count < 2, commits.count < 2 {
+      return Finding(check: "versions", grade: .ok, text: Readable.list(builds.map(\.key)))
     }
+    let groups = builds.map { "\($0.key) on \(Readable.list($0.value.map(\.name)))" }
     return Finding(
-      check: "versions", grade: .warning, text: versions.joined(separator: ", "),
+      check: "versions", grade: .warning, text: groups.joined(separator: "; "),
       advice: "finish the upgrade: neighbouring versions work together, others do not")
   }
 

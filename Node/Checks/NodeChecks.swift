@@ -32,7 +32,7 @@ extension Check {
   private static let running = each("node") { s in
     if s.draining { return Finding(check: "node", grade: .bad, text: "draining: it will end") }
     if s.ready {
-      return Finding(check: "node", grade: .ok, text: "\(s.nodeName) \(s.version), ready")
+      return Finding(check: "node", grade: .ok, text: "\(s.nodeName) \(s.build), ready")
     }
     return Finding(
       check: "node", grade: .bad, text: "not ready: \(Readable.list(s.notReadyReasons))",

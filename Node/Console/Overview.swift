@@ -72,7 +72,11 @@ public struct Overview {
   private var nodes: JsonValue {
     let members =
       health.members?.nodes.filter { !$0.forgotten }
-      ?? [AdminClusterNode(name: health.name, member: "self", version: health.status.version)]
+      ?? [
+        AdminClusterNode(
+          name: health.name, member: "self", version: health.status.version,
+          commit: health.status.commit)
+      ]
     let reports = Dictionary(health.reports.map { ($0.nodeID, $0) }) { first, _ in first }
     let places = Dictionary(health.ring.nodes.map { ($0.nodeID, $0) }) { first, _ in first }
     let convergence = Convergence(health.reports.compactMap { $0.activity?.gossip })
@@ -83,6 +87,7 @@ public struct Overview {
       return [
         ("name", .string(node.name)), ("zone", .string(place?.zone ?? node.zone)),
         ("region", .string(place?.region ?? node.region)), ("version", .string(node.version)),
+        ("commit", .string(node.commit)),
         ("member", .string(node.member)), ("ring", .string(node.ring)),
         ("hosts_metadata", .bool(node.hostsMetadata)), ("slots", .count(node.owned)),
         ("follows", .count(follows)), ("copies_wanted", .count(node.copiesWanted)),

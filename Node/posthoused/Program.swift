@@ -18,7 +18,7 @@ import Settings
     }
     switch start {
     case .help(let text): say(text)
-    case .version: say("posthoused \(PosthouseVersion.text)")
+    case .version: say("posthoused \(PosthouseVersion.full)")
     case .check(let node, let settings): check(node, settings)
     case .run(let node, let settings): serve(node, settings)
     }
@@ -85,7 +85,12 @@ import Settings
         "callers on this machine are operators without a credential",
         ["setting": "admin_loopback", "behind_a_proxy_or_tunnel": "set it to token"])
     }
-    log.info("serving", ["version": .of(PosthouseVersion.text), "data": .of(node.data)])
+    log.info(
+      "serving",
+      [
+        "version": .of(PosthouseVersion.text), "commit": .of(PosthouseVersion.commit),
+        "data": .of(node.data),
+      ])
     while true {
       switch signals.next() {
       case .hangUp: host.reloadCertificates()

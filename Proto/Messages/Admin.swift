@@ -132,6 +132,8 @@ public struct AdminNodeStatus: ProtoMessage {
   public var revocationsSinceUnixNs: Int64 = 0
   /// `advice`, field 21. What to type or to do when it is not ready; empty: the reasons say it.
   public var advice: String = ""
+  /// `commit`, field 22. Of the program; empty: not known.
+  public var commit: String = ""
 
   public static var fullName: String { "posthouse.v1.NodeStatus" }
 
@@ -157,7 +159,8 @@ public struct AdminNodeStatus: ProtoMessage {
     draining: Bool = false,
     formatVersion: UInt32 = 0,
     revocationsSinceUnixNs: Int64 = 0,
-    advice: String = ""
+    advice: String = "",
+    commit: String = ""
   ) {
     self.nodeName = nodeName
     self.version = version
@@ -180,6 +183,7 @@ public struct AdminNodeStatus: ProtoMessage {
     self.formatVersion = formatVersion
     self.revocationsSinceUnixNs = revocationsSinceUnixNs
     self.advice = advice
+    self.commit = commit
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -206,6 +210,7 @@ public struct AdminNodeStatus: ProtoMessage {
       case 152: formatVersion = try r.uint32()
       case 160: revocationsSinceUnixNs = try r.int64()
       case 170: advice = try r.string()
+      case 178: commit = try r.string()
       default: try r.skip(tag)
       }
     }
@@ -234,6 +239,7 @@ public struct AdminNodeStatus: ProtoMessage {
     if formatVersion != 0 { n &+= 2 &+ WireSize.uint32(formatVersion) }
     if revocationsSinceUnixNs != 0 { n &+= 2 &+ WireSize.int64(revocationsSinceUnixNs) }
     if !advice.isEmpty { n &+= 2 &+ WireSize.string(advice) }
+    if !commit.isEmpty { n &+= 2 &+ WireSize.string(commit) }
     return n
   }
 
@@ -321,6 +327,10 @@ public struct AdminNodeStatus: ProtoMessage {
     if !advice.isEmpty {
       w.tag(170)
       w.string(advice)
+    }
+    if !commit.isEmpty {
+      w.tag(178)
+      w.string(commit)
     }
   }
 }
@@ -4534,6 +4544,8 @@ public struct AdminClusterNode: ProtoMessage {
   public var copiesWhole: UInt32 = 0
   /// `copies_behind_bytes`, field 27. That wait to be sent to them.
   public var copiesBehindBytes: UInt64 = 0
+  /// `commit`, field 28. Of its program; empty: not known.
+  public var commit: String = ""
 
   public static var fullName: String { "posthouse.v1.ClusterNode" }
 
@@ -4565,7 +4577,8 @@ public struct AdminClusterNode: ProtoMessage {
     advice: String = "",
     copiesWanted: UInt32 = 0,
     copiesWhole: UInt32 = 0,
-    copiesBehindBytes: UInt64 = 0
+    copiesBehindBytes: UInt64 = 0,
+    commit: String = ""
   ) {
     self.nodeID = nodeID
     self.name = name
@@ -4594,6 +4607,7 @@ public struct AdminClusterNode: ProtoMessage {
     self.copiesWanted = copiesWanted
     self.copiesWhole = copiesWhole
     self.copiesBehindBytes = copiesBehindBytes
+    self.commit = commit
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -4626,6 +4640,7 @@ public struct AdminClusterNode: ProtoMessage {
       case 200: copiesWanted = try r.uint32()
       case 208: copiesWhole = try r.uint32()
       case 216: copiesBehindBytes = try r.uint64()
+      case 226: commit = try r.string()
       default: try r.skip(tag)
       }
     }
@@ -4660,6 +4675,7 @@ public struct AdminClusterNode: ProtoMessage {
     if copiesWanted != 0 { n &+= 2 &+ WireSize.uint32(copiesWanted) }
     if copiesWhole != 0 { n &+= 2 &+ WireSize.uint32(copiesWhole) }
     if copiesBehindBytes != 0 { n &+= 2 &+ WireSize.uint64(copiesBehindBytes) }
+    if !commit.isEmpty { n &+= 2 &+ WireSize.string(commit) }
     return n
   }
 
@@ -4771,6 +4787,10 @@ public struct AdminClusterNode: ProtoMessage {
     if copiesBehindBytes != 0 {
       w.tag(216)
       w.uint64(copiesBehindBytes)
+    }
+    if !commit.isEmpty {
+      w.tag(226)
+      w.string(commit)
     }
   }
 }

@@ -43,6 +43,8 @@ public struct ClusterRelay: ProtoMessage {
   /// `answers_alone`, field 19. It waits for no majority, so copies of its slots may lack what it
   /// has answered.
   public var answersAlone: Bool = false
+  /// `commit`, field 20. Of its program; empty: not known.
+  public var commit: String = ""
 
   public static var fullName: String { "posthouse.cluster.v1.Relay" }
 
@@ -66,7 +68,8 @@ public struct ClusterRelay: ProtoMessage {
     losses: UInt64 = 0,
     held: String = "",
     quic: String = "",
-    answersAlone: Bool = false
+    answersAlone: Bool = false,
+    commit: String = ""
   ) {
     self.nodeID = nodeID
     self.name = name
@@ -87,6 +90,7 @@ public struct ClusterRelay: ProtoMessage {
     self.held = held
     self.quic = quic
     self.answersAlone = answersAlone
+    self.commit = commit
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -114,6 +118,7 @@ public struct ClusterRelay: ProtoMessage {
       case 138: held = try r.string()
       case 146: quic = try r.string()
       case 152: answersAlone = try r.bool()
+      case 162: commit = try r.string()
       default: try r.skip(tag)
       }
     }
@@ -140,6 +145,7 @@ public struct ClusterRelay: ProtoMessage {
     if !held.isEmpty { n &+= 2 &+ WireSize.string(held) }
     if !quic.isEmpty { n &+= 2 &+ WireSize.string(quic) }
     if answersAlone { n &+= 2 &+ WireSize.bool(answersAlone) }
+    if !commit.isEmpty { n &+= 2 &+ WireSize.string(commit) }
     return n
   }
 
@@ -219,6 +225,10 @@ public struct ClusterRelay: ProtoMessage {
     if answersAlone {
       w.tag(152)
       w.bool(answersAlone)
+    }
+    if !commit.isEmpty {
+      w.tag(162)
+      w.string(commit)
     }
   }
 }

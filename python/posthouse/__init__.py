@@ -2,12 +2,11 @@
 
 from ._orders import FoundAgent, Readers, Skill
 from ._outbox import Posting, Sent
+from ._version import __version__ as __version__
 from .channels import SkytaleChannelManager
 from .client import Channel, Message, MessageIterator, Offer, SkytaleClient
 from .envelope import Envelope, Protocol
 from .errors import AuthError, ChannelError, MlsError, QuotaExceededError, SkytaleError, TransportError
-
-__version__ = "0.1.0"
 
 __all__ = [
     "AuthError",

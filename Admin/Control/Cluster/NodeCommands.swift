@@ -1,4 +1,5 @@
 internal import Base
+internal import Checks
 internal import Messages
 internal import Settings
 
@@ -16,7 +17,7 @@ enum NodeView {
         n.name + (n.hostsMetadata ? " *" : ""), member(n), Shown.orDash(n.ring), "\(n.owned)",
         Shown.orDash(n.zone), Shown.orDash(n.region), Shown.orDash(n.grpc),
         n.hasLoad ? "\(n.sessions)" : "-", time(n.rttMedianNs), n.address, Shown.orDash(n.http),
-        Shown.orDash(n.registry), n.version, "\(n.incarnation)", n.nodeID,
+        Shown.orDash(n.registry), n.build, "\(n.incarnation)", n.nodeID,
       ], json: json(n), name: n.name)
   }
 
@@ -39,6 +40,7 @@ enum NodeView {
       JsonMember("region", .string(n.region)), JsonMember("address", .string(n.address)),
       JsonMember("grpc", .string(n.grpc)), JsonMember("http", .string(n.http)),
       JsonMember("registry", .string(n.registry)), JsonMember("version", .string(n.version)),
+      JsonMember("commit", .string(n.commit)),
       JsonMember("incarnation", .unsigned(n.incarnation)),
       JsonMember("rtt_least_ns", n.rttLeastNs > 0 ? .integer(n.rttLeastNs) : .null),
       JsonMember("rtt_median_ns", n.rttMedianNs > 0 ? .integer(n.rttMedianNs) : .null),
@@ -107,7 +109,7 @@ enum NodeShow: Command {
           Field("Weight", "\(n.weight)"), Field("Zone", Shown.orDash(n.zone)),
           Field("Region", Shown.orDash(n.region)), Field("For nodes", n.address),
           Field("gRPC", Shown.orDash(n.grpc)), Field("HTTP", Shown.orDash(n.http)),
-          Field("Registry", Shown.orDash(n.registry)), Field("Version", n.version),
+          Field("Registry", Shown.orDash(n.registry)), Field("Version", n.build),
           Field("Incarnation", "\(n.incarnation)"),
           Field(
             "Round trip",

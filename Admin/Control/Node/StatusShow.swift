@@ -1,4 +1,5 @@
 internal import Base
+internal import Checks
 internal import Messages
 internal import Report
 internal import Settings
@@ -80,7 +81,7 @@ enum StatusShow: Command {
 
   private static func fields(_ s: AdminNodeStatus) -> [Field] {
     [
-      Field("Node", s.nodeName), Field("Version", s.version),
+      Field("Node", s.nodeName), Field("Version", s.build),
       Field("Since", "\(Shown.time(s.startedUnixNs)) (\(uptime(s.startedUnixNs)))"),
       Field("gRPC", Shown.orDash(s.grpcAddress)), Field("HTTP", Shown.orDash(s.httpAddress)),
       Field("Auth", s.auth), Field("Streams", "\(s.sessions)"),
@@ -118,6 +119,7 @@ enum StatusShow: Command {
       JsonMember("disk_used_bytes", .unsigned(s.diskUsedBytes)),
       JsonMember("disk_free_bytes", .unsigned(s.diskFreeBytes)),
       JsonMember("data", .string(s.dataDirectory)), JsonMember("loops", .unsigned(UInt64(s.loops))),
+      JsonMember("commit", .string(s.commit)),
       JsonMember("format_version", .unsigned(UInt64(s.formatVersion))),
       JsonMember("verdict", .string(verdict.text)), JsonMember("next", .string(verdict.next)),
     ])

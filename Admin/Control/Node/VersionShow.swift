@@ -1,4 +1,5 @@
 internal import Base
+internal import Report
 internal import Settings
 
 enum VersionShow: Command {
@@ -9,12 +10,13 @@ enum VersionShow: Command {
     call.renderer.show(
       .record(
         [
-          Field("posthouse", facts.version), Field("Swift", facts.swift),
+          Field("posthouse", PosthouseVersion.full), Field("Swift", facts.swift),
           Field("Data format", "\(facts.format)"),
         ],
         .object([
           JsonMember("version", .string(facts.version)), JsonMember("swift", .string(facts.swift)),
           JsonMember("format_version", .integer(Int64(facts.format))),
+          JsonMember("commit", .string(PosthouseVersion.commit)),
         ]), name: facts.version))
   }
 }

@@ -49,3 +49,5 @@ void sys_keep_memory(void);
 void sys_plain_crashes(void);
 /// Ends the process after flushing stdio.
 void sys_exit(int code) __attribute__((noreturn));
+/// The commit that the program was built from; "" when it is not known.
+const char *sys_commit(void);

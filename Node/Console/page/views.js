@@ -8,7 +8,7 @@ import { badge, card, html, note, table, visible } from "./dom.js";
  * @typedef {{ready: boolean, streams: number, channels: number, tenants: number, disk_free_bytes: number,
  *   messages_per_second: number | null, bytes_per_second: number | null, links: string[],
  *   round_trips_us: number[], gossip: Gossip | null}} Report
- * @typedef {{name: string, zone: string, region: string, version: string, member: string, ring: string,
+ * @typedef {{name: string, zone: string, region: string, version: string, commit: string, member: string, ring: string,
  *   hosts_metadata: boolean, slots: number, follows: number, copies_wanted: number, copies_whole: number,
  *   report: Report | null}} Member
  * @typedef {{node: string, slots: number, to: string[]}} Move
@@ -147,7 +147,8 @@ function nodes({ nodes, ring }) {
     html("strong", {}, node.name), condition(node), [charts.swatch(tones.get(place(node)) ?? ""), place(node)],
     count(ring && node.slots), count(ring && node.follows),
     node.copies_wanted && isUp(node) ? `${Math.floor((100 * node.copies_whole) / node.copies_wanted)}%` : UNKNOWN,
-    count(node.report?.streams), count(node.report?.messages_per_second), size(node.report?.disk_free_bytes), node.version,
+    count(node.report?.streams), count(node.report?.messages_per_second), size(node.report?.disk_free_bytes),
+    node.commit ? `${node.version} (${node.commit})` : node.version,
   ]);
   return card("nodes", "Nodes", host ? `coordinated by ${host.name}` : "", list);
 }

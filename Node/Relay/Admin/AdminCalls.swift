@@ -349,6 +349,7 @@ final class AdminCalls: @unchecked Sendable {
       var out = AdminNodeStatus()
       out.nodeName = node.settings.nodeName
       out.version = PosthouseVersion.text
+      out.commit = PosthouseVersion.commit
       out.startedUnixNs = node.startedWall.nanoseconds
       out.loops = UInt32(node.shardCount)
       out.sessions = UInt64(facts.sessions)

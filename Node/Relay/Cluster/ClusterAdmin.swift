@@ -47,6 +47,7 @@ enum ClusterAdmin {
       row.http = relay.httpTls.isEmpty ? relay.http : relay.httpTls
       row.registry = relay.registry
       row.version = relay.version
+      row.commit = relay.commit
       if let trip = standing.roundTrips[id] {
         row.rttLeastNs = trip.least
         row.rttMedianNs = trip.median

@@ -362,6 +362,7 @@ final class ClusterHost: @unchecked Sendable {
     out.quic = addresses.quic
     out.registry = addresses.registry
     out.version = PosthouseVersion.text
+    out.commit = PosthouseVersion.commit
     out.load = load
     out.answersAlone = !settings.majority
     out.losses = max(dataDirectory.losses, accepted)

@@ -1,0 +1,3 @@
+#include "ccommit.h"
+
+const char posthouse_commit[] = POSTHOUSE_COMMIT;
