@@ -13,25 +13,34 @@ let common: [SwiftSetting] = [
 ]
 let strict: [SwiftSetting] = common + [.strictMemorySafety()]
 
+/// For cold code, which runs once or for an operator: it compiles five times as fast (docs/building.md).
+let unoptimised: [SwiftSetting] = [.unsafeFlags(["-Onone"])]
+
 /// A room: pure or cold code that never touches a C library.
 func room(
-  _ name: String, _ path: String, _ needs: [Target.Dependency] = [], embedding: [String] = []
+  _ name: String, _ path: String, _ needs: [Target.Dependency] = [],
+  cold: Bool = false, embedding: [String] = []
 ) -> Target {
   .target(
     name: name, dependencies: needs, path: path, resources: embedding.map { .embedInCode($0) },
-    swiftSettings: strict)
+    swiftSettings: strict + (cold ? unoptimised : []))
 }
 
 /// An adapter: the only kind of room that imports a C library.
-func adapter(_ name: String, _ path: String, _ needs: [Target.Dependency]) -> Target {
-  .target(name: name, dependencies: needs, path: path, swiftSettings: common)
+func adapter(
+  _ name: String, _ path: String, _ needs: [Target.Dependency], cold: Bool = false
+) -> Target {
+  .target(
+    name: name, dependencies: needs, path: path, swiftSettings: common + (cold ? unoptimised : []))
 }
 
 func program(
-  _ name: String, _ path: String, _ needs: [Target.Dependency], excluding: [String] = []
+  _ name: String, _ path: String, _ needs: [Target.Dependency], cold: Bool = false,
+  excluding: [String] = []
 ) -> Target {
   .executableTarget(
-    name: name, dependencies: needs, path: path, exclude: excluding, swiftSettings: common)
+    name: name, dependencies: needs, path: path, exclude: excluding,
+    swiftSettings: common + (cold ? unoptimised : []))
 }
 
 /// A suite is never optimised: that would take longer than its run.
@@ -40,7 +49,7 @@ func suite(
 ) -> Target {
   .testTarget(
     name: name, dependencies: needs, path: "Tests/\(name)", exclude: excluding,
-    swiftSettings: common + [.unsafeFlags(["-Onone"])])
+    swiftSettings: common + unoptimised)
 }
 
 /// The commit that the programs report. ops/dev/lib.sh sets it.
@@ -115,7 +124,7 @@ let package = Package(
     adapter("Digest", "Base/Digest", ["Base", "CDigest", "CLibssl"]),
     adapter("BaseCrypto", "Base/Crypto", ["Base", "Digest", "CLibssl"]),
     adapter("Report", "Base/Report", ["Base", "CSys"]),
-    adapter("Settings", "Base/Settings", ["Base", "CToml"]),
+    adapter("Settings", "Base/Settings", ["Base", "CToml"], cold: true),
     adapter("DiskFiles", "Base/DiskFiles", ["Base"]),
     adapter("NodeLog", "Base/NodeLog", ["Base", "Digest", "DiskFiles", "Report", "CSys"]),
     adapter("Runs", "Base/Runs", ["Base", "Digest", "DiskFiles", "Report"]),
@@ -128,15 +137,25 @@ let package = Package(
 
     // Proto: the wire.
     room("Codec", "Proto/Codec", ["Base"]),
-    room("Messages", "Proto/Messages", ["Base", "Codec"]),
+    room("AdminMessages", "Proto/Messages/Admin", ["Codec"], cold: true),
+    room("ChannelMessages", "Proto/Messages/Channel", ["Codec"]),
+    room("ClusterMessages", "Proto/Messages/Cluster", ["Codec"]),
+    room("EtcdMessages", "Proto/Messages/Etcd", ["Codec"], cold: true),
+    room("GrpcMessages", "Proto/Messages/Grpc", ["Base", "Codec"], cold: true),
+    room("RegistryMessages", "Proto/Messages/Registry", ["Codec", "WellKnownMessages"]),
+    // The relay reads SLIM's messages with `Codec` alone; these serve `posthouse path` and tests.
+    room("SlimMessages", "Proto/Messages/Slim", ["Codec"], cold: true),
+    room(
+      "TaskMessages", "Proto/Messages/Task", ["Codec", "RegistryMessages", "WellKnownMessages"]),
+    room("WellKnownMessages", "Proto/Messages/WellKnown", ["Codec"]),
     room("Json", "Proto/Json"),
-    program("protogen", "Proto/protogen", ["Base", "Codec"]),
+    program("protogen", "Proto/protogen", ["Base", "Codec"], cold: true),
 
     // Transport: bytes in, calls out.
     adapter("Loop", "Transport/Loop", ["Base", "Report", "CSys"]),
     adapter("Tls", "Transport/Tls", ["Base", "BaseCrypto", "Report", "Loop", "CLibssl"]),
     adapter("Http", "Transport/Http", ["Base", "Report", "Loop", "Tls", "CNghttp2", "CSys"]),
-    room("Grpc", "Transport/Grpc", ["Base", "Codec", "Messages", "Report", "Loop", "Http"]),
+    room("Grpc", "Transport/Grpc", ["Base", "Codec", "GrpcMessages", "Report", "Loop", "Http"]),
     room("Mcp", "Transport/Mcp", ["Base", "Json", "Http"]),
     adapter("Pipes", "Transport/Pipes", ["Base", "Report"]),
     adapter("Quic", "Transport/Quic", ["Base", "Loop", "CNgtcp2"]),
@@ -151,9 +170,12 @@ let package = Package(
     room("Ring", "Federation/Ring", ["Base", "Digest"]),
     room("Metadata", "Federation/Metadata", ["Base", "Digest"]),
     room(
-      "Etcd", "Federation/Etcd", ["Base", "Codec", "Messages", "Loop", "Http", "Grpc", "Metadata"]),
+      "Etcd", "Federation/Etcd",
+      ["Base", "Codec", "ClusterMessages", "EtcdMessages", "Loop", "Http", "Grpc", "Metadata"],
+      cold: true),
     room("Link", "Federation/Link", ["Base"]),
-    room("Gossip", "Federation/Gossip", ["Base", "Messages", "Registry"]),
+    room(
+      "Gossip", "Federation/Gossip", ["Base", "RegistryMessages", "WellKnownMessages", "Registry"]),
     room("Membership", "Federation/Membership", ["Base", "Digest"]),
 
     // Node: the engines decide, the relay hosts them.
@@ -162,9 +184,9 @@ let package = Package(
     room("LinkMail", "Node/LinkMail", ["Base", "Codec", "Engine", "Link"]),
     room("Token", "Node/Token", ["Base", "Digest", "Codec"]),
     room("HttpApi", "Node/HttpApi", ["Base", "Report", "Settings", "Loop", "Http", "Token"]),
-    room("Checks", "Node/Checks", ["Base", "Report", "Messages"]),
+    room("Checks", "Node/Checks", ["Base", "Report", "AdminMessages"], cold: true),
     room(
-      "Console", "Node/Console", ["Base", "Json", "Messages", "Ring", "Checks"],
+      "Console", "Node/Console", ["Base", "Json", "AdminMessages", "Ring", "Checks"], cold: true,
       embedding: [
         "page/index.html", "page/style.css", "page/icon.svg", "page/main.js", "page/dom.js",
         "page/views.js", "page/charts.js",
@@ -172,22 +194,24 @@ let package = Package(
     room(
       "Relay", "Node/Relay",
       [
-        "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "Messages", "Loop",
-        "Tls", "Quic", "Http3",
-        "Http", "Grpc", "Mcp", "P2P", "P2PHost", "Engine", "Slim", "Token", "HttpApi", "Registry",
-        "Gossip", "Ring", "Metadata", "Membership", "Link", "LinkMail", "Checks", "Console",
-        "Etcd", "Pipes", "DiskFiles",
+        "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "AdminMessages",
+        "ChannelMessages", "ClusterMessages", "GrpcMessages", "RegistryMessages", "SlimMessages",
+        "WellKnownMessages", "Loop", "Tls", "Quic", "Http3", "Http", "Grpc", "Mcp", "P2P",
+        "P2PHost", "Engine", "Slim", "Token", "HttpApi", "Registry", "Gossip", "Ring", "Metadata",
+        "Membership", "Link", "LinkMail", "Checks", "Console", "Etcd", "Pipes", "DiskFiles",
       ]),
-    program("posthoused", "Node/posthoused", ["Base", "Report", "Settings", "Relay", "CCommit"]),
+    program(
+      "posthoused", "Node/posthoused", ["Base", "Report", "Settings", "Relay", "CCommit"],
+      cold: true),
 
     // Admin: what operators type.
     room(
       "Control", "Admin/Control",
       [
-        "Base", "BaseCrypto", "Report", "Settings", "Codec", "Messages", "Loop", "Tls", "Grpc",
-        "Http", "Json", "Store", "Checks", "Relay",
-      ]),
-    program("posthouse", "Admin/posthouse", ["Base", "Settings", "Control", "CCommit"]),
+        "Base", "BaseCrypto", "Report", "Settings", "Codec", "AdminMessages", "ChannelMessages",
+        "GrpcMessages", "SlimMessages", "Loop", "Tls", "Grpc", "Http", "Json", "Store", "Checks",
+      ], cold: true),
+    program("posthouse", "Admin/posthouse", ["Base", "Control", "Relay", "CCommit"], cold: true),
 
     // Agent: the side that encrypts. No room of the relay can reach it.
     .systemLibrary(
@@ -206,41 +230,61 @@ let package = Package(
     adapter(
       "AgentKit", "Agent/AgentKit",
       [
-        "Base", "BaseCrypto", "Report", "Codec", "Messages", "Loop", "Tls", "Http", "Grpc",
-        "Http3", "P2P", "MLSCrypto", "MLS", "AgentStore",
+        "Base", "BaseCrypto", "Report", "Codec", "ChannelMessages", "GrpcMessages",
+        "RegistryMessages", "WellKnownMessages", "Loop", "Tls", "Http", "Grpc", "Http3", "P2P",
+        "MLSCrypto", "MLS", "AgentStore",
       ]),
 
     room(
       "Sidecar", "Agent/Sidecar",
       [
-        "Base", "Digest", "BaseCrypto", "Report", "Settings", "Codec", "Messages", "Loop", "Http",
-        "Grpc", "P2P", "P2PHost", "AgentStore", "AgentKit", "Tasks", "Json", "Mcp", "Pipes",
+        "Base", "Digest", "BaseCrypto", "Report", "Settings", "Codec", "GrpcMessages",
+        "RegistryMessages", "TaskMessages", "WellKnownMessages", "Loop", "Http", "Grpc", "P2P",
+        "P2PHost", "AgentStore", "AgentKit", "Tasks", "Json", "Mcp", "Pipes",
       ]),
     program(
       "agentanycastd", "Agent/agentanycastd",
-      ["Base", "Report", "Loop", "Pipes", "Sidecar", "CCommit"]),
+      ["Base", "Report", "Loop", "Pipes", "Sidecar", "CCommit"], cold: true),
     adapter("AgentABI", "Agent/AgentABI", ["AgentKit"]),
-    room("Tasks", "Agent/Tasks", ["Base", "Digest", "Codec", "Messages", "P2P"]),
+    room(
+      "Tasks", "Agent/Tasks",
+      ["Base", "Digest", "Codec", "TaskMessages", "WellKnownMessages", "P2P"]),
     room(
       "AgentTesting", "Agent/AgentTesting",
-      ["Base", "Report", "Settings", "Messages", "Loop", "Grpc", "Relay", "AgentKit"]),
+      ["Base", "Report", "Settings", "AdminMessages", "Loop", "Grpc", "Relay", "AgentKit"],
+      cold: true),
+
+    // `swift build` takes one product at a time, and would leave a core idle at the end of each.
+    .target(
+      name: "Shipped", dependencies: ["posthoused", "posthouse", "agentanycastd"],
+      path: "ops/dev/Shipped"),
 
     // Tests: suites, and the programs that prove promises.
+    room(
+      "TestMessages", "Tests/TestMessages",
+      [
+        "Codec", "AdminMessages", "ChannelMessages", "ClusterMessages", "EtcdMessages",
+        "GrpcMessages", "RegistryMessages", "SlimMessages", "TaskMessages", "WellKnownMessages",
+      ], cold: true),
     adapter(
       "TestKit", "Tests/TestKit",
       [
-        "Base", "Digest", "BaseCrypto", "Report", "Store", "Codec", "Messages", "Engine", "Token",
-        "Registry", "Gossip", "P2P", "Tasks", "CSys",
+        "Base", "Digest", "BaseCrypto", "Report", "Store", "Codec", "RegistryMessages",
+        "TaskMessages", "Engine", "Token", "Registry", "Gossip", "P2P", "Tasks", "CSys",
       ]),
     suite("BaseTests", ["Base", "Digest", "BaseCrypto", "Report", "Settings"]),
     suite(
-      "ProtoTests", ["Base", "BaseCrypto", "Codec", "Json", "Messages", "TestKit"],
+      "ProtoTests",
+      [
+        "Base", "BaseCrypto", "Codec", "Json", "AdminMessages", "ChannelMessages", "GrpcMessages",
+        "SlimMessages", "TestMessages", "TestKit",
+      ],
       excluding: ["differential.py"]),
     suite(
       "TransportTests",
       [
-        "Base", "BaseCrypto", "Report", "Codec", "Messages", "Loop", "Tls", "Http", "Grpc", "Pipes",
-        "Quic", "Http3", "CSys",
+        "Base", "BaseCrypto", "Report", "Codec", "GrpcMessages", "Loop", "Tls", "Http", "Grpc",
+        "Pipes", "Quic", "Http3", "CSys",
       ]),
     suite("McpTests", ["Base", "Json", "Loop", "Http", "Mcp"]),
     suite("QuicTests", ["Base", "Loop", "Quic"]),
@@ -262,42 +306,49 @@ let package = Package(
     suite(
       "RelayTests",
       [
-        "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "Messages", "Loop",
-        "Tls", "Http3",
-        "Http", "Grpc", "Engine", "Slim", "Token", "HttpApi", "Ring", "Membership", "Link",
-        "LinkMail", "Metadata", "Etcd", "Relay", "TestKit",
+        "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "AdminMessages",
+        "ChannelMessages", "ClusterMessages", "GrpcMessages", "SlimMessages", "TestMessages",
+        "Loop", "Tls", "Http3", "Http", "Grpc", "Engine", "Slim", "Token", "HttpApi", "Ring",
+        "Membership", "Link", "LinkMail", "Metadata", "Etcd", "Relay", "TestKit",
       ]),
     suite("RegistryTests", ["Base", "Registry"]),
-    suite("GossipTests", ["Base", "Codec", "Messages", "Registry", "Gossip", "TestKit"]),
+    suite(
+      "GossipTests",
+      [
+        "Base", "Codec", "RegistryMessages", "WellKnownMessages", "Registry", "Gossip", "TestKit",
+      ]),
     suite(
       "AdminTests",
       [
-        "Base", "BaseCrypto", "Report", "Settings", "Codec", "Messages", "Checks", "Control",
-        "TestKit",
+        "Base", "BaseCrypto", "Report", "Settings", "Codec", "AdminMessages", "ChannelMessages",
+        "Checks", "Control", "TestKit",
       ]),
-    suite("ConsoleTests", ["Base", "Json", "Messages", "Ring", "Checks", "Console"]),
+    suite("ConsoleTests", ["Base", "Json", "AdminMessages", "Ring", "Checks", "Console"]),
     suite("MLSTests", ["Base", "BaseCrypto", "MLSCrypto", "MLS"]),
     suite(
       "AgentTests",
       [
-        "Base", "BaseCrypto", "Codec", "Messages", "Registry", "MLSCrypto", "MLS", "AgentStore",
-        "AgentKit", "AgentTesting",
+        "Base", "BaseCrypto", "Codec", "ChannelMessages", "RegistryMessages", "Registry",
+        "MLSCrypto", "MLS", "AgentStore", "AgentKit", "AgentTesting",
       ]),
-    suite("TasksTests", ["Base", "Codec", "Messages", "P2P", "Tasks", "TestKit"]),
+    suite(
+      "TasksTests",
+      ["Base", "Codec", "TaskMessages", "WellKnownMessages", "P2P", "Tasks", "TestKit"]),
     suite(
       "SidecarTests",
       [
-        "Base", "BaseCrypto", "Codec", "Json", "Messages", "Loop", "Http", "P2P", "P2PHost",
-        "Report", "Settings", "AgentKit", "Sidecar",
+        "Base", "BaseCrypto", "Codec", "Json", "RegistryMessages", "TaskMessages",
+        "WellKnownMessages", "Loop", "Http", "P2P", "P2PHost", "Report", "Settings", "AgentKit",
+        "Sidecar",
       ]),
-    program("example07", "examples/07_swift/Sources/talk", ["AgentKit"]),
+    program("example07", "examples/07_swift/Sources/talk", ["AgentKit"], cold: true),
     program("mlspeer", "Tests/mlspeer", ["BaseCrypto", "MLSCrypto", "MLS"]),
     program(
       "agentproof", "Tests/agentproof",
       [
-        "Base", "BaseCrypto", "Report", "Codec", "Messages", "Loop", "Grpc", "MLSCrypto", "MLS",
-        "AgentStore", "AgentKit",
-      ]),
+        "Base", "BaseCrypto", "Report", "Codec", "ChannelMessages", "Loop", "Grpc", "MLSCrypto",
+        "MLS", "AgentStore", "AgentKit",
+      ], cold: true),
     program("mlsbench", "Tests/mlsbench", ["BaseCrypto", "MLSCrypto", "MLS"]),
     program("agentbench", "Tests/agentbench", ["AgentKit"]),
     suite("HouseTests", ["Base"]),
@@ -310,11 +361,13 @@ let package = Package(
     program(
       "simnodes", "Tests/simnodes",
       [
-        "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "Messages", "Loop",
-        "Http", "Grpc", "Engine", "Token", "Ring", "Metadata", "Relay", "TestKit", "machine",
+        "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "AdminMessages",
+        "ChannelMessages", "ClusterMessages", "EtcdMessages", "RegistryMessages", "SlimMessages",
+        "Loop", "Http", "Grpc", "Engine", "Token", "Ring", "Metadata", "Relay", "TestKit",
+        "machine",
       ]),
     program(
-      "bench", "Tests/bench", ["Base", "Report", "TestKit"],
+      "bench", "Tests/bench", ["Base", "Report", "TestKit"], cold: true,
       excluding: ["agent_peer.py", "mls_peer.py"]),
     loader("loadgen", ["nghttp2"]),
     loader("slimbench", ["crypto"]),
@@ -324,18 +377,22 @@ let package = Package(
     .target(name: "measure", path: "Tests/load/measure", cSettings: loadSettings),
     program(
       "grpcpeer", "Tests/grpcpeer",
-      ["Base", "Report", "Codec", "Messages", "Loop", "Tls", "Http", "Grpc", "Quic", "Http3"]),
+      [
+        "Base", "Report", "Codec", "GrpcMessages", "TestMessages", "Loop", "Tls", "Http", "Grpc",
+        "Quic", "Http3",
+      ]),
     program(
       "httpload", "Tests/httpload",
-      ["Base", "Report", "Codec", "Messages", "Loop", "Tls", "Http", "Grpc", "Http3"]),
-    program("taskload", "Tests/taskload", ["Base", "Codec", "Messages", "Loop", "Grpc"]),
+      ["Base", "Report", "Codec", "ChannelMessages", "Loop", "Tls", "Http", "Grpc", "Http3"]),
+    program("taskload", "Tests/taskload", ["Base", "Codec", "TaskMessages", "Loop", "Grpc"]),
     program("p2ppeer", "Tests/p2ppeer", ["Base", "BaseCrypto", "Loop", "P2P", "P2PHost"]),
     program(
       "fuzz", "Tests/fuzz",
       [
-        "Base", "Digest", "Settings", "Store", "Codec", "Messages", "Loop", "Http", "Grpc",
-        "Engine", "Token", "Ring", "Registry", "Link", "LinkMail", "Membership", "Relay",
-        "BaseCrypto", "MLSCrypto", "MLS", "AgentKit", "P2P", "Tasks", "Json", "Mcp",
+        "Base", "Digest", "Settings", "Store", "Codec", "GrpcMessages", "SlimMessages",
+        "TaskMessages", "TestMessages", "Loop", "Http", "Grpc", "Engine", "Token", "Ring",
+        "Registry", "Link", "LinkMail", "Membership", "Relay", "BaseCrypto", "MLSCrypto", "MLS",
+        "AgentKit", "P2P", "Tasks", "Json", "Mcp",
       ]),
   ],
   swiftLanguageModes: [.v6],

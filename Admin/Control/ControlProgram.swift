@@ -5,10 +5,12 @@ internal import Settings
 public enum ControlProgram {
   /// `arguments` without the program's name.
   public static func run(
-    arguments: [String], environment: [String: String], terminal: any Terminal
+    arguments: [String], environment: [String: String], terminal: any Terminal,
+    offline: @escaping OfflineOpener
   ) -> ExitCode {
     run(
-      arguments: arguments, environment: environment, terminal: terminal, openers: .standard)
+      arguments: arguments, environment: environment, terminal: terminal,
+      openers: .standard(offline: offline))
   }
 
   static func run(

@@ -1,8 +1,8 @@
 internal import AgentStore
 internal import Base
 internal import BaseCrypto
+internal import ChannelMessages
 internal import MLS
-internal import Messages
 
 // Key packages at the token API: with them others add an agent while it is away.
 extension Agent {

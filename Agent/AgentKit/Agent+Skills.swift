@@ -1,4 +1,4 @@
-internal import Messages
+internal import RegistryMessages
 
 /// Skills: an agent makes its own known, and finds others by theirs.
 extension Agent {

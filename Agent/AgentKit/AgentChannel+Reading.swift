@@ -1,9 +1,9 @@
 internal import AgentStore
 internal import Base
 internal import BaseCrypto
+internal import ChannelMessages
 internal import Codec
 internal import MLS
-internal import Messages
 
 /// Changes that the log brought since the state was kept. They go to the disk together with it: an agent that reads on after a
 /// restart has everything before its place.

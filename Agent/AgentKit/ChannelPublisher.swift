@@ -1,8 +1,8 @@
 internal import AgentStore
 internal import Base
 internal import BaseCrypto
+internal import ChannelMessages
 internal import Codec
-internal import Messages
 
 internal import class Report.Lock
 

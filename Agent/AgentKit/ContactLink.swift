@@ -1,10 +1,10 @@
 internal import AgentStore
 internal import Base
 internal import BaseCrypto
+internal import ChannelMessages
 internal import Codec
 internal import MLS
 internal import MLSCrypto
-internal import Messages
 
 /// Another agent wants this one in its channel. `Agent.accept` or `Agent.decline` answers it.
 public struct JoinOffer: Sendable, Equatable {

@@ -1,7 +1,7 @@
 internal import Base
 internal import Codec
 internal import Grpc
-internal import Messages
+internal import GrpcMessages
 
 /// One call of `grpc.health.v1.Health/Check`. It carries no credential. Belongs to the client's loop.
 final class HealthCheck: GrpcClientHandler {

@@ -5,8 +5,9 @@ internal import FoundationEssentials
 internal import Grpc
 package import Loop
 internal import MLSCrypto
-package import Messages
 internal import P2P
+package import RegistryMessages
+internal import WellKnownMessages
 
 internal import class Report.Lock
 

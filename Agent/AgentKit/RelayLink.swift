@@ -1,9 +1,9 @@
 internal import Base
+internal import ChannelMessages
 internal import Codec
 internal import FoundationEssentials
 internal import Grpc
 internal import Loop
-internal import Messages
 
 /// An agent's way to its relay: calls of `posthouse.v1.ChannelService` with a JWT that is renewed in time.
 final class RelayLink: Sendable {

@@ -1,4 +1,4 @@
-internal import Messages
+internal import RegistryMessages
 
 /// Something that an agent can do for others.
 public struct Skill: Sendable, Equatable {

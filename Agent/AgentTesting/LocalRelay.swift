@@ -1,9 +1,9 @@
+internal import AdminMessages
 public import AgentKit
 internal import Base
 internal import FoundationEssentials
 internal import Grpc
 internal import Loop
-internal import Messages
 internal import Relay
 internal import Report
 internal import Settings

@@ -1,5 +1,5 @@
 internal import Json
-internal import Messages
+internal import TaskMessages
 
 /// The agent's documents as ANP has them. Clients of today read plain JSON (`type`), the specification's older text has JSON-LD
 /// (`@type`): the members of both stand side by side, as each reader passes over what it does not know.

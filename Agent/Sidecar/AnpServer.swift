@@ -2,8 +2,8 @@ internal import Base
 internal import Grpc
 internal import Http
 internal import Json
-internal import Messages
 internal import P2P
+internal import TaskMessages
 internal import Tasks
 
 /// The agent for programs that speak ANP: its description, its skills as an OpenRPC interface, and calls of these over JSON-RPC.

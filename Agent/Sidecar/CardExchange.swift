@@ -1,9 +1,10 @@
 internal import Base
 internal import Codec
 internal import Loop
-internal import Messages
 internal import P2P
 internal import P2PHost
+internal import RegistryMessages
+internal import TaskMessages
 
 /// Cards of agents: the own one is shown to every peer, theirs are kept. `/agentanycast/card/1.0`: the side that opens the
 /// stream writes its card, then the other one.

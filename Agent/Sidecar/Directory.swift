@@ -2,10 +2,11 @@ internal import AgentKit
 internal import Base
 internal import Grpc
 internal import Loop
-internal import Messages
 internal import P2P
 internal import P2PHost
+internal import RegistryMessages
 internal import Report
+internal import TaskMessages
 
 /// Agents by their skills: those that the registries know, those that the hash table leads to, and those whose cards are here. It
 /// makes the own agent known there, and keeps it known. Called on the daemon's loop.

@@ -1,9 +1,9 @@
 internal import Base
 internal import Http
 internal import Loop
-internal import Messages
 internal import P2P
 internal import P2PHost
+internal import TaskMessages
 internal import Tasks
 
 /// Figures of the daemon for Prometheus at `/metrics`, and whether it works, at `/health`. Names are AgentAnycast's where it

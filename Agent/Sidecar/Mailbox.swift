@@ -1,9 +1,9 @@
 internal import Base
 internal import Codec
 internal import Loop
-internal import Messages
 internal import P2P
 internal import P2PHost
+internal import TaskMessages
 
 /// Envelopes between daemons: `/agentanycast/a2a/1.0`. Each frame on a stream is one `A2AEnvelope`; the side that opens the
 /// stream writes, and the other one answers on a stream of its own.

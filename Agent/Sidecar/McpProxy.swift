@@ -1,9 +1,9 @@
 internal import Base
 internal import Json
 internal import Loop
-internal import Messages
 internal import Pipes
 internal import Report
+internal import TaskMessages
 internal import Tasks
 
 /// Makes the tools of an MCP server skills of this agent: it starts the server, and answers tasks for its tools by calling them.

@@ -2,8 +2,9 @@ internal import Base
 internal import Grpc
 internal import Json
 internal import Mcp
-internal import Messages
 internal import P2P
+internal import RegistryMessages
+internal import TaskMessages
 internal import Tasks
 
 /// The tools by which a model uses this daemon: it looks for agents and gives them tasks. Names and answers are AgentAnycast's.

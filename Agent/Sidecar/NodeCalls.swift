@@ -2,9 +2,10 @@ internal import Base
 internal import Codec
 internal import Grpc
 internal import Loop
-internal import Messages
 internal import P2P
 internal import P2PHost
+internal import TaskMessages
+internal import WellKnownMessages
 
 /// The agent's calls about its daemon and peers: `agentanycast.v1.NodeService`, without tasks.
 final class NodeCalls: @unchecked Sendable {

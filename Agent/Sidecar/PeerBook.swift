@@ -1,9 +1,9 @@
 internal import Base
 internal import Http
 internal import Loop
-internal import Messages
 internal import P2P
 internal import P2PHost
+internal import RegistryMessages
 
 /// The peers that this daemon is connected to, and the ways to others. Lives on its host's loop.
 final class PeerBook: @unchecked Sendable {

@@ -2,13 +2,14 @@ public import Base
 internal import BaseCrypto
 internal import Codec
 internal import Grpc
+internal import GrpcMessages
 internal import Http
 internal import Loop
 internal import Mcp
-internal import Messages
 internal import P2P
 internal import P2PHost
 public import Report
+internal import TaskMessages
 
 /// The daemon beside an agent. The agent calls it over gRPC; it speaks to the daemons of other agents over libp2p. Everything
 /// lives on one loop, so that nothing is locked.

@@ -1,7 +1,8 @@
 internal import Base
-internal import Messages
 internal import P2P
 internal import P2PHost
+internal import RegistryMessages
+internal import TaskMessages
 
 /// Agents by their skills without a registry: each one is a provider of its skills in libp2p's hash table. Strangers keep these
 /// records, so an agent counts once it is connected and its own card names the skill. Used on the daemon's loop.

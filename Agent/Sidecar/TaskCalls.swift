@@ -2,9 +2,10 @@ internal import Base
 internal import Codec
 internal import Grpc
 internal import Loop
-internal import Messages
 internal import P2P
 internal import P2PHost
+internal import RegistryMessages
+internal import TaskMessages
 internal import Tasks
 
 /// The agent's calls about tasks: the other half of `agentanycast.v1.NodeService`.

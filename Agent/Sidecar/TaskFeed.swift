@@ -2,7 +2,7 @@ internal import Base
 internal import Codec
 internal import Grpc
 internal import Http
-internal import Messages
+internal import TaskMessages
 internal import Tasks
 
 /// A call in which the agent reads a subscription, as fast as it can.

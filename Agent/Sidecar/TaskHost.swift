@@ -2,7 +2,6 @@ internal import Base
 internal import BaseCrypto
 internal import Grpc
 internal import Loop
-internal import Messages
 internal import P2P
 internal import P2PHost
 internal import Report

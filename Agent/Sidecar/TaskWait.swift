@@ -1,6 +1,6 @@
 internal import Base
 internal import Loop
-internal import Messages
+internal import TaskMessages
 internal import Tasks
 
 extension TaskHost {

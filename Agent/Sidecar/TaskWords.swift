@@ -1,7 +1,8 @@
 internal import Base
 internal import BaseCrypto
 internal import Json
-internal import Messages
+internal import TaskMessages
+internal import WellKnownMessages
 
 /// Tasks in the words and the JSON of those who speak MCP or ANP.
 extension AnycastTask {

@@ -1,8 +1,8 @@
 public import Base
 internal import Codec
 internal import Digest
-public import Messages
 public import P2P
+public import TaskMessages
 
 /// Who is asked to do a task.
 public enum TaskTarget: Equatable, Sendable {

@@ -1,5 +1,5 @@
 internal import Base
-internal import Messages
+internal import TaskMessages
 
 /// Tasks that an agent has taken, and whose agent has gone.
 ///

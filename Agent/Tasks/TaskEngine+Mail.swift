@@ -1,7 +1,7 @@
 public import Base
 internal import Codec
-internal import Messages
 public import P2P
+internal import TaskMessages
 
 /// An envelope that waits for its acknowledgement, or for its turn: the envelopes of a task leave one after the other.
 struct TaskLetter: Sendable {

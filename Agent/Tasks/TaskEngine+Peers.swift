@@ -1,7 +1,7 @@
 public import Base
 internal import Codec
-public import Messages
 public import P2P
+public import TaskMessages
 
 /// What peers say. An envelope is acknowledged once its rows are written, and so is every copy of it: upstream's daemon and ours
 /// send until they hear that. Nothing is acknowledged that found no room, or that a later version may understand.

@@ -1,7 +1,8 @@
 public import Base
 internal import Codec
-internal import Messages
 internal import P2P
+internal import TaskMessages
+internal import WellKnownMessages
 
 /// Names of rows. Ids are printable ASCII, so that the first two characters tell all.
 enum RowName {

@@ -1,7 +1,7 @@
 public import Base
 internal import Codec
-public import Messages
 internal import P2P
+public import TaskMessages
 
 /// How the agent's call goes on that sends an artifact in pieces.
 public enum TaskSendingState: Equatable, Sendable {

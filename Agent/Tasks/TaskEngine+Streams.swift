@@ -1,7 +1,7 @@
 internal import Base
 internal import Codec
-internal import Messages
 internal import P2P
+internal import TaskMessages
 
 /// Artifacts in pieces, received: each stream's envelopes count from 1, and are taken in that order. One that finds the log full
 /// is taken, and acknowledged once a subscriber has read on: until then its sender sends no more. Streams live in memory: one

@@ -1,5 +1,5 @@
 public import Base
-public import Messages
+public import TaskMessages
 
 /// What a subscriber gets next.
 public enum TaskNews: Equatable, Sendable {

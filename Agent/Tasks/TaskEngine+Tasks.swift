@@ -1,6 +1,6 @@
 internal import Base
 internal import Codec
-internal import Messages
+internal import TaskMessages
 
 /// How tasks begin, change, wait for an agent, and are forgotten.
 extension TaskEngine {

@@ -1,7 +1,8 @@
 public import Base
 internal import Digest
-public import Messages
 public import P2P
+public import TaskMessages
+internal import WellKnownMessages
 
 /// Bugs that tests plant, to see that they are found.
 public struct TaskFaults: OptionSet, Sendable {

@@ -1,5 +1,5 @@
 public import Base
-internal import Messages
+internal import TaskMessages
 
 /// Why a call of the agent is refused. Nothing has changed then.
 public struct TaskFault: Error, Equatable, Sendable, CustomStringConvertible {

@@ -1,7 +1,7 @@
 internal import Base
 internal import Codec
-internal import Messages
 internal import P2P
+internal import TaskMessages
 
 /// A task as this daemon knows it: the agent's view, and what binds it to the peer on the other side.
 struct TaskRecord: Sendable {

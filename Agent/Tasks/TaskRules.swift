@@ -1,5 +1,5 @@
 internal import Codec
-internal import Messages
+internal import TaskMessages
 
 /// The states that a task may pass from and to, and what agents can read.
 enum TaskRules {

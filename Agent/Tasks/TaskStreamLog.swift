@@ -1,6 +1,6 @@
 internal import Base
 internal import Codec
-internal import Messages
+internal import TaskMessages
 
 /// Artifacts that arrive in pieces for a task: what subscribers have not read yet, and some of what they have.
 struct TaskStreamLog: Sendable {

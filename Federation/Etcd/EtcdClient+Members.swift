@@ -1,6 +1,7 @@
 internal import Base
+public import ClusterMessages
 internal import Codec
-public import Messages
+internal import EtcdMessages
 
 // etcd's member calls. Changes are not hedged: the caller lists the members again and repeats the step if needed.
 extension EtcdClient {

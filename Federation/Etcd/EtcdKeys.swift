@@ -1,5 +1,5 @@
 internal import Codec
-internal import Messages
+internal import EtcdMessages
 internal import Metadata
 
 /// Translates between the store's values and etcd's messages, adding and removing a key prefix.

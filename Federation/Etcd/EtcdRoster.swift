@@ -1,6 +1,6 @@
 internal import Base
+public import ClusterMessages
 internal import Codec
-public import Messages
 
 /// Decides which nodes run etcd's members, one step at a time. A pure value.
 public struct EtcdRoster: Sendable {

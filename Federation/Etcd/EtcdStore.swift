@@ -1,7 +1,7 @@
 internal import Base
 internal import Codec
+internal import EtcdMessages
 internal import Grpc
-internal import Messages
 public import Metadata
 
 /// A `MetadataStore` on the keys below a prefix in etcd 3.4 or later. Belongs to its client's loop.

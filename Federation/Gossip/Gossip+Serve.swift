@@ -1,6 +1,6 @@
 public import Base
-public import Messages
 public import Registry
+public import RegistryMessages
 
 // Answers to calls of other relays.
 extension Gossip {

@@ -1,6 +1,6 @@
 public import Base
-public import Messages
 public import Registry
+public import RegistryMessages
 
 /// Keeps registries equal: exchanges with peers in rounds, and answers theirs.
 ///

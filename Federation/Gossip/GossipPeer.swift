@@ -1,6 +1,6 @@
 public import Base
-public import Messages
 public import Registry
+public import RegistryMessages
 
 /// The records that are taken from a relay.
 public enum GossipTrust: Equatable, Sendable {

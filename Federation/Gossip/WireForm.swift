@@ -1,6 +1,7 @@
 internal import Base
-internal import Messages
 internal import Registry
+internal import RegistryMessages
+internal import WellKnownMessages
 
 // Records and vectors as `agentanycast.v1` messages.
 

@@ -1,5 +1,5 @@
+internal import AdminMessages
 internal import Base
-internal import Messages
 
 extension Check {
   private static let day: Int64 = 86_400_000_000_000

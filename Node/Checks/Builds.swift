@@ -1,5 +1,5 @@
+public import AdminMessages
 internal import Base
-public import Messages
 internal import Report
 
 extension AdminNodeStatus {

@@ -1,4 +1,4 @@
-internal import Messages
+import AdminMessages
 
 extension Check {
   /// Nanoseconds, certain whatever the round trip: from here a warning, from there on bad.

@@ -1,5 +1,5 @@
+internal import AdminMessages
 internal import Base
-internal import Messages
 
 // Checks of what the asked node says of its cluster.
 extension Check {

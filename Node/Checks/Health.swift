@@ -1,5 +1,5 @@
+public import AdminMessages
 public import Base
-public import Messages
 
 /// All that checks judge by: what the asked node says, and what the others say of themselves.
 public struct Health: Sendable {

@@ -1,4 +1,4 @@
-internal import Messages
+internal import AdminMessages
 
 extension Check {
   /// Seconds that a link may be down after a restart.

@@ -1,4 +1,4 @@
-internal import Messages
+internal import AdminMessages
 
 extension Check {
   /// Whether the map can change now, and whether it still could after the loss of a node.

@@ -1,4 +1,4 @@
-internal import Messages
+internal import AdminMessages
 
 // Checks of what each node says of itself alone.
 extension Check {

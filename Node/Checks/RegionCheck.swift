@@ -1,4 +1,4 @@
-internal import Messages
+internal import AdminMessages
 
 extension Check {
   /// Tenants that are bound to regions: whether their slots are there, and with all copies.

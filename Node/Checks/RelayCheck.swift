@@ -1,4 +1,4 @@
-internal import Messages
+import AdminMessages
 
 extension Check {
   /// Relays of one name take each other's registrations for their own and exchange none.

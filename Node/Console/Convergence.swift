@@ -1,4 +1,4 @@
-internal import Messages
+internal import AdminMessages
 
 /// Compares the registries of several nodes.
 struct Convergence {

@@ -1,7 +1,7 @@
+internal import AdminMessages
 internal import Base
 public import Checks
 internal import Json
-internal import Messages
 public import Ring
 
 /// Merges the reports of all nodes into the document that the page shows. `Proto/openapi/console.yaml`

@@ -61,7 +61,14 @@ struct Emitter {
     for (i, s) in file.services.enumerated() {
       try service(s, scope + "." + s.name, [6, Int32(i)], &out)
     }
-    return Self.header(file.name) + "public import Codec\n" + out.text
+    return Self.header(file.name) + imports + out.text
+  }
+
+  /// The runtime, and the modules of the schema files that this one imports.
+  private var imports: String {
+    let own = namingRules[file.name]?.module
+    let others = Set(file.dependencies.compactMap { namingRules[$0]?.module }).filter { $0 != own }
+    return (["Codec"] + others.map(\.name)).sorted().map { "public import \($0)\n" }.joined()
   }
 
   func comment(_ path: [Int32], or other: String) -> String {

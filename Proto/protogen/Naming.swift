@@ -1,8 +1,28 @@
+/// A target of generated code. Each has its own compiler settings and dependants in Package.swift.
+enum MessageModule: String, CaseIterable {
+  case admin = "Admin"
+  case channel = "Channel"
+  case cluster = "Cluster"
+  case etcd = "Etcd"
+  case grpc = "Grpc"
+  case registry = "Registry"
+  case slim = "Slim"
+  case task = "Task"
+  /// Messages that no shipped program uses.
+  case test = "Test"
+  case wellKnown = "WellKnown"
+
+  var name: String { rawValue + "Messages" }
+  /// The target's folder, from the root of the repository.
+  var folder: String { self == .test ? "Tests/\(name)" : "Proto/Messages/\(rawValue)" }
+}
+
 /// How the names of one schema file become Swift names.
 struct NamingRule {
+  var module: MessageModule
   /// Put before message and enum names, unless they begin with it.
   var prefix: String
-  /// Swift file in Proto/Messages.
+  /// Swift file in the module's folder.
   var output: String
   /// Names that the prefix alone would make wrong: by name inside the package.
   var renamed: [String: String] = [:]
@@ -11,51 +31,59 @@ struct NamingRule {
 /// One entry per schema file. Swift names are flat: a nested type is its parent's name and its own.
 let namingRules: [String: NamingRule] = [
   "dataplane/proto/v1/data_plane.proto": NamingRule(
-    prefix: "SlimA", output: "DataPlane.swift",
+    module: .slim, prefix: "SlimA", output: "DataPlane.swift",
     renamed: ["SLIMHeader": "SlimAHeader"]),
-  "posthouse/slimb/v1/data_plane.proto": NamingRule(prefix: "SlimB", output: "DataPlaneB.swift"),
+  "posthouse/slimb/v1/data_plane.proto": NamingRule(
+    module: .test, prefix: "SlimB", output: "DataPlaneB.swift"),
   "posthouse/v1/channel.proto": NamingRule(
-    prefix: "", output: "Channel.swift",
+    module: .channel, prefix: "", output: "Channel.swift",
     // The engine has a Durability of its own.
     renamed: ["Durability": "ChannelDurability"]),
-  "posthouse/v1/admin.proto": NamingRule(prefix: "Admin", output: "Admin.swift"),
-  "posthouse/cluster/v1/cluster.proto": NamingRule(prefix: "Cluster", output: "Cluster.swift"),
-  "etcdserverpb/rpc.proto": NamingRule(prefix: "Etcd", output: "Etcd.swift"),
-  "posthouse/cluster/v1/repair.proto": NamingRule(prefix: "Cluster", output: "Repair.swift"),
+  "posthouse/v1/admin.proto": NamingRule(module: .admin, prefix: "Admin", output: "Admin.swift"),
+  "posthouse/cluster/v1/cluster.proto": NamingRule(
+    module: .cluster, prefix: "Cluster", output: "Cluster.swift"),
+  "etcdserverpb/rpc.proto": NamingRule(module: .etcd, prefix: "Etcd", output: "Etcd.swift"),
+  "posthouse/cluster/v1/repair.proto": NamingRule(
+    module: .cluster, prefix: "Cluster", output: "Repair.swift"),
   "agentanycast/v1/registry_service.proto": NamingRule(
-    prefix: "Anycast", output: "AnycastRegistry.swift"),
+    module: .registry, prefix: "Anycast", output: "AnycastRegistry.swift"),
   "agentanycast/v1/federation.proto": NamingRule(
-    prefix: "Anycast", output: "AnycastFederation.swift"),
-  "agentanycast/v1/common.proto": NamingRule(prefix: "Anycast", output: "AnycastCommon.swift"),
-  "agentanycast/v1/agent_card.proto": NamingRule(prefix: "Anycast", output: "AnycastCard.swift"),
+    module: .registry, prefix: "Anycast", output: "AnycastFederation.swift"),
+  "agentanycast/v1/common.proto": NamingRule(
+    module: .task, prefix: "Anycast", output: "AnycastCommon.swift"),
+  "agentanycast/v1/agent_card.proto": NamingRule(
+    module: .task, prefix: "Anycast", output: "AnycastCard.swift"),
   "agentanycast/v1/streaming.proto": NamingRule(
-    prefix: "Anycast", output: "AnycastStreaming.swift"),
+    module: .task, prefix: "Anycast", output: "AnycastStreaming.swift"),
   "agentanycast/v1/a2a_models.proto": NamingRule(
-    prefix: "Anycast", output: "AnycastTasks.swift",
+    module: .task, prefix: "Anycast", output: "AnycastTasks.swift",
     renamed: ["A2AEnvelope": "AnycastEnvelope"]),
-  "agentanycast/v1/node_service.proto": NamingRule(prefix: "Anycast", output: "AnycastNode.swift"),
-  "google/protobuf/timestamp.proto": NamingRule(prefix: "Proto", output: "ProtoTimestamp.swift"),
-  "google/protobuf/struct.proto": NamingRule(prefix: "Proto", output: "ProtoStruct.swift"),
+  "agentanycast/v1/node_service.proto": NamingRule(
+    module: .task, prefix: "Anycast", output: "AnycastNode.swift"),
+  "google/protobuf/timestamp.proto": NamingRule(
+    module: .wellKnown, prefix: "Proto", output: "ProtoTimestamp.swift"),
+  "google/protobuf/struct.proto": NamingRule(
+    module: .wellKnown, prefix: "Proto", output: "ProtoStruct.swift"),
   "grpc/health/v1/health.proto": NamingRule(
-    prefix: "Health", output: "Health.swift",
+    module: .grpc, prefix: "Health", output: "Health.swift",
     renamed: [
       "Health": "HealthService", "HealthCheckResponse.ServingStatus": "HealthServingStatus",
     ]),
   "grpc/reflection/v1/reflection.proto": NamingRule(
-    prefix: "Reflection", output: "Reflection.swift",
+    module: .grpc, prefix: "Reflection", output: "Reflection.swift",
     renamed: [
       "ServerReflection": "ReflectionService", "ServerReflectionRequest": "ReflectionRequest",
       "ServerReflectionResponse": "ReflectionResponse",
     ]),
   "grpc/reflection/v1alpha/reflection.proto": NamingRule(
-    prefix: "ReflectionAlpha", output: "ReflectionAlpha.swift",
+    module: .grpc, prefix: "ReflectionAlpha", output: "ReflectionAlpha.swift",
     renamed: [
       "ServerReflection": "ReflectionAlphaService",
       "ServerReflectionRequest": "ReflectionAlphaRequest",
       "ServerReflectionResponse": "ReflectionAlphaResponse",
     ]),
   "grpc/testing/test.proto": NamingRule(
-    prefix: "Interop", output: "Interop.swift",
+    module: .test, prefix: "Interop", output: "Interop.swift",
     renamed: [
       "TestService": "InteropTestService", "UnimplementedService": "InteropUnimplementedService",
     ]),

@@ -28,9 +28,11 @@ import Glibc
     var files: [(name: String, content: String)] = []
     for file in wanted {
       guard let rule = namingRules[file.name] else { continue }
-      files.append((rule.output, try Emitter(file: file, names: names).emit()))
+      let text = try Emitter(file: file, names: names).emit()
+      files.append((rule.module.folder + "/" + rule.output, text))
     }
-    files.append(("DescriptorSet.swift", try descriptorSet(wanted, names)))
+    files.append((MessageModule.grpc.folder + "/DescriptorSet.swift", descriptorSet(wanted)))
+    files.append((MessageModule.test.folder + "/AllMessages.swift", try allMessages(wanted, names)))
     return files
   }
 
@@ -56,11 +58,8 @@ import Glibc
 
 /// The schema files as reflection serves them. The bytes stand as text, which compiles faster than
 /// a literal of numbers and is decoded when first asked for.
-func descriptorSet(_ files: [FileNode], _ names: NameTable) throws(GenerationError) -> String {
+func descriptorSet(_ files: [FileNode]) -> String {
   var out = Source()
-  var messages: [String] = []
-  for f in files { messages += try swiftNames(f, names) }
-  messages.sort()
   out.block("public enum DescriptorSet") { out in
     out.doc("Every schema file, in the order of its name.")
     out.line("public static let files: [FileDescriptor] = [")
@@ -84,11 +83,6 @@ func descriptorSet(_ files: [FileNode], _ names: NameTable) throws(GenerationErr
     }
     out.line("]")
     out.line()
-    out.doc("Every message type, in the order of its Swift name.")
-    out.line("public static let messages: [any ProtoMessage.Type] = [")
-    for m in messages { out.line("  \(m).self,") }
-    out.line("]")
-    out.line()
     out.block("private static func decoded(_ text: String) -> [UInt8]") { out in
       out.block("guard let bytes = Text.base64urlDecode(text) else") { out in
         out.line("preconditionFailure(\"a generated descriptor is not base64url\")")
@@ -99,6 +93,21 @@ func descriptorSet(_ files: [FileNode], _ names: NameTable) throws(GenerationErr
   return Emitter.header("Proto/schema")
     + "import Base\npublic import Codec\n\n"
     + "/// The schema as server reflection serves it.\n" + out.text
+}
+
+/// The list of all message types, for tests that try each of them.
+func allMessages(_ files: [FileNode], _ names: NameTable) throws(GenerationError) -> String {
+  var messages: [String] = []
+  for f in files { messages += try swiftNames(f, names) }
+  var out = Source()
+  out.line("public import Codec")
+  for module in MessageModule.allCases where module != .test { out.line("import \(module.name)") }
+  out.line()
+  out.doc("Every message type, in the order of its Swift name.")
+  out.line("public let allMessages: [any ProtoMessage.Type] = [")
+  for m in messages.sorted() { out.line("  \(m).self,") }
+  out.line("]")
+  return Emitter.header("Proto/schema") + out.text
 }
 
 private func list(_ label: String, _ values: [String], _ out: inout Source) {

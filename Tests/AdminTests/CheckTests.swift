@@ -1,5 +1,5 @@
+import AdminMessages
 import Base
-import Messages
 import Testing
 
 @testable import Checks

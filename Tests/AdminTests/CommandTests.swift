@@ -1,7 +1,8 @@
+import AdminMessages
 import Base
+import ChannelMessages
 import Codec
 import Foundation
-import Messages
 import Settings
 import Testing
 

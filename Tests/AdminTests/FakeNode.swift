@@ -1,6 +1,5 @@
 import Base
 import Codec
-import Messages
 import Report
 
 @testable import Control

@@ -1,4 +1,4 @@
-import Messages
+import AdminMessages
 import Testing
 
 @testable import Checks

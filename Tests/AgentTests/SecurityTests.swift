@@ -2,11 +2,11 @@ import AgentStore
 import AgentTesting
 import Base
 import BaseCrypto
+import ChannelMessages
 import Codec
 import Foundation
 import MLS
 import MLSCrypto
-import Messages
 import Testing
 
 @testable import AgentKit

@@ -1,7 +1,7 @@
 import AgentTesting
 import MLS
 import MLSCrypto
-import Messages
+import RegistryMessages
 import Testing
 
 @testable import AgentKit

@@ -1,7 +1,7 @@
+import AdminMessages
 import Base
 import Checks
 import Json
-import Messages
 import Ring
 import Testing
 

@@ -1,9 +1,10 @@
 import Base
 import Gossip
-import Messages
 import Registry
+import RegistryMessages
 import TestKit
 import Testing
+import WellKnownMessages
 
 @Suite("Gossip between relays", .timeLimit(.minutes(10)))
 struct GossipTests {

@@ -8,20 +8,23 @@ struct ImportLaw {
   static let pure: [(room: String, may: Set<String>)] = [
     ("Base/Base", []),
     ("Proto/Codec", ["Base"]),
-    ("Proto/Messages", ["Base", "Codec"]),
+    ("Proto/Messages", ["Base", "Codec", "RegistryMessages", "WellKnownMessages"]),
     ("Proto/Json", []),
     ("Transport/P2P", ["Base", "Digest", "BaseCrypto", "Codec"]),
     ("Registry/Registry", ["Base", "Digest", "Codec"]),
     ("Federation/Ring", ["Base", "Digest", "Codec"]),
     ("Federation/Metadata", ["Base", "Digest"]),
     ("Federation/Membership", ["Base", "Digest", "Codec"]),
-    ("Federation/Gossip", ["Base", "Digest", "Codec", "Messages", "Registry"]),
+    (
+      "Federation/Gossip",
+      ["Base", "Digest", "Codec", "RegistryMessages", "WellKnownMessages", "Registry"]
+    ),
     ("Node/Engine", ["Base", "Digest", "Codec"]),
-    ("Node/Console", ["Base", "Json", "Messages", "Ring", "Checks"]),
+    ("Node/Console", ["Base", "Json", "AdminMessages", "Ring", "Checks"]),
     ("Node/Slim", ["Base", "Codec"]),
     ("Node/Token", ["Base", "Digest", "Codec"]),
     ("Agent/MLS", ["Base", "BaseCrypto", "MLSCrypto"]),
-    ("Agent/Tasks", ["Base", "Digest", "Codec", "Messages", "P2P"]),
+    ("Agent/Tasks", ["Base", "Digest", "Codec", "TaskMessages", "WellKnownMessages", "P2P"]),
   ]
 
   /// The only rooms in which a C library is touched.

@@ -1,6 +1,10 @@
+import AdminMessages
 import Base
+import ChannelMessages
 import Codec
-import Messages
+import GrpcMessages
+import SlimMessages
+import TestMessages
 import Testing
 
 @Suite("Protobuf codec", .timeLimit(.minutes(10)))

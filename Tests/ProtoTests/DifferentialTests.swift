@@ -1,7 +1,8 @@
 import Base
 import Codec
 import Foundation
-import Messages
+import GrpcMessages
+import TestMessages
 import Testing
 
 /// Runs a program to its end; standard error goes to the test's.
@@ -58,7 +59,7 @@ struct DifferentialTests {
       FileManager.default.isExecutableFile(atPath: python), "no \(python): run ops/dev/setup")
     let script = root.appending(path: "Tests/ProtoTests/differential.py").path
     let schema = root.appending(path: "Proto/schema").path
-    let types = Dictionary(uniqueKeysWithValues: DescriptorSet.messages.map { ($0.fullName, $0) })
+    let types = Dictionary(uniqueKeysWithValues: allMessages.map { ($0.fullName, $0) })
     let made = try run(python, [script, "generate", schema, "\(seed)", "4000"])
     try #require(made.status == 0)
     var answers = ""

@@ -1,7 +1,8 @@
 import Base
 import Codec
 import Foundation
-import Messages
+import SlimMessages
+import TestMessages
 import Testing
 
 /// Decoders meet bytes of strangers: whatever comes, they answer or throw.
@@ -57,7 +58,7 @@ struct MutationTests {
       for n in 0...seed.count {
         let part = Array(seed.prefix(n))
         Self.read(part)
-        for type in DescriptorSet.messages { _ = try? type.init(decoding: part) }
+        for type in allMessages { _ = try? type.init(decoding: part) }
       }
     }
   }
@@ -76,7 +77,7 @@ struct MutationTests {
         accepted += 1
         #expect(throws: Never.self) { try SlimAMessage(decoding: bytes) }
       }
-      let type = DescriptorSet.messages[i % DescriptorSet.messages.count]
+      let type = allMessages[i % allMessages.count]
       if let read = try? type.init(decoding: bytes) {
         let encoded = read.encoded()
         #expect(try type.init(decoding: encoded).encoded() == encoded)

@@ -1,6 +1,6 @@
 import Base
 import Codec
-import Messages
+import SlimMessages
 import Testing
 
 /// Messages with a payload in each place a relay must know, and how to find it again by plain

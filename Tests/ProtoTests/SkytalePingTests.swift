@@ -1,6 +1,6 @@
 import Base
 import Codec
-import Messages
+import SlimMessages
 import Testing
 
 /// A relay's answers to a Skytale agent's PING, and how it recognises libraries that are too old.

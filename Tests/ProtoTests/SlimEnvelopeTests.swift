@@ -1,6 +1,7 @@
 import Base
 import Codec
-import Messages
+import SlimMessages
+import TestMessages
 import Testing
 
 @Suite("SLIM envelope", .timeLimit(.minutes(10)))

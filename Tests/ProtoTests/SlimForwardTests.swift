@@ -1,6 +1,7 @@
 import Base
 import Codec
-import Messages
+import SlimMessages
+import TestMessages
 import Testing
 
 @Suite("SLIM messages that go on", .timeLimit(.minutes(10)))

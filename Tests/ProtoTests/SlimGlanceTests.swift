@@ -1,8 +1,8 @@
 import Base
+import SlimMessages
 import Testing
 
 @testable import Codec
-@testable import Messages
 
 @Suite("A SLIM publish at a glance") struct SlimGlanceTests {
   private func glance(_ bytes: [UInt8], known: [UInt8]) -> SlimGlance? {

@@ -1,7 +1,7 @@
 import Base
 import BaseCrypto
 import Codec
-import Messages
+import TestMessages
 import Testing
 
 @Suite("SLIM link MAC", .timeLimit(.minutes(10)))

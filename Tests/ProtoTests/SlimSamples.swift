@@ -1,6 +1,7 @@
 import Base
 import Codec
-import Messages
+import SlimMessages
+import TestMessages
 
 /// Reads `bytes` as a node would.
 func envelope(

@@ -1,6 +1,6 @@
 import Base
 import Codec
-import Messages
+import SlimMessages
 import Testing
 
 func view(_ bytes: [UInt8]) throws -> SlimView { try bytes.withUnsafeBytes { try SlimView($0) } }

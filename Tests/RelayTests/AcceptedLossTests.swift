@@ -1,7 +1,7 @@
 import Base
+import ClusterMessages
 import Codec
 import Loop
-import Messages
 import Testing
 
 @testable import Relay

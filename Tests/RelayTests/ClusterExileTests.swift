@@ -1,10 +1,11 @@
+import AdminMessages
 import Base
 import BaseCrypto
+import ChannelMessages
 import Codec
 import Grpc
 import Loop
 import Membership
-import Messages
 import Report
 import Ring
 import Settings

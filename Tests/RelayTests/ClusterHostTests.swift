@@ -1,11 +1,13 @@
+import AdminMessages
 import Base
 import BaseCrypto
+import ChannelMessages
+import ClusterMessages
 import Codec
 import FoundationEssentials
 import Grpc
 import Loop
 import Membership
-import Messages
 import Report
 import Ring
 import Settings

@@ -4,7 +4,6 @@ import Engine
 import Grpc
 import Link
 import Loop
-import Messages
 import Settings
 import TestKit
 import Testing

@@ -1,3 +1,4 @@
+import AdminMessages
 import Base
 import Codec
 import Engine
@@ -6,7 +7,6 @@ import Grpc
 import Link
 import LinkMail
 import Loop
-import Messages
 import Ring
 import Settings
 import Slim

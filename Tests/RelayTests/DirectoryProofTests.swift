@@ -1,8 +1,9 @@
+import AdminMessages
 import Base
+import ClusterMessages
 import Codec
 import FoundationEssentials
 import Grpc
-import Messages
 import Report
 import Testing
 

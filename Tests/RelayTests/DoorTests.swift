@@ -1,13 +1,15 @@
 import Base
 import BaseCrypto
+import ChannelMessages
 import Codec
 import Digest
 import Grpc
+import GrpcMessages
 import Loop
-import Messages
 import Report
 import Settings
 import Slim
+import SlimMessages
 import Testing
 import Token
 

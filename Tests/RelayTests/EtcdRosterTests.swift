@@ -1,5 +1,5 @@
+import ClusterMessages
 import Etcd
-import Messages
 import Testing
 
 @Suite("etcd's members change one safe step at a time", .timeLimit(.minutes(10)))

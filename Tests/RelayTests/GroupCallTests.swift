@@ -1,11 +1,11 @@
 import Base
+import ChannelMessages
 import Codec
 import Engine
 import Grpc
 import Link
 import LinkMail
 import Loop
-import Messages
 import Ring
 import TestKit
 import Testing

@@ -1,13 +1,14 @@
 import Base
+import ChannelMessages
 import Codec
 import Engine
 import Grpc
 import Link
 import LinkMail
 import Loop
-import Messages
 import Report
 import Settings
+import SlimMessages
 import Testing
 import Tls
 

@@ -1,9 +1,10 @@
+import AdminMessages
 import Base
+import ChannelMessages
 import Codec
 import FoundationEssentials
 import Grpc
 import Loop
-import Messages
 import Report
 import Settings
 import Testing

@@ -1,15 +1,17 @@
+import AdminMessages
 import Base
 import BaseCrypto
+import ChannelMessages
 import Codec
 import Digest
 import FoundationEssentials
 import Glibc
 import Grpc
 import Loop
-import Messages
 import Report
 import Settings
 import Slim
+import SlimMessages
 import Testing
 import Token
 

@@ -1,8 +1,9 @@
+import AdminMessages
 import Base
+import ClusterMessages
 import Digest
 import Engine
 import FoundationEssentials
-import Messages
 import Store
 import Testing
 

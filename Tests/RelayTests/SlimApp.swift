@@ -3,7 +3,8 @@ import BaseCrypto
 import Codec
 import Grpc
 import Loop
-import Messages
+import SlimMessages
+import TestMessages
 import Testing
 
 @testable import Relay

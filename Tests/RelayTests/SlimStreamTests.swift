@@ -4,9 +4,9 @@ import Digest
 import Engine
 import Grpc
 import Loop
-import Messages
 import Report
 import Settings
+import SlimMessages
 import Testing
 
 @testable import Relay

@@ -2,7 +2,6 @@ import Base
 import Digest
 import Engine
 import Loop
-import Messages
 import Report
 import Ring
 import Store

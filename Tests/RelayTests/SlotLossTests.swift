@@ -1,11 +1,11 @@
 import Base
+import ChannelMessages
 import Codec
 import Digest
 import Engine
 import FoundationEssentials
 import Grpc
 import Loop
-import Messages
 import Report
 import Ring
 import Store

@@ -1,5 +1,5 @@
 import Base
-import Messages
+import ChannelMessages
 import Ring
 import Store
 import Testing

@@ -1,11 +1,11 @@
 import Base
 import BaseCrypto
+import ChannelMessages
 import Codec
 import Digest
 import Engine
 import Grpc
 import Loop
-import Messages
 import Report
 import Ring
 import Store

@@ -1,9 +1,10 @@
+import AdminMessages
 import Base
+import ChannelMessages
 import Codec
 import Glibc
 import Grpc
 import Loop
-import Messages
 import Report
 import Settings
 import Store

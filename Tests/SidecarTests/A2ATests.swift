@@ -1,7 +1,8 @@
 import Base
 import Codec
-import Messages
+import TaskMessages
 import Testing
+import WellKnownMessages
 
 @testable import AgentKit
 @testable import Http

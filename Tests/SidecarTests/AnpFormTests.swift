@@ -1,5 +1,5 @@
 import Json
-import Messages
+import TaskMessages
 import Testing
 
 @testable import Sidecar

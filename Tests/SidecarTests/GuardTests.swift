@@ -1,7 +1,7 @@
 import Base
 import Foundation
-import Messages
 import P2P
+import RegistryMessages
 import Report
 import Testing
 

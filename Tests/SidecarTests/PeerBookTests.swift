@@ -1,9 +1,9 @@
 import Base
 import Http
 import Loop
-import Messages
 import P2P
 import P2PHost
+import RegistryMessages
 import Testing
 
 @testable import Sidecar

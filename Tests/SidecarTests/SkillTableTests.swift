@@ -1,5 +1,5 @@
-import Messages
 import P2P
+import RegistryMessages
 import Testing
 
 @testable import Sidecar

@@ -1,8 +1,9 @@
 import Base
 import Codec
-import Messages
+import TaskMessages
 import Tasks
 import Testing
+import WellKnownMessages
 
 @Suite("Bounds of tasks", .timeLimit(.minutes(5)))
 struct BoundTests {

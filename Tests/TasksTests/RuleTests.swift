@@ -1,10 +1,11 @@
 import Base
 import Codec
-import Messages
 import P2P
+import TaskMessages
 import Tasks
 import TestKit
 import Testing
+import WellKnownMessages
 
 @Suite("Tasks between agents", .timeLimit(.minutes(5)))
 struct RuleTests {

@@ -1,5 +1,5 @@
 import Base
-import Messages
+import TaskMessages
 import Tasks
 import Testing
 

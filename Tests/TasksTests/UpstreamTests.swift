@@ -1,6 +1,6 @@
 import Base
 import Codec
-import Messages
+import TaskMessages
 import Tasks
 import Testing
 

@@ -1,8 +1,8 @@
 public import Base
 internal import Codec
 public import Gossip
-public import Messages
 public import Registry
+public import RegistryMessages
 
 /// Relays that gossip over a network in memory, each with clocks of its own. Everything they say goes through its bytes.
 public struct GossipRig {

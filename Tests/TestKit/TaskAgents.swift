@@ -1,5 +1,5 @@
 internal import Base
-internal import Messages
+internal import TaskMessages
 internal import Tasks
 
 /// A task that an agent wants done, and what it has heard of it.

@@ -1,7 +1,7 @@
 internal import Base
 internal import Codec
-internal import Messages
 internal import P2P
+internal import TaskMessages
 public import Tasks
 
 /// What a run of `TaskWorld` came to.

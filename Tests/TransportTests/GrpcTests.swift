@@ -1,9 +1,9 @@
 internal import Base
 internal import Codec
 internal import Grpc
+internal import GrpcMessages
 internal import Http
 internal import Loop
-internal import Messages
 internal import Report
 internal import Synchronization
 import Testing

@@ -1,8 +1,8 @@
 import Base
+import ChannelMessages
 import Codec
 import Grpc
 import Loop
-import Messages
 
 /// A channel's log as the relay has it, for whoever may read the channel. Calls block their thread.
 final class Log: @unchecked Sendable {

@@ -1,8 +1,8 @@
 import AgentKit
 import Base
+import ChannelMessages
 import Foundation
 import Grpc
-import Messages
 import Report
 
 /// Many agents commit at once, round after round: new keys, members that come and go. At the end of a round all are in the same

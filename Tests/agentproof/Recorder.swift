@@ -1,9 +1,9 @@
 import AgentKit
 import BaseCrypto
+import ChannelMessages
 import Foundation
 import MLS
 import MLSCrypto
-import Messages
 import Report
 
 /// A member that notes which key each message of a channel used.

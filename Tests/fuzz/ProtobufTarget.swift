@@ -1,20 +1,21 @@
 import Base
 import Codec
-import Messages
+import GrpcMessages
+import TestMessages
 
 /// Every generated message, from random messages made after the schema that reflection serves.
 struct ProtobufTarget: FuzzTarget {
   static let name = "protobuf"
   static let wantedShare = 100_000
   let corpus: [[UInt8]]
-  private let types = DescriptorSet.messages
+  private let types = allMessages
   private static let seedsPerType = 8
 
   init() {
     let schema = SchemaModel()
     var random = FuzzRandom(2026)
     var made: [[UInt8]] = []
-    for type in DescriptorSet.messages {
+    for type in allMessages {
       for _ in 0..<ProtobufTarget.seedsPerType {
         let bytes = schema.message(type.fullName, depth: 0, &random)
         precondition(

@@ -1,6 +1,7 @@
 import Base
 import Codec
-import Messages
+import SlimMessages
+import TestMessages
 
 /// Seeds of family B: all commands, headers with and without what a node strips and patches.
 enum SlimBSeeds {

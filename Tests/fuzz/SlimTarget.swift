@@ -1,6 +1,6 @@
 import Base
 import Codec
-import Messages
+import SlimMessages
 
 /// Seeds of the SLIM wire: a payload in each place a relay knows, and messages without one.
 enum SlimSeeds {

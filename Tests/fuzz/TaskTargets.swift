@@ -1,7 +1,7 @@
 import Base
 import Codec
-import Messages
 import P2P
+import TaskMessages
 import Tasks
 
 /// The task engine as peers and a damaged disk reach it.

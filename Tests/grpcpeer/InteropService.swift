@@ -2,7 +2,7 @@ internal import Base
 internal import Codec
 internal import Grpc
 internal import Loop
-internal import Messages
+internal import TestMessages
 
 /// The interoperability service of the gRPC project, as its test descriptions ask for it.
 enum InteropService {

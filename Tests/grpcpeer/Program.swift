@@ -1,10 +1,11 @@
 internal import Base
 internal import Grpc
+internal import GrpcMessages
 internal import Http
 internal import Http3
 internal import Loop
-internal import Messages
 internal import Quic
+internal import TestMessages
 internal import Tls
 
 /// A server for the interoperability tests: `grpc.testing.TestService`, health and reflection, an HTTP

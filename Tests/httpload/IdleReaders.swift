@@ -1,7 +1,7 @@
 import Base
+import ChannelMessages
 import Codec
 import Grpc
-import Messages
 
 /// Readers that wait on 100 channels, each with its own connection. 32 handshakes run at a time.
 final class IdleReaders: GrpcClientHandler {

@@ -1,8 +1,8 @@
 import Base
+import ChannelMessages
 import Codec
 import Grpc
 import Loop
-import Messages
 
 /// A publisher and readers for each channel. A message that is lost, doubled, out of order or
 /// refused ends the program, and so does a call that ends.

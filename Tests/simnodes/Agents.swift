@@ -1,8 +1,8 @@
 import Base
+import ChannelMessages
 import Codec
 import Grpc
 import Loop
-import Messages
 import TestKit
 
 /// One agent's connections to the nodes.

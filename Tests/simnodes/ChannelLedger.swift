@@ -1,8 +1,8 @@
 import Base
+import ChannelMessages
 import Codec
 import Digest
 import Grpc
-import Messages
 
 /// A message as its payload names it.
 struct MessageID: Hashable, CustomStringConvertible {

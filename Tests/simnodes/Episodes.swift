@@ -1,7 +1,8 @@
+import AdminMessages
 import Base
+import ClusterMessages
 import Codec
 import Grpc
-import Messages
 import Ring
 import TestKit
 import machine

@@ -1,5 +1,5 @@
 import Codec
-import Messages
+import EtcdMessages
 import Metadata
 
 // etcd's messages as a server reads and writes them.

@@ -1,8 +1,9 @@
+import AdminMessages
 import Base
+import ChannelMessages
 import Codec
 import Grpc
 import Loop
-import Messages
 import TestKit
 import Token
 

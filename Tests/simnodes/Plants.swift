@@ -1,7 +1,7 @@
 import Base
+import ClusterMessages
 import Codec
 import Engine
-import Messages
 import Ring
 import Store
 import machine

@@ -1,9 +1,9 @@
 import Base
 import Codec
+import EtcdMessages
 import Grpc
 import Http
 import Loop
-import Messages
 import Metadata
 import machine
 

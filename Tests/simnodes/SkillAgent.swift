@@ -1,7 +1,7 @@
 import Base
 import Codec
 import Grpc
-import Messages
+import RegistryMessages
 import TestKit
 
 /// Registers a skill at any node, keeps it alive, and now and then goes to another node or unregisters.

@@ -1,7 +1,7 @@
 import Base
 import Codec
 import Grpc
-import Messages
+import SlimMessages
 import TestKit
 
 /// Publishes as a Skytale agent does: without answers. So the channel must have each stream's messages without a gap, and all

@@ -3,7 +3,7 @@ import Codec
 import Glibc
 import Grpc
 import Loop
-import Messages
+import TaskMessages
 
 /// Two agents at their daemons, without an SDK: one asks, the other answers each task at once. Both go on when their daemons
 /// end and come back, and count what became of every task.

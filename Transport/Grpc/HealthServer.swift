@@ -1,7 +1,7 @@
 internal import Base
 internal import Codec
+public import GrpcMessages
 internal import Loop
-public import Messages
 internal import Report
 
 /// `grpc.health.v1.Health` over a table of services. Safe from any thread.

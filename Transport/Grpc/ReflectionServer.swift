@@ -1,7 +1,7 @@
 public import Base
 public import Codec
+public import GrpcMessages
 internal import Http
-public import Messages
 
 /// Server reflection, v1 and v1alpha, over the schema the node was built with.
 public final class ReflectionServer: Sendable {

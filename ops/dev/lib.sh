@@ -3,10 +3,8 @@
 repo=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 cd "$repo"
 scratch=${POSTHOUSE_SCRATCH:-$repo/.build}
+[ -z "${POSTHOUSE_UNOPTIMISED:-}" ] || scratch=$scratch/unoptimised
 bin=$scratch/release
-# Builds of CI are never debugged, and are faster without debug information. Backtraces keep their function names.
-build_flags=()
-[ -z "${CI:-}" ] || build_flags=(-debug-info-format none)
 python=$repo/.venv/bin/python
 [ -x "$python" ] || python=${POSTHOUSE_PYTHON:-$python}
 # Also when setup has yet to put it there: a test that misses it then fails instead of being skipped.
@@ -21,8 +19,20 @@ else
   bold='' dim='' green='' red='' plain=''
 fi
 
+# swift_build ARGUMENT ...: the one release build that programs and tests share (docs/building.md).
+swift_build() {
+  local commit='' flags=()
+  [ -n "${POSTHOUSE_DEBUG_INFO:-}" ] || flags+=(-debug-info-format none)
+  [ -z "${POSTHOUSE_UNOPTIMISED:-}" ] || flags+=(-Xswiftc -Onone)
+  if [ -e .git ] && commit=$(git rev-parse --short=7 HEAD 2>/dev/null); then
+    git diff --quiet HEAD || commit+=+
+  fi
+  POSTHOUSE_COMMIT=$commit swift build -c release --scratch-path "$scratch" "${flags[@]}" "$@"
+}
+
 # run_step NAME COMMAND...: runs it with its output in a log; prints one line, and the log's end when
-# it fails. Step lines say how long it took. Exit status 77: it cannot run here; its last line says why.
+# it fails. Step lines say how long it took, and which parts did not run.
+# Exit status 77: it cannot run here; its last line says why.
 run_step() {
   local name=$1 began=$SECONDS status=0 log
   shift
@@ -31,6 +41,7 @@ run_step() {
   "$@" >"$log" 2>&1 || status=$?
   if [ $status = 0 ]; then
     printf '%sok%s (%ss)\n' "$green" "$plain" "$((SECONDS - began))"
+    grep -a 'NOT RUN' "$log" | sort -u | sed 's/^/  /' || true
     rm -f "$log"
     return 0
   elif [ $status = 77 ]; then
@@ -43,12 +54,13 @@ run_step() {
   return 1
 }
 
-# wait_with_progress PID LABEL: says every 15 s that the work goes on.
+# wait_with_progress PID LABEL [SECONDS]: says every 15 s, or SECONDS, that the work goes on.
 wait_with_progress() {
-  local pid=$1 label=$2 began=$SECONDS
+  local pid=$1 label=$2 period=${3:-15} began=$SECONDS said=$SECONDS
   while kill -0 "$pid" 2>/dev/null; do
-    sleep 1
-    if [ $(((SECONDS - began) % 15)) = 14 ]; then
+    sleep 0.2
+    if [ $((SECONDS - said)) -ge "$period" ]; then
+      said=$SECONDS
       printf '%s     %s: %ss so far%s\n' "$dim" "$label" "$((SECONDS - began))" "$plain"
     fi
   done

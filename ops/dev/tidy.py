@@ -9,7 +9,7 @@ import sys
 FILE_LINES = 620  # "about 500": a file past this wants to be two
 LINE_COLUMNS = 130
 GENERATED = re.compile(
-    r"^(Proto/Messages/|Base/Base/FaultCode\.swift|Node/HttpApi/OpenApiText\.swift"
+    r"^(Proto/Messages/|Tests/TestMessages/|Base/Base/FaultCode\.swift|Node/HttpApi/OpenApiText\.swift"
     r"|LICENSE$|docs/reference/errors\.md)")
 TEXT = re.compile(
     r"(\.(swift|c|cpp|h|modulemap|proto|json|ya?ml|py|sh|md|toml|service|txt|supp)$"

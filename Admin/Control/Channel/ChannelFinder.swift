@@ -1,5 +1,5 @@
+internal import AdminMessages
 internal import Base
-internal import Messages
 internal import Settings
 
 /// The channels that a typed name stands for. `acme/rooms/x` may be a Skytale channel and a SLIM name of both

@@ -1,6 +1,6 @@
+internal import AdminMessages
 internal import Base
 internal import Codec
-internal import Messages
 internal import Settings
 
 enum ChannelRevoke: Command {

@@ -1,5 +1,5 @@
+internal import AdminMessages
 internal import Base
-internal import Messages
 internal import Settings
 
 /// Reads everything that is stored and checks it. Ends with 1 when anything is wrong.

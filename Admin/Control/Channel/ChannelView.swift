@@ -1,4 +1,4 @@
-internal import Messages
+internal import AdminMessages
 internal import Settings
 
 /// How a channel looks in every command.

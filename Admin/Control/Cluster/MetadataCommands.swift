@@ -1,6 +1,6 @@
+import AdminMessages
 import Base
 import Codec
-import Messages
 import Settings
 
 enum MetadataShow: Command {

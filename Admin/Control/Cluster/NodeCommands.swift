@@ -1,6 +1,6 @@
+internal import AdminMessages
 internal import Base
 internal import Checks
-internal import Messages
 internal import Settings
 
 /// How a node of a cluster looks in every command.

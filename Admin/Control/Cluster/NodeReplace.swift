@@ -1,5 +1,5 @@
+internal import AdminMessages
 internal import Base
-internal import Messages
 internal import Settings
 
 /// A node goes on without the data that it had: its disk is lost, or only an old copy is left.

@@ -1,4 +1,4 @@
-internal import Messages
+internal import AdminMessages
 internal import Settings
 
 /// How the ring looks in every command.

@@ -1,4 +1,4 @@
-internal import Messages
+internal import AdminMessages
 
 /// How an API key looks in every command. Never the key itself.
 enum KeyView {

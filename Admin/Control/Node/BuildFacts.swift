@@ -1,5 +1,4 @@
 internal import Base
-internal import Relay
 internal import Store
 
 /// The parts that this program is made of.

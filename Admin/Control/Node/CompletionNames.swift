@@ -1,5 +1,5 @@
+internal import AdminMessages
 internal import Base
-internal import Messages
 internal import Settings
 
 /// Fetches the candidates of a plan, from the node that the unfinished command line addresses.
@@ -73,8 +73,7 @@ struct CompletionNames {
       throw Fault(.usage)
     }
     // Opening a stopped node's database would lock it and might migrate its format.
-    var openers = LinkOpeners.standard
-    openers.offline = { _ throws(Fault) in throw Fault(.unreachable) }
+    let openers = LinkOpeners.standard { _ throws(Fault) in throw Fault(.unreachable) }
     return try NodeFinder(environment: environment, openers: openers)
       .link(try NodeTarget.find(parsed, environment))
   }

@@ -1,5 +1,5 @@
+internal import AdminMessages
 internal import Base
-internal import Messages
 internal import Settings
 
 /// Ends a node so that another can go on: its agents are asked to connect anew.

@@ -1,5 +1,5 @@
+internal import AdminMessages
 internal import Glibc
-internal import Messages
 
 /// Chooses what to type next for a node that does not serve: by its reasons, and by how it is run.
 struct StatusAdvice {

@@ -1,6 +1,6 @@
+internal import AdminMessages
 internal import Base
 internal import Checks
-internal import Messages
 internal import Report
 internal import Settings
 

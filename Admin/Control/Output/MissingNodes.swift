@@ -1,4 +1,4 @@
-internal import Messages
+internal import AdminMessages
 
 /// The nodes of the cluster that did not answer, so that a list lacks their part. They are named
 /// beside the list, so that programs read the list as ever, and by the exit code.

@@ -1,6 +1,8 @@
 internal import Base
+internal import ChannelMessages
 internal import Codec
-internal import Messages
+internal import GrpcMessages
+internal import SlimMessages
 
 extension PathProber {
   private typealias Probe = (kind: StreamObservation.Kind, stream: ProbeStream)

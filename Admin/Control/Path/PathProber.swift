@@ -1,9 +1,9 @@
 internal import Base
 internal import Codec
 internal import Grpc
+internal import GrpcMessages
 internal import Http
 internal import Json
-internal import Messages
 internal import Tls
 
 /// Runs the probes of a plan and records their outcomes. No probe stores a message or makes a channel.

@@ -1,5 +1,5 @@
+internal import AdminMessages
 internal import Base
-internal import Messages
 internal import Settings
 
 /// On this node only: others purge for themselves.

@@ -1,5 +1,5 @@
+internal import AdminMessages
 internal import Base
-internal import Messages
 
 /// How an agent looks in every command.
 enum RegistryView {

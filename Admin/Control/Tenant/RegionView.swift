@@ -1,4 +1,4 @@
-internal import Messages
+internal import AdminMessages
 
 /// How a tenant's binding to a region looks in every command. A binding without a region stands for an unbound tenant.
 enum RegionView {

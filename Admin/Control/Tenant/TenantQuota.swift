@@ -1,5 +1,5 @@
+internal import AdminMessages
 internal import Base
-internal import Messages
 internal import Settings
 
 enum TenantQuota: Command {

@@ -1,5 +1,5 @@
+internal import AdminMessages
 internal import Base
-internal import Messages
 
 /// How a tenant looks in every command.
 enum TenantView {

@@ -1,6 +1,6 @@
+internal import AdminMessages
 internal import Base
 internal import Glibc
-internal import Messages
 internal import Report
 internal import Settings
 

@@ -1,5 +1,5 @@
 internal import Base
-internal import Messages
+internal import TaskMessages
 
 /// A call over A2A, whatever binding and version it came by.
 enum A2ACall {

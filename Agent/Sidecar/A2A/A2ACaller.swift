@@ -3,8 +3,8 @@ internal import Base
 internal import Grpc
 internal import Http
 internal import Loop
-internal import Messages
 internal import Report
+internal import TaskMessages
 internal import Tasks
 
 /// Gives tasks of the own agent to agents that are reached by URL, and tells the task engine what becomes of them, as an agent

@@ -1,6 +1,6 @@
 internal import AgentKit
 internal import Http
-internal import Messages
+internal import TaskMessages
 
 /// The agent's card for callers, in the forms of A2A 1.0, 0.3 and AgentAnycast at once: each reader takes its own fields.
 struct A2ACard {

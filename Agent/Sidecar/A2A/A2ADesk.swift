@@ -3,9 +3,9 @@ internal import BaseCrypto
 internal import Grpc
 internal import Http
 internal import Loop
-internal import Messages
 internal import P2P
 internal import P2PHost
+internal import TaskMessages
 internal import Tasks
 
 /// Carries out calls over A2A, whatever binding they came by: a message becomes a task of the own agent. `A2AService` decides;

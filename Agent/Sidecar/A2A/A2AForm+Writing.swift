@@ -1,8 +1,9 @@
 internal import AgentKit
 internal import Base
 internal import FoundationEssentials
-internal import Messages
 internal import Report
+internal import TaskMessages
+internal import WellKnownMessages
 
 /// JSON for callers, in the form of their version.
 extension A2AForm {

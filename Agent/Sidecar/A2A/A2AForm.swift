@@ -2,7 +2,8 @@ internal import AgentKit
 internal import Base
 internal import FoundationEssentials
 internal import Json
-internal import Messages
+internal import TaskMessages
+internal import WellKnownMessages
 
 /// The forms in which A2A's clients and servers write tasks as JSON. `A2AForm+Writing` writes them.
 enum A2AForm: String {

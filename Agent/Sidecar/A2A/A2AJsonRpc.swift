@@ -1,6 +1,5 @@
 internal import AgentKit
 internal import Http
-internal import Messages
 
 /// A2A over JSON-RPC: one call of version 1.0, of 0.3, or of AgentAnycast's `tasks/send`.
 struct A2AJsonRpc {

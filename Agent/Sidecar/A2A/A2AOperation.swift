@@ -1,7 +1,7 @@
 internal import AgentKit
 internal import Base
 internal import FoundationEssentials
-internal import Messages
+internal import TaskMessages
 
 /// The operations of A2A by their names in JSON-RPC and gRPC, and how their parameters are read. The bindings bring these as
 /// JSON, whatever they came as.

@@ -1,5 +1,5 @@
 internal import Base
-internal import Messages
+internal import TaskMessages
 
 /// Artifacts that the agent streams: pieces become events, and stay for those who ask for the task later.
 struct A2APieces {

@@ -1,7 +1,7 @@
 internal import AgentKit
 internal import Base
 internal import Http
-internal import Messages
+internal import TaskMessages
 
 /// Another agent's server, how it is spoken to, and the task there. A value: it makes requests and reads answers.
 struct A2ARemote: Equatable {

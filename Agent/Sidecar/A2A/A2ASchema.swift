@@ -2,8 +2,8 @@ internal import AgentKit
 internal import Base
 internal import Codec
 internal import FoundationEssentials
-internal import Messages
 internal import Report
+internal import WellKnownMessages
 
 /// The messages of A2A's two protobuf schemas, as far as the agent reads and writes them, and the way between their bytes and
 /// JSON: so gRPC shares everything with the other bindings. Names are those of protobuf's JSON, numbers those of

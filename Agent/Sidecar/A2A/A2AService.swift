@@ -1,5 +1,6 @@
 internal import Base
-internal import Messages
+internal import TaskMessages
+internal import WellKnownMessages
 
 /// The tasks that callers over HTTP and gRPC have begun, and the rules by which they see and change them. A value: the host
 /// (`A2ADesk`) hands in what the task engine tells, and asks it about each call.

@@ -1,3 +1,4 @@
+import AdminMessages
 import Base
 import BaseCrypto
 import Codec
@@ -5,7 +6,6 @@ import Digest
 import Engine
 import Grpc
 import Loop
-import Messages
 import Report
 import Ring
 import Settings

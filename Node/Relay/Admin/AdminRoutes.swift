@@ -1,9 +1,9 @@
+import AdminMessages
 import Base
 import Codec
 import Grpc
 import Http
 import Loop
-import Messages
 
 /// Binds `posthouse.v1.AdminService` to a server.
 struct AdminRoutes {

@@ -1,7 +1,7 @@
+import AdminMessages
 import Base
 import Digest
 import Engine
-import Messages
 import Ring
 import Store
 

@@ -1,8 +1,8 @@
+import AdminMessages
 import Base
 import Codec
 import Digest
 import Loop
-import Messages
 import Ring
 import Token
 

@@ -1,7 +1,8 @@
+import AdminMessages
 import Base
+import ClusterMessages
 import Codec
 import Loop
-import Messages
 import Ring
 
 /// Operators' calls about what other nodes have: whichever node is asked, the owner answers. A call takes one hop, as

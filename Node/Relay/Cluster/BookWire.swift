@@ -1,6 +1,6 @@
 import Base
+import ClusterMessages
 import Codec
-import Messages
 import Token
 
 /// The calls in which nodes read each other's books of notices, with their encodings.

@@ -1,9 +1,10 @@
+import AdminMessages
 import Base
+import ClusterMessages
 import Codec
 import HttpApi
 import Loop
 import Membership
-import Messages
 import Ring
 import Settings
 

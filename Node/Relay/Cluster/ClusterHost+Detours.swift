@@ -1,6 +1,6 @@
 import Base
+import ClusterMessages
 import Loop
-import Messages
 import Report
 import Settings
 

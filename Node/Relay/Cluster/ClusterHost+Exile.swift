@@ -1,6 +1,6 @@
 import Base
+import ClusterMessages
 import Membership
-import Messages
 import Report
 import Ring
 import Store

@@ -1,9 +1,9 @@
 import Base
 import BaseCrypto
+import ClusterMessages
 import Codec
 import Etcd
 import Loop
-import Messages
 import Report
 import Ring
 import Settings

@@ -1,7 +1,7 @@
 import Base
+import ClusterMessages
 import Codec
 import Membership
-import Messages
 import Ring
 
 /// Where slots go on whose owner gives them up.

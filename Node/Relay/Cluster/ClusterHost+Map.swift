@@ -1,8 +1,8 @@
 import Base
+import ClusterMessages
 import Codec
 import Loop
 import Membership
-import Messages
 import Report
 import Ring
 import Settings

@@ -1,9 +1,9 @@
 import Base
 import BaseCrypto
+import ClusterMessages
 import Codec
 import Loop
 import Membership
-import Messages
 import Report
 import Settings
 import Store

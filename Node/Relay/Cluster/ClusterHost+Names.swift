@@ -1,9 +1,9 @@
 import Base
+import ClusterMessages
 import Codec
 import Digest
 import Engine
 import Loop
-import Messages
 import Ring
 import Store
 import Token

@@ -1,10 +1,10 @@
 import Base
 import BaseCrypto
+import ClusterMessages
 import Grpc
 import Http
 import Loop
 import Membership
-import Messages
 import Report
 import Ring
 import Settings

@@ -1,7 +1,7 @@
 import Base
 import BaseCrypto
+import ClusterMessages
 import Codec
-import Messages
 import Ring
 import Store
 

@@ -1,5 +1,5 @@
 import Base
-import Messages
+import ClusterMessages
 import Ring
 import Store
 

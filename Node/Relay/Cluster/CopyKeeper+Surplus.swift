@@ -1,6 +1,6 @@
 import Base
+import ClusterMessages
 import Codec
-import Messages
 import Ring
 
 // Copies that no map wants on this node any more are deleted when their owners agree.

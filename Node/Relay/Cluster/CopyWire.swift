@@ -1,4 +1,4 @@
-import Messages
+import ClusterMessages
 import Ring
 
 // Steps, holdings and votes of copies as messages of `cluster.proto`.

@@ -1,5 +1,5 @@
 import Base
-import Messages
+import ClusterMessages
 
 // Whether a node runs on the data directory that the cluster knows. A directory has an id and counts the node's starts on
 // it; every start has a number of its own. Other nodes keep what they heard last of each node, and where its database

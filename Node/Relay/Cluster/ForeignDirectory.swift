@@ -1,8 +1,8 @@
 import Base
 import BaseCrypto
+import ClusterMessages
 import Codec
 import Loop
-import Messages
 import Report
 import Settings
 import Store

@@ -1,8 +1,9 @@
+import AdminMessages
 import Base
+import ClusterMessages
 import Codec
 import Loop
 import Membership
-import Messages
 import Ring
 import Settings
 

@@ -1,10 +1,11 @@
+import AdminMessages
 import Base
+import ClusterMessages
 import Codec
 import Digest
 import Etcd
 import Loop
 import Membership
-import Messages
 import Report
 import Ring
 import Store

@@ -1,9 +1,9 @@
 import Base
 import BaseCrypto
+import ClusterMessages
 import Codec
 import Engine
 import Loop
-import Messages
 import Report
 import Ring
 import Settings

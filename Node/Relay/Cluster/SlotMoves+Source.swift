@@ -1,8 +1,8 @@
 import Base
+import ClusterMessages
 import Engine
 import LinkMail
 import Loop
-import Messages
 import Report
 import Ring
 import Settings

@@ -1,8 +1,9 @@
+import AdminMessages
 import Base
 import BaseCrypto
+import ClusterMessages
 import Codec
 import Loop
-import Messages
 import Report
 import Ring
 

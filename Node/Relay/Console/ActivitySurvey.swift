@@ -1,10 +1,10 @@
+import AdminMessages
 import Base
 import Console
 import Engine
 import Grpc
 import Http
 import Loop
-import Messages
 import Token
 
 /// Measures this node's busiest channels, slowest readers and largest tenants, on demand and from

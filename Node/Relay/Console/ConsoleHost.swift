@@ -1,10 +1,11 @@
+import AdminMessages
 import Base
 import Checks
+import ClusterMessages
 import Codec
 import Console
 import Loop
 import Membership
-import Messages
 import Ring
 import Settings
 

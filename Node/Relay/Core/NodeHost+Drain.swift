@@ -1,8 +1,8 @@
 import Base
 import Grpc
+import GrpcMessages
 import Http
 import Loop
-import Messages
 import Quic
 import Report
 import Settings

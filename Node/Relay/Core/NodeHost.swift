@@ -5,7 +5,6 @@ import Engine
 import FoundationEssentials
 import Grpc
 import Loop
-import Messages
 public import Report
 import Ring
 public import Settings

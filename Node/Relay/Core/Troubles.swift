@@ -1,4 +1,4 @@
-import Messages
+import AdminMessages
 
 /// Troubles that parts of this node have found with it, each with its cure. `posthouse check` says
 /// them, whichever node of the cluster it asks. From any thread.

@@ -1,10 +1,10 @@
 import Base
 import BaseCrypto
+import ClusterMessages
 import Codec
 import Etcd
 import Loop
 import Membership
-import Messages
 import Report
 import Ring
 

@@ -1,8 +1,9 @@
+import AdminMessages
 import Base
+import ClusterMessages
 import Codec
 import Etcd
 import Loop
-import Messages
 import Ring
 import Settings
 

@@ -1,9 +1,9 @@
 import Base
+import ClusterMessages
 import Codec
 import Etcd
 import FoundationEssentials
 import Loop
-import Messages
 import Pipes
 import Report
 import Settings

@@ -1,8 +1,9 @@
+import AdminMessages
 import Base
 import BaseCrypto
+import ClusterMessages
 import Etcd
 import Loop
-import Messages
 import Metadata
 import Report
 import Ring

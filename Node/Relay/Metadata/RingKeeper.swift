@@ -1,8 +1,8 @@
 import Base
 import BaseCrypto
+import ClusterMessages
 import Etcd
 import Loop
-import Messages
 import Metadata
 import Ring
 

@@ -1,6 +1,6 @@
 import Base
+import ClusterMessages
 import Codec
-import Messages
 import Metadata
 import Ring
 

@@ -1,5 +1,5 @@
+import AdminMessages
 import Base
-import Messages
 import Ring
 
 // Bindings and their refusals, as operators are told them.

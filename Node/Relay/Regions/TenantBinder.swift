@@ -1,8 +1,9 @@
+import AdminMessages
 import Base
+import ClusterMessages
 import Codec
 import Digest
 import Loop
-import Messages
 import Report
 import Ring
 import Token

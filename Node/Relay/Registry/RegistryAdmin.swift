@@ -1,7 +1,7 @@
+import AdminMessages
 import Base
 import Gossip
 import Loop
-import Messages
 import Registry
 import Report
 import Settings

@@ -5,8 +5,8 @@ import Gossip
 import Grpc
 import Http
 import Loop
-import Messages
 import Registry
+import RegistryMessages
 import Report
 import Settings
 import Store

@@ -2,7 +2,7 @@ import Base
 import Codec
 import Gossip
 import Loop
-import Messages
+import RegistryMessages
 import Ring
 
 // Gossip between the nodes of one cluster: the same exchanges as with other relays, over calls between nodes. Each of

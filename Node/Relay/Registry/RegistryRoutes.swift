@@ -4,9 +4,10 @@ import Gossip
 import Grpc
 import Http
 import Loop
-import Messages
 import Registry
+import RegistryMessages
 import Settings
+import WellKnownMessages
 
 /// Binds `agentanycast.v1.RegistryService` and `FederationService` to a server on the registry's loop.
 struct RegistryRoutes {

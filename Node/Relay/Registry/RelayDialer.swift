@@ -3,7 +3,6 @@ import Codec
 import Grpc
 import Http
 import Loop
-import Messages
 import Settings
 import Tls
 

@@ -1,6 +1,6 @@
 import Base
+import ClusterMessages
 import Engine
-import Messages
 
 // Decisions about the end of a channel's hash chain. Pure.
 extension ClusterChainHead {

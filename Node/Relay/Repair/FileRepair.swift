@@ -1,7 +1,7 @@
 import Base
+import ClusterMessages
 import Codec
 import Engine
-import Messages
 import Store
 
 /// One attempt to replace the damaged runs of a file by rows from other nodes. Blocks its thread.

@@ -1,6 +1,6 @@
 import Base
+import ClusterMessages
 import Engine
-import Messages
 import Store
 
 extension DamagedRun {

@@ -1,10 +1,10 @@
 import Base
+import ChannelMessages
 import Codec
 import Engine
 import Grpc
 import Http
 import Loop
-import Messages
 import Settings
 
 /// `posthouse.v1.ChannelService/Publish`: acknowledged publishes, answered in the order of the requests.

@@ -1,10 +1,10 @@
 import Base
+import ChannelMessages
 import Codec
 import Engine
 import Grpc
 import Http
 import Loop
-import Messages
 
 /// One of `ChannelService`'s calls about a channel's MLS group: `GetWelcome`, `GetGroupInfo` or `RepairEpoch`. It goes to the
 /// channel's owner as a publish does, and ends with the answer.
