@@ -29,7 +29,8 @@ enum AgentSeeds {
     var out: [(form: WireForm, bytes: [UInt8])] = []
     let text = run("gzip -dc '\(vectors)/messages.json.gz' 2>/dev/null")
     if text.isEmpty {
-      Child.say("MLS VECTORS SKIPPED: no \(vectors) (POSTHOUSE_MLS_VECTORS names another)")
+      Child.say(
+        "NOT RUN: seeds from MLS vectors: no \(vectors) (POSTHOUSE_MLS_VECTORS names another)")
     }
     var name = ""
     var count = 0
@@ -44,7 +45,8 @@ enum AgentSeeds {
     }
     let files = run("ls '\(captures)' 2>/dev/null").split(separator: 10)
     if files.isEmpty {
-      Child.say("MLS CAPTURES SKIPPED: no \(captures) (POSTHOUSE_MLS_CAPTURES names another)")
+      Child.say(
+        "NOT RUN: seeds from MLS captures: no \(captures) (POSTHOUSE_MLS_CAPTURES names another)")
     }
     for file in files {
       let bytes = run("cat '\(captures)/\(String(decoding: file, as: UTF8.self))'")

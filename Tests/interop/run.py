@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""Runs the tests of this folder against the release build: `--counts ci` for `make test`, `--counts proof` for `make
-proof`. Every test is a process of its own with a time limit and a node of its own on loopback. First come those that
-measure time or bind fixed ports, one after another; then the others, with `--counts ci` two at a time (--lanes).
+"""Runs the tests of this folder against the release build: `--core` for `make test`, `--counts ci` for `make test-all`,
+`--counts proof` for `make proof`. Every test is a process of its own with a time limit and a node of its own on loopback.
+First come those that measure time or bind fixed ports, one after another; then the others, with `--counts ci` two at a
+time (--lanes).
 Exit status 0: all passed (what needs root or is not on this machine is SKIPped, loudly).
   --only NAME[,NAME]  --list  --record FILE (each result becomes a row of that page's table as soon as it is there;
 other rows stay)  --http3 (the tests of OVER_HTTP3, with nodes whose gRPC address leads over HTTP/3)."""
@@ -23,8 +24,6 @@ from record import record
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 SKIPPED = 77
-# No time limit is shorter: a test's first run installs its clients, beside another test.
-LEAST_SECONDS = 600
 # grpcio reads this when it is imported, which many tests do before kit/node.py sets it. With its fork handlers on, a
 # program that a test starts dies now and then.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
@@ -123,8 +122,9 @@ TESTS = [
     ("slim-versions", ["slim_versions.py"], (600, 600), "slim-bindings 1.0.1 to 3.3.1"),
 ]
 
-# Tests that do not pass on every run yet: they run only when --only names them.
-WAITING: set[str] = set()
+# The tests of `make test`: one for each published client and each promise about lost data, then what shows the most in
+# the least time. They need only `ops/dev/setup test`.
+CORE = {"skytale", "slim", "sidecar", "python"}
 
 # Only with --counts proof, or when --only names them.
 PROOF = {"slim-versions", "cluster-cut", "p2p-peers", "p2p-relay", "upgrade", "etcd-members", "etcd-moves",
@@ -219,7 +219,7 @@ class Runs:
 
         if at_once:
             print(said[0], flush=True)
-        limit = max(LEAST_SECONDS, limits[self.a.counts == "proof"])
+        limit = limits[self.a.counts == "proof"]
         result, seconds, detail = (run_over_http3 if self.a.http3 else run)(words, limit, self.a, show)
         show(f"  {result} in {seconds:.0f} s")
         with self.lock:
@@ -277,25 +277,26 @@ def main() -> int:
     parser.add_argument("--record", default="")
     parser.add_argument("--verbose", action="store_true", help="PASS lines too")
     parser.add_argument("--lanes", type=int, default=0, help="tests at a time; 0: 2 for ci, 1 for proof")
+    parser.add_argument("--core", action="store_true", help="only the tests of `make test`")
     parser.add_argument("--http3", action="store_true")
     parser.add_argument("--list", action="store_true")
     a = parser.parse_args()
     a.bin = str(pathlib.Path(a.bin).resolve())
+    wanted = [name for name in a.only.split(",") if name]
+    unknown = set(wanted) - {name for name, *_ in TESTS}
+    if unknown:
+        print(f"no such test: {', '.join(sorted(unknown))}; --list --counts proof shows them", file=sys.stderr)
+        return 2
+    tests = [test for test in TESTS if (test[0] in wanted if wanted else test[0] in OVER_HTTP3 if a.http3 else
+             test[0] in CORE if a.core else test[0] not in PROOF or a.counts == "proof")]
     if a.list:
-        for name, words, _, shows in TESTS:
+        for name, words, _, shows in tests:
             print(f"{name:16} {words[0]:22} {shows}")
         return 0
     for program in ("posthoused", "posthouse"):
         if not (pathlib.Path(a.bin) / program).exists():
             print(f"FAIL run: {a.bin}/{program} is not built (make build)")
             return 1
-    wanted = [name for name in a.only.split(",") if name]
-    unknown = set(wanted) - {name for name, *_ in TESTS}
-    if unknown:
-        print(f"no such test: {', '.join(sorted(unknown))}; --list shows them", file=sys.stderr)
-        return 2
-    tests = [test for test in TESTS if (test[0] in wanted if wanted else test[0] in OVER_HTTP3 if a.http3 else
-             test[0] not in WAITING and (test[0] not in PROOF or a.counts == "proof"))]
     runs = Runs(a)
     runs.all(tests, a.lanes or (2 if a.counts == "ci" else 1))
     results = [runs.results[test[0]] for test in tests]
@@ -305,6 +306,9 @@ def main() -> int:
     skipped = [name for name, result, _, _ in results if result == "SKIP"]
     if skipped:
         print(f"\n*** NOT RUN on this machine: {', '.join(skipped)} ***")
+    for name, result, _, detail in results:
+        if result == "PASS" and "NOT RUN: " in detail:
+            print(f"*** NOT RUN in {name}: {detail.split('NOT RUN: ', 1)[1].split(';')[0]} ***")
     failed = [name for name, result, _, _ in results if result in ("FAIL", "MISSING")]
     print(f"\n{len(results) - len(failed) - len(skipped)} passed, {len(skipped)} skipped, "
           f"{len(failed)} failed" + (f": {', '.join(failed)}" if failed else ""))
