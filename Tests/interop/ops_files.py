@@ -101,6 +101,11 @@ def a_cluster(report: Report, a) -> dict:
             found = {row["check"]: row for row in json.loads(done.stdout)}
             report.check("check: members, metadata, slots and versions are well", done.returncode == 0 and all(
                 found[name]["result"] == "ok" for name in ("members", "metadata", "slots", "versions")), found)
+            said = subprocess.run([f"{a.bin}/posthoused", "--version"], capture_output=True, text=True).stdout
+            build = said.strip().removeprefix("posthoused ")
+            report.check("check: the nodes' version and commit are those of --version, the version that of VERSION",
+                         build in found["versions"].values()
+                         and build.split()[0] == (ROOT / "VERSION").read_text().strip(), (said, found["versions"]))
             with urllib.request.urlopen(f"http://{cluster.nodes['n1']['http']}/metrics", timeout=30) as answer:
                 metrics = described(answer.read().decode())
             cluster.run("kill", "n2")
