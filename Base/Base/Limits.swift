@@ -108,9 +108,10 @@ public enum Limits {
   /// Seconds a stream may take no byte while the queues of its loop hold half of `slimQueuesBytes`: then it ends, if it
   /// holds more than each may by then.
   public static let slimStalledSeconds = 10
-  /// Bytes one loop may have on their way to another; more: the publishers wait for it.
-  public static let slimMailBytes = 32 << 20
-  /// The same from all loops to another node, before its link has taken them: less than the link's queue has room for
+  /// Bytes one loop may have on their way to another; more: the publishers wait for it. A loop that was stalled
+  /// queues all of them at once, so they must fit into a stream's queue with room to spare.
+  public static let slimMailBytes = slimQueueBytes / 4
+  /// Bytes from all loops to another node, before its link has taken them: less than the link's queue has room for
   /// once it calls itself crowded.
   public static let slimLinkBytes = 16 << 20
   /// Names that one message to another node tells of; more: another message.

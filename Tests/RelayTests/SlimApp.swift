@@ -17,10 +17,12 @@ final class SlimApp: @unchecked Sendable {
   private let stream: GrpcBlockingStream
   private var mac: LinkMac?
 
-  init(_ node: NodeHost, _ family: Family, _ number: UInt64) throws {
+  init(_ node: NodeHost, _ family: Family, _ number: UInt64, over given: GrpcBlockingClient? = nil)
+    throws
+  {
     self.family = family
     name = SlimName(c0: 1, c1: 2, c2: 900, idHigh: family == .slimA ? 0 : number, idLow: number)
-    client = try node.agent()
+    client = try given ?? node.agent()
     stream = client.bidi(DataPlaneService.openChannel.path)
     if family == .slimB { try negotiate("link-\(number)") }
   }

@@ -23,7 +23,7 @@ final class SlimHub {
   /// Messages of groups are archived; no more once the shard is sealed.
   private(set) var archives: Bool
   /// Messages on their way to each loop; and to each other node, by link.
-  private var ways: [Way]
+  private(set) var ways: [Way]
   private var nodeWays: [Way] = []
   /// Messages for other nodes, until the turn ends.
   var nodeMessages: [(link: Int, message: SlimMessage)] = []
@@ -91,7 +91,7 @@ final class SlimHub {
     var frame: Bytes
   }
 
-  private struct Way {
+  struct Way {
     /// Bytes sent there, and not dealt with yet.
     var bytes = 0
     /// Sessions that wait until the other end has caught up.
