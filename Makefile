@@ -16,7 +16,7 @@ python: ## Wheel of the Python package, for any Debian 12: build/wheel/
 	@ops/dev/setup wheel
 	@ops/dev/wheel
 deb: $(if $(BIN),,build) ## Debian package: build/deb/posthouse_VERSION_ARCH.deb
-	@$(if $(BIN),,ops/dev/setup --quiet package)
+	@$(if $(BIN),,ops/dev/setup --quiet deb)
 	@package=$$(ops/package/deb "$(programs)" build/deb) && echo "$$package" \
 	  && find build/deb -name 'posthouse_*.deb' ! -path "$$package" -delete
 # Under sudo nothing is built: root's files would end up in .build.
@@ -37,14 +37,15 @@ proof: ## The full counts (hours); takes STEPS, and resumes; results in build/pr
 	@ops/dev/proof $(if $(TRY),--try) $(if $(AGAIN),--again) $(if $(LIST),--list) $(STEPS)
 bench: ## Speed, as in docs/benchmarks.md
 	@ops/dev/setup everything
-	@ops/dev/build --all
 	@ops/dev/bench
 check: ## Format, import law, tidiness, docs
+	@ops/dev/setup test
 	@ops/dev/check
 sanitize: ## The suite under the thread and the address sanitizer
 	@ops/dev/sanitize thread
 	@ops/dev/sanitize address
 fuzz: ## Mutated input for every decoder
+	@ops/dev/setup build
 	@ops/dev/fuzz
 clean: ## Remove what was built (keeps .venv)
 	rm -rf .build build
