@@ -191,7 +191,7 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
     }
     for program in programs + (needsNode ? [options.server] : [])
     where !FileManager.default.isExecutableFile(atPath: program.path) {
-      throw BenchTrouble("no \(program.path): swift build -c release")
+      throw BenchTrouble("no \(program.path): ops/dev/build --all")
     }
     #if DEBUG
       say("bench: this is a debug build; figures of a debug node mean nothing")
