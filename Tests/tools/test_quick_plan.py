@@ -40,8 +40,17 @@ class Choice(unittest.TestCase):
             ("VERSION", ["ProtoTests"], []),
             ("Tests/interop/killloop.py", [], ["killloop"]),
             ("python/README.md", [], []),
+            ("README.md", ["HouseTests"], []),
+            ("ops/config/single.toml", [], ["ops"]),
             ("Package.swift", ["AgentTests", "HouseTests", "LinkTests", "RelayTests"], ["health", *PYTHON]),
         ]:
             with self.subTest(file):
                 chosen = plan([file], TARGETS, {"killloop": "Tests/interop/killloop.py"})
                 self.assertEqual((chosen.suites, chosen.end_to_end), (suites, end_to_end))
+                self.assertEqual(chosen.untested, [])
+
+    def test_files_without_a_test_are_named(self):
+        files = ["Tests/fuzz/A.swift", "ops/package/deb", "python/posthouse/client.py"]
+        chosen = plan(files, [*TARGETS, target("fuzz", "Tests/fuzz", "Relay")], {})
+        self.assertEqual(chosen.untested, files[:2])
+        self.assertEqual(chosen.suites, ["HouseTests"])

@@ -8,15 +8,26 @@ PYTHON_TESTS = ["python", "python-calls"]
 AGENT_LIBRARY = "AgentABI"
 # Tests of programs that no suite can import, by target.
 PROGRAM_TESTS = {"posthoused": ["health"], "posthouse": ["health"], "agentanycastd": ["sidecar"]}
-# Inputs of generated code; ProtoTests compares the two.
-GENERATOR_INPUTS = (
-    "Proto/schema/",
-    "Proto/openapi/",
-    "Proto/errors.json",
-    "Proto/protogen/",
-    "VERSION",
-    "ops/dev/regen",
-)
+# Files outside the targets that a suite reads, by the start of their paths.
+SUITE_INPUTS = {
+    "HouseTests": ("README.md", "LICENSE", "docs/reference/"),
+    "ProtoTests": (
+        "Proto/schema/",
+        "Proto/openapi/",
+        "Proto/errors.json",
+        "Proto/protogen/",
+        "VERSION",
+        "ops/dev/regen",
+        "ops/dev/gen_faults.py",
+        "ops/dev/gen_openapi.py",
+    ),
+}
+# The same for end-to-end tests.
+TEST_INPUTS = {
+    "ops": ("ops/config/", "ops/prometheus/", "ops/systemd/"),
+    "readme": ("docs/start.md",),
+    **dict.fromkeys(PYTHON_TESTS, ("python/posthouse/", "Tests/interop/kit/")),
+}
 
 
 @dataclass(frozen=True)
@@ -31,6 +42,8 @@ class Target:
 class Plan:
     suites: list[str]
     end_to_end: list[str]
+    # Changed files that none of these tests runs, documents aside.
+    untested: list[str]
 
 
 def with_dependants(names: set[str], targets: list[Target]) -> set[str]:
@@ -40,23 +53,37 @@ def with_dependants(names: set[str], targets: list[Target]) -> set[str]:
     return found
 
 
+def tests_of(file: str, targets: list[Target], scripts: dict[str, str]) -> tuple[set[str], set[str]]:
+    """The suites and the end-to-end tests that one file calls for."""
+    touched = {
+        target.name
+        for target in targets
+        if file == "Package.swift" or (file.startswith(target.path + "/") and not file.endswith(".md"))
+    }
+    reached = with_dependants(touched, targets)
+    suites = {target.name for target in targets if target.is_suite and target.name in reached}
+    suites.update(name for name, inputs in SUITE_INPUTS.items() if file.startswith(inputs))
+
+    end_to_end = {name for name, script in scripts.items() if script == file}
+    end_to_end.update(name for name, inputs in TEST_INPUTS.items() if file.startswith(inputs))
+    end_to_end.update(test for name in touched for test in PROGRAM_TESTS.get(name, []))
+    if AGENT_LIBRARY in reached:
+        end_to_end.update(PYTHON_TESTS)
+    return suites, end_to_end
+
+
 def plan(changed: list[str], targets: list[Target], scripts: dict[str, str]) -> Plan:
     """`scripts`: the path of each end-to-end test, by its name."""
-    code = [file for file in changed if not file.endswith(".md")]
-    touched = {target.name for target in targets if any(file.startswith(target.path + "/") for file in code)}
-    if "Package.swift" in code:
-        touched = {target.name for target in targets}
-    reached = with_dependants(touched, targets)
-
-    suites = {target.name for target in targets if target.is_suite and target.name in reached}
-    if touched:
-        # It reads the imports of every source file.
-        suites.add("HouseTests")
-    if any(file.startswith(GENERATOR_INPUTS) for file in code):
-        suites.add("ProtoTests")
-
-    end_to_end = {name for name, script in scripts.items() if script in code}
-    end_to_end.update(test for name in touched for test in PROGRAM_TESTS.get(name, []))
-    if AGENT_LIBRARY in reached or any(file.startswith(("python/", "Tests/interop/kit/")) for file in code):
-        end_to_end.update(PYTHON_TESTS)
-    return Plan(sorted(suites), sorted(end_to_end))
+    suites: set[str] = set()
+    end_to_end: set[str] = set()
+    untested = []
+    for file in changed:
+        its_suites, its_tests = tests_of(file, targets, scripts)
+        suites |= its_suites
+        end_to_end |= its_tests
+        if not its_suites and not its_tests and not file.endswith(".md"):
+            untested.append(file)
+        if file.endswith((".swift", ".c", ".cpp", ".h")):
+            # It reads the imports of every source file, and its build compiles every target.
+            suites.add("HouseTests")
+    return Plan(sorted(suites), sorted(end_to_end), untested)
