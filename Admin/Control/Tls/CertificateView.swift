@@ -48,7 +48,7 @@ enum CertificateView {
   static func warning(_ c: Certificate, at wall: Instant) -> Note? {
     let renewal =
       c.isAuthority
-      ? "see \"Certificates of a cluster\" in docs/operating.md"
+      ? "see \"Certificates of a cluster\" in docs/operating/tls.md"
       : "posthouse tls issue --node \(c.subject) --out DIR --yes"
     switch c.age(at: wall) {
     case .valid: return nil
