@@ -222,6 +222,10 @@ struct GroupCallTests {
     func speak(_ version: UInt32) {
       links.loop.call { if let link = links.link(to: NodeID(2)) { link.version = version } }
     }
+    // The handshake sets the version, and may come after the map.
+    try cluster.until("the link is up") {
+      links.loop.call { links.version(of: NodeID(2)) != 0 } == true
+    }
     speak(LinkMail.groupVersion - 1)
     try cluster.ask([(cluster.slot(group), 1), (cluster.slot(plain), 1)])
     try cluster.until("the other slot moved, and the log says why this one has not") {
