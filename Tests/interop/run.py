@@ -124,7 +124,10 @@ TESTS = [
 
 # The tests of `make test`: one for each published client and each promise about lost data, then what shows the most in
 # the least time. They need only `ops/dev/setup test`.
-CORE = {"skytale", "slim", "sidecar", "python"}
+CORE = {"skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peers",
+        "killloop", "powercut", "fsyncgate", "bitflips", "damage", "repair", "fulldisk", "slow-subscriber", "slim-absent",
+        "drain", "takeover", "majority", "failover", "restored", "directories", "mls-steps", "task-storm",
+        "readme", "health", "ops", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
 
 # Only with --counts proof, or when --only names them.
 PROOF = {"slim-versions", "cluster-cut", "p2p-peers", "p2p-relay", "upgrade", "etcd-members", "etcd-moves",

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""An artifact of 1 GiB (128 MiB in `make test`) streams from agent to agent, and both daemons stay small."""
+"""An artifact of 1 GiB (128 MiB in `make test-all`) streams from agent to agent, and both daemons stay small."""
 
 import hashlib
 import threading
