@@ -26,7 +26,7 @@ import time
 from collections.abc import AsyncIterator, Iterator
 from typing import TYPE_CHECKING
 
-from archives import FOLDER, ROOT, originals
+from archives import FOLDER, ROOT, originals, unpack
 from released import Comparison, end
 
 sys.path[:0] = [str(ROOT / "python"), str(ROOT / "Tests/interop")]
@@ -208,8 +208,7 @@ def check_archive(programs: str, archive: pathlib.Path) -> bool:
     began, seen = time.monotonic(), Comparison()
     with tempfile.TemporaryDirectory(prefix="ph-") as folder:  # short: a socket's path has 107 bytes
         home = pathlib.Path(folder)
-        with tarfile.open(archive) as packed:
-            packed.extractall(home, filter="data")
+        unpack(archive, home)
         want = json.loads((home / "want.json").read_text())
         with relay(programs, home) as node:
             check_agents(node, home, want["key"], want["peer_id"], seen)

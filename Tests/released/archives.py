@@ -3,6 +3,7 @@
 import os
 import pathlib
 import sys
+import tarfile
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 SHARED = ROOT.parent / "shared"
@@ -21,3 +22,11 @@ def originals(pattern: str, only: str = "") -> list[pathlib.Path]:
     if not found:
         sys.exit(f"{FOLDER} holds no {only}{pattern}")
     return found
+
+
+def unpack(archive: pathlib.Path, folder: pathlib.Path) -> None:
+    with tarfile.open(archive) as packed:
+        # Debian 12 has Python 3.11.2, which knows no extraction filters.
+        if hasattr(tarfile, "data_filter"):
+            packed.extraction_filter = tarfile.data_filter
+        packed.extractall(folder)

@@ -23,7 +23,7 @@ import zlib
 from collections.abc import Iterator
 from typing import Any
 
-from archives import FOLDER, ROOT, originals
+from archives import FOLDER, ROOT, originals, unpack
 
 sys.path.insert(0, str(ROOT / "Tests/interop"))
 from kit.node import Node, bearer, dial, poll  # noqa: E402
@@ -192,8 +192,7 @@ def check(client: Client, programs: str, archive: pathlib.Path) -> bool:
     began, seen = time.monotonic(), Comparison()
     with tempfile.TemporaryDirectory(prefix="posthouse-released-") as folder:
         home = pathlib.Path(folder)
-        with tarfile.open(archive) as packed:
-            packed.extractall(home, filter="data")
+        unpack(archive, home)
         want = json.loads((home / "want.json").read_text())
         with alone(programs, home) as node:
             check_alone(client, node, want, seen)
