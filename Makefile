@@ -3,7 +3,7 @@
 .PHONY: help setup build python deb install uninstall demo quick test test-all proof bench check sanitize fuzz clean
 
 # BIN names a folder of built programs to package or install instead of the release build.
-programs = $(or $(BIN),$(or $(POSTHOUSE_SCRATCH),.build)/release)
+programs = $(or $(BIN),$(or $(POSTHOUSE_SCRATCH),.build)$(if $(POSTHOUSE_UNOPTIMISED),/unoptimised)/release)
 
 help: ## This list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
