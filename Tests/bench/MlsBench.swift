@@ -22,7 +22,7 @@ struct MlsBench {
     let work: String
     var oursUs: Double
     var theirsUs: Double
-    /// Of the clock's times.
+    /// The ratio of wall-clock times.
     var ratio: Double
     /// Quartiles of the rounds' ratios.
     var spread: [Double]
