@@ -262,7 +262,10 @@ final class ReadSession: Session, GrpcHandler {
     guard call.isOpen else { return }
     // No message follows that could say so.
     let lost = left > 0 ? lostFrom(head + 1) : 0
-    call.finish(.ok, metadata: lost == 0 ? [] : [("posthouse-lost-from", "\(lost)")])
+    var trailers = [("posthouse-head", "\(head)")]
+    if lost > 0 { trailers.append(("posthouse-lost-from", "\(lost)")) }
+    if !channel.archived { trailers.append(("posthouse-archive", "off")) }
+    call.finish(.ok, metadata: trailers)
   }
 
   func receiveHalfClose(on call: GrpcCall) {
