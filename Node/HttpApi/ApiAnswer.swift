@@ -49,10 +49,12 @@ struct ApiAnswer {
     case .key(let key): body = .object(Self.key(key))
     case .channel(let channel, let created):
       status = created ? 201 : 200
-      body = Self.channel(channel)
+      body = .object(Self.channel(channel))
+    case .claim(let channel, let created, let claim):
+      self = ApiAnswer(claim, of: channel, created: created)
     case .channels(let channels, let next):
       body = .object([
-        ("channels", .array(channels.map(Self.channel))), ("next", .string(next)),
+        ("channels", .array(channels.map { .object(Self.channel($0)) })), ("next", .string(next)),
       ])
     case .grants(let grants): body = .object([("grants", .array(grants.map(Self.grant)))])
     case .grant(let grant): body = Self.grant(grant)
@@ -66,6 +68,14 @@ struct ApiAnswer {
       status = 201
       body = .object([("request_id", .string(id)), ("status", .string("pending"))])
     case .pending(let requests): body = .object([("requests", .array(requests.map(Self.pending)))])
+    case .pendingBatch(let requests, let available):
+      body = .object([
+        ("requests", .array(requests.map(Self.pending))), ("available", .integer(Int64(available))),
+      ])
+    case .welcomesStored(let ids):
+      body = .object([
+        ("request_ids", .array(ids.map { .string($0) })), ("status", .string("completed")),
+      ])
     case .welcomeStored(let id):
       body = .object([("request_id", .string(id)), ("status", .string("completed"))])
     case .welcome(let id, let joinStatus, let welcome):
@@ -83,6 +93,29 @@ struct ApiAnswer {
       .liveTokens:
       // Asked by operators, streams and other nodes only, who do not come this way.
       self = ApiAnswer(Fault(.internal, "an answer that has no HTTP form"), wall: wall)
+    }
+  }
+
+  private init(_ claim: ChannelClaim, of channel: ChannelView, created: Bool) {
+    status = created ? 201 : 200
+    switch claim {
+    case .granted(let creator):
+      body = .object(
+        Self.channel(channel) + [("claim", .string("granted")), ("creator", .string(creator))])
+    case .unrecorded:
+      body = .object(
+        Self.channel(channel) + [("claim", .string("unrecorded")), ("creator", .null)])
+    case .taken(let creator):
+      let text =
+        channel.owned
+        ? "\(channel.name) was created by \(creator ?? "another agent"): join it with an invite, or set `replace`"
+        : "\(channel.name) belongs to the tenant \(channel.org): join it with an invite"
+      status = FaultCode.conflict.http
+      body = .object([
+        ("error", .string(text)), ("code", .string(FaultCode.conflict.rawValue)),
+        ("claim", .string("taken")),
+        ("creator", creator.map { .string($0) } ?? .null), ("tenant", .string(channel.org)),
+      ])
     }
   }
 
@@ -112,13 +145,13 @@ struct ApiAnswer {
     ]
   }
 
-  private static func channel(_ channel: ChannelView) -> JsonValue {
-    .object([
+  private static func channel(_ channel: ChannelView) -> [(name: String, value: JsonValue)] {
+    [
       ("id", .string(channel.idText)), ("name", .string(channel.name)),
       ("tenant", .string(channel.org)), ("owned", .bool(channel.owned)),
       ("created_at", time(channel.created)),
       ("grants", .array(channel.grants.map { .string($0) })),
-    ])
+    ]
   }
 
   private static func grant(_ grant: GrantView) -> JsonValue {

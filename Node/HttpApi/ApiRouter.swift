@@ -20,6 +20,7 @@ struct ApiRouter {
     case putWelcome
     case welcome(String)
     case channel(String)
+    case creator(String)
     case grants(String)
     case grant(String, String)
     case agents
@@ -33,7 +34,7 @@ struct ApiRouter {
       case .openapi, .relays, .account, .usage, .pending, .welcome, .grants: ["GET"]
       case .keys, .channels, .invites, .agents: ["GET", "POST"]
       case .tokens, .join, .putWelcome, .takeKeyPackage: ["POST"]
-      case .key, .invite, .grant: ["DELETE"]
+      case .key, .invite, .grant, .creator: ["DELETE"]
       case .channel: ["GET", "DELETE"]
       case .agent: ["GET", "PUT", "DELETE"]
       case .keyPackages: ["GET", "POST", "DELETE"]
@@ -45,10 +46,10 @@ struct ApiRouter {
       switch self {
       case .tokens: ["ttl_seconds", "scope"]
       case .keys: ["label", "scopes", "ttl_seconds"]
-      case .channels: ["name"]
+      case .channels: ["name", "creator", "replace"]
       case .invites: ["channel", "max_uses", "ttl_seconds", "federation", "tenant"]
       case .join: ["channel", "token", "federation_token", "key_package", "identity"]
-      case .putWelcome: ["request_id", "welcome"]
+      case .putWelcome: ["request_id", "request_ids", "welcome"]
       case .agents: ["did", "display_name", "capabilities", "endpoint", "metadata", "public"]
       case .agent: ["display_name", "capabilities", "endpoint", "metadata", "public"]
       case .keyPackages: ["key_packages", "last_resort"]
@@ -98,6 +99,7 @@ struct ApiRouter {
     case ("welcome", 1): return .putWelcome
     case ("welcome", 2): return .welcome(parts[1])
     case (_, 1): return .channel(parts[0])
+    case (_, 2) where parts[1] == "creator": return .creator(parts[0])
     case (_, 2): return parts[1] == "grants" ? .grants(parts[0]) : nil
     case (_, 3): return parts[1] == "grants" ? .grant(parts[0], parts[2]) : nil
     default: return nil
@@ -127,7 +129,7 @@ struct ApiRouter {
         ttlSeconds: try members.optionalInteger("ttl_seconds"))
     case .keys: return .listKeys(org: nil)
     case .key(let id): return .revokeKey(id: id)
-    case .channels where post: return .registerChannel(name: try members.string("name"))
+    case .channels where post: return try registration(members)
     case .channels:
       return .listChannels(
         prefix: query["prefix"] ?? "", after: query["after"] ?? "", limit: try query.limit())
@@ -138,15 +140,12 @@ struct ApiRouter {
       return .join(
         channel: try members.string("channel"), token: try invitation(members),
         keyPackage: try members.base64("key_package"), identity: try members.string("identity"))
-    case .pending:
-      guard let channel = query["channel"] else {
-        throw Fault(.badRequest, "the parameter `channel` is missing")
-      }
-      return .pending(channel: channel)
-    case .putWelcome:
-      return .putWelcome(
-        request: try members.string("request_id"), welcome: try members.base64("welcome"))
-    case .welcome(let id): return .getWelcome(request: id)
+    case .pending: return try pending(query)
+    case .putWelcome: return try welcome(members)
+    case .welcome(let id):
+      let seconds = try query.count("wait", atMost: JoinLimits.waitSeconds) ?? 0
+      return seconds > 0 ? .awaitWelcome(request: id, seconds: seconds) : .getWelcome(request: id)
+    case .creator(let name): return .releaseChannel(name: name)
     case .channel(let name):
       return method == "GET" ? .getChannel(name: name) : .endChannel(name: name)
     case .grants(let name): return .listGrants(channel: name)
@@ -154,6 +153,37 @@ struct ApiRouter {
     case .agents, .agent, .keyPackages, .takeKeyPackage:
       return try agentAction(route, method, query: query, members)
     }
+  }
+
+  private static func registration(_ members: RequestBody) throws(Fault) -> TokenAction {
+    let (name, replace) = (try members.string("name"), try members.optionalBool("replace") ?? false)
+    if let creator = try members.optionalString("creator") {
+      return .claimChannel(name: name, creator: creator, replace: replace)
+    }
+    if replace { throw Fault(.badRequest, "`replace` requires `creator`") }
+    return .registerChannel(name: name)
+  }
+
+  private static func pending(_ query: ApiQuery) throws(Fault) -> TokenAction {
+    guard let channel = query["channel"] else {
+      throw Fault(.badRequest, "the parameter `channel` is missing")
+    }
+    let limit = try query.count("limit", atMost: JoinLimits.batch)
+    let seconds = try query.count("wait", atMost: JoinLimits.waitSeconds)
+    if limit == nil, seconds == nil { return .pending(channel: channel) }
+    return .awaitPending(channel: channel, limit: limit ?? 1, seconds: seconds ?? 0)
+  }
+
+  private static func welcome(_ members: RequestBody) throws(Fault) -> TokenAction {
+    guard members.has("request_ids") else {
+      return .putWelcome(
+        request: try members.string("request_id"), welcome: try members.base64("welcome"))
+    }
+    if members.has("request_id") {
+      throw Fault(.badRequest, "`request_id` and `request_ids` are both there: leave out one")
+    }
+    return .putWelcomes(
+      requests: try members.strings("request_ids"), welcome: try members.base64("welcome"))
   }
 
   private static func invite(_ members: RequestBody) throws(Fault) -> TokenAction {
@@ -218,12 +248,15 @@ struct ApiQuery {
   }
 
   /// From 0; absent: 0.
-  func offset() throws(Fault) -> Int {
-    guard let text = parameters["offset"] else { return 0 }
-    guard text.utf8.allSatisfy({ (0x30...0x39).contains($0) }), let offset = Int(text) else {
-      throw Fault(.badRequest, "`offset` is a whole number from 0")
+  func offset() throws(Fault) -> Int { try count("offset", atMost: .max) ?? 0 }
+
+  /// A whole number from 0; a larger one than `most` means `most`.
+  func count(_ name: String, atMost most: Int) throws(Fault) -> Int? {
+    guard let text = parameters[name] else { return nil }
+    guard text.utf8.allSatisfy({ (0x30...0x39).contains($0) }), let count = Int(text) else {
+      throw Fault(.badRequest, "`\(name)` is a whole number from 0")
     }
-    return offset
+    return min(count, most)
   }
 
   /// `YYYY-MM-DD` as days since 1970.

@@ -4,6 +4,8 @@ internal import Base
 struct ChannelState {
   var record: ChannelRecord
   var grants: [TenantID: GrantRecord] = [:]
+  /// `CreatorRecord.name`; nil: there is no record.
+  var creator: String?
 }
 
 /// One tenant and everything that is its own.
@@ -64,7 +66,7 @@ struct Accounts {
   mutating func load(_ rows: [Row], writer: UInt64, at now: Now) -> Int {
     var damaged = 0
     var later: [Mutation] = []
-    // Grants belong to a channel, key packages to an agent: both come after all other records.
+    // Grants and creators belong to a channel, key packages to an agent: they come after all other records.
     var last: [Mutation] = []
     var usage: [UsageTotal] = []
     var loaded: Set<TenantID> = []
@@ -81,7 +83,7 @@ struct Accounts {
       case .putTenant(let record):
         loaded.insert(record.id)
         apply(mutation, at: now, loading: true)
-      case .putGrant, .putKeyPackage: last.append(mutation)
+      case .putGrant, .putCreator, .putKeyPackage: last.append(mutation)
       default: later.append(mutation)
       }
     }
@@ -142,6 +144,11 @@ struct Accounts {
       if let gone = byID[tenant]?.channels.removeValue(forKey: id) {
         byID[tenant]!.names.remove(gone.record.name)
       }
+    case .putCreator(let tenant, let record):
+      guard byID[tenant]?.channels[record.channel]?.record.created == record.registered else {
+        return
+      }
+      byID[tenant]!.channels[record.channel]!.creator = record.name
     case .putGrant(let owner, let record):
       guard byID[owner]?.channels[record.channel] != nil else { return }
       byID[owner]!.channels[record.channel]!.grants[record.tenant] = record

@@ -41,6 +41,16 @@ struct ChannelRecord {
   var created: Instant
 }
 
+/// Who created a channel's group. A row of its own behind the channel's, of the same kind: a node that does not know it still
+/// reads the channel, and moves and replicates both.
+struct CreatorRecord {
+  var channel: ChannelID
+  /// `created` of the registration that this belongs to: such a node leaves the row behind when it ends the channel.
+  var registered: Instant
+  /// The agent's name; empty: released, the next creator gets it.
+  var name: String
+}
+
 struct GrantRecord {
   var channel: ChannelID
   var tenant: TenantID
@@ -92,7 +102,9 @@ enum Mutation {
   case putKey(TenantID, KeyRecord)
   case dropKey(TenantID, RecordID)
   case putChannel(TenantID, ChannelRecord)
+  /// With its creator.
   case dropChannel(TenantID, ChannelID)
+  case putCreator(TenantID, CreatorRecord)
   case putGrant(TenantID, GrantRecord)
   case dropGrant(TenantID, ChannelID, TenantID)
   case putInvite(TenantID, InviteRecord)
@@ -116,6 +128,8 @@ enum RowKind {
   static let tenant = UInt8(ascii: "t")
   static let key = UInt8(ascii: "k")
   static let channel = UInt8(ascii: "c")
+  /// The last byte of a creator's key, behind its channel's key.
+  static let creatorSuffix = UInt8(ascii: "o")
   static let grant = UInt8(ascii: "g")
   static let invite = UInt8(ascii: "i")
   static let join = UInt8(ascii: "j")

@@ -21,6 +21,9 @@ extension Mutation {
       set.put(.tokens, key: key(RowKind.channel, tenant) + c.id.bytes, value: value(c))
     case .dropChannel(let tenant, let id):
       set.delete(.tokens, key: key(RowKind.channel, tenant) + id.bytes)
+      set.delete(.tokens, key: creatorKey(tenant, id))
+    case .putCreator(let tenant, let c):
+      set.put(.tokens, key: creatorKey(tenant, c.channel), value: value(c))
     case .putGrant(let owner, let g):
       set.put(
         .tokens, key: key(RowKind.grant, owner) + g.channel.bytes + bigEndianBytes(g.tenant.value),
@@ -74,6 +77,10 @@ extension Mutation {
     [kind] + bigEndianBytes(tenant.value) + (record.map { bigEndianBytes($0) } ?? [])
   }
 
+  private func creatorKey(_ tenant: TenantID, _ channel: ChannelID) -> [UInt8] {
+    key(RowKind.channel, tenant) + channel.bytes + [RowKind.creatorSuffix]
+  }
+
   private func value(_ t: TenantRecord) -> [UInt8] {
     var w = ByteWriter()
     w.append(rowVersion)
@@ -114,6 +121,14 @@ extension Mutation {
     var w = ByteWriter()
     w.append(rowVersion)
     w.append(bigEndian: c.created.nanoseconds)
+    w.append(sized: Array(c.name.utf8))
+    return w.array
+  }
+
+  private func value(_ c: CreatorRecord) -> [UInt8] {
+    var w = ByteWriter()
+    w.append(rowVersion)
+    w.append(bigEndian: c.registered.nanoseconds)
     w.append(sized: Array(c.name.utf8))
     return w.array
   }
@@ -195,7 +210,10 @@ extension Mutation {
     case RowKind.channel:
       let id = try k.channelID()
       let created = Instant(nanoseconds: try v.bigEndian())
-      return .putChannel(tenant, ChannelRecord(id: id, name: try v.text(), created: created))
+      let name = try v.text()
+      if k.atEnd { return .putChannel(tenant, ChannelRecord(id: id, name: name, created: created)) }
+      guard try k.byte() == RowKind.creatorSuffix else { throw .malformed }
+      return .putCreator(tenant, CreatorRecord(channel: id, registered: created, name: name))
     case RowKind.grant:
       let channel = try k.channelID()
       let grantee = TenantID(try k.bigEndian())

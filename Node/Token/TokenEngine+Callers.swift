@@ -18,11 +18,6 @@ struct Caller {
 }
 
 extension TokenEngine {
-  /// The tenant a bearer text speaks of; nothing is checked.
-  func bearerTenant(_ text: String) -> TenantID {
-    Credential(.apiKey, text)?.address.tenant ?? .none
-  }
-
   /// Refuses at the door: who is not known, who asks too often. Counts the call.
   mutating func admit(_ request: TokenRequest, at now: Now) throws(Fault) {
     let peer: String
@@ -36,6 +31,7 @@ extension TokenEngine {
       principal = known
     } catch {
       if !settings.expectsStrangers, !failures.count(peer, at: now.monotonic) {
+        // The agent library tells this from a key's budget by its text.
         throw Fault(.rateLimited, "too many failed authentications")
       }
       throw error

@@ -119,13 +119,15 @@ extension TokenEngine {
         found.append((name, view(state, name, owned: false)))
       }
       found.sort { $0.name.utf8.lexicographicallyPrecedes($1.name.utf8) }
-    } else if let slash = prefix.firstIndex(of: "/") {
-      if let account = accounts[TenantID(org: String(prefix[..<slash]))] {
+    } else if let slash = prefix.utf8.firstIndex(of: UInt8(ascii: "/")) {
+      if let account = accounts[
+        TenantID(org: String(decoding: prefix.utf8[..<slash], as: UTF8.self))]
+      {
         take(account, after: after)
       }
     } else {
       // Tenant by tenant in the order of their names, from the one `after` stands in.
-      let from = String(after.prefix { $0 != "/" })
+      let from = String(decoding: after.utf8.prefix { $0 != UInt8(ascii: "/") }, as: UTF8.self)
       var last = ""
       while found.count <= limit {
         let orgs = accounts.orgs.list(prefix: prefix, after: last, limit: 256)

@@ -15,14 +15,19 @@ extension TokenEngine {
       .liveTokens:
       return try decideKey(request.action, caller, entropy: entropy, at: now)
     case .registerChannel, .listChannels, .getChannel, .endChannel, .grant, .grantKnown,
-      .listGrants, .revokeGrant, .dropGrantee:
+      .listGrants, .revokeGrant, .dropGrantee, .claimChannel, .releaseChannel:
       return try decideChannel(request.action, caller, at: now)
     case .createInvite, .createFederationInvite, .listInvites, .revokeInvite:
       return try decideInvite(request.action, caller, entropy: entropy, at: now)
     case .join(let channel, let token, let keyPackage, let identity):
       return try join(
         channel, token, keyPackage, identity, caller, entropy: entropy, at: now)
-    case .pending(let channel): return .answer(try pending(channel, caller, at: now))
+    case .pending(let channel):
+      return .answer(.pending(try lease(channel, limit: 1, caller, at: now).leased))
+    case .awaitPending(let channel, let limit, _):
+      return try awaitPending(channel, limit: limit, caller, at: now)
+    case .awaitWelcome(let id, _): return try awaitWelcome(id, caller, at: now)
+    case .putWelcomes(let ids, let welcome): return try putWelcomes(ids, welcome, caller)
     case .putWelcome(let id, let welcome):
       return try putWelcome(id, welcome, caller, at: now)
     case .getWelcome(let id): return .answer(try getWelcome(id, caller, at: now))
@@ -102,6 +107,9 @@ extension TokenEngine {
   ) throws(Fault) -> Decision {
     switch action {
     case .registerChannel(let name): return try registerChannel(name, caller, at: now)
+    case .claimChannel(let name, let creator, let replace):
+      return try claimChannel(name, creator, replace: replace, caller, at: now)
+    case .releaseChannel(let name): return try releaseChannel(name, caller)
     case .listChannels(let prefix, let after, let limit):
       try require(.channels, caller)
       return .answer(try listChannels(prefix, after, limit, caller))

@@ -1,8 +1,8 @@
-internal import Base
+public import Base
 internal import Digest
 
-// The join handshake: a joiner spends an invite and leaves its key package; the owner polls, adds it and
-// leaves a welcome; the joiner polls for that.
+// The join handshake: a joiner spends an invite and leaves its key package; the owner fetches it, adds it and
+// leaves a welcome; the joiner fetches that. Both poll, or have their calls parked (`TokenEngine+Parking`).
 
 extension TokenEngine {
   /// MLSMessage, version mls10, wire format mls_key_package (RFC 9420 section 6).
@@ -70,39 +70,79 @@ extension TokenEngine {
     join.lastPoll + .seconds(Int64(Limits.pendingExpirySeconds)) <= now.monotonic
   }
 
-  /// One waiting request, the least served and then the oldest: an owner that fails on one comes to the
+  /// What an owner's call finds of a channel's join requests.
+  struct Leases {
+    var channel: ChannelID
+    var leased: [PendingView] = []
+    /// Requests that are left for a further call.
+    var available = 0
+    /// The earliest end of a lease from before, monotonic.
+    var nextExpiry: Instant?
+  }
+
+  /// Up to `limit` waiting requests, the least served and then the oldest: an owner that fails on one comes to the
   /// others, and one that serves a whole list is never stopped by its first entry. What was served stays
   /// hidden for the lease, so that two owners do not add the same member.
-  mutating func pending(
-    _ channel: String, _ caller: Caller, at now: Now
-  ) throws(Fault) -> TokenReply {
+  mutating func lease(
+    _ channel: String, limit: Int, _ caller: Caller, at now: Now
+  ) throws(Fault) -> Leases {
     try require(.channels, caller)
     let (name, id) = try channelID(channel)
+    var found = Leases(channel: id)
     if let own = caller.principal, own.org != name.org {
       // Agents poll for what they have joined, too: they have nothing to serve.
       _ = try visible(channel, caller)
-      return .pending([])
+      return found
     }
     let owner = TenantID(org: name.org)
-    guard let account = accounts[owner], let waiting = account.waiting[id] else {
-      return .pending([])
+    var open: [JoinRecord] = []
+    for request in accounts[owner]?.waiting[id] ?? [] {
+      guard let join = accounts[owner]?.joins[request], !lapsed(join, at: now) else { continue }
+      if join.leasedUntil <= now.monotonic {
+        open.append(join)
+      } else {
+        found.nextExpiry = min(found.nextExpiry ?? join.leasedUntil, join.leasedUntil)
+      }
     }
-    var chosen: JoinRecord?
-    for request in waiting {
-      guard let join = account.joins[request], join.leasedUntil <= now.monotonic,
-        !lapsed(join, at: now)
-      else { continue }
-      if chosen == nil || join.served < chosen!.served { chosen = join }
+    var bytes = 0
+    // The sort is stable, and `waiting` has the oldest first.
+    for join in open.sorted(by: { $0.served < $1.served }).prefix(
+      max(0, min(limit, JoinLimits.batch)))
+    {
+      bytes += join.bytes
+      if bytes > JoinLimits.batchBytes { break }
+      accounts[owner]!.joins[join.id]!.served += 1
+      accounts[owner]!.joins[join.id]!.leasedUntil =
+        now.monotonic + .seconds(Int64(Limits.pendingLeaseSeconds))
+      found.leased.append(
+        PendingView(
+          id: JoinText.write(RecordAddress(tenant: owner, record: join.id)),
+          keyPackage: join.keyPackage, identity: join.identity, created: join.created))
     }
-    guard let chosen else { return .pending([]) }
-    accounts[owner]!.joins[chosen.id]!.served += 1
-    accounts[owner]!.joins[chosen.id]!.leasedUntil =
-      now.monotonic + .seconds(Int64(Limits.pendingLeaseSeconds))
-    return .pending([
-      PendingView(
-        id: JoinText.write(RecordAddress(tenant: owner, record: chosen.id)),
-        keyPackage: chosen.keyPackage, identity: chosen.identity, created: chosen.created)
-    ])
+    found.available = open.count - found.leased.count
+    return found
+  }
+
+  mutating func awaitPending(
+    _ channel: String, limit: Int, _ caller: Caller, at now: Now
+  ) throws(Fault) -> Decision {
+    let found = try lease(channel, limit: limit, caller, at: now)
+    let reply = TokenReply.pendingBatch(found.leased, available: found.available)
+    if !found.leased.isEmpty || found.available > 0 { return .answer(reply) }
+    return .wait(
+      ParkedCalls.Wait(
+        event: .request(found.channel), principal: caller.principal, recheckAt: found.nextExpiry))
+  }
+
+  mutating func awaitWelcome(_ id: String, _ caller: Caller, at now: Now) throws(Fault) -> Decision
+  {
+    let reply = try getWelcome(id, caller, at: now)
+    guard case .welcome(_, .pending, _) = reply, let address = JoinText.read(id) else {
+      return .answer(reply)
+    }
+    return .wait(
+      ParkedCalls.Wait(event: .welcome(address.tenant, address.record), principal: caller.principal)
+    )
   }
 
   /// Even an expired request takes its welcome: the owner's commit cannot be undone.
@@ -112,26 +152,67 @@ extension TokenEngine {
     try require(.channels, caller)
     guard let address = JoinText.read(id), let account = accounts[address.tenant],
       caller.isAdmin || caller.principal?.tenant == address.tenant,
-      var join = account.joins[address.record]
+      let join = account.joins[address.record]
     else { throw Fault(.notFound, "no such join request") }
+    try check(welcome)
+    if join.status == .completed, join.welcome != welcome {
+      throw Fault.otherWelcome
+    }
+    return try complete([join], with: welcome, in: account, reply: .welcomeStored(id: id))
+  }
+
+  /// One write for all. A request that is unknown, or has another Welcome, is left out of the reply and fails no other.
+  func putWelcomes(_ ids: [String], _ welcome: [UInt8], _ caller: Caller) throws(Fault) -> Decision
+  {
+    try require(.channels, caller)
+    let account = try subject(nil, caller)
+    guard (1...JoinLimits.batch).contains(ids.count) else {
+      throw Fault(.badRequest, "request_ids has 1 to \(JoinLimits.batch) items")
+    }
+    try check(welcome)
+    guard ids.count * welcome.count <= JoinLimits.welcomeBatchBytes else {
+      throw Fault(
+        .tooLarge,
+        "one call stores at most \(JoinLimits.welcomeBatchBytes) bytes of welcomes: name fewer requests"
+      )
+    }
+    var joins: [JoinRecord] = []
+    var served: [String] = []
+    for id in ids where !served.contains(id) {
+      guard let address = JoinText.read(id), address.tenant == account.record.id,
+        let join = account.joins[address.record],
+        join.status != .completed || join.welcome == welcome
+      else { continue }
+      joins.append(join)
+      served.append(id)
+    }
+    return try complete(joins, with: welcome, in: account, reply: .welcomesStored(ids: served))
+  }
+
+  private func check(_ welcome: [UInt8]) throws(Fault) {
     guard !welcome.isEmpty else { throw Fault(.badRequest, "welcome is empty") }
     guard welcome.count <= Limits.welcomeBytes else {
       throw Fault(.tooLarge, "a welcome has at most \(Limits.welcomeBytes) bytes")
     }
-    if join.status == .completed {
-      guard join.welcome == welcome else {
-        throw Fault(.conflict, "the request has another welcome already")
-      }
-      return .answer(.welcomeStored(id: id))
+  }
+
+  private func complete(
+    _ joins: [JoinRecord], with welcome: [UInt8], in account: Account, reply: TokenReply
+  ) throws(Fault) -> Decision {
+    var change = Change(mutations: [], reply: reply)
+    for var join in joins where join.status != .completed {
+      join.status = .completed
+      join.keyPackage = []
+      join.welcome = welcome
+      change.mutations.append(.putJoin(account.record.id, join))
     }
-    guard account.joinBytes + welcome.count <= 2 * Limits.joinBytesPerTenant else {
+    if change.mutations.isEmpty { return .answer(reply) }
+    guard
+      account.joinBytes + change.mutations.count * welcome.count <= 2 * Limits.joinBytesPerTenant
+    else {
       throw Fault(.conflict, "too many welcomes of this tenant are waiting")
     }
-    join.status = .completed
-    join.keyPackage = []
-    join.welcome = welcome
-    return .change(
-      Change(mutations: [.putJoin(address.tenant, join)], reply: .welcomeStored(id: id)))
+    return .change(change)
   }
 
   mutating func getWelcome(
@@ -212,4 +293,9 @@ extension TokenEngine {
         ? (.dropJoin(tenant, id), nil) : (nil, join.keptUntil)
     }
   }
+}
+
+extension Fault {
+  /// The refusal of a second Welcome for one request. Other nodes and the agent library know it by its text.
+  public static let otherWelcome = Fault(.conflict, "the request has another welcome already")
 }

@@ -6,7 +6,7 @@ internal import Digest
 ///
 /// A request that changes something is decided on what is written, becomes a write, and is applied and
 /// answered when the host says it is written; until then later changes of the same tenant wait, so nobody
-/// sees what a crash could take back. Reads are answered at once.
+/// sees what a crash could take back. Reads are answered at once, unless they ask to wait.
 public struct TokenEngine {
   var accounts = Accounts()
   let settings: TokenSettings
@@ -14,6 +14,7 @@ public struct TokenEngine {
   /// The slots of the channels of tenants that were bound to a region.
   var channelSlots: [TenantID: ChannelSlots] = [:]
   var failures = FailureCounts()
+  var parked = ParkedCalls()
   /// Rows that could not be read and stand for nothing: fewer rights, never more.
   public internal(set) var damagedRows = 0
 
@@ -34,7 +35,7 @@ public struct TokenEngine {
 
   // MARK: input
 
-  /// One request. `token` comes back in the reply; `entropy`: 64 random bytes, used for what is made.
+  /// One request. `token` comes back in the reply, and grows from call to call; `entropy`: 64 random bytes for what is made.
   public mutating func receive(
     _ request: TokenRequest, token: UInt64, entropy: [UInt8], at now: Now,
     into effects: inout [TokenEffect]
@@ -65,6 +66,7 @@ public struct TokenEngine {
     if let token = done.token, let reply = done.change.reply {
       effects.append(.reply(token: token, .success(reply)))
     }
+    wakeParked(by: done.change, at: now, into: &effects)
     release(done.lock, at: now, into: &effects)
   }
 
@@ -80,8 +82,9 @@ public struct TokenEngine {
     release(failed.lock, at: now, into: &effects)
   }
 
-  /// Call about once a second: expires keys, invites and join requests.
+  /// Call about once a second: expires keys, invites, join requests and parked calls.
   public mutating func receiveTick(at now: Now, into effects: inout [TokenEffect]) {
+    wakeDueParked(at: now, into: &effects)
     var due: [TenantID: [DueQueue.Entry]] = [:]
     var order: [TenantID] = []
     var taken = 0
@@ -158,6 +161,8 @@ public struct TokenEngine {
   enum Decision {
     case answer(TokenReply, effects: [TokenEffect] = [])
     case change(Change)
+    /// There is nothing yet. Only for actions with an `emptyReply`.
+    case wait(ParkedCalls.Wait)
   }
 
   private struct InFlight {
@@ -221,6 +226,14 @@ public struct TokenEngine {
       case .answer(let reply, let told):
         effects += told
         if let token = job.token { effects.append(.reply(token: token, .success(reply))) }
+      case .wait(let wait):
+        guard case .request(let request, _) = job.work, let token = job.token else {
+          preconditionFailure("a sweep decided to wait")
+        }
+        let deadline = now.monotonic + .seconds(Int64(request.action.waitSeconds))
+        park(
+          ParkedCalls.Call(request: request, wait: wait, deadline: deadline), token: token, at: now,
+          into: &effects)
       case .change(let change):
         if change.mutations.isEmpty { return }
         guard let locked else { preconditionFailure("a change was decided without a lock") }
@@ -276,12 +289,8 @@ public struct TokenEngine {
   /// The accounts a request may change; nil for reads.
   private func lock(for request: TokenRequest) -> Lock? {
     var own: TenantID {
-      switch request.caller {
-      case .bearer(let text, _): bearerTenant(text)
-      case .redacted: onlyKey()?.account.record.id ?? .none
-      case .admin: .none
-      case .proven(let proven): proven.principal.tenant
-      }
+      if case .redacted = request.caller { return onlyKey()?.account.record.id ?? .none }
+      return request.own ?? .none
     }
     func tenant(_ org: String?) -> Lock { .tenant(org.map { TenantID(org: $0) } ?? own) }
     func owner(_ channel: String) -> Lock {
@@ -290,7 +299,7 @@ public struct TokenEngine {
     switch request.action {
     case .listTenants, .account, .listKeys, .authenticate, .prove, .checkPrincipal,
       .listChannels, .getChannel, .listGrants, .listInvites, .pending, .getWelcome, .usage,
-      .liveTokens, .listAgents, .getAgent, .countKeyPackages:
+      .liveTokens, .listAgents, .getAgent, .countKeyPackages, .awaitPending, .awaitWelcome:
       return nil
     case .deleteTenant, .dropGrantee: return .all
     case .createTenant(let org, _), .suspendTenant(let org), .resumeTenant(let org),
@@ -301,14 +310,14 @@ public struct TokenEngine {
       return .tenant(RecordAddress(id)?.tenant ?? .none)
     case .issueToken: return .tenant(own)
     case .grant(let channel, _), .grantKnown(let channel, _), .registerChannel(let channel),
-      .endChannel(let channel),
+      .endChannel(let channel), .claimChannel(let channel, _, _), .releaseChannel(let channel),
       .revokeGrant(let channel, _), .createInvite(let channel, _, _),
       .createFederationInvite(let channel, _, _, _):
       return owner(channel)
     case .join(_, let token, _, _):
       return .tenant(Credential(invite: token)?.address.tenant ?? .none)
     case .putWelcome(let id, _): return .tenant(JoinText.read(id)?.tenant ?? .none)
-    case .registerAgent, .changeAgent, .endAgent, .addKeyPackages, .endKeyPackages:
+    case .registerAgent, .changeAgent, .endAgent, .addKeyPackages, .endKeyPackages, .putWelcomes:
       return .tenant(own)
     case .takeKeyPackage(let org, _, _): return tenant(org)
     }

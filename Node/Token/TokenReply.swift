@@ -19,6 +19,7 @@ public enum TokenReply: Sendable {
   case liveTokens(UInt64, until: Instant)
   case token(String, expiresAt: Instant, Scopes)
   case channel(ChannelView, created: Bool)
+  case claim(ChannelView, created: Bool, ChannelClaim)
   case channels([ChannelView], next: String)
   case grants([GrantView])
   case grant(GrantView)
@@ -28,7 +29,11 @@ public enum TokenReply: Sendable {
   case invite(InviteView)
   case joinRequested(id: String)
   case pending([PendingView])
+  /// `available`: the requests that a further call would get.
+  case pendingBatch([PendingView], available: Int)
   case welcomeStored(id: String)
+  /// The requests that have this Welcome now.
+  case welcomesStored(ids: [String])
   case welcome(id: String, JoinStatus, [UInt8])
   case usage(org: String, [UsageView])
   case agent(AgentView, created: Bool)
@@ -90,6 +95,15 @@ public struct ChannelView: Sendable {
   /// Orgs with a grant, sorted; empty unless `owned`.
   public var grants: [String]
   public var idText: String { Text.hex(id.bytes) }
+}
+
+/// Whether an agent may create a channel's group.
+public enum ChannelClaim: Hashable, Sendable {
+  case granted(to: String)
+  /// The channel is registered without a record of its creator, and nothing was recorded.
+  case unrecorded
+  /// nil: a guest tenant asked, and no name is recorded.
+  case taken(by: String?)
 }
 
 public struct GrantView: Sendable {

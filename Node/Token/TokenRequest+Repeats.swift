@@ -19,11 +19,13 @@ extension TokenAction {
     case .createTenant, .suspendTenant, .resumeTenant, .deleteTenant, .setQuota, .grant,
       .grantKnown, .createKey, .revokeKey, .registerChannel, .endChannel, .revokeGrant,
       .createInvite, .createFederationInvite, .revokeInvite, .join, .putWelcome, .registerAgent,
-      .changeAgent, .endAgent, .addKeyPackages, .endKeyPackages:
+      .changeAgent, .endAgent, .addKeyPackages, .endKeyPackages, .claimChannel, .releaseChannel,
+      .putWelcomes:
       true
     case .listTenants, .dropGrantee, .liveTokens, .account, .listKeys, .authenticate, .prove,
       .issueToken, .checkPrincipal, .listChannels, .getChannel, .listGrants, .listInvites, .pending,
-      .getWelcome, .usage, .listAgents, .getAgent, .takeKeyPackage, .countKeyPackages:
+      .getWelcome, .usage, .listAgents, .getAgent, .takeKeyPackage, .countKeyPackages,
+      .awaitPending, .awaitWelcome:
       false
     }
   }

@@ -62,6 +62,10 @@ public enum TokenAction: Sendable {
 
   /// Idempotent.
   case registerChannel(name: String)
+  /// Registers the channel, and records which agent creates its group. Idempotent.
+  case claimChannel(name: String, creator: String, replace: Bool)
+  /// Records that the next creator may have the channel.
+  case releaseChannel(name: String)
   /// The caller's own and those granted to it; for an operator all with the prefix.
   case listChannels(prefix: String, after: String, limit: Int)
   case getChannel(name: String)
@@ -79,6 +83,12 @@ public enum TokenAction: Sendable {
   case pending(channel: String)
   case putWelcome(request: String, welcome: [UInt8])
   case getWelcome(request: String)
+  /// Leases up to `limit` requests. While none is available the call is parked, for `seconds` at most.
+  case awaitPending(channel: String, limit: Int, seconds: Int)
+  /// `getWelcome`, parked while the request is pending.
+  case awaitWelcome(request: String, seconds: Int)
+  /// One Welcome for many requests to channels of the caller's tenant.
+  case putWelcomes(requests: [String], welcome: [UInt8])
 
   /// Days since 1970 (UTC), both included; nil: today.
   case usage(org: String?, from: UInt32?, to: UInt32?)

@@ -38,7 +38,8 @@ extension TokenRequest {
     }
   }
 
-  private var own: TenantID? {
+  /// The caller's own tenant, unchecked; nil: an operator or a hidden key.
+  var own: TenantID? {
     if case .proven(let proven) = caller { return proven.principal.tenant }
     return home
   }
@@ -58,23 +59,24 @@ extension TokenAction {
     case .listTenants, .dropGrantee, .liveTokens: return .everyNode
     case .listChannels(let prefix, _, _):
       // An operator's; a caller with a tenant sees what others granted it, too.
-      guard let slash = prefix.firstIndex(of: "/") else { return .everyNode }
-      return .tenant(TenantID(org: String(prefix[..<slash])))
+      guard let slash = prefix.utf8.firstIndex(of: UInt8(ascii: "/")) else { return .everyNode }
+      return .tenant(TenantID(org: String(decoding: prefix.utf8[..<slash], as: UTF8.self)))
     case .authenticate, .prove, .issueToken, .registerAgent, .changeAgent, .endAgent,
-      .addKeyPackages, .countKeyPackages, .endKeyPackages:
+      .addKeyPackages, .countKeyPackages, .endKeyPackages, .putWelcomes:
       return .local
     case .checkPrincipal(let principal): return .tenant(principal.tenant)
     case .grant(let channel, _), .grantKnown(let channel, _), .registerChannel(let channel),
       .getChannel(let channel), .endChannel(let channel), .listGrants(let channel),
       .revokeGrant(let channel, _), .createInvite(let channel, _, _),
       .createFederationInvite(let channel, _, _, _), .listInvites(let channel),
-      .pending(let channel):
+      .pending(let channel), .awaitPending(let channel, _, _), .claimChannel(let channel, _, _),
+      .releaseChannel(let channel):
       return ChannelName(channel).map { .tenant(TenantID(org: $0.org)) } ?? .local
     case .revokeKey(let id), .revokeInvite(let id):
       return RecordAddress(id).map { .tenant($0.tenant) } ?? .local
     case .join(_, let token, _, _):
       return Credential(invite: token).map { .tenant($0.address.tenant) } ?? .local
-    case .putWelcome(let id, _), .getWelcome(let id):
+    case .putWelcome(let id, _), .getWelcome(let id), .awaitWelcome(let id, _):
       return JoinText.read(id).map { .tenant($0.tenant) } ?? .local
     }
   }
@@ -82,9 +84,48 @@ extension TokenAction {
   /// Polls have a budget of their own.
   public var isPoll: Bool {
     switch self {
-    case .pending, .getWelcome: true
+    case .pending, .getWelcome, .awaitPending, .awaitWelcome: true
     case .prove(let polling): polling
     default: false
+    }
+  }
+
+  /// The seconds for which the call may be parked.
+  public var waitSeconds: Int {
+    switch self {
+    case .awaitPending(_, _, let seconds), .awaitWelcome(_, let seconds):
+      max(0, min(seconds, JoinLimits.waitSeconds))
+    default: 0
+    }
+  }
+
+  /// The same call, answered at once.
+  public var withoutWait: TokenAction {
+    switch self {
+    case .awaitPending(let channel, let limit, _):
+      .awaitPending(channel: channel, limit: limit, seconds: 0)
+    case .awaitWelcome(let request, _): .getWelcome(request: request)
+    default: self
+    }
+  }
+
+  /// The answer to a call whose wait ends early with nothing; nil for calls that never wait.
+  public var emptyReply: TokenReply? {
+    switch self {
+    case .awaitPending: .pendingBatch([], available: 0)
+    case .awaitWelcome(let request, _): .welcome(id: request, .pending, [])
+    default: nil
+    }
+  }
+
+  /// The nearest action that an older node knows, which neither parks nor keeps creators; nil: there is no such one.
+  public var fallback: TokenAction? {
+    switch self {
+    case .claimChannel(let name, _, _): .registerChannel(name: name)
+    case .releaseChannel(let name): .getChannel(name: name)
+    case .awaitPending(let channel, _, _): .pending(channel: channel)
+    case .awaitWelcome(let request, _): .getWelcome(request: request)
+    default: nil
     }
   }
 }

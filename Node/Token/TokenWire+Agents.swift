@@ -1,7 +1,7 @@
 internal import Base
 
 // Requests and answers between nodes about agents and their key packages; the others are in `TokenWire.swift`. Kinds of
-// requests go on from 33, of answers from 28.
+// requests are 33 to 42, of answers 28 to 32.
 
 extension TokenAction {
   func writeAgent(_ w: inout ByteWriter) {

@@ -156,6 +156,19 @@ extension TokenReply {
       w.append(UInt8(24))
       w.append(bigEndian: count)
       w.append(bigEndian: until.nanoseconds)
+    case .claim(let channel, let created, let claim):
+      w.append(UInt8(33))
+      w.append(channel)
+      w.append(mark: created)
+      w.append(claim)
+    case .pendingBatch(let list, let available):
+      w.append(UInt8(34))
+      w.append(varint: UInt64(list.count))
+      for one in list { w.append(one) }
+      w.append(bigEndian: Int64(available))
+    case .welcomesStored(let ids):
+      w.append(UInt8(35))
+      w.append(words: ids)
     default: writeAgent(&w)
     }
   }
@@ -216,6 +229,11 @@ extension TokenReply {
         UsageView(day: try r.bigEndian(), count: try r.usage())
       }
       return .usage(org: org, days)
+    case 33: return .claim(try r.channel(), created: try r.mark(), try r.claim())
+    case 34:
+      let list = try r.list { (r) throws(ReadError) in try r.pending() }
+      return .pendingBatch(list, available: try r.whole())
+    case 35: return .welcomesStored(ids: try r.words())
     default: return try agentReply(kind, &r)
     }
   }
@@ -261,6 +279,15 @@ extension ByteWriter {
     append(mark: c.owned)
     append(varint: UInt64(c.grants.count))
     for org in c.grants { append(countedUTF8: org) }
+  }
+  fileprivate mutating func append(_ claim: ChannelClaim) {
+    switch claim {
+    case .granted(let creator): append(1, creator)
+    case .unrecorded: append(UInt8(2))
+    case .taken(let creator):
+      append(UInt8(3))
+      append(optional: creator)
+    }
   }
   fileprivate mutating func append(_ g: GrantView) {
     append(countedUTF8: g.channel)
@@ -332,6 +359,14 @@ extension ByteReader {
     return ChannelView(
       id: id, name: name, org: org, created: created, owned: owned,
       grants: try list { (r) throws(ReadError) in try r.word() })
+  }
+  fileprivate mutating func claim() throws(ReadError) -> ChannelClaim {
+    switch try byte() {
+    case 1: return .granted(to: try word())
+    case 2: return .unrecorded
+    case 3: return .taken(by: try optionalWord())
+    default: throw .malformed
+    }
   }
   fileprivate mutating func grant() throws(ReadError) -> GrantView {
     GrantView(channel: try word(), org: try word(), created: try instant(), joined: try mark())

@@ -163,6 +163,21 @@ extension TokenAction {
       w.append(bigEndian: tenant.value)
       w.append(optional: before?.nanoseconds)
     case .liveTokens(let kid): w.append(32, kid)
+    case .claimChannel(let name, let creator, let replace):
+      w.append(43, name, creator)
+      w.append(mark: replace)
+    case .releaseChannel(let name): w.append(44, name)
+    case .awaitPending(let channel, let limit, let seconds):
+      w.append(45, channel)
+      w.append(bigEndian: Int64(limit))
+      w.append(bigEndian: Int64(seconds))
+    case .awaitWelcome(let request, let seconds):
+      w.append(46, request)
+      w.append(bigEndian: Int64(seconds))
+    case .putWelcomes(let requests, let welcome):
+      w.append(UInt8(47))
+      w.append(words: requests)
+      w.append(counted: welcome)
     default: writeAgent(&w)
     }
   }
@@ -230,6 +245,13 @@ extension TokenAction {
       let before: Int64? = try r.optionalInteger()
       return .dropGrantee(tenant, before: before.map { Instant(nanoseconds: $0) })
     case 32: return .liveTokens(kid: try r.word())
+    case 43: return .claimChannel(name: try r.word(), creator: try r.word(), replace: try r.mark())
+    case 44: return .releaseChannel(name: try r.word())
+    case 45:
+      return .awaitPending(channel: try r.word(), limit: try r.whole(), seconds: try r.whole())
+    case 46: return .awaitWelcome(request: try r.word(), seconds: try r.whole())
+    case 47:
+      return .putWelcomes(requests: try r.words(), welcome: try r.counted(atMost: tokenWireBytes))
     default: return try agentAction(kind, &r)
     }
   }
@@ -256,6 +278,10 @@ extension ByteWriter {
     append(kind)
     for word in words { append(countedUTF8: word) }
   }
+  mutating func append(words: [String]) {
+    append(varint: UInt64(words.count))
+    for word in words { append(countedUTF8: word) }
+  }
   mutating func append(optional text: String?) {
     append(mark: text != nil)
     if let text { append(countedUTF8: text) }
@@ -279,6 +305,9 @@ extension ByteWriter {
 
 extension ByteReader {
   mutating func word() throws(ReadError) -> String { try countedUTF8(atMost: tokenWireBytes) }
+  mutating func words() throws(ReadError) -> [String] {
+    try list { (r) throws(ReadError) in try r.word() }
+  }
   mutating func optionalWord() throws(ReadError) -> String? { try mark() ? try word() : nil }
   mutating func mark() throws(ReadError) -> Bool {
     switch try byte() {

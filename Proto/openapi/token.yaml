@@ -290,6 +290,17 @@ paths:
       description: |
         Needs the scope `channels`. The channel is the tenant's own, or granted to it and registered. Idempotent.
         A tenant has at most 1,000,000 channels.
+
+        With `creator` the call also claims the creation of the channel's MLS group, and the answer has `claim` and `creator`:
+
+        | the relay's record | `claim` | with `replace` |
+        |---|---|---|
+        | a new channel, a released claim, or the same creator | `granted` | `granted` |
+        | another creator | 409, `taken`, with that creator | `granted` |
+        | a registered channel without a record | `unrecorded`; nothing is recorded | `granted` |
+        | any, when the channel is another tenant's | 409, `taken` | 409, `taken` |
+
+        An older node keeps no creators: it registers the channel, and the answer has no `claim`.
       requestBody:
         required: true
         content:
@@ -299,22 +310,40 @@ paths:
               required: [name]
               properties:
                 name: {$ref: "#/components/schemas/ChannelName"}
+                creator:
+                  type: string
+                  minLength: 1
+                  maxLength: 1024
+                  x-max-bytes: 1024
+                  description: The name of the agent that creates the channel's group.
+                replace: {type: boolean, default: false, description: Record `creator` whatever is recorded. Only with `creator`.}
       responses:
         "200":
           description: It was registered already.
           content:
             application/json:
-              schema: {$ref: "#/components/schemas/Channel"}
+              schema: {$ref: "#/components/schemas/Registration"}
         "201":
           description: It is registered now.
           content:
             application/json:
-              schema: {$ref: "#/components/schemas/Channel"}
+              schema: {$ref: "#/components/schemas/Registration"}
         "400": {$ref: "#/components/responses/BadRequest"}
         "401": {$ref: "#/components/responses/Unauthorized"}
         "403": {$ref: "#/components/responses/Forbidden"}
         "404": {$ref: "#/components/responses/NotFound"}
-        "409": {$ref: "#/components/responses/Conflict"}
+        "409":
+          description: The claim is taken or a bound is reached (`conflict`), or `name_collision`.
+          content:
+            application/json:
+              schema:
+                allOf:
+                  - {$ref: "#/components/schemas/Error"}
+                  - type: object
+                    properties:
+                      claim: {const: taken}
+                      creator: {type: [string, "null"], description: "null: a guest tenant asked, and no name is recorded."}
+                      tenant: {type: string, description: The tenant that owns the channel.}
         "413": {$ref: "#/components/responses/TooLarge"}
         "415": {$ref: "#/components/responses/NotJson"}
         "429": {$ref: "#/components/responses/TooMany"}
@@ -344,11 +373,31 @@ paths:
       tags: [channels]
       summary: End a channel's registration
       description: |
-        Needs the scope `channels`. Its invites, waiting joins and grants end with it; archived messages stay until
-        an operator erases them.
+        Needs the scope `channels`. Its creator, invites, waiting joins and grants end with it; archived messages stay
+        until an operator erases them.
       responses:
         "200":
           description: What the registration was.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Channel"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/channels/{name}/creator:
+    parameters:
+      - {$ref: "#/components/parameters/ChannelInPath"}
+    delete:
+      operationId: releaseChannel
+      tags: [channels]
+      summary: Leave a channel's name to the next creator
+      description: Needs the scope `channels`. Only for the channel's own tenant. Repeating it changes nothing.
+      responses:
+        "200":
+          description: The registration, which stays.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Channel"}
@@ -516,7 +565,7 @@ paths:
       summary: Spend an invite and ask to be added
       description: |
         Needs the scope `channels`. One use of the invite is spent, the caller's tenant is granted the channel, and
-        the key package waits for the owner. Poll the welcome: a request nobody asks for expires after two minutes.
+        the key package waits for the owner. Wait for the welcome: a request nobody asks for expires after two minutes.
         At most 1,024 requests of a channel, and 64 MiB of a tenant's, wait at a time.
       requestBody:
         required: true
@@ -570,18 +619,27 @@ paths:
     get:
       operationId: takePending
       tags: [joins]
-      summary: The next join request of a channel
+      summary: The next join requests of a channel
       description: |
-        Needs the scope `channels`. At most one request for each call, the one served least, then the oldest; it is
+        Needs the scope `channels`. Up to `limit` requests and 1 MiB, those served least, then the oldest. They are leased:
         hidden from other calls for five seconds. Empty for a tenant that was granted the channel.
+
+        With `wait` the call is parked until a request arrives or a lease runs out. The node does not notice that a parked
+        call's client has gone, and such a call can still take a lease; the newest call is served first. To avoid that,
+        wait with `limit=0`, which leases nothing, and call again when `available` is not 0.
       parameters:
         - name: channel
           in: query
           required: true
           schema: {$ref: "#/components/schemas/ChannelName"}
+        - name: limit
+          in: query
+          description: Requests of the answer; over 128 means 128.
+          schema: {type: integer, minimum: 0, maximum: 9223372036854775807, default: 1}
+        - {$ref: "#/components/parameters/Wait"}
       responses:
         "200":
-          description: None or one.
+          description: The leased requests; with `limit` or `wait` also the number that a further call would get.
           content:
             application/json:
               schema:
@@ -590,8 +648,9 @@ paths:
                 properties:
                   requests:
                     type: array
-                    maxItems: 1
+                    maxItems: 128
                     items: {$ref: "#/components/schemas/JoinRequest"}
+                  available: {type: integer, minimum: 0}
         "400": {$ref: "#/components/responses/BadRequest"}
         "401": {$ref: "#/components/responses/Unauthorized"}
         "403": {$ref: "#/components/responses/Forbidden"}
@@ -602,17 +661,30 @@ paths:
     post:
       operationId: putWelcome
       tags: [joins]
-      summary: Answer a join request
-      description: Needs the scope `channels`. Only for the channel's own tenant. Repeating it changes nothing.
+      summary: Answer join requests
+      description: |
+        Needs the scope `channels`. Only for the channel's own tenant. Repeating it changes nothing.
+
+        With `request_ids` one Welcome serves many requests. One that is unknown or has another Welcome is left out of the
+        answer and fails no other. The Welcome's bytes times the number of requests are at most 2 MiB.
       requestBody:
         required: true
         content:
           application/json:
             schema:
               type: object
-              required: [request_id, welcome]
+              required: [welcome]
+              oneOf:
+                - required: [request_id]
+                - required: [request_ids]
               properties:
                 request_id: {type: string}
+                request_ids:
+                  type: array
+                  minItems: 1
+                  maxItems: 128
+                  items: {type: string}
+                  description: In place of `request_id`.
                 welcome:
                   type: string
                   minLength: 4
@@ -626,9 +698,15 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [request_id, status]
+                required: [status]
+                oneOf:
+                  - required: [request_id]
+                  - required: [request_ids]
                 properties:
                   request_id: {$ref: "#/components/schemas/JoinId"}
+                  request_ids:
+                    type: array
+                    items: {$ref: "#/components/schemas/JoinId"}
                   status: {const: completed}
         "400": {$ref: "#/components/responses/BadRequest"}
         "401": {$ref: "#/components/responses/Unauthorized"}
@@ -646,12 +724,13 @@ paths:
       summary: What became of a join request
       description: |
         Needs the scope `channels`. Only for the tenant that joins. A welcome is kept for ten minutes after it was first
-        fetched.
+        fetched. With `wait` the call is parked while the request is pending; it does not expire meanwhile.
       parameters:
         - name: request_id
           in: path
           required: true
           schema: {type: string, minLength: 1}
+        - {$ref: "#/components/parameters/Wait"}
       responses:
         "200":
           description: The welcome, once it is there.
@@ -1028,6 +1107,13 @@ components:
       required: true
       description: An agent's DID, percent-encoded.
       schema: {type: string, minLength: 1}
+    Wait:
+      name: wait
+      in: query
+      description: >-
+        Seconds to wait for something to report; over 30 means 30. The answer may come up to a second later, or early and
+        empty when the node drains, the tenant moves or too many calls are parked.
+      schema: {type: integer, minimum: 0}
     RecordId:
       name: id
       in: path
@@ -1235,6 +1321,13 @@ components:
           type: array
           description: Tenants with a grant; shown to the owner.
           items: {type: string}
+    Registration:
+      allOf:
+        - {$ref: "#/components/schemas/Channel"}
+        - type: object
+          properties:
+            claim: {enum: [granted, unrecorded], description: Only when the request has `creator`.}
+            creator: {type: [string, "null"], description: "The recorded name; null when `unrecorded`."}
     Grant:
       type: object
       required: [channel, tenant, created_at, joined]

@@ -61,7 +61,7 @@ import Token
         methods[path, default: []].insert(verb.uppercased())
       }
     }
-    #expect(methods.count == 21)
+    #expect(methods.count == 22)
     for (path, wanted) in methods {
       let filled = path.replacing("{name}", with: "a%2Fb%2Fc").replacing("{tenant}", with: "t")
         .replacing("{id}", with: "i").replacing("{request_id}", with: "r")
@@ -161,6 +161,34 @@ import Token
     ] {
       #expect(refusal("GET", "/v1/usage", query: "from=\(day)") == .badRequest, "\(day)")
     }
+  }
+
+  @Test("Claims, waits and batches are read from their members, and the old forms stay")
+  func joins() throws {
+    let pending = "/v1/channels/pending"
+    guard
+      case .claimChannel("a/b/c", "x", false)? = try action(
+        "POST", "/v1/channels", body: #"{"name":"a/b/c","creator":"x"}"#),
+      case .releaseChannel("a/b/c")? = try action("DELETE", "/v1/channels/a%2Fb%2Fc/creator"),
+      case .awaitPending("c", 1, 5)? = try action("GET", pending, query: "channel=c&wait=5"),
+      case .awaitPending("c", 0, 0)? = try action("GET", pending, query: "channel=c&limit=0"),
+      case .awaitPending("c", JoinLimits.batch, JoinLimits.waitSeconds)? = try action(
+        "GET", pending, query: "channel=c&limit=999&wait=999"),
+      case .awaitWelcome("r", 5)? = try action("GET", "/v1/channels/welcome/r", query: "wait=5"),
+      case .getWelcome("r")? = try action("GET", "/v1/channels/welcome/r"),
+      case .putWelcomes(["r"], [0])? = try action(
+        "POST", "/v1/channels/welcome", body: #"{"request_ids":["r"],"welcome":"AA=="}"#)
+    else {
+      Issue.record("a request was read as another action")
+      return
+    }
+    for query in ["wait=-1", "wait=1.5", "wait=", "limit=x"] {
+      #expect(refusal("GET", pending, query: "channel=c&" + query) == .badRequest, "\(query)")
+    }
+    #expect(
+      refusal("POST", "/v1/channels", body: #"{"name":"a/b/c","replace":true}"#) == .badRequest)
+    let both = #"{"request_id":"r","request_ids":["r"],"welcome":"AA=="}"#
+    #expect(refusal("POST", "/v1/channels/welcome", body: both) == .badRequest)
   }
 
   @Test("Days are those of the calendar")

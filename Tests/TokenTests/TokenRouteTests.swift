@@ -65,6 +65,11 @@ import Testing
         identity: "i")),
     Row(own: .join(channel: channel, token: "skt_inv_", keyPackage: [], identity: "")),
     Row(named: .pending(channel: channel)),
+    Row(named: .claimChannel(name: channel, creator: "é", replace: true)),
+    Row(named: .releaseChannel(name: channel)),
+    Row(named: .awaitPending(channel: channel, limit: 7, seconds: 9)),
+    Row(named: .awaitWelcome(request: join, seconds: 9)),
+    Row(own: .putWelcomes(requests: [join, ""], welcome: [1, 2])),
     Row(named: .putWelcome(request: join, welcome: [1, 2, 3])),
     Row(own: .putWelcome(request: "jr_", welcome: [])), Row(named: .getWelcome(request: join)),
     Row(own: .getWelcome(request: "\(record)")),
@@ -97,7 +102,7 @@ import Testing
   @Test("Every action has its tenant, or is its caller's, or every node's")
   func table() {
     // One row at least of each of the actions.
-    #expect(Set(Self.rows.map { Self.kind($0.action) }).count == 42)
+    #expect(Set(Self.rows.map { Self.kind($0.action) }).count == 47)
     for row in Self.rows {
       let admin = TokenRequest(.admin(actor: "a"), row.action)
       #expect(admin.subject == row.admin && admin.home == nil, "\(row.action)")

@@ -93,6 +93,10 @@ import Testing
         KeyPackageRefusal(index: 2, fault: Fault(.conflict, "x")),
         KeyPackageRefusal(index: nil, fault: Fault(.badRequest)),
       ], stock), .keyPackage(package), .keyPackages(stock),
+    .claim(channel, created: true, .granted(to: "é")), .claim(channel, created: false, .unrecorded),
+    .claim(channel, created: false, .taken(by: "a")),
+    .claim(channel, created: false, .taken(by: nil)),
+    .pendingBatch([pending, pending], available: 3), .welcomesStored(ids: ["jr", "js"]),
     .joinRequested(id: "jr"), .pending([pending]), .pending([]), .welcomeStored(id: "jr"),
     .welcome(id: "jr", .completed, [1, 2]), .welcome(id: "jr", .pending, []),
     .usage(
@@ -101,7 +105,7 @@ import Testing
 
   @Test("Every reply and every refusal comes over as it was")
   func answers() throws {
-    #expect(Set(Self.replies.map { String("\($0)".prefix { $0 != "(" }) }).count == 29)
+    #expect(Set(Self.replies.map { String("\($0)".prefix { $0 != "(" }) }).count == 32)
     var all = Self.replies.map { TokenAnswer.done(.success($0)) }
     all += FaultCode.allCases.map { .done(.failure(Fault($0, "because \($0)"))) }
     all.append(.notOwner(revision: 8))

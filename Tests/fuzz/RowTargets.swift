@@ -106,6 +106,9 @@ struct TokenRowTarget: FuzzTarget {
         value: [1] + digest + [31] + wall + later + none + wall + counted(Array("label".utf8))),
       Row(key: key("c", channel), value: [1] + wall + counted(Array("acme/ns/c1".utf8))),
       Row(
+        key: key("c", channel + [UInt8(ascii: "o")]),
+        value: [1] + wall + counted(Array("alice".utf8))),
+      Row(
         key: key("g", channel + bigEndianBytes(TenantID(org: "b").value)),
         value: [1, 1] + wall + counted([UInt8(ascii: "b")])),
       Row(

@@ -43,6 +43,8 @@ def http(report: Report, node: Node, keys: dict[str, str]) -> None:
         ("GET", "/v1/channels", None, 200, 200, 200, 200),
         ("POST", "/v1/channels", {"name": CHANNEL}, 200, 200, 403, 403),
         ("POST", "/v1/channels", {"name": "acme/team/other"}, 201, 403, 403, 403),
+        ("POST", "/v1/channels", {"name": CHANNEL, "creator": "x", "replace": True}, 200, 409, 403, 403),
+        ("DELETE", f"/v1/channels/{name}/creator", None, 200, 403, 403, 403),
         ("GET", f"/v1/channels/{name}", None, 200, 200, 403, 403),
         ("GET", f"/v1/channels/{name}/grants", None, 200, 403, 403, 403),
         ("DELETE", f"/v1/channels/{name}/grants/nobody", None, 404, 403, 403, 403),
@@ -52,6 +54,8 @@ def http(report: Report, node: Node, keys: dict[str, str]) -> None:
         ("POST", "/v1/channels/join", joining("skt_inv_" + "a" * 77), 404, 404, 404, 404),
         ("GET", f"/v1/channels/pending?channel={name}", None, 200, 200, 403, 403),
         ("GET", f"/v1/channels/welcome/{request}", None, 404, 200, 404, 404),
+        ("GET", f"/v1/channels/pending?channel={name}&limit=0&wait=1", None, 200, 200, 403, 403),
+        ("GET", f"/v1/channels/welcome/{request}?wait=1", None, 404, 200, 404, 404),
         # Everybody's own; another tenant's agent is there when it is public only.
         ("POST", "/v1/agents", {"did": "scout"}, 201, 201, 201, 201),
         ("GET", "/v1/agents", None, 200, 200, 200, 200),
@@ -67,6 +71,10 @@ def http(report: Report, node: Node, keys: dict[str, str]) -> None:
         ("DELETE", f"/v1/channels/{other}", None, 200, 403, 403, 403),
     ]
     who = ["own", "granted", "revoked", "foreign"]
+    for someone in who[1:]:
+        body = {"request_ids": [request], "welcome": base64_text(b"not the owner's")}
+        answer = node.call("POST", "/v1/channels/welcome", body, keys[someone])[1]
+        report.check(f"a batch of {someone} answers no request of the owner", answer["request_ids"] == [], answer)
     for method, path, body, *wanted in table:
         for index in reversed(range(4)):
             status, _ = node.call(method, path, body, keys[who[index]])

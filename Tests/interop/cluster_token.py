@@ -4,6 +4,7 @@ a tenant on all of them within 5 s, signing keys that change without a refusal, 
 whose slots move."""
 
 import base64
+import concurrent.futures
 import json
 import os
 import random
@@ -465,6 +466,8 @@ def moves(r: Report, c: Cluster, nodes: list[Member], keys: dict[str, str]) -> N
     request = join(n2, keys[other], channel, token)[1]["request_id"]
     guests = Streams(nodes, n1.token(keys[other]), channel)
     r.check("streams of a guest stand at all nodes", guests.stand, guests.codes())
+    n1.call("POST", "/v1/channels", {"name": channel, "creator": "alice", "replace": True}, keys[org])
+    parked = concurrent.futures.ThreadPoolExecutor(1).submit(n1.get, f"/v1/channels/welcome/{request}?wait=30", keys[other])
     traffic = Traffic(nodes, keys[org], channel)
     try:
         began = time.monotonic()
@@ -472,6 +475,9 @@ def moves(r: Report, c: Cluster, nodes: list[Member], keys: dict[str, str]) -> N
         r.number(f"{len(moving)} slots moved in {time.monotonic() - began:.1f} s")
         after = Places(c)
         r.check("to other nodes", "n3" not in {after.of(o) for o in (org, quiet, channel)})
+        r.check("a parked call is answered at the move", poll(2, parked.done) and parked.result()[1]["status"] == "pending")
+        claim = n2.call("POST", "/v1/channels", {"name": channel, "creator": "bob"}, keys[org])
+        r.check("the channel's creator came along", (claim[0], claim[1].get("creator")) == (409, "alice"), claim)
         time.sleep(4)  # until the last of them says no more of its tenants
         stand = guests.codes() == [None] * 6 and poll(5, guests.heard)
         r.check("the guest's streams have not noticed", stand, guests.codes())

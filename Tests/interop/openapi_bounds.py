@@ -87,6 +87,8 @@ def cases(name: str, schema: Schema, good: object) -> Iterator[Case]:
             yield f"{word} {value}", of_bytes(name, value), of_bytes(name, value + 1)
         elif word == "maxItems":
             yield f"{word} {value}", ["usage"] * value, ["usage"] * (value + 1)
+        elif word == "minItems":
+            yield f"{word} {value}", ["usage"] * value, ["usage"] * (value - 1)
         elif word == "pattern":
             bad = unlike(value, str(good))
             yield f"{word} {value[:40]}", good, bad
@@ -152,6 +154,10 @@ class Walk:
             "key_packages": [],
             "last_resort": "",
             "cipher_suite": 1,
+            "creator": "alice",
+            "replace": False,
+            "request_ids": ["jr_none"],
+            "wait": 0,
         }[name]
 
     def check(self, where: str, name: str, schema: Schema, send: Send) -> None:

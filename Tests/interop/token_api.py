@@ -105,6 +105,38 @@ def handshake(report: Report, node: Node, acme: str, bob: str) -> None:
                  node.call("POST", "/v1/channels", {"name": channel}, bob)[0] == 200)
 
 
+def creators(report: Report, node: Node, acme: str) -> None:
+    def claim(channel: str, creator: str, **more: bool):
+        status, answer = node.call("POST", "/v1/channels", {"name": channel, "creator": creator, **more}, acme)
+        return status, answer["claim"], answer["creator"]
+
+    channel = "acme/team/r&d +1%"
+    seen = [claim(channel, "alice"), claim(channel, "alice"), claim(channel, "bob"), claim(channel, "bob", replace=True)]
+    report.check("a channel has one creator, until it is replaced", seen == [
+        (201, "granted", "alice"), (200, "granted", "alice"), (409, "taken", "alice"), (200, "granted", "bob")], seen)
+    node.call("DELETE", path_of(channel) + "/creator", key=acme)
+    report.check("a released claim goes to the next creator", claim(channel, "carol") == (200, "granted", "carol"))
+    report.check("a plain registration has no creator", claim("acme/team/general", "bob") == (200, "unrecorded", None))
+
+
+def waits(report: Report, node: Node, acme: str, bob: str) -> None:
+    channel = "acme/team/waits"
+    token = invite(node, acme, channel, 3)
+    path = f"/v1/channels/pending?channel={channel}"
+    with concurrent.futures.ThreadPoolExecutor(3) as pool:
+        watch = pool.submit(node.get, path + "&limit=0&wait=9", acme)
+        report.check("a call with wait is parked", not poll(0.3, watch.done))
+        ids = [join(node, bob, channel, token)[1]["request_id"] for _ in range(3)]
+        seen = watch.result(2)[1]
+        report.check("a join wakes it, and limit=0 leases nothing", seen["requests"] == [] and seen["available"] > 0, seen)
+        joiners = [pool.submit(node.get, f"/v1/channels/welcome/{one}?wait=9", bob) for one in ids]
+        served = [one["id"] for one in node.get(path + "&limit=128", acme)[1]["requests"]]
+        body = {"request_ids": ["jr_none", *served], "welcome": base64_text(WELCOME)}
+        stored = node.call("POST", "/v1/channels/welcome", body, acme)
+        report.check("one call answers a batch", stored == (200, {"request_ids": ids, "status": "completed"}), stored)
+        report.check("and wakes its joiners", all(one.result(2)[1]["status"] == "completed" for one in joiners))
+
+
 def tokens(report: Report, node: Node, acme: str) -> None:
     kid, secret = signing_key(node)
     # As the SDK asks: no body, no content type.
@@ -329,11 +361,15 @@ def schemathesis(report: Report, node: Node, acme: str, examples: int) -> None:
     generic = "^[a-z0-9-]{1,63}/"
     assert generic in text
     narrowed = pathlib.Path(node.home) / "narrowed.yaml"
-    narrowed.write_text(text.replace(generic, "^acme/"))
+    # A generated `wait` would park the call for longer than the generator waits.
+    wait = '        - {$ref: "#/components/parameters/Wait"}\n'
+    assert wait in text
+    narrowed.write_text(text.replace(generic, "^acme/").replace(wait, ""))
     served = f"http://{node.http}/openapi.yaml"
     # Key revocation apart, because a revoked key of one's own answers 401 from then on.
     for what, where, choice in [
-        ("any names", served, ["--exclude-operation-id", "revokeKey"]),
+        ("any names", served, ["--exclude-operation-id", "revokeKey", "--exclude-operation-id", "takePending",
+                               "--exclude-operation-id", "getWelcome"]),
         ("names of the tenant", str(narrowed), ["--exclude-operation-id", "revokeKey"]),
         ("key revocation", served,
          ["--include-operation-id", "revokeKey", "--phases", "coverage,fuzzing"]),
@@ -363,6 +399,8 @@ def main() -> int:
         acme, bob = node.create_tenant("acme"), node.create_tenant("bob")
         shape(report, node, acme)
         handshake(report, node, acme, bob)
+        creators(report, node, acme)
+        waits(report, node, acme, bob)
         tokens(report, node, acme)
         races(report, node, acme, bob, 100 if proof else 10)
         rotation(report, node, acme, bob)

@@ -70,6 +70,9 @@ final class ClusterTokens: @unchecked Sendable {
   /// Slots whose accounts are on their way to another node: `ClusterTokens+Slots`.
   var held: [UInt16: HeldTokens] = [:]
 
+  /// Calls that are parked at other nodes.
+  let parked = ForwardedWaits()
+
   /// Usage of other nodes' tenants that their nodes have not confirmed: `ClusterTokens+Usage`.
   var reports: [UsageKey: UsageReport] = [:]
   var reporting: Set<NodeID> = []
@@ -166,6 +169,8 @@ final class ClusterTokens: @unchecked Sendable {
     tellHighest()
     sendReports()
     tickKeys()
+    // A node that has lost its slots may be stalled, and never answer.
+    parked.release { tenant, peer in owner(tenant) != peer }
     // Without the signing keys nobody can be served.
     let wait = hasKeys.value ? Interval.seconds(1) : Interval.milliseconds(100)
     loop.schedule(after: wait) { [self] in tick() }
@@ -221,7 +226,7 @@ final class ClusterTokens: @unchecked Sendable {
   }
 
   /// Asks the node of the credential's own tenant who the caller is; that node counts the call.
-  private func prove(
+  func prove(
     _ request: TokenRequest, _ home: TenantID, _ wait: TokenWait,
     _ done: @escaping (Result<ProvenCaller, Fault>) -> Void
   ) {
@@ -235,7 +240,7 @@ final class ClusterTokens: @unchecked Sendable {
     }
   }
 
-  private func send(
+  func send(
     _ request: TokenRequest, of tenant: TenantID, _ wait: TokenWait, again: Bool = false,
     _ reply: @escaping Reply
   ) {
@@ -251,7 +256,9 @@ final class ClusterTokens: @unchecked Sendable {
       return reply(.failure(withheld ?? Fault(.unavailable, "no node has this tenant yet")))
     case .node(let owner): to = owner
     }
-    call(to, request, wait) { [self] answer in
+    let (asked, done) = parked.track(request, of: tenant, at: to, reply)
+    call(to, asked, wait) { [self] answer in
+      guard let reply = done() else { return }
       switch answer {
       case .success(.done(let result)): reply(result)
       case .success(.notOwner):
@@ -262,7 +269,10 @@ final class ClusterTokens: @unchecked Sendable {
         loop.schedule(after: .milliseconds(300)) { [self] in
           send(request, of: tenant, wait, again: true, reply)
         }
-      case .failure(let fault): reply(.failure(unreachable(to, fault)))
+      case .failure(let fault):
+        // An older node refuses a kind of request that it does not know.
+        if fault.code == .badRequest, sendOlder(request, of: tenant, wait, reply) { return }
+        reply(.failure(unreachable(to, fault)))
       }
     }
   }
@@ -431,21 +441,6 @@ extension TokenAction {
     case .listTenants(_, let limit), .listChannels(_, _, let limit): limit
     default: 0
     }
-  }
-}
-
-/// How long a request may wait for other nodes, all of them together.
-struct TokenWait {
-  private let until: Instant
-
-  init(from now: Instant) { until = now + .seconds(Int64(Limits.publishHoldSeconds)) }
-
-  /// For the next node that is asked; nil: there is no time left. Streams wait for the word on their key; clients of
-  /// the API have more patience.
-  func timeout(_ action: TokenAction, at now: Instant) -> Interval? {
-    var most = Interval.seconds(5)
-    if case .checkPrincipal = action { most = .seconds(2) }
-    return now < until ? min(most, until - now) : nil
   }
 }
 

@@ -138,6 +138,7 @@ final class Authority: @unchecked Sendable {
   func letBack(_ tenant: TenantID) { node.eachShard { $0.ended.tenants.remove(tenant) } }
 
   func end(_ tenant: TenantID) {
+    refuseParked(Fault(.tenantSuspended)) { $0.tenant == tenant }
     node.eachShard { shard in
       shard.ended.tenants.insert(tenant)
       shard.endSessions(Fault(.tenantSuspended)) { $0.tenant == tenant && !$0.anonymous }
@@ -145,9 +146,18 @@ final class Authority: @unchecked Sendable {
   }
 
   func end(_ key: RecordID) {
+    refuseParked(Fault(.keyRevoked)) { $0.key == key }
     node.eachShard { shard in
       shard.ended.keys.insert(key)
       shard.endSessions(Fault(.keyRevoked)) { $0.key == key }
+    }
+  }
+
+  /// From any thread.
+  private func refuseParked(_ fault: Fault, of isMeant: @escaping @Sendable (Principal) -> Bool) {
+    loop.post { [self] in
+      engine.refuseParked(of: isMeant, fault, into: &effects)
+      runEffects()
     }
   }
 
@@ -178,6 +188,16 @@ final class Authority: @unchecked Sendable {
       if case .success(let reply) = result { answer = reply }
     }
     return answer
+  }
+
+  /// Calls that are parked here.
+  var parkedCount: Int { engine.parkedCount }
+
+  /// Answers the calls that are parked here or were forwarded from here, and parks no more: the node drains. On loop 0.
+  func stopParking() {
+    cluster?.parked.close()
+    engine.stopParking(into: &effects)
+    runEffects()
   }
 
   func tick() {
@@ -379,6 +399,8 @@ final class Authority: @unchecked Sendable {
     engine.forget { slots.contains($0.slot) }
     active = active.filter { !slots.contains($0.slot) }
     slow = slow.filter { !slots.contains($0.slot) }
+    engine.releaseParked(about: { slots.contains($0.slot) }, into: &effects)
+    runEffects()
   }
 
   /// The rows of these slots are copies of other nodes' accounts: nobody is served by them. Before the node serves.

@@ -60,6 +60,7 @@ extension NodeHost {
     readiness.setDraining(isMoving: order.reason != .ending)
     health.setAll(.notServing)
     log.info("draining", ["why": .of(order.why)])
+    _ = loops[0].call { [authority] in authority?.stopParking() }
     switch order.reason {
     case .ending:
       peerRelay?.close()

@@ -232,8 +232,10 @@ extension NodeHost {
 
   /// Listens for other nodes, all of them on loop 0.
   private func listenCluster(_ host: ClusterHost) throws {
-    let server = GrpcServer(
-      loops: [loops[0]], settings: LinkHost.httpSettings, turnedAway: turnedAway)
+    // Parked calls of the token API hold their streams, and must leave room for the other calls.
+    var http = LinkHost.httpSettings
+    http.maximumStreams = Limits.clusterCalls
+    let server = GrpcServer(loops: [loops[0]], settings: http, turnedAway: turnedAway)
     host.calls.register(on: server, home: loops[0])
     links?.register(on: server)
     EtcdTunnel.register(on: server, offer: host.etcd.offer)
