@@ -329,7 +329,7 @@ let package = Package(
       "AgentTests",
       [
         "Base", "BaseCrypto", "Codec", "ChannelMessages", "RegistryMessages", "Registry",
-        "MLSCrypto", "MLS", "AgentStore", "AgentKit", "AgentTesting",
+        "MLSCrypto", "MLS", "AgentStore", "AgentKit", "AgentTesting", "Report", "Loop", "Http",
       ]),
     suite(
       "TasksTests",

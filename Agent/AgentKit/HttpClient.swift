@@ -33,11 +33,12 @@ final class HttpClient: HttpOwner, @unchecked Sendable {
     self.settings = settings
   }
 
-  /// On the loop. `done` is called once, on the loop.
+  /// On the loop. `done` is called once, on the loop. Returns a closure that cancels the call, also on the loop.
+  @discardableResult
   func call(
     _ method: String, _ path: String, headers: [(String, String)], body: [UInt8],
     timeout: Interval, _ done: @escaping Done
-  ) {
+  ) -> () -> Void {
     let exchange = HttpExchange(place) { [self] result in
       done(result.mapError { HttpFailure(error: $0, wasSent: isReached) })
     }
@@ -50,7 +51,8 @@ final class HttpClient: HttpOwner, @unchecked Sendable {
     do throws(SocketError) {
       let session = try connected()
       guard session.open(exchange, HeaderBlock(fields + headers), end: body.isEmpty) else {
-        return exchange.finish(.failure(place.unreachable("the connection takes no more calls")))
+        exchange.finish(.failure(place.unreachable("the connection takes no more calls")))
+        return {}
       }
       if !body.isEmpty {
         exchange.enqueue(body.withUnsafeBytes { Bytes($0) })
@@ -63,6 +65,10 @@ final class HttpClient: HttpOwner, @unchecked Sendable {
       exchange.onFinish = { [loop] in loop.cancel(timer) }
     } catch {
       exchange.finish(.failure(place.unreachable(error.description)))
+    }
+    return { [weak exchange] in
+      exchange?.finish(.failure(.cancelled))
+      if exchange?.isOpen == true { exchange?.reset(.cancel) }
     }
   }
 

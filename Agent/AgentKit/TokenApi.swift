@@ -1,59 +1,31 @@
-internal import AgentStore
 internal import Base
 internal import FoundationEssentials
-internal import Http
-internal import Loop
 
-internal import class Report.Lock
-
-/// The token API, as agents use it: channels, invites, joins, and JWTs for streams.
+/// The token API, as agents use it: channels, invites, joins, and JWTs for streams. `TokenCalls` carries and repeats the calls.
 final class TokenApi: Sendable {
-  private let loop: AgentLoop
-  private let named: [HttpClient]
-  private let nodes: Lock<Nodes>
-  private let key: String?
-
-  /// The named addresses, then the spare if there is one.
-  private struct Nodes {
-    let clients: [HttpClient]
-    var choice: AddressChoice
-
-    init(_ clients: [HttpClient]) {
-      self.clients = clients
-      choice = AddressChoice(count: clients.count)
-    }
-
-    mutating func pick() -> HttpClient { clients[choice.pick(at: .now)] }
-
-    mutating func note(_ client: HttpClient, isWell: Bool) {
-      guard let index = clients.firstIndex(where: { $0 === client }) else { return }
-      if isWell { choice.noteAnswer(of: index) } else { choice.noteFailure(of: index, at: .now) }
-    }
-  }
+  private let calls: TokenCalls
 
   /// - Precondition: there is a place.
   init(loop: AgentLoop, places: [ServicePlace], key: String?) {
-    self.loop = loop
-    self.key = key
-    let settings = HttpSettings(addresses: places.count)
-    named = places.map { HttpClient(loop: loop.events, place: $0, settings: settings) }
-    nodes = Lock(Nodes(named))
+    calls = TokenCalls(loop: loop, places: places, key: key)
   }
 
   /// On the loop.
-  func close() { for client in nodes.withLock({ $0.clients }) { client.close() } }
+  func close() { calls.close() }
 
   /// Sets the address that is tried when the named ones fail: the API of the listed node in use. On the loop.
-  func setSpare(_ place: ServicePlace?) {
-    let settings = HttpSettings(addresses: named.count + 1)
-    let spare = place.map { [HttpClient(loop: loop.events, place: $0, settings: settings)] } ?? []
-    let old = nodes.withLock { $0.clients }.dropFirst(named.count)
-    if old.isEmpty, spare.isEmpty { return }
-    nodes.withLock { $0 = Nodes(named + spare) }
-    // Calls under way get their time: a join cannot be repeated.
-    for client in old {
-      loop.events.schedule(after: .seconds(AgentLimits.apiSeconds)) { client.close() }
-    }
+  func setSpare(_ place: ServicePlace?) { calls.setSpare(place) }
+
+  var hasKey: Bool { calls.key != nil }
+
+  /// The cause of the latest failed attempt, with the address; nil after an answer. An attempt fails when no token API answers
+  /// it, or the answer is "not now" (`rate_limited`, 502, 503, 504). Any other refusal is an answer.
+  var lastFailure: AgentError? { calls.lastFailure }
+
+  /// Called with each failure as in `lastFailure`, and with nil at the first answer after one; on the calling task.
+  var observer: (@Sendable (AgentError?) -> Void)? {
+    get { calls.observer }
+    set { calls.observer = newValue }
   }
 
   // MARK: calls
@@ -73,7 +45,11 @@ final class TokenApi: Sendable {
     var keyPackage: String
     var identity: String?
   }
-  private struct JoinRequests: Decodable { var requests: [JoinRequest] }
+  private struct JoinRequests: Decodable {
+    var requests: [JoinRequest]
+    /// Requests that a further call would get; nil from a relay that ignores `wait` and `limit`.
+    var available: Int?
+  }
 
   func token(seconds: Int) async throws(AgentError) -> Token {
     try await ask("POST", "/v1/tokens", ["ttl_seconds": seconds])
@@ -83,7 +59,7 @@ final class TokenApi: Sendable {
   }
   /// Notes the channel under the key's org. Without a key there is none, and a relay that takes such agents wants no note.
   func register(_ channel: String) async throws(AgentError) {
-    if key == nil { return }
+    if !hasKey { return }
     let _: JSONValue = try await ask("POST", "/v1/channels", ["name": channel])
   }
   func invite(_ channel: String, uses: Int, seconds: Int) async throws(AgentError) -> Invite {
@@ -91,29 +67,170 @@ final class TokenApi: Sendable {
       "POST", "/v1/channels/invites",
       InviteBody(channel: channel, maxUses: uses, ttlSeconds: seconds))
   }
+
+  // MARK: the creator of a channel
+
+  /// Whether an agent may create a channel's group.
+  enum Claim: Equatable {
+    /// The relay has this name as the creator.
+    case granted
+    /// The relay has no record of a creator, and has made none: the channel may have a group.
+    case unrecorded
+    /// The creator's name; the owning tenant's, if a guest asks for a channel without one.
+    case taken(by: String)
+  }
+  private struct ClaimBody: Encodable {
+    var name: String
+    var creator: String
+    var replace: Bool
+  }
+  private struct Registration: Decodable {
+    var tenant: String
+    /// nil from a relay that keeps no creators.
+    var claim: String?
+    var creator: String?
+  }
+
+  /// Registers the channel and claims its creation for `creator`. `replacing` overwrites another creator or a missing record.
+  func claim(
+    _ channel: String, creator: String, replacing: Bool
+  ) async throws(AgentError) -> Claim {
+    if !hasKey { return .unrecorded }
+    var call = TokenCall(
+      "POST", "/v1/channels", ClaimBody(name: channel, creator: creator, replace: replacing))
+    call.answerStatus = 409
+    do throws(AgentError) {
+      let found: Registration = try await calls.ask(call)
+      return switch found.claim {
+      case "granted": .granted
+      case "taken": .taken(by: found.creator ?? found.tenant)
+      default: .unrecorded
+      }
+    } catch {
+      guard error.isUnsupported else { throw error }
+      try await register(channel)
+      return .unrecorded
+    }
+  }
+
+  /// Leaves the channel's name to the next creator. Does nothing without a key, for an unregistered channel, or at a relay that
+  /// keeps no creators.
+  /// - Throws: `forbidden` for a channel of another tenant.
+  func release(_ channel: String) async throws(AgentError) {
+    if !hasKey { return }
+    var call = TokenCall("DELETE", "/v1/channels/\(Self.escaped(channel))/creator")
+    call.answerStatus = 404
+    let _: JSONValue = try await calls.ask(call)
+  }
+
+  // MARK: joins
+
   func join(
     _ channel: String, _ token: String, package: [UInt8], identity: String
   ) async throws(AgentError) -> JoinTicket {
-    try await ask(
+    var call = TokenCall(
       "POST", "/v1/channels/join",
       [
         "channel": channel, "token": token, "identity": identity,
         "key_package": StandardBase64.encode(package),
       ])
+    // Each join spends a use of the invitation, also one whose answer is lost.
+    call.isIdempotent = false
+    call.notFoundRemedy = Self.invitationRemedy
+    return try await calls.ask(call)
   }
+  private static let invitationRemedy = "ask a member of the channel for a new invitation"
+
   func joinState(_ request: String) async throws(AgentError) -> JoinState {
-    try await ask("GET", "/v1/channels/welcome/\(request)", String?.none)
+    try await calls.ask(welcomeCall(request))
   }
   func pending(_ channel: String) async throws(AgentError) -> [JoinRequest] {
-    let name = channel.replacing("/", with: "%2F")
-    let list: JoinRequests = try await ask(
-      "GET", "/v1/channels/pending?channel=\(name)", String?.none)
+    let list: JoinRequests = try await calls.ask(pendingCall(channel, limit: 1))
     return list.requests
   }
   func welcome(_ request: String, _ welcome: [UInt8]) async throws(AgentError) {
     let _: JSONValue = try await ask(
       "POST", "/v1/channels/welcome",
       ["request_id": request, "welcome": StandardBase64.encode(welcome)])
+  }
+
+  private func welcomeCall(_ request: String) -> TokenCall {
+    var call = TokenCall("GET", "/v1/channels/welcome/\(Self.escaped(request))")
+    call.notFoundRemedy = Self.invitationRemedy
+    return call
+  }
+  private func pendingCall(_ channel: String, limit: Int) -> TokenCall {
+    TokenCall("GET", "/v1/channels/pending?channel=\(Self.escaped(channel))&limit=\(limit)")
+  }
+
+  /// Waits for join requests and leases up to `TokenApiLimits.joinBatch` of them. An empty list comes after about
+  /// `TokenApiLimits.waitSeconds`, and never before `TokenApiLimits.requestsPause`: a plain loop is right with any relay.
+  func awaitJoinRequests(_ channel: String) async throws(AgentError) -> [JoinRequest] {
+    let began = ContinuousClock.now
+    // The parked call leases nothing: it outlives this agent at the relay, and must not hide a request from the next run.
+    var watch = pendingCall(channel, limit: 0)
+    watch.waits = true
+    var answer: JoinRequests = try await calls.ask(watch)
+    var found = answer.requests
+    if let available = answer.available, available > 0 {
+      answer = try await calls.ask(pendingCall(channel, limit: TokenApiLimits.joinBatch))
+      found = answer.requests
+    }
+    // An older relay gives one request per call.
+    while answer.available == nil, !found.isEmpty, found.count < TokenApiLimits.joinBatch {
+      answer = try await calls.ask(pendingCall(channel, limit: 1))
+      guard let next = answer.requests.first, !found.contains(where: { $0.id == next.id }) else {
+        break
+      }
+      found.append(next)
+    }
+    if found.isEmpty { try await TokenCalls.sleep(until: began + TokenApiLimits.requestsPause) }
+    return found
+  }
+
+  /// Waits for the Welcome of a join request. Any other state comes as the empty list of `awaitJoinRequests` does, never before
+  /// `TokenApiLimits.welcomePause`.
+  func awaitWelcome(_ request: String) async throws(AgentError) -> JoinState {
+    let began = ContinuousClock.now
+    var call = welcomeCall(request)
+    call.waits = true
+    let state: JoinState = try await calls.ask(call)
+    if state.status != "completed" {
+      try await TokenCalls.sleep(until: began + TokenApiLimits.welcomePause)
+    }
+    return state
+  }
+
+  private struct WelcomeBody: Encodable {
+    var requestIds: [String]
+    var welcome: String
+  }
+
+  /// Answers all of these requests with one Welcome. Those that are unknown or have a Welcome already are skipped.
+  func welcome(_ requests: [String], _ welcome: [UInt8]) async throws(AgentError) {
+    let text = StandardBase64.encode(welcome)
+    let fitting = TokenApiLimits.welcomeBatchBytes / max(welcome.count, 1)
+    let size = max(1, min(fitting, TokenApiLimits.joinBatch))
+    for start in stride(from: 0, to: requests.count, by: size) {
+      let batch = Array(requests[start...].prefix(size))
+      do throws(AgentError) {
+        let _: JSONValue = try await ask(
+          "POST", "/v1/channels/welcome", WelcomeBody(requestIds: batch, welcome: text))
+      } catch {
+        guard error.isUnsupported else { throw error }
+        for request in batch { try await welcomeIfOpen(request, welcome) }
+      }
+    }
+  }
+
+  private func welcomeIfOpen(_ request: String, _ bytes: [UInt8]) async throws(AgentError) {
+    do throws(AgentError) {
+      try await welcome(request, bytes)
+    } catch {
+      // The other `conflict` is a full store of Welcomes.
+      let isCompleted = error.code == "conflict" && error.text.contains("another welcome")
+      if error.code != "not_found", !isCompleted { throw error }
+    }
   }
 
   // MARK: the directory of agents
@@ -130,15 +247,7 @@ final class TokenApi: Sendable {
   }
 
   /// The directory calls an agent's name its DID.
-  private func place(_ name: String) -> String {
-    let kept = Set("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_".utf8)
-    let digits = Array("0123456789ABCDEF")
-    let escaped = name.utf8.map { byte in
-      kept.contains(byte)
-        ? String(UnicodeScalar(byte)) : "%\(digits[Int(byte >> 4)])\(digits[Int(byte & 15)])"
-    }
-    return "/v1/agents/\(escaped.joined())/key-packages"
-  }
+  private func place(_ name: String) -> String { "/v1/agents/\(Self.escaped(name))/key-packages" }
 
   func list(_ name: String, isPublic: Bool) async throws(AgentError) {
     let _: JSONValue = try await ask("POST", "/v1/agents", Listing(did: name, public: isPublic))
@@ -167,98 +276,29 @@ final class TokenApi: Sendable {
     var ttlSeconds: Int
   }
 
-  // MARK: the exchange
-
-  private static var encoder: JSONEncoder {
-    let encoder = JSONEncoder()
-    encoder.keyEncodingStrategy = .convertToSnakeCase
-    return encoder
-  }
-  private static var decoder: JSONDecoder {
-    let decoder = JSONDecoder()
-    decoder.keyDecodingStrategy = .convertFromSnakeCase
-    return decoder
-  }
-
-  private struct Refusal: Decodable {
-    var error: String
-    var code: String
-  }
+  // MARK: JSON
 
   private func ask<Answer: Decodable>(
     _ method: String, _ path: String, _ body: (some Encodable)?
   ) async throws(AgentError) -> Answer {
-    let bytes = body.flatMap { try? TokenApi.encoder.encode($0) }.map { [UInt8]($0) } ?? []
-    let end = ContinuousClock.now + AgentLimits.apiPatience
-    var tries = 0
-    while true {
-      tries += 1
-      let client = nodes.withLock { $0.pick() }
-      let answer: HttpAnswer
-      switch await exchange(client, method, path, bytes) {
-      case .success(let got): answer = got
-      case .failure(let failure):
-        nodes.withLock { $0.note(client, isWell: false) }
-        // An invitation is used up by a join that was answered to nobody: that call is not repeated.
-        let isOnce = failure.wasSent && path == "/v1/channels/join"
-        if isOnce || ContinuousClock.now >= end || Task.isCancelled { throw failure.error }
-        try? await Task.sleep(for: min(.milliseconds(200 * tries), AgentLimits.apiPause))
-        continue
-      }
-      if (200..<300).contains(answer.status) {
-        nodes.withLock { $0.note(client, isWell: true) }
-        if let value = try? TokenApi.decoder.decode(Answer.self, from: Data(answer.body)) {
-          return value
-        }
-        throw AgentError(.transport, "internal", "an answer to \(path) that cannot be read")
-      }
-      if answer.status == 429, tries < 4 {
-        try? await Task.sleep(for: .seconds(min(answer.retryAfter ?? tries, 10)))
-        if !Task.isCancelled { continue }
-      }
-      // The node that has the tenant starts again, or another one can help.
-      if [502, 503, 504].contains(answer.status), ContinuousClock.now < end {
-        nodes.withLock { $0.note(client, isWell: false) }
-        try? await Task.sleep(for: min(.milliseconds(500 * tries), AgentLimits.apiPause))
-        if !Task.isCancelled { continue }
-      }
-      throw refusal(answer)
-    }
+    try await calls.ask(TokenCall(method, path, body))
   }
 
-  private func refusal(_ answer: HttpAnswer) -> AgentError {
-    let told = try? JSONDecoder().decode(Refusal.self, from: Data(answer.body))
-    let code = told?.code ?? "internal"
-    let fault = FaultCode(rawValue: code)
-    return AgentError(
-      answer.status == 401 || answer.status == 403 ? .auth : .runtime, code,
-      told?.error ?? "HTTP status \(answer.status)", remedy: fault?.advice ?? "")
-  }
-
-  private func exchange(
-    _ client: HttpClient, _ method: String, _ path: String, _ body: [UInt8]
-  ) async -> Result<HttpAnswer, HttpFailure> {
-    AgentStep.pass(.tell("\(method) \(path)"))
-    let race = Race<Result<HttpAnswer, HttpFailure>>()
-    begin(client, method, path, body, race)
-    return switch await race.result() {
-    case .success(let result): result
-    case .failure(let error): .failure(HttpFailure(error: error, wasSent: false))
-    }
-  }
-
-  private func begin(
-    _ client: HttpClient, _ method: String, _ path: String, _ body: [UInt8],
-    _ race: Race<Result<HttpAnswer, HttpFailure>>
-  ) {
-    let headers = key.map { [("authorization", "Bearer \($0)")] } ?? []
-    let dropped = WhenDropped { race.end(.failure(.closed)) }
-    let isAlone = nodes.withLock { $0.clients.count == 1 }
-    let timeout = Interval.seconds(isAlone ? AgentLimits.apiSeconds : AgentLimits.apiSecondsOfMany)
-    loop.post {
-      client.call(method, path, headers: headers, body: body, timeout: timeout) { result in
-        withExtendedLifetime(dropped) { race.end(.success(result)) }
+  /// Percent-encodes a path segment or the value of a query parameter. Dots too: proxies resolve a segment `..`.
+  static func escaped(_ text: String) -> String {
+    let digits = Array("0123456789ABCDEF".utf8)
+    var bytes: [UInt8] = []
+    for byte in text.utf8 {
+      switch Unicode.Scalar(byte) {
+      case "a"..."z", "A"..."Z", "0"..."9", "-", "_": bytes.append(byte)
+      default: bytes += [UInt8(ascii: "%"), digits[Int(byte >> 4)], digits[Int(byte & 15)]]
       }
     }
+    return String(decoding: bytes, as: UTF8.self)
   }
+}
+
+extension AgentError {
+  /// Whether this may be an older relay's refusal of members that it does not know.
+  fileprivate var isUnsupported: Bool { kind == .runtime && code == "bad_request" }
 }

@@ -1,0 +1,123 @@
+internal import Base
+internal import FoundationEssentials
+
+/// One call of the token API, and the rules by which its answers are read. No I/O.
+struct TokenCall: Sendable {
+  let method: String
+  let path: String
+  let body: [UInt8]
+  /// False: it is not repeated once it may have reached a node.
+  var isIdempotent = true
+  /// The relay is asked to park it.
+  var waits = false
+  /// An error status whose body is an answer, if it has the answer's form.
+  var answerStatus: Int?
+  var notFoundRemedy = "check the name"
+
+  init(_ method: String, _ path: String, _ body: (some Encodable)? = String?.none) {
+    let encoder = JSONEncoder()
+    encoder.keyEncodingStrategy = .convertToSnakeCase
+    self.method = method
+    self.path = path
+    self.body = body.flatMap { try? encoder.encode($0) }.map { [UInt8]($0) } ?? []
+  }
+
+  /// The meaning of one attempt's result.
+  enum Outcome<Answer> {
+    case answered(Answer)
+    /// The token API's final word.
+    case refused(AgentError)
+    /// No usable answer, and a repetition is unsafe or useless.
+    case failed(AgentError)
+    /// No answer for now: another address, or a later attempt, may give one.
+    case unavailable(AgentError)
+    /// The key's budget is used, at every address. The seconds are those of `Retry-After`.
+    case limited(AgentError, seconds: Int?)
+  }
+
+  private struct Refusal: Decodable {
+    var error: String
+    var code: String
+  }
+
+  /// `address`: where the attempt went, for the texts of errors.
+  func outcome<Answer: Decodable>(
+    of result: Result<HttpAnswer, HttpFailure>, from address: String
+  ) -> Outcome<Answer> {
+    let answer: HttpAnswer
+    switch result {
+    case .success(let got): answer = got
+    case .failure(let failure):
+      return failure.wasSent && !isIdempotent ? .failed(failure.error) : .unavailable(failure.error)
+    }
+    let decoder = JSONDecoder()
+    decoder.keyDecodingStrategy = .convertFromSnakeCase
+    if (200..<300).contains(answer.status) || answer.status == answerStatus,
+      let value = try? decoder.decode(Answer.self, from: Data(answer.body))
+    {
+      return .answered(value)
+    }
+    let told = try? decoder.decode(Refusal.self, from: Data(answer.body))
+    return outcome(answer, told, address)
+  }
+
+  private func outcome<Answer>(
+    _ answer: HttpAnswer, _ told: Refusal?, _ address: String
+  ) -> Outcome<Answer> {
+    let text = told?.error ?? "HTTP status \(answer.status)"
+    func error(_ kind: AgentError.Kind, _ code: String, _ text: String) -> AgentError {
+      AgentError(kind, code, text, remedy: code == "not_found" ? notFoundRemedy : Self.remedy(code))
+    }
+    switch answer.status {
+    case 401, 403:
+      let code = told?.code ?? (answer.status == 401 ? "unauthorized" : "forbidden")
+      return .refused(error(.auth, code, "\(address): \(text)"))
+    // A node says this in place of a 401 to an address that has had many.
+    case 429 where text.contains("failed authentications"):
+      return .refused(error(.auth, "unauthorized", "\(address): \(text)"))
+    case 429 where told?.code != "quota_exceeded":
+      return .limited(
+        error(.runtime, "rate_limited", "\(address): \(text)"), seconds: answer.retryAfter)
+    case 502, 503, 504:
+      return .unavailable(
+        error(
+          told == nil ? .transport : .runtime, told?.code ?? "unreachable", "\(address): \(text)"))
+    default:
+      if let told, !text.hasPrefix("no such path") {
+        return .refused(error(.runtime, told.code, text))
+      }
+      return .failed(
+        AgentError(
+          .transport, "bad_request",
+          "\(address) does not answer as a token API: HTTP status \(answer.status) for "
+            + "\(method) \(path.prefix { $0 != "?" })",
+          remedy: "check the API's address (api_url, SKYTALE_API_URL): it is the relay's HTTP port")
+      )
+    }
+  }
+
+  /// What a program's author can do about an error of the catalogue, whose own advice is for operators.
+  static func remedy(_ code: String) -> String {
+    let check = "check the api_key or SKYTALE_API_KEY"
+    return switch code {
+    case "unauthorized", "key_revoked": "\(check), or ask the tenant's owner for a new key"
+    case "forbidden":
+      "\(check): it needs the scope, and its tenant must own the channel or have joined it with an invitation; "
+        + "ask the tenant's owner for a new key"
+    case "tenant_suspended": "\(check), or ask the tenant's owner to have the tenant resumed"
+    case "rate_limited": "make fewer calls at once, or give the agents API keys of their own"
+    case "unreachable": "check that the relay runs and that this machine reaches it"
+    default: FaultCode(rawValue: code)?.advice ?? ""
+    }
+  }
+
+  /// The pause after the `count`th `rate_limited` in a row: exponential backoff with jitter, so that one caller loses no more
+  /// than the rate's interval and a fleet spreads out. A node's `Retry-After` of 1 is only rounded up; a longer one is obeyed.
+  /// `jitter`: from 0 to 1.
+  static func backoff(_ count: Int, retryAfter: Int?, jitter: Double) -> Duration {
+    let doubled = TokenApiLimits.shortestBackoff * (1 << min(count - 1, 16))
+    let pause = min(doubled, TokenApiLimits.longestBackoff) * (0.5 + jitter / 2)
+    guard let retryAfter, retryAfter > 1 else { return pause }
+    return min(.seconds(retryAfter), AgentLimits.apiPatience) + pause
+  }
+}

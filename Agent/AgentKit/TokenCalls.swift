@@ -1,0 +1,211 @@
+internal import AgentStore
+internal import Base
+internal import Http
+internal import Loop
+
+internal import class Report.Lock
+
+/// Carries calls of the token API: chooses the address, repeats what may be repeated, and keeps the last failure.
+final class TokenCalls: Sendable {
+  let key: String?
+  private let loop: AgentLoop
+  private let named: [ApiConnections]
+  private let state: Lock<State>
+
+  private struct State {
+    /// The named addresses, then the spare if there is one.
+    var addresses: [ApiConnections]
+    var choice: AddressChoice
+    var lastFailure: AgentError?
+    var observer: (@Sendable (AgentError?) -> Void)?
+    var isClosed = false
+  }
+
+  /// - Precondition: there is a place.
+  init(loop: AgentLoop, places: [ServicePlace], key: String?) {
+    self.loop = loop
+    self.key = key
+    named = places.map { ApiConnections($0, of: places.count, on: loop.events) }
+    state = Lock(State(addresses: named, choice: AddressChoice(count: places.count)))
+  }
+
+  var lastFailure: AgentError? { state.withLock { $0.lastFailure } }
+  var observer: (@Sendable (AgentError?) -> Void)? {
+    get { state.withLock { $0.observer } }
+    set { state.withLock { $0.observer = newValue } }
+  }
+
+  /// Calls under way and later ones throw `closed`. On the loop.
+  func close() {
+    state.withLock { $0.isClosed = true }
+    for address in state.withLock({ $0.addresses }) { address.close() }
+  }
+
+  /// Sets the address that is tried when the named ones fail. On the loop.
+  func setSpare(_ place: ServicePlace?) {
+    let spare = place.map { [ApiConnections($0, of: named.count + 1, on: loop.events)] } ?? []
+    let old = state.withLock { $0.addresses }.dropFirst(named.count)
+    if old.isEmpty, spare.isEmpty { return }
+    state.withLock {
+      $0.addresses = named + spare
+      $0.choice = AddressChoice(count: named.count + spare.count)
+    }
+    // Calls under way get their time: a join cannot be repeated.
+    for address in old {
+      loop.events.schedule(after: .seconds(AgentLimits.apiSeconds)) { address.close() }
+    }
+  }
+
+  /// Makes the call, and repeats it for `AgentLimits.apiPatience` while no node answers or the key's budget is used.
+  /// - Throws: the refusal or the last failure; `cancelled`; `closed`.
+  func ask<Answer: Decodable>(_ call: TokenCall) async throws(AgentError) -> Answer {
+    // The time that a call spends parked is not part of its retry period.
+    var end = call.waits ? nil : ContinuousClock.now + AgentLimits.apiPatience
+    var (failures, limits) = (0, 0)
+    while true {
+      let address = state.withLock { $0.addresses[$0.choice.pick(at: .now)] }
+      let result = try await attempt(call, at: address)
+      let outcome: TokenCall.Outcome<Answer> = call.outcome(of: result, from: address.name)
+      let pause: Duration
+      let failure: AgentError
+      switch outcome {
+      case .answered(let answer):
+        note(nil, at: address, isWell: true)
+        return answer
+      case .refused(let error):
+        note(nil, at: address, isWell: true)
+        throw error
+      case .failed(let error):
+        note(error, at: address, isWell: false)
+        throw error
+      case .unavailable(let error):
+        note(error, at: address, isWell: false)
+        failures += 1
+        (failure, pause) = (error, min(.milliseconds(200 * failures), AgentLimits.apiPause))
+      case .limited(let error, let seconds):
+        note(error, at: address, isWell: true)
+        limits += 1
+        failure = error
+        pause = TokenCall.backoff(limits, retryAfter: seconds, jitter: .random(in: 0...1))
+      }
+      let now = ContinuousClock.now
+      let last = end ?? now + AgentLimits.apiPatience
+      if now >= last { throw failure }
+      end = last
+      try await Self.sleep(until: min(now + pause, last))
+    }
+  }
+
+  /// - Throws: `cancelled`.
+  static func sleep(until end: ContinuousClock.Instant) async throws(AgentError) {
+    try? await Task.sleep(until: end)
+    if Task.isCancelled { throw .cancelled }
+  }
+
+  private func note(_ failure: AgentError?, at address: ApiConnections, isWell: Bool) {
+    let observer = state.withLock { state in
+      if let index = state.addresses.firstIndex(where: { $0 === address }) {
+        if isWell {
+          state.choice.noteAnswer(of: index)
+        } else {
+          state.choice.noteFailure(of: index, at: .now)
+        }
+      }
+      let isNews = failure != nil || state.lastFailure != nil
+      state.lastFailure = failure
+      return isNews ? state.observer : nil
+    }
+    observer?(failure)
+  }
+
+  /// One request and its answer. Cancelling the task resets the stream.
+  /// - Throws: `cancelled`, `closed`.
+  private func attempt(
+    _ call: TokenCall, at address: ApiConnections
+  ) async throws(AgentError) -> Result<HttpAnswer, HttpFailure> {
+    if Task.isCancelled { throw .cancelled }
+    AgentStep.pass(.tell("\(call.method) \(call.path)"))
+    let parked = call.waits ? address.reserveParked() : nil
+    defer { if let parked { address.releaseParked(parked) } }
+    let race = Race<Result<HttpAnswer, HttpFailure>>()
+    let stream = begin(call, on: parked ?? address.first, isParked: parked != nil, race)
+    do throws(AgentError) {
+      let result = try await race.result(within: nil, call.path)
+      if case .failure = result, state.withLock({ $0.isClosed }) { throw AgentError.closed }
+      return result
+    } catch {
+      loop.post { stream.cancel?() }
+      throw error
+    }
+  }
+
+  /// Touched on the loop only.
+  private final class Stream: @unchecked Sendable {
+    var cancel: (() -> Void)?
+  }
+
+  private func begin(
+    _ call: TokenCall, on client: HttpClient, isParked: Bool,
+    _ race: Race<Result<HttpAnswer, HttpFailure>>
+  ) -> Stream {
+    let headers = key.map { [("authorization", "Bearer \($0)")] } ?? []
+    let isAlone = state.withLock { $0.addresses.count == 1 }
+    let wait = isParked ? TokenApiLimits.waitSeconds : 0
+    let timeout = Interval.seconds(
+      wait + (isAlone ? AgentLimits.apiSeconds : AgentLimits.apiSecondsOfMany))
+    let path = call.path + (isParked ? "\(call.path.contains("?") ? "&" : "?")wait=\(wait)" : "")
+    let dropped = WhenDropped { race.end(.failure(.closed)) }
+    let stream = Stream()
+    loop.post {
+      stream.cancel = client.call(
+        call.method, path, headers: headers, body: call.body, timeout: timeout
+      ) { result in
+        withExtendedLifetime(dropped) { race.end(.success(result)) }
+      }
+    }
+    return stream
+  }
+}
+
+/// The connections to one address of the token API. The first carries all ordinary calls. Parked calls spread over as many as
+/// they need, so that they never use up a connection's streams.
+final class ApiConnections: Sendable {
+  /// The address, for the texts of errors.
+  let name: String
+  let first: HttpClient
+  private let make: @Sendable () -> HttpClient
+  private let clients: Lock<[(client: HttpClient, parked: Int)]>
+
+  /// `count`: the addresses of which this is one.
+  init(_ place: ServicePlace, of count: Int, on loop: EventLoop) {
+    name = place.authority + place.prefix
+    make = { HttpClient(loop: loop, place: place, settings: HttpSettings(addresses: count)) }
+    first = make()
+    clients = Lock([(first, 0)])
+  }
+
+  /// Returns a connection with a stream for one more parked call, until `releaseParked`; nil: all are full.
+  func reserveParked() -> HttpClient? {
+    clients.withLock { clients in
+      let free = clients.firstIndex { $0.parked < TokenApiLimits.parkedPerConnection }
+      if free == nil {
+        guard clients.count < TokenApiLimits.connections else { return nil }
+        clients.append((make(), 0))
+      }
+      let index = free ?? clients.count - 1
+      clients[index].parked += 1
+      return clients[index].client
+    }
+  }
+
+  func releaseParked(_ client: HttpClient) {
+    clients.withLock { clients in
+      if let index = clients.firstIndex(where: { $0.client === client }) {
+        clients[index].parked -= 1
+      }
+    }
+  }
+
+  /// On the loop.
+  func close() { for one in clients.withLock({ $0 }) { one.client.close() } }
+}

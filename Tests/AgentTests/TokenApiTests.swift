@@ -1,0 +1,191 @@
+import AgentTesting
+import Http
+import Loop
+import Testing
+
+import class Report.Lock
+
+@testable import AgentKit
+
+private let keyPackage: [UInt8] = [0, 1, 0, 5, 9]
+
+/// Runs the body with a client of the token API at these settings.
+private func withApi(_ settings: AgentSettings, _ body: (TokenApi) async throws -> Void)
+  async throws
+{
+  let loop = try AgentLoop(settings)
+  let api = TokenApi(
+    loop: loop, places: try ServicePlace.list(settings.apis, "API", pinned: nil),
+    key: settings.apiKey)
+  defer { loop.close { api.close() } }
+  try await body(api)
+}
+
+private func failure(of work: () async throws -> Void) async -> AgentError? {
+  do { try await work() } catch { return error as? AgentError }
+  return nil
+}
+
+/// A server that gives these answers in turn, and leaves further requests open.
+private final class ScriptedApi: HttpHandler, @unchecked Sendable {
+  let requests = Lock<[String]>([])
+  private(set) var settings = AgentSettings(
+    relay: "", api: "", apiKey: "key", identity: "x", directory: "")
+  private var answers: [(Int, String)]
+  private var open: [HttpResponder] = []
+  private let loop: EventLoop
+  private var server: HttpServer?
+
+  init(_ answers: [(Int, String)]) throws {
+    self.answers = answers
+    loop = try EventLoop.start(index: 0, name: "scripted")
+    let server = HttpServer(loops: [loop]) { _ in self }
+    settings.api = "http://\(try server.listen(.tcp(host: "127.0.0.1", port: 0)).endpoint)"
+    self.server = server
+  }
+
+  func end() {
+    server?.closeListeners()
+    loop.stop()
+  }
+
+  func receive(_ request: HttpRequest, _ responder: HttpResponder) {
+    requests.withLock { $0.append("\(request.method) \(request.path)") }
+    if answers.isEmpty { return open.append(responder) }
+    let (status, body) = answers.removeFirst()
+    responder.respond(HttpResponse(status: status, body: Array(body.utf8)))
+  }
+}
+
+@Suite("The token API's client", .timeLimit(.minutes(10)))
+struct TokenApiTests {
+  private static func refusal(_ code: String, _ text: String = "no") -> String {
+    #"{"error":"\#(text)","code":"\#(code)"}"#
+  }
+
+  @Test("Claims, and joins without polling, for names with any characters")
+  func joins() async throws {
+    let relay = try LocalRelay()
+    defer { relay.end() }
+    try await withApi(relay.settings("alice")) { api in
+      for tail in [
+        "my room", "c++", "r&d=1", "#a?b", "100%", "caf\u{e9}", "\u{301}x", "../..", "a\nb",
+      ] {
+        let name = "acme/team/" + tail
+        #expect(try await api.claim(name, creator: "alice", replacing: false) == .granted)
+        #expect(try await api.claim(name, creator: "bob", replacing: false) == .taken(by: "alice"))
+        try await api.release(name)
+        #expect(try await api.claim(name, creator: "bob", replacing: false) == .granted)
+        let token = try await api.invite(name, uses: 1, seconds: 60).token
+        async let requests = api.awaitJoinRequests(name)
+        let id = try await api.join(name, token, package: keyPackage, identity: "bob").requestId
+        async let state = api.awaitWelcome(id)
+        #expect(try await requests.map(\.id) == [id])
+        try await api.welcome(["jr_none", id], [7])
+        #expect(try await state.welcome == "Bw==")
+        let spent = await failure {
+          _ = try await api.join(name, token, package: keyPackage, identity: "bob")
+        }
+        #expect(spent?.remedy.contains("new invitation") == true)
+      }
+      try await api.register("acme/team/plain")
+      #expect(
+        try await api.claim("acme/team/plain", creator: "bob", replacing: false) == .unrecorded)
+      #expect(try await api.claim("acme/team/plain", creator: "bob", replacing: true) == .granted)
+    }
+  }
+
+  @Test(
+    "More parked calls than a connection has streams hold up no call, and end when they are cancelled"
+  )
+  func many() async throws {
+    let relay = try LocalRelay()
+    defer { relay.end() }
+    try await withApi(relay.settings("alice")) { api in
+      let began = ContinuousClock.now
+      let waits = (0..<200).map { number in
+        Task { try await api.awaitJoinRequests("acme/team/\(number)") }
+      }
+      let token = try await api.invite("acme/team/199", uses: 1, seconds: 60).token
+      _ = try await api.join("acme/team/199", token, package: keyPackage, identity: "bob")
+      #expect(try await waits[199].value.count == 1)
+      for wait in waits { wait.cancel() }
+      for wait in waits.dropLast() {
+        #expect(await failure { _ = try await wait.value } == .cancelled)
+      }
+      _ = try await api.token(seconds: 60)
+      #expect(
+        began.duration(to: .now) < .seconds(TokenApiLimits.waitSeconds - 5)
+          && api.lastFailure == nil)
+    }
+  }
+
+  @Test("A used budget is waited out, and the observer hears of each failure and of the recovery")
+  func limited() async throws {
+    let script = try ScriptedApi(
+      Array(repeating: (429, Self.refusal("rate_limited")), count: 5) + [(200, "{}"), (200, "{}")])
+    defer { script.end() }
+    try await withApi(script.settings) { api in
+      let heard = Lock<[String?]>([])
+      api.observer = { error in heard.withLock { $0.append(error?.code) } }
+      for _ in 0..<2 { try await api.register("acme/a/b") }
+      #expect(heard.withLock { $0 } == Array(repeating: "rate_limited", count: 5) + [nil])
+    }
+    #expect(TokenCall.backoff(1, retryAfter: 1, jitter: 1) == TokenApiLimits.shortestBackoff)
+    #expect(TokenCall.backoff(999, retryAfter: 1, jitter: 0) == TokenApiLimits.longestBackoff / 2)
+    #expect(TokenCall.backoff(1, retryAfter: 5, jitter: 0) > .seconds(5))
+  }
+
+  @Test(
+    "A final refusal is not repeated, and says what a program's author can do",
+    arguments: [
+      (429, refusal("quota_exceeded"), AgentError.Kind.runtime, "next day"),
+      (401, refusal("key_revoked"), .auth, "SKYTALE_API_KEY"),
+      (403, refusal("forbidden"), .auth, "tenant's owner"),
+      (429, refusal("rate_limited", "too many failed authentications"), .auth, "SKYTALE_API_KEY"),
+      (415, "", .transport, "127.0.0.1:"), (200, "<html>", .transport, "127.0.0.1:"),
+      (404, refusal("not_found", "no such path; there are /health"), .transport, "127.0.0.1:"),
+    ])
+  func refused(status: Int, body: String, kind: AgentError.Kind, words: String) async throws {
+    let script = try ScriptedApi([(status, body)])
+    defer { script.end() }
+    try await withApi(script.settings) { api in
+      let error = try #require(await failure { _ = try await api.token(seconds: 60) })
+      #expect(error.kind == kind && error.description.contains(words), "\(error)")
+      #expect(
+        (api.lastFailure != nil) == (kind == .transport)
+          && script.requests.withLock { $0.count } == 1)
+    }
+  }
+
+  @Test("An older relay is asked the old way, and not faster than by polling")
+  func older() async throws {
+    func one(_ id: String) -> (Int, String) {
+      (200, #"{"requests":[{"id":"\#(id)","key_package":""}]}"#)
+    }
+    let none = (200, #"{"requests":[]}"#)
+    let unknown = (400, Self.refusal("bad_request"))
+    let script = try ScriptedApi([
+      (201, #"{"tenant":"acme"}"#), unknown, (201, "{}"),
+      (404, Self.refusal("not_found", "no such path")),
+      one("a"), one("b"), none, unknown, (404, Self.refusal("not_found")),
+      (409, Self.refusal("conflict", "the request has another welcome already")), (200, "{}"),
+      (200, #"{"status":"pending"}"#), none,
+    ])
+    defer { script.end() }
+    try await withApi(script.settings) { api in
+      for _ in 0..<2 {
+        #expect(try await api.claim("acme/a/b", creator: "x", replacing: false) == .unrecorded)
+      }
+      try await api.release("acme/a/b")
+      #expect(try await api.awaitJoinRequests("acme/a/b").map(\.id) == ["a", "b"])
+      try await api.welcome(["a", "b", "c"], [7])
+      let began = ContinuousClock.now
+      #expect(try await api.awaitWelcome("a").status == "pending")
+      #expect(try await api.awaitJoinRequests("acme/a/b").isEmpty)
+      #expect(
+        began.duration(to: .now) >= TokenApiLimits.welcomePause + TokenApiLimits.requestsPause)
+      #expect(script.requests.withLock { $0.count } == 13)
+    }
+  }
+}
