@@ -330,6 +330,7 @@ let package = Package(
       [
         "Base", "BaseCrypto", "Codec", "ChannelMessages", "RegistryMessages", "Registry",
         "MLSCrypto", "MLS", "AgentStore", "AgentKit", "AgentTesting", "Report", "Loop", "Http",
+        "Grpc",
       ]),
     suite(
       "TasksTests",

@@ -7,7 +7,7 @@ enum AgentLimits {
   static let longestRest = Duration.seconds(60)
 
   /// With several addresses, a connection that says nothing for so long is asked whether it lives, and given up when it does
-  /// not answer for as long again. With one address there is nowhere else to go: the transport's own times hold.
+  /// not answer for as long again. With one address `soleSilence` applies.
   static let silence = Interval.seconds(5)
 
   /// With several addresses, for the answer to a publish: longer than a node waits for the owner of a channel (10 s).

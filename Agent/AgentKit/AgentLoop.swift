@@ -2,8 +2,7 @@ internal import Loop
 
 internal import class Report.Lock
 
-/// An agent's part of an event loop. All agents of a process that use the same addresses share one: a loop takes a thread, and
-/// waits while it looks up a name.
+/// An agent's part of an event loop. All agents of a process that use the same addresses share one: a loop takes a thread.
 final class AgentLoop: @unchecked Sendable {
   private static let running = Lock<[String: (loop: EventLoop, users: Int)]>([:])
 

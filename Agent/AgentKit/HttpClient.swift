@@ -16,16 +16,16 @@ struct HttpFailure: Error {
   var wasSent: Bool
 }
 
-/// Calls over one HTTP/2 connection, which is made with the first call and again when it was lost. Belongs to its loop.
+/// Calls over HTTP/2. A connection is made when no other has a free stream, so that long polls cannot starve other calls.
+/// Belongs to its loop.
 final class HttpClient: HttpOwner, @unchecked Sendable {
   typealias Done = @Sendable (Result<HttpAnswer, HttpFailure>) -> Void
 
   private let loop: EventLoop
   private let place: ServicePlace
   private let settings: HttpSettings
-  private var session: Http2Session?
-  /// The service has spoken on this connection; nothing is sent before that it could act on.
-  private var isReached = false
+  /// Open connections, the oldest first.
+  private var sessions: [Http2Session] = []
 
   init(loop: EventLoop, place: ServicePlace, settings: HttpSettings = HttpSettings()) {
     self.loop = loop
@@ -39,8 +39,16 @@ final class HttpClient: HttpOwner, @unchecked Sendable {
     _ method: String, _ path: String, headers: [(String, String)], body: [UInt8],
     timeout: Interval, _ done: @escaping Done
   ) -> () -> Void {
-    let exchange = HttpExchange(place) { [self] result in
-      done(result.mapError { HttpFailure(error: $0, wasSent: isReached) })
+    let session: Http2Session
+    do throws(SocketError) {
+      session = try connected()
+    } catch {
+      done(.failure(HttpFailure(error: place.unreachable(error.description), wasSent: false)))
+      return {}
+    }
+    let exchange = HttpExchange(place) { result in
+      // A service that has never spoken on the connection has not acted on the request.
+      done(result.mapError { HttpFailure(error: $0, wasSent: session.isReady) })
     }
     var fields = [
       (":method", method), (":scheme", place.isSecure ? "https" : "http"),
@@ -48,24 +56,20 @@ final class HttpClient: HttpOwner, @unchecked Sendable {
       ("accept", "application/json"),
     ]
     if !body.isEmpty { fields.append(("content-type", "application/json")) }
-    do throws(SocketError) {
-      let session = try connected()
-      guard session.open(exchange, HeaderBlock(fields + headers), end: body.isEmpty) else {
-        exchange.finish(.failure(place.unreachable("the connection takes no more calls")))
-        return {}
-      }
-      if !body.isEmpty {
-        exchange.enqueue(body.withUnsafeBytes { Bytes($0) })
-        exchange.endOutput()
-      }
-      let timer = loop.schedule(after: timeout) { [place] in
-        exchange.finish(.failure(place.unreachable("no answer in time")))
-        if exchange.isOpen { exchange.reset(.cancel) }
-      }
-      exchange.onFinish = { [loop] in loop.cancel(timer) }
-    } catch {
-      exchange.finish(.failure(place.unreachable(error.description)))
+    guard session.open(exchange, HeaderBlock(fields + headers), end: body.isEmpty) else {
+      exchange.finish(.failure(place.unreachable("the connection takes no more calls")))
+      return {}
     }
+    if !body.isEmpty {
+      exchange.enqueue(body.withUnsafeBytes { Bytes($0) })
+      exchange.endOutput()
+    }
+    let timer = loop.schedule(after: timeout) { [place] in
+      let why = session.connection?.timeoutReason ?? "no answer in time"
+      exchange.finish(.failure(place.unreachable(why)))
+      if exchange.isOpen { exchange.reset(.cancel) }
+    }
+    exchange.onFinish = { [loop] in loop.cancel(timer) }
     return { [weak exchange] in
       exchange?.finish(.failure(.cancelled))
       if exchange?.isOpen == true { exchange?.reset(.cancel) }
@@ -73,22 +77,30 @@ final class HttpClient: HttpOwner, @unchecked Sendable {
   }
 
   private func connected() throws(SocketError) -> Http2Session {
-    if let session, session.isUsable { return session }
-    isReached = false
+    let usable = sessions.filter(\.isUsable)
+    if let free = usable.first(where: \.hasFreeStream) { return free }
+    if usable.count >= AgentLimits.apiConnections,
+      let emptiest = usable.min(by: { $0.streamCount < $1.streamCount })
+    {
+      return emptiest
+    }
     let next = Http2Session(isServer: false, owner: self, settings: settings)
     _ = try Connection.dial(
       place.endpoint, on: loop, wire: place.makeWire(), driver: next.makeDriver(),
-      resolvingNames: true)
-    session = next
+      through: place.proxy)
+    sessions.append(next)
     return next
   }
 
-  func close() { session?.connection?.close("closed here") }
+  func close() { for session in sessions { session.close("closed here") } }
 
-  override func receiveReady(_ ready: HttpSession) { if session === ready { isReached = true } }
+  /// Only the first connection stays without calls.
+  override func idleTimeout(of session: HttpSession) -> Interval? {
+    session === sessions.first ? nil : settings.keepalive
+  }
 
   override func receiveClosed(_ closed: HttpSession, reason: String) {
-    if session === closed { session = nil }
+    sessions.removeAll { $0 === closed }
   }
 }
 

@@ -53,12 +53,13 @@ package actor RegistryLink {
     _ addresses: [String], authority: String?, peerID: String, on loop: AgentLoop,
     sign: @escaping Signer
   ) throws(AgentError) {
-    let texts = addresses.map { $0.contains("://") ? $0 : "http://" + $0 }
+    let texts = addresses.map(ServiceAddress.url(ofRegistry:))
     let places = try ServicePlace.list(texts, "registry", pinned: authority)
     self.loop = loop
     self.sign = sign
     self.peerID = peerID
     clients = places.map { $0.makeClient(on: loop.events, of: places.count) }
+    for client in clients { client.closesWhenIdleFor = AgentLimits.registryIdle }
     choice = AddressChoice(count: places.count)
   }
 
@@ -119,7 +120,7 @@ package actor RegistryLink {
 
   /// Seconds until the next one; nil: nothing is to be kept alive.
   private func beat() async -> Double? {
-    guard let request = registered else { return nil }
+    if registered == nil { return nil }
     do throws(AgentError) {
       let answer: AnycastHeartbeatResponse = try await call(
         RegistryService.heartbeat, AnycastHeartbeatRequest(peerID: peerID))
@@ -127,14 +128,21 @@ package actor RegistryLink {
       return life
     } catch {
       // Another node, or one that has forgotten: it hears the whole again.
-      if error.code == "not_found", registered != nil {
-        let answer: AnycastRegisterSkillsResponse? = try? await call(
-          RegistryService.registerSkills, request)
-        if let answer { noteLife(answer.expiresAt) }
-        if registered == nil { try? await takeOut() }
-      }
+      if error.code == "not_found", registered != nil { await registerAgain() }
       return registered == nil ? nil : AgentLimits.heartbeatSeconds.lowerBound
     }
+  }
+
+  /// Repeats the registration, and then any change that the repetition may have overtaken.
+  private func registerAgain() async {
+    var sent: AnycastRegisterSkillsRequest?
+    while let request = registered, request != sent {
+      sent = request
+      let answer: AnycastRegisterSkillsResponse? = try? await call(
+        RegistryService.registerSkills, request)
+      if let answer { noteLife(answer.expiresAt) }
+    }
+    if registered == nil { try? await takeOut() }
   }
 
   private func takeOut() async throws(AgentError) {

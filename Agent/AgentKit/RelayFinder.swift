@@ -13,6 +13,7 @@ final class RelayFinder: RelaySelector, @unchecked Sendable {
   private let api: TokenApi
   private let policy: RelayPolicy
   private let authority: String?
+  private let store = TrustStore.current
   private let position: Lock<(address: String, moves: Int)>
   private var choice: RelayChoice
   private var targets: [RelayTarget]
@@ -144,7 +145,7 @@ final class RelayFinder: RelaySelector, @unchecked Sendable {
     if target.route.quic == nil { return nil }
     let name = target.place.serverName
     if dialers[name] == nil {
-      dialers[name] = try? Http3Dialer(authority: authority, serverName: name, resolvingNames: true)
+      dialers[name] = try? Http3Dialer(authority: authority, serverName: name, store: store)
     }
     return dialers[name]
   }

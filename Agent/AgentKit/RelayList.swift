@@ -76,9 +76,11 @@ struct RelayPolicy: Sendable {
     return own + listed.prefix(AgentLimits.listedRelays).flatMap { $0 }
   }
 
-  /// Returns the target and, if it has TLS and its node offers QUIC, the same host at the QUIC port.
+  /// Returns the target and, if it has TLS and no proxy and its node offers QUIC, the same host at the QUIC port.
   private func withQuic(_ target: RelayTarget, at listed: String?) -> [RelayTarget] {
-    guard usesQuic, target.place.isSecure, let place = target.place.atPort(of: listed) else {
+    guard usesQuic, target.place.isSecure, target.place.proxy == nil,
+      let place = target.place.atPort(of: listed)
+    else {
       return [target]
     }
     let route = RelayRoute(relay: target.route.relay, quic: place.authority)

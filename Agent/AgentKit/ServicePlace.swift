@@ -15,28 +15,23 @@ struct ServicePlace: Sendable {
   /// The name or IP address that the certificate must have.
   private(set) var host: String
 
-  /// `http://host:port` or `https://host:port`, with a path perhaps. `pinned`: a PEM file of authorities in place of those of
-  /// the system.
-  init(_ text: String, pinned: String?) throws(AgentError) {
-    let isSecure = text.hasPrefix("https://")
-    guard isSecure || text.hasPrefix("http://") else {
+  /// nil: connections are direct.
+  private(set) var proxy: HttpProxy?
+  private let proxies: ProxyRules
+
+  /// `text`: a `ServiceAddress`. `pinned`: a PEM file of authorities in place of those of the system.
+  init(_ text: String, pinned: String?, proxies: ProxyRules = .current) throws(AgentError) {
+    let address = try ServiceAddress(text)
+    (endpoint, authority) = (address.endpoint, address.endpoint.description)
+    (prefix, isSecure, host) = (address.prefix, address.isSecure, address.host)
+    self.proxies = proxies
+    do throws(SocketError) {
+      proxy = try proxies.proxy(for: endpoint, isSecure: isSecure)
+    } catch {
       throw AgentError(
-        .transport, "bad_request", "\(text) is no address",
-        remedy: "write https://HOST:PORT, or http://HOST:PORT on this machine")
+        .transport, "bad_request", error.description,
+        remedy: "correct the variable, or add \(host) to NO_PROXY")
     }
-    let rest = text.dropFirst(isSecure ? 8 : 7)
-    let slash = rest.firstIndex(of: "/") ?? rest.endIndex
-    var authority = String(rest[..<slash])
-    prefix = String(rest[slash...])
-    while prefix.hasSuffix("/") { prefix.removeLast() }
-    if Endpoint(authority) == nil { authority += isSecure ? ":443" : ":80" }
-    guard let endpoint = Endpoint(authority), case .tcp(let host, _) = endpoint else {
-      throw AgentError(.transport, "bad_request", "\(text) names no host and port")
-    }
-    self.endpoint = endpoint
-    self.authority = authority
-    self.isSecure = isSecure
-    self.host = host
     if !isSecure { return }
     do throws(TlsError) {
       tls = try TlsClientContext(TlsTrust(authority: pinned), protocols: [.h2])
@@ -63,6 +58,13 @@ struct ServicePlace: Sendable {
     var place = self
     (place.endpoint, place.authority, place.prefix) = (listed, listed.description, "")
     if ServicePlace.isNumeric(host) { place.host = ip }
+    // An entry of NO_PROXY for the relay's name covers its nodes.
+    if proxy == nil, !HostName.isLoopback(host) { return place }
+    do throws(SocketError) {
+      place.proxy = try proxies.proxy(for: listed, isSecure: isSecure)
+    } catch {
+      return nil
+    }
     return place
   }
 
@@ -100,25 +102,13 @@ struct ServicePlace: Sendable {
 
   func makeClient(on loop: EventLoop, of count: Int) -> GrpcClient {
     GrpcClient(
-      loop: loop, endpoint: endpoint, tls: wireMaker, resolvingNames: true,
+      loop: loop, endpoint: endpoint, tls: wireMaker, proxy: proxy,
       settings: HttpSettings(addresses: count))
   }
 
   func unreachable(_ why: String) -> AgentError {
     AgentError(
-      .transport, "unreachable", "\(authority): \(why)",
+      .transport, "unreachable", why.contains(authority) ? why : "\(authority): \(why)",
       remedy: "check that the relay runs and that this machine reaches it")
-  }
-}
-
-extension HttpSettings {
-  /// For one of so many addresses: with others to go to, a silent service is given up soon.
-  init(addresses: Int) {
-    self.init()
-    if addresses == 1 { return }
-    keepalive = AgentLimits.silence
-    keepaliveTimeout = AgentLimits.silence
-    stallTimeout = AgentLimits.silence
-    headTimeout = AgentLimits.silence
   }
 }

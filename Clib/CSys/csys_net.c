@@ -219,13 +219,17 @@ int sys_is_bound_to(int fd, const char *host, uint16_t port) {
          (port == 0 || x->sin6_port == y->sin6_port);
 }
 
-static void tune(int fd) {
-  int one = 1, idle = 60, gap = 15, probes = 4;
-  setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
-  setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof one);
+void sys_probe_path(int fd, int idle, int gap, int probes) {
   setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &idle, sizeof idle);
   setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &gap, sizeof gap);
   setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &probes, sizeof probes);
+}
+
+static void tune(int fd) {
+  int one = 1;
+  setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
+  setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof one);
+  sys_probe_path(fd, 60, 15, 4);
 }
 
 int sys_share_port(int fd) {
@@ -314,15 +318,36 @@ int sys_accept(int fd, char *text, size_t room, int *kind, uint32_t *uid) {
   return c;
 }
 
-int sys_connect_tcp(const char *host, uint16_t port, int names, int *kind) {
+int sys_address_bytes(const char *host, uint8_t *bytes) {
+  return inet_pton(AF_INET, host, bytes) == 1 ? 4 : inet_pton(AF_INET6, host, bytes) == 1 ? 16 : 0;
+}
+
+const char *sys_find_addresses(const char *host, char *text, size_t room) {
+  // Without AI_ADDRCONFIG: an address of a family that has no route fails at once when it is dialled.
+  struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *found = NULL;
+  int bad = getaddrinfo(host, NULL, &hints, &found);
+  if (bad == EAI_SYSTEM) return sys_error_text(errno);
+  if (bad && bad != EAI_NONAME && bad != EAI_NODATA) return gai_strerror(bad);
+  size_t used = 0;
+  for (struct addrinfo *a = bad ? NULL : found; a; a = a->ai_next) {
+    char one[INET6_ADDRSTRLEN + IF_NAMESIZE + 1];
+    if (getnameinfo(a->ai_addr, a->ai_addrlen, one, sizeof one, NULL, 0, NI_NUMERICHOST)) continue;
+    if (used + strlen(one) + 2 > room) break;
+    used += (size_t)snprintf(text + used, room - used, "%s\n", one);
+  }
+  if (!bad) freeaddrinfo(found);
+  return used > 0 ? NULL : "no such host";
+}
+
+int sys_connect_tcp(const char *host, uint16_t port, int *kind) {
   struct sockaddr_storage a;
   socklen_t length;
   if (literal(host, port, &a, &length)) {
-    if (!names) return -EINVAL;
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *found = NULL;
+    // A link-local address with its interface, which inet_pton does not read.
+    struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICHOST}, *found = NULL;
     char service[8];
     snprintf(service, sizeof service, "%u", port);
-    if (getaddrinfo(host, service, &hints, &found) || !found) return -EHOSTUNREACH;
+    if (getaddrinfo(host, service, &hints, &found) || !found) return -EINVAL;
     memcpy(&a, found->ai_addr, found->ai_addrlen);
     length = found->ai_addrlen;
     freeaddrinfo(found);

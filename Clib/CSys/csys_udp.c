@@ -35,12 +35,12 @@ static int keep(sys_place *place, const struct sockaddr *from, socklen_t length)
   return 0;
 }
 
-int sys_place_find(const char *host, uint16_t port, int names, sys_place *place) {
+int sys_place_find(const char *host, uint16_t port, sys_place *place) {
   char service[8];
   snprintf(service, sizeof service, "%u", port);
-  struct addrinfo *found = NULL, hints = {.ai_socktype = SOCK_DGRAM, .ai_flags = names ? 0 : AI_NUMERICHOST};
+  struct addrinfo *found = NULL, hints = {.ai_socktype = SOCK_DGRAM, .ai_flags = AI_NUMERICHOST};
   if (strcmp(host, "localhost") == 0) host = "127.0.0.1";
-  if (getaddrinfo(host, service, &hints, &found) || !found) return names ? -EHOSTUNREACH : -EINVAL;
+  if (getaddrinfo(host, service, &hints, &found) || !found) return -EINVAL;
   int bad = keep(place, found->ai_addr, found->ai_addrlen);
   freeaddrinfo(found);
   return bad;

@@ -59,7 +59,7 @@ public final class EtcdClient {
   ) -> GrpcClientCall {
     let connection =
       connections[endpoint]
-      ?? GrpcClient(loop: loop, endpoint: endpoint, tls: tls, resolvingNames: true)
+      ?? GrpcClient(loop: loop, endpoint: endpoint, tls: tls)
     connections[endpoint] = connection
     // With `hasleader`, a member without a leader refuses calls at once and ends its watches.
     let call = connection.call(

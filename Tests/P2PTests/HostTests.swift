@@ -64,6 +64,15 @@ struct HostTests {
     #expect(said == "test/1 [\(place)] 127.0.0.1")
   }
 
+  @Test("A name is reached at its second address", arguments: ["tcp/0", "udp/0/quic-v1"])
+  func byName(way: String) throws {
+    // A machine without IPv6 has one address for the name.
+    let peers = try (try? Peers("/ip6/::1/\(way)")) ?? Peers("/ip4/127.0.0.1/\(way)")
+    let rest = try Multiaddr(Array(peers.address.parts.dropFirst()))
+    let answer = peers.ask(try Multiaddr("/dns/localhost\(rest)")) { _, tell in tell("connected") }
+    #expect(answer == "connected")
+  }
+
   @Test("A ping comes back; a protocol that is not served is refused", arguments: [tcp, quic])
   func ping(way: String) throws {
     let peers = try Peers(way)
@@ -89,7 +98,7 @@ struct HostTests {
     // The second call comes after all that the first has left to do.
     for _ in 0..<2 { _ = peers.other.loop.call { peers.other.close() } }
     let gone = peers.ask(place) { _, tell in tell("connected") }
-    let reason = way == tcp ? "connecting: " : "the peer does not answer"
+    let reason = way == tcp ? "connecting to 127.0.0.1:" : "the peer does not answer"
     #expect(gone.hasPrefix(reason), "\(gone)")
     let strange = peers.ask(try Multiaddr("/ip4/127.0.0.1/udp/1/quic")) { _, _ in }
     #expect(strange.hasSuffix("is not an address over plain TCP or QUIC version 1"))

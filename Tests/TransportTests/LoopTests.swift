@@ -109,7 +109,7 @@ import Testing
       (Reader(log), nil)
     }
     var kind: Int32 = 0
-    let peer = sys_connect_tcp("127.0.0.1", UInt16(listener.port), 0, &kind)
+    let peer = sys_connect_tcp("127.0.0.1", UInt16(listener.port), &kind)
     #expect(next() == "open")
     // While the loop stands still both arrive: one edge tells of both.
     let go = Handoff<Void>()

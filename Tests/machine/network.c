@@ -241,7 +241,7 @@ int __wrap_sys_listen_tcp(const char *host, uint16_t port, uint16_t *bound) {
 }
 
 /// Both ends are made at once; the far one opens when the SYN arrives.
-int __wrap_sys_connect_tcp(const char *host, uint16_t port, int names, int *kind) {
+int __wrap_sys_connect_tcp(const char *host, uint16_t port, int *kind) {
   char address[sizeof files[0]->address];
   snprintf(address, sizeof address, "%s:%u", host, port);
   struct file *listener = listener_at(address);

@@ -27,11 +27,11 @@ public final class GrpcBlockingClient: @unchecked Sendable {
   /// `metadata` is sent with every call.
   public init(
     _ endpoint: Endpoint, tls: (@Sendable (String) -> Wire?)? = nil,
-    dialer: (any HttpDialer)? = nil, metadata: [(String, String)] = []
+    dialer: (any HttpDialer)? = nil, proxy: HttpProxy? = nil, metadata: [(String, String)] = []
   ) throws(SocketError) {
     loop = try EventLoop.start(index: 0, name: "client")
     client = GrpcClient(
-      loop: loop, endpoint: endpoint, tls: tls, dialer: dialer, resolvingNames: true)
+      loop: loop, endpoint: endpoint, tls: tls, dialer: dialer, proxy: proxy)
     client.metadata = metadata
   }
 

@@ -49,7 +49,8 @@ public final class GrpcClientCall: GrpcStream, @unchecked Sendable {
 
   func arm(_ timeout: Interval) {
     timer = loop.schedule(after: timeout) { [unowned self] in
-      end(.deadlineExceeded, "the deadline of the call passed")
+      let step = isOpen ? session?.connection?.timeoutReason : nil
+      end(.deadlineExceeded, "the deadline of the call passed" + (step.map { ": \($0)" } ?? ""))
     }
   }
 
@@ -173,18 +174,20 @@ public final class GrpcClient: HttpOwner, @unchecked Sendable {
   private let dialer: (any HttpDialer)?
   private let authority: String
   private let settings: HttpSettings
-  private let resolvesNames: Bool
+  private let proxy: HttpProxy?
   private var session: HttpSession?
   /// Connections whose servers take no new calls (GOAWAY), until those under way have ended.
   private var leaving: [HttpSession] = []
   /// Sent with every call.
   public var metadata: [(String, String)] = []
+  /// A connection over TCP that has had no call for so long is closed when its next PING is due; nil: it stays.
+  public var closesWhenIdleFor: Interval?
 
-  /// `tls` gets the server's name, as in `{ context.makeWire(serverName: $0) }`. `resolvingNames` lets a
-  /// name look-up block the loop: for a loop of one's own. `dialer` replaces TCP, `tls` and `resolvingNames`: see `Http3Dialer`.
+  /// `tls` gets the server's name, as in `{ context.makeWire(serverName: $0) }`. `dialer` replaces TCP, `tls` and
+  /// `proxy`: see `Http3Dialer`.
   public init(
     loop: EventLoop, endpoint: Endpoint, tls: (@Sendable (String) -> Wire?)? = nil,
-    dialer: (any HttpDialer)? = nil, resolvingNames: Bool = false,
+    dialer: (any HttpDialer)? = nil, proxy: HttpProxy? = nil,
     settings: HttpSettings = HttpSettings()
   ) {
     self.loop = loop
@@ -192,7 +195,7 @@ public final class GrpcClient: HttpOwner, @unchecked Sendable {
     self.settings = settings
     makeWire = tls
     self.dialer = dialer
-    resolvesNames = resolvingNames
+    self.proxy = proxy
     if case .tcp = endpoint { authority = endpoint.description } else { authority = "localhost" }
   }
 
@@ -278,7 +281,7 @@ public final class GrpcClient: HttpOwner, @unchecked Sendable {
     if case .tcp(let host, _) = endpoint { name = host }
     let wire = makeWire.map { $0(name) ?? Wire() }
     _ = try Connection.dial(
-      endpoint, on: loop, wire: wire, driver: next.makeDriver(), resolvingNames: resolvesNames)
+      endpoint, on: loop, wire: wire, driver: next.makeDriver(), through: proxy)
     return next
   }
 
@@ -291,6 +294,8 @@ public final class GrpcClient: HttpOwner, @unchecked Sendable {
       session.close("closed here")
     }
   }
+
+  public override func idleTimeout(of session: HttpSession) -> Interval? { closesWhenIdleFor }
 
   public override func receiveClosed(_ closed: HttpSession, reason: String) {
     if session === closed { session = nil }

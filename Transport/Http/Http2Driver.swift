@@ -8,7 +8,7 @@ final class Http2Driver: ConnectionDriver {
 
   override func receiveOpened() { session.receiveOpened() }
   override func receiveBytes(_ bytes: UnsafeRawBufferPointer) { session.receiveBytes(bytes) }
-  override func receiveEnd() { connection.close("closed by the peer") }
+  override func receiveEnd() { connection.close(Connection.closedByPeer) }
   override func fill() { session.fill() }
   override func receiveFlushed() { session.receiveFlushed() }
   override var isFinished: Bool { session.isFinished }

@@ -13,7 +13,10 @@ public final class Http2Session: HttpSession {
   private var endedStreams: [HttpStream] = []
   /// Bytes of the client's preface seen so far.
   private var prefaceSeen = 0
-  private(set) var isReady = false
+  /// True once the peer's SETTINGS have come.
+  public private(set) var isReady = false
+  /// True once a client has had bytes from its server.
+  private var hasHeardServer = false
   private var refusal: String?
   private var timer = TimerID.none
   private var awaitingPong = false
@@ -75,6 +78,13 @@ public final class Http2Session: HttpSession {
   public override var isSecure: Bool { socket.isSecure }
 
   // MARK: streams
+
+  /// True when a client's next stream starts at once; otherwise it waits until another one ends. Until the server has said its
+  /// limit, the 100 that RFC 9113 section 6.5.2 recommends as the least are assumed.
+  public var hasFreeStream: Bool {
+    let most = nghttp2_session_get_remote_settings(handle, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS)
+    return streamCount < (isReady ? Int(most) : 100)
+  }
 
   private func add(_ stream: HttpStream, id: Int32) {
     stream.id = id
@@ -173,12 +183,12 @@ public final class Http2Session: HttpSession {
 
   func receiveOpened() {
     if socket.isSecure, socket.applicationProtocol != "h2" {
-      socket.close("the peer does not speak h2 (ALPN)")
+      socket.close("the peer does not speak HTTP/2 (no h2 in ALPN)")
       return
     }
     timer = loop.schedule(after: settings.headTimeout) { [unowned self] in
       TransportCounts.shared.headTimeouts.increment()
-      socket.close("no HTTP/2 preface in time")
+      socket.close(isServer ? "no HTTP/2 preface in time" : "the peer does not answer in HTTP/2")
     }
     socket.markDirty()
   }
@@ -188,6 +198,10 @@ public final class Http2Session: HttpSession {
     if isServer, prefaceSeen < 24, !checkPreface(bytes) {
       refuseGarbage(bytes)
       return
+    }
+    if !isServer, !hasHeardServer {
+      hasHeardServer = true
+      if let reason = ServerGreeting.objection(to: bytes) { return socket.close(reason) }
     }
     isReceiving = true
     let n = nghttp2_session_mem_recv(
@@ -270,6 +284,9 @@ public final class Http2Session: HttpSession {
   func receiveClosed(_ reason: String) {
     if isOver { return }
     isOver = true
+    let isUnanswered = !isServer && !isReady
+    let reason =
+      isUnanswered ? ServerGreeting.explain(earlyEnd: reason, isSecure: socket.isSecure) : reason
     closeReason = reason
     loop.cancel(timer)
     while let stream = firstStream { end(stream, .cancel, transportLost: true) }
@@ -308,7 +325,8 @@ public final class Http2Session: HttpSession {
       } else {
         // A stopped process still has a living kernel: with streams open only a long stall counts.
         let patience = streamCount == 0 ? settings.keepaliveTimeout : settings.stallTimeout
-        let progress = max(socket.lastWrite, pingSent)
+        let written = settings.writesDeferTimeout ? socket.lastWrite : socket.lastDrain
+        let progress = max(written, pingSent)
         if now - progress >= patience {
           TransportCounts.shared.keepaliveTimeouts.increment()
           socket.close("no answer to a keepalive ping")

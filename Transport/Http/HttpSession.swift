@@ -11,6 +11,9 @@ public struct HttpSettings: Sendable {
   /// How long a peer with open streams may leave a PING unanswered: its process may be stopped.
   public var stallTimeout = Interval.seconds(Int64(Limits.stallSeconds))
   public var headTimeout = Interval.seconds(Int64(Limits.headTimeoutSeconds))
+  /// Whether any write restarts the wait for a PING's answer. False: only a full socket that drains does, since a socket
+  /// takes small writes for many minutes after its path has died.
+  public var writesDeferTimeout = true
   public init() {}
 }
 

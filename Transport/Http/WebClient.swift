@@ -1,5 +1,5 @@
 public import Base
-internal import Loop
+public import Loop
 internal import Report
 internal import Tls
 
@@ -44,17 +44,20 @@ public struct WebFault: Error, Sendable, CustomStringConvertible {
 }
 
 /// Calls servers anywhere over HTTP/1.1, with TLS by the system's authorities. Each call has a connection of its own; redirects
-/// are not followed. It has a loop of its own, begun with the first call, which a look-up of a name holds up: other calls wait
-/// as long, and no other loop. Safe from any thread.
+/// are not followed. It has a loop of its own, begun with the first call. Safe from any thread.
 public final class WebClient: Sendable {
   public typealias Done = @Sendable (Result<WebAnswer, WebFault>) -> Void
 
   private let loop = Lock<EventLoop?>(nil)
   private let tls = Lock<TlsClientContext?>(nil)
   private let authority: String?
+  private let proxies: ProxyRules
 
   /// `authority`: a PEM file of authorities to trust instead of the system's.
-  public init(authority: String? = nil) { self.authority = authority }
+  public init(authority: String? = nil, proxies: ProxyRules = .direct) {
+    self.authority = authority
+    self.proxies = proxies
+  }
 
   /// `done` is called once, on the client's loop; on the caller's thread when there is none.
   public func call(_ request: WebRequest, _ done: @escaping Done) {
@@ -66,10 +69,14 @@ public final class WebClient: Sendable {
     }
     loop.post { [self] in
       let exchange = WebExchange(request, done)
+      let address = request.address
       do throws(SocketError) {
+        let proxy = try proxies.proxy(for: address.endpoint, isSecure: address.isSecure)
+        // Proxies commonly allow CONNECT to port 443 only, and forward plaintext requests themselves.
+        exchange.forwarder = address.isSecure ? nil : proxy
         _ = try Connection.dial(
-          request.address.endpoint, on: loop, wire: try wire(for: request.address),
-          driver: exchange, resolvingNames: true)
+          exchange.forwarder?.endpoint ?? address.endpoint, on: loop, wire: try wire(for: address),
+          driver: exchange, through: address.isSecure ? proxy : nil)
         exchange.watch(loop)
       } catch {
         exchange.finish(.failure(WebFault(error.description)))
@@ -116,6 +123,8 @@ private final class WebExchange: ConnectionDriver {
   private var reader: AnswerReader
   private var timer = TimerID.none
   private var wasSent = false
+  /// The proxy that gets the request itself (RFC 9112 section 3.2.2); nil: the connection leads to the server.
+  var forwarder: HttpProxy?
 
   init(_ request: WebRequest, _ done: @escaping WebClient.Done) {
     self.request = request
@@ -126,7 +135,8 @@ private final class WebExchange: ConnectionDriver {
   func watch(_ loop: EventLoop) {
     guard done != nil else { return }
     timer = loop.schedule(after: request.timeout) { [weak self] in
-      self?.end(.failure(WebFault("no answer in time")))
+      guard let self else { return }
+      end(.failure(WebFault(connection.timeoutReason ?? "no answer in time")))
     }
   }
 
@@ -137,19 +147,31 @@ private final class WebExchange: ConnectionDriver {
       result.mapError { fault in
         var fault = fault
         fault.wasSent = wasSent
+        if !wasSent, let forwarder {
+          fault.description = "through the proxy \(forwarder): \(fault)"
+        }
         return fault
       })
   }
 
   private func end(_ result: Result<WebAnswer, WebFault>) {
     connection.loop.cancel(timer)
-    finish(result)
+    if let forwarder, reader.answer.status == 407 {
+      finish(.failure(WebFault(forwarder.refusal(of: request.address.endpoint, status: 407))))
+    } else {
+      finish(result)
+    }
     connection.close("the call is over")
   }
 
   override func receiveOpened() {
     wasSent = true
-    var head = "\(request.method) \(request.address.target) HTTP/1.1\r\n"
+    connection.probePathOften()
+    let target = forwarder == nil ? request.address.target : request.address.description
+    var head = "\(request.method) \(target) HTTP/1.1\r\n"
+    if let credentials = forwarder?.authorization {
+      head += "proxy-authorization: \(credentials)\r\n"
+    }
     head += "host: \(request.address.authority)\r\nconnection: close\r\n"
     for (name, value) in request.headers where (name + value).utf8.allSatisfy({ $0 >= 0x20 }) {
       head += "\(name): \(value)\r\n"

@@ -5,11 +5,12 @@ internal import Quic
 
 /// An HTTP/3 session (RFC 9114), server or client, over one QUIC connection: its output and its life cycle.
 final class Http3Session: HttpSession {
-  /// nil once the session is over.
+  /// nil while a client's addresses race, and once the session is over.
   private(set) var quic: QuicConnection?
+  var race: AddressRace?
   private unowned let home: EventLoop
   /// The address that the handshake validated. Rights that depend on an address do not follow a migration.
-  private let firstPeer: PeerAddress
+  private var firstPeer: PeerAddress
   /// Serves the requests that are no gRPC calls.
   var web: HttpServer?
   var controls: ControlStreams
@@ -35,6 +36,19 @@ final class Http3Session: HttpSession {
     firstPeer = quic.peer
     controls = ControlStreams(isServer: isServer)
     super.init(isServer: isServer, owner: owner, settings: settings)
+  }
+
+  /// Makes a client's session, whose requests wait until it adopts a connection.
+  init(dialling endpoint: Endpoint, on loop: EventLoop, owner: HttpOwner, settings: HttpSettings) {
+    home = loop
+    firstPeer = PeerAddress(kind: .remote, text: endpoint.description)
+    controls = ControlStreams(isServer: false)
+    super.init(isServer: false, owner: owner, settings: settings)
+  }
+
+  func adopt(_ connection: QuicConnection) {
+    (quic, firstPeer, race) = (connection, connection.peer, nil)
+    connection.markDirty()
   }
 
   override var loop: EventLoop { home }
@@ -229,9 +243,10 @@ final class Http3Session: HttpSession {
   override func close(_ reason: String) { close(reason, .noError) }
 
   func close(_ reason: String, _ fault: Http3Fault) {
-    guard let connection = quic.take() else { return }
-    connection.close(reason, code: fault.rawValue)
+    if isOver { return }
     isOver = true
+    race.take()?.end()
+    quic.take()?.close(reason, code: fault.rawValue)
     closeReason = reason
     for exchange in concluded + exchanges.values + waiting { release(exchange) }
     (concluded, exchanges, waiting, scheduled) = ([], [:], [], [])

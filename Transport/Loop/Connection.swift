@@ -30,15 +30,24 @@ public final class Connection: EventSource, @unchecked Sendable {
   private var willAcknowledge = false
   private var closesWhenSent = false
   private var timer = TimerID.none
+  /// Set while the connection waits for its socket.
+  private var pendingDial: TcpDial?
   /// Called once when the descriptor is given up.
   var onClosed: (() -> Void)?
 
-  public let peer: PeerAddress
+  public private(set) var peer: PeerAddress
   /// Bytes on their way out. Drivers append in `fill`.
   public var output = OutputBuffer()
   /// When bytes last came in, and when the socket last took some.
   public private(set) var lastRead: Instant
   public private(set) var lastWrite: Instant
+  /// When a full socket last took bytes again. Unlike a write, this proves that the peer acknowledges.
+  public private(set) var lastDrain = Instant.zero
+
+  static let events = EPOLLIN.rawValue | EPOLLOUT.rawValue | EPOLLRDHUP.rawValue | EPOLLET.rawValue
+  /// The reasons for an orderly end by the peer, and for a reset or another error of the socket.
+  public static let closedByPeer = "closed by the peer"
+  public static let lost = "connection lost"
 
   init(
     loop: EventLoop, descriptor: Int32, peer: PeerAddress, wire: Wire?, driver: ConnectionDriver,
@@ -55,10 +64,10 @@ public final class Connection: EventSource, @unchecked Sendable {
     lastWrite = loop.now.monotonic
     super.init(loop: loop)
     driver.connection = self
-    wire?.attach(descriptor: descriptor, peer: peer)
+    if descriptor >= 0 { wire?.attach(descriptor: descriptor, peer: peer) }
   }
 
-  /// The socket's descriptor; negative once closed.
+  /// The socket's descriptor; negative before it has one, and once closed.
   var number: Int32 { descriptor }
   public var isOpen: Bool { state != .closed && state != .lingering }
   /// The protocol agreed by ALPN; nil in the clear.
@@ -72,14 +81,43 @@ public final class Connection: EventSource, @unchecked Sendable {
 
   /// Registers with the loop. On its thread.
   func start() {
-    let mask = EPOLLIN.rawValue | EPOLLOUT.rawValue | EPOLLRDHUP.rawValue | EPOLLET.rawValue
-    guard loop.register(self, descriptor: descriptor, events: mask) else {
+    guard loop.register(self, descriptor: descriptor, events: Self.events) else {
       finish("the kernel refused to watch the socket")
       return
     }
     if state != .open { armTimer() } else { driver.receiveOpened() }
     // Bytes may be there already; the first event of edge-triggered epoll tells.
   }
+
+  /// Waits on the loop for the socket of a dial, which reports to `receive`.
+  func start(after dial: TcpDial) {
+    pendingDial = dial
+    loop.hold(self)
+  }
+
+  func receive(_ outcome: TcpDial.Outcome) {
+    pendingDial = nil
+    switch outcome {
+    case .failure(let error): finish(error.description)
+    case .success(let socket):
+      (descriptor, peer.kind) = socket
+      wire?.attach(descriptor: descriptor, peer: peer)
+      start()
+    }
+  }
+
+  /// The reason for giving up now, which names the step that is under way; nil once the connection has opened.
+  public var timeoutReason: String? {
+    switch state {
+    case .connecting: pendingDial?.timeoutReason ?? "connecting to \(peer): timed out"
+    case .handshaking: "TLS: the handshake timed out"
+    case .open, .lingering, .closed: nil
+    }
+  }
+
+  /// Has the kernel notice within 30 s, not two minutes, that the path of a silent connection has died. For protocols without
+  /// a ping of their own.
+  public func probePathOften() { if isTcp { sys_probe_path(descriptor, 15, 5, 3) } }
 
   /// Hands the connection to another driver, which gets the bytes that come next.
   public func replaceDriver(_ next: ConnectionDriver) {
@@ -97,7 +135,7 @@ public final class Connection: EventSource, @unchecked Sendable {
       guard mask & (EPOLLOUT.rawValue | EPOLLERR.rawValue | EPOLLHUP.rawValue) != 0 else { return }
       let result = sys_connect_result(descriptor)
       if result != 0 {
-        finish("connecting: \(String(cString: sys_error_text(-result)))")
+        finish("connecting to \(peer): \(errorText(result))")
         return
       }
       isWritable = true
@@ -110,6 +148,7 @@ public final class Connection: EventSource, @unchecked Sendable {
     }
     if mask & EPOLLOUT.rawValue != 0, !isWritable {
       isWritable = true
+      lastDrain = loop.now.monotonic
       markDirty()
     }
     if mask & (EPOLLIN.rawValue | ends) != 0 { readSome() }
@@ -153,7 +192,7 @@ public final class Connection: EventSource, @unchecked Sendable {
   private func armTimer() {
     timer = loop.schedule(after: .seconds(Int64(Limits.headTimeoutSeconds))) { [unowned self] in
       TransportCounts.shared.headTimeouts.increment()
-      finish("the handshake took too long")
+      finish(timeoutReason ?? "timed out")
     }
   }
 
@@ -225,7 +264,7 @@ public final class Connection: EventSource, @unchecked Sendable {
     if n == 0, state == .open {
       driver.receiveEnd()
     } else {
-      finish(n == 0 ? "closed by the peer" : lossReason)
+      finish(n == 0 ? Self.closedByPeer : lossReason)
     }
   }
 
@@ -284,7 +323,7 @@ public final class Connection: EventSource, @unchecked Sendable {
   }
 
   private var lossReason: String {
-    guard let why = wire?.breakage else { return "connection lost" }
+    guard let why = wire?.breakage else { return Self.lost }
     return "TLS: \(why)"
   }
 
@@ -322,7 +361,8 @@ public final class Connection: EventSource, @unchecked Sendable {
     let told = state == .lingering
     state = .closed
     loop.cancel(timer)
-    sys_close(descriptor)
+    pendingDial.take()?.cancel()
+    if descriptor >= 0 { sys_close(descriptor) }
     descriptor = -1
     loop.unregister(self)
     if !told { driver.receiveClosed(reason) }

@@ -8,9 +8,9 @@ public struct DatagramAddress: Sendable, Hashable, CustomStringConvertible {
   init() {}
   init(_ place: sys_place) { self.place = place }
 
-  /// Blocks while a name is looked up, when `resolvingNames` allows one.
-  public init(host: String, port: UInt16, resolvingNames: Bool = false) throws(SocketError) {
-    let bad = sys_place_find(host, port, resolvingNames ? 1 : 0, &place)
+  /// `host`: an IP address or `localhost`. `NameLookup` finds the addresses of other names.
+  public init(host: String, port: UInt16) throws(SocketError) {
+    let bad = sys_place_find(host, port, &place)
     if bad != 0 { throw SocketError("looking up \(host)", bad) }
   }
 

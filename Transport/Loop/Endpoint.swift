@@ -86,10 +86,13 @@ public struct PeerAddress: Sendable, CustomStringConvertible {
 public struct SocketError: Error, Sendable, CustomStringConvertible {
   public var description: String
   init(_ doing: String, _ negative: Int32) {
-    description = "\(doing): \(String(cString: sys_error_text(-negative)))"
+    description = "\(doing): \(errorText(negative))"
   }
   public init(_ text: String) { description = text }
 }
+
+/// The text of an error that a call of CSys has returned.
+func errorText(_ negative: Int32) -> String { String(cString: sys_error_text(-negative)) }
 
 /// Prepares a process that will serve, once: SIGPIPE is ignored, the limit on open files raised.
 /// Returns the limit in force.

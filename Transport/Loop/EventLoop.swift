@@ -149,18 +149,21 @@ public final class EventLoop: @unchecked Sendable {
 
   // MARK: sources
 
-  /// Starts watching; true unless the kernel refuses.
-  func register(_ source: EventSource, descriptor: Int32, events: UInt32) -> Bool {
-    let place: Int
+  /// Keeps a source that has no descriptor yet alive until it is unregistered.
+  func hold(_ source: EventSource) {
     if let free = freePlaces.popLast() {
-      place = free
-      sources[place] = source
+      source.index = free
+      sources[free] = source
     } else {
-      place = sources.count
+      source.index = sources.count
       sources.append(source)
     }
-    source.index = place
-    if sys_epoll_ctl(epoll, EPOLL_CTL_ADD, descriptor, events, UInt64(place) + 1) == 0 {
+  }
+
+  /// Starts watching; true unless the kernel refuses.
+  func register(_ source: EventSource, descriptor: Int32, events: UInt32) -> Bool {
+    if source.index < 0 { hold(source) }
+    if sys_epoll_ctl(epoll, EPOLL_CTL_ADD, descriptor, events, UInt64(source.index) + 1) == 0 {
       return true
     }
     unregister(source)

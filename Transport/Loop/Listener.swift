@@ -147,31 +147,3 @@ public final class Listener: EventSource, @unchecked Sendable {
     }
   }
 }
-
-extension Connection {
-  /// Starts a connection to `endpoint` on `loop`, on its thread. Failures reach the driver's
-  /// `receiveClosed`, never before this returns. `own`: the port to leave from, where this process listens and shares it; if the
-  /// kernel refuses, any port.
-  public static func dial(
-    _ endpoint: Endpoint, on loop: EventLoop, wire: Wire?, driver: ConnectionDriver,
-    resolvingNames: Bool = false, from own: UInt16? = nil
-  ) throws(SocketError) -> Connection {
-    var kind: Int32 = 0
-    var fd: Int32 = -1
-    switch endpoint {
-    case .tcp(let host, let port):
-      if let own { fd = sys_connect_tcp_from(own, host, port, &kind) }
-      if fd < 0 { fd = sys_connect_tcp(host, port, resolvingNames ? 1 : 0, &kind) }
-    case .unix(let path):
-      fd = sys_connect_unix(path)
-      kind = 2
-    }
-    if fd < 0 { throw SocketError("connecting to \(endpoint)", fd) }
-    let place: PeerAddress.Kind = kind == 2 ? .unix : kind == 1 ? .loopback : .remote
-    let connection = Connection(
-      loop: loop, descriptor: fd, peer: PeerAddress(kind: place, text: endpoint.description),
-      wire: wire, driver: driver, connecting: true)
-    connection.start()
-    return connection
-  }
-}

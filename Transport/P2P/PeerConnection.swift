@@ -294,7 +294,7 @@ public struct PeerConnection {
 
   // MARK: time
 
-  /// Called every `Limits.p2pPingSeconds`: asks whether the peer is there, and gives up streams that have no protocol after
+  /// Called at the host's ping interval: asks whether the peer is there, and gives up streams that have no protocol after
   /// all that time.
   public mutating func receiveTick(_ events: inout [Event]) throws(PeerFault) {
     guard isReady else { return }

@@ -23,7 +23,7 @@ public protocol PeerEngine {
   mutating func finish(_ id: StreamID)
   mutating func reset(_ id: StreamID)
   mutating func consume(_ count: Int, of id: StreamID)
-  /// Called every `Limits.p2pPingSeconds`.
+  /// Called at the host's ping interval.
   mutating func receiveTick(_ events: inout [PeerConnection.Event]) throws(PeerFault)
 
   // Bytes of the socket; a transport with streams of its own has none.

@@ -18,7 +18,32 @@ extension PeerHost {
     if connections > 0 { tellPeers() }
   }
 
-  /// Connects over QUIC. The socket of a listener is taken, so that the peer sees the port where this one can be called.
+  /// Looks a name up, and calls its addresses in turn.
+  func dial(
+    overQuicByName place: (host: String, port: UInt16), expecting peer: PeerID?,
+    _ ready: @escaping (PeerLink?, String) -> Void
+  ) {
+    do throws(SocketError) {
+      if let proxy = try proxy(for: place) {
+        return ready(nil, "QUIC to \(place.host) cannot pass the proxy \(proxy): use a TCP address")
+      }
+    } catch {
+      return ready(nil, error.description)
+    }
+    NameLookup.find(place.host, on: loop) { [self] answer in
+      switch answer {
+      case .failure(let error): ready(nil, error.description)
+      case .success(let found):
+        let addresses = DialPlan(found).addresses.compactMap { host in
+          let text = Self.text(.tcp(host: host, port: place.port), isQuic: true)
+          return try? Multiaddr(text + (peer.map { "/p2p/\($0)" } ?? ""))
+        }
+        PeerCall(self, addresses) { ready($0, $1 ?? "") }.begin()
+      }
+    }
+  }
+
+  /// Connects over QUIC to an IP address, from the socket of a listener: the peer sees where this one can be called.
   func dial(
     overQuic place: (host: String, port: UInt16), expecting peer: PeerID?,
     _ ready: @escaping (PeerLink?, String) -> Void
@@ -31,8 +56,7 @@ extension PeerHost {
     }
     made = link
     do {
-      let address = try DatagramAddress(
-        host: place.host, port: place.port, resolvingNames: true)
+      let address = try DatagramAddress(host: place.host, port: place.port)
       let endpoint =
         try endpoint(for: address)
         ?? makeEndpoint(

@@ -1,4 +1,4 @@
-internal import Base
+public import Base
 internal import BaseCrypto
 public import Loop
 public import P2P
@@ -71,6 +71,11 @@ public final class PeerHost: @unchecked Sendable {
   /// Told to peers before the addresses of the listeners, as `/dns4/relay.example/tcp/4001`.
   public var announced: [Multiaddr] = []
 
+  /// For addresses with a host name. IP addresses are always dialled directly: they serve local networks and hole punching.
+  public var proxies = ProxyRules.direct
+  /// Between pings of a connection over TCP. A dead one is noticed within twice this time.
+  public var pingInterval = Interval.seconds(Limits.p2pPingSeconds)
+
   /// Listens at an address over plain TCP or QUIC; port 0: any. Returns the address with its port and this peer's id.
   public func listen(at address: Multiaddr) throws -> Multiaddr {
     if let place = address.quic { return try listen(overQuic: place).adding(.p2p, id.bytes) }
@@ -119,7 +124,10 @@ public final class PeerHost: @unchecked Sendable {
       guard let peer = circuit.peer else { return ready(nil, "\(address) names no peer") }
       return dial(peer, through: circuit.relay, ready)
     }
-    if let place = address.quic { return dial(overQuic: place, expecting: address.peer, ready) }
+    if let place = address.quic {
+      if address.hasName { return dial(overQuicByName: place, expecting: address.peer, ready) }
+      return dial(overQuic: place, expecting: address.peer, ready)
+    }
     guard let place = address.tcp else {
       return ready(nil, "\(address) is not an address over plain TCP or QUIC version 1")
     }
@@ -133,12 +141,18 @@ public final class PeerHost: @unchecked Sendable {
     do throws(SocketError) {
       _ = try Connection.dial(
         .tcp(host: place.host, port: place.port), on: loop, wire: nil,
-        driver: SocketCarrier(link), resolvingNames: true, from: sharesPort ? ownPort : nil)
+        driver: SocketCarrier(link), through: address.hasName ? try proxy(for: place) : nil,
+        from: sharesPort ? ownPort : nil)
     } catch {
       made = nil
       drop(link)
       ready(nil, error.description)
     }
+  }
+
+  /// libp2p's connections are encrypted, so the proxy for TLS applies.
+  func proxy(for place: (host: String, port: UInt16)) throws(SocketError) -> HttpProxy? {
+    try proxies.proxy(for: .tcp(host: place.host, port: place.port), isSecure: true)
   }
 
   /// Takes no new connections, over whatever transport: another process does, or soon will. Open ones go on.
@@ -158,7 +172,7 @@ public final class PeerHost: @unchecked Sendable {
   }
 
   /// Tells all peers what this one is, once for all changes of the next moment.
-  func tellPeers() {
+  public func tellPeers() {
     if willTell { return }
     willTell = true
     loop.schedule(after: .milliseconds(Limits.p2pPushMilliseconds)) { [weak self] in

@@ -182,7 +182,7 @@ public final class PeerLink {
   private func fail(_ fault: PeerFault) { close(fault.description) }
 
   private func tick() {
-    timer = loop.schedule(after: .seconds(Limits.p2pPingSeconds)) {
+    timer = loop.schedule(after: host.pingInterval) {
       [weak self] in self?.tick()
     }
     engine.now = loop.now.monotonic

@@ -1,5 +1,6 @@
 internal import CNgtcp2
 internal import Glibc
+public import Loop
 
 extension QuicCertificate {
   /// Loads a server's certificate chain and key: PEM in any order, or DER.
@@ -31,16 +32,25 @@ extension QuicCertificate {
       "using \(chainFile)", gnutls_certificate_set_x509_key(credentials, &chain, Int32(count), key))
   }
 
-  /// Loads the authorities that a client trusts from a PEM file. nil: from `SSL_CERT_FILE` as OpenSSL does, else the system's.
-  public convenience init(trusting authorityFile: String?) throws(QuicFault) {
+  /// Loads the authorities that a client trusts from a PEM file. nil: from the store, of which some paths may be unreadable.
+  public convenience init(trusting authorityFile: String?, otherwise store: TrustStore)
+    throws(QuicFault)
+  {
     try self.init()
-    if let file = authorityFile ?? getenv("SSL_CERT_FILE").map({ String(cString: $0) }) {
+    if let file = authorityFile {
       let count = gnutls_certificate_set_x509_trust_file(credentials, file, GNUTLS_X509_FMT_PEM)
       try QuicCertificate.check("reading \(file)", count)
       if count == 0 { throw QuicFault("\(file) holds no certificate") }
     } else {
-      try QuicCertificate.check(
-        "reading the system's authorities", gnutls_certificate_set_x509_system_trust(credentials))
+      let (files, directories) = store.eagerSources
+      let counts =
+        files.map { gnutls_certificate_set_x509_trust_file(credentials, $0, GNUTLS_X509_FMT_PEM) }
+        + directories.map {
+          gnutls_certificate_set_x509_trust_dir(credentials, $0, GNUTLS_X509_FMT_PEM)
+        }
+      guard counts.contains(where: { $0 > 0 }) else {
+        throw QuicFault("no CA certificate in \((files + directories).joined(separator: ", "))")
+      }
     }
     gnutls_certificate_set_verify_function(credentials) { session in
       quicConnection(session).acceptsServer() ? 0 : GNUTLS_E_CERTIFICATE_ERROR

@@ -1,6 +1,8 @@
 public import Base
 public import BaseCrypto
 internal import CLibssl
+internal import Glibc
+internal import Loop
 internal import Report
 
 /// A TLS context with the certificates that were read for it.
@@ -80,6 +82,25 @@ extension ContextHandle {
       guard isTaken else { throw failure("authority \(path)") }
     }
     return CertificateInUse(path: path, believed: all)
+  }
+
+  /// Trusts the library's default CAs and those of the store. A path that cannot be read adds none.
+  func trust(_ store: TrustStore) {
+    SSL_CTX_set_default_verify_paths(context)
+    // Parsing a bundle takes tens of milliseconds, so the one that the library has just read is not read again.
+    let named = getenv(X509_get_default_cert_file_env()).map { String(cString: $0) }
+    let loaded = named ?? String(cString: X509_get_default_cert_file())
+    if let file = store.file, !Self.isSameFile(file, loaded) {
+      SSL_CTX_load_verify_file(context, file)
+    }
+    for directory in store.directories { SSL_CTX_load_verify_dir(context, directory) }
+    ERR_clear_error()
+  }
+
+  private static func isSameFile(_ one: String, _ other: String) -> Bool {
+    var (a, b) = (stat(), stat())
+    return stat(one, &a) == 0 && stat(other, &b) == 0 && a.st_dev == b.st_dev
+      && a.st_ino == b.st_ino
   }
 
   private func withX509(_ certificate: Certificate, _ use: (OpaquePointer) -> Bool) -> Bool {

@@ -137,7 +137,7 @@ public final class TlsClientContext: Sendable {
     if let authority = trust.authority {
       inUse.append(try handle.believe(authority))
     } else {
-      SSL_CTX_set_default_verify_paths(raw)
+      handle.trust(.current)
     }
     SSL_CTX_set_verify(raw, trust.verifies ? SSL_VERIFY_PEER : SSL_VERIFY_NONE, nil)
     if let own = trust.identity {

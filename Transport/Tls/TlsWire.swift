@@ -11,6 +11,8 @@ class TlsWire: Wire {
   final private(set) var isDone = false
   final private var failed = false
   final private var brokenBy: String?
+  /// A client that checks a server's name; its failures are read by people who may have the wrong address.
+  final private let namesServer: Bool
 
   init?(
     _ context: ContextHandle, keeping protocols: ProtocolList?, isServer: Bool, serverName: String?
@@ -19,12 +21,14 @@ class TlsWire: Wire {
     self.ssl = ssl
     self.context = context
     self.protocols = protocols
+    namesServer = serverName != nil
     super.init()
     if isServer {
       SSL_set_accept_state(ssl)
     } else {
       SSL_set_connect_state(ssl)
-      if let serverName {
+      // Neither SNI (RFC 6066 section 3) nor a certificate has the trailing dot.
+      if let serverName = serverName.map(HostName.canonical) {
         let isAddress =
           serverName.contains(":") || serverName.allSatisfy { $0.isNumber || $0 == "." }
         if isAddress {
@@ -87,9 +91,23 @@ class TlsWire: Wire {
 
   /// One line about OpenSSL's first error; nil: the peer just went. Once, when the connection is over.
   func explain(_ code: UInt?, inHandshake: Bool) -> String {
-    guard let code else { return "the peer closed the connection during the handshake" }
-    guard code != 0, let text = ERR_reason_error_string(code) else { return "unknown reason" }
-    return String(cString: text)
+    guard let code else {
+      let hint = namesServer ? "; it may not speak TLS on this port" : ""
+      return "the peer closed the connection during the handshake" + hint
+    }
+    guard code != 0, let words = ERR_reason_error_string(code) else { return "unknown reason" }
+    let text = String(cString: words)
+    guard namesServer, inHandshake else { return text }
+    switch ERR_GET_REASON(code) {
+    case SSL_R_CERTIFICATE_VERIFY_FAILED:
+      let cause = String(cString: X509_verify_cert_error_string(SSL_get_verify_result(ssl)))
+      return "\(text): \(cause)"
+    case SSL_R_WRONG_VERSION_NUMBER, SSL_R_PACKET_LENGTH_TOO_LONG:
+      return "the peer does not speak TLS on this port"
+    case SSL_R_TLSV1_ALERT_NO_APPLICATION_PROTOCOL:
+      return "\(text): the peer does not speak this client's HTTP version (gRPC requires HTTP/2)"
+    default: return text
+    }
   }
 
   override func read(into room: UnsafeMutableRawBufferPointer) -> Int {

@@ -40,10 +40,10 @@ final class GrpcLink: AdminLink {
         let context = try TlsClientContext(TlsTrust(authority: node.authority), protocols: [.h2])
         wire = { context.makeWire(serverName: $0) }
       }
+      let endpoint = Endpoint.tcp(host: node.address.host, port: node.address.port)
+      let proxy = try ProxyRules.current.proxy(for: endpoint, isSecure: node.isTls)
       return GrpcLink(
-        try GrpcBlockingClient(
-          .tcp(host: node.address.host, port: node.address.port), tls: wire, metadata: metadata),
-        place: place)
+        try GrpcBlockingClient(endpoint, tls: wire, proxy: proxy, metadata: metadata), place: place)
     } catch let error as TlsError {
       // A file of ours, not the node.
       throw Fault(.badCertificate, error.description)

@@ -52,9 +52,9 @@ final class ProbeClient {
       do throws(SocketError) {
         _ = try Connection.dial(
           .tcp(host: address.host, port: address.port), on: loop, wire: wire,
-          driver: ContactDriver(results), resolvingNames: true)
+          driver: ContactDriver(results))
       } catch {
-        results.put(.unreachable("the name does not resolve, or there is no route (\(error))"))
+        results.put(.unreachable(error.description))
       }
     }
     if case .element(let first) = results.take(timeout: timeout) { return first }

@@ -48,7 +48,7 @@ final class ProbeStream: HttpStream, @unchecked Sendable {
     lastData = loop.now.monotonic
     do {
       connection = try Connection.dial(
-        endpoint, on: loop, wire: wire, driver: http.makeDriver(), resolvingNames: true)
+        endpoint, on: loop, wire: wire, driver: http.makeDriver())
       if !http.open(self, HeaderBlock(fields), end: !hasBody) { end(.closed(http.closeReason)) }
     } catch {
       end(.closed(error.description))

@@ -31,10 +31,17 @@ ssize_t sys_send_group(int fd, const char *group, uint16_t port, const void *fro
 /// Accepts one connection: TCP gets TCP_NODELAY and keepalive probes. `text` gets the peer's address,
 /// `kind` one of SYS_PEER_*, `uid` the peer's user on a Unix socket.
 int sys_accept(int fd, char *text, size_t room, int *kind, uint32_t *uid);
-/// Starts a connection; `names` allows a blocking name look-up. 0 or more: the descriptor.
-int sys_connect_tcp(const char *host, uint16_t port, int names, int *kind);
+/// Writes the bytes of an IPv4 or IPv6 literal, for which `bytes` has room. Returns 4, 16, or 0 for any other text.
+int sys_address_bytes(const char *host, uint8_t *bytes);
+/// Looks a name up, which blocks, and writes its IP addresses, one a line; what has no room is left out. Returns NULL, or the
+/// cause of a failure in a text that is valid for ever.
+const char *sys_find_addresses(const char *host, char *text, size_t room);
+/// Starts a connection to an IP address. 0 or more: the descriptor.
+int sys_connect_tcp(const char *host, uint16_t port, int *kind);
 /// The same from the port `own` of this machine, where a socket may listen that `sys_share_port` was called for.
 int sys_connect_tcp_from(uint16_t own, const char *host, uint16_t port, int *kind);
+/// Sets TCP's keepalive: seconds of silence until the first probe, seconds between probes, and how many may stay unanswered.
+void sys_probe_path(int fd, int idle, int gap, int probes);
 /// Lets this user's connections leave from the port that the socket listens at. 0 or -errno.
 int sys_share_port(int fd);
 int sys_connect_unix(const char *path);

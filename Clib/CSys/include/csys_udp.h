@@ -10,8 +10,8 @@ typedef struct {
   uint32_t length;
 } sys_place;
 
-/// Finds an address. Host is a literal or "localhost"; `names` allows a blocking name look-up. 0 or -errno.
-int sys_place_find(const char *host, uint16_t port, int names, sys_place *place);
+/// Finds an address. Host is a literal or "localhost". 0 or -errno.
+int sys_place_find(const char *host, uint16_t port, sys_place *place);
 /// Writes `10.0.0.7:443` or `[::1]:443`; returns one of SYS_PEER_*.
 int sys_place_text(const sys_place *place, char *text, size_t room);
 uint16_t sys_place_port(const sys_place *place);

@@ -32,7 +32,7 @@ final class ClusterPeer: @unchecked Sendable {
     settings.stallTimeout = .seconds(10)
     client = GrpcClient(
       loop: loop, endpoint: .tcp(host: address.host, port: address.port),
-      tls: { _ in tls.makeClientWire(expecting: expecting) }, resolvingNames: true,
+      tls: { _ in tls.makeClientWire(expecting: expecting) },
       settings: settings)
   }
 

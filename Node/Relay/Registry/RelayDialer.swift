@@ -6,8 +6,7 @@ import Loop
 import Settings
 import Tls
 
-/// Connections to other relays, on a loop of their own: looking up a name may block it, and large answers
-/// are read beside the registry.
+/// Connections to other relays, on a loop of their own: large answers are read beside the registry.
 final class RelayDialer: @unchecked Sendable {
   enum Outcome: Sendable {
     case answer([UInt8])
@@ -37,10 +36,10 @@ final class RelayDialer: @unchecked Sendable {
     clients = settings.peers.map { peer in
       let endpoint = Endpoint.tcp(host: peer.address.host, port: peer.address.port)
       guard peer.name.isEmpty else {
-        return GrpcClient(loop: loop, endpoint: endpoint, resolvingNames: true)
+        return GrpcClient(loop: loop, endpoint: endpoint)
       }
       let tls: @Sendable (String) -> Wire? = { shared?.makeWire(serverName: $0) }
-      return GrpcClient(loop: loop, endpoint: endpoint, tls: tls, resolvingNames: true)
+      return GrpcClient(loop: loop, endpoint: endpoint, tls: tls)
     }
   }
 
