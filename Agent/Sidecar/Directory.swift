@@ -14,7 +14,7 @@ final class Directory: @unchecked Sendable {
   typealias Found = Result<[AnycastSkillRegistration], GrpcError>
 
   private let registries: [RegistryLink]
-  /// The loop of the calls to registries: a name look-up may block it.
+  /// The loop of the calls to registries.
   private let callLoop: EventLoop?
   private let book: PeerBook
   private let cards: CardExchange

@@ -27,7 +27,11 @@ final class Neighbours: @unchecked Sendable {
 
   /// Shows the own addresses, then connects to others. On the loop, once the daemon listens.
   func begin() {
-    beginFiles()
+    if showAddresses() { meetFiles() }
+    beginNetwork()
+  }
+
+  private func beginNetwork() {
     if !isOpen { return }
     network = LocalPeers(book.host) { [book] peer, places in
       if book.link(to: peer) == nil, book.peers.count < Limits.anycastNeighbours {
@@ -36,15 +40,27 @@ final class Neighbours: @unchecked Sendable {
     }
   }
 
-  private func beginFiles() {
+  /// Shows the new addresses, and looks for peers on the new network.
+  func receiveAddressChange() {
+    showAddresses()
+    network?.close()
+    beginNetwork()
+  }
+
+  /// Returns false when the file cannot be written.
+  @discardableResult private func showAddresses() -> Bool {
     let places = book.host.addresses.map(\.description).joined(separator: "\n")
     do throws(Fault) {
       try Folder.make(folder)
       try PrivateFile.write(own, Array(places.utf8))
     } catch {
       log.warn("agents on this machine do not see this one", ["why": .of(error)])
-      return
+      return false
     }
+    return true
+  }
+
+  private func meetFiles() {
     let names = (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []
     for name in names.sorted().prefix(Limits.anycastNeighbours) {
       guard let peer = try? PeerID(name), peer != book.host.id else { continue }

@@ -98,7 +98,7 @@ final class PeerBook: @unchecked Sendable {
   }
 
   /// Connects to the peer unless it is connected, at these addresses or where it was last. `done` gets the reason when it is
-  /// not reached. Host names in `given` are looked up, which blocks the loop: they must come from the user.
+  /// not reached. Host names in `given` are looked up: they must come from the user.
   func reach(_ peer: PeerID, at given: [Multiaddr] = [], _ done: @escaping (String?) -> Void) {
     if link(to: peer) != nil { return done(nil) }
     if peer == host.id { return done("the peer is this daemon") }
@@ -126,8 +126,8 @@ final class PeerBook: @unchecked Sendable {
 }
 
 extension [Multiaddr] {
-  /// The addresses that can be dialled without a look-up. Others from peers and registries are not: a look-up blocks the loop
-  /// for as long as a server of their choice likes.
+  /// The addresses that can be dialled without a look-up. Others from peers and registries are not: a name may lead anywhere,
+  /// and holds a lookup thread for as long as a server of their choice likes.
   var withoutNames: [Multiaddr] { filter { !$0.hasName } }
 }
 

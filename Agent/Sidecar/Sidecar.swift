@@ -22,9 +22,12 @@ public final class Sidecar: @unchecked Sendable {
   private let neighbours: Neighbours?
   private let proxy: McpProxy?
   private var stdio: McpStdio?
-  private let web = WebClient()
+  private let web = WebClient(proxies: .current)
   private let health = HealthServer()
   private let log: Log
+
+  /// A connection that died with a change of address is noticed within 40 s, which leaves time to replace it within a minute.
+  private static let pingInterval = Interval.seconds(20)
 
   /// Serves when it returns. `announce` gets the lines that AgentAnycast's daemon prints: `PEER_ID=`, then `LISTEN_ADDR=` for
   /// each address.
@@ -47,6 +50,8 @@ public final class Sidecar: @unchecked Sendable {
     self.loop = loop
     let host = PeerHost(identity, on: loop, agent: "agentanycastd/\(PosthouseVersion.text)")
     self.host = host
+    host.proxies = .current
+    host.pingInterval = Self.pingInterval
     let book = PeerBook(host, web)
     let cards = CardExchange(book)
     let directory = try Directory(settings, book, cards, log)
@@ -131,9 +136,15 @@ public final class Sidecar: @unchecked Sendable {
       tasks.begin()
     }
     try listen(settings)
-    _ = loop.call { [neighbours] in
+    _ = loop.call { [neighbours, log] in
       neighbours?.begin()
       bootstrap.begin()
+      AddressWatch(on: book.host.loop) {
+        log.info("the IP addresses of this machine have changed")
+        book.host.tellPeers()
+        calls.refresh()
+        neighbours?.receiveAddressChange()
+      }
     }
   }
 
