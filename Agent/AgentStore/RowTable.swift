@@ -85,8 +85,9 @@ final class RowTable {
 
   /// In order.
   func names(_ kind: Int32, prefix: String) throws(Fault) -> [String] {
+    // No UTF-8 text has the byte 0xFF: the range holds exactly the names with the prefix.
     let statement = try prepare(
-      "SELECT name FROM rows WHERE kind = ?1 AND substr(name, 1, length(?2)) = ?2 ORDER BY name")
+      "SELECT name FROM rows WHERE kind = ?1 AND name >= ?2 AND name < ?2 || x'ff' ORDER BY name")
     defer {
       sqlite3_finalize(statement)
       rest()

@@ -12,9 +12,12 @@ extension Group {
     guard state == .member else { throw .notMember }
     let me = Sender.member(leaf: UInt32(ownLeaf))
     // Nobody commits updates of the own leaf: the path does more.
-    let all =
-      proposals.filter { !($0.sender == me && $0.proposal.type == 2) }
-      + changes.map { SentProposal(proposal: $0, sender: me, reference: nil) }
+    let own = changes.map { SentProposal(proposal: $0, sender: me, reference: nil) }
+    let waiting =
+      policy.selectsProposals
+      ? acceptableProposals(beside: own)
+      : proposals.filter { !($0.sender == me && $0.proposal.type == 2) }
+    let all = waiting + own
     guard all.count <= MLSLimits.proposals else {
       throw .tooLarge(all.count, limit: MLSLimits.proposals)
     }

@@ -20,7 +20,7 @@ extension Group {
     switch message.body {
     case .publicMessage(let message): return try receive(try epoch.protection.open(message))
     case .privateMessage(let message):
-      let opened = try epoch.protection.open(message, own: ownLeaf)
+      let opened = try epoch.protection.open(message, own: ownLeaf, ahead: policy.generationsAhead)
       let received = try receive(opened.content)
       epoch.protection.take(opened)
       return received
@@ -29,8 +29,8 @@ extension Group {
   }
 
   private mutating func receive(_ content: AuthenticatedContent) throws(MLSError) -> Received {
-    if content.framed.sender == .member(leaf: UInt32(ownLeaf)) { throw .invalid(.ownMessage) }
     try epoch.verify(content, suite)
+    if content.framed.sender == .member(leaf: UInt32(ownLeaf)) { throw .invalid(.ownMessage) }
     switch content.framed.content {
     case .application(let data):
       guard case .member(let leaf) = content.framed.sender else {
@@ -79,6 +79,10 @@ extension Group {
       break
     default: throw .invalid(.newMemberSendsOnlyItsOwn)
     }
+    let outsiders = proposals.count { !$0.isOfMember }
+    if content.framed.sender == .newMemberProposal, outsiders >= MLSLimits.outsiderProposals {
+      throw .tooLarge(outsiders + 1, limit: MLSLimits.outsiderProposals)
+    }
     let reference = content.reference(suite)
     if !proposals.contains(where: { $0.reference == reference }) {
       proposals.append(
@@ -102,8 +106,20 @@ extension Group {
     return message.auth.confirmationTag == epoch.confirmationTag
   }
 
-  /// The sender's place and the number of the key that an encrypted message used, for tests that no key is used twice; nil: it is
-  /// of an epoch that this member cannot read.
+  /// Whether a member has signed this message in the current epoch. Uses up no key.
+  package mutating func isSignedByMember(_ message: MLSMessage) -> Bool {
+    let content: AuthenticatedContent? =
+      switch message.body {
+      case .publicMessage(let message): try? epoch.protection.open(message)
+      case .privateMessage(let message): try? epoch.protection.open(message).content
+      default: nil
+      }
+    guard let content, case .member = content.framed.sender else { return false }
+    return (try? epoch.verify(content, suite)) != nil
+  }
+
+  /// The sender's place and the number of the key that an encrypted message used; nil: it is of an epoch that this member cannot
+  /// read.
   package func keyUsed(by message: MLSMessage) -> (leaf: Int, generation: UInt32)? {
     guard case .privateMessage(let message) = message.body, message.group == id else { return nil }
     return ([epoch] + past).first { $0.context.epoch == message.epoch }
@@ -139,6 +155,9 @@ extension Group {
       throw .malformed("a commit without a confirmation tag")
     }
     let sender = content.framed.sender
+    if sender == .newMemberCommit, !policy.allowsExternalJoins {
+      throw .notAuthentic("commit: the host lets nobody join without an invitation")
+    }
     let list = try resolve(commit, by: sender)
     var applied = try CommitApplied(list, by: sender, to: epoch, policy: policy)
     if applied.list.removes.contains(ownLeaf) {
@@ -175,9 +194,6 @@ extension Group {
   }
 
   private func externalInitial(_ applied: CommitApplied) throws(MLSError) -> Secret {
-    guard policy.allowsExternalJoins else {
-      throw .notAuthentic("commit: the host lets nobody join without an invitation")
-    }
     guard let output = applied.list.externalInit else { throw .invalid(.externalInitOnce) }
     let (pair, suite) = (try epoch.externalKey(suite), suite)
     return try mls("external init") { () throws(CryptoFault) in

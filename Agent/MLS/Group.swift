@@ -117,13 +117,19 @@ public struct Group: ~Copyable, Sendable {
     _ data: [UInt8], associated: [UInt8] = []
   ) throws(MLSError) -> MLSMessage {
     guard state == .member else { throw .notMember }
-    guard proposals.isEmpty else { throw .proposalsPending }
+    guard proposals.isEmpty || policy.selectsProposals else { throw .proposalsPending }
     let framed = framed(.application(data), associated)
     let content = try AuthenticatedContent.sign(
       framed, as: .privateMessage, context: epoch.context, with: signatureKey)
     return MLSMessage(
       .privateMessage(
         try epoch.protection.seal(content, leaf: epoch.keys.leaf, padding: policy.padding)))
+  }
+
+  /// The generation of the key for this member's next application message.
+  package mutating func nextGeneration() throws(MLSError) -> UInt32 {
+    let (suite, leaf) = (suite, ownLeaf)
+    return try epoch.protection.tree.withRatchet(suite, leaf, .application) { $0.next }
   }
 
   /// Proposes a change; a later commit of any member carries it out.

@@ -249,6 +249,13 @@ public struct MLSMessage: Equatable, Sendable {
     default: false
     }
   }
+  /// The member that a commit in the clear names as its sender, with its credential if the commit has a path. Not verified.
+  package var committer: (leaf: Int, credential: Credential?)? {
+    guard case .publicMessage(let message) = body, case .member(let leaf) = message.framed.sender,
+      case .commit(let commit) = message.framed.content
+    else { return nil }
+    return (Int(leaf), commit.path?.leaf.credential)
+  }
   public var welcome: Welcome? { if case .welcome(let welcome) = body { welcome } else { nil } }
   public var groupInfo: GroupInfo? { if case .groupInfo(let info) = body { info } else { nil } }
   /// Group and epoch of a message of a group; nil for others.

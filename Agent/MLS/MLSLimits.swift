@@ -8,6 +8,10 @@ public enum MLSLimits {
   public static let leaves = 65_536
   /// Proposals in a commit.
   public static let proposals = 1_024
+  /// Waiting proposals of senders outside the group, so that they leave space for those of members.
+  static let outsiderProposals = 64
+  /// Proposals that are tried one by one when they are invalid together; the rest is left out of the commit.
+  static let proposalsTried = 64
   /// Extensions in a list; bytes of each.
   public static let extensions = 64
   public static let extensionBytes = MLSLimits.messageBytes

@@ -12,6 +12,11 @@ public struct MembersPolicy: Sendable {
   public var pastEpochs: Int
   /// The least size of a message's content.
   public var padding: Int
+  /// Generations that a sender may be ahead. A host that has missed messages raises it by their number.
+  public var generationsAhead = MLSLimits.generationsAhead
+  /// False: a commit takes up every proposal that waits, and none may wait when the member sends. True: it takes up only
+  /// `Group.acceptableProposals`, and the host decides when to commit them.
+  public var selectsProposals = false
 
   public init(
     now: UInt64? = nil, allowsExternalJoins: Bool = false, sendsPublicHandshakes: Bool = false,

@@ -159,12 +159,14 @@ struct MessageProtection: Sendable {
   }
 
   /// Decrypts. Until `take`, no key is used up. `own`: the leaf whose messages are refused, as this member sent them itself.
-  mutating func open(_ message: PrivateMessage, own: Int? = nil) throws(MLSError) -> Opened {
+  mutating func open(
+    _ message: PrivateMessage, own: Int? = nil, ahead: UInt32 = MLSLimits.generationsAhead
+  ) throws(MLSError) -> Opened {
     let suite = suite
     let sender = try sender(of: message)
     if let own, sender.leaf == own { throw .invalid(.ownMessage) }
     let (key, turned) = try tree.turned(
-      suite, Int(sender.leaf), kind(message.contentType), to: sender.generation)
+      suite, Int(sender.leaf), kind(message.contentType), to: sender.generation, ahead: ahead)
     let plain = try mls("message") { () throws(CryptoFault) in
       try suite.open(
         key.key, nonce: sender.guarded(key.nonce), associated: message.contentAssociated,

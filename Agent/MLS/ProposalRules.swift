@@ -6,6 +6,8 @@ struct SentProposal: Equatable, Sendable {
   var sender: Sender
   /// Came in a message of its own; else it stands in the commit itself.
   var reference: [UInt8]?
+
+  var isOfMember: Bool { if case .member = sender { true } else { false } }
 }
 
 /// The proposals of one commit, checked against each other and put in order (sections 12.2 and 12.3).

@@ -37,13 +37,14 @@ struct HashRatchet: Sendable {
 
   /// The key of a message that came. Nothing is kept of it: who cannot open the message puts the ratchet back.
   mutating func forReceiving(
-    _ suite: CipherSuite, _ generation: UInt32
+    _ suite: CipherSuite, _ generation: UInt32, ahead: UInt32 = MLSLimits.generationsAhead
   ) throws(MLSError) -> MessageKey {
     if let key = kept.removeValue(forKey: generation) { return key }
     guard generation >= next else { throw .replayed }
-    guard generation - next <= MLSLimits.generationsAhead, generation < .max else {
+    guard generation - next <= ahead, generation < .max else {
       throw .tooFarAhead(generation - next)
     }
+    skip(suite, to: generation - min(generation, UInt32(MLSLimits.keysKept)))
     while next < generation {
       let passed = next
       kept[passed] = advance(suite)
@@ -54,9 +55,14 @@ struct HashRatchet: Sendable {
     return advance(suite)
   }
 
-  /// Leaves generations out that an earlier run may have used.
+  /// Moves on to a generation without deriving the keys before it.
   mutating func skip(_ suite: CipherSuite, to generation: UInt32) {
-    while next < generation { _ = advance(suite) }
+    while next < generation {
+      var context = TLSWriter()
+      context.append(integer: next)
+      secret = suite.expand(secret, label: "secret", context: context.bytes)
+      next += 1
+    }
   }
 
   func write(to writer: inout SecretWriter) {
@@ -139,11 +145,12 @@ struct SecretTree: Sendable {
 
   /// The key of a message that came. The ratchet stays where it is until `take`.
   mutating func turned(
-    _ suite: CipherSuite, _ leaf: Int, _ kind: Kind, to generation: UInt32
+    _ suite: CipherSuite, _ leaf: Int, _ kind: Kind, to generation: UInt32,
+    ahead: UInt32 = MLSLimits.generationsAhead
   ) throws(MLSError) -> (key: MessageKey, Turned) {
     let both = try ratchets(suite, of: leaf)
     var ratchet = kind == .handshake ? both.handshake : both.application
-    let key = try ratchet.forReceiving(suite, generation)
+    let key = try ratchet.forReceiving(suite, generation, ahead: ahead)
     return (key, Turned(leaf: leaf, kind: kind, ratchet: ratchet))
   }
 
