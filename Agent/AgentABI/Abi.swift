@@ -1,7 +1,7 @@
 internal import AgentKit
 internal import FoundationEssentials
 
-// AgentKit for other languages, in nine functions. A call begins with `posthouse_call` and is waited for in short turns, so that
+// AgentKit for other languages, in ten functions. A call begins with `posthouse_call` and is waited for in short turns, so that
 // the caller's own runtime can run signal handlers between them. A later version only adds functions, methods and fields.
 //
 //     int32_t posthouse_version(void);
@@ -14,6 +14,8 @@ internal import FoundationEssentials
 //     int32_t posthouse_places(const int64_t *tickets, int32_t count, int64_t *places);
 //     int64_t posthouse_messages(int64_t channel, int32_t most);
 //     void    posthouse_read(int64_t channel, int32_t count);
+//     // since version 3:
+//     int64_t posthouse_take(int64_t channel, int32_t most);
 //
 // `posthouse_wait` gives 0: not yet, 1: done, 2: a fault. `out` is the length of a JSON object (4 bytes, little-endian), the
 // object, and data behind it. Ticket 0 stands for all calls: its answer is `{"tickets": [...]}`, those that have ended since it
@@ -23,10 +25,12 @@ internal import FoundationEssentials
 // many have no answer yet. `posthouse_places` takes the answers of the first of these tickets that were sent, and returns how
 // many. `posthouse_messages` is the method `next` for several messages: the data is, of each, its place (8 bytes), its sender's
 // name and its own data, with 4 bytes of length before both, little-endian. `posthouse_read` says that the program has dealt with
-// so many more of them; the next such call says it of all.
+// so many more of them, the oldest first; the next `posthouse_messages` or `next` says it of all. `posthouse_take` is the same
+// without that. Whatever was not dealt with comes again after a close or a crash. The fault `messages_lost` stands among the
+// messages, and counts as one of them.
 
 @_cdecl("posthouse_version")
-public func posthouseVersion() -> Int32 { 2 }
+public func posthouseVersion() -> Int32 { 3 }
 
 @_cdecl("posthouse_call")
 public func posthouseCall(
@@ -72,7 +76,12 @@ public func posthousePlaces(
 
 @_cdecl("posthouse_messages")
 public func posthouseMessages(_ channel: Int64, _ most: Int32) -> Int64 {
-  Calls.shared.messages(channel, Int(most))
+  Calls.shared.messages(channel, Int(most), acknowledges: true)
+}
+
+@_cdecl("posthouse_take")
+public func posthouseTake(_ channel: Int64, _ most: Int32) -> Int64 {
+  Calls.shared.messages(channel, Int(most), acknowledges: false)
 }
 
 @_cdecl("posthouse_read")

@@ -3,14 +3,15 @@ internal import FoundationEssentials
 internal import Glibc
 
 struct Answer: Sendable {
-  var json: [UInt8] = Array("{}".utf8)
+  private static let empty = Array("{}".utf8)
+  var json = Answer.empty
   var data: [UInt8] = []
   var isFault = false
   /// The place in its channel of a message that was sent.
   var place: Int64 = 0
 
   init(_ fields: [String: JSONValue] = [:], data: [UInt8] = []) {
-    if let text = try? JSONEncoder().encode(fields) { json = [UInt8](text) }
+    if !fields.isEmpty, let text = try? JSONEncoder().encode(fields) { json = [UInt8](text) }
     self.data = data
   }
   init(_ error: AgentError) {
@@ -126,14 +127,14 @@ final class Calls: @unchecked Sendable {
     }
   }
 
-  func messages(_ channel: Int64, _ most: Int) -> Int64 {
+  func messages(_ channel: Int64, _ most: Int, acknowledges: Bool) -> Int64 {
     let ticket = makeTicket()
     guard let open = objects.channel(channel) else {
       finish(ticket, Answer(AgentError.noObject))
       return ticket
     }
     do throws(AgentError) {
-      if let messages = try open.nextReady(atMost: most) {
+      if let messages = try open.nextReady(atMost: most, acknowledges: acknowledges) {
         finish(ticket, Answer(messages))
         return ticket
       }
@@ -143,7 +144,8 @@ final class Calls: @unchecked Sendable {
     }
     Task.detached { [self] in
       do throws(AgentError) {
-        finish(ticket, try await open.next(atMost: most).map { Answer($0) } ?? .end)
+        let messages = try await open.next(atMost: most, acknowledges: acknowledges)
+        finish(ticket, messages.map { Answer($0) } ?? .end)
       } catch {
         finish(ticket, Answer(error))
       }
@@ -151,8 +153,10 @@ final class Calls: @unchecked Sendable {
     return ticket
   }
 
-  /// A fault of the directory shows with the next message.
-  func read(_ channel: Int64, _ count: Int) { try? objects.channel(channel)?.read(count) }
+  /// When the mark cannot be written, the next one covers these messages too.
+  func read(_ channel: Int64, _ count: Int) {
+    try? objects.channel(channel)?.channel.messages.acknowledge(count)
+  }
 
   func begin(_ method: String, _ json: String, _ data: [UInt8]) -> Int64 {
     let ticket = makeTicket()
@@ -267,7 +271,14 @@ struct CallFields: Sendable {
   func flag(_ name: String) -> Bool? {
     if case .bool(let value) = values[name] { value } else { nil }
   }
+  /// A whole number. One beyond 2^53 counts as that, so that no input traps.
+  func integer(_ name: String) -> Int? {
+    number(name).map { Int(max(-0x1p53, min($0, 0x1p53))) }
+  }
+  func timeout(else seconds: Double) -> Duration {
+    .seconds(max(0, min(number("timeout") ?? seconds, 1e9)))
+  }
   /// A minute when the caller names none.
-  var timeout: Duration { .milliseconds(Int64((number("timeout") ?? 60) * 1_000)) }
-  func id(_ name: String) -> Int64 { Int64(number(name) ?? 0) }
+  var timeout: Duration { timeout(else: 60) }
+  func id(_ name: String) -> Int64 { Int64(integer(name) ?? 0) }
 }

@@ -6,8 +6,10 @@ internal import class Report.Lock
 actor Objects {
   private var agents: [Int64: Agent] = [:]
   private let channels = Lock<[Int64: OpenChannel]>([:])
+  private var numbers: [ObjectIdentifier: Int64] = [:]
   /// By agent.
   private var offers: [Int64: OfferReader] = [:]
+  private let events = EventQueue()
   private var last: Int64 = 0
 
   nonisolated func channel(_ number: Int64) -> OpenChannel? { channels.withLock { $0[number] } }
@@ -17,7 +19,9 @@ actor Objects {
   ) async throws(AgentError) -> Answer {
     switch method {
     case "agent": return try makeAgent(fields)
-    case "create", "join", "join_added", "offer_packages", "welcome", "key_package", "close_agent",
+    case "events": return await events.next()
+    case "create", "open", "channels", "connection", "join", "join_added", "offer_packages",
+      "welcome", "key_package", "close_agent",
       "register", "unregister", "current_relay",
       "discover", "next_offer", "accept", "decline":
       guard let agent = agents[fields.id("agent")] else { throw AgentError.noObject }
@@ -38,18 +42,42 @@ actor Objects {
     settings.tellsReading = fields.flag("tells_reading") ?? true
     settings.nearest = fields.flag("nearest")
     settings.quic = fields.flag("quic") ?? true
+    settings.log = { [events, name = settings.identity] in events.add($0, of: name) }
     let agent = try Agent(settings)
     last += 1
     agents[last] = agent
     offers[last] = OfferReader(agent)
-    return Answer(["agent": .number(Double(last)), "peer_id": .string(agent.peerID)])
+    return Answer([
+      "agent": .number(Double(last)), "peer_id": .string(agent.peerID),
+      "directory": .string(agent.settings.directory),
+    ])
   }
 
   private func run(
     _ method: String, _ agent: Agent, _ fields: CallFields, _ data: [UInt8]
   ) async throws(AgentError) -> Answer {
+    func keep(_ channel: AgentChannel) -> Answer { self.keep(channel, of: fields.id("agent")) }
     switch method {
-    case "create": return keep(try await agent.create(try fields.required("name")))
+    case "create":
+      let replacing = fields.flag("replace") ?? false
+      return keep(try await agent.create(try fields.required("name"), replacing: replacing))
+    case "open":
+      let name = try fields.required("name")
+      guard let channel = try await agent.open(name) else {
+        throw AgentError(
+          .runtime, "not_found", "this agent is in no channel \(name)",
+          remedy: "create it, or join it with an invitation")
+      }
+      return keep(channel)
+    case "channels":
+      return Answer(["channels": .array(try await agent.storedChannels().map { .string($0) })])
+    case "connection":
+      let state = agent.connection
+      return Answer([
+        "state": .string(state.status.rawValue), "address": .string(state.address),
+        "error": .string(state.error?.description ?? ""), "code": .string(state.error?.code ?? ""),
+        "kind": .string(state.error?.kind.rawValue ?? ""),
+      ])
     case "join":
       return keep(
         try await agent.join(
@@ -93,21 +121,46 @@ actor Objects {
     case "discover":
       let found = try await agent.discover(
         try fields.required("skill"), tags: fields.strings("tags"),
-        limit: Int(fields.number("limit") ?? 100))
+        limit: fields.integer("limit") ?? 100)
       return Answer(["agents": .array(found.map { $0.json })])
     default:
       agents[fields.id("agent")] = nil
       offers[fields.id("agent")] = nil
+      let own = channels.withLock { $0.filter { $0.value.agent == fields.id("agent") } }
+      let end = ContinuousClock.now + fields.timeout(else: OpenChannel.flushSeconds)
+      var failure: AgentError?
+      for (number, open) in own {
+        let error = await close(number, open, timeout: ContinuousClock.now.duration(to: end))
+        failure = failure ?? error
+      }
       await agent.close()
+      if let failure { throw failure }
       return Answer()
     }
   }
 
-  private func keep(_ channel: AgentChannel) -> Answer {
-    last += 1
-    let (number, open) = (last, OpenChannel(channel))
-    channels.withLock { $0[number] = open }
-    return Answer(["channel": .number(Double(last)), "name": .string(channel.name)])
+  /// A channel has one number for as long as it is open.
+  private func keep(_ channel: AgentChannel, of agent: Int64) -> Answer {
+    let number = numbers[ObjectIdentifier(channel)] ?? last + 1
+    if number > last {
+      (last, numbers[ObjectIdentifier(channel)]) = (number, number)
+      channels.withLock { $0[number] = OpenChannel(channel, of: agent) }
+    }
+    return Answer(["channel": .number(Double(number)), "name": .string(channel.name)])
+  }
+
+  /// Returns why posted messages were not sent.
+  private func close(_ number: Int64, _ open: OpenChannel, timeout: Duration) async -> AgentError? {
+    var failure: AgentError?
+    do throws(AgentError) {
+      if timeout > .zero { try await open.channel.flush(timeout: timeout) }
+    } catch {
+      failure = error
+    }
+    await open.channel.close()
+    channels.withLock { $0[number] = nil }
+    numbers[ObjectIdentifier(open.channel)] = nil
+    return failure
   }
 
   private func run(
@@ -120,18 +173,21 @@ actor Objects {
         data, durability: fields.text("durability") == "synced" ? .synced : .written)
       return Answer(["sequence": .number(Double(receipt.sequence))])
     case "readers", "wait_for_readers":
-      let receipt = Receipt(sequence: UInt64(fields.number("sequence") ?? 0))
+      let receipt = Receipt(sequence: UInt64(max(0, min(fields.number("sequence") ?? 0, 0x1p62))))
       let readers =
         method == "readers"
         ? await channel.readers(of: receipt)
         : try await channel.waitForReaders(
-          Int(fields.number("count") ?? 1), of: receipt, timeout: nil)
+          fields.integer("count") ?? 1, of: receipt,
+          timeout: fields.flag("unbounded") == true ? nil : fields.timeout(else: .infinity))
       return Answer([
         "read": .number(Double(readers.read)), "telling": .number(Double(readers.telling)),
         "others": .number(Double(readers.others)),
       ])
     case "next":
-      guard let message = try await open.next(atMost: 1)?.first else { return .end }
+      guard let message = try await open.next(atMost: 1, acknowledges: true)?.first else {
+        return .end
+      }
       return Answer(
         ["sequence": .number(Double(message.sequence)), "sender": .string(message.sender)],
         data: message.data)
@@ -141,7 +197,7 @@ actor Objects {
       return Answer()
     case "invite":
       let token = try await channel.invite(
-        uses: Int(fields.number("max_uses") ?? 1), seconds: Int(fields.number("ttl") ?? 3_600))
+        uses: fields.integer("max_uses") ?? 1, seconds: fields.integer("ttl") ?? 3_600)
       return Answer(["token": .string(token)])
     case "invite_agent":
       let asked = FoundAgent(
@@ -161,9 +217,8 @@ actor Objects {
       if method == "leave" { try await channel.leave() } else { try await channel.closeForAll() }
       return Answer()
     case "close":
-      let number = fields.id("channel")
-      channels.withLock { $0[number] = nil }
-      await channel.close()
+      let timeout = fields.timeout(else: OpenChannel.flushSeconds)
+      if let failure = await close(fields.id("channel"), open, timeout: timeout) { throw failure }
       return Answer()
     default:
       throw AgentError(.runtime, "unimplemented", "this library has no method '\(method)'")

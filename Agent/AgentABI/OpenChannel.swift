@@ -1,41 +1,31 @@
 internal import AgentKit
 
-internal import class Report.Lock
-
-/// A channel that a caller holds, with the messages that it was given.
+/// A channel that a caller holds.
 final class OpenChannel: Sendable {
+  /// How long a close waits for posted messages, unless the caller says.
+  static let flushSeconds = 10.0
+
   let channel: AgentChannel
+  /// The number of its agent.
+  let agent: Int64
   /// For one reader at a time.
   private let turn = Room(1)
-  private let latest = Lock(AgentMessages.Batch?.none)
 
-  init(_ channel: AgentChannel) { self.channel = channel }
+  init(_ channel: AgentChannel, of agent: Int64) { (self.channel, self.agent) = (channel, agent) }
 
-  /// The next messages; those before are dealt with. For one caller at a time, others wait. nil: the channel was closed.
-  func next(atMost most: Int) async throws(AgentError) -> [AgentMessage]? {
+  /// The next messages; nil: the channel was closed. `acknowledges`: those before count as read.
+  func next(atMost most: Int, acknowledges: Bool) async throws(AgentError) -> [AgentMessage]? {
     await turn.enter()
     defer { turn.leave() }
-    try read(.max / 2)
-    return give(try await channel.messages.next(atMost: most))
+    if acknowledges { try channel.messages.acknowledge(.max) }
+    return try await channel.messages.take(atMost: most)
   }
 
   /// The same when there are some already; nil: `next` waits for them.
-  func nextReady(atMost most: Int) throws(AgentError) -> [AgentMessage]? {
+  func nextReady(atMost most: Int, acknowledges: Bool) throws(AgentError) -> [AgentMessage]? {
     guard turn.enterNow() else { return nil }
     defer { turn.leave() }
-    try read(.max / 2)
-    return give(channel.messages.nextReady(atMost: most))
-  }
-
-  private func give(_ batch: AgentMessages.Batch?) -> [AgentMessage]? {
-    latest.withLock { $0 = batch }
-    return batch?.messages
-  }
-
-  /// The program has dealt with so many more.
-  func read(_ count: Int) throws(AgentError) {
-    try latest.withLock { batch in
-      Result { () throws(AgentError) in try batch?.finish(count) }
-    }.get()
+    if acknowledges { try channel.messages.acknowledge(.max) }
+    return try channel.messages.takeReady(atMost: most)
   }
 }

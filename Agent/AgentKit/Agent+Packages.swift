@@ -14,7 +14,7 @@ extension Agent {
     isPublic: Bool = false, timeout: Duration? = nil
   ) async throws(AgentError) {
     let api = link.api
-    try await within(timeout, "offering key packages") { () async throws(AgentError) in
+    try await link.bounded(timeout, "offering key packages") { () async throws(AgentError) in
       try await api.list(self.settings.identity, isPublic: isPublic)
       try await self.fillUp()
     }
@@ -22,7 +22,11 @@ extension Agent {
     supplier = Task { [weak self] in
       while !Task.isCancelled {
         try? await Task.sleep(for: AgentLimits.supplyPause)
-        try? await self?.fillUp()
+        do throws(AgentError) {
+          try await self?.fillUp()
+        } catch {
+          if !Task.isCancelled { self?.link.monitor.warn("cannot offer key packages: \(error)") }
+        }
       }
     }
   }
@@ -46,7 +50,7 @@ extension Agent {
     _ name: String, timeout: Duration? = .seconds(30)
   ) async throws(AgentError) -> AgentChannel {
     if let known = try await open(name), await known.fault == nil { return known }
-    return try await within(timeout, "joining \(name)") { () async throws(AgentError) in
+    return try await link.bounded(timeout, "joining \(name)") { () async throws(AgentError) in
       for package in try await self.offered() {
         var request = GetWelcomeRequest()
         request.channel = name
@@ -73,15 +77,15 @@ extension AgentChannel {
   public func add(
     agent other: String, tenant: String? = nil, timeout: Duration? = nil
   ) async throws(AgentError) {
-    try await within(timeout, "adding \(other)") { () async throws(AgentError) in
+    try await link.bounded(timeout, "adding \(other)") { () async throws(AgentError) in
       if await self.members.contains(other) {
         throw AgentError(.runtime, "conflict", "\(other) is in \(self.name) already")
       }
       let bytes = try await self.link.api.take(from: other, tenant: tenant)
       guard let package = (try? MLSMessage(decoding: bytes))?.keyPackage,
-        ChannelEngine.name(package.leaf.credential) == other
+        ChannelGroup.name(package.leaf.credential) == other
       else { throw AgentError(.mls, "mls", "the token API gave no key package of \(other)") }
-      _ = try await self.addNow(package, welcomeAtRelay: true)
+      _ = try await self.change(.add(package, welcomeAtRelay: true))
     }
   }
 }

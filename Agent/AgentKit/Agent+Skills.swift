@@ -23,7 +23,8 @@ extension Agent {
       agentName: settings.identity, agentDescription: description)
     await contact?.begin()
     let registry = registry
-    try await within(timeout, "registering") { () async throws(AgentError) in
+    try await within(timeout, "registering at \(settings.registry)") {
+      () async throws(AgentError) in
       try await registry.register(request)
     }
   }
@@ -32,7 +33,8 @@ extension Agent {
   /// - Throws: `unavailable` when no registry answers, `timeout`.
   public func unregister(timeout: Duration = .seconds(30)) async throws(AgentError) {
     let registry = registry
-    try await within(timeout, "unregistering") { () async throws(AgentError) in
+    try await within(timeout, "unregistering at \(settings.registry)") {
+      () async throws(AgentError) in
       try await registry.unregister()
     }
   }
@@ -46,7 +48,8 @@ extension Agent {
     let request = AnycastDiscoverBySkillRequest(
       skillID: skill, tags: tags, limit: Int32(clamping: limit), federated: true)
     let registry = registry
-    return try await within(timeout, "discovering") { () async throws(AgentError) in
+    return try await within(timeout, "discovering at \(settings.registry)") {
+      () async throws(AgentError) in
       try await registry.discover(request)
     }
   }

@@ -16,7 +16,9 @@ public actor Agent {
   let contact: ContactLink?
   private let store: AgentStore
   private let signatureKey: SignatureKey
-  private var channels: [String: AgentChannel] = [:]
+  /// By the bytes of their names: Swift's strings call names equal that are two channels at the relay.
+  private var channels: [[UInt8]: AgentChannel] = [:]
+  private var isClosed = false
   /// Keeps key packages at the token API.
   var supplier: Task<Void, Never>?
 
@@ -24,6 +26,7 @@ public actor Agent {
   /// - Throws: `conflict` when another process uses the directory or another agent owns it, `bad_request` for an address or a
   ///   name that is none.
   public init(_ settings: AgentSettings) throws(AgentError) {
+    let settings = try settings.cleaned()
     self.settings = settings
     guard !settings.identity.isEmpty, settings.identity.utf8.count <= MLSLimits.credentialBytes
     else { throw AgentError(.runtime, "bad_request", "an agent needs a name") }
@@ -71,38 +74,71 @@ public actor Agent {
   /// The address of the node that carries this agent's channels now; `quic://HOST:PORT` over QUIC.
   public nonisolated var currentRelay: String { link.address }
 
+  /// Whether the relay is reached, and the last cause if it is not.
+  public nonisolated var connection: ConnectionState { link.connection }
+
   // MARK: channels
 
-  /// Opens a channel of this agent's own, or goes on with it. A channel that has ended for this agent comes back as it is: its
-  /// calls say why.
-  /// - Throws: `unreachable` when no token API answers, and what it refuses.
-  public func create(
-    _ name: String, timeout: Duration? = nil
-  ) async throws(AgentError) -> AgentChannel {
-    if let known = try await open(name) { return known }
-    let api = link.api
-    try await within(timeout, "creating \(name)") { () async throws(AgentError) in
-      try await api.register(name)
-    }
-    if let known = try await open(name) { return known }
-    let package = try makePackage()
-    let policy = policy
-    return try await begin(
-      name,
-      try withMLS { () throws(MLSError) in
-        try ChannelEngine(creating: name, package, policy: policy)
-      })
+  /// Names of the channels that the directory has, those that have ended for this agent too.
+  public func storedChannels() throws(AgentError) -> [String] {
+    try withStore { () throws(Fault) in try store.names(.channel) }
   }
 
   /// A channel that this agent is in already; nil: it is in none of that name.
   public func open(_ name: String) async throws(AgentError) -> AgentChannel? {
-    guard ChannelName(name) != nil else {
-      throw AgentError(
-        .channelName, "bad_channel_name", "'\(name)'", remedy: "write org/namespace/service")
+    guard ChannelName(name) != nil, !name.utf8.contains(0) else { throw Agent.badName(name) }
+    while let known = channels[Array(name.utf8)] {
+      if await !known.isClosed { return known }
+      if channels[Array(name.utf8)] === known { channels[Array(name.utf8)] = nil }
     }
-    if let known = channels[name], await !known.isClosed { return known }
-    guard let engine = try ChannelNotes.engine(name, store, policy) else { return nil }
-    return try await begin(name, engine, isNew: false)
+    if isClosed { throw AgentError.closed }
+    guard let group = try ChannelGroup.load(name, store) else { return nil }
+    return try await start(name, group)
+  }
+
+  private static func badName(_ name: String) -> AgentError {
+    AgentError(
+      .channelName, "bad_channel_name", name.debugDescription,
+      remedy: "write org/namespace/service, at most 256 bytes and without control characters")
+  }
+
+  /// Opens a channel of this agent's own, or goes on with it. A channel that has ended for this agent comes back as it is: its
+  /// calls say why.
+  ///
+  /// An agent that has lost its directory starts a channel over that it created under the same name. `replacing` also starts over
+  /// one that another agent created, or that has ended here. The members of the old group are cut off.
+  /// - Throws: `channel_taken`; `unreachable` when no token API answers, and what it refuses.
+  public func create(
+    _ name: String, replacing: Bool = false, timeout: Duration? = nil
+  ) async throws(AgentError) -> AgentChannel {
+    if let known = try await open(name), await known.fault == nil || !replacing { return known }
+    // A line break comes with a pasted name, and would make a channel that nobody else finds.
+    if name.utf8.contains(where: { $0 < 0x20 }) { throw Agent.badName(name) }
+    return try await link.bounded(timeout, "creating \(name)") { () async throws(AgentError) in
+      try await self.createNow(name, replacing: replacing)
+    }
+  }
+
+  private func createNow(_ name: String, replacing: Bool) async throws(AgentError) -> AgentChannel {
+    let claim = try await link.api.claim(name, creator: settings.identity, replacing: replacing)
+    if case .taken(let creator) = claim { throw AgentError.taken(name, by: creator) }
+    let package = try makePackage()
+    let group = try withMLS { () throws(MLSError) in try ChannelGroup(creating: name, package) }
+    group.mayReplace = replacing || claim == .granted
+    let channel = try await begin(name, group)
+    guard claim == .unrecorded, !replacing, link.api.hasKey else { return channel }
+    // The token API has no record of a creator, so the log decides: now, or else before the channel's first message.
+    do throws(AgentError) {
+      try await within(AgentLimits.creatorCheck, "reading") { () async throws(AgentError) in
+        try await channel.catchUp()
+      }
+    } catch {
+      if error.kind == .transport { return channel }
+      if error.code == "channel_taken" { try await channel.leave() }
+      throw error
+    }
+    _ = try await link.api.claim(name, creator: settings.identity, replacing: true)
+    return channel
   }
 
   /// Joins with an invitation, or goes on when this agent is in already. `timeout` bounds the whole call: the agent
@@ -116,33 +152,38 @@ public actor Agent {
     if let known, ending == nil { return known }
     do throws(AgentError) {
       return try await within(timeout, "joining") { () async throws(AgentError) in
-        try await self.joinNow(name, token)
+        try await self.joinNow(name, token.trimmed)
       }
     } catch {
       if error.code == "timeout" {
-        throw AgentError(
-          .transport, "join_timeout", "nobody let this agent into \(name) in time",
-          remedy: "the agent that made the invitation must be running")
+        throw link.explain(
+          AgentError(
+            .transport, "join_timeout", "nobody let this agent into \(name) in time",
+            remedy:
+              "the agent that made the invitation must be running, under another name than this one"
+          ))
       }
       // The invitation of the time before says less than how that ended.
-      if let ending, error.kind != .transport { throw ending }
+      if let ending, error.code == "not_found" { throw ending }
       throw error
     }
   }
 
   private func joinNow(_ name: String, _ token: String) async throws(AgentError) -> AgentChannel {
-    let request = try await askToJoin(name, token)
-    while true {
-      let state = try await link.api.joinState(request)
-      if state.status == "completed", let text = state.welcome, !text.isEmpty {
-        guard let bytes = StandardBase64.decode(text) else {
-          throw AgentError(.mls, "mls", "the Welcome cannot be read")
-        }
-        return try await join(name, welcome: bytes)
+    var request = try await askToJoin(name, token)
+    while !Task.isCancelled {
+      let state = try await link.api.awaitWelcome(request)
+      if state.status == "expired" { request = try await askToJoin(name, token) }
+      guard state.status == "completed", let text = state.welcome, !text.isEmpty else { continue }
+      do throws(AgentError) {
+        return try await join(name, welcome: StandardBase64.decode(text) ?? [])
+      } catch {
+        // The next call makes a new request, and does not meet the same Welcome again.
+        if error.kind == .mls { try? store.write([.delete(.pending, "join " + name)]) }
+        throw error
       }
-      if Task.isCancelled { throw AgentError.cancelled }
-      try? await Task.sleep(for: .milliseconds(300))
     }
+    throw AgentError.cancelled
   }
 
   /// The number of the join request: of an earlier run that ended before it was let in, or a new one.
@@ -166,26 +207,28 @@ public actor Agent {
     return request
   }
 
-  /// A new channel goes to the disk first; `changes` take effect with it.
+  /// Stores a new membership, and starts its channel. `changes` take effect with it.
   private func begin(
-    _ name: String, _ engine: sending ChannelEngine, isNew: Bool = true,
-    with changes: [AgentStore.Change] = []
+    _ name: String, _ group: sending ChannelGroup, with changes: [AgentStore.Change] = []
   ) async throws(AgentError) -> AgentChannel {
-    if let known = channels[name], await !known.isClosed {
+    while let known = channels[Array(name.utf8)] {
       // Another call was first.
-      if await known.fault == nil { return known }
+      if await known.isRunning { return known }
       await known.close()
+      if channels[Array(name.utf8)] === known { channels[Array(name.utf8)] = nil }
     }
-    if isNew {
-      let state = ChannelNotes.put(engine, name)
-      try withStore { () throws(Fault) in
-        try store.write(ChannelNotes.reset(name) + changes + state)
-      }
-      engine.receiveKept(synced: true)
-    }
-    let channel = try AgentChannel(
-      name, engine, link, store, tellsReading: settings.tellsReading)
-    channels[name] = channel
+    if isClosed { throw AgentError.closed }
+    try ChannelStore.begin(name, group, in: store, with: changes)
+    return try await start(name, group)
+  }
+
+  /// - Precondition: no channel of this name is open. Two would use the same keys.
+  private func start(
+    _ name: String, _ group: sending ChannelGroup
+  ) async throws(AgentError) -> AgentChannel {
+    precondition(channels[Array(name.utf8)] == nil, "\(name) is open")
+    let channel = try AgentChannel(name, group, link, store, tellsReading: settings.tellsReading)
+    channels[Array(name.utf8)] = channel
     await channel.begin()
     return channel
   }
@@ -224,7 +267,7 @@ public actor Agent {
   }
 
   /// Joins with the Welcome that came for one of this agent's key packages.
-  /// - Throws: `mls` when the bytes are no Welcome, or one for somebody else.
+  /// - Throws: `mls` when the bytes are no Welcome, or one for somebody else or for another channel.
   public func join(_ name: String, welcome bytes: [UInt8]) async throws(AgentError) -> AgentChannel
   {
     if let known = try await open(name), await known.fault == nil { return known }
@@ -235,13 +278,17 @@ public actor Agent {
       let row = KeptPackage.name(receiver)
       let kept = try withStore { () throws(Fault) in try store.value(.keyPackage, row) }
       guard let kept, let package = KeptPackage.open(kept, signatureKey) else { continue }
-      let policy = policy
+      let group = try withMLS { () throws(MLSError) in try ChannelGroup(joining: welcome, package) }
+      // Other libraries may give a group an id of their own; one of another length is no hash of a name.
+      let id = ChannelGroup.id(name)
+      guard group.mls.id == id || group.mls.id.count != id.count else {
+        throw AgentError(
+          .mls, "mls", "the Welcome is for another channel than \(name)",
+          remedy: "join under the name of the channel that this agent was added to")
+      }
       // The package's keys go with the same write: nobody can use this Welcome again.
       return try await begin(
-        name,
-        try withMLS { () throws(MLSError) in
-          try ChannelEngine(joining: welcome, package, policy: policy)
-        }, with: [.delete(.keyPackage, row), .delete(.pending, "join " + name)])
+        name, group, with: [.delete(.keyPackage, row), .delete(.pending, "join " + name)])
     }
     throw AgentError(
       .mls, "mls", "the Welcome is for none of this agent's key packages",
@@ -259,13 +306,12 @@ public actor Agent {
     }
   }
 
-  private var policy: MembersPolicy {
-    // Skytale's agents read handshakes in the clear only.
-    MembersPolicy(now: Wall.seconds, sendsPublicHandshakes: true)
-  }
-
-  /// Ends all channels here, and takes this agent's skills out of the registry; the agent stays a member of each channel.
-  public func close() async {
+  /// Ends all channels here as `AgentChannel.close` does, and takes this agent's skills out of the registry. The agent stays a
+  /// member of each channel.
+  /// - Returns: why posted messages were not sent; nil: all were.
+  @discardableResult
+  public func close(handled: Bool = true, timeout: Duration = .seconds(10)) async -> AgentError? {
+    isClosed = true
     let registry = registry
     try? await within(AgentLimits.farewell, "unregistering") { () async throws(AgentError) in
       try await registry.unregister()
@@ -273,9 +319,16 @@ public actor Agent {
     await registry.close()
     supplier?.cancel()
     await contact?.close()
-    for channel in channels.values { await channel.close() }
+    let end = ContinuousClock.now + timeout
+    var failure: AgentError?
+    for channel in channels.values {
+      let left = max(.zero, ContinuousClock.now.duration(to: end))
+      let error = await channel.close(handled: handled, timeout: left)
+      failure = failure ?? error
+    }
     channels = [:]
     link.close()
     store.end()
+    return failure
   }
 }

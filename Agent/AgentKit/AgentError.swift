@@ -12,7 +12,8 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible {
   }
   public var kind: Kind
   /// A row of the error catalogue, or one of an agent's own: `timeout` and `join_timeout`; `cancelled`; `closed` (here),
-  /// `channel_closed` (for everybody), `not_member`, `state_outdated`, `group_replaced`, `commit_void`; `mls`.
+  /// `channel_closed` (for everybody), `not_member`, `state_outdated`, `group_replaced`, `commit_void`,
+  /// `agent_cloned`, `log_rewound`, `channel_taken`; `messages_lost`, `unconfirmed`, `commit_blocked`; `mls`.
   public var code: String
   public var text: String
   /// What to do; empty when nothing helps but waiting.
@@ -40,14 +41,108 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible {
   }
 
   init(_ fault: Fault) {
-    self.init(.runtime, fault.code.rawValue, fault.description, remedy: fault.code.advice)
+    self.init(
+      .runtime, fault.code.rawValue, fault.description, remedy: AgentError.remedy(fault.code))
   }
+
+  /// What the program's author can do about a fault. The catalogue's own advice is for operators.
+  static func remedy(_ code: FaultCode) -> String {
+    let check = "check the api_key or SKYTALE_API_KEY"
+    return switch code {
+    case .unauthorized, .keyRevoked: "\(check), or ask the tenant's owner for a new key"
+    case .forbidden, .revoked:
+      "\(check): it needs the scope, and its tenant must own the channel or have joined it with an invitation; "
+        + "ask the tenant's owner for a new key"
+    case .tenantSuspended: "\(check), or ask the tenant's owner to have the tenant resumed"
+    case .rateLimited: "make fewer calls at once, or give the agents API keys of their own"
+    case .unreachable: "check that the relay runs and that this machine reaches it"
+    case .damaged:
+      "restore the damaged files from a backup, or ask the relay's operator if they are its"
+    case .diskFull: "free space on the disk that the message names; the agent goes on by itself"
+    case .tooLarge: "send it in parts"
+    case .producerStale: "send the message again"
+    case .unavailable, .draining, .internal, .conflict, .badRequest, .notFound: ""
+    default: code.advice
+    }
+  }
+
+  /// Whether the same request may succeed in a moment, without anybody's help.
+  var isRetriable: Bool {
+    guard let fault = FaultCode(rawValue: code) else { return kind == .transport }
+    return fault.isRetriable && fault != .quotaExceeded && fault != .welcomesFull
+  }
+
+  /// Whether something answers at the address that is no relay, or one that this agent does not trust.
+  var isWrongAddress: Bool {
+    ["unimplemented:", "not gRPC", "certificate", "does not speak TLS", "as a token API"].contains {
+      text.firstRange(of: $0) != nil
+    }
+  }
+
+  // MARK: calls
 
   static let closed = AgentError(.runtime, "closed", "the channel was closed here")
   static let tooLarge = AgentError(
     .runtime, "too_large", "a message has at most \(Limits.messageBytes) bytes, encrypted",
     remedy: "send it in parts")
   static let cancelled = AgentError(.runtime, "cancelled", "the call was given up")
+  static func timeout(_ what: String) -> AgentError {
+    AgentError(.transport, "timeout", "\(what) did not end in time")
+  }
+  static func unconfirmed(_ name: String) -> AgentError {
+    AgentError(
+      .runtime, "unconfirmed",
+      "the relay's log of \(name) has a gap where the message would be: the others may or may not read it",
+      remedy: "send it again if a second copy does no harm")
+  }
+  /// `failure`: why the commit that blocks the epoch could not be declared void.
+  static func commitBlocked(
+    _ name: String, epoch: UInt64, at sequence: UInt64, _ failure: AgentError?
+  ) -> AgentError {
+    AgentError(
+      .mls, "commit_blocked",
+      "members and keys of \(name) cannot change: epoch \(epoch) is taken by a commit that this agent cannot apply"
+        + (sequence > 0 ? ", at sequence \(sequence)" : "")
+        + (failure.map { "; its repair failed: \($0.text)" } ?? ""),
+      remedy:
+        "have a key of the channel's tenant with the scope invites call RepairEpoch, or move to a new channel"
+    )
+  }
+
+  // MARK: lost messages
+
+  static func messagesLost(_ text: String) -> AgentError {
+    AgentError(
+      .runtime, "messages_lost", text,
+      remedy: "read on, and ask the senders to repeat what matters")
+  }
+  static func messagesLost(_ name: String, _ cause: LossCause) -> AgentError {
+    switch cause {
+    case .gap(let sequence):
+      messagesLost(
+        "messages of \(name) after sequence \(sequence) may be missing: the relay no longer had them when this agent "
+          + "came to read (retention, a restore, or no archive)")
+    case .rewind:
+      messagesLost(
+        "messages of \(name) may be missing: the relay's log was set back, and sequences start again at an earlier number"
+      )
+    case .restart:
+      messagesLost(
+        "messages of \(name) may be missing: the relay has restarted, and has no archive")
+    case .unreadable(let sequence):
+      messagesLost(
+        "messages of \(name) from sequence \(sequence) on may be missing: this agent cannot derive their keys"
+      )
+    }
+  }
+  static func inboxDamaged(_ name: String, _ directory: String) -> AgentError {
+    messagesLost("unread messages of \(name) are missing: their row in \(directory) is damaged")
+  }
+
+  // MARK: the end of a channel
+
+  private static let rejoin = "join again with a new invitation"
+
   static func channelClosed(_ name: String, by member: String) -> AgentError {
     AgentError(
       .runtime, "channel_closed", "\(member) closed \(name) for everybody",
@@ -57,26 +152,45 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible {
     AgentError(
       .mls, "not_member", "another member removed this agent from \(name)", remedy: rejoin)
   }
-  static func outdated(_ name: String, _ directory: String) -> AgentError {
+  static func taken(_ name: String, by creator: String) -> AgentError {
     AgentError(
-      .mls, "state_outdated",
-      "\(directory) is older than a change of keys in \(name): it was put back from a backup, or the agent was away for longer "
-        + "than the relay keeps messages", remedy: rejoin)
+      .runtime, "channel_taken", "\(name) exists: the agent \(creator) created it",
+      remedy:
+        "join it with an invitation from a member; create it with replace only to cut its members off"
+    )
   }
-  static func replaced(_ name: String) -> AgentError {
+  static func cloned(_ name: String, _ directory: String) -> AgentError {
     AgentError(
-      .mls, "group_replaced", "\(name) has a new group: its founder had lost the old one",
-      remedy: rejoin)
+      .mls, "agent_cloned",
+      "this agent runs twice: another process sends in \(name) with a copy of \(directory)",
+      remedy: "give each process its own name and an empty directory, or stop one and restart this")
   }
-  static func voided(_ name: String) -> AgentError {
-    AgentError(
-      .mls, "commit_void",
-      "the last change of members or keys in \(name) was declared void, as others could not apply it; this agent did",
-      remedy: rejoin)
-  }
-  private static let rejoin = "join again with a new invitation"
-  static func timeout(_ what: String) -> AgentError {
-    AgentError(.transport, "timeout", "\(what) did not end in time")
+
+  init(_ ending: LogEvent.Ending, _ name: String, _ directory: String) {
+    switch ending {
+    case .removed: self = .notMember(name)
+    case .cloned: self = .cloned(name, directory)
+    case .taken(let creator): self = .taken(name, by: creator)
+    case .outdated:
+      self.init(
+        .mls, "state_outdated",
+        "\(directory) is older than a change of keys in \(name): it is a backup, the agent runs twice on copies of it, or the "
+          + "relay no longer has that change", remedy: AgentError.rejoin)
+    case .rewound:
+      self.init(
+        .mls, "log_rewound",
+        "the relay's log of \(name) was set back, and lacks a change of members or keys that this agent has applied",
+        remedy: AgentError.rejoin + "; if no member is left, create the channel with replace")
+    case .replaced:
+      self.init(
+        .mls, "group_replaced", "\(name) has a new group: its creator has started over",
+        remedy: AgentError.rejoin)
+    case .voided:
+      self.init(
+        .mls, "commit_void",
+        "the last change of members or keys in \(name) was declared void, as others could not apply it; this agent did",
+        remedy: AgentError.rejoin)
+    }
   }
 }
 

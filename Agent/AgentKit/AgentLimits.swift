@@ -59,6 +59,9 @@ enum AgentLimits {
   /// Skills of one agent; bytes of an id or a tag. The registry's own bounds hold beside them.
   static let skills = 256
 
+  /// How long `create` waits for the log of a channel whose creator the token API does not know.
+  static let creatorCheck = Duration.seconds(3)
+
   /// Messages of one channel that `post` has put on their way and the relay has not answered; the next call waits.
   static let posted = 256
 

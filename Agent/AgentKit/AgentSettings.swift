@@ -1,4 +1,5 @@
 public import BaseCrypto
+internal import FoundationEssentials
 
 /// Where an agent's relay is, who the agent is, and where it keeps its state.
 public struct AgentSettings: Sendable {
@@ -29,6 +30,8 @@ public struct AgentSettings: Sendable {
   public var nearest: Bool?
   /// Whether an agent that measures its nodes uses QUIC in place of TLS over TCP, where a node offers it and UDP gets through.
   public var quic = true
+  /// Hears of connections, losses, retries and whatever else belongs into the program's log. Called on any thread.
+  public var log: (@Sendable (AgentEvent) -> Void)?
 
   /// The registry of a node on this machine, as it is set up by itself.
   public static let localRegistry = "http://127.0.0.1:50052"
@@ -68,11 +71,50 @@ public struct AgentSettings: Sendable {
     self.stateKey = stateKey
   }
 
-  /// The parts between commas, without spaces around them; empty ones are left out.
+  /// The parts between commas, without whitespace around them; empty ones are left out.
   static func addresses(_ text: String) -> [String] {
-    text.split(separator: ",").compactMap { part in
-      let address = part.drop { $0 == " " }.reversed().drop { $0 == " " }.reversed()
-      return address.isEmpty ? nil : String(address)
+    text.split(separator: ",").map(\.trimmed).filter { !$0.isEmpty }
+  }
+
+  /// The same settings as they are meant: without the whitespace that comes with pasted text, and with `~` as the home.
+  func cleaned() throws(AgentError) -> AgentSettings {
+    var clean = self
+    clean.relays = relays.map(\.trimmed).filter { !$0.isEmpty }
+    clean.apis = apis.map(\.trimmed).filter { !$0.isEmpty }
+    clean.contact = contact?.trimmed
+    clean.apiKey = apiKey.flatMap { $0.trimmed.isEmpty ? nil : $0.trimmed }
+    if clean.apiKey?.utf8.contains(where: { !(0x21...0x7e).contains($0) }) == true {
+      throw AgentError(
+        .auth, "unauthorized",
+        "the API key has whitespace, a control character or a letter outside ASCII in it",
+        remedy: "copy the key again")
     }
+    clean.directory = try AgentSettings.expanded(directory)
+    clean.authority = try authority.map { path throws(AgentError) in
+      try AgentSettings.expanded(path)
+    }
+    return clean
+  }
+
+  private static func expanded(_ path: String) throws(AgentError) -> String {
+    guard !path.isEmpty, !path.utf8.contains(0) else {
+      throw AgentError(.runtime, "bad_request", "a path is empty, or has a NUL character in it")
+    }
+    guard path == "~" || path.hasPrefix("~/") else { return path }
+    // Earlier versions made a folder of that name, and the agent's keys are in it.
+    if FileManager.default.fileExists(atPath: "./" + path + "/agent.db") { return path }
+    let home = ProcessInfo.processInfo.environment["HOME"].flatMap { $0.isEmpty ? nil : $0 }
+    return (home ?? FileManager.default.homeDirectoryForCurrentUser.path) + path.dropFirst()
+  }
+}
+
+extension StringProtocol {
+  /// Without whitespace and byte order marks at both ends.
+  var trimmed: String {
+    func isBlank(_ scalar: Unicode.Scalar) -> Bool {
+      scalar.properties.isWhitespace || scalar == "\u{feff}" || scalar == "\u{200b}"
+    }
+    let inner = unicodeScalars.drop(while: isBlank).reversed().drop(while: isBlank).reversed()
+    return String(String.UnicodeScalarView(inner))
   }
 }

@@ -9,7 +9,9 @@ internal import class Report.Lock
 final class CallFeed: GrpcClientHandler, @unchecked Sendable {
   private struct State {
     var waiting: [[UInt8]] = []
+    var bytes = 0
     var end: AgentError?
+    var logEnd = LogEnd()
     var isOver = false
     var taker: CheckedContinuation<Void, Never>?
     var isPaused = false
@@ -25,7 +27,9 @@ final class CallFeed: GrpcClientHandler, @unchecked Sendable {
   private let patience: Interval?
   private var unanswered = 0
   private var timer = TimerID.none
+  /// Messages and bytes that may wait for the taker before the call is paused.
   private static let most = 256
+  private static let mostBytes = 1 << 20
 
   init(
     loop: AgentLoop, patience: Interval? = nil,
@@ -49,11 +53,14 @@ final class CallFeed: GrpcClientHandler, @unchecked Sendable {
   }
 
   /// `frame`: a message with its prefix.
-  func send(_ frame: Bytes) {
+  func send(_ frame: Bytes) { send([frame]) }
+
+  func send(_ frames: [Bytes]) {
+    if frames.isEmpty { return }
     loop.post { [self] in
-      call?.send(frame)
-      unanswered += 1
-      if unanswered == 1 { expectAnswer() }
+      for frame in frames { call?.send(frame) }
+      if unanswered == 0 { expectAnswer() }
+      unanswered += frames.count
     }
   }
 
@@ -69,12 +76,17 @@ final class CallFeed: GrpcClientHandler, @unchecked Sendable {
 
   func cancel() { loop.post { [self] in call?.cancel() } }
 
-  /// All that came, at least one message; nil: the call ended well.
+  var hasMessages: Bool { state.withLock { !$0.waiting.isEmpty } }
+
+  /// What the trailers of a read say, once it has ended well.
+  var logEnd: LogEnd { state.withLock { $0.logEnd } }
+
+  /// All that came, at least one message; nil: the call ended well. Cancelling the task ends the wait, not the call.
   func next() async throws(AgentError) -> [[UInt8]]? {
     while true {
       let (batch, end, isOver, resumes) = state.withLock { state in
         let batch = state.waiting
-        state.waiting = []
+        (state.waiting, state.bytes) = ([], 0)
         let resumes = state.isPaused
         state.isPaused = false
         return (batch, state.end, state.isOver, resumes)
@@ -83,13 +95,18 @@ final class CallFeed: GrpcClientHandler, @unchecked Sendable {
       if !batch.isEmpty { return batch }
       if let end { throw end }
       if isOver { return nil }
-      await withCheckedContinuation { continuation in
-        let isReady = state.withLock { state in
-          if !state.waiting.isEmpty || state.isOver { return true }
-          state.taker = continuation
-          return false
+      if Task.isCancelled { throw AgentError.cancelled }
+      await withTaskCancellationHandler {
+        await withCheckedContinuation { continuation in
+          let isReady = state.withLock { state in
+            if !state.waiting.isEmpty || state.isOver || Task.isCancelled { return true }
+            state.taker = continuation
+            return false
+          }
+          if isReady { continuation.resume() }
         }
-        if isReady { continuation.resume() }
+      } onCancel: {
+        wake { _ in }
       }
     }
   }
@@ -120,7 +137,9 @@ final class CallFeed: GrpcClientHandler, @unchecked Sendable {
     var pauses = false
     wake { state in
       state.waiting.append(message)
-      pauses = state.waiting.count >= CallFeed.most && !state.isPaused
+      state.bytes += message.count
+      let isFull = state.waiting.count >= CallFeed.most || state.bytes >= CallFeed.mostBytes
+      pauses = isFull && !state.isPaused
       if pauses { state.isPaused = true }
     }
     if pauses { call.pauseReading() }
@@ -134,9 +153,14 @@ final class CallFeed: GrpcClientHandler, @unchecked Sendable {
     }
     let error =
       status == .ok ? nil : CallFeed.error(status, message, call.trailers["posthouse-code"])
+    let logEnd = LogEnd(
+      head: call.trailers["posthouse-head"].flatMap { UInt64($0) }.map {
+        min($0, Limits.maxSequence)
+      },
+      isArchived: call.trailers["posthouse-archive"] != "off")
     wake { state in
       state.isOver = true
-      state.end = error
+      (state.end, state.logEnd) = (error, logEnd)
     }
   }
 
@@ -146,13 +170,15 @@ final class CallFeed: GrpcClientHandler, @unchecked Sendable {
     let text = "\(status): \(message)"
     switch status {
     case .unauthenticated, .permissionDenied:
-      return AgentError(
-        .auth, fault?.rawValue ?? "unauthorized", text,
-        remedy: fault?.advice ?? "check the API key and the channel's grants")
-    case .invalidArgument, .notFound, .resourceExhausted, .failedPrecondition, .outOfRange:
-      return AgentError(
-        .runtime, fault?.rawValue ?? (status == .notFound ? "not_found" : "bad_request"), text,
-        remedy: fault?.advice ?? "")
+      let fault = fault ?? .unauthorized
+      return AgentError(.auth, fault.rawValue, text, remedy: AgentError.remedy(fault))
+    case .invalidArgument, .notFound, .resourceExhausted, .failedPrecondition, .outOfRange,
+      .alreadyExists, .dataLoss:
+      let fault =
+        fault
+        ?? (status == .notFound
+          ? .notFound : status == .resourceExhausted ? .rateLimited : .badRequest)
+      return AgentError(.runtime, fault.rawValue, text, remedy: AgentError.remedy(fault))
     default: return AgentError(.transport, "unavailable", text)
     }
   }

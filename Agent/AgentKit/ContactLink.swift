@@ -20,7 +20,7 @@ actor ContactLink {
   private let name: String
   private let link: RelayLink
   private let store: AgentStore
-  private let publisher: ChannelPublisher
+  private let publisher: LetterPublisher
   private let key: SignatureKey
   private var reader: Task<Void, Never>?
   private var cursor: UInt64 = 0
@@ -46,7 +46,7 @@ actor ContactLink {
 
   private init(_ name: String, _ link: RelayLink, _ store: AgentStore, _ key: SignatureKey) {
     (self.name, self.link, self.store, self.key) = (name, link, store, key)
-    publisher = ChannelPublisher(name, link)
+    publisher = LetterPublisher(name, link)
     (offers, bell) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(AgentLimits.offers))
   }
 
@@ -74,29 +74,46 @@ actor ContactLink {
     welcomes = [:]
   }
 
-  /// Whether anything came; nil: nobody wants more.
+  /// Whether the relay has answered; nil: nobody wants more.
   private func read() async -> Bool? {
-    if Task.isCancelled { return nil }
+    var hasAnswered = false
+    do throws(AgentError) {
+      if let head = try await read(follows: false).head, head < cursor {
+        // The log was set back. Old requests are passed over by their age.
+        cursor = 0
+      }
+      hasAnswered = true
+      link.monitor.receiveConnected(to: link.address)
+      _ = try await read(follows: true)
+    } catch {
+      if error.code == "retention_passed" {
+        cursor = 0
+      } else if !Task.isCancelled {
+        _ = await link.noteFailure(error)
+      }
+    }
+    return Task.isCancelled ? nil : hasAnswered
+  }
+
+  private func read(follows: Bool) async throws(AgentError) -> LogEnd {
     var request = ReadRequest()
     request.channel = name
     request.fromSequence = cursor + 1
-    request.follow = true
-    guard let feed = try? await link.read(request) else { return false }
+    request.follow = follows
+    let feed = try await link.read(request)
     defer { feed.cancel() }
-    var wasRead = false
-    while let batch = try? await feed.next() {
-      wasRead = true
+    while let batch = try await feed.next() {
       for bytes in batch {
         if let response = try? ReadResponse(decoding: bytes) { receive(response) }
       }
       try? store.write(
         [.put(.pending, ContactLink.row, Secret(bigEndianBytes(cursor)))], synced: false)
     }
-    return Task.isCancelled ? nil : wasRead
+    return feed.logEnd
   }
 
   private func receive(_ response: ReadResponse) {
-    cursor = max(cursor, response.sequence)
+    cursor = max(cursor, min(response.sequence, Limits.maxSequence))
     guard let letter = ContactLetter(response.payload, in: name) else { return }
     let sender = PeerName.make(letter.sender)
     switch letter.kind {
@@ -120,12 +137,12 @@ actor ContactLink {
   func answer(_ offer: JoinOffer, _ package: [UInt8]) async throws(AgentError) -> [UInt8]? {
     let letter = try ContactLetter(.reply, from: key, id: offer.id, package).sealed(for: name, key)
     if package.isEmpty {
-      _ = try await publisher.publish(letter, type: 1)
+      _ = try await publisher.publish(letter)
       return nil
     }
     let (publisher, id) = (publisher, offer.id)
     Task { [weak self] in
-      if (try? await publisher.publish(letter, type: 1)) == nil { await self?.giveUp(id) }
+      if (try? await publisher.publish(letter)) == nil { await self?.giveUp(id) }
     }
     return await withTaskCancellationHandler {
       await withCheckedContinuation { done in welcomes[id] = (offer.peerID, done) }
@@ -154,7 +171,8 @@ extension Agent {
     _ offer: JoinOffer, timeout: Duration = .seconds(60)
   ) async throws(AgentError) -> AgentChannel {
     guard let contact else { throw AgentError.closed }
-    return try await within(timeout, "joining \(offer.channel)") { () async throws(AgentError) in
+    return try await link.bounded(timeout, "joining \(offer.channel)") {
+      () async throws(AgentError) in
       let package = try await self.makeKeyPackage()
       guard let welcome = try await contact.answer(offer, package) else { throw AgentError.closed }
       return try await self.join(offer.channel, welcome: welcome)
@@ -179,26 +197,26 @@ extension AgentChannel {
         .runtime, "not_found", "\(agent.name) takes no requests",
         remedy: "start it with a contact, or send it an invitation")
     }
-    try await within(timeout, "inviting \(agent.name)") { () async throws(AgentError) in
+    try await link.bounded(timeout, "inviting \(agent.name)") { () async throws(AgentError) in
       try await self.ask(agent)
     }
   }
 
   private func ask(_ agent: FoundAgent) async throws(AgentError) {
-    try await ready()
-    let (key, id) = (engine.group.signatureKey, Random.bytes(16))
-    let door = ChannelPublisher(agent.contact, link)
+    try check()
+    let (key, id) = (engine.group.mls.signatureKey, Random.bytes(16))
+    let door = LetterPublisher(agent.contact, link)
     defer { door.close() }
-    let own = engine.seats.first { $0.leaf == engine.ownLeaf }?.name ?? ""
+    let own = engine.group.ownName
     let request = ContactLetter(.request, from: key, id: id, Array("\(name)\n\(own)".utf8))
-    let place = try await door.publish(try request.sealed(for: agent.contact, key), type: 1)
+    let place = try await door.publish(try request.sealed(for: agent.contact, key))
     let package = try await reply(to: id, of: agent, after: place)
     guard !package.isEmpty else {
       throw AgentError(.runtime, "declined", "\(agent.name) does not want to join \(name)")
     }
     let welcome = try await admit(package, of: agent.peerID)
     let letter = ContactLetter(.welcome, from: key, id: id, welcome)
-    _ = try await door.publish(try letter.sealed(for: agent.contact, key), type: 1)
+    _ = try await door.publish(try letter.sealed(for: agent.contact, key))
   }
 
   /// Reads the other agent's contact channel until it has answered.

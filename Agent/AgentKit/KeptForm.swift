@@ -6,31 +6,34 @@ internal import MLSCrypto
 package enum KeptForm: String, CaseIterable, Sendable {
   /// A channel as a directory of format 1 has it.
   case whole
-  case frame, keys, pending, messages
+  case frame, keys, pending, messages, progress
 
   /// Frame and keys of one group: each is read with the other.
   private static let pair: (frame: Secret, keys: Secret)? = {
-    guard let engine = try? makeFounder() else { return nil }
-    return (engine.keptFrame, engine.keptKeys)
+    guard let group = try? makeFounder() else { return nil }
+    return (group.frameRow, group.keysRow)
   }()
 
   /// Reads the row and writes the value again; nil: it is refused.
   package func again(_ row: Secret) -> Secret? {
-    func read(_ kept: Secret, _ keys: Secret?) -> ChannelEngine? {
-      try? ChannelEngine(kept, keys: keys, pending: nil, policy: MembersPolicy())
+    func read(_ kept: Secret, _ keys: Secret?) -> ChannelGroup? {
+      try? ChannelGroup(kept, keys: keys)
     }
     switch self {
-    case .whole: return read(row, nil).map { $0.row($0.group.encodedState()) }
-    case .frame: return read(row, KeptForm.pair?.keys)?.keptFrame
-    case .keys: return KeptForm.pair.flatMap { read($0.frame, row)?.keptKeys }
+    case .whole: return read(row, nil).map { $0.row($0.mls.encodedState()) }
+    case .frame: return read(row, KeptForm.pair?.keys)?.frameRow
+    case .keys: return KeptForm.pair.flatMap { read($0.frame, row)?.keysRow }
     case .pending: return PendingCommit(row)?.encoded
     case .messages: return AgentMessage.list(row).map { AgentMessage.encode($0) }
+    case .progress:
+      let group = KeptForm.pair.flatMap { read($0.frame, $0.keys) }
+      group?.resume(row)
+      return group?.progressRow
     }
   }
 
-  private static func makeFounder() throws -> ChannelEngine {
-    try ChannelEngine(
-      creating: "acme/team/room", try makePackage("founder"), policy: MembersPolicy())
+  private static func makeFounder() throws -> ChannelGroup {
+    try ChannelGroup(creating: "acme/team/room", try makePackage("founder"))
   }
 
   private static func makePackage(_ name: String) throws -> KeyPackageSecrets {
@@ -42,14 +45,18 @@ package enum KeptForm: String, CaseIterable, Sendable {
   /// Valid rows of a group with two members, made for this call.
   package static func samples() throws -> [(form: KeptForm, row: Secret)] {
     let founder = try makeFounder()
-    var rows = [(KeptForm.whole, founder.row(founder.group.encodedState()))]
+    var rows = [(KeptForm.whole, founder.row(founder.mls.encodedState()))]
     if let pair { rows += [(.frame, pair.frame), (.keys, pair.keys)] }
-    let commit = try founder.commit([.add(try makePackage("guest").package)], requests: ["jr_1"])
+    founder.badCommits.add(BadCommits.Commit(epoch: 3, sequence: 9))
+    rows.append((.progress, founder.progressRow))
+    let guest = Proposal.add(try makePackage("guest").package)
+    let commit = try founder.commit(CommitPlan(changes: [guest], welcomeTo: "jr_1"))
+    founder.pending = commit
     rows.append((.pending, commit.encoded))
     let entry = LogEntry(sequence: 1, payload: commit.message, producer: 1, number: 1)
-    guard case .accepted = founder.receive(entry) else { return rows }
-    _ = try founder.encrypt([1, 2, 3])
-    rows.append((.whole, founder.row(founder.group.encodedState())))
+    guard case .accepted? = founder.receive(entry).first else { return rows }
+    _ = try founder.mls.encrypt([1, 2, 3])
+    rows.append((.whole, founder.row(founder.mls.encodedState())))
     let message = AgentMessage(sequence: 2, sender: "guest", data: [UInt8](repeating: 7, count: 90))
     return rows + [(.messages, AgentMessage.encode([message, message]))]
   }

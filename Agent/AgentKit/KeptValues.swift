@@ -7,16 +7,14 @@ internal import MLSCrypto
 
 // Values of this room as rows of the store. Lengths are four bytes, big-endian.
 
-private func put(_ buffer: inout SecretBuffer, _ bytes: [UInt8]) {
-  buffer.append(bigEndian(UInt32(bytes.count)))
-  buffer.append(bytes)
+extension SecretBuffer {
+  mutating func append(sized bytes: [UInt8]) {
+    append(bigEndian: UInt32(bytes.count))
+    append(bytes)
+  }
 }
 
-private func bigEndian<T: FixedWidthInteger>(_ value: T) -> [UInt8] {
-  stride(from: T.bitWidth - 8, through: 0, by: -8).map { UInt8(truncatingIfNeeded: value >> T($0)) }
-}
-
-private struct RowReader {
+struct RowReader {
   let row: Secret
   var at = 0
   mutating func number(_ count: Int) -> UInt64? {
@@ -35,14 +33,14 @@ private struct RowReader {
 extension PendingCommit {
   var encoded: Secret {
     var buffer = SecretBuffer()
-    buffer.append(bigEndian(epoch))
-    put(&buffer, hash)
-    put(&buffer, message)
-    buffer.append(bigEndian(UInt32(after.count)))
+    buffer.append(bigEndian: epoch)
+    buffer.append(sized: hash)
+    buffer.append(sized: message)
+    buffer.append(bigEndian: UInt32(after.count))
     buffer.append(after)
     for (request, welcome) in welcomes {
-      put(&buffer, Array(request.utf8))
-      put(&buffer, welcome)
+      buffer.append(sized: Array(request.utf8))
+      buffer.append(sized: welcome)
     }
     return buffer.finish()
   }
@@ -68,8 +66,8 @@ extension AgentMessage {
     var buffer = SecretBuffer()
     for one in messages {
       buffer.append(bigEndian: one.sequence)
-      put(&buffer, Array(one.sender.utf8))
-      put(&buffer, one.data)
+      buffer.append(sized: Array(one.sender.utf8))
+      buffer.append(sized: one.data)
     }
     return buffer.finish()
   }
@@ -98,9 +96,9 @@ struct KeptPackage {
     message = MLSMessage(made.package).encoded
     name = KeptPackage.name(made.package.reference(ChannelEngine.suite))
     var buffer = SecretBuffer()
-    put(&buffer, message)
+    buffer.append(sized: message)
     for secret in [made.initSecret, made.leafSecret] {
-      buffer.append(bigEndian(UInt32(secret.count)))
+      buffer.append(bigEndian: UInt32(secret.count))
       buffer.append(secret)
     }
     encoded = buffer.finish()
@@ -133,6 +131,17 @@ struct KeptPackage {
 /// The wall clock. Only lifetimes of key packages depend on it.
 enum Wall {
   static var seconds: UInt64 { UInt64(Date().timeIntervalSince1970) }
+}
+
+extension Now {
+  private static let start = ContinuousClock.now
+
+  static var current: Now {
+    let (seconds, attoseconds) = start.duration(to: .now).components
+    return Now(
+      monotonic: Instant(nanoseconds: seconds * 1_000_000_000 + attoseconds / 1_000_000_000),
+      wall: Instant.zero + .seconds(Int64(Wall.seconds)))
+  }
 }
 
 /// Notes that a channel keeps beside its group, in rows whose names begin with `/`, as no channel's does.
@@ -170,34 +179,11 @@ struct ChannelNotes {
     }
   }
 
-  /// The state of the group, or what has changed in it.
-  static func put(_ engine: ChannelEngine, _ name: String) -> [AgentStore.Change] {
-    let keys = AgentStore.Change.put(.pending, "/keys/" + name, engine.keptKeys)
-    return engine.hasNewFrame ? [.put(.channel, name, engine.keptFrame), keys] : [keys]
-  }
-
-  /// nil: the agent has no such channel.
-  static func engine(
-    _ name: String, _ store: AgentStore, _ policy: MembersPolicy
-  ) throws(AgentError) -> ChannelEngine? {
-    let rows = try withStore { () throws(Fault) in
-      (
-        try store.value(.channel, name), try store.value(.pending, "/keys/" + name),
-        try store.value(.pending, name)
-      )
-    }
-    guard let kept = rows.0 else { return nil }
-    return try withMLS { () throws(MLSError) in
-      try ChannelEngine(
-        kept, keys: rows.1, pending: rows.2.flatMap { PendingCommit($0) }, policy: policy)
-    }
-  }
-
   static func put(positions: [String: UInt64], _ name: String) -> AgentStore.Change {
     var buffer = SecretBuffer()
     for (member, place) in positions {
-      AgentKit.put(&buffer, Array(member.utf8))
-      buffer.append(bigEndian(place))
+      buffer.append(sized: Array(member.utf8))
+      buffer.append(bigEndian: place)
     }
     return .put(.pending, "/reads/" + name, buffer.finish())
   }
@@ -205,25 +191,26 @@ struct ChannelNotes {
   static func put(leavers: Set<[UInt8]>, _ name: String) -> AgentStore.Change {
     if leavers.isEmpty { return .delete(.pending, "/leaving/" + name) }
     var buffer = SecretBuffer()
-    for key in leavers { AgentKit.put(&buffer, key) }
+    for key in leavers { buffer.append(sized: key) }
     return .put(.pending, "/leaving/" + name, buffer.finish())
   }
 
   static func put(ending: AgentError, _ name: String) -> AgentStore.Change {
     var buffer = SecretBuffer()
     for word in [ending.kind.rawValue, ending.code, ending.text, ending.remedy] {
-      AgentKit.put(&buffer, Array(word.utf8))
+      buffer.append(sized: Array(word.utf8))
     }
     return .put(.pending, "/ended/" + name, buffer.finish())
   }
 
-  /// Beginning of the rows with Welcomes of accepted commits that the relay does not have yet; the join request follows.
+  /// Beginning of the rows with Welcomes of accepted commits that the relay does not have yet; the ids of the join requests follow.
   static func welcomes(_ name: String) -> String { "/welcome/\(name)\n" }
 
   /// Deletes the rows of an earlier membership, but for messages that were not read.
   static func reset(_ name: String) -> [AgentStore.Change] {
-    [name, "/keys/" + name, "/reads/" + name, "/leaving/" + name, "/ended/" + name]
-      .map { .delete(.pending, $0) }
+    ["", "/keys/", "/progress/", "/reads/", "/leaving/", "/ended/"].map {
+      .delete(.pending, $0 + name)
+    }
   }
 
   /// Deletes all rows of a channel.

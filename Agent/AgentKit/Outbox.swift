@@ -1,77 +1,74 @@
-internal import Base
-
 internal import class Report.Lock
 
-/// Messages of the program on their way, in the order in which they were given.
+/// Hands messages from the program's threads to their channel, in the order in which they were given.
 final class Outbox: Sendable {
-  struct Item: Sendable {
-    let data: [UInt8]
-    let durability: Durability
-    /// False once its caller has given it up.
-    let isWanted: @Sendable () -> Bool
-    let done: @Sendable (Result<Receipt, AgentError>) -> Void
-  }
-  /// A message that the relay has answered, with the epoch that it was encrypted in.
-  struct Answered: Sendable {
-    let item: Item
-    let epoch: UInt64
-    let answer: ChannelPublisher.Answer
-  }
-  private struct State {
-    var waiting: [Item] = []
-    var isTaken = false
-    var answered: [Answered] = []
-  }
-  private let state = Lock(State())
+  private let waiting = Lock<[Outgoing]>([])
 
-  /// True when nobody takes messages: the caller is to see to it.
-  func add(_ item: Item) -> Bool {
-    state.withLock { state in
-      state.waiting.append(item)
-      defer { state.isTaken = true }
-      return !state.isTaken
+  /// Returns true for the first of those that are to be taken together: the caller sees to that.
+  func add(_ item: Outgoing) -> Bool {
+    waiting.withLock { waiting in
+      waiting.append(item)
+      return waiting.count == 1
     }
   }
 
-  /// All that wait; nil: none, and who asked takes no more.
-  func take() -> [Item]? {
-    state.withLock { state in
-      if state.waiting.isEmpty {
-        state.isTaken = false
-        return nil
-      }
-      defer { state.waiting = [] }
-      return state.waiting
+  func take() -> [Outgoing] {
+    waiting.withLock { waiting in
+      defer { waiting = [] }
+      return waiting
+    }
+  }
+}
+
+/// The messages that `AgentChannel.post` has put on their way.
+final class Posts: Sendable {
+  let room = Room(AgentLimits.posted)
+  /// Failed messages since the last flush, the first `AgentLimits.posted` that nobody has asked about.
+  private let failed = Lock<[(outcome: PostedMessage.Outcome, error: AgentError)]>([])
+
+  fileprivate func noteFailure(_ outcome: PostedMessage.Outcome, _ error: AgentError) {
+    failed.withLock { failed in
+      if failed.count >= AgentLimits.posted { failed.removeAll { $0.outcome.isAsked } }
+      if failed.count < AgentLimits.posted { failed.append((outcome, error)) }
     }
   }
 
-  /// True for the first of those that are to be taken together.
-  func add(_ answered: Answered) -> Bool {
-    state.withLock { state in
-      state.answered.append(answered)
-      return state.answered.count == 1
-    }
-  }
-
-  func takeAnswered() -> [Answered] {
-    state.withLock { state in
-      defer { state.answered = [] }
-      return state.answered
+  /// The first failure that the program has not heard of.
+  func takeFailure() -> AgentError? {
+    failed.withLock { failed in
+      defer { failed = [] }
+      return failed.first { !$0.outcome.isAsked }?.error
     }
   }
 }
 
 /// A message that `AgentChannel.post` has put on its way.
 public struct PostedMessage: Sendable {
-  let race: Race<Receipt>
+  fileprivate final class Outcome: Sendable {
+    let race = Race<Receipt>()
+    let asked = Lock(false)
+    var isAsked: Bool { asked.withLock { $0 } }
+  }
+  private let outcome = Outcome()
+  private let posts: Posts
+  private let link: RelayLink
+
+  init(_ posts: Posts, _ link: RelayLink) { (self.posts, self.link) = (posts, link) }
+
+  func finish(_ result: Result<Receipt, AgentError>) {
+    if case .failure(let error) = result { posts.noteFailure(outcome, error) }
+    posts.room.leave()
+    outcome.race.end(result)
+  }
 
   /// Waits until the relay has written the message, or synced it, if asked.
   /// - Throws: what `AgentChannel.send` throws.
   public func receipt(timeout: Duration? = nil) async throws(AgentError) -> Receipt {
-    // A time-out ends this call only.
-    let (sent, call) = (race, Race<Receipt>())
-    let waiting = Task { call.end(await sent.result()) }
-    defer { waiting.cancel() }
-    return try await call.result(within: timeout, "sending")
+    // A timeout ends this call only.
+    let result = try await link.bounded(timeout, "sending") { [outcome] in
+      await outcome.race.result()
+    }
+    outcome.asked.withLock { $0 = true }
+    return try result.get()
   }
 }

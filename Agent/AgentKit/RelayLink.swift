@@ -9,6 +9,7 @@ internal import Loop
 final class RelayLink: Sendable {
   let api: TokenApi
   let loop: AgentLoop
+  let monitor: ConnectionMonitor
   private let selector: any RelaySelector
   private let publishPatience: Interval?
   private let hasKey: Bool
@@ -30,10 +31,55 @@ final class RelayLink: Sendable {
     } else {
       selector = OrderedRelays(relays, on: loop)
     }
+    let monitor = ConnectionMonitor(log: settings.log)
+    self.monitor = monitor
+    api.observer = { monitor.receiveApiResult($0) }
   }
 
   var address: String { selector.address }
   var moves: Int { selector.moves }
+
+  var connection: ConnectionState { monitor.state(at: address) }
+
+  /// Adds the address and the last cause to a timeout; other errors stay as they are.
+  func explain(_ error: AgentError) -> AgentError {
+    guard error.code == "timeout" || error.code == "join_timeout" else { return error }
+    var explained = error
+    let state = connection
+    explained.text += "; " + state.description
+    if let cause = state.error {
+      explained.remedy = cause.remedy.isEmpty ? error.remedy : cause.remedy
+    }
+    return explained
+  }
+
+  /// Runs the work for at most so long; a timeout says why.
+  func bounded<T: Sendable>(
+    _ timeout: Duration?, _ what: String,
+    _ work: @escaping @Sendable () async throws(AgentError) -> T
+  ) async throws(AgentError) -> T {
+    do throws(AgentError) {
+      return try await within(timeout, what, work)
+    } catch {
+      throw explain(error)
+    }
+  }
+
+  /// Notes a failed call of a channel. Returns the error with the address that it comes from.
+  func noteFailure(_ error: AgentError) async -> AgentError {
+    if error.kind == .auth { await jwt.drop() }
+    var named = error
+    // The token API's errors name its own address.
+    if error.kind == .transport, error.code != "unreachable" {
+      named.text = "\(address): \(error.text)"
+      if named.remedy.isEmpty {
+        named.remedy =
+          "check that a relay's gRPC port is at this address, and whether it uses https"
+      }
+    }
+    monitor.receiveFailure(named)
+    return named
+  }
 
   /// Waits for half to all of the pause before a retry, or until the agent has moved since the failed call began.
   func rest(_ pause: Duration, begunAt moves: Int) async {
@@ -56,9 +102,6 @@ final class RelayLink: Sendable {
     return [("authorization", "Bearer \(try await jwt.token(api))")]
   }
 
-  /// The relay refused the JWT: the next call gets a new one.
-  func dropToken() async { await jwt.drop() }
-
   func read(_ request: ReadRequest) async throws(AgentError) -> CallFeed {
     let feed = try await begin("/posthouse.v1.ChannelService/Read")
     feed.send(request.framed())
@@ -70,7 +113,7 @@ final class RelayLink: Sendable {
     try await begin("/posthouse.v1.ChannelService/Publish", patience: publishPatience)
   }
 
-  /// Sends a request that changes nothing, and returns its answer. A request that a move cut short is repeated.
+  /// Sends a request that may be repeated, and returns its answer. A request that a move cut short is repeated.
   func ask<Request: ProtoMessage, Response: ProtoMessage>(
     _ method: String, _ request: Request
   ) async throws(AgentError) -> Response {
@@ -99,6 +142,7 @@ final class RelayLink: Sendable {
   private func begin(
     _ path: String, patience: Interval? = nil
   ) async throws(AgentError) -> CallFeed {
+    monitor.receiveAttempt()
     let metadata = try await credential()
     let selection = selector.select()
     let feed = CallFeed(loop: loop, patience: patience, judge: selection.judge)
@@ -110,7 +154,10 @@ final class RelayLink: Sendable {
 /// Keeps one JWT; calls that want one at the same time share an exchange.
 private actor TokenKeeper {
   private static let seconds = 3_600
+  /// The API counts refusals against the caller's address, so the channels of an agent share one for this long.
+  private static let refusalLife = Duration.seconds(5)
   private var token = ""
+  private var refusal: (error: AgentError, until: ContinuousClock.Instant)?
   private var renewAt = ContinuousClock.now
   private var exchange: Task<Result<String, AgentError>, Never>?
 
@@ -118,6 +165,7 @@ private actor TokenKeeper {
 
   func token(_ api: TokenApi) async throws(AgentError) -> String {
     if !token.isEmpty, ContinuousClock.now < renewAt { return token }
+    if let refusal, ContinuousClock.now < refusal.until { throw refusal.error }
     let running =
       exchange
       ?? Task { () -> Result<String, AgentError> in
@@ -130,6 +178,9 @@ private actor TokenKeeper {
     exchange = running
     let result = await running.value
     exchange = nil
+    if case .failure(let error) = result, error.kind == .auth {
+      refusal = (error, .now + TokenKeeper.refusalLife)
+    }
     token = try result.get()
     renewAt = ContinuousClock.now + .seconds(TokenKeeper.seconds * 2 / 3)
     return token

@@ -31,7 +31,8 @@ package enum SentForm: String, CaseIterable, Sendable {
     }
     return [
       (.signal, ChannelSignal.read(through: 300).encoded), (.signal, ChannelSignal.leave.encoded),
-      (.signal, ChannelSignal.close.encoded), (.sealedSignal, sealed.encoded),
+      (.signal, ChannelSignal.close.encoded), (.signal, ChannelSignal.rewound.encoded),
+      (.sealedSignal, sealed.encoded),
     ] + (try letters.map { (.letter, try $0.sealed(for: channel, key)) })
   }
 }

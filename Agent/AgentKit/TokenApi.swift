@@ -144,11 +144,7 @@ final class TokenApi: Sendable {
   func joinState(_ request: String) async throws(AgentError) -> JoinState {
     try await calls.ask(welcomeCall(request))
   }
-  func pending(_ channel: String) async throws(AgentError) -> [JoinRequest] {
-    let list: JoinRequests = try await calls.ask(pendingCall(channel, limit: 1))
-    return list.requests
-  }
-  func welcome(_ request: String, _ welcome: [UInt8]) async throws(AgentError) {
+  private func welcome(_ request: String, _ welcome: [UInt8]) async throws(AgentError) {
     let _: JSONValue = try await ask(
       "POST", "/v1/channels/welcome",
       ["request_id": request, "welcome": StandardBase64.encode(welcome)])

@@ -66,7 +66,8 @@ struct TokenCall: Sendable {
   ) -> Outcome<Answer> {
     let text = told?.error ?? "HTTP status \(answer.status)"
     func error(_ kind: AgentError.Kind, _ code: String, _ text: String) -> AgentError {
-      AgentError(kind, code, text, remedy: code == "not_found" ? notFoundRemedy : Self.remedy(code))
+      let remedy = FaultCode(rawValue: code).map(AgentError.remedy) ?? ""
+      return AgentError(kind, code, text, remedy: code == "not_found" ? notFoundRemedy : remedy)
     }
     switch answer.status {
     case 401, 403:
@@ -93,21 +94,6 @@ struct TokenCall: Sendable {
             + "\(method) \(path.prefix { $0 != "?" })",
           remedy: "check the API's address (api_url, SKYTALE_API_URL): it is the relay's HTTP port")
       )
-    }
-  }
-
-  /// What a program's author can do about an error of the catalogue, whose own advice is for operators.
-  static func remedy(_ code: String) -> String {
-    let check = "check the api_key or SKYTALE_API_KEY"
-    return switch code {
-    case "unauthorized", "key_revoked": "\(check), or ask the tenant's owner for a new key"
-    case "forbidden":
-      "\(check): it needs the scope, and its tenant must own the channel or have joined it with an invitation; "
-        + "ask the tenant's owner for a new key"
-    case "tenant_suspended": "\(check), or ask the tenant's owner to have the tenant resumed"
-    case "rate_limited": "make fewer calls at once, or give the agents API keys of their own"
-    case "unreachable": "check that the relay runs and that this machine reaches it"
-    default: FaultCode(rawValue: code)?.advice ?? ""
     }
   }
 

@@ -161,10 +161,10 @@ struct AgentTests {
     try await theirs.send([1])
     await bob.close()
     let store = try AgentStore(directory: bob.settings.directory)
-    let engine = try #require(try ChannelNotes.engine(Self.channel, store, MembersPolicy()))
+    let group = try #require(try ChannelGroup.load(Self.channel, store))
     try store.write([
-      .put(.channel, Self.channel, engine.row(engine.group.encodedState())),
-      .delete(.pending, "/keys/" + Self.channel),
+      .put(.channel, Self.channel, group.row(group.mls.encodedState())),
+      .delete(.pending, "/keys/" + Self.channel), .delete(.pending, "/progress/" + Self.channel),
     ])
     store.end()
     let again = try relay.agent("bob")
@@ -254,7 +254,8 @@ struct AgentTests {
     _ = try? await channel.send([2], timeout: .milliseconds(100))
     try relay.restart()
     let last = try await channel.send([3], timeout: .seconds(30))
-    #expect(last.sequence == first.sequence + 2, "the commit, then the message")
+    // The commit was published only if the agent had not noticed the outage yet.
+    #expect(last.sequence == first.sequence + (await channel.epoch) + 1)
     await alice.close()
   }
 

@@ -229,14 +229,6 @@ struct SecurityTests {
     for agent in [alice, restored] { await agent.close() }
   }
 
-  @Test("A relay that gives several messages one place, or the last place of all, does no harm")
-  func places() throws {
-    let package = try SignatureKeys.package(SignatureKeys.make(), "alice")
-    let engine = try ChannelEngine(creating: Self.channel, package, policy: MembersPolicy())
-    #expect(engine.isSurelyReadable(engine.epoch, at: engine.cursor + 1, own: 2))
-    #expect(!engine.isSurelyReadable(engine.epoch, at: .max, own: 2))
-  }
-
   @Test("An agent that was started forty times before it spoke is understood")
   func manyStarts() async throws {
     let relay = try LocalRelay()

@@ -152,22 +152,20 @@ struct SignalTests {
   @Test("A signal opens for members of its epoch only, as it was sealed")
   func sealing() throws {
     let key = try SignatureKeys.make()
-    let engine = try ChannelEngine(
-      creating: "a/b/c", try SignatureKeys.package(key, "alice"), policy: MembersPolicy())
-    let sealed = try engine.seal(.read(through: 77))
+    let group = try ChannelGroup(creating: "a/b/c", try SignatureKeys.package(key, "alice"))
+    let sealed = try group.seal(.read(through: 77))
     let bytes = sealed.encoded
-    #expect(engine.open(try #require(SealedSignal(bytes))) == .read(through: 77))
+    #expect(group.open(try #require(SealedSignal(bytes)))?.signal == .read(through: 77))
     #expect((try? MLSMessage(decoding: bytes)) == nil)
     for index in bytes.indices {
       var changed = bytes
       changed[index] ^= 1
-      #expect(SealedSignal(changed).flatMap { engine.open($0) } == nil, "byte \(index)")
+      #expect(SealedSignal(changed).flatMap { group.open($0) } == nil, "byte \(index)")
     }
     for count in 0..<bytes.count {
-      #expect(SealedSignal(Array(bytes[..<count])).flatMap { engine.open($0) } == nil)
+      #expect(SealedSignal(Array(bytes[..<count])).flatMap { group.open($0) } == nil)
     }
-    let other = try ChannelEngine(
-      creating: "a/b/c", try SignatureKeys.package(key, "alice"), policy: MembersPolicy())
+    let other = try ChannelGroup(creating: "a/b/c", try SignatureKeys.package(key, "alice"))
     #expect(other.open(sealed) == nil)
   }
 }

@@ -74,7 +74,7 @@ struct AgentStoreTests {
     #expect(try store.names(.inbox).count == 2)
     messages = AgentMessages(inbox: inbox).makeAsyncIterator()
     for number in 5...9 { #expect(try await messages.next()?.data == [UInt8(number)]) }
-    inbox.end(nil)
+    inbox.close(isHandled: true)
     #expect(try await messages.next() == nil)
     #expect(try store.names(.inbox).isEmpty)
     store.end()

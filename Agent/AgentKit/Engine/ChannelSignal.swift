@@ -4,7 +4,7 @@ internal import MLS
 internal import MLSCrypto
 
 /// Tells other agents of this kit something that their programs never see as a message. Raw values are SLIM's session message
-/// types for the same.
+/// types for the same, where it has one.
 enum ChannelSignal: Equatable, Sendable {
   /// The program has dealt with all messages up to this place.
   case read(through: UInt64)
@@ -12,12 +12,15 @@ enum ChannelSignal: Equatable, Sendable {
   case leave
   /// The channel is over for everybody.
   case close
+  /// The sender has found the log set back: messages are gone that others may never have had.
+  case rewound
 
   private var kind: UInt8 {
     switch self {
     case .read: 2
     case .leave: 9
     case .close: 14
+    case .rewound: 0x80
     }
   }
 
@@ -32,6 +35,7 @@ enum ChannelSignal: Equatable, Sendable {
     case (2, 9): self = .read(through: UInt64(bigEndianBytes: bytes[1...]))
     case (9, _): self = .leave
     case (14, _): self = .close
+    case (0x80, _): self = .rewound
     default: return nil
     }
   }
@@ -75,22 +79,22 @@ struct SealedSignal {
   }
 }
 
-extension ChannelEngine {
+extension ChannelGroup {
   private static let label = "PosthouseSignal"
 
   private func signalKey() throws(MLSError) -> Secret {
-    try group.export(
+    try mls.export(
       label: "posthouse signal", context: [], count: ChannelEngine.suite.keyBytes)
   }
 
   /// Seals a signal for this epoch: it holds only where the log has the same epoch.
   func seal(_ signal: ChannelSignal) throws(AgentError) -> SealedSignal {
-    var sealed = SealedSignal(epoch: epoch, leaf: UInt32(group.ownLeaf))
+    var sealed = SealedSignal(epoch: epoch, leaf: UInt32(mls.ownLeaf))
     let content = signal.encoded
     let key = try withMLS { () throws(MLSError) in try signalKey() }
     do throws(CryptoFault) {
-      let signature = try group.signatureKey.sign(
-        ChannelEngine.label, group.id + sealed.head + content)
+      let signature = try mls.signatureKey.sign(
+        ChannelGroup.label, mls.id + sealed.head + content)
       sealed.body = try ChannelEngine.suite.seal(
         key, nonce: sealed.nonce, associated: sealed.head, signature + content)
     } catch {
@@ -99,10 +103,10 @@ extension ChannelEngine {
     return sealed
   }
 
-  /// nil: the signal is of another epoch, of nobody in the group, or of a later version.
-  func open(_ sealed: SealedSignal) -> ChannelSignal? {
+  /// Returns the signal and its sender; nil: it is of another epoch, of nobody in the group, or of a later version.
+  func open(_ sealed: SealedSignal) -> (signal: ChannelSignal, sender: Seat)? {
     guard sealed.epoch == epoch,
-      let sender = group.members.first(where: { $0.leaf == Int(sealed.leaf) }),
+      let sender = mls.members.first(where: { $0.leaf == Int(sealed.leaf) }),
       let key = try? signalKey(),
       let opened = try? ChannelEngine.suite.open(
         key, nonce: sealed.nonce, associated: sealed.head, sealed.body),
@@ -111,14 +115,12 @@ extension ChannelEngine {
     else { return nil }
     let signature = opened.readable(0..<SealedSignal.signatureBytes)
     let content = opened.readable(SealedSignal.signatureBytes..<opened.count)
-    guard verifier.isValid(signature, ChannelEngine.label, group.id + sealed.head + content)
+    guard verifier.isValid(signature, ChannelGroup.label, mls.id + sealed.head + content)
     else { return nil }
-    return ChannelSignal(content)
+    return ChannelSignal(content).map { ($0, Seat(sender)) }
   }
 
   // MARK: who is there
-
-  var ownLeaf: Int { group.ownLeaf }
 
   /// A member as signals need it. `key` is new with each join, so that an old request never meets a later member.
   struct Seat: Sendable {
@@ -126,14 +128,14 @@ extension ChannelEngine {
     var name: String
     var key: [UInt8]
     var knowsSignals: Bool
-  }
 
-  var seats: [Seat] {
-    group.members.map { member in
-      Seat(
-        leaf: member.leaf, name: ChannelEngine.name(member.node.credential),
-        key: member.node.encryptionKey,
-        knowsSignals: member.node.capabilities.extensions.contains(SealedSignal.capability))
+    init(_ member: (leaf: Int, node: LeafNode)) {
+      leaf = member.leaf
+      name = ChannelGroup.name(member.node.credential)
+      key = member.node.encryptionKey
+      knowsSignals = member.node.capabilities.extensions.contains(SealedSignal.capability)
     }
   }
+
+  var seats: [Seat] { mls.members.map { Seat($0) } }
 }

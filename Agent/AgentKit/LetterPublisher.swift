@@ -6,9 +6,9 @@ internal import Codec
 
 internal import class Report.Lock
 
-/// Publishes to one channel, in order and once: whatever was not answered when a connection ended is sent again with the
+/// Publishes letters to a contact channel, in order and once: whatever was not answered when a connection ended is sent again with the
 /// number it had, by which the relay knows a second copy.
-final class ChannelPublisher: Sendable {
+final class LetterPublisher: Sendable {
   /// The message's place in the channel, or what the relay refuses.
   typealias Answer = Result<UInt64, AgentError>
 
@@ -30,7 +30,7 @@ final class ChannelPublisher: Sendable {
   private let channel: String
   private let link: RelayLink
   /// Of this run: numbers begin at 1 again.
-  let producer = Random.uint64() | 1
+  private let producer = Random.uint64() | 1
   private let state = Lock(State())
 
   init(_ channel: String, _ link: RelayLink) {
@@ -38,18 +38,11 @@ final class ChannelPublisher: Sendable {
     self.link = link
   }
 
-  /// Sends the message behind all before it, and again while the relay is away. `welcomes`: what the relay keeps for those whom a
-  /// commit adds. `done` is called once.
-  func publish(
-    _ payload: [UInt8], type: UInt32, isSynced: Bool = false, welcomes: [[UInt8]] = [],
-    _ done: @escaping @Sendable (Answer) -> Void
-  ) {
+  /// Sends the letter behind all before it, and again while the relay is away. `done` is called once.
+  private func publish(_ payload: [UInt8], _ done: @escaping @Sendable (Answer) -> Void) {
     var request = PublishRequest()
     request.channel = channel
     request.payload = payload
-    request.messageType = type
-    request.welcomes = welcomes
-    if isSynced { request.durability = .synced }
     request.producerID = producer
     let refusal = state.withLock { state -> AgentError? in
       if state.isClosed { return .closed }
@@ -67,13 +60,11 @@ final class ChannelPublisher: Sendable {
     if let refusal { done(.failure(refusal)) }
   }
 
-  /// The same for one that waits.
-  func publish(
-    _ payload: [UInt8], type: UInt32, welcomes: [[UInt8]] = []
-  ) async throws(AgentError) -> UInt64 {
-    try await withCheckedContinuation { done in
-      publish(payload, type: type, welcomes: welcomes) { done.resume(returning: $0) }
-    }.get()
+  /// Returns the letter's sequence.
+  func publish(_ payload: [UInt8]) async throws(AgentError) -> UInt64 {
+    let race = Race<UInt64>()
+    publish(payload) { race.end($0) }
+    return try await race.result(within: nil, "publishing")
   }
 
   func close() {
@@ -101,7 +92,7 @@ final class ChannelPublisher: Sendable {
           receive(batch)
         }
       } catch {
-        if error.kind == .auth { await refuse(error) }
+        if !isClosed, await link.noteFailure(error).kind == .auth { refuse(error) }
       }
       state.withLock { $0.feed = nil }
       if isClosed { return }
@@ -124,8 +115,7 @@ final class ChannelPublisher: Sendable {
   }
 
   /// A fresh JWT helps when only the old one had ended.
-  private func refuse(_ error: AgentError) async {
-    await link.dropToken()
+  private func refuse(_ error: AgentError) {
     let left = state.withLock { state -> [Item] in
       state.authFailures += 1
       if state.authFailures < 2 { return [] }
@@ -143,23 +133,15 @@ final class ChannelPublisher: Sendable {
           let index = state.unanswered.firstIndex(where: { $0.number == response.producerSequence })
         else { return nil }
         state.authFailures = 0
-        // The relay is busy or its disk full: the next connection brings the message again.
-        if let refusal = response.refusal, refusal.retriable {
+        let answer = PublishAnswer(response).outcome
+        // The relay is busy or its disk full: the next connection brings the letter again.
+        if case .failure(let error) = answer, error.isRetriable {
           state.feed?.cancel()
           return nil
         }
-        return (state.unanswered.remove(at: index), ChannelPublisher.answer(response))
+        return (state.unanswered.remove(at: index), answer)
       }
     }
     for (item, answer) in answered { item.done(answer) }
-  }
-
-  private static func answer(_ response: PublishResponse) -> Answer {
-    guard let refusal = response.refusal, !refusal.code.isEmpty else {
-      return .success(response.sequence)
-    }
-    let fault = FaultCode(rawValue: refusal.code)
-    return .failure(
-      AgentError(.runtime, refusal.code, refusal.message, remedy: fault?.advice ?? ""))
   }
 }

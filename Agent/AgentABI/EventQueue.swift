@@ -1,0 +1,55 @@
+internal import AgentKit
+
+internal import class Report.Lock
+
+/// The log lines of all agents of this process, until the caller takes them.
+final class EventQueue: Sendable {
+  private struct State {
+    var lines: [JSONValue] = []
+    var takers: [CheckedContinuation<Void, Never>] = []
+  }
+  /// Lines that wait; the oldest go first when nobody takes them.
+  private static let most = 256
+  private let state = Lock(State())
+
+  func add(_ event: AgentEvent, of agent: String) {
+    let line = JSONValue.object([
+      "level": .string(event.level.rawValue), "agent": .string(agent), "text": .string(event.text),
+    ])
+    wake { state in
+      if state.lines.count == EventQueue.most { state.lines.removeFirst() }
+      state.lines.append(line)
+    }
+  }
+
+  /// Waits for a line, and answers with all that are there.
+  func next() async -> Answer {
+    await withTaskCancellationHandler {
+      await withCheckedContinuation { taker in
+        let isReady = state.withLock { state in
+          if !state.lines.isEmpty || Task.isCancelled { return true }
+          state.takers.append(taker)
+          return false
+        }
+        if isReady { taker.resume() }
+      }
+    } onCancel: {
+      wake { _ in }
+    }
+    if Task.isCancelled { return .end }
+    let lines = state.withLock { state in
+      defer { state.lines = [] }
+      return state.lines
+    }
+    return Answer(["events": .array(lines)])
+  }
+
+  private func wake(_ change: (inout State) -> Void) {
+    let takers = state.withLock { state in
+      change(&state)
+      defer { state.takers = [] }
+      return state.takers
+    }
+    for one in takers { one.resume() }
+  }
+}

@@ -1,0 +1,103 @@
+/// A message of another agent, decrypted.
+public struct AgentMessage: Sendable, Equatable {
+  /// Its place in the channel.
+  public var sequence: UInt64
+  /// The sender's name, as its credential in the group says.
+  public var sender: String
+  public var data: [UInt8]
+}
+
+// An inbox stores a loss in order among its messages: as a message with the top bit of its sequence set, and the error's text.
+extension AgentMessage {
+  private static let lossBit: UInt64 = 1 << 63
+
+  init(loss: AgentError, at sequence: UInt64) {
+    self.init(sequence: sequence | AgentMessage.lossBit, sender: "", data: Array(loss.text.utf8))
+  }
+
+  var isLoss: Bool { sequence & AgentMessage.lossBit != 0 }
+  var position: UInt64 { sequence & ~AgentMessage.lossBit }
+  var loss: AgentError? { isLoss ? .messagesLost(String(decoding: data, as: UTF8.self)) : nil }
+}
+
+/// A channel's messages in order, each once. A message counts as read when the next one is asked for, or when the channel is
+/// closed with `handled`; until then it comes again after a restart.
+///
+/// `messages_lost` is thrown once where messages may be missing, and reading goes on behind it. A refused credential is thrown
+/// for as long as it is refused.
+public struct AgentMessages: AsyncSequence, Sendable {
+  let inbox: Inbox
+
+  public struct Iterator: AsyncIteratorProtocol {
+    /// The message that the program has, for as long as the iterator lives.
+    private final class Hold {
+      let inbox: Inbox
+      var number: Int?
+      init(_ inbox: Inbox) { self.inbox = inbox }
+      deinit { if let number { inbox.abandon(number) } }
+    }
+    private let hold: Hold
+
+    init(_ inbox: Inbox) { hold = Hold(inbox) }
+
+    public mutating func next(
+      isolation actor: isolated (any Actor)? = #isolation
+    ) async throws(AgentError) -> AgentMessage? {
+      let (inbox, last) = (hold.inbox, hold.number)
+      hold.number = nil
+      try inbox.finish(last)
+      guard let taken = try await inbox.nextMessage() else { return nil }
+      hold.number = taken.number
+      return taken.message
+    }
+  }
+  public func makeAsyncIterator() -> Iterator { Iterator(inbox) }
+
+  /// Gives each message to the handler until the channel is closed. A message counts as read when the handler has returned. If
+  /// the handler throws, this call throws the same, and the message is the next one again, in this run and after a restart.
+  public func forEach(
+    isolation actor: isolated (any Actor)? = #isolation,
+    _ handler: (AgentMessage) async throws -> Void
+  ) async throws {
+    try inbox.finish(nil)
+    while let taken = try await inbox.nextMessage() {
+      do {
+        try await handler(taken.message)
+      } catch {
+        inbox.putBack(taken.message, taken.number)
+        throw error
+      }
+      try inbox.finish(taken.number)
+    }
+  }
+
+  // MARK: for the C interface
+
+  /// The next messages, if some are here. A loss is thrown, and counts as one message.
+  package func takeReady(atMost most: Int) throws(AgentError) -> [AgentMessage]? {
+    try AgentMessages.messages(try inbox.take(atMost: most))
+  }
+
+  /// Waits for the next messages; nil: the channel was closed.
+  package func take(atMost most: Int) async throws(AgentError) -> [AgentMessage]? {
+    try AgentMessages.messages(try await inbox.next(atMost: most))
+  }
+
+  /// The oldest so many of those that were taken count as read.
+  package func acknowledge(_ count: Int) throws(AgentError) { try inbox.finish(oldest: count) }
+
+  private static func messages(_ taken: Inbox.Taken?) throws(AgentError) -> [AgentMessage]? {
+    if let loss = taken?.messages[0].loss { throw loss }
+    return taken?.messages
+  }
+}
+
+extension Inbox {
+  /// A loss counts as read once it is thrown: a program that does not catch it gets further after its restart.
+  fileprivate func nextMessage() async throws(AgentError) -> (message: AgentMessage, number: Int)? {
+    guard let taken = try await next(atMost: 1, holds: true) else { return nil }
+    guard let loss = taken.messages[0].loss else { return (taken.messages[0], taken.first) }
+    try finish(taken.first)
+    throw loss
+  }
+}

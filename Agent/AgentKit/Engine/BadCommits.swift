@@ -1,0 +1,29 @@
+/// Commits in the log that this agent could not apply. The relay has no keys to check a commit, so each blocks its epoch until
+/// it is declared void.
+struct BadCommits {
+  struct Commit: Equatable {
+    var epoch: UInt64
+    var sequence: UInt64
+    /// Other members may have applied it: it fails on something that only this agent has or lacks.
+    var isDoubtful = false
+  }
+  /// The lowest epochs are the ones remembered.
+  private static let most = 64
+  /// Ascending by epoch, one for each; none is before the group's epoch.
+  private(set) var all: [Commit] = []
+
+  mutating func add(_ commit: Commit) {
+    all.removeAll { $0.epoch == commit.epoch }
+    all.insert(commit, at: all.firstIndex { $0.epoch > commit.epoch } ?? all.count)
+    if all.count > BadCommits.most { all.removeLast() }
+  }
+
+  mutating func remove(at sequence: UInt64) { all.removeAll { $0.sequence == sequence } }
+
+  mutating func remove(before epoch: UInt64) { all.removeAll { $0.epoch < epoch } }
+
+  var hasDoubtful: Bool { all.contains(where: \.isDoubtful) }
+
+  /// The commit to declare void next: the relay repairs from the latest epoch down. nil while others may have built on one.
+  var nextToRepair: Commit? { hasDoubtful ? nil : all.last }
+}

@@ -1,0 +1,294 @@
+internal import Base
+internal import MLS
+internal import MLSCrypto
+
+/// What an entry of the log, or a gap in it, means for this agent.
+enum LogEvent {
+  case message(AgentMessage)
+  /// Messages for this agent may be missing at this point.
+  case loss(LossCause)
+  /// The own commit stands in the log, and has begun an epoch.
+  case accepted(PendingCommit)
+  /// Another member's commit has begun an epoch. An own pending commit is obsolete.
+  case newEpoch
+  /// A commit that cannot be applied blocks an epoch.
+  case badCommit
+  /// Nothing more can be read or sent with this state.
+  case ending(Ending)
+
+  enum Ending {
+    case removed
+    /// The group has gone on by a commit that this state cannot follow.
+    case outdated
+    /// Another copy of the directory is sending.
+    case cloned
+    /// The relay has lost a commit that this agent applied.
+    case rewound
+    /// The creator has begun a new group under the channel's name.
+    case replaced
+    /// The channel has a group that an agent of this other name created.
+    case taken(by: String)
+    /// The commit that began this epoch was declared void.
+    case voided
+  }
+}
+
+/// Why messages may be missing.
+enum LossCause {
+  /// The relay no longer has the entries behind the cursor.
+  case gap(after: UInt64)
+  /// The relay's log was set back behind the cursor of this agent, or of the member that says so.
+  case rewind
+  /// A relay without an archive has restarted.
+  case restart
+  /// A member's message cannot be decrypted.
+  case unreadable(at: UInt64)
+}
+
+// Takes the log in, entry by entry.
+extension ChannelGroup {
+  /// The most generations that a reader derives to catch up with one sender after a gap: about a second of work.
+  private static let longestCatchUp: UInt64 = 1 << 20
+
+  // MARK: gaps
+
+  /// Moves the cursor over entries that the relay does not have.
+  func skip(to sequence: UInt64) -> LogEvent? {
+    guard sequence > cursor else { return nil }
+    let (count, from) = (sequence - cursor, cursor)
+    (position.cursor, position.anchor) = (sequence, [])
+    if isNew { return nil }
+    if position.hasBegun { return lose(count, .gap(after: from)) }
+    position.missedEarly += count
+    return nil
+  }
+
+  /// Moves the cursor back, because the log was set back. Entries that were read before have no keys any more, and are ignored.
+  func rewind(to sequence: UInt64) -> LogEvent? {
+    (position.cursor, position.anchor, badCommits) = (sequence, [], BadCommits())
+    return isAlone ? nil : lose(1, .rewind)
+  }
+
+  private func lose(_ count: UInt64, _ cause: LossCause) -> LogEvent {
+    position.noteLoss(of: count, in: epoch)
+    return .loss(cause)
+  }
+
+  /// The log was read to its end. `isComplete`: the relay has named its last sequence, so no gap is unknown.
+  func receiveCaughtUp(isComplete: Bool) -> LogEvent? {
+    hasCaughtUp = true
+    if isNew { return conflict() }
+    if position.hasBegun { return nil }
+    if position.expectsBeginning, isComplete, position.missedEarly == 0 { return .ending(.rewound) }
+    return beginUnseen()
+  }
+
+  /// The commit that added this agent is not in the log. One missed entry is that commit; more may include messages.
+  private func beginUnseen() -> LogEvent? {
+    let missed = position.missedEarly
+    (position.hasBegun, position.missedEarly) = (true, 0)
+    guard position.expectsBeginning, missed > 1 else { return nil }
+    return lose(missed, .gap(after: cursor - min(cursor, missed)))
+  }
+
+  /// Whether this is the commit that began the current epoch.
+  func isBeginning(_ entry: LogEntry) -> Bool {
+    guard let message = try? MLSMessage(decoding: entry.payload) else { return false }
+    return message.isCommit && mls.isBegun(by: message)
+  }
+
+  /// The relay counts commits anew in each generation, so after a gap an accepted commit no longer proves that the epoch is the
+  /// group's.
+  func receiveGeneration(_ generation: UInt32) -> LogEvent? {
+    defer { position.generation = generation }
+    guard position.hasGap, let known = position.generation, generation > known else { return nil }
+    return .ending(.outdated)
+  }
+
+  // MARK: entries
+
+  /// Moves the cursor to an entry that needs no decryption.
+  /// - Precondition: it is the next one.
+  func pass(_ entry: LogEntry) {
+    precondition(entry.sequence == cursor + 1, "entry \(entry.sequence) at cursor \(cursor)")
+    (position.cursor, position.anchor) = (entry.sequence, entry.anchor)
+  }
+
+  /// `isOwn`: this run has published it.
+  /// - Precondition: it is the next one.
+  func receive(_ entry: LogEntry, isOwn: Bool = false) -> [LogEvent] {
+    pass(entry)
+    if entry.voids > 0 {
+      badCommits.remove(at: entry.voids)
+      return entry.voids == position.begunAt ? [.ending(.voided)] : []
+    }
+    var message = try? MLSMessage(decoding: entry.payload)
+    if message?.place?.group != mls.id { message = nil }
+    let commitEpoch = message?.isCommit == true ? message?.place?.epoch : entry.commitEpoch
+    if let commitEpoch {
+      let before = epoch
+      guard let event = receiveCommit(message, entry, of: commitEpoch) else { return [] }
+      if case .loss = event, epoch > before { return [event, .newEpoch] }
+      return [event]
+    }
+    guard let message else { return [] }
+    if isNew, message.place?.epoch != 0 { hasForerunner = true }
+    if isOwn, let key = mls.keyUsed(by: message), key.leaf == ownLeaf, let place = message.place {
+      keys.receiveLogged(key.generation, in: place.epoch)
+      return []
+    }
+    return receiveMessage(message)
+  }
+
+  private func receiveMessage(_ message: MLSMessage) -> [LogEvent] {
+    let ahead = UInt64(MLSLimits.generationsAhead)
+    let missed = min(position.missed + position.missedEarly, ChannelGroup.longestCatchUp)
+    mls.policy.generationsAhead = UInt32(ahead + missed)
+    do throws(MLSError) {
+      switch try mls.receive(message) {
+      case .application(let data, _, let leaf, let epoch):
+        // The leaf may have another owner since.
+        let sender = mls.member(leaf, in: epoch).map { ChannelGroup.name($0.credential) } ?? "?"
+        let read = LogEvent.message(AgentMessage(sequence: cursor, sender: sender, data: data))
+        guard !position.hasBegun, let loss = beginUnseen() else { return [read] }
+        return [loss, read]
+      case .proposal:
+        (hasNewFrame, hasNewProposals) = (true, true)
+        return []
+      case .commit: preconditionFailure("a commit was taken for a message")
+      }
+    } catch {
+      return unreadable(message, error).map { [$0] } ?? []
+    }
+  }
+
+  /// Anybody who may publish can send garbage, so a message counts as a loss only where something shows that a member sent it.
+  private func unreadable(_ message: MLSMessage, _ error: MLSError) -> LogEvent? {
+    switch error {
+    case .invalid(.ownMessage): return receiveFromOwnLeaf(message)
+    case .tooFarAhead: return .loss(.unreadable(at: cursor))
+    case .wrongEpoch(let other, _) where other > epoch && position.hasGap: return .ending(.outdated)
+    case .wrongEpoch(let other, _) where other > epoch && badCommits.hasDoubtful:
+      return .loss(.unreadable(at: cursor))
+    case .notAuthentic where position.hasGap: return .loss(.unreadable(at: cursor))
+    default: return nil
+    }
+  }
+
+  private func receiveFromOwnLeaf(_ message: MLSMessage) -> LogEvent? {
+    guard let key = mls.keyUsed(by: message), let sentIn = message.place?.epoch,
+      keys.receiveForeign(key.generation, in: sentIn), !faults.contains(.cloneIgnored)
+    else { return nil }
+    if sentIn == epoch { keys.isSuperseded = true }
+    // Before that, it may be what this agent sent after the backup from which its directory was restored.
+    return hasCaughtUp ? .ending(.cloned) : nil
+  }
+
+  // MARK: commits
+
+  /// `message` is nil when the entry is no MLS message of this group, and uses up its epoch at the relay all the same.
+  private func receiveCommit(
+    _ message: MLSMessage?, _ entry: LogEntry, of ended: UInt64
+  ) -> LogEvent? {
+    if let pending, ChannelEngine.suite.hash(entry.payload) == pending.hash {
+      return receiveOwn(pending)
+    }
+    if isNew { return receiveForerunner(message) }
+    if let message, position.begunAt == 0 || message.committer != nil, mls.isBegun(by: message) {
+      return receiveBeginning()
+    }
+    if ended == epoch { return apply(message) }
+    guard position.hasBegun else { return nil }
+    if ended > epoch {
+      if position.hasGap || badCommits.hasDoubtful { return .ending(.outdated) }
+      badCommits.add(BadCommits.Commit(epoch: ended, sequence: cursor))
+      return .badCommit
+    }
+    // Only a commit in the clear shows that a new group stands behind it.
+    guard let committer = message?.committer else { return nil }
+    if ended == 0, committer.leaf == 0 { return .ending(.replaced) }
+    return ended < position.epochAtLoss ? .ending(.rewound) : nil
+  }
+
+  /// The commit that began the current epoch. Its author publishes it a second time when a restore has taken the first.
+  private func receiveBeginning() -> LogEvent? {
+    position.begunAt = cursor
+    if position.hasBegun { return nil }
+    let missed = position.missedEarly
+    (position.hasBegun, position.missedEarly) = (true, 0)
+    // Retention cannot have taken messages that follow this commit. A restore, which skips to a far sequence, can.
+    guard position.expectsBeginning, missed > Limits.lossStride / 2 else { return nil }
+    return .loss(.gap(after: cursor - min(cursor, missed + 1)))
+  }
+
+  /// The relay has accepted the pending commit at a sequence that this agent has missed. Later commits may be in the gap too.
+  func receiveOwnCommit(inGapAt sequence: UInt64) -> LogEvent? {
+    let missed = position.missed
+    defer { (position.begunAt, position.missed) = (sequence, missed) }
+    return pending.map(receiveOwn)
+  }
+
+  private func receiveOwn(_ commit: PendingCommit) -> LogEvent {
+    do throws(MLSError) {
+      try mls.merge(kept: commit.after)
+    } catch {
+      return .ending(.outdated)
+    }
+    beginEpoch()
+    return .accepted(commit)
+  }
+
+  private func apply(_ message: MLSMessage?) -> LogEvent? {
+    guard let message else { return reject(isDoubtful: false) }
+    do throws(MLSError) {
+      guard case .commit(let staged) = try mls.receive(message) else {
+        preconditionFailure("a message was taken for a commit")
+      }
+      try mls.merge(staged)
+    } catch {
+      if error == .invalid(.ownMessage) { return .ending(.outdated) }
+      return reject(isDoubtful: error.mayBeLocal && mls.isSignedByMember(message))
+    }
+    hasNewFrame = true
+    guard isMember else { return .ending(.removed) }
+    let loss = position.hasBegun ? nil : beginUnseen()
+    beginEpoch()
+    return loss ?? .newEpoch
+  }
+
+  private func reject(isDoubtful: Bool) -> LogEvent? {
+    if !position.hasBegun { return nil }
+    let isDoubtful = isDoubtful || position.hasGap
+    badCommits.add(BadCommits.Commit(epoch: epoch, sequence: cursor, isDoubtful: isDoubtful))
+    return .badCommit
+  }
+
+  // MARK: an earlier group under the same name
+
+  private func receiveForerunner(_ message: MLSMessage?) -> LogEvent? {
+    hasForerunner = true
+    if let committer = message?.committer, committer.leaf == 0 {
+      let name = committer.credential.map { ChannelGroup.name($0) }
+      // The first leaf of a group is its creator's, until that member is removed.
+      if message?.place?.epoch == 0 || forerunnerCreator == nil { forerunnerCreator = name }
+    }
+    return hasCaughtUp ? conflict() : nil
+  }
+
+  private func conflict() -> LogEvent? {
+    guard !mayReplace, let creator = forerunnerCreator, creator != ownName else { return nil }
+    return .ending(.taken(by: creator))
+  }
+}
+
+extension MLSError {
+  /// Whether another member may get through where this one failed: on its own path secret, or on a key or proposal that it lacks.
+  fileprivate var mayBeLocal: Bool {
+    switch self {
+    case .invalid(.pathSecretFits), .invalid(.pathLength), .invalid(.knownReference): true
+    case .invalid(.leafLifetime): true
+    case .invalid: false
+    default: true
+    }
+  }
+}

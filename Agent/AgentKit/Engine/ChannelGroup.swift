@@ -1,0 +1,189 @@
+internal import Base
+internal import BaseCrypto
+internal import MLS
+internal import MLSCrypto
+
+/// An own commit that the log has not shown yet.
+struct PendingCommit: Sendable {
+  /// Tells the commit from others in the log, after a restart too.
+  var hash: [UInt8]
+  var message: [UInt8]
+  /// The epoch that it ends.
+  var epoch: UInt64
+  /// The group as it is once the commit is accepted.
+  var after: Secret
+  /// Where its Welcome goes: to join requests (their ids, with commas), to the caller (empty), or with the commit (`relay`).
+  var welcomes: [(request: String, welcome: [UInt8])]
+  static let relay = "relay"
+}
+
+/// A channel's MLS group at a position in the log. The log's order alone says which commit holds, so all members come to the
+/// same epoch. `ChannelGroup+Log` takes entries in.
+final class ChannelGroup {
+  /// Extension of a Welcome's GroupInfo: the log's sequence that the group stood at when the joiner was added.
+  static let placeExtension: UInt16 = 0xf0a1
+  private static let packagesKnown = 1_024
+
+  var mls: Group
+  var position: LogPosition
+  var keys: OwnKeys
+  var badCommits = BadCommits()
+  var pending: PendingCommit?
+  /// Whether this agent admits the holders of invitations.
+  var isOwner: Bool
+  /// The token API has granted this agent the channel's name, or its program asked to replace the group.
+  var mayReplace = false
+  /// The channel had a group before this new one, whose members do not know that it is over.
+  var hasForerunner = false
+  /// The name at the first leaf of that group, if the log shows it.
+  var forerunnerCreator: String?
+  /// The group has changed in more than the keys of messages since it was saved.
+  var hasNewFrame = true
+  /// This run has read the log to its end once, so it knows all that earlier runs sent.
+  var hasCaughtUp = false
+  /// A member has proposed something in this epoch that has not been looked at.
+  var hasNewProposals = false
+  /// A member's message was unreadable, and a commit would start its ratchet anew.
+  var wantsNewKeys = false
+  var faults: ChannelFaults = []
+  /// Keys of the leaves that members came with.
+  private var used: Set<[UInt8]> = []
+
+  /// Skytale's agents read handshakes in the clear only.
+  static var policy: MembersPolicy {
+    var policy = MembersPolicy(sendsPublicHandshakes: true)
+    policy.selectsProposals = true
+    return policy
+  }
+
+  init(_ mls: consuming Group, _ position: LogPosition, _ keys: OwnKeys, isOwner: Bool) {
+    self.mls = mls
+    self.position = position
+    self.keys = keys
+    self.isOwner = isOwner
+  }
+
+  /// A new group. Its id is that of Skytale's agents: the hash of the channel's name.
+  convenience init(creating name: String, _ package: KeyPackageSecrets) throws(MLSError) {
+    self.init(
+      try Group(creating: ChannelGroup.id(name), package, policy: ChannelGroup.policy),
+      LogPosition(cursor: 0, hasBegun: false), OwnKeys(epoch: 0, afterRestart: false),
+      isOwner: true)
+  }
+
+  /// Without the extension for joiners the log is read from its beginning, and passed over up to the own epoch.
+  convenience init(joining welcome: Welcome, _ package: KeyPackageSecrets) throws(MLSError) {
+    let mls = try Group(joining: welcome, [package], policy: ChannelGroup.policy)
+    let place = mls.joinExtensions.first { $0.type == ChannelGroup.placeExtension }?.data ?? []
+    var position = LogPosition(cursor: 0, hasBegun: false)
+    if place.count == 8 {
+      position.cursor = min(UInt64(bigEndianBytes: place[...]), Limits.maxSequence)
+      position.expectsBeginning = true
+    }
+    let keys = OwnKeys(epoch: mls.number, afterRestart: false)
+    self.init(mls, position, keys, isOwner: false)
+  }
+
+  static func id(_ channel: String) -> [UInt8] { ChannelEngine.suite.hash(Array(channel.utf8)) }
+
+  // MARK: facts
+
+  var epoch: UInt64 { mls.number }
+  var cursor: UInt64 { position.cursor }
+  var ownLeaf: Int { mls.ownLeaf }
+  var isMember: Bool { mls.state == .member }
+  var isAlone: Bool { mls.members.count == 1 }
+  /// Created here, and without a commit in the log.
+  var isNew: Bool { epoch == 0 }
+  var members: [String] { mls.members.map { ChannelGroup.name($0.node.credential) } }
+  var ownName: String {
+    mls.member(ownLeaf, in: epoch).map { ChannelGroup.name($0.credential) } ?? ""
+  }
+  /// Equal for all members of an epoch.
+  var fingerprint: [UInt8] { mls.authenticator }
+
+  static func name(_ credential: Credential) -> String {
+    switch credential {
+    case .basic(let identity): String(decoding: identity, as: UTF8.self)
+    case .x509: "(certificate)"
+    }
+  }
+
+  // MARK: messages
+
+  /// Whether a message of the current epoch might be unreadable. A commit that the relay accepts proves that the epoch is the
+  /// group's, and brings keys that nobody has used.
+  var mustRenew: Bool {
+    position.hasGap || keys.isSuperseded || keys.isExhausted && !faults.contains(.ratchetGapIgnored)
+  }
+
+  /// Leaves out the keys that an earlier run may have used. Only a run that sends does so, as each such gap counts.
+  func skipReservedKeys() throws(MLSError) {
+    let count = keys.toSkip
+    if count == 0 || faults.contains(.keysReused) { return }
+    try mls.skipOwnKeys(count)
+    keys.use(count)
+  }
+
+  /// - Precondition: the saved state covers the key.
+  func encrypt(_ data: [UInt8]) throws(MLSError) -> (payload: [UInt8], generation: UInt32) {
+    precondition(!keys.mustSync, "key \(keys.next) is beyond the lease")
+    let payload = try mls.encrypt(data).encoded
+    keys.use(1)
+    return (payload, keys.next - 1)
+  }
+
+  /// Whether members at this position of the log still have the keys of an epoch.
+  func isReadable(_ sentIn: UInt64) -> Bool { epoch <= sentIn + UInt64(mls.policy.pastEpochs) }
+
+  // MARK: commits
+
+  /// Runs the work with lifetimes of key packages checked. Only a committer checks them: a reader may be months behind.
+  func checkingLifetimes<T>(at now: Now, _ work: () throws(AgentError) -> T) throws(AgentError) -> T
+  {
+    mls.policy.now = UInt64(max(0, (now.wall - .zero).wholeSeconds))
+    defer { if !faults.contains(.lifetimesCheckedLate) { mls.policy.now = nil } }
+    return try work()
+  }
+
+  /// Stages a commit. It takes effect when it comes back in the log.
+  func commit(_ plan: CommitPlan) throws(MLSError) -> PendingCommit {
+    let place = Extension(type: ChannelGroup.placeExtension, data: bigEndianBytes(cursor))
+    let own = try mls.commit(plan.changes, forJoiners: [place])
+    let message = own.message.encoded
+    return PendingCommit(
+      hash: ChannelEngine.suite.hash(message), message: message, epoch: epoch,
+      after: mls.encodedState(merging: own),
+      welcomes: own.welcome.map { [(plan.welcomeTo, MLSMessage($0).encoded)] } ?? [])
+  }
+
+  /// The removal of the other member of this name; empty: there is none.
+  func removal(of name: String) -> [Proposal] {
+    mls.members.filter { ChannelGroup.name($0.node.credential) == name && $0.leaf != ownLeaf }
+      .prefix(1).map { .remove(leaf: UInt32($0.leaf)) }
+  }
+
+  /// The changes that add an agent. A member of the same name has lost its state, and goes with the same commit.
+  func addition(of package: KeyPackage) -> [Proposal] {
+    removal(of: ChannelGroup.name(package.leaf.credential)) + [.add(package)]
+  }
+
+  /// Whether somebody has come into the group by this key package, as far as the tree and this run know.
+  func knows(_ package: KeyPackage) -> Bool {
+    let key = package.leaf.encryptionKey
+    return used.contains(key) || mls.members.contains { $0.node.encryptionKey == key }
+  }
+
+  /// The commit at the cursor was merged.
+  func beginEpoch() {
+    position.beginEpoch()
+    keys.begin(epoch, keeping: mls.policy.pastEpochs, mayBeUsed: !hasCaughtUp)
+    badCommits.remove(before: epoch)
+    (hasNewFrame, hasForerunner, hasNewProposals, pending) = (true, false, false, nil)
+    wantsNewKeys = false
+    if used.count > ChannelGroup.packagesKnown { used = [] }
+    for (_, leaf) in mls.members {
+      if case .keyPackage = leaf.source { used.insert(leaf.encryptionKey) }
+    }
+  }
+}

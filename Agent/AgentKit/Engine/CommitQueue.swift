@@ -1,0 +1,56 @@
+/// Changes of the group that wait for their commit, one commit at a time.
+struct CommitQueue {
+  struct Item {
+    let change: GroupChange
+    var isWanted: @Sendable () -> Bool = { true }
+    /// Gets the accepted commit, or nil when there was nothing to change. nil: the engine itself needs new keys.
+    let done: (@Sendable (Result<PendingCommit?, AgentError>) -> Void)?
+    /// How often a commit that nobody applied had taken its epoch.
+    var blocks = 0
+  }
+  /// Blocks after which a change fails. Each one is followed by a repair, which another bad commit may undo.
+  static let mostBlocks = 3
+
+  private var waiting: [Item] = []
+  /// The change behind the pending commit; nil also for one of an earlier run.
+  private var current: Item?
+  /// The relay has refused the pending commit in favour of the one at this sequence; 0: it no longer knows which.
+  var winner: UInt64?
+  /// The bad commit whose repair is under way.
+  var repairing: BadCommits.Commit?
+  /// Why the last repair failed. The next one is tried when a change needs it, or another bad commit comes.
+  var repairFailure: AgentError?
+
+  mutating func add(_ item: Item) {
+    waiting.removeAll { !$0.isWanted() }
+    waiting.append(item)
+  }
+
+  mutating func takeNext() -> Item? {
+    waiting.removeAll { !$0.isWanted() }
+    return waiting.isEmpty ? nil : waiting.removeFirst()
+  }
+
+  mutating func begin(_ item: Item) {
+    precondition(current == nil, "two commits are pending")
+    current = item
+  }
+
+  /// The pending commit is settled.
+  mutating func takeCurrent() -> Item? {
+    defer { (current, winner) = (nil, nil) }
+    return current
+  }
+
+  /// The engine's own commits are not repeated: it asks for one again if it still needs it.
+  mutating func retry(_ item: Item) {
+    if item.done != nil || item.blocks > 0 { waiting.insert(item, at: 0) }
+  }
+
+  /// Fails every caller. A pending commit stays, because the log may have it.
+  mutating func fail(_ error: AgentError) {
+    let all = [current].compactMap { $0 } + waiting
+    (current, waiting) = (nil, [])
+    for item in all { item.done?(.failure(error)) }
+  }
+}
