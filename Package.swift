@@ -272,6 +272,12 @@ let package = Package(
         "Base", "Digest", "BaseCrypto", "Report", "Store", "Codec", "RegistryMessages",
         "TaskMessages", "Engine", "Token", "Registry", "Gossip", "P2P", "Tasks", "CSys",
       ]),
+    adapter(
+      "AgentSim", "Tests/AgentSim",
+      [
+        "Base", "Digest", "BaseCrypto", "Codec", "Engine", "MLSCrypto", "MLS", "AgentStore",
+        "AgentKit", "TestKit",
+      ], cold: true),
     suite("BaseTests", ["Base", "Digest", "BaseCrypto", "Report", "Settings"]),
     suite(
       "ProtoTests",
@@ -331,6 +337,7 @@ let package = Package(
         "Base", "BaseCrypto", "Codec", "ChannelMessages", "RegistryMessages", "Registry",
         "MLSCrypto", "MLS", "AgentStore", "AgentKit", "AgentTesting", "Report", "Loop", "Http",
         "Grpc",
+        "AgentSim",
       ]),
     suite(
       "TasksTests",
@@ -355,7 +362,7 @@ let package = Package(
     suite("HouseTests", ["Base"]),
     program(
       "simulate", "Tests/simulate",
-      ["Base", "Digest", "Codec", "Engine", "Registry", "Token", "Tasks", "TestKit"]),
+      ["Base", "Digest", "Codec", "Engine", "Registry", "Token", "Tasks", "TestKit", "AgentSim"]),
     .target(
       name: "machine", path: "Tests/machine", cSettings: loadSettings,
       linkerSettings: [.unsafeFlags(simulatedCalls.flatMap { ["-Xlinker", "--wrap=\($0)"] })]),

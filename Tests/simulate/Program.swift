@@ -4,11 +4,13 @@ import TestKit
 /// `simulate --seed N [--seeds M] [--seconds T] [--plant NAME]`: real engines under a seed.
 /// `simulate gossip [--check NAME] [--seed N] [--seeds M] [--plant NAME]`: registry and gossip.
 /// `simulate tasks [--seed N] [--seeds M] [--plant NAME]`: agents' daemons.
+/// `simulate agents [--seed N] [--seeds M] [--plant NAME] [--trace]`: agents' channels.
 @main struct Main {
   static func main() {
     let words = Array(CommandLine.arguments.dropFirst())
     if words.first == "gossip" { return GossipRuns(words.dropFirst()).run() }
     if words.first == "tasks" { return TaskRuns(words.dropFirst()).run() }
+    if words.first == "agents" { return AgentRuns(words.dropFirst()).run() }
     engine()
   }
 

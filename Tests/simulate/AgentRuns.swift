@@ -1,0 +1,52 @@
+import AgentSim
+import Glibc
+
+/// `simulate agents`: programs on real channel engines and stores around a real node engine, under a seed.
+struct AgentRuns {
+  private var seed: UInt64 = 1
+  private var seeds: UInt64 = 1_000
+  private var plant: String?
+  private var traces = false
+
+  init(_ words: ArraySlice<String>) {
+    var rest = words
+    while let name = rest.popFirst() {
+      switch name {
+      case "--seed": seed = Main.number(rest.popFirst() ?? "", name)
+      case "--seeds": seeds = max(1, Main.number(rest.popFirst() ?? "", name))
+      case "--plant": plant = rest.popFirst() ?? ""
+      case "--trace": traces = true
+      case "--plants":
+        print(AgentSchedule.plantNames.joined(separator: "\n"))
+        exit(0)
+      default:
+        Main.stop(
+          "usage: simulate agents [--seed N] [--seeds M] [--plant NAME | --plants] [--trace]")
+      }
+    }
+    if let plant, !AgentSchedule.plantNames.contains(plant) {
+      Main.stop("plants: \(AgentSchedule.plantNames.joined(separator: ", "))")
+    }
+  }
+
+  func run() {
+    var (acknowledged, faults) = (0, 0)
+    var errors: [String: Int] = [:]
+    for n in seed..<seed + seeds {
+      let report = AgentSchedule.run(seed: n, plant: plant, trace: traces ? { print($0) } : nil)
+      if let violation = report.violation {
+        print("agents seed \(n): \(violation)")
+        let planted = plant.map { " --plant \($0)" } ?? ""
+        print(
+          "replay: swift run -c release simulate agents --seed \(n) --seeds 1 --trace\(planted)")
+        exit(1)
+      }
+      acknowledged += report.acknowledged
+      faults += report.faults
+      for code in report.errors.keys { errors[code, default: 0] += 1 }
+    }
+    let told = errors.sorted { $0.key < $1.key }.map { "\($0) \($1)" }.joined(separator: ", ")
+    print("agents, \(seeds) seeds: \(acknowledged) acknowledged, \(faults) faults, 0 violations")
+    print("seeds in which programs got an error: \(told)")
+  }
+}
