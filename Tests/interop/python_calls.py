@@ -27,6 +27,8 @@ from posthouse import SkytaleChannelManager, SkytaleClient, aio
 relay, api, key, folder, call = sys.argv[1:]
 client = SkytaleClient(relay, folder, b"waiter", key, api)
 channel = client.create_channel("acme/team/waiter")
+absent = SkytaleClient(relay, folder + "-absent", b"absent", key, api)
+channel.add_member(absent.generate_key_package())
 sent = channel.send(b"x")
 manager = lambda: SkytaleChannelManager(b"other", relay, folder + "-other", key, api)
 async def receive():
@@ -65,7 +67,7 @@ def first(queue):
     client.close()
 
 def later(queue):
-    for call in (lambda: channel.send(b"x"), lambda: channel.receive(5), lambda: manager.receive("acme/team/m", 5),
+    for call in (lambda: channel.send(b"x"), lambda: channel.receive(5), lambda: manager.receive("acme/team/forked", 5),
                  lambda: SkytaleClient(relay, folder + "-new", b"new", key, api)):
         began = time.monotonic()
         try:
@@ -84,7 +86,7 @@ def run(target, count):
 
 print(run(first, 1), flush=True)
 manager = SkytaleChannelManager(b"m", relay, folder + "-m", key, api)
-manager.create("acme/team/m")
+manager.create("acme/team/forked")
 client = SkytaleClient(relay, folder, b"parent", key, api)
 channel = client.create_channel("acme/team/parent")
 channel.receive(0.01)
@@ -188,6 +190,8 @@ def timeouts(report: Report, client: object, channel: object, sleeping: int) -> 
     """With the relay's process stopped, each call ends when its time is over."""
     from posthouse import SkytaleError
 
+    # A call that times out may still take effect.
+    left = client.create_channel("acme/team/left")
     os.kill(sleeping, signal.SIGSTOP)
     # One thread after the other stops: until then the relay may still answer.
     poll(5, lambda: all(" T " in stat.read_text() for stat in pathlib.Path(f"/proc/{sleeping}/task").glob("*/stat")))
@@ -199,7 +203,7 @@ def timeouts(report: Report, client: object, channel: object, sleeping: int) -> 
             "create_channel": lambda: client.create_channel("acme/team/late", timeout=0.5),
             "join_with_token": lambda: client.join_with_token("acme/team/later", "t", timeout=0.5),
             "discover": lambda: client.discover("sum", timeout=0.5),
-            "leave": lambda: channel.leave(timeout=0.5),
+            "leave": lambda: left.leave(timeout=0.5),
         }
         for name, call in calls.items():
             began = time.monotonic()
@@ -241,7 +245,7 @@ async def talk(report: Report, relay: object) -> None:
         readers = await mine.wait_for_readers(places[-1], timeout=20)
         report.check("asyncio: a sender learns of readers", (readers.read, readers.others) == (1, 1), readers)
         try:
-            await mine.wait_for_readers(places[-1], 2, timeout=0.2)
+            await mine.wait_for_readers(await mine.send(b"unread"), timeout=0.2)
             code = ""
         except TransportError as error:
             code = error.code

@@ -1,93 +1,162 @@
-"""Calls for the next of something, one at a time."""
+"""Waiting for the next of something, for any mix of threads and asyncio tasks."""
 
 from __future__ import annotations
 
 import asyncio
 import threading
 import time
-from collections import deque
 from collections.abc import Callable
+from typing import TypeVar
 
-from . import _library, _watch
-from ._library import Answer
-from ._orders import Order
+from . import _input, _library, _watch
+from ._connection import refusal
+from ._library import Answer, Call
+from ._orders import AgentOrders
+
+T = TypeVar("T")
+# Seconds between looks at the connection's state while a program waits for an offer.
+_REFUSAL_CHECK = 1.0
 
 
 class Feed:
-    """A call goes on when its caller gives up, and the next caller gets its answer: nothing is lost.
+    """At most one call of the library is under way. It outlives a caller that gives up, and the next caller gets its
+    answer. One thread at a time waits in the library; other threads and all tasks wait to be woken."""
 
-    An answer may hold several; ``read`` tells the library that one of them was dealt with."""
+    def __init__(self) -> None:
+        # Reentrant: a signal handler may close the channel.
+        self.lock = threading.RLock()
+        self.is_closed = False
+        self.call: Call | None = None
+        self._changed = threading.Condition(self.lock)
+        self._is_polled = False
+        self._sleepers = 0
+        self._bells: list[_watch.Bell] = []
 
-    def __init__(self, order: Order[list[Answer]], read: Callable[[], None] = lambda: None) -> None:
-        self._order = order
-        self._read = read
-        self._lock = threading.Lock()
-        self._ticket: int | None = None
-        self._ready: deque[Answer] = deque()
+    def has_answer(self) -> bool:
+        """Whether ``call`` has ended. Requires the lock."""
+        # Taking the answer from under a thread that waits for it would leave that thread asleep.
+        return self.call is not None and not self._is_polled and self.call.wait(0)
 
-    def _next_ready(self) -> Answer | None:
-        if not self._ready:
+    def wake(self) -> None:
+        """Makes all waiting callers look again. Requires the lock."""
+        if self._sleepers:
+            self._changed.notify_all()
+        for bell in self._bells:
+            _watch.ring(bell)
+        self._bells.clear()
+
+    def close(self) -> None:
+        with self.lock:
+            self.is_closed = True
+            self.wake()
+
+    def wait(self, claim: Callable[[], T | None], end: float | None) -> T | None:
+        """The first true result of ``claim``, which runs with the lock; None at the time ``end`` or once closed."""
+        while True:
+            call = None
+            try:
+                with self.lock:
+                    if self.is_closed:
+                        return None
+                    if found := claim():
+                        return found
+                    if self.is_closed or not (seconds := _library.turn(end)):
+                        return None
+                    if self.call is None or self._is_polled or self.call.has_ended:
+                        self._sleep(seconds)
+                        continue
+                    call, self._is_polled = self.call, True
+                call.wait(seconds)
+            finally:
+                if call is not None:
+                    self._is_polled = False
+                    with self.lock:
+                        self.wake()
+
+    def _sleep(self, seconds: float) -> None:
+        self._sleepers += 1
+        try:
+            self._changed.wait(seconds)
+        finally:
+            self._sleepers -= 1
+
+    async def wait_async(self, claim: Callable[[], T | None], end: float | None) -> T | None:
+        """The same for a task. No await follows a successful ``claim``, so cancellation loses nothing."""
+        while True:
+            with self.lock:
+                if self.is_closed:
+                    return None
+                if found := claim():
+                    return found
+                if self.is_closed or (end is not None and time.monotonic() >= end):
+                    return None
+                call, bell = self.call, asyncio.get_running_loop().create_future()
+                self._bells.append(bell)
+                if call is not None and call.has_ended:
+                    call = None
+            try:
+                if call is None:
+                    # `claim` leaves the library alone for now, and may do otherwise with time alone.
+                    await _watch.sleep(bell, time.monotonic() + _library.turn(end))
+                    continue
+                _watch.listen(call, bell)
+                with self.lock:
+                    if self.has_answer():
+                        # The answer may be for another task, which must get its turn.
+                        self.wake()
+                await _watch.sleep(bell, end)
+            finally:
+                if call is not None:
+                    _watch.forget(call, bell)
+                with self.lock:
+                    if bell in self._bells:
+                        self._bells.remove(bell)
+
+
+class OfferFeed:
+    """Requests of other agents to join their channels."""
+
+    def __init__(self, orders: AgentOrders) -> None:
+        self._orders = orders
+        self._feed = Feed()
+
+    def _claim(self) -> Answer | None:
+        feed = self._feed
+        call = feed.call = feed.call or self._orders.next_offer().begin()
+        if not feed.has_answer():
             return None
-        self._read()
-        return self._ready.popleft()
+        feed.call = None
+        feed.wake()
+        return call.answer()
 
-    def _accept(self, answer: Answer) -> Answer:
-        self._ticket = None
-        first, *rest = self._order.read(answer)
-        self._ready.extend(rest)
-        return first
-
-    def _begin(self) -> int:
-        if self._ticket is None:
-            self._ticket = self._order.begin()
-        return self._ticket
+    def _is_over(self, end: float | None) -> bool:
+        return self._feed.is_closed or _input.remaining(end) == 0
 
     def take(self, timeout: float | None) -> Answer | None:
-        """Blocks until there is one; None: not in time."""
+        """The next offer; None: none in time, or none can come. Raises ``AuthError`` while the relay refuses."""
         _library.check_fork()
-        end = None if timeout is None else time.monotonic() + timeout
-        while True:
-            left = _library.TURN_MS if end is None else int(1000 * max(0.0, end - time.monotonic()))
-            turn = min(left, _library.TURN_MS)
-            if self._lock.acquire(timeout=turn / 1000):
-                try:
-                    ready = self._next_ready()
-                    if ready is not None:
-                        return ready
-                    answer = _library.poll(self._begin(), turn)
-                    if answer is not None:
-                        return self._accept(answer)
-                except RuntimeError:
-                    self._ticket = None
-                    raise
-                finally:
-                    self._lock.release()
-            if end is not None and time.monotonic() >= end:
+        end = _input.deadline(timeout)
+        while (answer := self._feed.wait(self._claim, _next_check(end))) is None:
+            if error := refusal(self._orders.connection.state()):
+                raise error
+            if self._is_over(end):
                 return None
+        return None if answer.fields.get("end") else answer
+
+    async def take_async(self, timeout: float | None) -> Answer | None:
+        _library.check_fork()
+        end = _input.deadline(timeout)
+        while (answer := await self._feed.wait_async(self._claim, _next_check(end))) is None:
+            if error := refusal(await self._orders.connection.state_async()):
+                raise error
+            if self._is_over(end):
+                return None
+        return None if answer.fields.get("end") else answer
+
+    def close(self) -> None:
+        self._feed.close()
 
 
-class SoonFeed:
-    """The same for tasks of one event loop, which take turns."""
-
-    def __init__(self, feed: Feed) -> None:
-        self._feed = feed
-        self._turn = asyncio.Lock()
-
-    async def take(self, timeout: float | None) -> Answer | None:
-        end = None if timeout is None else time.monotonic() + timeout
-        try:
-            await asyncio.wait_for(self._turn.acquire(), timeout)
-        except TimeoutError:
-            return None
-        try:
-            ready = self._feed._next_ready()
-            if ready is not None:
-                return ready
-            left = None if end is None else max(0.0, end - time.monotonic())
-            answer = await _watch.wait(self._feed._begin(), left)
-            return None if answer is None else self._feed._accept(answer)
-        except RuntimeError:
-            self._feed._ticket = None
-            raise
-        finally:
-            self._turn.release()
+def _next_check(end: float | None) -> float:
+    soon = time.monotonic() + _REFUSAL_CHECK
+    return soon if end is None else min(soon, end)

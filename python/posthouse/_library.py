@@ -1,4 +1,4 @@
-"""Calls of the agent library. A call waits in short turns, so that Ctrl-C ends it at once; other threads run on."""
+"""Calls of the agent library. The main thread waits in short turns, so that Ctrl-C ends a call at once."""
 
 from __future__ import annotations
 
@@ -6,14 +6,16 @@ import ctypes
 import json
 import os
 import pathlib
+import threading
 import time
-from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from .errors import SkytaleError, TransportError, make_error
+from .errors import SkytaleError, make_error
 
-TURN_MS = 50
-VERSION = 2
+VERSION = 3
+# Seconds of one wait in the library: for the main thread, which runs signal handlers between turns, and for others.
+SHORT_TURN = 0.05
+LONG_TURN = 0.5
 
 
 class Answer(NamedTuple):
@@ -22,7 +24,7 @@ class Answer(NamedTuple):
 
 
 def _find() -> str:
-    named = os.environ.get("POSTHOUSE_AGENT_LIBRARY")
+    named = os.environ.get("POSTHOUSE_AGENT_LIBRARY", "").strip()
     if named:
         return named
     beside = pathlib.Path(__file__).with_name("libposthouse_agent.so")
@@ -46,20 +48,15 @@ def _open() -> None:
     made.posthouse_call.restype = ctypes.c_int64
     made.posthouse_call.argtypes = [ctypes.c_char_p, ctypes.c_char_p, ctypes.c_char_p, ctypes.c_size_t]
     made.posthouse_wait.restype = ctypes.c_int32
-    made.posthouse_wait.argtypes = [
-        ctypes.c_int64,
-        ctypes.c_int32,
-        ctypes.POINTER(ctypes.POINTER(ctypes.c_uint8)),
-        ctypes.POINTER(ctypes.c_size_t),
-    ]
+    made.posthouse_wait.argtypes = [ctypes.c_int64, ctypes.c_int32, ctypes.c_void_p, ctypes.c_void_p]
     made.posthouse_cancel.argtypes = [ctypes.c_int64]
-    made.posthouse_free.argtypes = [ctypes.POINTER(ctypes.c_uint8)]
+    made.posthouse_free.argtypes = [ctypes.c_void_p]
     made.posthouse_post.restype = ctypes.c_int64
     made.posthouse_post.argtypes = [ctypes.c_int64, ctypes.c_char_p, ctypes.c_size_t, ctypes.c_int32]
     made.posthouse_places.restype = ctypes.c_int32
     made.posthouse_places.argtypes = [ctypes.c_void_p, ctypes.c_int32, ctypes.c_void_p]
-    made.posthouse_messages.restype = ctypes.c_int64
-    made.posthouse_messages.argtypes = [ctypes.c_int64, ctypes.c_int32]
+    made.posthouse_take.restype = ctypes.c_int64
+    made.posthouse_take.argtypes = [ctypes.c_int64, ctypes.c_int32]
     made.posthouse_read.restype = None
     made.posthouse_read.argtypes = [ctypes.c_int64, ctypes.c_int32]
     _library = made
@@ -78,6 +75,11 @@ def _note_fork() -> None:
 os.register_at_fork(after_in_child=_note_fork)
 
 
+def is_forked() -> bool:
+    """Whether this is a child of a process with agents."""
+    return _forked
+
+
 def check_fork() -> None:
     """Raises in a child of a process with agents. Before any lock is taken: its holder may not be in this process."""
     if _forked:
@@ -89,82 +91,111 @@ def check_fork() -> None:
         )
 
 
+def turn(end: float | None, longest: float = LONG_TURN) -> float:
+    """Seconds for this thread's next wait; 0 once the time ``end`` of ``time.monotonic`` has passed."""
+    if threading.current_thread() is threading.main_thread():
+        longest = SHORT_TURN
+    return longest if end is None else max(0.0, min(longest, end - time.monotonic()))
+
+
+_Slots = ctypes.c_size_t * 2
+_WORD = ctypes.sizeof(ctypes.c_size_t)
+
+
+class Call:
+    """A call under way.
+
+    The library hands an answer over only once. It is written into this object and stays until the object is freed, so
+    an exception from a signal handler loses none."""
+
+    __slots__ = ("_out", "ticket")
+
+    def __init__(self, ticket: int) -> None:
+        self.ticket = ticket
+        # Address and length of the answer.
+        self._out = _Slots()
+
+    def __del__(self) -> None:
+        # A signal may have interrupted `__init__`, and modules are cleared when the interpreter exits.
+        try:
+            if self._out[0]:
+                _library.posthouse_free(self._out[0])
+        except (AttributeError, NameError):
+            pass
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether an earlier ``wait`` has fetched the answer."""
+        return bool(self._out[1])
+
+    def wait(self, seconds: float) -> bool:
+        """Whether the call has ended; waits at most so long."""
+        out = self._out
+        if not out[1]:
+            address = ctypes.addressof(out)
+            _library.posthouse_wait(self.ticket, int(seconds * 1000 + 0.999), address, address + _WORD)
+        return bool(out[1])
+
+    def finish(self, end: float | None) -> bool:
+        """Whether the call has ended; waits until the time ``end`` at most."""
+        while not self.wait(seconds := turn(end)):
+            if not seconds:
+                return False
+        return True
+
+    def answer(self) -> Answer:
+        """The answer of a call that has ended; raises its fault."""
+        raw = ctypes.string_at(*self._out)
+        data = 4 + int.from_bytes(raw[:4], "little")
+        fields = json.loads(raw[4:data].decode(errors="replace")) if data > len(b"....{}") else {}
+        # Only a fault has both.
+        if "remedy" in fields and "message" in fields:
+            raise make_error(fields["kind"], fields["code"], fields["message"], fields["remedy"])
+        return Answer(fields, raw[data:])
+
+    def cancel(self) -> None:
+        """Gives the call up: its answer is wanted by nobody."""
+        _library.posthouse_cancel(self.ticket)
+
+
 def begin(method: str, fields: dict[str, Any], data: bytes = b"") -> int:
-    """Begins a call; ``poll`` or ``finish`` gets its answer."""
+    """Begins a call and returns its ticket."""
     global _used
     check_fork()
+    # Raises for what the library could not parse: NaN, and text that is not Unicode.
+    text = json.dumps(fields, ensure_ascii=False, allow_nan=False).encode()
     if not _used:
         _open()
         _used = True
-    return int(_library.posthouse_call(method.encode(), json.dumps(fields).encode(), data, len(data)))
+    ticket: int = _library.posthouse_call(method.encode(), text, data, len(data))
+    return ticket
 
 
 def post(channel: int, data: bytes, synced: bool) -> int:
-    """Sends a message behind those before it; ``poll`` or ``finish`` gets its place in the channel."""
-    check_fork()
-    return int(_library.posthouse_post(channel, data, len(data), synced))
+    """Sends a message behind those before it. The ticket's answer is its place in the channel."""
+    if _forked:
+        check_fork()
+    ticket: int = _library.posthouse_post(channel, data, len(data), synced)
+    return ticket
 
 
-def places(tickets: Sequence[int]) -> list[int]:
-    """The places of the first of these messages that were sent, as many as were."""
-    count = len(tickets)
-    asked = (ctypes.c_int64 * count)(*tickets)
-    found = (ctypes.c_int64 * count)()
-    return found[: _library.posthouse_places(asked, count, found)]
+def make_places(count: int) -> ctypes.Array[ctypes.c_int64]:
+    return (ctypes.c_int64 * count)()
 
 
-def messages(channel: int, most: int) -> int:
-    """Begins to wait for the next messages of a channel."""
-    check_fork()
-    return int(_library.posthouse_messages(channel, most))
+def take_places(tickets: list[int], places: ctypes.Array[ctypes.c_int64]) -> None:
+    """Fills in the places of the first of these messages, as many as were sent."""
+    asked = make_places(len(tickets))
+    asked[:] = [*tickets]
+    _library.posthouse_places(asked, len(tickets), places)
+
+
+def take(channel: int, most: int, tickets: list[int]) -> None:
+    """Begins to wait for the next messages of a channel, and appends the ticket to ``tickets``."""
+    # No bytecode, and so no signal handler, runs between the call and the append: a lost ticket would lose messages.
+    tickets.extend(map(_library.posthouse_take, (channel,), (most,)))
 
 
 def read(channel: int, count: int) -> None:
-    """So many more messages of the last answer to ``messages`` were dealt with."""
+    """Acknowledges the oldest messages that were taken and not yet acknowledged."""
     _library.posthouse_read(channel, count)
-
-
-def poll(ticket: int, milliseconds: int = TURN_MS) -> Answer | None:
-    """The answer, or None when it is not there in time."""
-    check_fork()
-    out = ctypes.POINTER(ctypes.c_uint8)()
-    count = ctypes.c_size_t()
-    state = _library.posthouse_wait(ticket, milliseconds, ctypes.byref(out), ctypes.byref(count))
-    if state == 0:
-        return None
-    raw = ctypes.string_at(out, count.value)
-    _library.posthouse_free(out)
-    size = int.from_bytes(raw[:4], "little")
-    fields = json.loads(raw[4 : 4 + size])
-    if state == 2:
-        raise make_error(fields["kind"], fields["code"], fields["message"], fields["remedy"])
-    return Answer(fields, raw[4 + size :])
-
-
-def cancel(ticket: int) -> None:
-    """Gives a call up: its answer is wanted by nobody."""
-    _library.posthouse_cancel(ticket)
-
-
-def timed_out() -> TransportError:
-    return TransportError("transport error: no answer in time", "timeout")
-
-
-def finish(ticket: int, timeout: float | None = None) -> Answer:
-    """Waits for the answer. Ctrl-C or the time-out gives the call up."""
-    end = None if timeout is None else time.monotonic() + timeout
-    try:
-        while True:
-            left = TURN_MS if end is None else int(1000 * (end - time.monotonic()))
-            answer = poll(ticket, max(0, min(TURN_MS, left)))
-            if answer is not None:
-                return answer
-            if end is not None and time.monotonic() >= end:
-                raise timed_out()
-    except BaseException:
-        cancel(ticket)
-        raise
-
-
-def call(method: str, fields: dict[str, Any], data: bytes = b"", timeout: float | None = None) -> Answer:
-    return finish(begin(method, fields, data), timeout)

@@ -2,53 +2,63 @@
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Generic, Literal, TypeVar
 
-from . import _library
-from ._library import Answer
+from . import _input, _library, _watch
+from ._connection import Connection, ConnectionState
+from ._library import Answer, Call
 
 T = TypeVar("T")
-# Place of a message and length of its sender's name; length of its data.
-_HEAD, _SIZE = struct.Struct("<QI"), struct.Struct("<I")
 Durability = Literal["written", "synced"]
-# That come from the library at a time.
-MESSAGES = 64
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Order(Generic[T]):
     """A call of the library, and how its answer is read."""
 
+    connection: Connection
     method: str
     fields: dict[str, Any]
     read: Callable[[Answer], T]
     data: bytes = b""
 
-    def begin(self) -> int:
-        return _library.begin(self.method, self.fields, self.data)
+    def begin(self) -> Call:
+        return Call(_library.begin(self.method, self.fields, self.data))
 
     def run(self, timeout: float | None = None) -> T:
-        """Blocks until the answer is there, at most ``timeout`` seconds."""
-        return self.read(_library.finish(self.begin(), timeout))
+        """Blocks until the answer is there, at most ``timeout`` seconds. Ctrl-C or the timeout gives the call up."""
+        end = _input.deadline(timeout)
+        call, has_ended = self.begin(), False
+        try:
+            has_ended = call.finish(end)
+        finally:
+            if not has_ended:
+                call.cancel()
+        if not has_ended:
+            raise self.connection.timed_out(self.method)
+        return self.read(call.answer())
+
+    async def run_async(self, timeout: float | None = None) -> T:
+        """The same for asyncio. Cancelling the task gives the call up."""
+        end = _input.deadline(timeout)
+        call, has_ended = self.begin(), False
+        try:
+            has_ended = await _watch.finish(call, end)
+        finally:
+            if not has_ended:
+                call.cancel()
+        if not has_ended:
+            raise await self.connection.timed_out_async(self.method)
+        return self.read(call.answer())
 
 
-@dataclass(frozen=True)
 class SendOrder(Order[int]):
     """A message of a channel. Messages go out in the order in which their orders begin."""
 
-    def begin(self) -> int:
-        return _library.post(self.fields["channel"], self.data, self.fields["synced"])
-
-
-@dataclass(frozen=True)
-class ReadOrder(Order[list[Answer]]):
-    """The next messages of a channel."""
-
-    def begin(self) -> int:
-        return _library.messages(self.fields["channel"], MESSAGES)
+    def begin(self) -> Call:
+        return Call(_library.post(self.fields["channel"], self.data, self.fields["synced"]))
 
 
 @dataclass(frozen=True)
@@ -98,116 +108,115 @@ def _readers(answer: Answer) -> Readers:
     return Readers(int(answer.fields["read"]), int(answer.fields["telling"]), int(answer.fields["others"]))
 
 
-def _messages(answer: Answer) -> list[Answer]:
-    """One answer for each message; the end of the channel is one, too."""
-    if answer.fields:
-        return [answer]
-    data, at, found = answer.data, 0, []
-    while at < len(data):
-        sequence, length = _HEAD.unpack_from(data, at)
-        at += _HEAD.size
-        sender = data[at : at + length].decode()
-        (size,) = _SIZE.unpack_from(data, at + length)
-        at += length + _SIZE.size
-        found.append(Answer({"sequence": sequence, "sender": sender}, data[at : at + size]))
-        at += size
-    return found
+def _sequence(answer: Answer) -> int:
+    return int(answer.fields["sequence"])
+
+
+def is_synced(durability: Durability) -> bool:
+    if durability not in ("written", "synced"):
+        raise ValueError(f"durability is 'written' or 'synced', not {durability!r}")
+    return durability == "synced"
 
 
 class AgentOrders:
-    """What an agent can be asked for, by its number in the library."""
+    """What an agent can be asked for."""
 
-    def __init__(self, number: int) -> None:
-        self._agent = {"agent": number}
+    def __init__(self, connection: Connection) -> None:
+        self.connection = connection
 
-    def open(self, method: str, read: Callable[[Answer], T], data: bytes = b"", **fields: object) -> Order[T]:
-        """A call that answers with a channel."""
-        return Order(method, {**self._agent, **fields}, read, data)
+    def order(self, method: str, read: Callable[[Answer], T], data: bytes = b"", **fields: object) -> Order[T]:
+        return Order(self.connection, method, {"agent": self.connection.agent, **fields}, read, data)
 
     def register(self, skills: Sequence[Skill | str], description: str) -> Order[None]:
-        made = [skill if isinstance(skill, Skill) else Skill(skill) for skill in skills]
+        # A string is a sequence, too, but nobody means its letters.
+        given = [skills] if isinstance(skills, str) else skills
+        made = [skill if isinstance(skill, Skill) else Skill(skill) for skill in given]
         listed = [{"id": one.id, "description": one.description, "tags": dict(one.tags)} for one in made]
-        return Order("register", {**self._agent, "skills": listed, "description": description}, _nothing)
+        return self.order("register", _nothing, skills=listed, description=description)
 
     def unregister(self) -> Order[None]:
-        return Order("unregister", self._agent, _nothing)
+        return self.order("unregister", _nothing)
 
     def discover(self, skill: str, tags: Mapping[str, str] | None, limit: int) -> Order[list[FoundAgent]]:
-        return Order("discover", {**self._agent, "skill": skill, "tags": dict(tags or {}), "limit": limit}, _found)
+        return self.order("discover", _found, skill=skill, tags=dict(tags or {}), limit=_input.count(limit, "limit"))
 
     def offer_packages(self, public: bool) -> Order[None]:
-        return Order("offer_packages", {**self._agent, "public": public}, _nothing)
+        return self.order("offer_packages", _nothing, public=public)
 
     def key_package(self) -> Order[bytes]:
-        return Order("key_package", self._agent, lambda answer: answer.data)
+        return self.order("key_package", lambda answer: answer.data)
 
     def current_relay(self) -> Order[str]:
-        return Order("current_relay", self._agent, lambda answer: str(answer.fields["address"]))
+        return self.order("current_relay", lambda answer: str(answer.fields["address"]))
 
-    def next_offer(self) -> Order[list[Answer]]:
-        return Order("next_offer", self._agent, lambda answer: [answer])
+    def connection_state(self) -> Order[ConnectionState]:
+        return self.order("connection", ConnectionState.of)
+
+    def channels(self) -> Order[list[str]]:
+        return self.order("channels", lambda answer: sorted(answer.fields["channels"]))
+
+    def next_offer(self) -> Order[None]:
+        return self.order("next_offer", _nothing)
 
     def decline(self, offer: int) -> Order[None]:
-        return Order("decline", {**self._agent, "offer": offer}, _nothing)
+        return self.order("decline", _nothing, offer=offer)
 
-    def close(self) -> Order[None]:
-        return Order("close_agent", self._agent, _nothing)
+    def close(self, flush_seconds: float) -> Order[None]:
+        return self.order("close_agent", _nothing, timeout=flush_seconds)
 
 
 class ChannelOrders:
     """What a channel can be asked for, by its number in the library."""
 
-    def __init__(self, number: int) -> None:
-        self._channel = {"channel": number}
+    def __init__(self, number: int, connection: Connection) -> None:
+        self.number = number
+        self.connection = connection
+
+    def _order(self, method: str, read: Callable[[Answer], T], data: bytes = b"", **fields: object) -> Order[T]:
+        return Order(self.connection, method, {"channel": self.number, **fields}, read, data)
 
     def send(self, payload: bytes, durability: Durability) -> Order[int]:
-        if durability not in ("written", "synced"):
-            raise ValueError(f"durability is 'written' or 'synced', not {durability!r}")
-        fields = {**self._channel, "synced": durability == "synced"}
-        return SendOrder("send", fields, lambda answer: int(answer.fields["sequence"]), bytes(payload))
-
-    def messages(self) -> Order[list[Answer]]:
-        return ReadOrder("messages", self._channel, _messages)
-
-    def read(self) -> None:
-        """The program has dealt with one more message of the last answer."""
-        _library.read(self._channel["channel"], 1)
+        fields = {"channel": self.number, "synced": is_synced(durability)}
+        return SendOrder(self.connection, "send", fields, _sequence, _input.data(payload, "payload"))
 
     def readers(self, sequence: int) -> Order[Readers]:
-        return Order("readers", {**self._channel, "sequence": sequence}, _readers)
+        return self._order("readers", _readers, sequence=_input.place(sequence))
 
-    def wait_for_readers(self, sequence: int, count: int) -> Order[Readers]:
-        return Order("wait_for_readers", {**self._channel, "sequence": sequence, "count": count}, _readers)
+    def wait_for_readers(self, sequence: int, count: int, timeout: float | None) -> Order[Readers]:
+        sequence, count = _input.place(sequence), _input.count(count, "count")
+        # The library refuses a wait without end for more readers than there are members.
+        is_unbounded = _input.seconds(timeout) == _input.FOREVER
+        return self._order("wait_for_readers", _readers, sequence=sequence, count=count, unbounded=is_unbounded)
 
     def add(self, key_package: bytes) -> Order[bytes]:
-        return Order("add", self._channel, lambda answer: answer.data, bytes(key_package))
+        return self._order("add", lambda answer: answer.data, _input.data(key_package, "key_package"))
 
     def add_agent(self, name: str, tenant: str | None) -> Order[None]:
-        fields = {**self._channel, "name": name}
-        return Order("add_agent", fields if tenant is None else {**fields, "tenant": tenant}, _nothing)
+        return self._order("add_agent", _nothing, name=name, tenant=tenant)
 
     def invite(self, max_uses: int, ttl: int) -> Order[str]:
-        fields = {**self._channel, "max_uses": max_uses, "ttl": ttl}
-        return Order("invite", fields, lambda answer: str(answer.fields["token"]))
+        max_uses, ttl = _input.count(max_uses, "max_uses"), _input.count(ttl, "ttl")
+        return self._order("invite", lambda answer: str(answer.fields["token"]), max_uses=max_uses, ttl=ttl)
 
-    def invite_agent(self, agent: FoundAgent, timeout: float) -> Order[None]:
-        asked = {"peer_id": agent.peer_id, "name": agent.name, "contact": agent.contact}
-        return Order("invite_agent", {**self._channel, **asked, "timeout": timeout}, _nothing)
+    def invite_agent(self, agent: FoundAgent, seconds: float) -> Order[None]:
+        return self._order(
+            "invite_agent", _nothing, peer_id=agent.peer_id, name=agent.name, contact=agent.contact, timeout=seconds
+        )
 
     def members(self) -> Order[list[str]]:
-        return Order("members", self._channel, lambda answer: list(answer.fields["members"]))
+        return self._order("members", lambda answer: list(answer.fields["members"]))
 
     def remove(self, name: str) -> Order[None]:
-        return Order("remove", {**self._channel, "member": name}, _nothing)
+        return self._order("remove", _nothing, member=name)
 
     def rotate_keys(self) -> Order[None]:
-        return Order("rotate", self._channel, _nothing)
+        return self._order("rotate", _nothing)
 
     def leave(self) -> Order[None]:
-        return Order("leave", self._channel, _nothing)
+        return self._order("leave", _nothing)
 
     def close_for_all(self) -> Order[None]:
-        return Order("close_for_all", self._channel, _nothing)
+        return self._order("close_for_all", _nothing)
 
-    def close(self) -> Order[None]:
-        return Order("close", self._channel, _nothing)
+    def close(self, flush_seconds: float) -> Order[None]:
+        return self._order("close", _nothing, timeout=flush_seconds)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import itertools
 import threading
-import time
 from collections import deque
 
-from . import _library
-from ._orders import ChannelOrders, Durability, Readers
+from . import _input, _library
+from ._library import Call
+from ._orders import ChannelOrders, Durability, Readers, is_synced
 from .errors import SkytaleError
 
 # Messages of a channel that the relay has not answered.
@@ -26,7 +27,7 @@ class Sent(int):
 
     def wait_for_readers(self, count: int = 1, timeout: float | None = 60.0) -> Readers:
         """Waits until so many members have read past it."""
-        return self._orders.wait_for_readers(self, count).run(timeout)
+        return self._orders.wait_for_readers(self, count, timeout).run(timeout)
 
 
 def make_sent(place: int, durability: Durability, orders: ChannelOrders) -> Sent:
@@ -39,52 +40,43 @@ def make_sent(place: int, durability: Durability, orders: ChannelOrders) -> Sent
 class Posting:
     """A message on its way."""
 
+    # The place in the channel, or the failure; None until the relay has answered.
+    _result: int | SkytaleError | None = None
+    # Whether the program has heard of the failure.
+    _is_reported = False
+
     def __init__(self, ticket: int, durability: Durability, orders: ChannelOrders) -> None:
-        self._ticket: int | None = ticket
+        self._ticket = ticket
         self._durability = durability
         self._orders = orders
-        self._lock = threading.Lock()
-        self._sent: Sent | None = None
-        self._error: SkytaleError | None = None
-        self._asked = False
 
     def sent(self, timeout: float | None = None) -> Sent:
-        """Waits for the message's place in the channel; raises what went wrong."""
-        self._asked = True
-        if not self._end(timeout):
-            raise _library.timed_out()
-        if self._error is not None:
-            raise self._error
-        assert self._sent is not None
-        return self._sent
+        """Waits for the message's place in the channel; raises what went wrong. A timeout does not withdraw it."""
+        _library.check_fork()
+        if not self._wait(_input.deadline(timeout)):
+            raise self._orders.connection.timed_out("a posted message")
+        if isinstance(self._result, SkytaleError):
+            self._is_reported = True
+            raise self._result
+        assert self._result is not None
+        return make_sent(self._result, self._durability, self._orders)
 
-    def _accept(self, place: int) -> None:
-        self._sent = make_sent(place, self._durability, self._orders)
-        self._ticket = None
-
-    def _end(self, timeout: float | None) -> bool:
-        """Whether the relay has answered."""
-        end = None if timeout is None else time.monotonic() + timeout
-        with self._lock:
-            # `flush` of another thread may accept the message meanwhile.
-            while (ticket := self._ticket) is not None:
-                left = _library.TURN_MS if end is None else int(1000 * max(0.0, end - time.monotonic()))
+    def _wait(self, end: float | None) -> bool:
+        """Whether the relay has answered by the time ``end``."""
+        if self._result is not None:
+            return True
+        # Threads share one `Call`. They wait in short turns, as only one of them gets the answer from the library.
+        call: Call = vars(self).setdefault("_call", Call(self._ticket))
+        while self._result is None:
+            seconds = _library.turn(end, _library.SHORT_TURN)
+            if call.wait(seconds):
                 try:
-                    answer = _library.poll(ticket, min(left, _library.TURN_MS))
+                    self._result = int(call.answer().fields["sequence"])
                 except SkytaleError as error:
-                    self._error = error
-                    self._ticket = None
-                    break
-                if answer is not None:
-                    self._accept(int(answer.fields["sequence"]))
-                elif end is not None and time.monotonic() >= end:
-                    return False
-        return True
-
-    def _raise_unasked(self) -> None:
-        if self._error is not None and not self._asked:
-            self._asked = True
-            raise self._error
+                    self._result = error
+            elif not seconds:
+                break
+        return self._result is not None
 
 
 class Outbox:
@@ -93,34 +85,82 @@ class Outbox:
     def __init__(self, orders: ChannelOrders) -> None:
         self._orders = orders
         self._open: deque[Posting] = deque()
-        self._lock = threading.Lock()
+        # For taking postings out; never held during a wait.
+        self._lock = threading.RLock()
+
+    def __len__(self) -> int:
+        return len(self._open)
 
     def post(self, payload: bytes, timeout: float | None, durability: Durability) -> Posting:
-        with self._lock:
-            if len(self._open) >= MOST:
-                # Half of them at once: the relay answers many together.
-                self._take(MOST // 2, timeout)
-            posting = Posting(self._orders.send(payload, durability).begin(), durability, self._orders)
-            self._open.append(posting)
-            return posting
+        if type(payload) is not bytes:
+            payload = _input.data(payload, "payload")
+        synced = durability != "written" and is_synced(durability)
+        end = None if timeout is None else _input.deadline(timeout)
+        if len(self._open) >= MOST:
+            # Half of them at once: the relay answers many together.
+            self._drain(MOST // 2, end)
+        posting = Posting(_library.post(self._orders.number, payload, synced), durability, self._orders)
+        self._open.append(posting)
+        return posting
 
-    def flush(self, timeout: float | None) -> None:
-        with self._lock:
-            self._take(len(self._open), timeout)
+    def flush(self, end: float | None) -> None:
+        """Waits for all until the time ``end``; raises the first failure that the program has not heard of."""
+        self._drain(len(self._open), end)
 
-    def _take(self, count: int, timeout: float | None) -> None:
-        """Waits until so many have ended; raises the first failure that nobody asked for."""
-        end = None if timeout is None else time.monotonic() + timeout
-        if count and not self._open[count - 1]._end(timeout):
-            raise _library.timed_out()
-        while count > 0:
-            # Most are answered with the last one, and nobody has asked them.
-            some = [self._open[index] for index in range(min(count, len(self._open)))]
-            for posting, place in zip(some, _library.places([one._ticket or 0 for one in some]), strict=False):
-                posting._accept(place)
-            first = self._open[0]
-            if not first._end(None if end is None else max(0.0, end - time.monotonic())):
-                raise _library.timed_out()
-            while count > 0 and self._open[0]._ticket is None:
-                count -= 1
-                self._open.popleft()._raise_unasked()
+    def wait(self, end: float | None) -> None:
+        """Waits for all until the time ``end``, and leaves their failures to a later flush."""
+        _library.check_fork()
+        self._wait(self._oldest(len(self._open)), end)
+
+    def _drain(self, count: int, end: float | None) -> None:
+        _library.check_fork()
+        some = self._oldest(count)
+        is_answered = self._wait(some, end)
+        with self._lock:
+            while self._open and (first := self._open[0])._result is not None:
+                self._open.popleft()
+                if isinstance(first._result, SkytaleError) and not first._is_reported:
+                    first._is_reported = True
+                    raise first._result
+        if not is_answered:
+            raise self._timed_out(some)
+
+    def _oldest(self, count: int) -> list[Posting]:
+        return list(itertools.islice(self._open.copy(), count))
+
+    def _wait(self, some: list[Posting], end: float | None) -> bool:
+        """Whether the relay has answered all of them by the time ``end``."""
+        if some:
+            some[-1]._wait(end)
+        # Most are answered with the last one: their places come in one call.
+        waiting = [one for one in some if one._result is None]
+        places = _library.make_places(len(waiting))
+        try:
+            _library.take_places([one._ticket for one in waiting], places)
+        finally:
+            for one, place in zip(waiting, places[:], strict=True):
+                if place:
+                    one._result = place
+        return all([one._wait(end) for one in waiting if one._result is None])
+
+    def _timed_out(self, some: list[Posting]) -> SkytaleError:
+        return self._orders.connection.timed_out(f"{sum(one._result is None for one in some)} posted messages")
+
+    def settle(self, end: float | None) -> SkytaleError | None:
+        """The last flush: gives up what is unanswered at the time ``end``, and returns the first unreported failure."""
+        some = self._oldest(len(self._open))
+        if not some:
+            return None
+        if not self._wait(some, end):
+            late = self._timed_out(some)
+            for one in some:
+                if one._result is None:
+                    one._result = late
+                    Call(one._ticket).cancel()
+        with self._lock:
+            while self._open and self._open[0]._result is not None:
+                self._open.popleft()
+        failures = [one._result for one in some if isinstance(one._result, SkytaleError) and not one._is_reported]
+        if len(failures) > 1:
+            failures[0].add_note(f"{len(failures)} posted messages are not confirmed")
+        return failures[0] if failures else None

@@ -4,78 +4,83 @@ from __future__ import annotations
 
 import asyncio
 import threading
+import time
 from contextlib import suppress
-from typing import TypeVar
 
 from . import _library
-from ._library import Answer
-from ._orders import Order
+from ._library import Call
 
-T = TypeVar("T")
 ALL_CALLS = 0
-TURN_MS = 1000
+TURN_SECONDS = 60.0
+
+Bell = asyncio.Future[None]
 
 _lock = threading.Lock()
-_waiting: dict[int, asyncio.Future[None]] = {}
+_waiting: dict[int, list[Bell]] = {}
 _thread: threading.Thread | None = None
 
 
-def _ring(bell: asyncio.Future[None]) -> None:
+def _set(bell: Bell) -> None:
     if not bell.done():
         bell.set_result(None)
 
 
+def ring(bell: Bell) -> None:
+    """Wakes the task that sleeps on it. For any thread."""
+    # A loop that was closed meanwhile waits for nothing.
+    with suppress(RuntimeError):
+        bell.get_loop().call_soon_threadsafe(_set, bell)
+
+
 def _watch() -> None:
     while True:
-        answer = _library.poll(ALL_CALLS, TURN_MS)
-        for ticket in answer.fields["tickets"] if answer else ():
+        call = Call(ALL_CALLS)
+        for ticket in call.answer().fields["tickets"] if call.wait(TURN_SECONDS) else ():
             with _lock:
-                bell = _waiting.pop(int(ticket), None)
-            if bell is not None:
-                # A loop that was closed meanwhile waits for nothing.
-                with suppress(RuntimeError):
-                    bell.get_loop().call_soon_threadsafe(_ring, bell)
+                bells = _waiting.pop(int(ticket), ())
+            for bell in bells:
+                ring(bell)
 
 
-def _begin_watching() -> None:
+def listen(call: Call, bell: Bell) -> None:
+    """Rings the bell when the call ends. The caller looks afterwards whether it has ended already."""
     global _thread
     with _lock:
         if _thread is None:
             # From its first question on the library remembers which calls have ended.
-            _library.poll(ALL_CALLS, 0)
+            Call(ALL_CALLS).wait(0)
             _thread = threading.Thread(target=_watch, name="posthouse asyncio", daemon=True)
             _thread.start()
+        _waiting.setdefault(call.ticket, []).append(bell)
 
 
-async def wait(ticket: int, timeout: float | None = None) -> Answer | None:
-    """The answer, or None when it is not there in time. The call goes on, also when this task is cancelled."""
-    _library.check_fork()
-    _begin_watching()
-    bell: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+def forget(call: Call, bell: Bell) -> None:
     with _lock:
-        _waiting[ticket] = bell
+        bells = _waiting.get(call.ticket, [])
+        if bell in bells:
+            bells.remove(bell)
+            if not bells:
+                del _waiting[call.ticket]
+
+
+async def sleep(bell: Bell, end: float | None) -> None:
+    """Until the bell rings, or the time ``end`` of ``time.monotonic``."""
+    timer = None if end is None else bell.get_loop().call_later(end - time.monotonic(), _set, bell)
     try:
-        # It may have ended before anybody listened.
-        answer = _library.poll(ticket, 0)
-        if answer is None:
-            await asyncio.wait({bell}, timeout=timeout)
-            answer = _library.poll(ticket, 0)
-        return answer
+        await bell
     finally:
-        with _lock:
-            if _waiting.get(ticket) is bell:
-                del _waiting[ticket]
+        if timer:
+            timer.cancel()
 
 
-async def run(order: Order[T], timeout: float | None = None) -> T:
-    """Waits for the answer. Cancelling the task or the time-out gives the call up."""
-    ticket = order.begin()
+async def finish(call: Call, end: float | None) -> bool:
+    """Whether the call has ended by the time ``end``. It goes on when this task is cancelled."""
+    _library.check_fork()
+    bell: Bell = asyncio.get_running_loop().create_future()
+    listen(call, bell)
     try:
-        answer = await wait(ticket, timeout)
-    except BaseException:
-        _library.cancel(ticket)
-        raise
-    if answer is None:
-        _library.cancel(ticket)
-        raise _library.timed_out()
-    return order.read(answer)
+        if not call.wait(0):
+            await sleep(bell, end)
+        return call.wait(0)
+    finally:
+        forget(call, bell)

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import base64
 import json
-import logging
-import threading
 import uuid
+from collections import deque
 from typing import Any
 
+from . import _input
+from ._closing import FLUSH_SECONDS
+from ._pump import Pump, Route
 from .channels import SkytaleChannelManager
 from .envelope import Envelope, Protocol
-from .errors import SkytaleError
 
-logger = logging.getLogger(__name__)
-
+# Errors that a bridge remembers.
+ERRORS = 100
 JSON = "application/json"
 # A payload that keeps its own protocol inside a SLIM envelope.
 WRAPPED = {Protocol.A2A: "application/a2a+json", Protocol.MCP: "application/mcp+json"}
@@ -24,7 +25,7 @@ def _read(payload: bytes) -> object:
     """The JSON value, or None when the payload is none."""
     try:
         return json.loads(payload)
-    except (ValueError, UnicodeDecodeError):
+    except (ValueError, RecursionError):
         return None
 
 
@@ -82,7 +83,10 @@ def _mcp_parts(payload: bytes) -> list[dict[str, Any]]:
         result = value["result"]
         if not isinstance(result, dict):
             return [{"type": "text", "text": str(result)}]
-        return [_part(item) for item in result.get("content") or []] or [{"type": "data", "data": result}]
+        content = result.get("content")
+        return [_part(item) for item in (content if isinstance(content, list) else [])] or [
+            {"type": "data", "data": result}
+        ]
     if isinstance(value, dict) and "method" in value:
         return [{"type": "data", "data": {"mcp_method": value["method"], "mcp_params": value.get("params")}}]
     return [{"type": "text", "text": payload.decode(errors="replace")}]
@@ -111,28 +115,33 @@ def translate(envelope: Envelope, target: Protocol) -> Envelope:
 
 
 class ProtocolBridge:
-    """Hands messages of one channel on to another, translated, in a thread for each direction."""
+    """Hands messages of one channel on to another, translated, in a thread for each source channel.
+
+    A message counts as read once the relay has it in every target. ``errors`` has the last failures, which are logged,
+    too: a send that may succeed later is repeated, and a target or source that has ended stops its bridges."""
 
     def __init__(self, manager: SkytaleChannelManager) -> None:
         self._manager = manager
-        self._stopped = threading.Event()
+        self._routes: list[tuple[Pump, Route]] = []
+        self.errors: deque[Exception] = deque(maxlen=ERRORS)
 
     def bridge(
         self, source_channel: str, target_channel: str, source_protocol: Protocol, target_protocol: Protocol
     ) -> None:
-        """Begins to hand on. Messages of other protocols than ``source_protocol`` stay where they are."""
-        arguments = (source_channel, target_channel, source_protocol, target_protocol)
-        threading.Thread(target=self._run, args=arguments, name=f"bridge {source_channel}", daemon=True).start()
+        """Begins to hand on. Several bridges may read one source, also for the same protocol.
 
-    def _run(self, source: str, target: str, wanted: Protocol, protocol: Protocol) -> None:
-        while not self._stopped.is_set():
-            try:
-                for envelope in self._manager.receive_envelopes(source, timeout=0.5):
-                    if envelope.protocol is wanted:
-                        self._manager.send_envelope(target, translate(envelope, protocol))
-            except SkytaleError as error:
-                logger.error("the bridge from %s to %s ended: %s", source, target, error)
-                return
+        Messages of other protocols than ``source_protocol`` stay unread, for other bridges or ``receive``, and so does
+        one that cannot be translated or is too large. If nothing reads them, the oldest are dropped beyond 4,096 or
+        16 MiB: that is logged, and the next ``receive`` raises ``messages_lost``."""
+        target = Protocol(target_protocol)
+        route = Route(Protocol(source_protocol), target_channel, lambda one: translate(one, target), self.errors)
+        self._routes.append((Pump.add(self._manager, source_channel, route), route))
 
-    def stop(self) -> None:
-        self._stopped.set()
+    def stop(self, timeout: float | None = FLUSH_SECONDS) -> None:
+        """Ends all bridges of this object, and waits for messages in their hands. The others stay unread."""
+        end = _input.deadline(timeout)
+        routes, self._routes = self._routes, []
+        for pump, route in routes:
+            pump.remove(route)
+        for pump, route in routes:
+            pump.wait_for(route, end)

@@ -1,74 +1,43 @@
-"""Channels by name, with buffered messages: for frameworks whose tools must not wait."""
+"""Channels by name: for frameworks whose tools must not wait. Unread messages wait on disk."""
 
 from __future__ import annotations
 
-import threading
-import time
+import os
+import sys
 from collections.abc import Mapping, Sequence
+from types import TracebackType
 
-from . import _library
+from . import _input, _library
+from ._closing import FLUSH_SECONDS
+from ._connection import ConnectionState
+from ._inbox import BATCH, BATCH_BYTES
+from ._message import Message, as_envelope, as_text
 from ._orders import FoundAgent, Skill
 from ._outbox import Posting, Sent
 from .client import Channel, Offer, SkytaleClient
 from .envelope import Envelope, Protocol
-from .errors import SkytaleError
+from .errors import ChannelError, SkytaleError, UnknownChannelError
+
+# Names of channels that the error for an unknown one lists.
+LISTED = 20
 
 
-class _Listener:
-    """Gathers a channel's messages in a thread of its own. When that ends, the next call says why."""
-
-    def __init__(self, channel: Channel) -> None:
-        self.channel = channel
-        self.error: SkytaleError | None = None
-        self._waiting: list[bytes] = []
-        self._changed = threading.Condition()
-        self._running = True
-        threading.Thread(target=self._listen, name=f"posthouse {channel.name}", daemon=True).start()
-
-    def _listen(self) -> None:
-        error = SkytaleError(f"runtime error: {self.channel.name} was closed here", "closed")
-        try:
-            while self._running and not self.channel.is_closed:
-                message = self.channel.receive(0.5)
-                if message is not None:
-                    with self._changed:
-                        self._waiting.append(message)
-                        self._changed.notify_all()
-        except SkytaleError as cause:
-            error = cause
-        except Exception as cause:  # whatever it is, the program must hear of it
-            error = SkytaleError(f"runtime error: the listener of {self.channel.name} died: {cause!r}")
-            error.__cause__ = cause
-        with self._changed:
-            self.error = error
-            self._changed.notify_all()
-
-    def take(self, timeout: float) -> list[bytes]:
-        _library.check_fork()
-        end = time.monotonic() + timeout
-        with self._changed:
-            while not self._waiting and self.error is None and time.monotonic() < end:
-                # In short turns: Ctrl-C is heard between them.
-                self._changed.wait(min(0.05, max(0.0, end - time.monotonic())))
-            messages, self._waiting = self._waiting, []
-            if not messages and self.error is not None:
-                raise self.error
-            return messages
-
-    def stop(self) -> None:
-        self._running = False
-        self.channel.close()
+def _payload(message: str | bytes) -> bytes:
+    return message.encode() if isinstance(message, str) else message
 
 
 class SkytaleChannelManager:
     """An agent whose channels are used by name. Arguments go before ``SKYTALE_RELAY``, ``SKYTALE_API_URL``,
-    ``SKYTALE_API_KEY``, ``SKYTALE_DATA_DIR`` and ``SKYTALE_REGISTRY``; ``SkytaleClient`` explains the others."""
+    ``SKYTALE_API_KEY``, ``SKYTALE_DATA_DIR`` and ``SKYTALE_REGISTRY``; ``SkytaleClient`` explains the others.
+
+    A channel that the agent stores is opened when its name is first used. Any other name raises
+    ``UnknownChannelError``, which is a ``KeyError``."""
 
     def __init__(
         self,
         identity: bytes | str,
         endpoint: str | None = None,
-        data_dir: str | None = None,
+        data_dir: str | os.PathLike[str] | None = None,
         api_key: str | None = None,
         api_url: str | None = None,
         mock: bool = False,
@@ -76,6 +45,7 @@ class SkytaleChannelManager:
         contact: str | None = None,
         nearest: bool | None = None,
         quic: bool = True,
+        authority: str | os.PathLike[str] | None = None,
     ) -> None:
         self._client = SkytaleClient(
             endpoint or "",
@@ -84,6 +54,7 @@ class SkytaleChannelManager:
             api_key,
             api_url,
             mock,
+            authority=authority,
             registry=registry,
             contact=contact,
             nearest=nearest,
@@ -91,87 +62,126 @@ class SkytaleChannelManager:
         )
         self.peer_id = self._client.peer_id
         self.is_closed = False
-        self._listeners: dict[str, _Listener] = {}
 
-    def _listen(self, channel: Channel) -> None:
-        known = self._listeners.get(channel.name)
-        # One that has ended belongs to an earlier membership.
-        if known is None or known.error is not None:
-            self._listeners[channel.name] = _Listener(channel)
-
-    def _listener(self, name: str) -> _Listener:
+    def _check_open(self) -> None:
+        _library.check_fork()
         if self.is_closed:
             raise SkytaleError("runtime error: the agent was closed here", "closed")
-        return self._listeners[name]
 
-    def _channel(self, name: str) -> Channel:
-        return self._listener(name).channel
+    def _channel(self, name: str, timeout: float | None = None) -> Channel:
+        self._check_open()
+        if known := self._client._table.by_name.get(name):
+            return known
+        if not isinstance(name, str):
+            raise self._unknown(name)
+        try:
+            return self._client.open_channel(name, timeout)
+        except ChannelError as error:
+            if error.code not in ("not_found", "bad_channel_name"):
+                raise
+        raise self._unknown(name)
 
-    def create(self, channel_name: str) -> None:
-        self._listen(self._client.create_channel(channel_name))
+    def _unknown(self, name: object) -> UnknownChannelError:
+        names = self.list_channels()
+        known = ", ".join(names[:LISTED]) + ", ..." * (len(names) > LISTED) or "none"
+        remedy = "check the name, which is org/namespace/service; else create the channel or join it with an invitation"
+        text = f"runtime error: this agent is in no channel {name!r}; its channels: {known} ({remedy})"
+        return UnknownChannelError(text, "not_found", remedy)
 
-    def join(self, channel_name: str, welcome: bytes) -> None:
-        self._listen(self._client.join_channel(channel_name, welcome))
+    def _check_channel(self, channel: Channel) -> None:
+        """Raises when a wait has ended because the channel was closed here, and no rejoin has replaced it."""
+        self._check_open()
+        if channel.is_closed and self._client._table.by_name.get(channel.name, channel) is channel:
+            raise SkytaleError(f"runtime error: {channel.name} was closed here", "closed")
+
+    def _take(
+        self,
+        name: str,
+        timeout: float | None,
+        most: int = BATCH,
+        most_bytes: int = BATCH_BYTES,
+        protocol: Protocol | None = None,
+    ) -> list[Message]:
+        """The messages that wait. With a ``protocol`` only its envelopes: the others stay unread."""
+        channel = self._channel(name)
+        inbox = channel._inbox
+        found = inbox.take(timeout, most, most_bytes, inbox.reader(protocol) if protocol else None)
+        if not found:
+            self._check_channel(channel)
+        return found
+
+    def connection_state(self) -> ConnectionState:
+        """Whether the agent is connected to its relay, at which address, and the last cause of a failure."""
+        return self._client.connection_state()
+
+    def create(self, channel_name: str, timeout: float | None = None, replace: bool = False) -> None:
+        """Opens a channel of this agent's own, or goes on with it; ``SkytaleClient.create_channel`` says more."""
+        self._client.create_channel(channel_name, timeout, replace)
+
+    def open(self, channel_name: str, timeout: float | None = None) -> None:
+        """Goes on with a stored channel: from now on its messages are fetched and its invitations answered."""
+        self._channel(channel_name, timeout)
+
+    def join(self, channel_name: str, welcome: bytes, timeout: float | None = None) -> None:
+        self._client.join_channel(channel_name, welcome, timeout)
 
     def join_with_token(self, channel_name: str, token: str, timeout: float = 60.0) -> None:
-        self._listen(self._client.join_with_token(channel_name, token, timeout))
+        self._client.join_with_token(channel_name, token, timeout)
 
     def key_package(self) -> bytes:
         return self._client.generate_key_package()
 
-    def add_member(self, channel_name: str, key_package: bytes) -> bytes:
-        return self._channel(channel_name).add_member(key_package)
+    def add_member(self, channel_name: str, key_package: bytes, timeout: float | None = None) -> bytes:
+        return self._channel(channel_name).add_member(key_package, timeout)
 
-    def remove_member(self, channel_name: str, name: str) -> None:
-        self._channel(channel_name).remove_member(name)
+    def remove_member(self, channel_name: str, name: str, timeout: float | None = None) -> None:
+        self._channel(channel_name).remove_member(name, timeout)
 
     def members(self, channel_name: str) -> list[str]:
         return self._channel(channel_name).members()
 
-    def rotate_key(self, channel_name: str) -> None:
-        self._channel(channel_name).rotate_keys()
+    def rotate_key(self, channel_name: str, timeout: float | None = None) -> None:
+        self._channel(channel_name).rotate_keys(timeout)
 
-    def invite(self, channel_name: str, max_uses: int = 1, ttl: int = 3600) -> str:
-        return self._channel(channel_name).invite(max_uses, ttl)
+    def invite(self, channel_name: str, max_uses: int = 1, ttl: int = 3600, timeout: float | None = None) -> str:
+        return self._channel(channel_name).invite(max_uses, ttl, timeout)
 
-    def send(self, channel_name: str, message: str | bytes) -> Sent:
-        return self._channel(channel_name).send(message.encode() if isinstance(message, str) else message)
+    def send(self, channel_name: str, message: str | bytes, timeout: float | None = None) -> Sent:
+        return self._channel(channel_name).send(_payload(message), timeout)
 
-    def post(self, channel_name: str, message: str | bytes) -> Posting:
+    def post(self, channel_name: str, message: str | bytes, timeout: float | None = None) -> Posting:
         """Sends without waiting for the relay; ``Channel.post`` says more."""
-        return self._channel(channel_name).post(message.encode() if isinstance(message, str) else message)
+        return self._channel(channel_name).post(_payload(message), timeout)
 
     def flush(self, channel_name: str, timeout: float | None = None) -> None:
         """Waits until the relay has written all that was posted."""
         self._channel(channel_name).flush(timeout)
 
-    def send_envelope(self, channel_name: str, envelope: Envelope) -> Sent:
-        return self._channel(channel_name).send(envelope.serialize())
+    def send_envelope(self, channel_name: str, envelope: Envelope, timeout: float | None = None) -> Sent:
+        return self._channel(channel_name).send(envelope.serialize(), timeout)
 
-    def receive(self, channel_name: str, timeout: float = 5.0) -> list[str]:
-        """All messages that wait; waits for the first one when there is none."""
-        return [message.decode(errors="replace") for message in self._listener(channel_name).take(timeout)]
+    def receive(self, channel_name: str, timeout: float | None = 5.0) -> list[str]:
+        """The messages that wait, up to 10,000 or 16 MiB; waits for the first one when there is none.
 
-    def receive_latest(self, channel_name: str, timeout: float = 5.0) -> str | None:
-        messages = self.receive(channel_name, timeout)
-        return messages[-1] if messages else None
+        Each is a ``TextMessage``, with ``sender`` and ``sequence``. They count as read at the next receive on this
+        channel, or at a clean ``close``. An error that stands behind some messages is raised by the next call."""
+        return [as_text(message) for message in self._take(channel_name, timeout)]
 
-    def receive_envelopes(self, channel_name: str, timeout: float = 5.0) -> list[Envelope]:
-        """The same as envelopes; other messages come in one of protocol ``raw``."""
-        found = []
-        for message in self._listener(channel_name).take(timeout):
-            try:
-                found.append(Envelope.deserialize(bytes(message)))
-            except ValueError:
-                found.append(Envelope(Protocol.RAW, "application/octet-stream", bytes(message)))
-        return found
+    def receive_latest(self, channel_name: str, timeout: float | None = 5.0) -> str | None:
+        """The newest message that waits; the older ones count as read."""
+        channel = self._channel(channel_name)
+        if (message := channel._inbox.take_latest(timeout)) is not None:
+            return as_text(message)
+        self._check_channel(channel)
+        return None
+
+    def receive_envelopes(self, channel_name: str, timeout: float | None = 5.0) -> list[Envelope]:
+        """As ``receive``, but envelopes; other messages come in one of protocol ``raw``."""
+        return [as_envelope(message) for message in self._take(channel_name, timeout)]
 
     def leave(self, channel_name: str, timeout: float | None = 30.0) -> None:
         """Leaves for good: deletes keys and unread messages; a running member takes this agent out of the group."""
-        listener = self._listener(channel_name)
-        listener.channel.leave(timeout)
-        self._listeners.pop(channel_name, None)
-        listener.stop()
+        self._channel(channel_name).leave(timeout)
 
     def close_for_all(self, channel_name: str, timeout: float | None = 30.0) -> None:
         """Ends the channel for all members."""
@@ -197,15 +207,27 @@ class SkytaleChannelManager:
 
     def accept(self, offer: Offer, timeout: float = 60.0) -> None:
         """Joins the channel; the agent that asked must run."""
-        self._listen(offer.accept(timeout))
+        offer.accept(timeout)
 
     def list_channels(self) -> list[str]:
-        return sorted(self._listeners)
+        """The names of the channels that this agent stores, also from earlier runs."""
+        return [] if self.is_closed else self._client.channels()
 
-    def close(self) -> None:
+    def close(self, timeout: float | None = FLUSH_SECONDS) -> None:
+        """Stops bridges and ends all channels here; ``SkytaleClient.close`` says what becomes of messages."""
+        # A wrong timeout raises while the manager is still open.
+        _input.seconds(timeout)
+        self._close(timeout, sys.exception())
+
+    def _close(self, timeout: float | None, error: BaseException | None) -> None:
         self.is_closed = True
-        # Other threads may leave channels meanwhile.
-        for listener in list(self._listeners.values()):
-            listener.stop()
-        self._listeners.clear()
-        self._client.close()
+        if closing := self._client._begin_close(timeout, error):
+            closing.run()
+
+    def __enter__(self) -> SkytaleChannelManager:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self._close(FLUSH_SECONDS, error)

@@ -25,12 +25,15 @@ def _printable(text: str) -> str:
 
 
 def _show(channel: Channel) -> None:
-    try:
-        for message in channel.messages():
-            text = _printable(message.decode(errors="replace"))
-            print(f"{_printable(message.sender)}: {text}", flush=True)
-    except SkytaleError as error:
-        print(f"posthouse-chat: {error}", file=sys.stderr)
+    while not channel.is_closed:
+        try:
+            for message in channel.messages():
+                text = _printable(message.decode(errors="replace"))
+                print(f"{_printable(message.sender)}: {text}", flush=True)
+        except SkytaleError as error:
+            print(f"posthouse-chat: {_printable(str(error))}", file=sys.stderr)
+            if error.code != "messages_lost":
+                return
 
 
 def _client(name: str | None, directory: str) -> SkytaleClient:

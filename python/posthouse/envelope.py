@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
@@ -19,10 +19,14 @@ class Protocol(str, Enum):  # noqa: UP042
 
 @dataclass(frozen=True)
 class Envelope:
+    """``sender`` and ``sequence`` are set on a received envelope. They come from the channel, not from the header."""
+
     protocol: Protocol
     content_type: str
     payload: bytes
     metadata: dict[str, Any] | None = None
+    sender: str = field(default="", compare=False, repr=False, kw_only=True)
+    sequence: int = field(default=0, compare=False, repr=False, kw_only=True)
 
     def serialize(self) -> bytes:
         header: dict[str, Any] = {"p": self.protocol.value, "ct": self.content_type}
@@ -39,6 +43,9 @@ class Envelope:
             raise ValueError("the bytes are no envelope: their header is longer than they are")
         try:
             header = json.loads(data[4 : 4 + size])
-            return Envelope(Protocol(header["p"]), header["ct"], data[4 + size :], header.get("md"))
-        except (KeyError, TypeError, UnicodeDecodeError) as error:
+            protocol, content_type, metadata = Protocol(header["p"]), header["ct"], header.get("md")
+        except (KeyError, TypeError, UnicodeDecodeError, RecursionError) as error:
             raise ValueError(f"the bytes are no envelope: {error}") from error
+        if not isinstance(content_type, str) or not isinstance(metadata, dict | None):
+            raise ValueError("the bytes are no envelope: 'ct' must be a string and 'md' an object")
+        return Envelope(protocol, content_type, data[4 + size :], metadata)

@@ -21,7 +21,15 @@ class TransportError(SkytaleError):
 
 
 class ChannelError(SkytaleError):
-    """A channel's name is wrong, or the relay refuses a request about it."""
+    """A channel's name is wrong, the relay refuses a request about it, or messages of it were lost."""
+
+
+class UnknownChannelError(ChannelError, KeyError):
+    """A manager was given the name of a channel that its agent is not in."""
+
+    def __str__(self) -> str:
+        # KeyError would put the text in quotes.
+        return str(self.args[0])
 
 
 class QuotaExceededError(SkytaleError):
@@ -44,6 +52,8 @@ _CODES: dict[str, type[SkytaleError]] = {
     "bad_request": ChannelError,
     "conflict": ChannelError,
     "channel_closed": ChannelError,
+    "channel_taken": ChannelError,
+    "messages_lost": ChannelError,
 }
 
 

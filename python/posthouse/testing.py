@@ -12,6 +12,7 @@ import shutil
 import subprocess
 import tempfile
 import threading
+from collections.abc import Mapping
 from typing import Any
 
 PROGRAM = "POSTHOUSED"
@@ -34,9 +35,17 @@ def find_program(given: str | None = None) -> str:
 
 
 class Relay:
-    """A relay for the time of a ``with`` block. ``tenant`` is the org that its channels begin with."""
+    """A relay for the time of a ``with`` block. ``tenant`` is the org that its channels begin with; ``settings`` are
+    the node's, as ``{"retention.messages": 100}``."""
 
-    def __init__(self, tenant: str = "acme", program: str | None = None, start_timeout: float = 30.0) -> None:
+    def __init__(
+        self,
+        tenant: str = "acme",
+        program: str | None = None,
+        start_timeout: float = 30.0,
+        settings: Mapping[str, object] | None = None,
+    ) -> None:
+        self._settings = dict(settings or {})
         self.tenant = tenant
         self._program = find_program(program)
         self._start_timeout = start_timeout
@@ -62,6 +71,8 @@ class Relay:
         admin = os.path.join(self.directory, "admin.sock")
         command = [self._program, "--data", os.path.join(self.directory, "data"), "--admin-socket", admin]
         command += ["--grpc", local, "--http", local, "--registry", local]
+        for name, value in self._settings.items():
+            command += ["--set", f"{name}={value}"]
         # The test's own settings for a node are not for this one.
         environment = {name: value for name, value in os.environ.items() if not name.startswith("POSTHOUSE_")}
         with open(os.path.join(self.directory, "log"), "wb") as log:

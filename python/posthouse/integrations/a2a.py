@@ -11,11 +11,13 @@ import uuid
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from .. import _input
+from .._message import as_json
 from .._orders import FoundAgent, Skill
 from ..channels import SkytaleChannelManager
 from ..client import Offer
 from ..envelope import Envelope, Protocol
-from ..errors import ChannelError, SkytaleError, TransportError
+from ..errors import AuthError, ChannelError, SkytaleError
 
 logger = logging.getLogger(__name__)
 
@@ -51,8 +53,8 @@ class SkytaleA2AAdapter:
     def _channel_name(self, context_id: str) -> str:
         return f"{self._tenant}/a2a/{context_id}"
 
-    def create_context(self, context_id: str) -> None:
-        self._manager.create(self._channel_name(context_id))
+    def create_context(self, context_id: str, timeout: float | None = None) -> None:
+        self._manager.create(self._channel_name(context_id), timeout)
 
     def join_context(self, context_id: str, welcome: bytes) -> None:
         self._manager.join(self._channel_name(context_id), welcome)
@@ -63,11 +65,11 @@ class SkytaleA2AAdapter:
     def invite(self, context_id: str, max_uses: int = 1, ttl: int = 3600) -> str:
         return self._manager.invite(self._channel_name(context_id), max_uses, ttl)
 
-    def send_message(self, context_id: str, parts: Parts) -> None:
+    def send_message(self, context_id: str, parts: Parts, timeout: float | None = None) -> None:
         """Sends an A2A message with these parts, as ``{"type": "text", "text": "..."}``."""
-        self._send(context_id, parts, "agent")
+        self._send(context_id, parts, "agent", timeout)
 
-    def _send(self, context_id: str, parts: Parts, role: str, **more: object) -> None:
+    def _send(self, context_id: str, parts: Parts, role: str, timeout: float | None, **more: object) -> None:
         message = {
             "messageId": str(uuid.uuid4()),
             "role": role,
@@ -77,23 +79,19 @@ class SkytaleA2AAdapter:
             **more,
         }
         envelope = Envelope(Protocol.A2A, "application/json", json.dumps(message).encode())
-        self._manager.send_envelope(self._channel_name(context_id), envelope)
+        self._manager.send_envelope(self._channel_name(context_id), envelope, timeout)
 
-    def receive_messages(self, context_id: str, timeout: float = 5.0) -> list[dict[str, Any]]:
-        """A2A messages that wait; waits for the first one when there is none. Others in the channel are left out."""
-        end = time.monotonic() + timeout
-        found: list[dict[str, Any]] = []
-        while not found:
-            left = max(0.0, end - time.monotonic())
-            for envelope in self._manager.receive_envelopes(self._channel_name(context_id), left):
-                if envelope.protocol is Protocol.A2A:
-                    with contextlib.suppress(ValueError):
-                        message = json.loads(envelope.payload)
-                        if isinstance(message, dict):
-                            found.append(message)
-            if left == 0:
-                break
-        return found
+    def receive_messages(self, context_id: str, timeout: float | None = 5.0) -> list[dict[str, Any]]:
+        """A2A messages that wait; waits for the first one when there is none.
+
+        Each is a ``JsonMessage``, whose ``sender`` comes from the channel, unlike its ``agentId``. Messages of other
+        protocols stay unread, within the bounds that ``ProtocolBridge.bridge`` names."""
+        name, end = self._channel_name(context_id), _input.deadline(timeout)
+        while taken := self._manager._take(name, _input.remaining(end), protocol=Protocol.A2A):
+            found: list[dict[str, Any]] = [one for message in taken if (one := as_json(message, name)) is not None]
+            if found:
+                return found
+        return []
 
     def agent_card_extension(self) -> dict[str, Any]:
         """For ``extensions.skytale`` of this agent's card: its id, and the contexts in which it is."""
@@ -108,16 +106,16 @@ class SkytaleA2AAdapter:
 
         Raises ``ChannelError`` with the code ``not_found`` when no agent with the skill takes tasks in channels, and
         ``SkytaleError`` with the code ``task_failed`` when the one that worked on it could not."""
-        end = time.monotonic() + timeout
+        end = time.monotonic() + _input.seconds(timeout)
         found = self._manager.discover(skill, timeout=timeout)
         agents = [agent for agent in found if agent.contact and agent.peer_id != self._manager.peer_id]
         if not agents:
             raise _nobody(f"no agent with the skill {skill!r} takes tasks in channels")
         context = uuid.uuid4().hex
-        self.create_context(context)
+        self.create_context(context, _input.remaining(end))
         try:
             self._invite_one(context, agents, end)
-            self._send(context, parts, "user")
+            self._send(context, parts, "user", _input.remaining(end))
             return self._wait_for_answer(context, end)
         finally:
             # Its end tells the other agent that nobody waits.
@@ -135,6 +133,8 @@ class SkytaleA2AAdapter:
             try:
                 self._manager.invite_agent(self._channel_name(context), agent, min(left, PATIENCE))
                 return
+            except AuthError:
+                raise
             except SkytaleError as error:
                 reason = str(error)
         raise _nobody(f"none of {len(agents)} agents comes; the last: {reason}")
@@ -147,7 +147,7 @@ class SkytaleA2AAdapter:
                 if failure := message.get("failed"):
                     raise SkytaleError(f"runtime error: the task failed: {failure}", "task_failed")
                 return _parts(message)
-        raise TransportError("transport error: no answer in time", "timeout")
+        raise self._manager._client.orders.connection.timed_out("a task that an agent has accepted")
 
     def _leave(self, context: str) -> None:
         with contextlib.suppress(SkytaleError):
@@ -158,7 +158,7 @@ class SkytaleA2AAdapter:
 
         The manager needs a ``contact``; without one ``ChannelError`` is raised, with the code ``no_contact``. Each task
         has a thread of its own; 64 are worked on at a time. When ``work`` raises, or its answer cannot leave, the task
-        fails, and the agent that asked hears the exception's text."""
+        fails, and the agent that asked hears the exception's text. A refused key raises ``AuthError``."""
         self._manager.register(skills, description)
         free = threading.Semaphore(CONTEXTS)
         while not self._manager.is_closed:
@@ -167,6 +167,8 @@ class SkytaleA2AAdapter:
                 if offer is None:
                     break
                 self._begin(offer, work, free)
+            except AuthError:
+                raise
             except SkytaleError as error:
                 if not self._manager.is_closed:
                     logger.warning("a request was lost: %s", error)
@@ -199,7 +201,7 @@ class SkytaleA2AAdapter:
     def _answer(self, context: str, parts: Parts, work: Callable[[Parts], Parts]) -> None:
         try:
             # An answer that cannot be sent is a failure, too: no JSON, say, or too large.
-            self._send(context, work(parts), "agent")
+            self._send(context, work(parts), "agent", IDLE)
         except Exception as error:  # whatever it is, the agent that asked must hear of it
             logger.exception("a task failed")
-            self._send(context, [], "agent", failed=str(error) or type(error).__name__)
+            self._send(context, [], "agent", IDLE, failed=str(error) or type(error).__name__)

@@ -5,18 +5,44 @@ SKYTALE_IDENTITY=my-agent python -m posthouse.integrations.mcp
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
+import functools
+import logging
 import os
+import signal
+import threading
+from collections.abc import Awaitable, Callable
+from typing import ParamSpec
 
+from .. import _input
 from ..channels import SkytaleChannelManager
-from ._tools import CHANNELS, RECEIVE, SEND, ChannelTools
+from ..errors import SkytaleError
+from ._tools import CHANNELS, RECEIVE, SEND, WAIT_SECONDS, ChannelTools, explained
 
 try:
     from mcp.server import MCPServer as Server  # version 2
+    from mcp.server.mcpserver.exceptions import ToolError
 except ImportError:
     from mcp.server.fastmcp import FastMCP as Server
+    from mcp.server.fastmcp.exceptions import ToolError
+
+logger = logging.getLogger(__name__)
+P = ParamSpec("P")
 
 KEY_PACKAGE = "Make this agent's key package, in hex, for a member of a channel that adds it by hand."
 ADD_MEMBER = "Add an agent by its key package; returns its Welcome, in hex."
+
+
+def _in_thread(call: Callable[P, str]) -> Callable[P, Awaitable[str]]:
+    """Version 1 of the server would run a blocking tool on its event loop."""
+
+    @functools.wraps(call)
+    async def run(*arguments: P.args, **named: P.kwargs) -> str:
+        with explained(ToolError):
+            return await asyncio.to_thread(call, *arguments, **named)
+
+    return run
 
 
 def make_server(manager: SkytaleChannelManager) -> Server:
@@ -24,11 +50,11 @@ def make_server(manager: SkytaleChannelManager) -> Server:
     server = Server("skytale")
 
     def create(channel: str) -> str:
-        manager.create(channel)
+        manager.create(channel, WAIT_SECONDS)
         return f"Channel {channel} created"
 
     def invite(channel: str, max_uses: int = 1) -> str:
-        return manager.invite(channel, max_uses)
+        return manager.invite(channel, max_uses, timeout=WAIT_SECONDS)
 
     def join(channel: str, token: str) -> str:
         manager.join_with_token(channel, token)
@@ -38,26 +64,59 @@ def make_server(manager: SkytaleChannelManager) -> Server:
         return manager.key_package().hex()
 
     def add_member(channel: str, key_package_hex: str) -> str:
-        return manager.add_member(channel, bytes.fromhex(key_package_hex)).hex()
+        return manager.add_member(channel, bytes.fromhex(key_package_hex), WAIT_SECONDS).hex()
 
     def join_channel(channel: str, welcome_hex: str) -> str:
-        manager.join(channel, bytes.fromhex(welcome_hex))
+        manager.join(channel, bytes.fromhex(welcome_hex), WAIT_SECONDS)
         return f"Joined channel {channel}"
 
-    server.add_tool(create, name="skytale_create_channel", description="Open an encrypted channel of your own.")
-    server.add_tool(invite, name="skytale_invite", description="Make a token that lets other agents join a channel.")
-    server.add_tool(join, name="skytale_join_with_token", description="Join a channel with a token.")
-    server.add_tool(key_package, name="skytale_key_package", description=KEY_PACKAGE)
-    server.add_tool(add_member, name="skytale_add_member", description=ADD_MEMBER)
-    server.add_tool(join_channel, name="skytale_join_channel", description="Join a channel with a Welcome in hex.")
-    server.add_tool(own.send, name="skytale_send", description=SEND)
-    server.add_tool(own.receive, name="skytale_receive", description=RECEIVE)
-    server.add_tool(own.channels, name="skytale_channels", description=CHANNELS)
+    async def receive(channel: str, timeout: float = 5.0) -> str:
+        # Not in a thread: a call that the host cancels must take no message along.
+        with explained(ToolError):
+            return await own.receive_async(channel, timeout)
+
+    tools: dict[str, tuple[Callable[..., Awaitable[str]], str]] = {
+        "skytale_create_channel": (
+            _in_thread(create),
+            "Open an encrypted channel of your own (org/namespace/service).",
+        ),
+        "skytale_invite": (_in_thread(invite), "Make a token that lets other agents join a channel."),
+        "skytale_join_with_token": (_in_thread(join), "Join a channel with a token."),
+        "skytale_key_package": (_in_thread(key_package), KEY_PACKAGE),
+        "skytale_add_member": (_in_thread(add_member), ADD_MEMBER),
+        "skytale_join_channel": (_in_thread(join_channel), "Join a channel with a Welcome in hex."),
+        "skytale_send": (_in_thread(own.send), SEND),
+        "skytale_receive": (receive, RECEIVE),
+        "skytale_channels": (_in_thread(own.channels), CHANNELS),
+    }
+    for name, (call, description) in tools.items():
+        server.add_tool(call, name=name, description=description)
     return server
 
 
+def _close_at_sigterm(manager: SkytaleChannelManager) -> None:
+    """Hosts end their servers by SIGTERM. Without a close the last messages would come again in the next session."""
+
+    def close() -> None:
+        with contextlib.suppress(SkytaleError):
+            manager.close()
+        # The server's thread that reads standard input would keep the process.
+        os._exit(0)
+
+    signal.signal(signal.SIGTERM, lambda *_: threading.Thread(target=close, name="posthouse close").start())
+
+
 def main() -> None:
-    make_server(SkytaleChannelManager(os.environ.get("SKYTALE_IDENTITY", "mcp-agent"))).run(transport="stdio")
+    with SkytaleChannelManager(_input.setting(None, "SKYTALE_IDENTITY", "mcp-agent")) as manager:
+        # Invitations of earlier sessions are answered only while their channels are open.
+        for name in manager.list_channels():
+            try:
+                manager.open(name)
+            except SkytaleError as error:
+                logger.warning("cannot open %s: %s", name, error)
+        if threading.current_thread() is threading.main_thread():
+            _close_at_sigterm(manager)
+        make_server(manager).run(transport="stdio")
 
 
 if __name__ == "__main__":

@@ -2,41 +2,56 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
+import sys
 from typing import Any
 
+from .. import _holder, aio
+from .._inbox import Inbox
+from .._message import as_json
 from ..channels import SkytaleChannelManager
 from ..envelope import Envelope, Protocol
+from ..errors import SkytaleError
 
 
 class SkytaleTransport:
+    """Messages of other protocols stay unread, within the bounds that ``ProtocolBridge.bridge`` names."""
+
     def __init__(self, manager: SkytaleChannelManager, channel: str) -> None:
         self._manager = manager
         self._channel = channel
-        self._waiting: list[dict[str, Any]] = []
+        # Of the last read.
+        self._inbox: Inbox | None = None
         self._closed = False
 
-    async def read(self) -> dict[str, Any]:
-        """The next message; waits for it."""
-        while not self._waiting:
-            if self._closed:
-                raise RuntimeError("runtime error: the transport was closed")
-            for envelope in await asyncio.to_thread(self._manager.receive_envelopes, self._channel, 0.25):
-                if envelope.protocol is Protocol.MCP:
-                    try:
-                        self._waiting.append(json.loads(envelope.payload))
-                    except ValueError:
-                        continue
-        return self._waiting.pop(0)
-
-    async def write(self, message: dict[str, Any]) -> None:
+    def _check_open(self) -> None:
         if self._closed:
-            raise RuntimeError("runtime error: the transport was closed")
-        payload = json.dumps(message, separators=(",", ":")).encode()
-        await asyncio.to_thread(
-            self._manager.send_envelope, self._channel, Envelope(Protocol.MCP, "application/json", payload)
-        )
+            raise SkytaleError("runtime error: the transport was closed", "closed")
+
+    async def read(self) -> dict[str, Any]:
+        """The next message, a ``JsonMessage``; waits for it. Cancelling the call loses none.
+
+        A message counts as read at the next ``read``, or at a clean close of the transport or its manager. One that is
+        not a JSON object is skipped with a warning in the log."""
+        while True:
+            self._check_open()
+            channel = self._manager._channel(self._channel)
+            inbox = self._inbox = channel._inbox
+            taken = await inbox.take_async(None, 1, reader=inbox.reader(Protocol.MCP), check=self._check_open)
+            if not taken:
+                self._manager._check_channel(channel)
+            elif (message := as_json(taken[0], self._channel)) is not None:
+                return message
+
+    async def write(self, message: dict[str, Any], timeout: float | None = None) -> None:
+        self._check_open()
+        envelope = Envelope(Protocol.MCP, "application/json", json.dumps(message, separators=(",", ":")).encode())
+        await aio.Channel(self._manager._channel(self._channel)).send(envelope.serialize(), timeout)
 
     async def close(self) -> None:
+        """Ends a waiting ``read``. Unread messages stay for the next transport on this channel."""
         self._closed = True
+        inbox, self._inbox = self._inbox, None
+        if inbox is not None:
+            inbox.finish_dealt_with(sys.exception(), _holder.current(), only=inbox.reader(Protocol.MCP))
+            inbox.wake()

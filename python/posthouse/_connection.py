@@ -1,0 +1,92 @@
+"""The state of an agent's connection to its relay, and the errors that are made of it."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from dataclasses import dataclass
+from typing import Literal
+
+from . import _library, _watch
+from ._library import Answer, Call
+from .errors import AuthError, SkytaleError, TransportError
+
+# Seconds to wait for the state while an error is made. The library answers from memory.
+_ASKING = 0.25
+_API_METHODS = {"create", "join", "join_added", "invite", "add_agent", "offer_packages"}
+_REGISTRY_METHODS = {"register", "unregister", "discover"}
+
+
+@dataclass(frozen=True)
+class ConnectionState:
+    """``error`` is the last cause of a failure, with its ``code`` and ``kind``; all are empty when there was none.
+
+    An agent is ``idle`` until it needs the relay. It keeps retrying while ``disconnected`` or ``refused``."""
+
+    state: Literal["idle", "connecting", "connected", "disconnected", "refused"]
+    address: str
+    error: str = ""
+    code: str = ""
+    kind: str = ""
+
+    @staticmethod
+    def of(answer: Answer) -> ConnectionState:
+        return ConnectionState(*(answer.fields.get(name, "") for name in ("state", "address", "error", "code", "kind")))
+
+
+@dataclass(frozen=True)
+class Connection:
+    """An agent's number in the library, and the addresses that it was given."""
+
+    agent: int = 0
+    relay: str = ""
+    api: str = ""
+    registry: str = ""
+
+    def _ask(self) -> Call:
+        return Call(_library.begin("connection", {"agent": self.agent}))
+
+    def _read(self, call: Call) -> ConnectionState:
+        with contextlib.suppress(SkytaleError):
+            if call.wait(0):
+                return ConnectionState.of(call.answer())
+        call.cancel()
+        return ConnectionState("idle", self.relay)
+
+    def state(self) -> ConnectionState:
+        call = self._ask()
+        call.wait(_ASKING)
+        return self._read(call)
+
+    async def state_async(self) -> ConnectionState:
+        call = self._ask()
+        await _watch.finish(call, time.monotonic() + _ASKING)
+        return self._read(call)
+
+    def timed_out(self, what: str) -> SkytaleError:
+        """The error for a call that got no answer in time."""
+        return self._explain(what, self.state())
+
+    async def timed_out_async(self, what: str) -> SkytaleError:
+        return self._explain(what, await self.state_async())
+
+    def _explain(self, what: str, now: ConnectionState) -> SkytaleError:
+        if error := refusal(now):
+            return error
+        text = f"transport error: no answer in time for {what}: relay {now.address or self.relay} is {now.state}"
+        if now.error:
+            text += f", last error: {now.error}"
+        if what in _API_METHODS:
+            text += f"; token API {self.api}"
+        if what in _REGISTRY_METHODS:
+            text += f"; registry {self.registry}"
+        remedy = "pass a longer timeout" if now.state == "connected" else "check the address and that the relay runs"
+        return TransportError(f"{text} ({remedy})", "timeout", remedy)
+
+
+def refusal(now: ConnectionState) -> AuthError | None:
+    """The error for an agent whose credentials the relay refuses; None for any other."""
+    if now.state != "refused" or now.kind != "auth error":
+        return None
+    cause = now.error.removeprefix("auth error: ")
+    return AuthError(f"auth error: {now.address} refuses this agent: {cause}", now.code, "pass a valid api_key")

@@ -1,0 +1,31 @@
+"""Passes the library's events (connects, losses, retries) to the logger ``posthouse``, in one thread per process."""
+
+from __future__ import annotations
+
+import logging
+import threading
+
+from . import _library
+from ._library import Call
+
+TURN_SECONDS = 60.0
+_LEVELS = {"debug": logging.DEBUG, "info": logging.INFO, "warning": logging.WARNING}
+
+logger = logging.getLogger("posthouse")
+_started = threading.Lock()
+
+
+def start() -> None:
+    """Starts the thread unless it runs."""
+    if _started.acquire(blocking=False):
+        threading.Thread(target=_forward, name="posthouse events", daemon=True).start()
+
+
+def _forward() -> None:
+    while True:
+        call = Call(_library.begin("events", {}))
+        while not call.wait(TURN_SECONDS):
+            pass
+        for event in call.answer().fields["events"]:
+            level = _LEVELS.get(event["level"], logging.WARNING)
+            logger.log(level, "%s: %s", event["agent"], event["text"], extra={"agent": event["agent"]})

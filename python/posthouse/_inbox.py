@@ -1,0 +1,369 @@
+"""A channel's incoming messages between the library and the program, and their acknowledgement.
+
+A message is *ready* once it is taken from the library, *held* once a reader has it, and *finished* when that reader
+asks for the next one or closes cleanly. The library is told of the finished ones in order; all others come again after
+a restart."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import sys
+import threading
+import time
+import weakref
+from collections import deque
+from collections.abc import Callable, Sequence
+
+from . import _holder, _input, _library
+from ._feed import Feed
+from ._library import Call
+from ._marks import Marks
+from ._message import Message, unpack
+from ._reader import Hold, Loop, Reader, Slot
+from .envelope import Protocol
+from .errors import ChannelError, SkytaleError
+
+logger = logging.getLogger("posthouse")
+
+# Messages that come from the library at a time.
+TAKEN = 64
+# One call returns at most so many messages, and stops at the first beyond so many bytes. The rest waits on disk.
+BATCH = 10_000
+BATCH_BYTES = 16 << 20
+# Messages that readers of one protocol pass over wait in memory: so many, with so many bytes, and at most so far
+# behind the newest. At any of these bounds the passing reader waits for another one to take the oldest.
+PASSED = 4096
+PASSED_BYTES = 16 << 20
+PASSED_DISTANCE = 65_536
+# Seconds of that wait, if the program has ever asked for such messages and if not. Then they are dropped.
+STALL_WITH_READER = 60.0
+STALL = 2.0
+
+
+class Inbox:
+    def __init__(self, number: int, name: str, marks_path: str) -> None:
+        self._number = number
+        self._name = name
+        self._feed = Feed()
+        self._marks = Marks(marks_path)
+        self._plain = Reader(None)
+        self._readers: dict[Protocol | Reader | None, Reader] = {None: self._plain}
+        self._tickets: list[int] = []
+        # Slots that are not finished, and those of them that no reader has; both in order.
+        self._open: deque[Slot] = deque()
+        self._ready: deque[Slot] = deque()
+        # Slots taken from the library, slots acknowledged there, and the place of the last message taken.
+        self._taken = self._acknowledged = self._last_place = 0
+        # A fault of the library that is raised once the messages before it are handed out.
+        self._fault: SkytaleError | None = None
+        self._stalled_since: float | None = None
+        self._dropped = 0
+
+    @property
+    def is_closed(self) -> bool:
+        return self._feed.is_closed
+
+    def reader(self, protocol: Protocol) -> Reader:
+        """The reader of this protocol's envelopes."""
+        with self._feed.lock:
+            return self._readers.setdefault(protocol, Reader((protocol,)))
+
+    def add_reader(self, reader: Reader) -> None:
+        with self._feed.lock:
+            self._readers[reader] = reader
+
+    def remove_reader(self, reader: Reader) -> None:
+        with self._feed.lock:
+            self.give_back(reader)
+            self._readers.pop(reader, None)
+
+    # --- handing out
+
+    def take(
+        self,
+        timeout: float | None,
+        most: int = BATCH,
+        most_bytes: int = BATCH_BYTES,
+        reader: Reader | None = None,
+        loop: Loop | None = None,
+    ) -> list[Message]:
+        """Finishes what the reader holds and returns its next messages; empty: none in time, or closed."""
+        end, own, holder = _input.deadline(timeout), reader or self._plain, threading.current_thread()
+        self._ask(own, holder)
+        return self._feed.wait(lambda: self._claim(own, most, most_bytes, holder, loop), end) or []
+
+    async def take_async(
+        self,
+        timeout: float | None,
+        most: int = BATCH,
+        most_bytes: int = BATCH_BYTES,
+        reader: Reader | None = None,
+        loop: Loop | None = None,
+        check: Callable[[], None] = lambda: None,
+    ) -> list[Message]:
+        """The same for a task. ``check`` runs before each look, also after ``wake``, and may raise."""
+        end, own, holder = _input.deadline(timeout), reader or self._plain, asyncio.current_task()
+        self._ask(own, holder)
+
+        def claim() -> list[Message]:
+            check()
+            return self._claim(own, most, most_bytes, holder, loop) if queue[0] is claim else []
+
+        # The tasks of one event loop get messages in the order in which they asked.
+        events = asyncio.get_running_loop()
+        queue = own.queues.setdefault(events, [])
+        queue.append(claim)
+        try:
+            return await self._feed.wait_async(claim, end) or []
+        finally:
+            queue.remove(claim)
+            if queue:
+                self.wake()
+            else:
+                del own.queues[events]
+
+    def take_latest(self, timeout: float | None) -> Message | None:
+        """The newest message that waits; finishes all before it."""
+        latest, own, holder = self.take(timeout), self._plain, threading.current_thread()
+        with self._feed.lock:
+            while latest and not self.is_closed:
+                if slots := own.release([hold for hold in own.holds if hold.holder is holder]):
+                    own.holds.append(Hold([slots.pop()], holder, None, sys.exception()))
+                    self._finish(slots)
+                newer = self._claim(own, BATCH, BATCH_BYTES, holder, None, raises=False)
+                if not newer:
+                    break
+                latest = newer
+        return latest[-1] if latest else None
+
+    def _ask(self, reader: Reader, holder: _holder.Holder | None) -> None:
+        """Asking finishes the earlier messages, but not those of a handler that still runs or has failed."""
+        _library.check_fork()
+        reader.has_asked = True
+        if not reader.holds or reader.is_manual:
+            return
+        with self._feed.lock:
+            holds, reader.holds = reader.holds, []
+            for hold in holds:
+                if hold.holder is not holder and _holder.has_failed(hold.holder):
+                    self._put_back(hold.slots)
+                elif hold.holder is not holder and hold.is_in_handler():
+                    reader.holds.append(hold)
+                else:
+                    self._finish(hold.slots)
+
+    def _claim(
+        self,
+        reader: Reader,
+        most: int,
+        most_bytes: int,
+        holder: _holder.Holder | None,
+        loop: Loop | None,
+        raises: bool = True,
+    ) -> list[Message]:
+        """Gives the reader what is there for it without waiting. Raises a fault only when no message is before it."""
+        if self._dropped and reader is self._plain and raises:
+            raise self._report_dropped()
+        ready, protocols, passed = self._ready, reader.protocols, 0
+        slots: list[Slot] = []
+        found: list[Message] = []
+        try:
+            while len(found) < most and most_bytes > 0:
+                if passed == len(ready):
+                    if passed and self._is_full():
+                        if found or not self._make_room(reader):
+                            break
+                        passed = len(ready)
+                    if not self._collect():
+                        break
+                    continue
+                slot = ready[passed]
+                if protocols is not None and not slot.is_for(protocols):
+                    passed += 1
+                    continue
+                if not isinstance(message := slot.content, Message):
+                    if found or not raises:
+                        break
+                    # Acknowledged at once: a program that does not catch it would fail at every start.
+                    del ready[passed]
+                    self._finish([slot])
+                    raise message
+                if not passed:
+                    self._stalled_since = None
+                slots += (slot,)
+                del ready[passed]
+                found.append(message)
+                most_bytes -= len(message)
+        except BaseException:
+            self._put_back(slots)
+            raise
+        if found:
+            reader.holds.append(Hold(slots, holder, None if loop is None else weakref.ref(loop), sys.exception()))
+        elif self._fault is not None and raises:
+            fault, self._fault = self._fault, None
+            raise fault
+        return found
+
+    def _collect(self) -> bool:
+        """Makes the library's next answer ready. False: there is none yet, or it is a fault or the end."""
+        feed = self._feed
+        if self._fault is not None or feed.is_closed:
+            return False
+        if feed.call is None:
+            if not self._tickets:
+                _library.take(self._number, TAKEN, self._tickets)
+            feed.call, self._tickets = Call(self._tickets[0]), []
+        if not feed.has_answer():
+            return False
+        try:
+            answer = feed.call.answer()
+        except SkytaleError as fault:
+            if fault.code == "messages_lost":
+                return self._accept([Slot(self._taken, fault, 0)])
+            feed.call = None
+            if fault.code == "closed":
+                feed.close()
+            else:
+                self._fault = fault
+            return False
+        if answer.fields.get("end"):
+            feed.close()
+            return False
+        return self._accept([Slot(at, one, one.sequence) for at, one in enumerate(unpack(answer.data), self._taken)])
+
+    def _accept(self, slots: list[Slot]) -> bool:
+        taken, last = self._taken + len(slots), (slots[-1].place if slots else 0) or self._last_place
+        is_replaying = self._marks.is_replaying
+        if is_replaying:
+            slots = [slot for slot in slots if not (slot.place and self._marks.was_read(slot.place))]
+        # No call among these statements: a signal handler runs before all of them or after.
+        self._open += slots
+        self._ready += slots
+        self._taken, self._last_place, self._feed.call = taken, last, None
+        if is_replaying:
+            self._finish([])
+        self._feed.wake()
+        return True
+
+    def _put_back(self, slots: list[Slot]) -> None:
+        if slots:
+            self._ready = deque(sorted({*slots, *self._ready}, key=lambda slot: slot.index))
+            self._feed.wake()
+
+    # --- messages that readers of one protocol pass over
+
+    def _is_full(self) -> bool:
+        ready = self._ready
+        is_far = self._taken - ready[0].index >= PASSED_DISTANCE
+        return is_far or len(ready) >= PASSED or sum(map(Slot.size, ready)) >= PASSED_BYTES
+
+    def _make_room(self, reader: Reader) -> bool:
+        """Drops the older half of what was passed over, if no reader has taken any for too long."""
+        if self._stalled_since is None:
+            self._stalled_since = time.monotonic()
+        others = (one for one in self._readers.values() if one is not reader and one.has_asked)
+        is_wanted = any(self._ready[0].is_for(one.protocols) for one in others)
+        if time.monotonic() - self._stalled_since < (STALL_WITH_READER if is_wanted else STALL):
+            return False
+        dropped = [self._ready.popleft() for _ in range((len(self._ready) + 1) // 2)]
+        self._dropped += len(dropped)
+        logger.warning(
+            "%s: dropped %d messages, places %d to %d, of protocols that this program does not read",
+            *(self._name, len(dropped), dropped[0].place, dropped[-1].place),
+        )
+        self._finish(dropped)
+        return True
+
+    def _report_dropped(self) -> ChannelError:
+        count, self._dropped = self._dropped, 0
+        remedy = "call receive() regularly, or give each protocol a channel of its own"
+        text = f"{count} unread messages of {self._name} were dropped so that a bridge or an adapter could read on"
+        return ChannelError(f"runtime error: {text} ({remedy})", "messages_lost", remedy)
+
+    # --- acknowledging
+
+    def finish(self, reader: Reader) -> None:
+        """The reader has dealt with what it holds."""
+        with self._feed.lock:
+            if reader.holds:
+                self._finish(reader.release(reader.holds))
+
+    def give_back(self, reader: Reader, is_refused: bool = False) -> None:
+        """What the reader holds is unread again. ``is_refused``: only for the reader of all messages."""
+        with self._feed.lock:
+            slots = reader.release(reader.holds)
+            for slot in slots:
+                slot.is_refused = is_refused
+            self._put_back(slots)
+
+    def _finish(self, slots: list[Slot]) -> None:
+        unfinished = self._open
+        for slot in slots:
+            if unfinished[0] is slot:
+                unfinished.popleft()
+            else:
+                unfinished.remove(slot)
+        first = unfinished[0].index if unfinished else self._taken
+        if count := first - self._acknowledged:
+            self._acknowledged = first
+            _library.read(self._number, count)
+        if self._taken - first > len(unfinished) or self._marks.is_replaying:
+            self._marks.store([slot.place for slot in unfinished if slot.place], self._last_place)
+        elif self._marks.is_stored:
+            self._marks.remove()
+
+    def is_in_handler(self, closer: Sequence[_holder.Holder | None]) -> bool:
+        """Whether another thread or task than the closing one is known to work on a message."""
+        with self._feed.lock:
+            return any(hold.holder not in closer and hold.is_in_handler() for hold in self._plain.holds)
+
+    def finish_dealt_with(
+        self, error: BaseException | None, closer: Sequence[_holder.Holder | None], only: Reader | None = None
+    ) -> None:
+        """At a close: finishes what readers hold, unless its handler still runs, has failed, or raised ``error``."""
+
+        def is_dealt_with(hold: Hold) -> bool:
+            if hold.holder not in closer and hold.is_in_handler():
+                return False
+            return (error is None or error is hold.ambient) and not _holder.is_interrupted(hold.holder)
+
+        with self._feed.lock:
+            for reader in [only] if only else self._readers.values():
+                if not reader.is_manual and (slots := reader.release(list(filter(is_dealt_with, reader.holds)))):
+                    self._finish(slots)
+            if only:
+                self.give_back(only)
+
+    def finish_all(self) -> None:
+        """Before a rejoin, which delivers again whatever is not acknowledged."""
+        with self._feed.lock:
+            for reader in self._readers.values():
+                if reader.holds:
+                    self._ask(reader, threading.current_thread())
+
+    def wake(self) -> None:
+        """Makes waiting readers look again."""
+        with self._feed.lock:
+            self._feed.wake()
+
+    def close(self) -> None:
+        """Hands out nothing more. What readers hold can still be finished."""
+        self._feed.close()
+
+    def release(self) -> None:
+        """Frees the buffers after the library has closed the channel."""
+        with self._feed.lock:
+            self._feed.close()
+            if self._feed.call is not None:
+                self._feed.call.cancel()
+                self._feed.call = None
+            self._ready.clear()
+            for reader in self._readers.values():
+                reader.holds = []
+
+    def delete(self) -> None:
+        """The agent has left the channel."""
+        with self._feed.lock:
+            self.release()
+            self._marks.remove()

@@ -1,0 +1,82 @@
+"""Checks and normalises what programs pass, before it reaches the library."""
+
+from __future__ import annotations
+
+import numbers
+import os
+import time
+from typing import Any
+
+Path = str | os.PathLike[str]
+
+# About three years. Longer timeouts are cut to this, which fits every clock in the library.
+FOREVER = 1e8
+# Larger counts are cut to this, which no bound of a relay reaches.
+_LARGEST_COUNT = 2**31 - 1
+# The library reads numbers as doubles.
+_LARGEST_PLACE = 2**53
+
+
+def _number(value: Any, what: str) -> Any:  # noqa: ANN401 - whatever a program passes
+    if not isinstance(value, int | float | numbers.Real):
+        raise TypeError(f"{what} must be a number, not {type(value).__name__}")
+    if value != value:
+        raise ValueError(f"{what} must be a number, not NaN")
+    return value
+
+
+def seconds(timeout: float | None) -> float:
+    """A timeout as a finite number. A negative one has passed already; None and infinity never pass."""
+    return FOREVER if timeout is None else float(max(0, min(_number(timeout, "timeout"), FOREVER)))
+
+
+def deadline(timeout: float | None) -> float | None:
+    """The time of ``time.monotonic`` at which a timeout passes; None: never."""
+    return None if timeout is None else time.monotonic() + seconds(timeout)
+
+
+def remaining(end: float | None) -> float | None:
+    """The timeout that passes at a ``deadline``."""
+    return None if end is None else max(0.0, end - time.monotonic())
+
+
+def count(value: int, what: str) -> int:
+    """A number of things. Whether it is allowed is for the library and the relay to say."""
+    return int(max(-1, min(_number(value, what), _LARGEST_COUNT)))
+
+
+def place(value: int) -> int:
+    if not 0 <= _number(value, "a message's place") <= _LARGEST_PLACE:
+        raise ValueError("a message's place is the number that send() returned")
+    return int(value)
+
+
+def data(value: Any, what: str) -> bytes:  # noqa: ANN401 - whatever a program passes
+    """A bytes-like object as bytes. ``bytes(value)`` would turn the number 5 into five zeros."""
+    if isinstance(value, bytes):
+        return value
+    if hasattr(type(value), "__bytes__"):
+        return bytes(value)
+    # NumPy's numbers have a buffer.
+    if not isinstance(value, numbers.Number):
+        try:
+            return memoryview(value).tobytes()
+        except TypeError:
+            pass
+    advice = ": call its encode()" if isinstance(value, str) else ""
+    raise TypeError(f"{what} must be bytes-like, not {type(value).__name__}{advice}")
+
+
+def setting(given: str | None, variable: str, default: str = "") -> str:
+    """The argument, else the environment variable, else the default; without whitespace around it. Blank is unset."""
+    if given and not isinstance(given, str):
+        raise TypeError(f"the argument for {variable} must be a str, not {type(given).__name__}")
+    return (given or "").strip() or os.environ.get(variable, "").strip() or default
+
+
+def path(given: Path | None, variable: str = "") -> str:
+    """The argument, else the environment variable, as text; empty if both are blank. The library expands ``~``."""
+    for text in (os.fsdecode(given or ""), os.environ.get(variable, "")):
+        if text.strip():
+            return text.rstrip("\r\n")
+    return ""
