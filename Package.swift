@@ -376,7 +376,7 @@ let package = Package(
       ]),
     program(
       "bench", "Tests/bench", ["Base", "Report", "TestKit"], cold: true,
-      excluding: ["agent_peer.py", "mls_peer.py"]),
+      excluding: ["agent_peer.py", "agent_scale.py", "mls_peer.py"]),
     loader("loadgen", ["nghttp2"]),
     loader("slimbench", ["crypto"]),
     loader("limitgrpc", ["nghttp2"]),

@@ -23,6 +23,13 @@ struct AgentBench {
     var quiet: Bool
   }
 
+  /// A line of agent_scale.py: a value, and the most that it should be.
+  struct Figure: Codable {
+    let name: String
+    let value: Double
+    let goal: Double
+  }
+
   /// A sender and a reader in processes of their own.
   private struct Pair {
     let name: String
@@ -56,12 +63,30 @@ struct AgentBench {
       })
   }
 
-  func run() throws -> [Cell] {
+  /// Makes child processes import this checkout's Python package, with the library of this build.
+  private func exportPackage() {
     let library = options.tools.appendingPathComponent("libposthouse_agent.so").path
     setenv("POSTHOUSE_AGENT_LIBRARY", library, 0)
     let sources = AgentBench.script.deletingLastPathComponent().deletingLastPathComponent()
       .deletingLastPathComponent().appendingPathComponent("python")
     setenv("PYTHONPATH", sources.path, 1)
+  }
+
+  /// Many agents, idle channels and unread messages of the Python package, at a node of their own.
+  func measureScale() throws -> [Figure] {
+    exportPackage()
+    let script = AgentBench.script.deletingLastPathComponent()
+      .appendingPathComponent("agent_scale.py")
+    let child = try ChildProcess(
+      options.python, [script.path, options.server.path],
+      directory: FileManager.default.temporaryDirectory)
+    defer { child.end() }
+    let line = try child.nextLine(timeoutSeconds: 300)
+    return try JSONDecoder().decode([Figure].self, from: Data(line.utf8))
+  }
+
+  func run() throws -> [Cell] {
+    exportPackage()
     let node = try Server.posthoused(archive: true, options)
     defer { node.end() }
     var pairs: [Pair] = []
@@ -168,6 +193,12 @@ struct AgentBench {
       say("\(size) B, \(pair.name): \(Show.count(cell.messagesPerS)) messages/s")
       return cell
     }
+  }
+
+  static func table(_ figures: [Figure]) -> Table {
+    Table(
+      title: "The Python package at scale", columns: ["figure", "measured", "goal"],
+      rows: figures.map { [$0.name, Show.fixed($0.value, 1), Show.fixed($0.goal, 0)] })
   }
 
   static func table(_ cells: [Cell]) -> Table {

@@ -25,6 +25,7 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
     var cluster: [ClusterBench.Cell]?
     var mls: [MlsBench.Cell]?
     var agents: [AgentBench.Cell]?
+    var agentScale: [AgentBench.Figure]?
     var p2p: [P2pBench.Cell]?
     var quic: [QuicBench.Cell]?
     var tasks: [TaskBench.Cell]?
@@ -130,7 +131,9 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
       case "agent":
         let cells = try AgentBench(options: options).run()
         report.agents = cells
-        tables.append(AgentBench.table(cells))
+        let figures = try AgentBench(options: options).measureScale()
+        report.agentScale = figures
+        tables += [AgentBench.table(cells), AgentBench.table(figures)]
       case "quic":
         let cells = try QuicBench(options: options).run()
         report.quic = cells
