@@ -15,11 +15,11 @@ print("bob reads:", bob.receive(ROOM))
 bob.send(ROOM, "Yes")
 print("alice reads:", alice.receive(ROOM))
 
-# A crash would do as well.
+# After a crash in place of this, bob would read "Are you there?" again.
 bob.close()
 alice.send(ROOM, "While you were away")
 
 # The same name has the same directory, and so the same keys and channels.
 bob = SkytaleChannelManager(identity="bob")
-bob.create(ROOM)
+bob.open(ROOM)
 print("bob is back and reads:", bob.receive(ROOM))

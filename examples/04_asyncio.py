@@ -20,12 +20,15 @@ async def answer(channel: Channel) -> None:
 async def main() -> None:
     async with Client(SkytaleClient(identity="alice")) as alice, Client(SkytaleClient(identity="bob")) as bob:
         room = await alice.create_channel(ROOM)
-        answering = asyncio.create_task(answer(await bob.join_with_token(ROOM, await room.invite())))
+        bobs = await bob.join_with_token(ROOM, await room.invite())
+        answering = asyncio.create_task(answer(bobs))
         for text in (b"one", b"two", b"three"):
             await room.send(text)
             reply = await room.receive(timeout=10)
             print(text.decode(), "->", reply.decode() if reply else "no answer")
-        answering.cancel()
+        # This ends the loop in `answer`. A handler that is cancelled midway would get its message again.
+        await bobs.close()
+        await answering
 
 
 asyncio.run(main())

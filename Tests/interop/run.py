@@ -38,6 +38,12 @@ TESTS = [
     ("skytale", ["skytale.py"], (300, 300), "skytale-sdk 0.3.0 in both modes, three times, over kill -9"),
     ("python", ["python_package.py"], (120, 120), "posthouse for Python, alone and with skytale-sdk in one channel"),
     ("python-calls", ["python_calls.py"], (120, 120), "its calls: signatures, Ctrl-C, time-outs, forks, asyncio"),
+    ("python-delivery", ["python_delivery.py"], (180, 180), "no message lost or repeated: close, exit, exceptions, cancelling"),
+    ("python-adapters", ["python_adapters.py"], (180, 180), "the same for bridges, the MCP transport, A2A and SLIM adapters"),
+    ("python-input", ["python_input.py"], (180, 180), "paths, whitespace, wrong types and numbers; errors name their cause"),
+    ("python-tools", ["python_tools.py"], (180, 180), "tools for models: errors as text, senders, restarts"),
+    ("python-examples", ["python_examples.py"], (300, 300), "each example three times on the same directories"),
+    ("python-bounds", ["python_bounds.py"], (480, 480), "retention, a revoked key, backlogs, 100 agents, 200 channels"),
     ("agent-failover", ["agent_failover.py"], (180, 180), "agents with three nodes' addresses: one killed, one stopped"),
     ("agent-nearest", ["agent_nearest.py"], (180, 900), "agents find the nearest of three regions, fail over, return"),
     ("agent-quic", ["agent_quic.py"], (180, 600), "agents on QUIC: UDP blocked, UDP cut, a change of address"),
@@ -126,6 +132,7 @@ TESTS = [
 # The tests of `make test`: one for each published client and each promise about lost data, then what shows the most in
 # the least time. They need only `ops/dev/setup test`.
 CORE = {"skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peers",
+        "python-delivery", "python-adapters", "python-input",
         "killloop", "powercut", "fsyncgate", "bitflips", "damage", "repair", "fulldisk", "slow-subscriber", "slim-absent",
         "drain", "takeover", "majority", "failover", "restored", "directories", "mls-steps", "task-storm",
         "readme", "health", "ops", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
@@ -143,7 +150,7 @@ ALONE = {"readme", "python-calls", "slow-subscriber", "join-million", "badclient
 # Several nodes under load: one of these at a time.
 HEAVY = {"killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",
          "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions",
-         "failover"}
+         "failover", "python-bounds"}
 
 # The tests of --http3. docs/quic.md says why others are not among them.
 OVER_HTTP3 = {"health", "skytale", "python", "python-calls", "agent-failover", "mls-talk", "mls-steps", "mls-race",

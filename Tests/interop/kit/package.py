@@ -1,0 +1,162 @@
+"""What the tests of the Python package share: its import from this checkout, agents in one channel, named cases."""
+
+import argparse
+import contextlib
+import json
+import logging
+import os
+import pathlib
+import signal
+import subprocess
+import sys
+import time
+import traceback
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from kit.node import ROOT, Report, arguments, poll
+
+# Seconds for what should happen at once.
+SOON = 20
+
+
+def use_package(description: str | None) -> argparse.Namespace:
+    """Parses the command line; this process and its children then import the package with the build's library."""
+    a = arguments(description or "", only="", package=str(ROOT / "python"))
+    programs = pathlib.Path(a.bin).resolve()
+    for name in [name for name in os.environ if name.startswith("SKYTALE_")]:
+        del os.environ[name]
+    os.environ.setdefault("POSTHOUSE_AGENT_LIBRARY", str(programs / "libposthouse_agent.so"))
+    os.environ.update(POSTHOUSED=str(programs / "posthoused"), PYTHONPATH=a.package)
+    sys.path.insert(0, a.package)
+    return a
+
+
+class Log(logging.Handler):
+    def __init__(self) -> None:
+        super().__init__()
+        self.records: list[logging.LogRecord] = []
+
+    def emit(self, record: logging.LogRecord) -> None:
+        self.records.append(record)
+
+    def has(self, words: str, level: int = logging.WARNING) -> bool:
+        return any(words in record.getMessage() and record.levelno >= level for record in self.records)
+
+
+class Case(contextlib.ExitStack):
+    """One case of a test. Its agents and channels have names of their own, and are closed at its end."""
+
+    def __init__(self, name: str, report: Report, relay: Any) -> None:  # noqa: ANN401 - posthouse.testing.Relay
+        super().__init__()
+        self.name, self.report, self.relay = name, report, relay
+        self.room = f"acme/{name}/room"
+        self.log = Log()
+        logger = logging.getLogger("posthouse")
+        logger.setLevel(logging.DEBUG)
+        logger.addHandler(self.log)
+        self.callback(logger.removeHandler, self.log)
+
+    def check(self, what: str, condition: object, detail: object = "") -> None:
+        self.report.check(what, condition, "" if condition else str(detail)[:1500])
+
+    def same(self, what: str, found: object, wanted: object) -> None:
+        self.check(what, found == wanted, f"{found!r:.700}, not {wanted!r:.700}")
+
+    def settings(self, name: str, **changes: object) -> dict[str, Any]:
+        return {**self.relay.agent(f"{self.name}-{name}"), "identity": name, **changes}
+
+    def client(self, name: str, **changes: object) -> Any:  # noqa: ANN401
+        from posthouse import SkytaleClient
+
+        return self.enter_context(contextlib.closing(SkytaleClient(**self.settings(name, **changes))))
+
+    def manager(self, name: str, **changes: object) -> Any:  # noqa: ANN401
+        from posthouse import SkytaleChannelManager
+
+        return self.enter_context(contextlib.closing(SkytaleChannelManager(**self.settings(name, **changes))))
+
+    def channels(self, *names: str) -> list[Any]:
+        """Channels of alice, with bob as a member that does not run now."""
+        alice, bob = self.client("alice"), self.client("bob")
+        made = [alice.create_channel(name) for name in names or [self.room]]
+        for channel in made:
+            bob.join_channel(channel.name, channel.add_member(bob.generate_key_package(), SOON))
+        bob.close()
+        return made
+
+    def bob(self, *names: str) -> Any:  # noqa: ANN401
+        """Starts bob as a manager."""
+        manager = self.manager("bob")
+        for name in names or [self.room]:
+            manager.create(name)
+        return manager
+
+    def unread(self, channel: Any) -> list[bytes]:  # noqa: ANN401
+        """Starts bob, and returns all that he gets in alice's channel before a new message."""
+        channel.send(b"end", SOON)
+        with self.client("bob") as bob:
+            return until(bob.create_channel(channel.name), b"end")
+
+    def program(self, text: str) -> subprocess.CompletedProcess[str]:
+        """Runs Python in a process of its own; SETTINGS are bob's, ROOM is the channel."""
+        head = f"from posthouse import *\nSETTINGS, ROOM = {json.dumps(self.settings('bob'))}, {self.room!r}\n"
+        file = pathlib.Path(self.relay.directory, f"case-{self.name}.py")
+        file.write_text(head + text)
+        return subprocess.run([sys.executable, file], capture_output=True, text=True, timeout=60)
+
+    @contextlib.contextmanager
+    def stalled_relay(self) -> Iterator[None]:
+        os.kill(self.relay.pid, signal.SIGSTOP)
+        try:
+            stats = list(pathlib.Path(f"/proc/{self.relay.pid}/task").glob("*/stat"))
+            poll(5, lambda: all(" T " in stat.read_text() for stat in stats), 0.005)
+            yield
+        finally:
+            os.kill(self.relay.pid, signal.SIGCONT)
+
+
+def until(channel: Any, last: bytes) -> list[bytes]:  # noqa: ANN401
+    """The messages before `last`."""
+    found = []
+    while (message := channel.receive(SOON)) != last:
+        if message is None:
+            return [*found, b"(no more)"]
+        found.append(bytes(message))
+    return found
+
+
+def gather(receive: Callable[[], list[Any]], count: int) -> list[Any]:
+    """Calls `receive` until it has given so many, or nothing."""
+    found: list[Any] = []
+    while len(found) < count and (more := receive()):
+        found += more
+    return found
+
+
+def raised(call: Callable[..., object], *arguments: object, **named: object) -> Exception | None:
+    try:
+        call(*arguments, **named)
+    except Exception as error:
+        return error
+    return None
+
+
+def run_cases(title: str, a: argparse.Namespace, cases: list[Callable[[Case], None]]) -> int:
+    """Runs the cases, or those that --only names, against one relay. An exception fails its case alone."""
+    from posthouse.testing import Relay
+
+    report = Report(title)
+    with Relay() as relay:
+        for case in cases:
+            if a.only and case.__name__ not in a.only.split(","):
+                continue
+            began = time.monotonic()
+            try:
+                with Case(case.__name__.replace("_", "-"), report, relay) as one:
+                    case(one)
+            except Exception:
+                report.check(case.__name__, False, traceback.format_exc()[-1200:])
+            if (seconds := time.monotonic() - began) > 3:
+                print(f"     {title}: {case.__name__} took {seconds:.0f} s", flush=True)
+    return report.finish()

@@ -1,0 +1,69 @@
+#!/usr/bin/env python3
+"""Each numbered Python example prints the same right lines three times in a row, on the same directories."""
+
+import importlib.util
+import os
+import pathlib
+import subprocess
+import sys
+
+from kit.node import ROOT
+from kit.package import Case, run_cases, use_package
+
+# The beginnings of all lines that an example prints.
+OUTPUT = {
+    "01_two_agents.py": ["bob reads: ['Hello Bob']"],
+    "02_restart.py": [
+        "bob reads: ['Are you there?']",
+        "alice reads: ['Yes']",
+        "bob is back and reads: ['While you were away']",
+    ],
+    "03_members.py": [
+        "members: ['alice', 'bob', 'carol']",
+        "both read: [b'for all', b'for all']",
+        "members: ['alice', 'bob']",
+        "bob reads: b'for bob'",
+        "carol: MLS engine error",
+    ],
+    "04_asyncio.py": ["one -> ONE", "two -> TWO", "three -> THREE"],
+    "05_mcp_tools.py": ["tools: ['skytale_create_channel'", "alice reads: ['Hello from a model']"],
+    "06_slim_beside.py": ["alice reads: ['21 degrees']"],
+    "08_by_skill.py": ["'Good morning' is 'guten Morgen' in German"],
+}
+# Its SLIM app prints, too.
+NOISY = "06_slim_beside.py"
+
+
+def python_for(name: str) -> str | None:
+    if name == NOISY:
+        return next((str(one) for one in sorted(ROOT.glob(".venv-slim/3*/bin/python"), reverse=True)), None)
+    return sys.executable if "mcp" not in name or importlib.util.find_spec("mcp") else None
+
+
+def examples(case: Case) -> None:
+    relay = case.relay
+    case.same("every example is listed", {file.name for file in ROOT.glob("examples/[0-9]*.py")}, set(OUTPUT))
+    variables = {
+        **os.environ,
+        "XDG_STATE_HOME": str(pathlib.Path(relay.directory, "state")),
+        "SKYTALE_RELAY": relay.endpoint,
+        "SKYTALE_API_URL": relay.api_url,
+        "SKYTALE_REGISTRY": relay.registry,
+        "SKYTALE_API_KEY": relay.api_key,
+    }
+    for name, wanted in OUTPUT.items():
+        if (python := python_for(name)) is None:
+            case.report.skip_part(f"{name} (a package is not installed)")
+            continue
+        for run in (1, 2, 3):
+            done = subprocess.run(
+                [python, ROOT / "examples" / name], env=variables, capture_output=True, text=True, timeout=90
+            )
+            lines = [line for line in done.stdout.splitlines() if name != NOISY or line.startswith("alice")]
+            is_right = len(lines) == len(wanted) and all(map(str.startswith, lines, wanted))
+            is_right = is_right and done.returncode == 0 and "Traceback" not in done.stderr
+            case.check(f"{name}, run {run}", is_right, (done.returncode, lines, done.stderr[-800:]))
+
+
+if __name__ == "__main__":
+    sys.exit(run_cases("examples", use_package(__doc__), [examples]))
