@@ -103,6 +103,87 @@ def passed_over(case: Case) -> None:
     )
 
 
+BRIDGE = """
+import os, random, time
+from posthouse.bridge import ProtocolBridge
+manager = SkytaleChannelManager(**SETTINGS)
+manager.open(ROOM + "-to")
+ProtocolBridge(manager).bridge(ROOM, ROOM + "-to", Protocol.A2A, Protocol.SLIM)
+time.sleep(0.15 + random.random() / 10)
+"""
+
+
+def interrupted_bridges(case: Case) -> None:
+    """A bridge's program ends five times in the middle of a backlog, behind a message that stays unread."""
+    from posthouse import Envelope, Protocol
+    from posthouse.bridge import ProtocolBridge
+
+    room, target = case.channels(case.room, case.room + "-to")
+    room.send(b"for the program")
+    endings = {"close": ("manager.close()", 0), "exit": ("", 0), "kill -9": ("os.kill(os.getpid(), 9)", 5)}
+    for name, (ending, repeats) in endings.items():
+        sent = [b"%d" % number for number in range(1000)]
+        for payload in sent:
+            room.post(Envelope(Protocol.A2A, "text/plain", payload).serialize())
+        room.flush()
+        for _ in range(5):
+            case.program(BRIDGE + ending)
+        with case.manager("bob") as bob:
+            ProtocolBridge(bob).bridge(room.name, target.name, Protocol.A2A, Protocol.SLIM)
+            room.send(Envelope(Protocol.A2A, "text/plain", name.encode()).serialize())
+            got = []
+            while (message := target.receive(SOON)) and not message.endswith(name.encode()):
+                got.append(Envelope.deserialize(message).payload)
+        is_right = list(dict.fromkeys(got)) == sent and len(got) <= len(sent) + repeats
+        case.check(f"a bridge loses nothing at {name}, and repeats at most {repeats}", is_right, len(got))
+    case.same("the other protocol's message is still there", case.unread(room), [b"for the program"])
+
+
+STORM = """
+import signal, sys
+class Interrupt(BaseException):
+    pass
+is_armed, thrown, caught, got = False, 0, 0, []
+def interrupt(*_):
+    global is_armed, thrown
+    if is_armed:
+        is_armed, thrown = False, thrown + 1
+        raise Interrupt
+def attempt(call, argument):
+    global is_armed, caught
+    try:
+        is_armed = True
+        result = call(argument)
+        is_armed = False
+        return result
+    except Interrupt:
+        caught += 1
+signal.signal(signal.SIGALRM, interrupt)
+with SkytaleClient(**SETTINGS) as client:
+    channel = client.open(ROOM)
+    signal.setitimer(signal.ITIMER_REAL, 0.001, 0.001)
+    while got[-1:] != [4999]:
+        if message := attempt(channel.receive, 1):
+            got.append(int(message))
+    for _ in range(5000):
+        attempt(channel.post, b"x")
+    signal.setitimer(signal.ITIMER_REAL, 0)
+print(got == list(range(5000)), caught == thrown > 0)
+"""
+
+
+def signal_storm(case: Case) -> None:
+    (room,) = case.channels()
+    for number in range(5000):
+        room.post(b"%d" % number)
+    room.flush()
+    done = case.program(STORM)
+    case.check(
+        "exceptions from a signal handler lose no message, and none is swallowed", done.stdout == "True True\n", done
+    )
+    case.same("and none comes again", case.unread(room), [])
+
+
 def scale(case: Case) -> None:
     """Three times the goals that depend on the machine's load: `bench agent` has the figures of a quiet one."""
     words = [sys.executable, ROOT / "Tests/bench/agent_scale.py", os.environ["POSTHOUSED"]]
@@ -113,4 +194,10 @@ def scale(case: Case) -> None:
 
 
 if __name__ == "__main__":
-    sys.exit(run_cases("bounds in Python", use_package(__doc__), [retention, revoked_key, backlog, passed_over, scale]))
+    sys.exit(
+        run_cases(
+            "bounds in Python",
+            use_package(__doc__),
+            [retention, revoked_key, backlog, passed_over, interrupted_bridges, signal_storm, scale],
+        )
+    )

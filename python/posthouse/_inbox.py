@@ -45,6 +45,7 @@ class Inbox:
     def __init__(self, number: int, name: str, marks_path: str) -> None:
         self._number = number
         self._name = name
+        self._acknowledge = _library.acknowledger(number)
         self._feed = Feed()
         self._marks = Marks(marks_path)
         self._plain = Reader(None)
@@ -91,7 +92,13 @@ class Inbox:
         """Finishes what the reader holds and returns its next messages; empty: none in time, or closed."""
         end, own, holder = _input.deadline(timeout), reader or self._plain, threading.current_thread()
         self._ask(own, holder)
-        return self._feed.wait(lambda: self._claim(own, most, most_bytes, holder, loop), end) or []
+        try:
+            return self._feed.wait(lambda: self._claim(own, most, most_bytes, holder, loop), end) or []
+        except BaseException:
+            # A signal handler may raise after the messages were claimed.
+            with self._feed.lock:
+                self._put_back(own.release([hold for hold in own.holds if hold.holder is holder]))
+            raise
 
     async def take_async(
         self,
@@ -144,14 +151,16 @@ class Inbox:
         if not reader.holds or reader.is_manual:
             return
         with self._feed.lock:
-            holds, reader.holds = reader.holds, []
-            for hold in holds:
+            for hold in reader.holds.copy():
                 if hold.holder is not holder and _holder.has_failed(hold.holder):
                     self._put_back(hold.slots)
                 elif hold.holder is not holder and hold.is_in_handler():
-                    reader.holds.append(hold)
+                    continue
                 else:
                     self._finish(hold.slots)
+                # Last, so that the next ask completes one that a signal has interrupted.
+                if hold in reader.holds:
+                    reader.holds.remove(hold)
 
     def _claim(
         self,
@@ -195,12 +204,13 @@ class Inbox:
                 del ready[passed]
                 found.append(message)
                 most_bytes -= len(message)
+            if found:
+                reader.holds += (Hold(slots, holder, None if loop is None else weakref.ref(loop), sys.exception()),)
+                return found
         except BaseException:
             self._put_back(slots)
             raise
-        if found:
-            reader.holds.append(Hold(slots, holder, None if loop is None else weakref.ref(loop), sys.exception()))
-        elif self._fault is not None and raises:
+        if self._fault is not None and raises:
             fault, self._fault = self._fault, None
             raise fault
         return found
@@ -300,14 +310,12 @@ class Inbox:
     def _finish(self, slots: list[Slot]) -> None:
         unfinished = self._open
         for slot in slots:
-            if unfinished[0] is slot:
-                unfinished.popleft()
-            else:
+            if slot in unfinished:
                 unfinished.remove(slot)
         first = unfinished[0].index if unfinished else self._taken
         if count := first - self._acknowledged:
             self._acknowledged = first
-            _library.read(self._number, count)
+            self._acknowledge(count)
         if self._taken - first > len(unfinished) or self._marks.is_replaying:
             self._marks.store([slot.place for slot in unfinished if slot.place], self._last_place)
         elif self._marks.is_stored:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import ctypes
+import functools
 import json
 import os
 import pathlib
 import threading
 import time
+from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from .errors import SkytaleError, make_error
@@ -100,28 +102,23 @@ def turn(end: float | None, longest: float = LONG_TURN) -> float:
 
 _Slots = ctypes.c_size_t * 2
 _WORD = ctypes.sizeof(ctypes.c_size_t)
+# Threads that share a call must not copy and free its answer at the same time.
+_copying = threading.RLock()
 
 
 class Call:
     """A call under way.
 
-    The library hands an answer over only once. It is written into this object and stays until the object is freed, so
-    an exception from a signal handler loses none."""
+    The library hands an answer over only once. It is written into this object, so an exception from a signal handler
+    loses none. There is no finalizer, as one would swallow such an exception."""
 
-    __slots__ = ("_out", "ticket")
+    __slots__ = ("_out", "_raw", "ticket")
 
     def __init__(self, ticket: int) -> None:
         self.ticket = ticket
         # Address and length of the answer.
         self._out = _Slots()
-
-    def __del__(self) -> None:
-        # A signal may have interrupted `__init__`, and modules are cleared when the interpreter exits.
-        try:
-            if self._out[0]:
-                _library.posthouse_free(self._out[0])
-        except (AttributeError, NameError):
-            pass
+        self._raw = b""
 
     @property
     def has_ended(self) -> bool:
@@ -143,9 +140,19 @@ class Call:
                 return False
         return True
 
+    def _copy(self) -> bytes:
+        """Moves the answer out of the library's memory."""
+        out = self._out
+        with _copying:
+            if out[0] and out[1]:
+                self._raw = ctypes.string_at(out[0], out[1])
+                address, out[0] = out[0], 0
+                _library.posthouse_free(address)
+        return self._raw
+
     def answer(self) -> Answer:
         """The answer of a call that has ended; raises its fault."""
-        raw = ctypes.string_at(*self._out)
+        raw = self._copy()
         data = 4 + int.from_bytes(raw[:4], "little")
         fields = json.loads(raw[4:data].decode(errors="replace")) if data > len(b"....{}") else {}
         # Only a fault has both.
@@ -156,6 +163,7 @@ class Call:
     def cancel(self) -> None:
         """Gives the call up: its answer is wanted by nobody."""
         _library.posthouse_cancel(self.ticket)
+        self._copy()
 
 
 def begin(method: str, fields: dict[str, Any], data: bytes = b"") -> int:
@@ -196,6 +204,6 @@ def take(channel: int, most: int, tickets: list[int]) -> None:
     tickets.extend(map(_library.posthouse_take, (channel,), (most,)))
 
 
-def read(channel: int, count: int) -> None:
-    """Acknowledges the oldest messages that were taken and not yet acknowledged."""
-    _library.posthouse_read(channel, count)
+def acknowledger(channel: int) -> Callable[[int], None]:
+    """A function that acknowledges so many of the oldest messages that were taken. No signal handler runs before it."""
+    return functools.partial(_library.posthouse_read, channel)

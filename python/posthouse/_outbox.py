@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ctypes
 import itertools
 import threading
 from collections import deque
@@ -44,6 +45,8 @@ class Posting:
     _result: int | SkytaleError | None = None
     # Whether the program has heard of the failure.
     _is_reported = False
+    # The array and index that the library writes the place to: a signal handler's exception cannot lose it there.
+    _cell: tuple[ctypes.Array[ctypes.c_int64], int] | None = None
 
     def __init__(self, ticket: int, durability: Durability, orders: ChannelOrders) -> None:
         self._ticket = ticket
@@ -61,13 +64,18 @@ class Posting:
         assert self._result is not None
         return make_sent(self._result, self._durability, self._orders)
 
+    def _is_answered(self) -> bool:
+        if self._result is None and self._cell is not None:
+            self._result = self._cell[0][self._cell[1]] or self._result
+        return self._result is not None
+
     def _wait(self, end: float | None) -> bool:
         """Whether the relay has answered by the time ``end``."""
-        if self._result is not None:
+        if self._is_answered():
             return True
         # Threads share one `Call`. They wait in short turns, as only one of them gets the answer from the library.
         call: Call = vars(self).setdefault("_call", Call(self._ticket))
-        while self._result is None:
+        while not self._is_answered():
             seconds = _library.turn(end, _library.SHORT_TURN)
             if call.wait(seconds):
                 try:
@@ -85,7 +93,7 @@ class Outbox:
     def __init__(self, orders: ChannelOrders) -> None:
         self._orders = orders
         self._open: deque[Posting] = deque()
-        # For taking postings out; never held during a wait.
+        # For fetching places and taking postings out; never held during a wait.
         self._lock = threading.RLock()
 
     def __len__(self) -> int:
@@ -133,15 +141,13 @@ class Outbox:
         if some:
             some[-1]._wait(end)
         # Most are answered with the last one: their places come in one call.
-        waiting = [one for one in some if one._result is None]
-        places = _library.make_places(len(waiting))
-        try:
+        with self._lock:
+            waiting = [one for one in some if not one._is_answered()]
+            places = _library.make_places(len(waiting))
+            for index, one in enumerate(waiting):
+                one._cell = places, index
             _library.take_places([one._ticket for one in waiting], places)
-        finally:
-            for one, place in zip(waiting, places[:], strict=True):
-                if place:
-                    one._result = place
-        return all([one._wait(end) for one in waiting if one._result is None])
+        return all([one._wait(end) for one in waiting])
 
     def _timed_out(self, some: list[Posting]) -> SkytaleError:
         return self._orders.connection.timed_out(f"{sum(one._result is None for one in some)} posted messages")
