@@ -40,6 +40,8 @@ struct PromiseChecker {
       throw Violation("\(program.label) read message \(id) under the name \(sender)")
     }
     for case .message(let earlier, let earlierTime) in program.memory.history {
+      // Its sender may have missed the first copy, and encrypted the message again.
+      if earlier == id, destroyed.contains(where: { $0.contains(earlierTime) }) { continue }
       if earlier == id { throw Violation("\(program.label) read message \(id) twice") }
       if earlierTime > time {
         throw Violation("\(program.label) read message \(id) after the later message \(earlier)")

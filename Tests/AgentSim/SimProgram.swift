@@ -57,7 +57,7 @@ final class SimProgram: @unchecked Sendable {
   var engine: ChannelEngine? { run?.engine }
   /// It runs, and the channel has not ended for it.
   var isActive: Bool { engine?.isRunning == true }
-  var hasSeenEnding: Bool { memory.seat.map { memory.history.contains(.ended(seat: $0)) } ?? false }
+  var hasSeenEnding: Bool { memory.seat.map { memory.history.last == .ended(seat: $0) } ?? false }
 
   /// `group`: a new membership; nil: the stored one, if there is any.
   func start(_ group: ChannelGroup?, _ relay: SimRelay, producer: UInt64, faults: ChannelFaults)

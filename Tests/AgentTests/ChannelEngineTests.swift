@@ -243,6 +243,26 @@ final class ChannelEngineTests {
     #expect(try read(bob) == ["lost", "5"])
   }
 
+  @Test("A joiner whose Welcome names a sequence of the log before it was set back is told")
+  func staleWelcome() throws {
+    world.expected.insert("messages_lost")
+    let snapshot = world.relay.snapshot()
+    try send(alice, 6)
+    let carol = world.makeProgram("carol")
+    try world.add([carol], by: alice, byHand: true)
+    world.resetConnections()
+    world.relay.setBack(to: snapshot, isRestore: false)
+    try world.pass(.seconds(1))
+    for _ in 0..<20 {
+      try world.pump(alice, requests: 9, replies: 9)
+      try world.pass(.seconds(1))
+    }
+    for _ in 0..<8 { try world.send(alice) }
+    for _ in 0..<9 { try world.pump(alice, requests: 9, replies: 9) }
+    try world.flush()
+    #expect(try read(carol).first == "lost")
+  }
+
   @Test("A log that has lost the epoch's commit ends the channel, and says so")
   func commitLost() throws {
     world.expected.insert("log_rewound")

@@ -79,7 +79,10 @@ extension ChannelGroup {
     hasCaughtUp = true
     if isNew { return conflict() }
     if position.hasBegun { return nil }
-    if position.expectsBeginning, isComplete, position.missedEarly == 0 { return .ending(.rewound) }
+    if position.expectsBeginning, position.missedEarly == 0 {
+      if isComplete { return .ending(.rewound) }
+      position.expectsBeginning = false
+    }
     return beginUnseen()
   }
 
@@ -87,7 +90,9 @@ extension ChannelGroup {
   private func beginUnseen() -> LogEvent? {
     let missed = position.missedEarly
     (position.hasBegun, position.missedEarly) = (true, 0)
-    guard position.expectsBeginning, missed > 1 else { return nil }
+    guard position.expectsBeginning, missed != 1 else { return nil }
+    // With nothing missed, the Welcome names a sequence of a log that was set back since, and the commit stands before it.
+    if missed == 0 { return lose(1, .rewind) }
     return lose(missed, .gap(after: cursor - min(cursor, missed)))
   }
 
@@ -101,8 +106,10 @@ extension ChannelGroup {
   /// group's.
   func receiveGeneration(_ generation: UInt32) -> LogEvent? {
     defer { position.generation = generation }
-    guard position.hasGap, let known = position.generation, generation > known else { return nil }
-    return .ending(.outdated)
+    guard let known = position.generation, generation > known else { return nil }
+    // Nor does a second commit of an earlier epoch prove a fork.
+    position.epochAtLoss = 0
+    return position.hasGap ? .ending(.outdated) : nil
   }
 
   // MARK: entries
