@@ -1,7 +1,7 @@
 // Messages of the program: encrypted in the order in which they were given, several on their way at a time.
 extension AgentChannel {
   /// Encrypts and sends at most 4 MiB less a few KiB; returns when the message stands in the relay's log, written or synced as
-  /// asked, where the members can decrypt it. Waits while no relay answers: the message is then sent as soon as one does, and once.
+  /// asked, where members can decrypt it. Waits while no relay answers: the message is then sent as soon as one does, and once.
   /// - Throws: `too_large`, `unconfirmed`, a refused credential and whatever else the relay refuses.
   @discardableResult
   public nonisolated func send(

@@ -88,7 +88,7 @@ public actor AgentChannel {
   /// Ends reading and sending here, and the iterators of `messages`. The agent stays a member, and goes on when it opens the
   /// channel again. Posted messages are sent first, for at most `timeout`.
   ///
-  /// `handled`: the program has dealt with the last message that it got. Pass false after a failure, and that message comes again.
+  /// `handled`: the program has dealt with the last message that it got. Pass false after a failure: it then comes again.
   /// - Returns: why posted messages were not sent; nil: all were.
   @discardableResult
   public func close(handled: Bool = true, timeout: Duration = .seconds(10)) async -> AgentError? {

@@ -203,7 +203,7 @@ struct ChannelNotes {
     return .put(.pending, "/ended/" + name, buffer.finish())
   }
 
-  /// Beginning of the rows with Welcomes of accepted commits that the relay does not have yet; the ids of the join requests follow.
+  /// Beginning of the rows with Welcomes of accepted commits that the relay lacks; the ids of the join requests follow.
   static func welcomes(_ name: String) -> String { "/welcome/\(name)\n" }
 
   /// Deletes the rows of an earlier membership, but for messages that were not read.

@@ -6,8 +6,8 @@ internal import Codec
 
 internal import class Report.Lock
 
-/// Publishes letters to a contact channel, in order and once: whatever was not answered when a connection ended is sent again with the
-/// number it had, by which the relay knows a second copy.
+/// Publishes letters to a contact channel, in order and once: whatever was not answered when a connection ended is sent again
+/// with the number it had, by which the relay knows a second copy.
 final class LetterPublisher: Sendable {
   /// The message's place in the channel, or what the relay refuses.
   typealias Answer = Result<UInt64, AgentError>
