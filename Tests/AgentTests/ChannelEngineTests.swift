@@ -302,6 +302,23 @@ final class ChannelEngineTests {
     #expect(try read(bob) == ["state_outdated"])
   }
 
+  @Test("A creator's backup from before its first commit does not start the group over")
+  func earlyBackup() throws {
+    world.end()
+    world = AgentWorld(seed: 1)
+    world.expected.insert("state_outdated")
+    (alice, bob) = (world.makeProgram("alice"), world.makeProgram("bob"))
+    try world.create(alice)
+    let backup = try alice.copy()
+    try world.add([bob], by: alice, byHand: true)
+    try world.flush()
+    try world.stop(alice, .crash)
+    try alice.replaceDirectory(with: backup)
+    try world.start(alice)
+    #expect(try rotate(alice) == "state_outdated")
+    #expect(try read(bob) == [])
+  }
+
   @Test("Neither a crashed run's late message nor a replay is taken for a copy")
   func noClone() throws {
     try world.send(bob)

@@ -200,7 +200,11 @@ extension ChannelGroup {
     if let pending, ChannelEngine.suite.hash(entry.payload) == pending.hash {
       return receiveOwn(pending)
     }
-    if isNew { return receiveForerunner(message) }
+    if isNew {
+      // A commit of this very group means that the directory is a backup from before it.
+      if let message, ended == 0, mls.isSignedByMember(message) { return .ending(.outdated) }
+      return receiveForerunner(message)
+    }
     if let message, position.begunAt == 0 || message.committer != nil, mls.isBegun(by: message) {
       return receiveBeginning()
     }
