@@ -264,7 +264,8 @@ def test_swift(report: Report, a: argparse.Namespace, home: pathlib.Path) -> Non
         return
     with Node(a.bin, keep=a.keep) as node:
         variables = agent_environment(node, home)
-        example(report, "07_swift", [app / ".build/debug/talk"], 60, env=variables, cwd=home)
+        for _ in range(3):
+            example(report, "07_swift", [app / ".build/debug/talk"], 60, env=variables, cwd=home)
 
 
 # --- pip from a git URL

@@ -8,6 +8,7 @@ Exit status 0: all passed (what needs root or is not on this machine is SKIPped,
 other rows stay)  --http3 (the tests of OVER_HTTP3, with nodes whose gRPC address leads over HTTP/3)."""
 
 import argparse
+import contextlib
 import os
 import pathlib
 import re
@@ -178,14 +179,18 @@ def run(words: list[str], limit: float, a: argparse.Namespace, show) -> tuple[st
         return "MISSING", 0, f"{words[0]} is not there"
     began = time.monotonic()
     process = subprocess.Popen(
-        [sys.executable, "-u", str(script), *words[1:], "--bin", a.bin, "--counts", a.counts],
+        [sys.executable, "-u", "-X", "faulthandler", str(script), *words[1:], "--bin", a.bin, "--counts", a.counts],
         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, start_new_session=True, cwd=ROOT)
     # The test is the leader of its own process group: at its time limit it and what it started end.
     late = threading.Event()
 
     def stop() -> None:
         late.set()
-        os.killpg(process.pid, signal.SIGKILL)
+        # Python first prints where each of its threads stands.
+        process.send_signal(signal.SIGABRT)
+        time.sleep(1)
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
 
     timer = threading.Timer(limit, stop)
     timer.start()
