@@ -74,7 +74,9 @@ final class RelayLink: Sendable {
       named.text = "\(address): \(error.text)"
       if named.remedy.isEmpty {
         named.remedy =
-          "check that a relay's gRPC port is at this address, and whether it uses https"
+          error.isWrongAddress || error.text.contains("TLS")
+          ? "check that a relay's gRPC port is at this address, and whether it uses https"
+          : AgentError.remedy(.unreachable)
       }
     }
     monitor.receiveFailure(named)
