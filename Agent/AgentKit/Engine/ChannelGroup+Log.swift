@@ -106,10 +106,11 @@ extension ChannelGroup {
   /// group's.
   func receiveGeneration(_ generation: UInt32) -> LogEvent? {
     defer { position.generation = generation }
-    guard let known = position.generation, generation > known else { return nil }
+    guard generation > position.generation ?? 0 else { return nil }
     // Nor does a second commit of an earlier epoch prove a fork.
     position.epochAtLoss = 0
-    return position.hasGap ? .ending(.outdated) : nil
+    let hasGap = position.hasGap || position.expectsBeginning && position.missedEarly > 1
+    return hasGap ? .ending(.outdated) : nil
   }
 
   // MARK: entries
