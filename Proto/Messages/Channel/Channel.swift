@@ -874,7 +874,9 @@ public enum ChannelService {
     path: "/posthouse.v1.ChannelService/Publish",
     clientStreaming: true, serverStreaming: true)
   /// `ReadRequest -> stream ReadResponse`. Reads a channel from a sequence, in order and gapless
-  /// but for recorded losses; `follow` goes on with live traffic.
+  /// but for recorded losses; `follow` goes on with live traffic. A read that reaches its end has
+  /// the trailer `posthouse-head`, the last sequence when it began, and on a node without an
+  /// archive `posthouse-archive: off`.
   public static let read = MethodDescriptor(
     path: "/posthouse.v1.ChannelService/Read",
     clientStreaming: false, serverStreaming: true)
