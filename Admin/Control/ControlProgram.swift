@@ -93,7 +93,8 @@ public enum ControlProgram {
     RingRevert.self, RingHistoryShow.self, GossipRtt.self, ClusterInit.self,
     MetadataShow.self, MetadataMove.self, MetadataRecover.self,
     TlsInit.self, TlsIssue.self, TlsShow.self,
-    AdminToken.self, ErrorsList.self, ErrorsLookup.self, ConfigShow.self, VersionShow.self,
+    AdminToken.self, AdminTokenList.self, AdminTokenRevoke.self,
+    ErrorsList.self, ErrorsLookup.self, ConfigShow.self, VersionShow.self,
     ContextList.self, ContextAdd.self, ContextUse.self, ContextRemove.self,
     CompletionShow.self,
   ]

@@ -144,6 +144,13 @@ extension TokenEngine {
     }
   }
 
+  /// For a side effect of a call, which requires the scope of the call that has it directly.
+  func require(_ scope: Scopes, _ caller: Caller, to effect: String) throws(Fault) {
+    guard caller.scopes.contains(scope) else {
+      throw Fault(.forbidden, "this needs the scope \(scope.claim) to \(effect)")
+    }
+  }
+
   func requireAdmin(_ caller: Caller) throws(Fault) {
     if !caller.isAdmin { throw Fault(.forbidden) }
   }

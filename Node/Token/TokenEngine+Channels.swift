@@ -70,12 +70,18 @@ extension TokenEngine {
         effects: [audit("channel.register", caller, record.name)]))
   }
 
-  func endChannel(_ text: String, _ caller: Caller) throws(Fault) -> Decision {
+  func endChannel(_ text: String, _ caller: Caller, at now: Now) throws(Fault) -> Decision {
     try require(.channels, caller)
     let (name, id) = try channelID(text)
     let account = try owner(name, caller)
     guard let state = account.channels[id] else { throw Fault(.notFound, "no such channel") }
     let tenant = account.record.id
+    let hasOpenInvite = account.invites.values.contains {
+      $0.channel == id && $0.uses < $0.maxUses && now.wall < $0.expires
+    }
+    if hasOpenInvite || !state.grants.isEmpty {
+      try require(.invites, caller, to: "revoke the channel's invites and grants")
+    }
     var change = Change(mutations: [])
     for invite in account.invites.values where invite.channel == id {
       change.mutations.append(.dropInvite(tenant, invite.id))
@@ -152,10 +158,16 @@ extension TokenEngine {
     if grantee == account.record.id { throw Fault(.badRequest, "the channel is its own") }
     var change = Change(mutations: [])
     if let old = account.channels[id]?.grants[grantee] {
-      return .answer(
-        .grant(
-          GrantView(
-            channel: name.description, org: org, created: old.created, joined: old.joined)))
+      let confirmed = account.confirming(old)
+      let reply = TokenReply.grant(
+        GrantView(
+          channel: name.description, org: org, created: (confirmed ?? old).created,
+          joined: old.joined))
+      guard let confirmed else { return .answer(reply) }
+      return .change(
+        Change(
+          mutations: [.putGrant(account.record.id, confirmed)], reply: reply,
+          effects: [audit("channel.grant", caller, "\(name) to \(org)")]))
     }
     if let record = try registration(name, id, account, at: now) {
       change.mutations.append(.putChannel(account.record.id, record))

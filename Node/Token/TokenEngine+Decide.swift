@@ -117,7 +117,7 @@ extension TokenEngine {
       try require(.channels, caller)
       let (state, owned) = try visible(name, caller)
       return .answer(.channel(view(state, name, owned: owned), created: false))
-    case .endChannel(let name): return try endChannel(name, caller)
+    case .endChannel(let name): return try endChannel(name, caller, at: now)
     case .grant(let name, let org):
       try requireAdmin(caller)
       _ = try account(named: channelID(name).0.org)

@@ -31,6 +31,7 @@ extension TokenEngine {
     }
     var change = Change(mutations: [])
     if let record = try registration(name, id, account, at: now) {
+      try require(.channels, caller, to: "register the channel")
       change.mutations.append(.putChannel(account.record.id, record))
     }
     let record = recordID(entropy, at: 32)

@@ -66,7 +66,7 @@ extension TokenEngine {
     return .change(change)
   }
 
-  private func lapsed(_ join: JoinRecord, at now: Now) -> Bool {
+  func lapsed(_ join: JoinRecord, at now: Now) -> Bool {
     join.lastPoll + .seconds(Int64(Limits.pendingExpirySeconds)) <= now.monotonic
   }
 
@@ -212,6 +212,12 @@ extension TokenEngine {
     else {
       throw Fault(.conflict, "too many welcomes of this tenant are waiting")
     }
+    for join in joins where join.status != .completed {
+      guard let grant = account.channels[join.channel]?.grants[join.joiner],
+        let confirmed = account.confirming(grant)
+      else { continue }
+      change.mutations.append(.putGrant(account.record.id, confirmed))
+    }
     return .change(change)
   }
 
@@ -255,6 +261,9 @@ extension TokenEngine {
       if let mutation = outcome.mutation {
         sweep.mutations.append(mutation)
         sweep.retries.append(again)
+        if case .putJoin(_, let expired) = mutation {
+          releaseGrant(of: expired, owner: tenant, into: &sweep, at: now)
+        }
       }
       guard let next = outcome.next else { continue }
       again.at = next

@@ -57,9 +57,11 @@ extension TokenEngine {
       }
       change.mutations.append(.dropKey(account.record.id, oldest.id))
     }
+    // A key expires no later than the key that makes it.
+    let maker = caller.principal.flatMap { account.keys[$0.key] }
+    let expires = [ttlSeconds.map { now.wall + .seconds($0) }, maker?.expires].compactMap(\.self)
     let made = makeKey(
-      account.record, label: label, scopes: wanted,
-      expires: ttlSeconds.map { now.wall + .seconds($0) }, entropy, at: now)
+      account.record, label: label, scopes: wanted, expires: expires.min(), entropy, at: now)
     if account.keys[made.key.id] != nil { throw Fault(.unavailable, "an id was drawn twice") }
     change.mutations.append(.putKey(account.record.id, made.key))
     let key = view(account, made.key)

@@ -176,6 +176,7 @@ public struct TokenEngine {
   /// when it could not be (`retries`).
   struct Sweep {
     var mutations: [Mutation] = []
+    var effects: [TokenEffect] = []
     var next: [DueQueue.Entry] = []
     var retries: [DueQueue.Entry] = []
   }
@@ -220,7 +221,7 @@ public struct TokenEngine {
         decision = try decide(request, entropy: entropy, at: now)
       case .sweep(let tenant, let entries):
         sweep = self.sweep(tenant, entries, at: now)
-        decision = .change(Change(mutations: sweep.mutations))
+        decision = .change(Change(mutations: sweep.mutations, effects: sweep.effects))
       }
       switch decision {
       case .answer(let reply, let told):

@@ -26,7 +26,7 @@ import Settings
 
   /// Changes nothing and opens no port: for configurations that are to be installed.
   private static func check(_ node: NodeSettings, _ settings: Settings) {
-    for warning in settings.warnings {
+    for warning in settings.warnings + [NodeHost.checkRedactedKey(node)].compactMap(\.self) {
       StandardStream.error.write("posthoused: warning: \(warning)\n")
     }
     do throws(Fault) {

@@ -204,7 +204,7 @@ paths:
                   type: integer
                   minimum: 1
                   maximum: 315360000
-                  description: Without it the key does not expire.
+                  description: A key expires no later than the key that makes it. Without either limit it does not expire.
       responses:
         "201":
           description: The key. `api_key` is shown this once.
@@ -374,7 +374,7 @@ paths:
       summary: End a channel's registration
       description: |
         Needs the scope `channels`. Its creator, invites, waiting joins and grants end with it; archived messages stay
-        until an operator erases them.
+        until an operator erases them. With open invites or grants it also needs the scope `invites`.
       responses:
         "200":
           description: What the registration was.
@@ -497,9 +497,9 @@ paths:
       tags: [invites]
       summary: Make an invite
       description: |
-        Needs the scope `invites`. The channel is the tenant's own; it is registered when it was not. A tenant has at most
-        100,000 open invites. With `federation` the token is one that `skytale-sdk` joins with as `federation_token`
-        (`skt_fed_...`); `tenant` then says whose agents alone may use it.
+        Needs the scope `invites`. The channel is the tenant's own; it is registered when it was not, which needs the scope
+        `channels`. A tenant has at most 100,000 open invites. With `federation` the token is one that `skytale-sdk` joins
+        with as `federation_token` (`skt_fed_...`); `tenant` then says whose agents alone may use it.
       requestBody:
         required: true
         content:

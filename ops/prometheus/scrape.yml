@@ -4,8 +4,8 @@ rule_files:
 scrape_configs:
   - job_name: posthouse
     # From elsewhere, or with admin_loopback = "token": a credential made by
-    #   posthouse admin token --ttl 30d -o name > /etc/prometheus/posthouse.token
-    # on one node: it is good on every node of its cluster, for 30 days at most.
+    #   posthouse admin token --name prometheus --read-only --ttl 365d -o name > /etc/prometheus/posthouse.token
+    # on one node: it is good on every node of its cluster.
     authorization:
       credentials_file: /etc/prometheus/posthouse.token
     scheme: https

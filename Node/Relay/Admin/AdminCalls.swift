@@ -16,7 +16,13 @@ import Token
 /// socket, from loopback or with an admin credential before it gets here.
 final class AdminCalls: @unchecked Sendable {
   unowned let node: NodeHost
-  init(node: NodeHost) { self.node = node }
+  /// The caller's name in the audit log.
+  let actor: String
+
+  init(node: NodeHost, actor: String = Operator().actor) {
+    self.node = node
+    self.actor = actor
+  }
 
   private var inventory: ChannelInventory {
     ChannelInventory(store: node.store, regions: node.regions.value)
@@ -28,7 +34,7 @@ final class AdminCalls: @unchecked Sendable {
     _ action: TokenAction, _ home: EventLoop,
     _ reply: @escaping @Sendable (Result<TokenReply, Fault>) -> Void
   ) {
-    node.authority.submit(TokenRequest(.admin(actor: "operator"), action), from: home, reply)
+    node.authority.submit(TokenRequest(.admin(actor: actor), action), from: home, reply)
   }
 
   /// The action of a tenant or key call, and how its reply is written.
@@ -252,7 +258,7 @@ final class AdminCalls: @unchecked Sendable {
     }
     let inventory = inventory
     let shard = node.shard(of: id)
-    let node = node
+    let (node, actor) = (node, actor)
     let erase: @Sendable () -> Void = {
       node.store.read { _ in
         let before = try? inventory.channel(text)
@@ -275,7 +281,7 @@ final class AdminCalls: @unchecked Sendable {
               }
               node.audit.record(
                 AuditEntry(
-                  actor: "operator", action: "channel.delete", subject: text, outcome: "done"))
+                  actor: actor, action: "channel.delete", subject: text, outcome: "done"))
               reply(.success(out))
             }
           }
@@ -316,7 +322,7 @@ final class AdminCalls: @unchecked Sendable {
     _ send: @escaping @Sendable (AdminBackupProgress) -> Bool,
     _ done: @escaping @Sendable (Fault?) -> Void
   ) {
-    let node = node
+    let (node, actor) = (node, actor)
     node.store.upkeep { _ in
       do throws(Fault) {
         guard request.directory.hasPrefix("/") else {
@@ -329,7 +335,7 @@ final class AdminCalls: @unchecked Sendable {
         progress.directory = request.directory
         node.audit.record(
           AuditEntry(
-            actor: "operator", action: "backup.create", subject: request.directory, outcome: "done")
+            actor: actor, action: "backup.create", subject: request.directory, outcome: "done")
         )
         _ = send(progress)
         done(nil)
@@ -387,25 +393,9 @@ final class AdminCalls: @unchecked Sendable {
     let order = DrainOrder(.moving, grace: grace, why: "an operator asked")
     guard node.requestDrain(order) else { throw Fault(.draining) }
     node.audit.record(
-      AuditEntry(actor: "operator", action: "node.drain", subject: "node", outcome: "begun"))
+      AuditEntry(actor: actor, action: "node.drain", subject: "node", outcome: "begun"))
     return AdminDrainNodeResponse(
       pid: UInt32(ProcessFacts.identifier),
       graceMs: UInt32(clamping: grace.nanoseconds / 1_000_000))
-  }
-
-  func adminToken(
-    _ request: AdminCreateAdminTokenRequest
-  ) throws(Fault) -> AdminCreateAdminTokenResponse {
-    guard request.ttlSeconds >= 0 else { throw Fault(.badRequest, "ttl_seconds") }
-    let ttl =
-      request.ttlSeconds == 0 ? 3600 : min(request.ttlSeconds, Int64(Limits.jwtMaxSeconds))
-    let now = node.loops[0].now.wall
-    let expires = now.nanoseconds / 1_000_000_000 + ttl
-    var out = AdminCreateAdminTokenResponse()
-    out.token = AdminCredential.make(expires: expires, node.signing.value)
-    out.expiresUnixNs = expires * 1_000_000_000
-    node.audit.record(
-      AuditEntry(actor: "operator", action: "admin.token", subject: "\(ttl)s", outcome: "done"))
-    return out
   }
 }

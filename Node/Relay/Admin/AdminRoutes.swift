@@ -4,73 +4,101 @@ import Codec
 import Grpc
 import Http
 import Loop
+import Report
 
 /// Binds `posthouse.v1.AdminService` to a server.
 struct AdminRoutes {
   unowned let node: NodeHost
   let gate: StreamGate
 
+  /// The methods that a read-only token may call.
+  private static let reading = Set(
+    [
+      AdminService.getStatus, AdminService.getReports, AdminService.listTenants,
+      AdminService.getTenant, AdminService.listKeys, AdminService.listChannels,
+      AdminService.getChannel, AdminService.listAdminTokens, AdminService.listRegistrations,
+      AdminService.getRegistration, AdminService.discoverAgents, AdminService.getGossip,
+      AdminService.getRing, AdminService.planRing, AdminService.getRingHistory,
+      AdminService.listNodes,
+    ].map(\.path))
+
   func register(on server: GrpcServer) {
-    let calls = AdminCalls(node: node)
+    let node = node
+    let calls: @Sendable (Operator) -> AdminCalls = { AdminCalls(node: node, actor: $0.actor) }
     for method in AdminCalls.tenantMethods {
-      server.register(method) { call in
-        guarded(call) {
-          UnaryCall { call, bytes, reply in
-            calls.tenantCall(method, bytes, call.loop, reply)
-          }
+      guarded(server, method) { caller in
+        UnaryCall { call, bytes, reply in
+          calls(caller).tenantCall(method, bytes, call.loop, reply)
         }
       }
     }
     unary(server, AdminService.getStatus, AdminGetStatusRequest.self, AdminNodeStatus.self) {
-      _, loop, reply in calls.status(loop) { reply(.success($0)) }
+      _, loop, reply in AdminCalls(node: node).status(loop) { reply(.success($0)) }
     }
     unary(
       server, AdminService.getReports, AdminGetReportsRequest.self, AdminGetReportsResponse.self
-    ) { calls.reports($0, $1, $2) }
+    ) { AdminCalls(node: node).reports($0, $1, $2) }
     unary(
       server, AdminService.listChannels, AdminListChannelsRequest.self,
       AdminListChannelsResponse.self
-    ) { calls.listChannels($0, $1, $2) }
+    ) { AdminCalls(node: node).listChannels($0, $1, $2) }
     unary(server, AdminService.getChannel, AdminChannelRequest.self, AdminChannel.self) {
-      calls.getChannel($0, $1, $2)
+      AdminCalls(node: node).getChannel($0, $1, $2)
     }
-    unary(
+    audited(
       server, AdminService.deleteChannel, AdminDeleteChannelRequest.self,
       AdminDeleteChannelResponse.self
-    ) { calls.deleteChannel($0, $1, $2) }
-    unary(
-      server, AdminService.createAdminToken, AdminCreateAdminTokenRequest.self,
-      AdminCreateAdminTokenResponse.self
-    ) { request, _, reply in
-      reply(Result { () throws(Fault) in try calls.adminToken(request) })
-    }
-    unary(
+    ) { calls($0).deleteChannel($1, $2, $3) }
+    audited(
       server, AdminService.rotateSigningKey, AdminRotateSigningKeyRequest.self,
       AdminRotateSigningKeyResponse.self
-    ) { [gate] request, home, reply in
-      gate.node.rotateSigningKey(sparing: request.spareLiveTokens) { result in
+    ) { caller, request, home, reply in
+      node.rotateSigningKey(sparing: request.spareLiveTokens, actor: caller.actor) { result in
         home.post { reply(result.map { AdminRotateSigningKeyResponse(kid: $0) }) }
       }
     }
-    unary(
+    audited(
       server, AdminService.drainNode, AdminDrainNodeRequest.self, AdminDrainNodeResponse.self
-    ) { request, _, reply in
-      reply(Result { () throws(Fault) in try calls.drain(request) })
+    ) { caller, request, _, reply in
+      reply(Result { () throws(Fault) in try calls(caller).drain(request) })
     }
+    registerTokens(on: server)
     registerRegistry(on: server)
     registerCluster(on: server)
-    server.register(AdminService.verifyChannels) { call in
-      guarded(call) {
-        ServerStreamCall<AdminVerifyChannelsRequest, AdminVerifyProgress> {
-          calls.verify($0, $1, $2)
-        }
+    guarded(server, AdminService.verifyChannels) { caller in
+      ServerStreamCall<AdminVerifyChannelsRequest, AdminVerifyProgress> {
+        calls(caller).verify($0, $1, $2)
       }
     }
-    server.register(AdminService.createBackup) { call in
-      guarded(call) {
-        ServerStreamCall<AdminCreateBackupRequest, AdminBackupProgress> { calls.backup($0, $1, $2) }
+    guarded(server, AdminService.createBackup) { caller in
+      ServerStreamCall<AdminCreateBackupRequest, AdminBackupProgress> {
+        calls(caller).backup($0, $1, $2)
       }
     }
+  }
+
+  private func registerTokens(on server: GrpcServer) {
+    let node = node
+    audited(
+      server, AdminService.createAdminToken, AdminCreateAdminTokenRequest.self,
+      AdminCreateAdminTokenResponse.self
+    ) { caller, request, home, reply in
+      reply(
+        Result { () throws(Fault) in
+          try node.adminTokens.create(request, by: caller, at: home.now.wall)
+        })
+    }
+    unary(
+      server, AdminService.listAdminTokens, AdminListAdminTokensRequest.self,
+      AdminListAdminTokensResponse.self
+    ) { _, home, reply in
+      reply(
+        .success(AdminListAdminTokensResponse(tokens: node.adminTokens.shown(at: home.now.wall))))
+    }
+    audited(
+      server, AdminService.revokeAdminToken, AdminRevokeAdminTokenRequest.self,
+      AdminRevokeAdminTokenResponse.self
+    ) { node.adminTokens.revoke($1.token, by: $0, $2, $3) }
   }
 
   private func registerRegistry(on server: GrpcServer) {
@@ -93,10 +121,12 @@ struct AdminRoutes {
     ) { request, loop, reply in
       admin.ask(loop, reply) { (host) throws(Fault) in try RegistryAdmin.discover(request, host) }
     }
-    unary(
+    audited(
       server, AdminService.purgeOrigin, AdminPurgeOriginRequest.self, AdminPurgeOriginResponse.self
-    ) { request, loop, reply in
-      admin.ask(loop, reply) { (host) throws(Fault) in try admin.purge(request.origin, host) }
+    ) { caller, request, loop, reply in
+      admin.ask(loop, reply) { (host) throws(Fault) in
+        try admin.purge(request.origin, actor: caller.actor, host)
+      }
     }
     unary(server, AdminService.getGossip, AdminGetGossipRequest.self, AdminGossip.self) {
       _, loop, reply in admin.ask(loop, reply) { RegistryAdmin.gossip($0) }
@@ -111,9 +141,17 @@ struct AdminRoutes {
   private func registerCluster(on server: GrpcServer) {
     let node = node
     for method in RingAdmin.forwarded {
-      server.register(method) { call in
-        guarded(call) {
-          UnaryCall { call, bytes, reply in RingAdmin.ask(node, method, bytes, call.loop, reply) }
+      guarded(server, method) { caller in
+        UnaryCall { call, bytes, reply in
+          RingAdmin.ask(node, method, bytes, call.loop) { result in
+            if case .success = result, !Self.reading.contains(method.path) {
+              node.audit.record(
+                AuditEntry(
+                  actor: caller.actor, action: "cluster.call", subject: method.path, outcome: "done"
+                ))
+            }
+            reply(result)
+          }
         }
       }
     }
@@ -128,15 +166,20 @@ struct AdminRoutes {
     ) { _, loop, reply in ClusterAdmin.initialize(node, loop, reply) }
   }
 
+  /// Serves a method to operators only.
   private func guarded(
-    _ call: GrpcCall, _ make: () -> any GrpcHandler
-  ) -> (any GrpcHandler)? {
-    guard gate.isOperator(call) else {
-      let fault = Fault(.forbidden, gate.node.operatorRule)
+    _ server: GrpcServer, _ method: MethodDescriptor,
+    _ make: @escaping @Sendable (Operator) -> any GrpcHandler
+  ) {
+    let onlyReads = Self.reading.contains(method.path)
+    server.register(method) { [gate] call in
+      let caller = gate.identifyOperator(call)
+      if let caller, onlyReads || caller.token?.isReadOnly != true { return make(caller) }
+      let fault = Fault(
+        .forbidden, caller == nil ? gate.node.operatorRule : "the admin token is read-only")
       call.refuse(fault.code.grpc, "\(fault.code.rawValue): \(fault)")
       return nil
     }
-    return make()
   }
 
   private func unary<Request: ProtoMessage, Response: ProtoMessage>(
@@ -146,14 +189,23 @@ struct AdminRoutes {
         Request, EventLoop, @escaping @Sendable (Result<Response, Fault>) -> Void
       ) -> Void
   ) {
-    server.register(method) { call in
-      guarded(call) {
-        UnaryCall { call, bytes, reply in
-          do {
-            serve(try Request(decoding: bytes), call.loop) { reply($0.map { $0.encoded() }) }
-          } catch {
-            reply(.failure(Fault(.badRequest, "the request is no valid \(Request.fullName)")))
-          }
+    audited(server, method, Request.self, Response.self) { serve($1, $2, $3) }
+  }
+
+  /// A unary method that is told its caller, for the audit log.
+  private func audited<Request: ProtoMessage, Response: ProtoMessage>(
+    _ server: GrpcServer, _ method: MethodDescriptor, _: Request.Type, _: Response.Type,
+    _ serve:
+      @escaping @Sendable (
+        Operator, Request, EventLoop, @escaping @Sendable (Result<Response, Fault>) -> Void
+      ) -> Void
+  ) {
+    guarded(server, method) { caller in
+      UnaryCall { call, bytes, reply in
+        do {
+          serve(caller, try Request(decoding: bytes), call.loop) { reply($0.map { $0.encoded() }) }
+        } catch {
+          reply(.failure(Fault(.badRequest, "the request is no valid \(Request.fullName)")))
         }
       }
     }

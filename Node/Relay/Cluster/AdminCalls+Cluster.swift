@@ -8,7 +8,7 @@ import Token
 
 // Operators' calls about channels, whichever node they ask: the owner answers, and lists are of all nodes.
 extension AdminCalls {
-  private var forward: AdminForward { AdminForward(node: node) }
+  private var forward: AdminForward { AdminForward(node: node, actor: actor) }
 
   func getChannel(
     _ request: AdminChannelRequest, _ home: EventLoop,

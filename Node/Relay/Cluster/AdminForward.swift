@@ -9,6 +9,8 @@ import Ring
 /// long as `Limits.clusterCallMilliseconds`, and `Limits.clusterCallBytes` each way.
 struct AdminForward: Sendable {
   unowned let node: NodeHost
+  /// The caller's name in the audit log of the node that answers.
+  var actor = ""
   private static let method = "Admin"
   typealias Answers = [(node: NodeID, answer: Result<[UInt8], Fault>)]
 
@@ -86,7 +88,7 @@ struct AdminForward: Sendable {
     _ done: @escaping @Sendable (Result<ClusterOperatorResponse, Fault>) -> Void
   ) {
     guard let cluster = node.cluster else { return done(.failure(RingAdmin.noCluster)) }
-    let body = ClusterOperatorRequest(method: method.path, request: request).encoded()
+    let body = ClusterOperatorRequest(method: method.path, request: request, actor: actor).encoded()
     cluster.calls.call(
       peer, AdminForward.method, body, timeout: .milliseconds(Limits.clusterCallMilliseconds),
       on: home
@@ -129,7 +131,7 @@ struct AdminForward: Sendable {
 
   /// On loop 0.
   private func answer(_ asked: ClusterOperatorRequest, _ reply: @escaping ClusterCalls.Reply) {
-    let calls = AdminCalls(node: node)
+    let calls = AdminCalls(node: node, actor: asked.actor.isEmpty ? Operator().actor : asked.actor)
     let home = node.loops[0]
     @Sendable func give<Response: ProtoMessage>(_ result: Result<Response, Fault>) {
       reply(result.map { ClusterOperatorResponse(answer: $0.encoded()).encoded() })

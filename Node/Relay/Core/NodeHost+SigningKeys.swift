@@ -10,11 +10,13 @@ extension NodeHost {
 
   /// Has a new key sign; in a cluster once every node has it. `reply` gets its kid, on any thread. `sparing`: not if
   /// that ends tokens that are still good.
-  func rotateSigningKey(sparing: Bool = false, _ reply: @escaping RotationReply) {
+  func rotateSigningKey(
+    sparing: Bool = false, actor: String = Operator().actor, _ reply: @escaping RotationReply
+  ) {
     let answer: RotationReply = { [audit] result in
       if case .success(let kid) = result {
         audit!.record(
-          AuditEntry(actor: "operator", action: "signing-key.rotate", subject: kid, outcome: "done")
+          AuditEntry(actor: actor, action: "signing-key.rotate", subject: kid, outcome: "done")
         )
       }
       reply(result)

@@ -62,6 +62,7 @@ public final class NodeHost: @unchecked Sendable {
   let dataAge = DataAge()
   let health = HealthServer()
   private(set) var audit: AuditLog!
+  private(set) var adminTokens: AdminTokens!
   private(set) var signing: Guarded<SigningKeys>!
   let metrics = Metrics()
   /// The shards' figures as of the last scrape.
@@ -155,6 +156,7 @@ public final class NodeHost: @unchecked Sendable {
     for note in store.openingNotes { log.warn("store: \(note)") }
     if signing == nil { try loadSigningKeys() }
     audit = try AuditLog(path: settings.data + "/audit.log") { sha256($0) }
+    adminTokens = AdminTokens(node: self)
     if serving == .all {
       restoration.value = try Restoration.begin(settings.data, store, log)
     }
@@ -210,7 +212,10 @@ public final class NodeHost: @unchecked Sendable {
     registryHost?.start()
     repair?.start()
     try listen(serving, goOnWaiting)
-    if serving == .all { warnOfCertificates() }
+    if serving == .all {
+      warnOfCertificates()
+      warnOfRedactedKey()
+    }
     loops[0].post { [self] in everySecond() }
   }
 
@@ -235,6 +240,7 @@ public final class NodeHost: @unchecked Sendable {
       registryHost?.enter(host)
       repair = RepairHost(cluster: host)
       AdminForward(node: self).serve(on: host)
+      adminTokens.serve(on: host)
       ChannelSurvey.serve(on: host)
       TenantBinder.cancelAbandoned(on: host)
       (cluster, links) = (host, made)
@@ -277,6 +283,7 @@ public final class NodeHost: @unchecked Sendable {
   private func everySecond() {
     if shards[0].isSealed { return }
     authority.tick()
+    adminTokens.tick()
     watchDisk()
     dataAge.look(in: store)
     loops[0].schedule(after: .seconds(1)) { [self] in everySecond() }

@@ -2,6 +2,7 @@ import Base
 import Engine
 import Grpc
 import Http
+import Report
 import Ring
 
 /// One agent's stream, on the loop of its connection. Subclasses speak a wire; this class keeps what
@@ -23,6 +24,8 @@ class Session {
   final var hasEnded = false
   /// A publish of the session may have been dropped: the held ones behind it must not reach a channel.
   final var dropsHeld = false
+  /// The name in the audit log of an operator whose stream this is.
+  final var auditedAs: String?
   /// Cost of what each shard has sent and this stream has not yet put on the socket.
   private var owed: [Int]
   /// The same cost, of what other nodes have sent.
@@ -58,6 +61,13 @@ class Session {
   final func become(_ known: Principal) {
     principal = known
     slim?.receivePrincipal()
+  }
+
+  /// Records that an operator reads; agents' reads are not recorded.
+  final func auditRead(of subject: @autoclosure () -> String) {
+    guard let auditedAs else { return }
+    shard.node.audit.record(
+      AuditEntry(actor: auditedAs, action: "channel.read", subject: subject(), outcome: "begun"))
   }
 
   // MARK: what shards send

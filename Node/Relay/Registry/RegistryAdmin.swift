@@ -134,10 +134,12 @@ struct RegistryAdmin {
     return out
   }
 
-  func purge(_ origin: String, _ host: RegistryHost) throws(Fault) -> AdminPurgeOriginResponse {
+  func purge(_ origin: String, actor: String, _ host: RegistryHost) throws(Fault)
+    -> AdminPurgeOriginResponse
+  {
     let count = try host.registry.purge(origin, at: host.loop.now)
     node.audit.record(
-      .init(actor: "operator", action: "registry.purge", subject: origin, outcome: "done"))
+      .init(actor: actor, action: "registry.purge", subject: origin, outcome: "done"))
     return AdminPurgeOriginResponse(purged: UInt64(count))
   }
 }

@@ -196,6 +196,7 @@ final class ReadSession: Session, GrpcHandler {
       end(Fault(.forbidden))
       return
     }
+    auditRead(of: channel.name)
     follows = request.follow
     next = request.fromSequence > 1 ? request.fromSequence : 0
     if request.limit > 0 { left = request.limit }

@@ -48,6 +48,7 @@ final class DataPlaneSession: Session, GrpcHandler {
     switch view.kind {
     case .subscribe:
       guard let channel = unsafe channel(view, bytes) else { return }
+      auditRead(of: channel.name)
       shard.subscribe(
         self, channel, Subscription(start: .replay, follow: true, limit: 0, token: 0))
     case .unsubscribe:
@@ -80,6 +81,7 @@ final class DataPlaneSession: Session, GrpcHandler {
   @discardableResult
   private func speakSlim(_ family: Family, linkMac: LinkMac? = nil) -> SlimStream {
     let stream = SlimStream(self, family, linkMac: linkMac)
+    auditRead(of: "any SLIM name")
     slim = stream
     shard.sessions.note(stream, of: id)
     return stream

@@ -31,6 +31,7 @@ final class GroupCallSession: Session, GrpcHandler {
         throw Fault(.badChannelName, "\(name.prefix(80))")
       }
       asked = (shard.channel(parsed), kind)
+      if method != .repairEpoch { auditRead(of: parsed.description) }
     } catch let fault as Fault {
       return end(fault)
     } catch {

@@ -87,9 +87,17 @@ struct StreamGate {
     return OpeningStream(call, nodeName: node.settings.nodeName)
   }
 
-  /// Operators: the admin socket, or what `NodeHost.isOperator` says.
-  func isOperator(_ call: GrpcCall) -> Bool {
-    trusted || node.isOperator(call.metadata("authorization"), call.peer, at: call.loop.now)
+  /// Operators: the admin socket, or what `NodeHost.identifyOperator` says.
+  func identifyOperator(_ call: GrpcCall) -> Operator? {
+    if trusted { return Operator() }
+    return node.identifyOperator(call.metadata("authorization"), call.peer, at: call.loop.now)
+  }
+
+  /// The audit log's name for a stream that is no tenant's; nil: a stranger under `--auth open`.
+  private func actor(of call: GrpcCall) -> String? {
+    if trusted { return Operator().actor }
+    let text = call.metadata("authorization").flatMap { bearer($0) }
+    return text.flatMap { node.adminTokens.accept($0, at: call.loop.now.wall) }?.actor
   }
 
   private func note(_ call: GrpcCall, org: String = "", _ fault: Fault) {
@@ -121,6 +129,7 @@ struct StreamGate {
     var principal = Self.anyone
     if case .tenant(let known, _) = opener { principal = known }
     let session = make(shard.sessions.nextID(), shard, principal)
+    if case .anyone = opener { session.auditedAs = actor(of: call) }
     call.forgetMetadata()
     shard.sessions.insert(session)
     shard.counts.streamsOpened &+= 1
@@ -201,7 +210,7 @@ struct StreamGate {
   func admitReflection(_ call: GrpcCall, _ done: @escaping (Fault?) -> Void) {
     let header = call.metadata("authorization")
     guard let text = header.flatMap({ bearer($0) }), !text.hasPrefix(AdminCredential.prefix) else {
-      return done(isOpen || isOperator(call) ? nil : Self.noReflection)
+      return done(isOpen || identifyOperator(call) != nil ? nil : Self.noReflection)
     }
     if trusted { return done(nil) }
     let back = OnLoop(done)

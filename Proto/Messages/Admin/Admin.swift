@@ -2003,22 +2003,32 @@ public struct AdminBackupProgress: ProtoMessage {
 
 /// `posthouse.v1.CreateAdminTokenRequest`.
 public struct AdminCreateAdminTokenRequest: ProtoMessage {
-  /// `ttl_seconds`, field 1.
+  /// `ttl_seconds`, field 1. Cut to the caller's own token's.
   public var ttlSeconds: Int64 = 0
+  /// `name`, field 2. Up to 64 of A-Z, a-z, 0-9 and ._@-.
+  public var name: String = ""
+  /// `read_only`, field 3.
+  public var readOnly: Bool = false
 
   public static var fullName: String { "posthouse.v1.CreateAdminTokenRequest" }
 
   public init() {}
   public init(
-    ttlSeconds: Int64 = 0
+    ttlSeconds: Int64 = 0,
+    name: String = "",
+    readOnly: Bool = false
   ) {
     self.ttlSeconds = ttlSeconds
+    self.name = name
+    self.readOnly = readOnly
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
     while case let tag = try r.nextTag(), tag != 0 {
       switch tag {
       case 8: ttlSeconds = try r.int64()
+      case 18: name = try r.string()
+      case 24: readOnly = try r.bool()
       default: try r.skip(tag)
       }
     }
@@ -2027,6 +2037,8 @@ public struct AdminCreateAdminTokenRequest: ProtoMessage {
   public var encodedSize: Int {
     var n = 0
     if ttlSeconds != 0 { n &+= 1 &+ WireSize.int64(ttlSeconds) }
+    if !name.isEmpty { n &+= 1 &+ WireSize.string(name) }
+    if readOnly { n &+= 1 &+ WireSize.bool(readOnly) }
     return n
   }
 
@@ -2034,6 +2046,14 @@ public struct AdminCreateAdminTokenRequest: ProtoMessage {
     if ttlSeconds != 0 {
       w.tag(8)
       w.int64(ttlSeconds)
+    }
+    if !name.isEmpty {
+      w.tag(18)
+      w.string(name)
+    }
+    if readOnly {
+      w.tag(24)
+      w.bool(readOnly)
     }
   }
 }
@@ -2044,16 +2064,20 @@ public struct AdminCreateAdminTokenResponse: ProtoMessage {
   public var token: String = ""
   /// `expires_unix_ns`, field 2.
   public var expiresUnixNs: Int64 = 0
+  /// `id`, field 3. Empty: an older node, which has ignored `name` and `read_only`.
+  public var id: String = ""
 
   public static var fullName: String { "posthouse.v1.CreateAdminTokenResponse" }
 
   public init() {}
   public init(
     token: String = "",
-    expiresUnixNs: Int64 = 0
+    expiresUnixNs: Int64 = 0,
+    id: String = ""
   ) {
     self.token = token
     self.expiresUnixNs = expiresUnixNs
+    self.id = id
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2061,6 +2085,7 @@ public struct AdminCreateAdminTokenResponse: ProtoMessage {
       switch tag {
       case 10: token = try r.string()
       case 16: expiresUnixNs = try r.int64()
+      case 26: id = try r.string()
       default: try r.skip(tag)
       }
     }
@@ -2070,6 +2095,7 @@ public struct AdminCreateAdminTokenResponse: ProtoMessage {
     var n = 0
     if !token.isEmpty { n &+= 1 &+ WireSize.string(token) }
     if expiresUnixNs != 0 { n &+= 1 &+ WireSize.int64(expiresUnixNs) }
+    if !id.isEmpty { n &+= 1 &+ WireSize.string(id) }
     return n
   }
 
@@ -2081,6 +2107,255 @@ public struct AdminCreateAdminTokenResponse: ProtoMessage {
     if expiresUnixNs != 0 {
       w.tag(16)
       w.int64(expiresUnixNs)
+    }
+    if !id.isEmpty {
+      w.tag(26)
+      w.string(id)
+    }
+  }
+}
+
+/// `posthouse.v1.TokenInfo`. What is known of an admin token; never the token itself.
+public struct AdminTokenInfo: ProtoMessage {
+  /// `id`, field 1.
+  public var id: String = ""
+  /// `name`, field 2.
+  public var name: String = ""
+  /// `read_only`, field 3.
+  public var readOnly: Bool = false
+  /// `created_unix_ns`, field 4. 0: not known.
+  public var createdUnixNs: Int64 = 0
+  /// `expires_unix_ns`, field 5.
+  public var expiresUnixNs: Int64 = 0
+  /// `revoked_unix_ns`, field 6. 0: not revoked.
+  public var revokedUnixNs: Int64 = 0
+  /// `ancestors`, field 7. Ids of the tokens that it was made with, the direct one last.
+  public var ancestors: [String] = []
+
+  public static var fullName: String { "posthouse.v1.TokenInfo" }
+
+  public init() {}
+  public init(
+    id: String = "",
+    name: String = "",
+    readOnly: Bool = false,
+    createdUnixNs: Int64 = 0,
+    expiresUnixNs: Int64 = 0,
+    revokedUnixNs: Int64 = 0,
+    ancestors: [String] = []
+  ) {
+    self.id = id
+    self.name = name
+    self.readOnly = readOnly
+    self.createdUnixNs = createdUnixNs
+    self.expiresUnixNs = expiresUnixNs
+    self.revokedUnixNs = revokedUnixNs
+    self.ancestors = ancestors
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10: id = try r.string()
+      case 18: name = try r.string()
+      case 24: readOnly = try r.bool()
+      case 32: createdUnixNs = try r.int64()
+      case 40: expiresUnixNs = try r.int64()
+      case 48: revokedUnixNs = try r.int64()
+      case 58: ancestors.append(try r.string())
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !id.isEmpty { n &+= 1 &+ WireSize.string(id) }
+    if !name.isEmpty { n &+= 1 &+ WireSize.string(name) }
+    if readOnly { n &+= 1 &+ WireSize.bool(readOnly) }
+    if createdUnixNs != 0 { n &+= 1 &+ WireSize.int64(createdUnixNs) }
+    if expiresUnixNs != 0 { n &+= 1 &+ WireSize.int64(expiresUnixNs) }
+    if revokedUnixNs != 0 { n &+= 1 &+ WireSize.int64(revokedUnixNs) }
+    for value in ancestors { n &+= 1 &+ WireSize.string(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !id.isEmpty {
+      w.tag(10)
+      w.string(id)
+    }
+    if !name.isEmpty {
+      w.tag(18)
+      w.string(name)
+    }
+    if readOnly {
+      w.tag(24)
+      w.bool(readOnly)
+    }
+    if createdUnixNs != 0 {
+      w.tag(32)
+      w.int64(createdUnixNs)
+    }
+    if expiresUnixNs != 0 {
+      w.tag(40)
+      w.int64(expiresUnixNs)
+    }
+    if revokedUnixNs != 0 {
+      w.tag(48)
+      w.int64(revokedUnixNs)
+    }
+    for value in ancestors {
+      w.tag(58)
+      w.string(value)
+    }
+  }
+}
+
+/// `posthouse.v1.ListAdminTokensRequest`.
+public struct AdminListAdminTokensRequest: ProtoMessage {
+
+  public static var fullName: String { "posthouse.v1.ListAdminTokensRequest" }
+
+  public init() {}
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      try r.skip(tag)
+    }
+  }
+
+  public var encodedSize: Int { 0 }
+
+  public func encode(into w: inout WireWriter) {}
+}
+
+/// `posthouse.v1.ListAdminTokensResponse`.
+public struct AdminListAdminTokensResponse: ProtoMessage {
+  /// `tokens`, field 1.
+  public var tokens: [AdminTokenInfo] = []
+
+  public static var fullName: String { "posthouse.v1.ListAdminTokensResponse" }
+
+  public init() {}
+  public init(
+    tokens: [AdminTokenInfo] = []
+  ) {
+    self.tokens = tokens
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10:
+        var value = AdminTokenInfo()
+        try r.merge(into: &value)
+        tokens.append(value)
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in tokens { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in tokens {
+      w.tag(10)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.v1.RevokeAdminTokenRequest`.
+public struct AdminRevokeAdminTokenRequest: ProtoMessage {
+  /// `token`, field 1.
+  public var token: String = ""
+
+  public static var fullName: String { "posthouse.v1.RevokeAdminTokenRequest" }
+
+  public init() {}
+  public init(
+    token: String = ""
+  ) {
+    self.token = token
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10: token = try r.string()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !token.isEmpty { n &+= 1 &+ WireSize.string(token) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !token.isEmpty {
+      w.tag(10)
+      w.string(token)
+    }
+  }
+}
+
+/// `posthouse.v1.RevokeAdminTokenResponse`.
+public struct AdminRevokeAdminTokenResponse: ProtoMessage {
+  /// `token`, field 1.
+  public var token: AdminTokenInfo?
+  /// `missing`, field 2. Nodes that have not confirmed the revocation.
+  public var missing: [AdminMissingNode] = []
+
+  public static var fullName: String { "posthouse.v1.RevokeAdminTokenResponse" }
+
+  public init() {}
+  public init(
+    token: AdminTokenInfo? = nil,
+    missing: [AdminMissingNode] = []
+  ) {
+    self.token = token
+    self.missing = missing
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10:
+        var value = token ?? AdminTokenInfo()
+        try r.merge(into: &value)
+        token = value
+      case 18:
+        var value = AdminMissingNode()
+        try r.merge(into: &value)
+        missing.append(value)
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if let value = token { n &+= 1 &+ WireSize.message(value) }
+    for value in missing { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if let value = token {
+      w.tag(10)
+      w.message(value)
+    }
+    for value in missing {
+      w.tag(18)
+      w.message(value)
     }
   }
 }
@@ -6195,6 +6470,14 @@ public enum AdminService {
   public static let createAdminToken = MethodDescriptor(
     path: "/posthouse.v1.AdminService/CreateAdminToken",
     clientStreaming: false, serverStreaming: false)
+  /// `AdminListAdminTokensRequest -> AdminListAdminTokensResponse`.
+  public static let listAdminTokens = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/ListAdminTokens",
+    clientStreaming: false, serverStreaming: false)
+  /// `AdminRevokeAdminTokenRequest -> AdminRevokeAdminTokenResponse`.
+  public static let revokeAdminToken = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/RevokeAdminToken",
+    clientStreaming: false, serverStreaming: false)
   /// `AdminRotateSigningKeyRequest -> AdminRotateSigningKeyResponse`.
   public static let rotateSigningKey = MethodDescriptor(
     path: "/posthouse.v1.AdminService/RotateSigningKey",
@@ -6295,6 +6578,8 @@ public enum AdminService {
     verifyChannels,
     createBackup,
     createAdminToken,
+    listAdminTokens,
+    revokeAdminToken,
     rotateSigningKey,
     drainNode,
     listRegistrations,

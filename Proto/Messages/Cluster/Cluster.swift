@@ -2767,16 +2767,20 @@ public struct ClusterOperatorRequest: ProtoMessage {
   public var method: String = ""
   /// `request`, field 2.
   public var request: [UInt8] = []
+  /// `actor`, field 3. For the audit log; empty: `operator`.
+  public var actor: String = ""
 
   public static var fullName: String { "posthouse.cluster.v1.OperatorRequest" }
 
   public init() {}
   public init(
     method: String = "",
-    request: [UInt8] = []
+    request: [UInt8] = [],
+    actor: String = ""
   ) {
     self.method = method
     self.request = request
+    self.actor = actor
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2784,6 +2788,7 @@ public struct ClusterOperatorRequest: ProtoMessage {
       switch tag {
       case 10: method = try r.string()
       case 18: request = try r.bytes()
+      case 26: actor = try r.string()
       default: try r.skip(tag)
       }
     }
@@ -2793,6 +2798,7 @@ public struct ClusterOperatorRequest: ProtoMessage {
     var n = 0
     if !method.isEmpty { n &+= 1 &+ WireSize.string(method) }
     if !request.isEmpty { n &+= 1 &+ WireSize.bytes(request) }
+    if !actor.isEmpty { n &+= 1 &+ WireSize.string(actor) }
     return n
   }
 
@@ -2804,6 +2810,10 @@ public struct ClusterOperatorRequest: ProtoMessage {
     if !request.isEmpty {
       w.tag(18)
       w.bytes(request)
+    }
+    if !actor.isEmpty {
+      w.tag(26)
+      w.string(actor)
     }
   }
 }
