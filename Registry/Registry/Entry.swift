@@ -16,10 +16,14 @@ struct Entry: Sendable {
   var flags: Flags = []
   var previous = Entry.none
   var next = Entry.none
+  /// `Registration.cost` of a live entry.
+  var cost: UInt32 = 0
   var places: [SkillIndex.Place] = []
   var version: UInt64 = 0
   var sequence: UInt64 = 0
   var digest: UInt64 = 0
+  /// `Footprint.client` of the address that registered a local agent; 0: not known, as after a start.
+  var client: UInt64 = 0
 
   static let none = UInt32.max
 

@@ -3,9 +3,9 @@ public import Base
 // Agents whose home is this relay.
 extension Registry {
   /// Replaces everything known of an agent by its new registration. `proved`: with a signature under its key. Returns until
-  /// when (wall clock) it is kept.
+  /// when (wall clock) it is kept. `address`: the client's, without port.
   public mutating func receiveRegister(
-    _ registration: Registration, proved: Bool = false, at now: Now
+    _ registration: Registration, proved: Bool = false, from address: String = "", at now: Now
   ) throws(Fault) -> Instant {
     try registration.check()
     let existing = find(registration.peerID)
@@ -14,15 +14,19 @@ extension Registry {
     if !isLocal, localCount >= settings.capacity {
       throw Fault(.registryFull)
     }
-    counts.registered += 1
     let body = registration.encoded()
     if let existing, isLocal, entries[existing].body == body, entries[existing].source == 0,
       entries[existing].flags.contains(.proved) == proved
     {
       refresh(existing, at: now)
     } else {
-      issue(body, nextStamp(over: existing, at: now), over: existing, isProved: proved, at: now)
+      let client = Footprint.client(address)
+      try requireSpace(for: registration, over: existing, client: client)
+      issue(
+        body, nextStamp(over: existing, at: now), over: existing, isProved: proved, client: client,
+        at: now)
     }
+    counts.registered += 1
     return now.wall + settings.ttl
   }
 
@@ -105,6 +109,7 @@ extension Registry {
     }
     let isLocal = existing.map { isOwnLive($0) } ?? false
     if !isLocal, localCount >= settings.capacity { throw Fault(.registryFull) }
+    try requireSpace(for: registration, over: existing, client: 0)
     counts.merged += 1
     // The version that the upstream relay gave the entry, so that all relays that adopt it agree.
     let known = existing.map { entries[$0].version } ?? 0
@@ -206,13 +211,13 @@ extension Registry {
 
   mutating func issue(
     _ body: Bytes, _ stamp: Stamp, over existing: UInt32?, isProved: Bool, source: UInt16 = 0,
-    registeredAt: Int64? = nil, at now: Now
+    registeredAt: Int64? = nil, client: UInt64? = nil, at now: Now
   ) {
     origins[0].sequence = stamp.sequence
     let record = Record(
       stamp: stamp, isProved: isProved, registeredAt: registeredAt ?? now.wall.nanoseconds,
       source: sources[Int(source)], body: body)
-    _ = put(record, over: existing, home: 0, source: source, at: now)
+    _ = put(record, over: existing, home: 0, source: source, client: client, at: now)
   }
 
   /// A tombstone of this relay over an entry of any home.

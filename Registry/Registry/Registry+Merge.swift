@@ -40,7 +40,11 @@ extension Registry {
       return .known
     }
     let adds = existing.map { entries[$0].isTombstone || entries[$0].home == 0 } ?? true
-    if !record.isTombstone, adds, foreignLive >= settings.foreignCapacity {
+    let grows = adds || existing.map { record.body.count > entries[$0].body.count } ?? true
+    let isFull =
+      adds && foreignLive >= settings.foreignCapacity
+      || grows && footprint.foreign >= settings.foreignCapacityBytes
+    if !record.isTombstone, isFull {
       counts.refused += 1
       return .refused("no room for more agents of other relays")
     }

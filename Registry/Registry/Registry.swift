@@ -21,9 +21,13 @@ public struct RegistrySettings: Sendable {
   public var originTimeout: Interval
   public var tombstoneLife: Interval
   /// Agents whose home is here; more are refused.
-  public var capacity: Int
+  public var capacity: Int { didSet { deriveBytes() } }
   /// Agents of all other relays together; more are refused and counted.
-  public var foreignCapacity: Int
+  public var foreignCapacity: Int { didSet { deriveBytes() } }
+  /// The bounds in bytes of local agents, of those from one address, and of foreign ones. A change of a capacity resets them.
+  public var capacityBytes = 0
+  public var clientBytes = 0
+  public var foreignCapacityBytes = 0
   /// Tombstones; the oldest beyond are forgotten early, which only makes laggards pull anew.
   public var tombstoneCapacity: Int
   /// Relays that records may come from, this one included, at least 2.
@@ -44,6 +48,13 @@ public struct RegistrySettings: Sendable {
     tombstoneCapacity = Limits.registryTombstones
     originCapacity = Limits.registryOrigins
     self.seed = seed
+    deriveBytes()
+  }
+
+  private mutating func deriveBytes() {
+    capacityBytes = Footprint.bound(capacity)
+    clientBytes = capacityBytes / Footprint.clientShares
+    foreignCapacityBytes = Footprint.bound(foreignCapacity)
   }
 }
 
@@ -102,6 +113,7 @@ public struct Registry: Sendable {
   /// Rises with every change that peers could want to know.
   public internal(set) var changes: UInt64 = 0
   var foreignLive = 0
+  var footprint = Footprint()
   var isLoading = true
   /// Wall time at which this relay last said that it lives, from the store.
   var lastAlive: Instant?
@@ -168,9 +180,11 @@ public struct Registry: Sendable {
 
   // MARK: storing
 
-  /// Puts a record in the place of the agent's earlier one. `home` and `source` are known numbers.
+  /// Puts a record in the place of the agent's earlier one. `home` and `source` are known numbers. `client` nil: a local
+  /// agent keeps its client.
   mutating func put(
-    _ record: Record, over existing: UInt32?, home: UInt32, source: UInt16, at now: Now
+    _ record: Record, over existing: UInt32?, home: UInt32, source: UInt16, client: UInt64? = nil,
+    at now: Now
   ) -> UInt32 {
     let number: UInt32
     if let existing {
@@ -186,6 +200,9 @@ public struct Registry: Sendable {
     entries[number].sequence = record.stamp.sequence
     entries[number].registeredAt = record.registeredAt
     entries[number].digest = record.digest
+    let isRegisteredHere = home == 0 && source == 0 && !record.isTombstone
+    entries[number].client = isRegisteredHere ? client ?? entries[number].client : 0
+    entries[number].cost = 0
     entries[number].home = home
     entries[number].source = source
     entries[number].time = now.monotonic.nanoseconds
@@ -219,6 +236,8 @@ public struct Registry: Sendable {
     let group = Registry.group(e)
     // Held records were checked when they came in.
     guard let registration = try? record(number).registration() else { return }
+    entries[number].cost = UInt32(clamping: registration.cost)
+    footprint.count(entries[number], sign: 1)
     var places: [SkillIndex.Place] = []
     var seen: Set<[UInt8]> = []
     for (i, skill) in registration.skills.enumerated() {
@@ -244,6 +263,7 @@ public struct Registry: Sendable {
       graves.remove(number, &entries)
     } else {
       origins[Int(e.home)].live -= 1
+      footprint.count(e, sign: -1)
       buckets[Int(e.bucket)] ^= e.digest
       if e.home == 0 { alive.remove(number, &entries) } else { foreignLive -= 1 }
       if settings.keepsLists { unlist(number) }

@@ -161,6 +161,8 @@ final class Server: LoadTarget {
           "--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0", "--registry", "127.0.0.1:0",
           "--admin-socket", directory.appendingPathComponent("admin.sock").path,
           "--auth", "open", "--set", "registry.ttl=6h",
+          // All agents register from one address, which has a sixteenth of the capacity in bytes.
+          "--set", "registry.capacity=100000000",
         ]
       }, key: "registry", options)
   }

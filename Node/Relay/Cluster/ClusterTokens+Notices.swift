@@ -243,6 +243,7 @@ extension ClusterTokens {
       keep(GrantKey(channel: channel, tenant: tenant), org, granted: line.stands)
     case .slow(let tenant):
       if line.stands { slowElsewhere.insert(tenant) } else { slowElsewhere.remove(tenant) }
+      if line.stands { authority.slowDown(tenant) }
     }
   }
 

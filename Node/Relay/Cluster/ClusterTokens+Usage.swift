@@ -147,6 +147,7 @@ extension ClusterTokens {
             authority.receiveUsage(
               rise.tenant, day: rise.day, messages: rise.messages, bytes: rise.bytes)
           }
+          authority.spreadQuotas()
           reply(.success([]))
           countNext()
         }

@@ -33,6 +33,7 @@ final class Authority: @unchecked Sendable {
   private var slow: Set<TenantID> = []
   /// The tenants over their quota, as the loops heard of them last.
   private var slowSpread: Set<TenantID> = []
+  private var quotasCheckedAt = Instant.zero
   /// nil: this node is alone, and has every tenant.
   private(set) var cluster: ClusterTokens?
   /// Tenants that published since the start.
@@ -348,8 +349,21 @@ final class Authority: @unchecked Sendable {
     engine.receiveUsageAdded(tenant, day: day, messages: messages, bytes: bytes)
   }
 
+  /// For heavy traffic, of which a second is far more than many quotas.
+  func checkQuotasEarly() {
+    let now = loop.now.monotonic
+    guard now - quotasCheckedAt >= NodeLimits.quotaCheckPause, !node.shards[0].isSealed else {
+      return
+    }
+    quotasCheckedAt = now
+    collectUsage { [self] in
+      spreadQuotas()
+      cluster?.sendReports()
+    }
+  }
+
   /// Tells the loops, and the other nodes, whose streams to slow, when that changes.
-  private func spreadQuotas() {
+  func spreadQuotas() {
     let wall = loop.now.wall
     let over = active.filter { engine.isOverQuota($0, wall: wall) }
     if over != slow {
@@ -360,7 +374,13 @@ final class Authority: @unchecked Sendable {
     let all = cluster.map { over.union($0.slowElsewhere) } ?? over
     guard all != slowSpread else { return }
     slowSpread = all
+    node.throttle.change { $0.keep(all) }
     node.eachShard { $0.slowTenants = all }
+  }
+
+  /// Another node says that its tenant is over its quota: the loops hear of it before the next check.
+  func slowDown(_ tenant: TenantID) {
+    if slowSpread.insert(tenant).inserted { node.eachShard { $0.slowTenants.insert(tenant) } }
   }
 
   // MARK: slots

@@ -59,6 +59,7 @@ public final class NodeHost: @unchecked Sendable {
   /// The bindings of tenants to regions, by loop 0's map: they decide the ids of these tenants' channels.
   let regions = Guarded(RingRegions())
   let troubles = Troubles()
+  let throttle = Guarded(QuotaThrottle())
   let dataAge = DataAge()
   let health = HealthServer()
   private(set) var audit: AuditLog!

@@ -24,6 +24,8 @@ class Session {
   final var hasEnded = false
   /// A publish of the session may have been dropped: the held ones behind it must not reach a channel.
   final var dropsHeld = false
+  /// A message that is read before all others.
+  final var held: Bytes?
   /// The name in the audit log of an operator whose stream this is.
   final var auditedAs: String?
   /// Cost of what each shard has sent and this stream has not yet put on the socket.
@@ -84,6 +86,7 @@ class Session {
   /// `discarding`: what is queued goes too, for a peer that does not read.
   func end(_ fault: Fault, discarding: Bool = false) {
     takeNoMore()
+    held = nil
     call.noteTooLarge(fault)
     let code = fault.code.rawValue
     call.finish(

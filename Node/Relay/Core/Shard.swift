@@ -58,6 +58,8 @@ final class Shard: @unchecked Sendable {
   private var nextDeletion: UInt64 = 1
   /// Tenants over today's quota: their streams are slowed.
   var slowTenants: Set<TenantID> = []
+  /// `counts.publishedBytes` when this shard last asked for a check of quotas.
+  private var checkedBytes = 0
   var streamBudget: StreamBudget
   var outdated = SlimOutdated()
   /// SLIM apps of both families.
@@ -306,6 +308,7 @@ final class Shard: @unchecked Sendable {
     // Streams that went on meanwhile have published: the next turn comes at once.
     if joined != nil { loop.post {} }
     tellTaken()
+    if counts.publishedBytes &- checkedBytes > NodeLimits.quotaCheckBytes { askForQuotaCheck() }
     // With a third loop: a stream that hears that a message of its own is written sends the next one from there, and
     // that must find the first one delivered. So messages leave before any mail.
     if outbox.count > 2 {
@@ -446,6 +449,11 @@ final class Shard: @unchecked Sendable {
     loop.schedule(after: .milliseconds(NodeLimits.overQuotaPauseMilliseconds)) { [self] in
       sessions.find(id)?.resume(by: Session.quotaPause)
     }
+  }
+
+  private func askForQuotaCheck() {
+    checkedBytes = counts.publishedBytes
+    node.loops[0].post { [self] in node.authority.checkQuotasEarly() }
   }
 
   func endSessions(_ fault: Fault, where matches: (Principal) -> Bool) {

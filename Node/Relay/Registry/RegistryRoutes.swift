@@ -3,6 +3,7 @@ import Codec
 import Gossip
 import Grpc
 import Http
+import HttpApi
 import Loop
 import Registry
 import RegistryMessages
@@ -41,7 +42,8 @@ struct RegistryRoutes {
     let registration = try Registration(decoding: request)
     try registration.check()
     let proved = try host.proof.check(call, peerID: registration.peerID, request: request)
-    let until = try host.registry.receiveRegister(registration, proved: proved, at: call.loop.now)
+    let until = try host.registry.receiveRegister(
+      registration, proved: proved, from: TokenApi.host(call.peer.text), at: call.loop.now)
     return AnycastRegisterSkillsResponse(expiresAt: Self.timestamp(until)).framed()
   }
 

@@ -84,7 +84,7 @@ final class SlimStream {
     membersOnly = SlimStream.isStrict(session)
   }
 
-  private static var nothing: UnsafeRawBufferPointer {
+  static var nothing: UnsafeRawBufferPointer {
     unsafe UnsafeRawBufferPointer(start: nil, count: 0)
   }
 

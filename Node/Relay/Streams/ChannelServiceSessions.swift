@@ -6,6 +6,7 @@ import Grpc
 import Http
 import Loop
 import Settings
+import Token
 
 /// `posthouse.v1.ChannelService/Publish`: acknowledged publishes, answered in the order of the requests.
 final class PublishSession: Session, GrpcHandler {
@@ -26,6 +27,8 @@ final class PublishSession: Session, GrpcHandler {
 
   func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
     if isRetiring { return }
+    let exceedsQuota = isOverQuota && bytes.count > QuotaThrottle.burstBytes
+    if isOverQuota, !exceedsQuota, unsafe !passesThrottle(bytes) { return }
     let request: PublishRequest
     do {
       request = try unsafe PublishRequest(decoding: bytes)
@@ -37,6 +40,15 @@ final class PublishSession: Session, GrpcHandler {
     let token = nextToken
     nextToken += 1
     waiting.append(Waiting(producerSequence: request.producerSequence, answer: nil))
+    if exceedsQuota {
+      // The call ends with this answer, so that no later message overtakes a retry of this one.
+      isRetiring = true
+      let most = QuotaThrottle.burstBytes >> 10
+      return refuse(
+        token,
+        Fault(.quotaExceeded, "the tenant is over its quota: messages over \(most) KiB are refused")
+      )
+    }
     if !request.channel.isEmpty, request.channel != channel?.name {
       guard let name = ChannelName(request.channel) else {
         refuse(token, Fault(.badChannelName, "\(request.channel.prefix(80))"))
@@ -83,6 +95,11 @@ final class PublishSession: Session, GrpcHandler {
     }
     shard.publish(self, channel, publication)
     shard.brake(self)
+  }
+
+  override func takeHeld() {
+    guard let message = held.take() else { return }
+    unsafe message.withUnsafeBytes { unsafe receiveMessage($0, on: call) }
   }
 
   /// What came with a commit. The engine checks that it is one, and that the GroupInfo is of its epoch.

@@ -15,12 +15,11 @@ final class DataPlaneSession: Session, GrpcHandler {
   /// The bytes of the last `StringName` seen, and its channel: agents mostly stay on one.
   private var lastName: [UInt8] = []
   private var lastChannel: ChannelRef?
-  /// A message that is read before all others.
-  private var held: Bytes?
 
   // MARK: from the agent
 
   func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
+    if isOverQuota, unsafe isMetered(bytes), unsafe !passesThrottle(bytes) { return }
     if let stream = borrowedSlim {
       stream.with { unsafe $0.receive(bytes) }
       return
@@ -59,6 +58,17 @@ final class DataPlaneSession: Session, GrpcHandler {
     case .link, .subscriptionAck, .none:
       break
     }
+  }
+
+  /// Whether a message counts for the tenant's quota. A malformed one does not: it ends the stream.
+  private func isMetered(_ bytes: UnsafeRawBufferPointer) -> Bool {
+    if let family = slim?.family {
+      let envelope = try? unsafe SlimEnvelope(
+        bytes, family: family, knownHeader: SlimStream.nothing)
+      return envelope?.kind == .publish
+    }
+    guard let view = try? unsafe SlimView(bytes), view.kind == .publish else { return false }
+    return unsafe wire != .skytale || !view.isPing && !isCover(view, bytes)
   }
 
   /// Skytale: the first message names its destination by `str_name` and has no EncodedName. SLIM B: it is
