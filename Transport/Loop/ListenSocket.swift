@@ -12,6 +12,7 @@ public final class ListenSocket: Sendable {
   public let isDatagram: Bool
   /// The file of a Unix socket.
   let path: String?
+  private let share = Lock<DescriptorReserve.Share?>(nil)
 
   /// Binds. `replacing`: a Unix socket takes the place of one that somebody may listen on.
   public init(_ endpoint: Endpoint, replacing: Bool = false) throws(SocketError) {
@@ -73,6 +74,14 @@ public final class ListenSocket: Sendable {
 
   /// Lets connections of this process leave from the same port: so a NAT lets those in that come to it.
   public func sharePort() { descriptor.withLock { _ = sys_share_port($0) } }
+
+  /// Has listeners that are made from now on refuse connections that would use more than this share of the reserve.
+  public func spareReserve(beyond share: DescriptorReserve.Share) {
+    self.share.withLock { $0 = share }
+  }
+
+  /// nil: connections may take every descriptor.
+  var reserveShare: DescriptorReserve.Share? { share.withLock { $0 } }
 
   deinit { close() }
 

@@ -1,5 +1,6 @@
 public import Base
 internal import CSys
+internal import Report
 public import Synchronization
 
 /// A listening socket. Accepts on its owner's loop and hands connections round to `loops`.
@@ -12,6 +13,7 @@ public final class Listener: EventSource, @unchecked Sendable {
   private let descriptor: Int32
   private let loops: [EventLoop]
   private let maximum: Int
+  private let share: DescriptorReserve.Share?
   private let make: Maker
   private var placement: LoopPlacement
   private var closed = false
@@ -52,6 +54,7 @@ public final class Listener: EventSource, @unchecked Sendable {
     self.loops = loops
     self.make = make
     maximum = maximumConnections
+    share = socket.reserveShare
     placement = LoopPlacement(loops: loops.count, block: block)
     super.init(loop: loops[0])
     loops[0].post { [self] in
@@ -91,6 +94,8 @@ public final class Listener: EventSource, @unchecked Sendable {
   public override func receiveReady(_ mask: UInt32) {
     var text = [CChar](repeating: 0, count: 80)
     var budget = 64
+    // Read each time: `prlimit` changes the limit of a running process.
+    let reserve = DescriptorReserve(limit: Int(clamping: ProcessFacts.descriptorLimit()))
     while budget > 0, !closed, !paused, !stopped {
       var kind: Int32 = 0
       var user: UInt32 = 0
@@ -100,8 +105,14 @@ public final class Listener: EventSource, @unchecked Sendable {
         return
       }
       budget -= 1
-      if openCount.load(ordering: .relaxed) >= maximum {
+      let open = openCount.load(ordering: .relaxed)
+      if open >= maximum {
         TransportCounts.shared.refusedFull.increment()
+        sys_close(fd)
+        continue
+      }
+      if let share, !reserve.admits(fd, open: open, share: share) {
+        TransportCounts.shared.refusedAtFileLimit.increment()
         sys_close(fd)
         continue
       }

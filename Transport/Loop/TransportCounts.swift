@@ -8,6 +8,8 @@ public final class TransportCounts: Sendable {
   public let open = Atomic<Int>(0)
   /// Connections refused because the listener is full.
   public let refusedFull = Atomic<Int>(0)
+  /// Connections refused to keep the `DescriptorReserve` free.
+  public let refusedAtFileLimit = Atomic<Int>(0)
   /// Times accepting paused for want of descriptors or memory.
   public let acceptPauses = Atomic<Int>(0)
   public let tlsFailures = Atomic<Int>(0)

@@ -20,6 +20,10 @@ extension NodeHost {
     counter("posthouse_connections_refused_total", "Connections closed because a port was full") {
       $0.refusedFull.load(ordering: .relaxed)
     }
+    counter(
+      "posthouse_connections_over_file_limit_total",
+      "Connections closed to keep file descriptors for the node's own files"
+    ) { $0.refusedAtFileLimit.load(ordering: .relaxed) }
     counter("posthouse_connections_late_total", "Connections whose handshake or head was too slow")
     {
       $0.headTimeouts.load(ordering: .relaxed)

@@ -78,6 +78,7 @@ extension NodeHost {
         "admin_socket = \(settings.adminSocket): the directory \(missing) is not there; make it")
     }
     let socket = try inheritance.admin ?? ListenSocket(.unix(path: settings.adminSocket))
+    socket.spareReserve(beyond: .operators)
     listeners.adminListener = server.listen(
       socket,
       aside: GrpcServer.Aside(firstByte: TakeoverWords.firstByte) { [unowned self] in
@@ -241,7 +242,7 @@ extension NodeHost {
     EtcdTunnel.register(on: server, offer: host.etcd.offer)
     host.detours?.register(on: server)
     let tls = host.tls
-    addresses.cluster = try listen("cluster.listen", host.settings.listen) {
+    addresses.cluster = try listen("cluster.listen", host.settings.listen, share: .nodes) {
       server.listen($0, tls: { tls.makeServerWire() }, maximumConnections: Limits.ringNodes * 8)
     }
     listeners.cluster = server
@@ -279,9 +280,12 @@ extension NodeHost {
   }
 
   private func listen(
-    _ name: String, _ place: HostPort, _ make: (ListenSocket) -> Listener
+    _ name: String, _ place: HostPort, share: DescriptorReserve.Share = .clients,
+    _ make: (ListenSocket) -> Listener
   ) throws -> String {
-    let listener = make(try socket(name, place))
+    let listening = try socket(name, place)
+    listening.spareReserve(beyond: share)
+    let listener = make(listening)
     listeners.named.append(
       Listeners.Named(name: name, socket: listener.socket) { listener.stopAccepting($0) })
     return listener.endpoint.description

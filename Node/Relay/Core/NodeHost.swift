@@ -51,6 +51,7 @@ public final class NodeHost: @unchecked Sendable {
   let readiness = Readiness()
   /// On loop 0.
   private var hangWatch = HangWatch()
+  private var fileLimitWatch = FileLimitWatch()
   /// nil: the data never was a backup, or only the admin socket is served.
   let restoration = Guarded<Restoration?>(nil)
   /// The highest base behind which channels went on after the loss of a disk, here or on another
@@ -286,6 +287,7 @@ public final class NodeHost: @unchecked Sendable {
     authority.tick()
     adminTokens.tick()
     watchDisk()
+    fileLimitWatch.look(at: loops[0].now.monotonic, troubles, log)
     dataAge.look(in: store)
     loops[0].schedule(after: .seconds(1)) { [self] in everySecond() }
   }

@@ -22,6 +22,8 @@ enum NodeLimits {
   /// Lines that tell of refused callers in a period; beyond, they are only counted.
   static let refusalLines = 20
   static let refusalPeriod = Interval.seconds(10)
+  /// How long `posthouse check` warns after a connection was refused at the limit on open files.
+  static let fileLimitNotice = Interval.minutes(5)
   /// Pause after each message of a stream whose tenant is over quota.
   static let overQuotaPauseMilliseconds: Int64 = 250
   /// Bytes that a loop publishes before quotas are checked ahead of the next second, and the least time between such checks.
