@@ -39,6 +39,17 @@ extension EtcdClient {
     }
   }
 
+  /// Lists the alarms of all members, like `NOSPACE`, as the endpoint that answered last knows them; nil: no answer. Unlike the
+  /// call `Alarm`, `Status` writes nothing to etcd's log.
+  public func alarms(_ done: @escaping ([String]?) -> Void) {
+    ask("Maintenance/Status", [], hedged: false, for: EtcdStatusResponse.self) { result in
+      guard case .success(let status) = result else { return done(nil) }
+      let label = "alarm:"
+      let words = status.errors.flatMap { $0.split(separator: " ") }.filter { $0.hasPrefix(label) }
+      done(Set(words.map { String($0.dropFirst(label.count)) }).sorted())
+    }
+  }
+
   private func change(_ method: String, _ request: [UInt8], _ done: @escaping (Bool) -> Void) {
     ask(method, request, hedged: false, for: EtcdHeaderResponse.self) {
       done((try? $0.get()) != nil)

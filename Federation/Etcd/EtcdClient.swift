@@ -9,10 +9,14 @@ struct EtcdFailure: Error {
   var status: GrpcStatus
   var message: String
 
+  /// The member is a learner and has done nothing. The status is UNAVAILABLE up to etcd 3.5, then FAILED_PRECONDITION.
+  var isOfLearner: Bool { message.hasSuffix("rpc not supported for learner") }
+
   /// True when every member would answer the same.
   var isFinal: Bool {
-    [.invalidArgument, .outOfRange, .notFound, .failedPrecondition, .permissionDenied]
-      .contains(status)
+    !isOfLearner
+      && [.invalidArgument, .outOfRange, .notFound, .failedPrecondition, .permissionDenied]
+        .contains(status)
   }
 }
 
@@ -131,10 +135,11 @@ public final class EtcdClient {
           return finish(request, .success(response))
         }
         request.failure = EtcdFailure(status: status, message: message)
-        if request.failure.isFinal || !request.isHedged {
-          finish(request, .failure(request.failure))
-        } else if request.attempts.count < endpoints.count {
+        let mayRepeat = request.isHedged ? !request.failure.isFinal : request.failure.isOfLearner
+        if mayRepeat, request.attempts.count < endpoints.count {
           attempt(request)
+        } else if !mayRepeat || !request.isHedged {
+          finish(request, .failure(request.failure))
         }
       })
     let call = open(request.method, request.frame, at: target, handler)

@@ -47,6 +47,14 @@ extension Check {
         (isExternal ? "bring etcd back" : "start a majority of \(names)")
           + "; if it is lost for good: posthouse metadata recover")
     }
+    if !status.alarms.isEmpty {
+      return finding(
+        .bad,
+        "etcd has the alarm \(Readable.list(status.alarms)) and refuses writes: failover, joins and moves wait",
+        (status.alarms == ["NOSPACE"]
+          ? "free space in etcd (etcdctl compact, etcdctl defrag)" : "repair etcd's members")
+          + ", then: etcdctl alarm disarm")
+    }
     let unwell = status.members.filter { !["leader", "follower"].contains($0.state) }
     if !unwell.isEmpty {
       return finding(

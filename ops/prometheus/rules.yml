@@ -133,6 +133,11 @@ groups:
         for: 1m
         annotations:
           summary: "{{ $labels.instance }} does not reach etcd: failover, joins and moves wait; run posthouse check"
+      - alert: PosthouseEtcdAlarm
+        expr: posthouse_cluster_etcd_alarms > 0
+        for: 1m
+        annotations:
+          summary: "etcd has an alarm and refuses writes: failover, joins and moves wait; run posthouse check"
       - alert: PosthouseSlotsMoving
         expr: posthouse_ring_slots_moving > 0
         for: 2h

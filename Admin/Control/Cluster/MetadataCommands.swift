@@ -32,8 +32,11 @@ enum MetadataShow: Command {
           JsonMember("coordinator", orNull(status.coordinator)),
           JsonMember("generation", .unsigned(status.generation)),
           JsonMember("members", .array(rows)), JsonMember("trouble", orNull(status.trouble)),
+          JsonMember("alarms", .array(status.alarms.map { .string($0) })),
         ]), name: status.store,
-        notes: (status.trouble.isEmpty ? [] : [Note("\(status.trouble).", .bad)]) + notes))
+        notes: (status.trouble.isEmpty ? [] : [Note("\(status.trouble).", .bad)])
+          + status.alarms.map { Note("etcd has the alarm \($0) and refuses writes.", .bad) } + notes
+      ))
   }
 }
 

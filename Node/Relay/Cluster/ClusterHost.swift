@@ -121,6 +121,7 @@ final class ClusterHost: @unchecked Sendable {
     var host = NodeID.none
     var usesEtcd = false
     var isEtcdAway = false
+    var etcdAlarms = 0
     var detours = 0
     var mapPushes = 0
     var syncFailures = 0

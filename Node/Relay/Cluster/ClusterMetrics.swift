@@ -40,6 +40,9 @@ extension NodeHost {
       standing.value.isEtcdAway ? 1 : 0
     }
     metrics.gauge(
+      "posthouse_cluster_etcd_alarms", "Alarms of an external etcd, such as NOSPACE"
+    ) { Double(standing.value.etcdAlarms) }
+    metrics.gauge(
       "posthouse_cluster_clock_difference_seconds",
       "Most that another node's clock surely differs from this one's"
     ) { Double(standing.value.clockDifference.nanoseconds) / 1e9 }

@@ -87,6 +87,7 @@ extension EtcdHost {
     }
     out.store = record.external ? "external" : "etcd"
     out.generation = record.generation
+    out.alarms = alarms
     if record.external, settings.endpoints.isEmpty {
       out.trouble = "cluster.metadata of \(cluster.name) does not name the cluster's etcd"
     } else if let outage {

@@ -38,6 +38,9 @@ final class EtcdHost: @unchecked Sendable {
   private var isProbing = false
   /// The reason why the last read of etcd failed; nil: etcd answers.
   private(set) var outage: Fault?
+  /// The alarms that an external etcd reported last.
+  private(set) var alarms: [String] = []
+  private var isReadingAlarms = false
 
   /// The last report of each node that answers.
   var reports: [NodeID: ClusterEtcdReport] = [:]
@@ -123,6 +126,7 @@ final class EtcdHost: @unchecked Sendable {
     if let access, access.id == record.id { return aim(access.client, at: record) }
     let (old, next) = (access, connect(to: record))
     (access, outage, compactedAt) = (next, nil, 0)
+    noteAlarms([])
     lease = CoordinatorLease(store: next.store, own: cluster.own, loop: loop) { [unowned self] in
       noteCoordinator()
     }
@@ -221,6 +225,7 @@ final class EtcdHost: @unchecked Sendable {
     if cluster.proof.isAside { return }
     process?.examine()
     probe()
+    readAlarms()
     exchangeReports()
     moveIfDue()
   }
@@ -249,6 +254,25 @@ final class EtcdHost: @unchecked Sendable {
       outage = fault
       cluster.standing.change { $0.isEtcdAway = fault != nil }
     }
+  }
+
+  /// An etcd with an alarm answers reads, so `refresh` does not notice that it refuses writes.
+  private func readAlarms() {
+    guard let access, record?.external == true, outage == nil, !isReadingAlarms else { return }
+    isReadingAlarms = true
+    access.client.alarms { [self] found in
+      isReadingAlarms = false
+      if let found, access.id == record?.id, !cluster.isSealed { noteAlarms(found) }
+    }
+  }
+
+  private func noteAlarms(_ found: [String]) {
+    if found == alarms { return }
+    alarms = found
+    cluster.standing.change { $0.etcdAlarms = found.count }
+    if found.isEmpty { return log.info("etcd has no alarm any more") }
+    log.error(
+      "etcd has an alarm and refuses writes", ["alarms": .of(found.joined(separator: ", "))])
   }
 
   private func noteCoordinator() {

@@ -5185,6 +5185,8 @@ public struct AdminMetadataStatus: ProtoMessage {
   public var generation: UInt64 = 0
   /// `members`, field 6.
   public var members: [AdminMetadataMember] = []
+  /// `alarms`, field 7. Of an external etcd, like NOSPACE.
+  public var alarms: [String] = []
 
   public static var fullName: String { "posthouse.v1.MetadataStatus" }
 
@@ -5195,7 +5197,8 @@ public struct AdminMetadataStatus: ProtoMessage {
     trouble: String = "",
     coordinator: String = "",
     generation: UInt64 = 0,
-    members: [AdminMetadataMember] = []
+    members: [AdminMetadataMember] = [],
+    alarms: [String] = []
   ) {
     self.store = store
     self.mode = mode
@@ -5203,6 +5206,7 @@ public struct AdminMetadataStatus: ProtoMessage {
     self.coordinator = coordinator
     self.generation = generation
     self.members = members
+    self.alarms = alarms
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -5217,6 +5221,7 @@ public struct AdminMetadataStatus: ProtoMessage {
         var value = AdminMetadataMember()
         try r.merge(into: &value)
         members.append(value)
+      case 58: alarms.append(try r.string())
       default: try r.skip(tag)
       }
     }
@@ -5230,6 +5235,7 @@ public struct AdminMetadataStatus: ProtoMessage {
     if !coordinator.isEmpty { n &+= 1 &+ WireSize.string(coordinator) }
     if generation != 0 { n &+= 1 &+ WireSize.uint64(generation) }
     for value in members { n &+= 1 &+ WireSize.message(value) }
+    for value in alarms { n &+= 1 &+ WireSize.string(value) }
     return n
   }
 
@@ -5257,6 +5263,10 @@ public struct AdminMetadataStatus: ProtoMessage {
     for value in members {
       w.tag(50)
       w.message(value)
+    }
+    for value in alarms {
+      w.tag(58)
+      w.string(value)
     }
   }
 }

@@ -1319,16 +1319,20 @@ public struct EtcdStatusResponse: ProtoMessage {
   public var header: EtcdResponseHeader?
   /// `leader`, field 4.
   public var leader: UInt64 = 0
+  /// `errors`, field 8. Among them the alarms, like "memberID:1 alarm:NOSPACE".
+  public var errors: [String] = []
 
   public static var fullName: String { "etcdserverpb.StatusResponse" }
 
   public init() {}
   public init(
     header: EtcdResponseHeader? = nil,
-    leader: UInt64 = 0
+    leader: UInt64 = 0,
+    errors: [String] = []
   ) {
     self.header = header
     self.leader = leader
+    self.errors = errors
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1339,6 +1343,7 @@ public struct EtcdStatusResponse: ProtoMessage {
         try r.merge(into: &value)
         header = value
       case 32: leader = try r.uint64()
+      case 66: errors.append(try r.string())
       default: try r.skip(tag)
       }
     }
@@ -1348,6 +1353,7 @@ public struct EtcdStatusResponse: ProtoMessage {
     var n = 0
     if let value = header { n &+= 1 &+ WireSize.message(value) }
     if leader != 0 { n &+= 1 &+ WireSize.uint64(leader) }
+    for value in errors { n &+= 1 &+ WireSize.string(value) }
     return n
   }
 
@@ -1359,6 +1365,10 @@ public struct EtcdStatusResponse: ProtoMessage {
     if leader != 0 {
       w.tag(32)
       w.uint64(leader)
+    }
+    for value in errors {
+      w.tag(66)
+      w.string(value)
     }
   }
 }
