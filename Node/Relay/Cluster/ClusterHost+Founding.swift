@@ -77,12 +77,24 @@ extension ClusterHost {
 
   private func take(over state: ClusterState, _ map: RingMap) {
     loop.cancel(start.timer)
-    if keeper != nil, state.founding != 0, state.founding != founding {
+    let isOther = keeper != nil && state.founding != 0 && state.founding != founding
+    if isOther {
+      // The others would take all that this node's revocation log lacks for withdrawn.
+      node.loops[0].post { [node] in node.authority.cluster?.isSaying = false }
+      // Tenants and messages of the cluster here must not appear in the other one.
+      guard (try? rows.isUnused()) == true else {
+        let caller = state.relays.first { NodeID($0.nodeID) != own && !$0.forgotten }
+        var apart = DirectoryHold(doubt: .unspecified, by: caller?.name ?? "another node")
+        (apart.isApart, apart.isKnownThere) = (true, true)
+        return hold(apart)
+      }
       // Slots that this node served as a cluster of its own may be others' by the map that they
       // have. They say so in a moment.
       hold(DirectoryHold(doubt: .other, by: name))
     }
-    if NodeID(state.host) == own, !usesEtcd { return takeBackMetadata(state) }
+    if NodeID(state.host) == own, !usesEtcd {
+      return takeBackMetadata(state, isOther: isOther)
+    }
     if keeper != nil {
       let why =
         "node \(name) founded a cluster while it is one of another: start it anew, and it joins that"
@@ -122,8 +134,8 @@ extension ClusterHost {
   // MARK: the host of the metadata
 
   /// This node hosts the metadata, say others, and its disk has none, or an older one: it goes on with the newest that
-  /// anybody has.
-  private func takeBackMetadata(_ first: ClusterState) {
+  /// anybody has. `isOther`: the node has bootstrapped a cluster of its own meanwhile.
+  private func takeBackMetadata(_ first: ClusterState, isOther: Bool) {
     for relay in first.relays where NodeID(relay.nodeID) != own && !relay.forgotten {
       guard let place = HostPort(relay.address), place.isNumeric else { continue }
       calls.setAddress(NodeID(relay.nodeID), place)
@@ -132,9 +144,10 @@ extension ClusterHost {
       .filter { $0 != own }
     start.isLearning = true
     learn(from: others) { [self] found in
-      takeKeysBack(from: others) { [self] in
+      takeKeysBack(from: others, replacing: isOther) { [self] isTaken in
         start.isLearning = false
-        if isSealed { return }
+        // The host hands its keys to all nodes, so it must have theirs first. Their next call brings another try.
+        if isSealed || (isOther && !isTaken) { return }
         inherit(ClusterState.merged([first] + (found.map { [$0] } ?? [])) ?? first)
       }
     }
@@ -175,13 +188,39 @@ extension ClusterHost {
   }
 
   /// The signing keys are the host's, and the others have copies of them.
-  private func takeKeysBack(from others: [NodeID], _ done: @escaping @Sendable () -> Void) {
-    guard let tokens = node.authority.cluster else { return done() }
+  private func takeKeysBack(
+    from others: [NodeID], replacing: Bool, _ done: @escaping @Sendable (_ isTaken: Bool) -> Void
+  ) {
+    guard let tokens = node.authority.cluster else { return done(true) }
     let loop = loop
-    node.loops[0].post { tokens.takeKeysBack(from: others) { loop.post { done() } } }
+    node.loops[0].post {
+      tokens.takeKeysBack(from: others, replacing: replacing) { isTaken in
+        loop.post { done(isTaken) }
+      }
+    }
   }
 
   // MARK: two clusters
+
+  /// Whether a caller is certainly no node of the cluster here. Only a node that admits all others itself can know that.
+  func isStranger(_ id: NodeID) -> Bool {
+    newest.version > 0 && (hostsMetadata || relays.count == 1) && relays[id] == nil
+      && newest.node(id) == nil
+  }
+
+  /// Forgets the cluster that this node bootstrapped, and its signing keys: by their edition they would compete with those of the
+  /// cluster that it joins. The keys go first, so that a crash in between cannot keep them.
+  func dropOwnCluster() throws(Fault) {
+    // A node that takes itself for the host would make the fresh keys a cluster's again.
+    standing.change { $0.host = .none }
+    let keys = SigningKeys(current: .make(now: Timestamp.now()))
+    try keys.save(path: node.settings.data + "/" + SigningKeys.fileName)
+    node.signing.value = keys
+    let authority: Authority = node.authority
+    node.loops[0].post { [node] in authority.rotateSigningKey(node.signing.value.set) }
+    authority.cluster?.hasKeys.value = false
+    try rows.dropCluster()
+  }
 
   /// The node hosts a cluster of its own, and its seeds are of another one.
   func isApart(_ answers: [ProofAnswer]) -> ProofAnswer? {
@@ -199,7 +238,7 @@ extension ClusterHost {
   func giveUpOwnCluster() -> Bool {
     guard newest.nodes.count == 1, (try? rows.isUnused()) == true else { return false }
     do throws(Fault) {
-      try rows.dropCluster()
+      try dropOwnCluster()
     } catch {
       node.log.error("the cluster that this node founded cannot be left", ["why": .of(error)])
       return false

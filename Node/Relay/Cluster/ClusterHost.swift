@@ -174,7 +174,7 @@ final class ClusterHost: @unchecked Sendable {
 
   /// Reads what an earlier run kept.
   private func recall() throws(Fault) {
-    if try rows.isLeaving() { try rows.dropCluster() }
+    if try rows.isLeaving() { try dropOwnCluster() }
     if let kept = try rows.map() {
       newest = kept
       map.value = kept

@@ -122,7 +122,7 @@ extension ClusterTokens {
       }
       return
     }
-    takeKeysBack(from: usesEtcd ? others : []) { [self] in
+    takeKeysBack(from: usesEtcd ? others : []) { [self] _ in
       node.spareTokens(sparing) { [self] fault in
         if let fault { reply(.failure(fault)) } else { announce(reply) }
       }
@@ -156,15 +156,19 @@ extension ClusterTokens {
   }
 
   /// Takes the newest keys that other nodes have, when this node is to host them and has none, or
-  /// older ones. `done` on loop 0.
-  func takeKeysBack(from others: [NodeID], _ done: @escaping @Sendable () -> Void) {
-    let left = CountDown(others.count + 1, done)
+  /// older ones. `replacing`: the keys here are another cluster's, so their edition does not count. `done` on loop 0.
+  func takeKeysBack(
+    from others: [NodeID], replacing: Bool = false,
+    _ done: @escaping @Sendable (_ isTaken: Bool) -> Void
+  ) {
+    let isTaken = Guarded(false)
+    let left = CountDown(others.count + 1) { done(isTaken.value) }
     for peer in others {
       host.calls.call(peer, "Keys", [], timeout: .seconds(1), on: loop) { [self] result in
         if case .success(let bytes) = result, let keys = SigningKeys(decoding: bytes),
-          keys.edition > node.signing.value.edition
+          keys.edition > node.signing.value.edition || (replacing && !isTaken.value), adopt(keys)
         {
-          adopt(keys)
+          isTaken.value = true
         }
         left.step()
       }

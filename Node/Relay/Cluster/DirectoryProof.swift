@@ -66,6 +66,8 @@ struct DirectoryHold: Equatable {
   var twin = ""
   /// The node founded a cluster, and its seeds are of another one.
   var isApart = false
+  /// With `isApart`: not seeds lead to the other cluster, but its nodes call, as their map has this node.
+  var isKnownThere = false
 
   /// Whoever said it.
   func isSame(as other: DirectoryHold) -> Bool {
@@ -128,6 +130,11 @@ extension DirectoryHold {
       return
         "two nodes with the identity of \(node) run: this one, and one at \(twin), which serves; \(advice)"
     }
+    if isKnownThere {
+      return
+        "\(node) founded a cluster of its own, which has tenants or messages, while it is a node of the cluster of "
+        + "\(by); \(advice)"
+    }
     if isApart {
       return
         "\(node) founded a cluster of its own, which has tenants or messages, and its seeds are of another cluster, that "
@@ -148,6 +155,7 @@ extension DirectoryHold {
       return
         "end one of the two; another machine wants its own certificate (posthouse tls issue) and an empty directory"
     }
+    if isKnownThere { return "start it on an empty data directory, with the other nodes as seeds" }
     if isApart {
       return
         "start it on an empty data directory, and it joins that one; without seeds it stays apart"
@@ -158,6 +166,7 @@ extension DirectoryHold {
   /// For agents and users of the API.
   func shortText(node: String) -> String {
     if !twin.isEmpty { return "another node with the identity of \(node) serves" }
+    if isKnownThere { return "node \(node) is of two clusters" }
     if isApart { return "node \(node) and its seeds are of two clusters" }
     return "node \(node) runs on \(doubt.word)"
   }

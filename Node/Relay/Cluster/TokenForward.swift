@@ -130,7 +130,8 @@ final class ClusterTokens: @unchecked Sendable {
       @escaping @Sendable (ClusterTokens, NodeID, [UInt8], @escaping ClusterCalls.Reply) -> Void
   ) {
     host.calls.serve(method) { [unowned self] from, request, reply in
-      answer(self, from, request, reply)
+      if map.version == 0 || map.node(from) != nil { return answer(self, from, request, reply) }
+      answerUnlessStranger(from, reply) { answer($0, from, request, reply) }
     }
   }
 
