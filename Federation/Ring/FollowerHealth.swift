@@ -10,6 +10,8 @@ public struct FollowerHealth: Sendable {
 
   /// A silence that may be the follower's absence.
   private static let absence = Interval.milliseconds(Limits.failoverLeastMilliseconds)
+  /// Longer than a follower takes to restart or to finish a slow write.
+  private static let stall = Interval.seconds(2)
 
   public init() {}
 
@@ -38,6 +40,12 @@ public struct FollowerHealth: Sendable {
 
   /// Whether the follower has taken no request for so long that its copies count as behind.
   public func isBehind(at now: Instant) -> Bool {
-    !trouble.isEmpty && now - troubledSince > .seconds(2)
+    !trouble.isEmpty && now - troubledSince > Self.stall
+  }
+
+  /// Whether the follower has refused requests, or left a call unanswered, for so long that it counts for no quorum. `called`:
+  /// the start of the call under way.
+  public func isStalled(at now: Instant, called: Instant?) -> Bool {
+    isBehind(at: now) || called.map { now - $0 > Self.stall } ?? false
   }
 }

@@ -30,11 +30,11 @@ extension Check {
   /// A check of a node in a cluster. `nodes` without those that were forgotten.
   private static func clustered(
     _ name: String,
-    _ look: @escaping @Sendable (_ nodes: [AdminClusterNode], AdminRing) -> Finding?
+    _ look: @escaping @Sendable (_ nodes: [AdminClusterNode], AdminRing, Health) -> Finding?
   ) -> Check {
     Check(name: name) { health in
       guard let members = health.members else { return [] }
-      return look(members.nodes.filter { !$0.forgotten }, health.ring).map { [$0] } ?? []
+      return look(members.nodes.filter { !$0.forgotten }, health.ring, health).map { [$0] } ?? []
     }
   }
 
@@ -47,7 +47,7 @@ extension Check {
     }
   }
 
-  static let members = clustered("members") { nodes, ring in
+  static let members = clustered("members") { nodes, ring, health in
     // A node whose slots have failed over owns none, and is missed as a follower.
     let holders = Set(ring.nodes.filter { $0.copies > 0 }.map(\.nodeID))
     let away = nodes.filter { isAway($0) || $0.member == "left" && holders.contains($0.nodeID) }
@@ -60,7 +60,8 @@ extension Check {
       text: away.map { "\($0.name) \($0.member == "unknown" ? "never heard from" : $0.member)" }
         .joined(separator: ", "),
       advice: "start them (systemctl start posthoused); for one that is lost: "
-        + "posthouse node forget NODE --allow-loss")
+        + (isMetadataWritable(health)
+          ? "posthouse node forget NODE --allow-loss" : "repair the metadata first"))
   }
 
   /// Nodes that run on another data directory than the cluster knows, or twice.
@@ -70,7 +71,8 @@ extension Check {
     }
   }
 
-  static let slots = clustered("slots") { nodes, ring in
+  /// Owners add a finding of their own for slots without a quorum.
+  static let slots = clustered("slots") { nodes, ring, _ in
     let ownerless = nodes.filter { isAway($0) && $0.member != "suspect" && $0.owned > 0 }
     if !ownerless.isEmpty {
       let slots = ownerless.reduce(0) { $0 + Int($1.owned) }
@@ -89,11 +91,15 @@ extension Check {
       check: "slots", grade: .ok, text: "\(ring.slots), map version \(ring.version)")
   }
 
-  /// Copies of slots on other nodes. A node that was away catches up by itself.
-  static let copies = clustered("copies") { nodes, ring in
+  /// Replicas of slots on other nodes.
+  static let copies = clustered("copies") { nodes, ring, health in
     let owners = nodes.filter { $0.owned > 0 }
     if ring.replicas < 2 || owners.count < 2 { return nil }
-    let silent = owners.filter { $0.copiesWanted == 0 && $0.hasLoad && !isAway($0) }
+    // A node that does not serve replicates nothing, whatever its version and settings.
+    let unready = Set(health.reports.filter { $0.status?.ready == false }.map(\.nodeID))
+    let idle = nodes.filter { !isAway($0) && (!$0.held.isEmpty || unready.contains($0.nodeID)) }
+    let quiet = owners.filter { $0.copiesWanted == 0 && $0.hasLoad && !isAway($0) }
+    let silent = quiet.filter { !idle.contains($0) }
     if !silent.isEmpty {
       return Finding(
         check: "copies", grade: .warning,
@@ -102,16 +108,34 @@ extension Check {
     }
     let behind = nodes.filter { $0.copiesWhole < $0.copiesWanted }
     let wanted = nodes.reduce(0) { $0 + Int($1.copiesWanted) }
+    if behind.isEmpty, !quiet.isEmpty {
+      return Finding(
+        check: "copies", grade: .warning,
+        text: "the slots of \(Readable.list(quiet.map(\.name))) are not replicated",
+        advice: copiesAdvice(away: [], idle: quiet))
+    }
     if behind.isEmpty {
       return Finding(check: "copies", grade: .ok, text: "all \(wanted) are whole")
     }
     let missing = behind.map { "\($0.name) lacks \($0.copiesWanted - $0.copiesWhole)" }
     return Finding(
       check: "copies", grade: .warning, text: "of \(wanted), \(missing.joined(separator: ", "))",
-      advice: "start nodes that are away, upgrade older ones; the rest comes by itself")
+      advice: copiesAdvice(away: nodes.filter(isAway), idle: idle))
   }
 
-  static let versions = clustered("versions") { nodes, _ in compareVersions(nodes) }
+  /// `idle`: nodes that run and do not serve. One look shows no progress, so none is promised.
+  private static func copiesAdvice(away: [AdminClusterNode], idle: [AdminClusterNode]) -> String {
+    var steps: [String] = []
+    if !away.isEmpty { steps.append("start \(Readable.list(away.map(\.name)))") }
+    if !idle.isEmpty {
+      steps.append("see the lines node and data for \(Readable.list(idle.map(\.name)))")
+    }
+    return steps.isEmpty
+      ? "check again in a minute; if the numbers do not fall, read the logs of these nodes"
+      : steps.joined(separator: "; ")
+  }
+
+  static let versions = clustered("versions") { nodes, _, _ in compareVersions(nodes) }
 
   static func compareVersions(_ nodes: [AdminClusterNode]) -> Finding {
     let known = nodes.filter { !$0.version.isEmpty }
@@ -127,7 +151,7 @@ extension Check {
       advice: "finish the upgrade: neighbouring versions work together, others do not")
   }
 
-  static let ring = clustered("ring") { _, ring in
+  static let ring = clustered("ring") { _, ring, _ in
     guard ring.staged else { return nil }
     return Finding(
       check: "ring", grade: .warning, text: "a change is staged", advice: "posthouse ring plan")

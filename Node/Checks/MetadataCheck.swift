@@ -8,7 +8,12 @@ extension Check {
     guard let status = list.metadata, status.store != "embedded" else {
       return [embedded(list.metadata, nodes)]
     }
-    return [etcd(status, nodes: nodes.count)]
+    return [etcd(status, nodes)]
+  }
+
+  /// Whether commands that change the ring can succeed.
+  static func isMetadataWritable(_ health: Health) -> Bool {
+    metadata.look(health).allSatisfy { $0.grade != .bad }
   }
 
   private static func finding(_ grade: Finding.Grade, _ text: String, _ advice: String = "")
@@ -37,13 +42,13 @@ extension Check {
         + "posthouse metadata move")
   }
 
-  private static func etcd(_ status: AdminMetadataStatus, nodes: Int) -> Finding {
+  private static func etcd(_ status: AdminMetadataStatus, _ nodes: [AdminClusterNode]) -> Finding {
     let isExternal = status.store == "external"
     let names = status.members.map(\.node).joined(separator: ", ")
     let place = isExternal ? "in an external etcd" : "in etcd on \(names)"
     if !status.trouble.isEmpty {
       return finding(
-        .bad, "\(status.trouble): channels are served; failover, joins and moves wait",
+        .bad, "\(status.trouble): failover, joins and moves wait",
         (isExternal ? "bring etcd back" : "start a majority of \(names)")
           + "; if it is lost for good: posthouse metadata recover")
     }
@@ -61,10 +66,13 @@ extension Check {
         .warning, "\(place); " + unwell.map { "\($0.node): \($0.state)" }.joined(separator: ", "),
         "start nodes that are away, or forget them; other members are mended by themselves")
     }
-    if !isExternal, status.members.count < min(3, nodes) {
+    if !isExternal, status.members.count < min(3, nodes.count) {
+      let unfit = nodes.filter { isAway($0) || !$0.held.isEmpty }
       return finding(
         .warning, "\(place) only: without one of them, failover, joins and moves wait",
-        "install etcd-server on three nodes")
+        nodes.count - unfit.count > status.members.count
+          ? "if this lasts, install etcd-server on three nodes"
+          : "bring back \(Readable.list(unfit.map(\.name))), or add a node")
     }
     if isExternal != (status.mode == "external") {
       return finding(.warning, "\(place), against cluster.metadata", "posthouse metadata move")

@@ -27,6 +27,15 @@ import Testing
     #expect(health.isSteady(at: time(6_000)))
   }
 
+  @Test("A follower is stalled after two seconds of silence or of refusals") func stalled() {
+    var health = FollowerHealth()
+    #expect(!health.isStalled(at: time(2_000), called: .zero))
+    #expect(health.isStalled(at: time(2_001), called: .zero))
+    health.noteTrouble("its disk is full", at: time(3_000))
+    #expect(!health.isStalled(at: time(5_000), called: nil))
+    #expect(health.isStalled(at: time(5_001), called: nil))
+  }
+
   @Test("An overdue call means absence, and a refusal does not") func away() {
     var health = FollowerHealth()
     #expect(!health.isAway(at: time(750), called: .zero, hasRequest: true))

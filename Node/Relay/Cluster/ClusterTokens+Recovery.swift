@@ -1,5 +1,6 @@
 import Base
 import BaseCrypto
+import ClusterMessages
 import Loop
 import Report
 import Ring
@@ -262,14 +263,19 @@ extension ClusterTokens {
       answer.lacksSince = own.taken
     }
     answer.signingKeys = node.signing.value.encoded
-    node.store.read { [node, answer] store in
-      reply(
-        Result { () throws(Fault) in
-          var answer = answer
-          answer.highest = try node.note(highest: question.highest)
-          if question.since < .distantFuture { try Self.fill(&answer, question, from: store) }
-          return answer.encoded
-        })
+    let hasReadLog = board.isWhole(peer)
+    host.loop.post { [host, node, answer] in
+      let lacks = !hasReadLog && host.mayHaveLostData(since: question.since)
+      node.store.read { store in
+        reply(
+          Result { () throws(Fault) in
+            var answer = answer
+            if lacks { answer.lacksSince = answer.lacksSince ?? question.since }
+            answer.highest = try node.note(highest: question.highest)
+            if question.since < .distantFuture { try Self.fill(&answer, question, from: store) }
+            return answer.encoded
+          })
+      }
     }
   }
 
@@ -293,5 +299,15 @@ extension ClusterTokens {
       if answer.lines.count == NoticeBook.pageLines { answer.next = unsafe [UInt8](key) }
       return answer.next == nil
     }
+  }
+}
+
+extension ClusterHost {
+  /// Whether the data directory may lack what this node has heard since `time`: it is empty or doubted, or has replaced a lost
+  /// one and has no data from before.
+  fileprivate func mayHaveLostData(since time: Instant) -> Bool {
+    if dataDirectory.isNew || proof.phase == .held || proof.isRenewed { return true }
+    let firstUse = node.dataAge.since
+    return dataDirectory.losses > 0 && (firstUse == .zero || firstUse > time)
   }
 }

@@ -53,8 +53,8 @@ struct RingAdmin {
             cluster.standing.value.nodes[cluster.standing.value.host]?.name ?? "another node"
           return Fault(
             .unavailable,
-            "\(name), which hosts the metadata, does not answer (\(fault)): channels are served, the ring "
-              + "cannot be changed")
+            "\(name), which hosts the metadata, does not answer (\(fault)): the ring cannot be changed"
+          )
         }
         home.post { reply(answer) }
       }

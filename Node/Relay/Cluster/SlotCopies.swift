@@ -367,6 +367,7 @@ final class SlotCopies: @unchecked Sendable {
     isDiskHung = node.readiness.isDiskHung
     vouch()
     endReadersIfCutOff()
+    reportSlotsWithoutQuorum()
     counted.followers = [:]
     counted.overflows = 0
     var isCopied = SlotTable<Bool>()
