@@ -8,10 +8,13 @@ public struct EtcdRoster: Sendable {
     public var zone: String
     /// nil: the node does not answer.
     public var report: ClusterEtcdReport?
+    /// An operator empties the node, and may stop it at any time.
+    public var isDrained: Bool
 
-    public init(zone: String, report: ClusterEtcdReport?) {
+    public init(zone: String, report: ClusterEtcdReport?, isDrained: Bool = false) {
       self.zone = zone
       self.report = report
+      self.isDrained = isDrained
     }
   }
 
@@ -54,24 +57,54 @@ public struct EtcdRoster: Sendable {
     return !voters.isEmpty && voters.filter { health(of: $0) != .lost }.count * 2 <= voters.count
   }
 
+  private func isDrained(_ member: ClusterEtcdMember) -> Bool {
+    nodes[member.node]?.isDrained == true
+  }
+
+  /// True when the node is drained and votes, and etcd has no quorum without the drained nodes.
+  public func needsVote(of node: UInt64) -> Bool {
+    let voters = members.filter(\.votes)
+    let drained = voters.filter(isDrained)
+    return drained.contains { $0.node == node } && drained.count * 2 >= voters.count
+  }
+
+  private func canRemove(_ member: ClusterEtcdMember) -> Bool {
+    let rest = members.filter { $0.votes && $0 != member }
+    return !member.votes || rest.filter(isWell).count * 2 > rest.count
+  }
+
   /// The next step; nil when nothing is needed or no step is safe.
+  ///
+  /// A drained node's member is removed after another node has taken its place. Without such a node it stays while the others
+  /// are a quorum: a third voter that may stop is better than none.
   public var next: Step? {
-    let spent = members.filter(isSpent)
-    for member in spent {
-      let rest = members.filter { $0.votes && $0 != member }
-      if !member.votes || rest.filter(isWell).count * 2 > rest.count { return .remove(member) }
-    }
+    if let spent = members.first(where: { isSpent($0) && canRemove($0) }) { return .remove(spent) }
     // etcd 3.4 allows one learner at a time.
     if let learner = members.first(where: { !$0.votes }) {
       return isWell(learner) ? .promote(learner) : nil
     }
-    guard members.count - spent.count < Limits.etcdMembers else { return nil }
-    let zones = Set(members.compactMap { nodes[$0.node]?.zone })
-    let free = nodes.filter { id, node in
-      node.report?.canRun == true && !members.contains { $0.node == id }
+    let usable = members.filter { !isSpent($0) }
+    let staying = usable.filter { !isDrained($0) }
+    let drained = usable.filter { isDrained($0) && canRemove($0) }
+    let leaver = drained.first { !isWell($0) } ?? drained.first
+    if let leaver, usable.count > Limits.etcdMembers { return .remove(leaver) }
+    guard staying.count < Limits.etcdMembers else { return nil }
+    if let node = freeNode(drained: false, beside: staying) { return .add(node: node) }
+    if let leaver, needsVote(of: leaver.node), !staying.isEmpty, staying.allSatisfy(isWell) {
+      return .remove(leaver)
     }
-    let apart = free.filter { !zones.contains($0.value.zone) }
-    return (apart.keys.min() ?? free.keys.min()).map { .add(node: $0) }
+    guard members.count == Limits.etcdMembers - 1, staying == members else { return nil }
+    return freeNode(drained: true, beside: staying).map { .add(node: $0) }
+  }
+
+  /// A node that can take a member, if possible in another zone than those of `others`.
+  private func freeNode(drained: Bool, beside others: [ClusterEtcdMember]) -> UInt64? {
+    let zones = Set(others.compactMap { nodes[$0.node]?.zone })
+    let free = nodes.filter { id, node in
+      node.report?.canRun == true && node.isDrained == drained
+        && !members.contains { $0.node == id }
+    }
+    return free.filter { !zones.contains($0.value.zone) }.keys.min() ?? free.keys.min()
   }
 }
 

@@ -66,11 +66,21 @@ extension Check {
         .warning, "\(place); " + unwell.map { "\($0.node): \($0.state)" }.joined(separator: ", "),
         "start nodes that are away, or forget them; other members are mended by themselves")
     }
-    if !isExternal, status.members.count < min(3, nodes.count) {
-      let unfit = nodes.filter { isAway($0) || !$0.held.isEmpty }
+    let staying = nodes.filter { $0.ring != "draining" }
+    let drained = status.members.map(\.node).filter { name in
+      nodes.contains { $0.name == name && $0.ring == "draining" }
+    }
+    if !drained.isEmpty, drained.count * 2 >= status.members.count {
+      return finding(
+        .warning, "\(place), which has no quorum without the drained \(Readable.list(drained))",
+        "keep them running until their votes have moved; that requires etcd-server on the other nodes"
+      )
+    }
+    if !isExternal, status.members.count < min(3, staying.count) {
+      let unfit = staying.filter { isAway($0) || !$0.held.isEmpty }
       return finding(
         .warning, "\(place) only: without one of them, failover, joins and moves wait",
-        nodes.count - unfit.count > status.members.count
+        staying.count - unfit.count > status.members.count
           ? "if this lasts, install etcd-server on three nodes"
           : "bring back \(Readable.list(unfit.map(\.name))), or add a node")
     }

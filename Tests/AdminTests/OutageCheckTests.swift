@@ -49,6 +49,16 @@ struct OutageCheckTests {
     #expect(try finding(.metadata).text == "etcd does not answer: failover, joins and moves wait")
   }
 
+  @Test("Drained nodes are named while etcd needs their votes, and not missed afterwards")
+  mutating func drained() throws {
+    list.nodes[0].ring = "draining"
+    #expect(try finding(.metadata).grade == .ok)
+    list.nodes[1].ring = "draining"
+    #expect(try finding(.metadata).text.contains("no quorum without the drained n1"))
+    list.metadata?.members.removeFirst(2)
+    #expect(try finding(.metadata).grade == .ok)
+  }
+
   @Test("Replicas that are out of sync are not promised to catch up")
   mutating func behind() throws {
     list.nodes[0].copiesWhole = 10

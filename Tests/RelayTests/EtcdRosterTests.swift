@@ -5,7 +5,8 @@ import Testing
 @Suite("etcd's members change one safe step at a time", .timeLimit(.minutes(10)))
 struct EtcdRosterTests {
   /// One letter for each node, from node 1 on. Voters: `V` healthy, `A` away, `L` data lost, `F` forgotten. Learners: `v`
-  /// healthy, `s` starting, `a` away. Without a member: `+` can run one, `-` cannot.
+  /// healthy, `s` starting, `a` away. Without a member: `+` can run one, `-` cannot. Drained: `D` a healthy voter, `S` a
+  /// stopped one, `*` without a member.
   private func roster(_ letters: String, zones: [String] = []) -> EtcdRoster {
     let numbered = Array(zip(UInt64(1)..., letters))
     let members = numbered.filter { $0.1.isLetter }.map {
@@ -14,9 +15,11 @@ struct EtcdRosterTests {
     var nodes: [UInt64: EtcdRoster.Node] = [:]
     for (id, letter) in numbered where letter != "F" {
       var report = ClusterEtcdReport(etcd: ClusterEtcd(members: members), canRun: letter != "-")
-      report.health = "Vv".contains(letter) ? .follows : letter == "L" ? .lost : .unspecified
+      report.health = "VvD".contains(letter) ? .follows : letter == "L" ? .lost : .unspecified
       nodes[id] = EtcdRoster.Node(
-        zone: zones.isEmpty ? "" : zones[Int(id) - 1], report: "Aa".contains(letter) ? nil : report)
+        zone: zones.isEmpty ? "" : zones[Int(id) - 1],
+        report: "AaS".contains(letter) ? nil : report,
+        isDrained: "DS*".contains(letter))
     }
     return EtcdRoster(members: members, nodes: nodes)
   }
@@ -27,6 +30,11 @@ struct EtcdRosterTests {
       ("V-+", "add 3"), ("Vs+", "wait"), ("Vv+", "promote 2"), ("Va+", "remove 2"),
       ("VVV+", "wait"), ("VVA+", "wait"), ("VVL", "remove 3"), ("FVV+", "remove 1"),
       ("FVA", "wait"), ("FVA+", "add 4"), ("FVAV", "remove 1"), ("F+", "add 2"),
+      // Drained nodes: replaced where another node is free, and never needed for the quorum.
+      ("DVV+", "add 4"), ("DVVV", "remove 1"), ("SVV+", "add 4"), ("DSVV+", "remove 2"),
+      ("DDD+", "add 4"), ("DDDV+", "remove 1"), ("DVV", "wait"), ("*VV", "add 1"),
+      ("*VV+", "add 4"), ("DDV", "remove 1"), ("*DV", "remove 2"), ("**V", "wait"),
+      ("DDA", "wait"), ("DDD-", "wait"), ("DVAA", "wait"),
     ])
   func next(_ letters: String, _ expected: String) {
     let step =
@@ -42,6 +50,14 @@ struct EtcdRosterTests {
   @Test("A new member goes to a zone that has no member")
   func zones() {
     #expect(roster("VV++", zones: ["a", "b", "a", "c"]).next == .add(node: 4))
+  }
+
+  @Test("A drained node's vote is needed while the other nodes are no quorum")
+  func needed() {
+    let needed = ["VVV", "DVV", "DDV", "DDVV", "DV", "VDD", "*DV"].filter {
+      roster($0).needsVote(of: 1)
+    }
+    #expect(needed == ["DDV", "DDVV", "DV"])
   }
 
   @Test("Only lost data, never silence, puts etcd beyond repair")

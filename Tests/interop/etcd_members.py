@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """etcd's members follow their nodes: process takeover, lost and damaged data, lost disks, backups, a forgotten founder,
-a majority lost for good. Changes made at all nodes at once lose nothing, and etcd's history is compacted."""
+drained nodes, a majority lost for good. Changes made at all nodes at once lose nothing, and etcd's history is
+compacted."""
 
 import concurrent.futures
 import os
@@ -68,6 +69,47 @@ def disks(r: Report, f: Fleet) -> None:
     )
     expect_replaced(f, "n1", old, "on a lost disk")
     r.check("the cluster has kept its etcd", f.metadata("n1")["generation"] == 1)
+
+
+def folder(r: Report, f: Fleet) -> None:
+    old = data(f, "n2")
+    shutil.rmtree(old[0].parent)
+    expect_replaced(f, "n2", old, "whose folder is deleted while it runs")
+    for entry in (old := data(f, "n3"))[0].parent.iterdir():
+        shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
+    expect_replaced(f, "n3", old, "whose folder is emptied while it runs")
+    f.nodes["n1"].kill9()
+    f.expect("the two new members are a quorum", lambda: f.ring_changes("n2", "n3"))
+
+
+def retire(r: Report, f: Fleet, *names: str) -> None:
+    """The manual's commands for removing nodes, each step for all of them before the next."""
+    for name in names:
+        r.check(f"{name} is drained", f.succeeds("n1", "node", "drain", name))
+    for name in names:
+        f.expect(f"{name} knows it", lambda n=name: f.json(n, "node", "show", n)["ring"] == "draining")
+    for name in names:
+        r.check(f"{name} agrees to stop", f.succeeds(name, "node", "drain", "--yes"))
+        f.expect("and exits", lambda n=name: not f.nodes[n].running())
+    for name in names:
+        r.check(f"{name} is forgotten", f.succeeds("n1", "node", "forget", name, "--yes"))
+        f.nodes.pop(name).close()
+
+
+def shrinking(r: Report, f: Fleet) -> None:
+    """From five nodes to one. Only the first has a weight, so no slot has to move."""
+    f.add("n1")
+    f.settings = ("cluster.weight=0",)
+    for name in ("n2", "n3", "n4", "n5"):
+        f.add(name)
+        if name == "n3":
+            f.expect("the first three vote", lambda: f.votes(*THREE))
+    for leaving, staying in ((("n2", "n3"), ("n1", "n4", "n5")), (("n4",), ("n1", "n5")), (("n5",), ("n1",))):
+        retire(r, f, *leaving)
+        f.expect(f"the voters are {', '.join(staying)}", lambda names=staying: f.votes(*names))
+        f.expect("the ring changes", lambda names=staying: f.ring_changes(*names))
+    f.restart("n1")
+    f.expect("the last node restarts with its etcd", lambda: f.votes("n1") and f.metadata("n1")["generation"] == 1)
 
 
 def backups(r: Report, f: Fleet) -> None:
@@ -146,12 +188,15 @@ def main() -> int:
     r = Report("etcd members")
     if not shutil.which("etcd"):
         return r.absent("no etcd")
-    for steps in ((conflicts, takeover, disks), (backups,), (recovery, forgetting), (last_node,)):
+    for steps in ((conflicts, takeover, disks), (folder,), (backups,), (recovery, forgetting), (last_node,)):
         if wanted := [step for step in steps if a.only in ("", step.__name__)]:
             with Fleet(a, r) as f:
                 f.form()
                 for step in wanted:
                     step(r, f)
+    if a.only in ("", "shrinking"):
+        with Fleet(a, r) as f:
+            shrinking(r, f)
     return r.finish()
 
 

@@ -112,7 +112,7 @@ TESTS = [
     ("cluster", ["test_cluster.py"], (300, 300), "three nodes: one map, kill and start of each, joins, refusals"),
     ("cluster-cut", ["cluster_cut.py"], (180, 180), "check tells of two nodes that only a third reaches (root)"),
     ("etcd", ["etcd.py"], (240, 1200), "the nodes' own etcd: nodes killed, members stopped, and agents see no error"),
-    ("etcd-members", ["etcd_members.py"], (900, 900), "members over takeover, lost disks, backups, a lost majority"),
+    ("etcd-members", ["etcd_members.py"], (1200, 1200), "members over takeover, lost disks, backups, a lost majority"),
     ("etcd-moves", ["etcd_moves.py"], (900, 900), "the metadata moves: by command, over kill -9, to an etcd with TLS"),
     ("etcd-external", ["etcd_external.py"], (180, 180), "an external etcd with a learner, and out of space"),
     ("etcd-leader", ["etcd_leader.py"], (240, 900), "the ring changes when etcd's leader is killed, paused, cut (root)"),

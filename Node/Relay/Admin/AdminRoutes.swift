@@ -5,6 +5,7 @@ import Grpc
 import Http
 import Loop
 import Report
+import Ring
 
 /// Binds `posthouse.v1.AdminService` to a server.
 struct AdminRoutes {
@@ -59,8 +60,17 @@ struct AdminRoutes {
     }
     audited(
       server, AdminService.drainNode, AdminDrainNodeRequest.self, AdminDrainNodeResponse.self
-    ) { caller, request, _, reply in
-      reply(Result { () throws(Fault) in try calls(caller).drain(request) })
+    ) { [gate] caller, request, home, reply in
+      let drain: @Sendable () -> Void = {
+        reply(Result { () throws(Fault) in try calls(caller).drain(request) })
+      }
+      // Only a node that the ring has drained waits for the cluster's loop.
+      guard let cluster = gate.node.cluster, cluster.map.value.node(cluster.own)?.state == .draining
+      else { return drain() }
+      cluster.loop.post {
+        let objection = cluster.etcd.objectionToStop
+        home.post { if let objection { reply(.failure(objection)) } else { drain() } }
+      }
     }
     registerTokens(on: server)
     registerRegistry(on: server)

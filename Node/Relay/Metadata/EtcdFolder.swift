@@ -3,11 +3,14 @@ import DiskFiles
 import FoundationEssentials
 import Glibc
 import Loop
+import Report
 
 /// The folder `etcd` in the data directory: the working directory of the member, with its data and all sockets.
 final class EtcdFolder: Sendable {
   let path: String
   private let descriptor: Int32
+  /// Device and inode, which the open descriptor keeps from being used again.
+  private let identity: String?
 
   /// Creates the folder if needed, and removes the sockets of earlier runs.
   init(data: String) throws(Fault) {
@@ -20,6 +23,7 @@ final class EtcdFolder: Sendable {
     guard opened >= 0 else { throw systemFault("open", path) }
     self.path = path
     descriptor = opened
+    identity = fileIdentity(path)
     for name in listDirectory(path) where name.contains(":") { remove(name) }
   }
 
@@ -27,6 +31,11 @@ final class EtcdFolder: Sendable {
 
   /// The address of a socket in the folder. It goes through the descriptor, as a socket's path has at most 107 bytes.
   func socket(_ name: String) -> Endpoint { .unix(path: "/proc/self/fd/\(descriptor)/\(name)") }
+
+  /// False when the folder was deleted or replaced after it was opened.
+  var isInPlace: Bool { fileIdentity(path) == identity }
+
+  func has(_ name: String) -> Bool { fileIdentity(path + "/" + name) != nil }
 
   func remove(_ name: String) { try? FileManager.default.removeItem(atPath: path + "/" + name) }
 

@@ -26,9 +26,19 @@ extension EtcdHost {
     var nodes: [UInt64: EtcdRoster.Node] = [:]
     for (id, relay) in cluster.relays where !relay.forgotten {
       let report = id == cluster.own ? ownReport : reports[id]
-      nodes[id.value] = EtcdRoster.Node(zone: relay.zone, report: report)
+      nodes[id.value] = EtcdRoster.Node(
+        zone: relay.zone, report: report, isDrained: cluster.newest.node(id)?.state == .draining)
     }
     return EtcdRoster(members: record?.members ?? [], nodes: nodes)
+  }
+
+  /// The reason why this node must not be stopped yet; nil: there is none.
+  var objectionToStop: Fault? {
+    guard outage == nil, roster.needsVote(of: cluster.own.value) else { return nil }
+    return Fault(
+      .conflict,
+      "\(cluster.name) is drained, but etcd still needs its vote: try again when posthouse metadata show no longer lists "
+        + "it. SIGTERM stops it regardless")
   }
 
   func name(_ id: NodeID) -> String { cluster.relays[id]?.name ?? id.description }

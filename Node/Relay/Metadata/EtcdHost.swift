@@ -113,6 +113,7 @@ final class EtcdHost: @unchecked Sendable {
   func apply() {
     guard let record, cluster.start.isOpen, !cluster.isSealed else { return }
     do {
+      if move == nil, folder?.isInPlace == false { dropFolder() }
       if !record.external || folder != nil {
         let folder = try openFolder()
         try openTunnel(record, folder)
@@ -133,6 +134,16 @@ final class EtcdHost: @unchecked Sendable {
     cluster.shareMetadata(in: next.store, id: record.id)
     old?.client.close()
     probe()
+  }
+
+  /// Gives up a folder that was deleted, and all that uses it. The member then counts as lost, and is replaced.
+  private func dropFolder() {
+    log.warn("the folder of etcd was deleted; creating it again")
+    offer.value = EtcdTunnel.Offer()
+    if record?.external == false { access?.client.setEndpoints([]) }
+    process?.stop()
+    tunnel?.stop()
+    (process, tunnel, folder) = (nil, nil, nil)
   }
 
   func openFolder() throws(Fault) -> EtcdFolder {
@@ -194,7 +205,9 @@ final class EtcdHost: @unchecked Sendable {
         generation: record.generation, directory: cluster.dataDirectory.id, nonce: $0.nonce)
     }
     let isProved = cluster.proof.phase == .proved
-    if let running = process, running.data != data || !isProved {
+    // etcd goes on for a while with deleted files, and would vote by a log that no restart finds.
+    let isDeleted = process.map { member?.votes == true && !folder.hasLog($0.data) } ?? false
+    if let running = process, running.data != data || !isProved || isDeleted {
       // A damaged voter gets a fresh start at once; a learner that fails has had one.
       if running.health == .fails,
         !running.etcd.members.contains(where: {

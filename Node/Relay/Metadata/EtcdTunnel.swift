@@ -42,7 +42,7 @@ final class EtcdTunnel: @unchecked Sendable {
 
   /// Listens on exactly these sockets. On the cluster's loop.
   func open(_ wanted: [String: Target]) throws(SocketError) {
-    for (name, old) in listeners where wanted[name] != old.target {
+    for (name, old) in listeners where wanted[name] != old.target || !folder.has(name) {
       listeners[name] = nil
       old.listener.close()
       folder.remove(name)
