@@ -33,7 +33,12 @@ final class EtcdFolder: Sendable {
   func socket(_ name: String) -> Endpoint { .unix(path: "/proc/self/fd/\(descriptor)/\(name)") }
 
   /// False when the folder was deleted or replaced after it was opened.
-  var isInPlace: Bool { fileIdentity(path) == identity }
+  var isInPlace: Bool { fileIdentity(path).map { $0 == identity } ?? !isMissing(path) }
+
+  /// Only ENOENT proves a deletion: EMFILE or ENOMEM must not cost a healthy member its data.
+  private func isMissing(_ path: String) -> Bool {
+    unsafe access(path, F_OK) != 0 && errno == ENOENT
+  }
 
   func has(_ name: String) -> Bool { fileIdentity(path + "/" + name) != nil }
 
@@ -47,6 +52,12 @@ final class EtcdFolder: Sendable {
 
   /// True when etcd has begun its log in this member's data.
   func hasLog(_ name: String) -> Bool { !listDirectory("\(path)/\(name)/member/wal").isEmpty }
+
+  /// True when this member's log is known to be gone. A directory that cannot be listed is not.
+  func hasLostLog(_ name: String) -> Bool {
+    let log = "\(path)/\(name)/member/wal"
+    return (try? FileManager.default.contentsOfDirectory(atPath: log))?.isEmpty ?? isMissing(log)
+  }
 
   /// Removes the data of members up to this generation, except `kept`.
   func removeData(through generation: UInt64, except kept: String? = nil) {

@@ -206,7 +206,7 @@ final class EtcdHost: @unchecked Sendable {
     }
     let isProved = cluster.proof.phase == .proved
     // etcd goes on for a while with deleted files, and would vote by a log that no restart finds.
-    let isDeleted = process.map { member?.votes == true && !folder.hasLog($0.data) } ?? false
+    let isDeleted = process.map { member?.votes == true && folder.hasLostLog($0.data) } ?? false
     if let running = process, running.data != data || !isProved || isDeleted {
       // A damaged voter gets a fresh start at once; a learner that fails has had one.
       if running.health == .fails,
@@ -224,7 +224,7 @@ final class EtcdHost: @unchecked Sendable {
     guard isProved, process == nil else { return }
     folder.removeData(through: record.generation, except: data)
     guard let member, let data else { return }
-    hasLostMember = member.votes && !folder.hasLog(data)
+    hasLostMember = member.votes && folder.hasLostLog(data)
     if hasLostMember { return }
     process =
       move?.handOver(member) ?? EtcdProcess(member, of: record, in: folder, on: cluster)
