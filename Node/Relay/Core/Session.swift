@@ -109,6 +109,8 @@ class Session {
   /// Another node goes on: the stream ends with OK once its queue has left. `finally`: that node
   /// serves already; before, streams stay that can do without the store.
   func retire(finally: Bool) {
+    // OK would say that the throttled message was taken.
+    if held != nil { return end(Fault(.draining)) }
     takeNoMore()
     call.finish(.ok)
   }

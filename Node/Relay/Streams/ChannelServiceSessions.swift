@@ -173,7 +173,8 @@ final class PublishSession: Session, GrpcHandler {
   }
 
   private func finishIfDone() {
-    if halfClosed || isRetiring, waiting.isEmpty, call.isOpen { call.finish(.ok) }
+    guard halfClosed || isRetiring, waiting.isEmpty, call.isOpen else { return }
+    if held == nil { call.finish(.ok) } else if isRetiring { end(Fault(.draining)) }
   }
 
   func receiveHalfClose(on call: GrpcCall) {
