@@ -6,6 +6,7 @@ extension ChannelEngine {
   func receive(_ entries: [LogEntry], at now: Now) {
     // While the disk is full, what cannot be saved waits at the relay.
     if store.hasFailed { advance(at: now) }
+    if faults.contains(.lifetimesCheckedLate) { group.checkLifetimes(at: now) }
     for entry in entries where !store.hasFailed {
       // A log that was set back is read from another place: the rest of this read is dropped.
       guard isRunning, verify(entry) else { break }

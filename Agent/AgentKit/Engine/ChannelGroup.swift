@@ -141,9 +141,13 @@ final class ChannelGroup {
   /// Runs the work with lifetimes of key packages checked. Only a committer checks them: a reader may be months behind.
   func checkingLifetimes<T>(at now: Now, _ work: () throws(AgentError) -> T) throws(AgentError) -> T
   {
-    mls.policy.now = UInt64(max(0, (now.wall - .zero).wholeSeconds))
-    defer { if !faults.contains(.lifetimesCheckedLate) { mls.policy.now = nil } }
+    checkLifetimes(at: now)
+    defer { mls.policy.now = nil }
     return try work()
+  }
+
+  func checkLifetimes(at now: Now) {
+    mls.policy.now = UInt64(max(0, (now.wall - .zero).wholeSeconds))
   }
 
   /// Stages a commit. It takes effect when it comes back in the log.
