@@ -18,6 +18,8 @@ public actor Agent {
   private let signatureKey: SignatureKey
   /// By the bytes of their names: Swift's strings call names equal that are two channels at the relay.
   private var channels: [[UInt8]: AgentChannel] = [:]
+  /// Channels with a `join` under way.
+  private var joining: Set<[UInt8]> = []
   private var isClosed = false
   /// Keeps key packages at the token API.
   var supplier: Task<Void, Never>?
@@ -170,6 +172,12 @@ public actor Agent {
   }
 
   private func joinNow(_ name: String, _ token: String) async throws(AgentError) -> AgentChannel {
+    // One call at a time: a second request would take the seat that the first one got.
+    while !joining.insert(Array(name.utf8)).inserted {
+      do { try await Task.sleep(for: .milliseconds(20)) } catch { throw .cancelled }
+    }
+    defer { joining.remove(Array(name.utf8)) }
+    if let known = try await open(name), await known.fault == nil { return known }
     var request = try await askToJoin(name, token)
     while !Task.isCancelled {
       let state = try await link.api.awaitWelcome(request)

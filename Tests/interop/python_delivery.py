@@ -2,6 +2,7 @@
 """The Python package loses and repeats no message: at a close, an exception, an exit, a cancellation or a signal."""
 
 import asyncio
+import concurrent.futures
 import contextlib
 import os
 import signal
@@ -220,6 +221,16 @@ def rejoin(case: Case) -> None:
     case.same("a rejoin neither repeats nor loses", got, ["had", "unread", "new"])
 
 
+def two_joins(case: Case) -> None:
+    room = case.client("alice").create_channel(case.room)
+    bob, token = case.client("bob"), room.invite(max_uses=1)
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        errors = list(pool.map(lambda _: raised(bob.join_with_token, case.room, token, SOON), range(4)))
+    case.same("concurrent joins use the invitation once", errors, [None] * 4)
+    room.send(b"in")
+    case.same("and the agent reads", bob.create_channel(case.room).receive(SOON), b"in")
+
+
 def cancellations(case: Case) -> None:
     from posthouse import aio
 
@@ -373,8 +384,8 @@ def workers(case: Case) -> None:
 
 
 CASES = [
-    clean_close, failed_handlers, exits, close_flushes, manager, manager_threads, one_object, rejoin, cancellations,
-    signals, threads_and_tasks, workers,
+    clean_close, failed_handlers, exits, close_flushes, manager, manager_threads, one_object, rejoin, two_joins,
+    cancellations, signals, threads_and_tasks, workers,
 ]  # fmt: skip
 
 if __name__ == "__main__":
