@@ -21,9 +21,11 @@ CHANNEL = "acme/team/room"
 
 # Begins a call that waits, says so, and how long after a time it ended by Ctrl-C.
 WAITER = """
-import asyncio, sys, time
+import asyncio, signal, sys, time
 import posthouse
 from posthouse import SkytaleChannelManager, SkytaleClient, aio
+# A shell's background job inherits an ignored SIGINT.
+signal.signal(signal.SIGINT, signal.default_int_handler)
 relay, api, key, folder, call = sys.argv[1:]
 client = SkytaleClient(relay, folder, b"waiter", key, api)
 channel = client.create_channel("acme/team/waiter")
