@@ -115,7 +115,7 @@ def lost_output(report: Report, node: Node) -> None:
         for words, undone in (
             (["tenant", "create", "acme", "-o", "json"], "deleted again"),
             (["key", "create", "old"], "revoked again"),
-            (["admin", "token"], "pha_"),
+            (["admin", "token"], "revoked again"),
             (["tenant", "ls"], "could not be written"),
         ):
             line = f'exec "$@" {">&-" if place == "-" else "> " + place}'
