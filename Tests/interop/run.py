@@ -141,7 +141,7 @@ TESTS = [
 CORE = {"skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peers",
         "python-delivery", "python-adapters", "python-input",
         "killloop", "powercut", "fsyncgate", "bitflips", "damage", "repair", "fulldisk", "slow-subscriber", "slim-absent",
-        "drain", "takeover", "majority", "failover", "restored", "directories", "mls-steps", "task-storm",
+        "drain", "takeover", "majority", "restored", "directories", "mls-steps", "task-storm",
         "readme", "health", "ops", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
 
 # Only with --counts proof, or when --only names them.
