@@ -45,7 +45,7 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible {
       .runtime, fault.code.rawValue, fault.description, remedy: AgentError.remedy(fault.code))
   }
 
-  /// What the program's author can do about a fault. The catalogue's own advice is for operators.
+  /// The remedy for the program's author. The catalogue's own advice is for operators.
   static func remedy(_ code: FaultCode) -> String {
     let check = "check the api_key or SKYTALE_API_KEY"
     return switch code {

@@ -78,7 +78,7 @@ final class CallFeed: GrpcClientHandler, @unchecked Sendable {
 
   var hasMessages: Bool { state.withLock { !$0.waiting.isEmpty } }
 
-  /// What the trailers of a read say, once it has ended well.
+  /// The end of the log, from the trailers of a read that ended with OK.
   var logEnd: LogEnd { state.withLock { $0.logEnd } }
 
   /// All that came, at least one message; nil: the call ended well. Cancelling the task ends the wait, not the call.

@@ -38,7 +38,7 @@ final class LetterPublisher: Sendable {
     self.link = link
   }
 
-  /// Sends the letter behind all before it, and again while the relay is away. `done` is called once.
+  /// Publishes the payload in order, and retries while the relay is unreachable. `done` is called once.
   private func publish(_ payload: [UInt8], _ done: @escaping @Sendable (Answer) -> Void) {
     var request = PublishRequest()
     request.channel = channel

@@ -9,9 +9,9 @@ struct PublishAnswer: Sendable {
   var winner: UInt64 = 0
 }
 
-// What this agent publishes: messages, signals and commits.
+// Publishing of messages, signals and commits.
 extension ChannelEngine {
-  /// What the relay accepts as a payload. It ends the stream for a request that is much larger.
+  /// The largest payload that the relay accepts. It ends the stream for a request that is much larger.
   private static let mostBytes = Limits.messageBytes - 4_096
   /// Messages that are encrypted before the host sends them.
   private static let batch = 16

@@ -1,7 +1,7 @@
 internal import Base
 internal import MLS
 
-// What the log brings.
+// Handling of log entries and of the end of a read.
 extension ChannelEngine {
   func receive(_ entries: [LogEntry], at now: Now) {
     // While the disk is full, what cannot be saved waits at the relay.

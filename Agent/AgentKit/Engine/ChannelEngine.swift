@@ -3,7 +3,7 @@ internal import Base
 internal import MLS
 internal import MLSCrypto
 
-/// What the host of a `ChannelEngine` is to do.
+/// An action that the host of a `ChannelEngine` performs.
 enum ChannelEffect {
   case read(LogRead)
   /// Sends on the publish stream, which is opened if there is none.
@@ -119,7 +119,7 @@ final class ChannelEngine {
     isClosed = true
     stop(.closed)
     inbox.close(isHandled: isHandled && !faults.contains(.closeRepeats))
-    // What is not saved is read again.
+    // Unsaved entries are read again.
     if store.hasProgress { try? store.save(group, synced: false) }
   }
 

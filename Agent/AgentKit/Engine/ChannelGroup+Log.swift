@@ -2,7 +2,7 @@ internal import Base
 internal import MLS
 internal import MLSCrypto
 
-/// What an entry of the log, or a gap in it, means for this agent.
+/// The result of a log entry, or of a gap in the log, for this agent.
 enum LogEvent {
   case message(AgentMessage)
   /// Messages for this agent may be missing at this point.

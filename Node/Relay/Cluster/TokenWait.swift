@@ -8,7 +8,7 @@ struct TokenWait {
   init(from now: Instant) { until = now + .seconds(Int64(Limits.publishHoldSeconds)) }
 
   /// For the next node that is asked; nil: there is no time left. Streams wait for the word on their key; clients of
-  /// the API have more patience.
+  /// the API get a longer timeout.
   func timeout(_ action: TokenAction, at now: Instant) -> Interval? {
     var most = Interval.seconds(5)
     if case .checkPrincipal = action { most = .seconds(2) }
