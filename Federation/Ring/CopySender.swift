@@ -169,6 +169,11 @@ public struct CopySender: Sendable {
     }
   }
 
+  /// Claims slots again whose copies are to be left alone from here on, or no longer.
+  public mutating func compareAgain(_ some: Set<UInt16>) {
+    restart(some.filter { slots[$0] != nil }, at: .zero)
+  }
+
   /// Vouches for the whole copies, and for each that becomes whole. All answered changes must have been handed in.
   /// `next`: the version of the map whose followers are waited for; 0: this node answers alone.
   public mutating func receiveLayout(_ next: UInt64) {

@@ -105,6 +105,17 @@ extension RingMap {
       earlier.owners[$0] == node && owners[$0] != node && epochs[$0] > earlier.epochs[$0] + 1
     }.map { UInt16($0) }
   }
+
+  /// Makes `heir` the slot's owner and the old owner a follower, and adds a move that leads the slot back to its planned place.
+  /// The caller has raised the revision.
+  mutating func pass(_ slot: UInt16, to heir: NodeID, raisingEpochBy rise: UInt64) {
+    let planned = intended(slot)
+    let others = followers(of: Int(slot)).filter { $0 != heir } + [owner(of: slot)]
+    let isThere = planned.owner == heir
+    set(isThere ? planned : Placement(owner: heir, followers: others), of: Int(slot))
+    moves[slot] = isThere ? nil : RingMove(target: planned, attempt: revision)
+    epochs[Int(slot)] += rise
+  }
 }
 
 extension RingLedger {
@@ -118,14 +129,7 @@ extension RingLedger {
     if heirs.isEmpty { return 0 }
     var next = current
     next.revision += 1
-    for (slot, heir) in heirs {
-      let planned = current.intended(slot)
-      let others = current.followers(of: Int(slot)).filter { $0 != heir } + [ballot.owner]
-      let isThere = planned.owner == heir
-      next.set(isThere ? planned : Placement(owner: heir, followers: others), of: Int(slot))
-      next.moves[slot] = isThere ? nil : RingMove(target: planned, attempt: next.revision)
-      next.epochs[Int(slot)] += RingMap.failoverEpochs
-    }
+    for (slot, heir) in heirs { next.pass(slot, to: heir, raisingEpochBy: RingMap.failoverEpochs) }
     receive(next)
     return heirs.count
   }

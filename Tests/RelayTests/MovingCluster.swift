@@ -148,8 +148,9 @@ final class MovingCluster: @unchecked Sendable {
   }
 
   /// The operator gives a node up: what it owned goes to where it was on its way, or to the first node, by force.
-  func lose(_ place: Int) throws {
-    try change { map in
+  /// `waits`: until the first node goes by that map.
+  func lose(_ place: Int, waits: Bool = true) throws {
+    try change(waits: waits) { map in
       let gone = NodeID(UInt64(place + 1))
       for slot in 0..<UInt16(map.slotCount) where map.owner(of: slot) == gone {
         let next = map.moves[slot]?.target.owner ?? NodeID(1)
@@ -172,7 +173,9 @@ final class MovingCluster: @unchecked Sendable {
 
   func logged(_ text: String) -> Bool { lines.withLock { $0.contains(text) } }
 
-  private func change(_ work: @escaping @Sendable (inout RingMap) -> Void) throws {
+  private func change(waits: Bool = true, _ work: @escaping @Sendable (inout RingMap) -> Void)
+    throws
+  {
     let answer = Handoff<Result<Void, Fault>>()
     let cluster = nodes[0].cluster!
     cluster.loop.post {
@@ -187,6 +190,7 @@ final class MovingCluster: @unchecked Sendable {
       throw Fault(.deadlineExceeded)
     }
     try result.get()
+    if !waits { return }
     try until("the map is on disk") {
       cluster.loop.call { cluster.map.value.revision >= cluster.newest.revision } ?? true
     }

@@ -117,6 +117,7 @@ TESTS = [
     ("etcd-external", ["etcd_external.py"], (180, 180), "an external etcd with a learner, and out of space"),
     ("etcd-leader", ["etcd_leader.py"], (240, 900), "the ring changes when etcd's leader is killed, paused, cut (root)"),
     ("restored", ["restored.py"], (60, 60), "backups put back, alone and in a cluster: new numbers, no key comes back"),
+    ("cluster-restore", ["cluster_restore.py"], (900, 900), "restores end in sync; newer replicas win, or await a decision"),
     ("directories", ["directories.py"], (180, 180), "nodes on empty, old, copied and other nodes' directories"),
     ("second-bootstrap", ["second_bootstrap.py"], (400, 400), "a node that bootstraps by mistake brings nothing along"),
     ("check-outages", ["check_outages.py"], (400, 400), "check without a quorum, and after a restore beside empty nodes"),

@@ -57,31 +57,43 @@ extension ClusterHost {
     let map = newest
     var set = WriteSet()
     set.put(.meta, key: ClusterRows.mapKey, value: map.encoded)
-    let loss = inheritLoss(map, into: &set)
+    let loss: (slots: [UInt16], base: UInt64)?
+    do throws(Fault) {
+      loss = try inheritLoss(map, into: &set)
+    } catch {
+      return keepMapLater(error)
+    }
     let before = self.map.value
     let demoted =
-      copyKeeper?.demoted(map.slots(takenFrom: own, since: before), from: before, by: map) ?? [:]
+      copyKeeper?.demoted(takenSlots(by: map, since: before), from: before, by: map) ?? [:]
     for (slot, copy) in demoted {
       set.put(.meta, key: CopyKeeper.key(slot), value: CopyKeeper.value(copy))
     }
     node.store.submit(set, synced: true) { [self] result in
       loop.post { [self] in
+        if case .failure(let fault) = result { return keepMapLater(fault) }
         isKeeping = false
-        if case .success = result, let loss {
-          node.passLoss(of: loss.slots, .ownerGone, base: loss.base)
-        }
-        if case .failure(let fault) = result {
-          node.log.error("the map cannot be kept", ["why": .of(fault)])
-          if isSealed { return }
-          loop.schedule(after: .seconds(1)) { [unowned self] in keepMap() }
-          return
-        }
+        if let loss { node.passLoss(of: loss.slots, .ownerGone, base: loss.base) }
         copyKeeper?.put(demoted)
         announce(map)
         if newest.revision > map.revision { keepMap() }
         comeBack()
       }
     }
+  }
+
+  private func keepMapLater(_ fault: Fault) {
+    isKeeping = false
+    node.log.error("the map cannot be kept", ["why": .of(fault)])
+    if !isSealed { loop.schedule(after: .seconds(1)) { [unowned self] in keepMap() } }
+  }
+
+  /// Returns the slots that this node loses without handing them over. A backup knows nothing of the hand-overs that followed it.
+  private func takenSlots(by map: RingMap, since before: RingMap) -> [UInt16] {
+    let taken = map.slots(takenFrom: own, since: before)
+    guard let restored = review?.stages.keys, !restored.isEmpty else { return taken }
+    let left = restored.filter { before.owner(of: $0) == own && map.owner(of: $0) != own }
+    return Set(taken).union(left).sorted()
   }
 
   /// Has this node go by the map from here on.
@@ -92,7 +104,7 @@ extension ClusterHost {
     // its followers'.
     tellCopies(map)
     copyKeeper?.takeOver(map)
-    moves?.depose(map.slots(takenFrom: own, since: before), by: map)
+    moves?.depose(takenSlots(by: map, since: before), by: map)
     node.abandonWrites(
       in: (0..<UInt16(clamping: map.slotCount)).filter {
         before.owner(of: $0) == own && map.owner(of: $0) != own
@@ -200,21 +212,38 @@ extension ClusterHost {
     if (map.revision, serves) == copiesTold, !again { return }
     copiesTold = (map.revision, serves)
     var wanted = SlotCopies.Wanted()
+    var (ownsRestored, mayFailOver) = (false, settings.majority)
     if serves, map.version > 0 {
       let resumed = moves?.sources.compactMapValues { $0.isResumed ? $0.id.target : nil } ?? [:]
       for slot in 0..<UInt16(clamping: map.slotCount) where map.owner(of: slot) == own {
         let followers = map.followerSlice(of: slot)
         wanted.followerCounts[slot] = followers.count
-        // A copy that an earlier run sealed must stay as it is.
-        let sealed = resumed[slot]
-        for follower in followers where follower != sealed {
+        // A copy that an earlier run sealed must stay as it is, and so must one that is not compared with the backup.
+        var spared: Set<NodeID> = resumed[slot].map { [$0] } ?? []
+        if let stage = review?.stages[slot] {
+          ownsRestored = true
+          switch stage {
+          case .comparing, .verifying, .yielding:
+            wanted.held.insert(slot)
+            continue
+          case .awaiting(let nodes):
+            // A failover would rank the cleared follower above the awaited one.
+            mayFailOver = false
+            spared = nodes
+          case .undecided(_, let nodes):
+            wanted.undecided.insert(slot)
+            spared = nodes
+          }
+        }
+        for follower in followers where !spared.contains(follower) {
           wanted.slots[follower, default: [:]][slot] = map.epoch(of: slot)
         }
       }
     }
-    wanted.layout = settings.majority ? map.version : 0
+    wanted.layout = mayFailOver ? map.version : 0
     if !wanted.followerCounts.isEmpty {
-      copies.noteFollowers(most: wanted.followerCounts.values.max() ?? 0)
+      copies.noteFollowers(
+        most: wanted.followerCounts.values.max() ?? 0, ownsRestored: ownsRestored)
     }
     copies.receive(wanted)
   }

@@ -88,6 +88,7 @@ extension ClusterHost {
     if isNews {
       keepKnown([id], synced: true)
       copies?.receiveRestart(of: id)
+      review?.receiveRestart(of: id)
     }
     noteAddress(Member(id: id, address: relay.address, incarnation: relay.incarnation))
     return .unspecified

@@ -47,6 +47,7 @@ final class ClusterHost: @unchecked Sendable {
   var copies: SlotCopies?
   var copyKeeper: CopyKeeper?
   var failover: Failover?
+  var review: RestoreReviewHost?
   /// nil: `cluster.detours` is off. Set once, before `open`.
   var detours: Detours?
   /// What the copies were last told: the map's revision, and whether this node serves.

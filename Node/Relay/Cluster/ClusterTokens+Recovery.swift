@@ -108,7 +108,7 @@ extension ClusterTokens {
     while !isDone.value, Timestamp.monotonic() < end, goOn() { pauseThread(.milliseconds(5)) }
     _ = loop.call { [self] in
       whenAsked = nil
-      node.receiveRevocations(hasHeardAll ? .known : .missing)
+      node.receiveRevocations(hasHeardAll && !mayLackRevocations ? .known : .missing)
       serveAgain()
       if !isWithheld { return }
       let text = "put back from a backup: no other node says yet which slots are this one's"
@@ -124,21 +124,9 @@ extension ClusterTokens {
   private func serveAgain() {
     guard isWithheld, hasHeardAny || witnesses.isEmpty else { return }
     isWithheld = false
-    let (host, own, node, highest) = (host, host.own, node, highestHeard)
-    host.loop.post {
-      do throws(Fault) {
-        // Another restore of the same backup, or a loss elsewhere, has used the numbers that this node would begin with.
-        if try node.note(highest: highest) <= highest {
-          try node.receiveLoss(of: SlotLossRows.everySlot, why: .restored)
-        }
-      } catch {
-        node.log.error("where channels go on cannot be kept", ["why": .of(error)])
-      }
-      node.readiness.setRestored(nil)
-      if !host.exile.isOn, host.proof.phase == .proved {
-        host.moves?.gate.restore(owning: { host.byMap($0) == own })
-      }
-    }
+    // Another restore of the same backup, or a loss elsewhere, may have used the numbers that this node would begin with.
+    let taken = node.highestBase.value <= highestHeard ? highestHeard : nil
+    host.loop.post { [host] in host.serveRestored(above: taken) }
   }
 
   /// Asks the nodes again that could not be reached.
@@ -206,7 +194,7 @@ extension ClusterTokens {
     hasHeardAny = true
     finishAsking()
     if whenAsked != nil { return }
-    if hasHeardAll { node.receiveRevocations(.known) }
+    if hasHeardAll, !mayLackRevocations { node.receiveRevocations(.known) }
     serveAgain()
   }
 
@@ -230,7 +218,7 @@ extension ClusterTokens {
         [self] result in
         endingsUnderWay -= 1
         if case .failure(let fault) = result, fault.code != .notFound {
-          node.log.error("what ended before does not end again", ["why": .of(fault)])
+          node.log.error("cannot reapply a revocation after the restore", ["why": .of(fault)])
         }
         finishAsking()
       }
@@ -303,6 +291,30 @@ extension ClusterTokens {
 }
 
 extension ClusterHost {
+  /// Serves the restored slots. `taken`: a base of other nodes that the slots' own must pass first.
+  fileprivate func serveRestored(above taken: UInt64?) {
+    if isSealed { return }
+    do throws(Fault) {
+      if let taken {
+        try node.note(highest: taken)
+        // Copies that an owner has claimed get that owner's base.
+        let slots = SlotLossRows.everySlot.filter { slot in
+          byMap(slot) == own
+            || review?.stages[slot] != nil && copyKeeper?.copies[slot]?.run ?? 0 == 0
+        }
+        try node.receiveLoss(of: slots, why: .restored)
+      }
+    } catch {
+      node.log.error("cannot record the loss of the restored slots", ["why": .of(error)])
+      loop.schedule(after: .seconds(1)) { [self] in serveRestored(above: taken) }
+      return
+    }
+    node.readiness.setRestored(nil)
+    if !exile.isOn, proof.phase == .proved {
+      moves?.gate.restore(owning: { [self] in byMap($0) == own })
+    }
+  }
+
   /// Whether the data directory may lack what this node has heard since `time`: it is empty or doubted, or has replaced a lost
   /// one and has no data from before.
   fileprivate func mayHaveLostData(since time: Instant) -> Bool {

@@ -2,6 +2,7 @@ import Base
 import ClusterMessages
 import Codec
 import Ring
+import Settings
 
 // Copies that no map wants on this node any more are deleted when their owners agree.
 extension CopyKeeper {
@@ -32,6 +33,21 @@ extension CopyKeeper {
         let good = try? SlotList.read(answer.slots), cluster.map.value == map
       else { return }
       for slot in good where slots.contains(slot) { drop(slot) }
+    }
+  }
+
+  /// Returns the slots of this node whose copies on `holder` may be deleted.
+  func surplus(among slots: [UInt16], at holder: NodeID) -> [UInt16] {
+    let copied = cluster.copies?.copied.value ?? [:]
+    let map = cluster.map.value
+    return slots.filter { slot in
+      guard Int(slot) < map.slotCount, map.owner(of: slot) == cluster.own,
+        cluster.review?.stages[slot] == nil
+      else { return false }
+      // A copy that is sent no changes is worth less each day.
+      if !cluster.settings.copies { return true }
+      let followers = map.placement(of: slot).followers
+      return !followers.contains(holder) && (followers.isEmpty || copied[slot] == true)
     }
   }
 

@@ -60,6 +60,7 @@ extension CopyKeeper {
           return
         }
         if !found.lost.isEmpty { node.passLoss(of: found.lost, .ownerGone, base: found.base) }
+        if found.hasRestoredAccounts { node.doubtRevocations() }
         open(taken, found.used, map)
       }
     }
@@ -73,6 +74,8 @@ extension CopyKeeper {
     var lost: [UInt16] = []
     var base: UInt64 = 0
     var erased: Set<UInt16> = []
+    /// One of the `lost` slots has accounts as this node's backup had them.
+    var hasRestoredAccounts = false
   }
 
   /// Blocks on the disk.
@@ -95,11 +98,18 @@ extension CopyKeeper {
         try SlotRows.cutToHeads(slot, in: store, into: &set)
       }
     }
-    guard let first = found.lost.first else { return found }
-    // Copies from a backup stay marked as restored: the followers' newer ones must not be replaced by them.
-    let last = try SlotLossRows(store: store).loss(of: first)
-    let isRestored = node.restoration.value != nil && last?.why == SlotLossReason.restored.rawValue
-    found.base = try node.putLoss(of: found.lost, isRestored ? .restored : .ownerGone, into: &set)
+    if let begun = node.restoration.value?.begun {
+      for slot in found.lost where !found.hasRestoredAccounts {
+        guard let loss = try SlotLossRows(store: store).loss(of: slot), loss.wall >= begun,
+          loss.why == SlotLossReason.restored.rawValue
+        else { continue }
+        for range in SlotRows.accounts(slot) where try !store.rows(in: range, limitBytes: 1).isEmpty
+        {
+          found.hasRestoredAccounts = true
+        }
+      }
+    }
+    if !found.lost.isEmpty { found.base = try node.putLoss(of: found.lost, .ownerGone, into: &set) }
     return found
   }
 

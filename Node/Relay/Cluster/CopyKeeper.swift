@@ -57,26 +57,22 @@ final class CopyKeeper: @unchecked Sendable {
         receive(request, from, reply)
       }
     }
-    cluster.calls.serve("Copies") { [self] _, bytes, reply in
+    cluster.calls.serve("Copies") { [self] from, bytes, reply in
       guard let request = try? ClusterCopiesRequest(decoding: bytes),
         let slots = try? SlotList.read(request.slots)
       else { return reply(.failure(Fault(.badRequest))) }
-      loop.post { [self] in tell(slots, reply) }
+      loop.post { [self] in
+        request.reviews ? report(slots, to: from, reply) : tell(slots, reply)
+      }
     }
-    cluster.calls.serve("Copied") { [cluster] from, bytes, reply in
+    cluster.calls.serve("Copied") { [self] from, bytes, reply in
       guard let request = try? ClusterCopiedRequest(decoding: bytes),
         let slots = try? SlotList.read(request.slots)
       else { return reply(.failure(Fault(.badRequest))) }
-      let copied = cluster.copies?.copied.value ?? [:]
-      let map = cluster.map.value
-      let mayGo = slots.filter { slot in
-        guard Int(slot) < map.slotCount, map.owner(of: slot) == cluster.own else { return false }
-        // A copy that is sent no changes is worth less each day.
-        if !cluster.settings.copies { return true }
-        let followers = map.placement(of: slot).followers
-        return !followers.contains(from) && (followers.isEmpty || copied[slot] == true)
+      loop.post { [self] in
+        let mayGo = surplus(among: slots, at: from)
+        reply(.success(ClusterCopiedResponse(slots: SlotList.write(mayGo)).encoded()))
       }
-      reply(.success(ClusterCopiedResponse(slots: SlotList.write(mayGo)).encoded()))
     }
   }
 
@@ -205,6 +201,7 @@ final class CopyKeeper: @unchecked Sendable {
         copies[slot]!.epoch = copies[slot]!.claimed
         copies[slot]!.incarnation = request.incarnation
         copies[slot]!.position = step.position
+        if cluster.review?.stages[slot] != nil { work.replaced.append(slot) }
       case .seal:
         guard copies[slot]!.state == .whole else { return work.later.append(slot) }
         copies[slot]!.state = .sealed
@@ -246,6 +243,7 @@ final class CopyKeeper: @unchecked Sendable {
       if case .success(let answer) = result {
         senders[from]?.number = request.number
         senders[from]?.answer = answer
+        if !work.replaced.isEmpty { cluster.review?.receiveReplaced(work.replaced) }
         if case .success(let made) = made {
           senders[from]?.open = made.open
           for (slot, position) in made.positions { copies[slot]?.advance(to: position, request) }
@@ -273,6 +271,7 @@ final class CopyKeeper: @unchecked Sendable {
         copy.advance(to: made.positions[slot] ?? 0, request)
         made.set.put(.meta, key: CopyKeeper.key(slot), value: CopyKeeper.value(copy))
       }
+      for slot in work.replaced { made.set.delete(.meta, key: RestoredRows.key(slot)) }
       let holdings =
         made.holdings
         + work.later.map {

@@ -28,6 +28,8 @@ struct CopyWork: Sendable {
   var later: [UInt16] = []
   /// Slots whose row about the copy changes.
   var marks: Set<UInt16> = []
+  /// Slots whose copies come from a backup until this is written.
+  var replaced: [UInt16] = []
   /// The copies as they were before this, in case it cannot be written.
   var before: [UInt16: CopyKeeper.Copy] = [:]
   private let open: [UInt8]

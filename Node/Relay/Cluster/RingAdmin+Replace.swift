@@ -8,16 +8,36 @@ import Ring
 import Settings
 
 extension RingAdmin {
+  /// Finds a node by its name or id.
+  private func find(_ name: String, _ keeper: RingKeeper) throws(Fault) -> (NodeID, ClusterRelay) {
+    let found = keeper.now.relays.filter { $0.value.name == name || $0.key.description == name }
+    guard let (id, relay) = found.first(where: { !$0.value.forgotten }) ?? found.first else {
+      throw Fault(.notFound, "no node \(name)")
+    }
+    return (id, relay)
+  }
+
+  /// Passes an operator's decision between a backup and newer replicas to the restored node.
+  func resolve(
+    _ keeper: RingKeeper, _ request: AdminResolveRestoreRequest,
+    _ reply: @escaping ClusterCalls.Reply
+  ) throws(Fault) {
+    let (id, relay) = try find(request.node, keeper)
+    host.calls.ask(id, "Resolve", request.encoded(), timeout: host.patience) { result in
+      reply(
+        result.mapError { fault in
+          if fault.code == .conflict { return fault }
+          return Fault(.unavailable, "\(relay.name) does not answer: \(fault)")
+        })
+    }
+  }
+
   /// A node whose disk is lost, or an old copy, goes on with the data directory it has, or has next. Without the operator's
   /// word for the loss this only says what is lost.
   func replace(
     _ keeper: RingKeeper, _ request: AdminReplaceNodeRequest, _ reply: @escaping ClusterCalls.Reply
   ) throws(Fault) {
-    guard
-      let (id, relay) = keeper.now.relays.first(where: {
-        $0.value.name == request.node || $0.key.description == request.node
-      })
-    else { throw Fault(.notFound, "no node \(request.node)") }
+    let (id, relay) = try find(request.node, keeper)
     if relay.forgotten {
       throw Fault(
         .conflict,

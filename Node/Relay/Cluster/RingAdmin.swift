@@ -19,7 +19,7 @@ struct RingAdmin {
   static let forwarded: [MethodDescriptor] = [
     AdminService.planRing, AdminService.stageRing, AdminService.applyRing,
     AdminService.getRingHistory, AdminService.forgetNode, AdminService.replaceNode,
-    AdminService.moveMetadata, AdminService.bindTenant,
+    AdminService.moveMetadata, AdminService.bindTenant, AdminService.resolveRestore,
   ]
 
   // MARK: where it is asked
@@ -141,6 +141,7 @@ struct RingAdmin {
       case AdminService.applyRing.path: apply(keeper, try .init(request: request), reply)
       case AdminService.forgetNode.path: try forget(keeper, try .init(request: request), reply)
       case AdminService.replaceNode.path: try replace(keeper, try .init(request: request), reply)
+      case AdminService.resolveRestore.path: try resolve(keeper, try .init(request: request), reply)
       case AdminService.bindTenant.path: bind(keeper, try .init(request: request), reply)
       default: throw Fault(.unimplemented, "no method \(method)")
       }

@@ -17,10 +17,14 @@ extension SlotCopies {
 
   /// Decides by a map whether writes wait for majorities. Once a slot has needed one they wait for good: a failover may take
   /// just that slot, and its last writes must not be answered. From any thread.
-  func noteFollowers(most: Int) {
+  func noteFollowers(most: Int, ownsRestored: Bool) {
     mostFollowers.change { $0 = max($0, most) }
-    isAwaited.value = node.settings.cluster?.majority == true && mostFollowers.value > 1
+    if ownsRestored { hasRestoredSlots.value = true }
+    isAwaited.value = needsQuorum || hasRestoredSlots.value
   }
+
+  /// Whether an acknowledgement requires a follower. From any thread.
+  var needsQuorum: Bool { waitsForFollowers && mostFollowers.value > 1 }
 
   /// Calls `release` with these slots, some at a time, as majorities of their copies reach the position. Never for a slot that
   /// this node does not serve. From any thread, after the write.
@@ -96,7 +100,8 @@ extension SlotCopies {
 
   /// Returns the position that a majority of the slot's copies has. Without a majority, the slot's copies are brought up first.
   private func majority(_ slot: UInt16) -> UInt64? {
-    guard let count = followerCounts[slot] else { return nil }
+    guard let count = followerCounts[slot], !held.contains(slot) else { return nil }
+    if !waitsForFollowers { return .max }
     let following = listeners[Int(slot)]
     votes.removeAll(keepingCapacity: true)
     for at in 0..<count {
@@ -113,7 +118,7 @@ extension SlotCopies {
     let patience = Limits.publishHoldSeconds * 1_000 / Int(Limits.copyTickMilliseconds)
     for one in followers { one.silentTicks = one.sender.wantedCount > 0 ? one.silentTicks + 1 : 0 }
     guard followers.contains(where: { $0.silentTicks > 0 && $0.silentTicks % patience == 0 }),
-      isAwaited.value, node.cluster?.settings.failoverAfter.nanoseconds ?? 0 > 0
+      needsQuorum, node.cluster?.settings.failoverAfter.nanoseconds ?? 0 > 0
     else { return }
     let slots = Set(
       followerCounts.keys.filter { slot in

@@ -10,7 +10,7 @@ extension SlotCopies {
         && one.health.isStalled(at: now, called: one.isCalling ? one.pace.lastCall : nil)
     }
     var count = 0
-    if !stalled.isEmpty, isAwaited.value {
+    if !stalled.isEmpty, needsQuorum {
       count = followerCounts.keys.count { slot in
         let votes = listeners[Int(slot)].map { one -> CopyVote in
           if one.vote(on: slot) == .exempt { return .exempt }

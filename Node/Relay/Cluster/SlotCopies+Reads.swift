@@ -10,11 +10,13 @@ extension SlotCopies {
   func carry(_ effect: CopyEffect, _ one: Follower) {
     switch effect {
     case .compare(let holdings, let ticket):
+      let isUnreviewed = node.restoration.value?.isReviewed == false
       read(one, ticket, bytes: { _ in 0 }) { store throws(Fault) in
-        try SlotCopies.compare(holdings, in: store)
+        try SlotCopies.compare(holdings, isUnreviewed: isUnreviewed, in: store)
       } then: { [self] sender, starts, effects in
         noteNewer(starts, on: one)
         var starts = starts
+        for slot in starts.keys where undecided.contains(slot) { starts[slot] = .newer }
         // Two copies that differ from what is here are not replaced at once: one of them may be all there is.
         let others = followers.filter { $0 !== one && $0.trouble.isEmpty }
         for copy in holdings where starts[copy.slot] == .anew && copy.last > 0 {
@@ -80,8 +82,9 @@ extension SlotCopies {
     }
   }
 
+  /// `isUnreviewed`: version 0.1.0 began the last restore, so only the bases tell which replicas are from before it.
   private static func compare(
-    _ holdings: [CopyHolding], in store: Store
+    _ holdings: [CopyHolding], isUnreviewed: Bool, in store: Store
   ) throws(Fault) -> [UInt16: CopyStart] {
     let losses = SlotLossRows(store: store)
     let used = try SlotRows.used(of: holdings.map(\.slot), in: store)
@@ -96,7 +99,7 @@ extension SlotCopies {
         starts[one.slot] = .empty
       } else if one.last > 0, one.mark == mark {
         starts[one.slot] = .behind(one.last)
-      } else if one.isOfOwner, !one.isEmpty, let loss = try losses.loss(of: one.slot),
+      } else if isUnreviewed, one.isOfOwner, !one.isEmpty, let loss = try losses.loss(of: one.slot),
         loss.why == SlotLossReason.restored.rawValue, one.base < loss.base
       {
         // This disk is an older one that was put back, and the copy is from the time before.
@@ -108,7 +111,7 @@ extension SlotCopies {
     return starts
   }
 
-  /// Copies that are newer than this node's disk are left as they are, until an operator decides.
+  /// Logs the replicas that an unreviewed restore leaves as they are.
   private func noteNewer(_ starts: [UInt16: CopyStart], on one: Follower) {
     let newer = starts.values.count { $0 == .newer }
     if newer == 0 { return }
@@ -117,14 +120,14 @@ extension SlotCopies {
       [
         "node": .of(one.id), "slots": .of(newer),
         "do": .of(
-          "to go on from the copies: end this node, move its data directory away, start it, and type "
-            + "posthouse node replace"),
+          "to keep the replicas: stop this node, move its data directory away, start it, and run "
+            + "posthouse node replace; to keep the backup: apply --replicas 1, then --replicas 3"),
       ])
   }
 }
 
 /// Work of one loop that passes through another thread.
-private final class HeldWork<Value>: @unchecked Sendable {
+final class HeldWork<Value>: @unchecked Sendable {
   private let work: (Value) -> Void
   init(_ work: @escaping (Value) -> Void) { self.work = work }
   func call(_ value: Value) { work(value) }

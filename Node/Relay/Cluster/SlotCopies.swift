@@ -44,6 +44,10 @@ final class SlotCopies: @unchecked Sendable {
     var followerCounts = SlotTable<Int>()
     /// The map's version; 0: this node waits for no majority.
     var layout: UInt64 = 0
+    /// Restored slots that acknowledge nothing. No node follows them.
+    var held: Set<UInt16> = []
+    /// Restored slots whose replicas are left as they are.
+    var undecided: Set<UInt16> = []
   }
 
   final class Follower: @unchecked Sendable {
@@ -86,6 +90,8 @@ final class SlotCopies: @unchecked Sendable {
   /// The followers of each slot.
   private(set) var listeners = [[Follower]](repeating: [], count: 1 << Limits.slotBits)
   private(set) var followerCounts = SlotTable<Int>()
+  private(set) var held: Set<UInt16> = []
+  private(set) var undecided: Set<UInt16> = []
   var quorum = CopyQuorum()
   /// Memory for the votes on one slot.
   var votes: [CopyVote] = []
@@ -93,8 +99,12 @@ final class SlotCopies: @unchecked Sendable {
   var lastWaiter: UInt64 = 0
   /// Whether writes wait for majorities. From any thread.
   let isAwaited: Guarded<Bool>
+  /// `cluster.majority`.
+  let waitsForFollowers: Bool
   /// The most followers that a slot of this node has had in this run.
   let mostFollowers = Guarded(0)
+  /// Whether this run has owned a restored slot: its writes pass the quorum's queues, so that the slot can be held.
+  let hasRestoredSlots = Guarded(false)
   private var feed: CommitFeed!
   /// What the last map wants: read before write sets are looked at, as those that follow a map may delete what has left.
   private let wanted = Lock<(serial: UInt64, Wanted)>((0, Wanted()))
@@ -114,8 +124,10 @@ final class SlotCopies: @unchecked Sendable {
   /// Whether a slot has a whole copy wherever one is wanted. From any thread.
   let copied = Guarded(SlotTable<Bool>())
 
-  init(node: NodeHost, calls: ClusterCalls, loop: EventLoop, incarnation: UInt64) {
-    isAwaited = Guarded(node.settings.cluster?.majority == true)
+  /// `mayHold`: the first map may give this node restored slots.
+  init(node: NodeHost, calls: ClusterCalls, loop: EventLoop, incarnation: UInt64, mayHold: Bool) {
+    waitsForFollowers = node.settings.cluster?.majority == true
+    isAwaited = Guarded(waitsForFollowers || mayHold)
     self.incarnation = incarnation
     self.node = node
     self.calls = calls
@@ -169,6 +181,8 @@ final class SlotCopies: @unchecked Sendable {
     lastSerial = serial
     followerCounts = next.followerCounts
     layout = next.layout
+    let redecided = undecided.symmetricDifference(next.undecided)
+    (held, undecided) = (next.held, next.undecided)
     followers.removeAll { next.slots[$0.id] == nil && $0.sender.wantedCount == 0 && !$0.isCalling }
     for id in next.slots.keys.sorted() where !followers.contains(where: { $0.id == id }) {
       followers.append(Follower(id))
@@ -178,6 +192,7 @@ final class SlotCopies: @unchecked Sendable {
       let slots = next.slots[one.id] ?? [:]
       one.sender.position = position
       one.sender.receiveWanted(slots)
+      one.sender.compareAgain(redecided)
       for slot in slots.keys { listeners[Int(slot)].append(one) }
     }
     if !isObserving, !next.slots.isEmpty { observe() }
@@ -391,7 +406,7 @@ final class SlotCopies: @unchecked Sendable {
 
 extension Result where Failure == Fault {
   /// Whether a call has ended without a word from the node.
-  fileprivate var isUnanswered: Bool {
+  var isUnanswered: Bool {
     guard case .failure(let fault) = self else { return false }
     return fault.code == .unreachable || fault.code == .deadlineExceeded
   }

@@ -133,8 +133,10 @@ extension NodeHost {
 
 extension ClusterHost {
   /// Slots that a map gives to this node since an operator gave their last owner up: they begin without what that one had.
-  /// Their loss is kept together with the map.
-  func inheritLoss(_ map: RingMap, into set: inout WriteSet) -> (slots: [UInt16], base: UInt64)? {
+  /// Their loss is kept together with the map. Throws when it cannot be: the slots would then reuse sequences.
+  func inheritLoss(
+    _ map: RingMap, into set: inout WriteSet
+  ) throws(Fault) -> (slots: [UInt16], base: UInt64)? {
     let before = self.map.value
     guard before.version > 0, before.slotCount == map.slotCount else { return nil }
     let slots = (0..<UInt16(clamping: map.slotCount)).filter { slot in
@@ -143,11 +145,6 @@ extension ClusterHost {
         && map.node(last).map { $0.state == .gone } ?? true
     }
     if slots.isEmpty { return nil }
-    do throws(Fault) {
-      return (slots, try node.putLoss(of: slots, .ownerGone, into: &set))
-    } catch {
-      node.log.error("where slots without their last owner go on is not known", ["why": .of(error)])
-      return nil
-    }
+    return (slots, try node.putLoss(of: slots, .ownerGone, into: &set))
   }
 }

@@ -141,11 +141,13 @@ extension SlotMoves {
     var set = WriteSet()
     set.put(.meta, key: SlotMoveRow.copyKey(slot), value: SlotMoveRow.value(copy))
     let before = cluster.copyKeeper?.giveUp(slot, into: &set)
+    set.delete(.meta, key: RestoredRows.key(slot))
     gate.set(id.source, of: slot) { [self, set] in
       self.loop.post { [self] in
         self.whenIdle(before) { [self] in
           self.erase(SlotRows.copied(slot), set) { [self] result in
             isChanging.remove(slot)
+            if case .success = result { cluster.review?.receiveReplaced([slot]) }
             guard case .success = result, SlotMoveID(map, slot: slot) == id, sources[slot] == nil
             else { return gate.clear(slot) }
             take(copy)
@@ -376,7 +378,9 @@ extension SlotMoves {
       do throws(Fault) {
         _ = try node.putLoss(of: [coming.slot], .notCopied, into: &set)
       } catch {
-        node.log.error("where a slot goes on cannot be kept", ["why": .of(error)])
+        node.log.error("cannot record the loss of a slot", ["why": .of(error)])
+        loop.schedule(after: .seconds(1)) { [self] in self.erase(coming, epoch) }
+        return
       }
     }
     let ranges = SlotRows.copied(coming.slot).filter { $0 != SlotRows.loss(coming.slot) }

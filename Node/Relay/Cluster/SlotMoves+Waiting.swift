@@ -135,9 +135,11 @@ struct SlotsWaiting {
 }
 
 extension SlotMoves {
-  /// The move of the slot that the map asks for, unless it is under way.
+  /// The move of the slot that the map asks for, unless it is under way or could overwrite a replica that is newer than a backup.
   private func wanted(_ slot: UInt16) -> SlotMoveID? {
-    guard isIdle(slot), let id = SlotMoveID(map, slot: slot), id.source == own else { return nil }
+    guard isIdle(slot), cluster.review?.stages[slot] == nil, let id = SlotMoveID(map, slot: slot),
+      id.source == own
+    else { return nil }
     return id
   }
 

@@ -87,25 +87,11 @@ final class SlotMoves: @unchecked Sendable {
   /// Reads the hand-overs that an earlier run left. Before the cluster opens. Throws when rows are
   /// damaged: nobody may guess about ownership.
   func recall(_ kept: RingMap) throws(Fault) {
-    var intents: [SlotIntent] = []
-    var copies: [SlotMoveRow.Copy] = []
-    do {
-      for row in try node.store.rows(.meta, prefix: SlotMoveRow.intents) where row.key.count == 4 {
-        intents.append(try SlotMoveRow.intent(row.value))
-      }
-      for row in try node.store.rows(.meta, prefix: SlotMoveRow.copies) where row.key.count == 4 {
-        copies.append(try SlotMoveRow.copy(row.value))
-      }
-    } catch let fault as Fault {
-      throw fault
-    } catch {
-      throw Fault(.damaged, "a row about a slot's hand-over cannot be read")
-    }
-    let found = (intents, copies)
+    let found = try SlotMoveRow.all(in: node.store)
     _ = loop.call { [self] in
       map = kept
-      for intent in found.0 { resume(intent) }
-      for copy in found.1 { resume(copy) }
+      for intent in found.intents { resume(intent) }
+      for copy in found.copies { resume(copy) }
     }
   }
 

@@ -51,6 +51,11 @@ package enum SlotRows {
   /// counted itself.
   static func copied(_ slot: UInt16) -> [SlotRange] { all(slot).filter { !isUsage($0) } }
 
+  /// The rows by which two nodes' versions of a slot are compared: the others follow from these, or differ between nodes.
+  static func compared(_ slot: UInt16) -> [SlotRange] {
+    sealed(slot).filter { !isUsage($0) && $0 != loss(slot) }
+  }
+
   private static func isUsage(_ range: SlotRange) -> Bool {
     range.table == .tokens && range.from.first == UsageRow.kind
   }
@@ -238,6 +243,17 @@ package enum SlotMoveRow {
 
   static func intentKey(_ slot: UInt16) -> [UInt8] { intents + bigEndianBytes(slot) }
   static func copyKey(_ slot: UInt16) -> [UInt8] { copies + bigEndianBytes(slot) }
+
+  /// Reads all rows of hand-overs. Blocks on the disk.
+  static func all(in store: Store) throws(Fault) -> (intents: [SlotIntent], copies: [Copy]) {
+    let leaving = try store.rows(.meta, prefix: intents).filter { $0.key.count == 4 }
+    let coming = try store.rows(.meta, prefix: copies).filter { $0.key.count == 4 }
+    do {
+      return (try leaving.map { try intent($0.value) }, try coming.map { try copy($0.value) })
+    } catch {
+      throw Fault(.damaged, "a row about a slot's hand-over cannot be read")
+    }
+  }
 
   package static func value(_ intent: SlotIntent) -> [UInt8] {
     var w = ByteWriter()

@@ -61,6 +61,8 @@ final class ClusterTokens: @unchecked Sendable {
   var hasHeardAll = false
   /// The node serves nothing until somebody answers.
   var isWithheld = false
+  /// Restored accounts have come after the other nodes' revocations were applied.
+  var mayLackRevocations = false
   var endingsUnderWay = 0
   var highestHeard: UInt64 = 0
   var whenAsked: (() -> Void)?

@@ -230,11 +230,14 @@ public final class NodeHost: @unchecked Sendable {
       host.moves = SlotMoves(cluster: host, links: made)
       host.copyKeeper = CopyKeeper(cluster: host)
       host.failover = Failover(cluster: host)
+      let review = try RestoreReviewHost(cluster: host)
+      host.review = review
       do {
         let loop = try EventLoop.start(index: shardCount + 3, name: "copies")
         let calls = ClusterCalls(own: host.own, tls: host.tls, loop: loop)
         host.copies = SlotCopies(
-          node: self, calls: calls, loop: loop, incarnation: host.incarnation)
+          node: self, calls: calls, loop: loop, incarnation: host.incarnation,
+          mayHold: settings.copies && !review.stages.isEmpty)
         try host.prepareDetours(index: shardCount + 7)
       } catch {
         throw Fault(.unavailable, "\(error)")

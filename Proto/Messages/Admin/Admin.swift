@@ -6237,6 +6237,141 @@ public struct AdminCertificateReport: ProtoMessage {
   }
 }
 
+/// `posthouse.v1.ResolveRestoreRequest`. Decides between a restored node's backup and replicas that
+/// are newer.
+public struct AdminResolveRestoreRequest: ProtoMessage {
+  /// `node`, field 1.
+  public var node: String = ""
+  /// `keep`, field 2.
+  public var keep: AdminResolveRestoreRequestKeep = AdminResolveRestoreRequestKeep()
+
+  public static var fullName: String { "posthouse.v1.ResolveRestoreRequest" }
+
+  public init() {}
+  public init(
+    node: String = "",
+    keep: AdminResolveRestoreRequestKeep = AdminResolveRestoreRequestKeep()
+  ) {
+    self.node = node
+    self.keep = keep
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10: node = try r.string()
+      case 16: keep = AdminResolveRestoreRequestKeep(rawValue: try r.int32())
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !node.isEmpty { n &+= 1 &+ WireSize.string(node) }
+    if keep.rawValue != 0 { n &+= 1 &+ WireSize.int32(keep.rawValue) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !node.isEmpty {
+      w.tag(10)
+      w.string(node)
+    }
+    if keep.rawValue != 0 {
+      w.tag(16)
+      w.int32(keep.rawValue)
+    }
+  }
+}
+
+/// `posthouse.v1.ResolveRestoreRequest.Keep`.
+public struct AdminResolveRestoreRequestKeep: ProtoEnum {
+  public var rawValue: Int32
+  @inlinable public init(rawValue: Int32) { self.rawValue = rawValue }
+  /// `KEEP_UNSPECIFIED`. Changes nothing.
+  @inlinable public static var unspecified: Self { Self(rawValue: 0) }
+  /// `KEEP_BACKUP`.
+  @inlinable public static var backup: Self { Self(rawValue: 1) }
+  /// `KEEP_REPLICAS`.
+  @inlinable public static var replicas: Self { Self(rawValue: 2) }
+  public var name: String? {
+    switch rawValue {
+    case 0: "KEEP_UNSPECIFIED"
+    case 1: "KEEP_BACKUP"
+    case 2: "KEEP_REPLICAS"
+    default: nil
+    }
+  }
+}
+
+/// `posthouse.v1.ResolveRestoreResponse`.
+public struct AdminResolveRestoreResponse: ProtoMessage {
+  /// `node`, field 1.
+  public var node: String = ""
+  /// `slots`, field 2. That waited for the decision.
+  public var slots: UInt32 = 0
+  /// `newer`, field 3. The nodes with newer replicas of them.
+  public var newer: [String] = []
+  /// `unheard`, field 4. Followers that have not compared their replicas.
+  public var unheard: [String] = []
+
+  public static var fullName: String { "posthouse.v1.ResolveRestoreResponse" }
+
+  public init() {}
+  public init(
+    node: String = "",
+    slots: UInt32 = 0,
+    newer: [String] = [],
+    unheard: [String] = []
+  ) {
+    self.node = node
+    self.slots = slots
+    self.newer = newer
+    self.unheard = unheard
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10: node = try r.string()
+      case 16: slots = try r.uint32()
+      case 26: newer.append(try r.string())
+      case 34: unheard.append(try r.string())
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !node.isEmpty { n &+= 1 &+ WireSize.string(node) }
+    if slots != 0 { n &+= 1 &+ WireSize.uint32(slots) }
+    for value in newer { n &+= 1 &+ WireSize.string(value) }
+    for value in unheard { n &+= 1 &+ WireSize.string(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !node.isEmpty {
+      w.tag(10)
+      w.string(node)
+    }
+    if slots != 0 {
+      w.tag(16)
+      w.uint32(slots)
+    }
+    for value in newer {
+      w.tag(26)
+      w.string(value)
+    }
+    for value in unheard {
+      w.tag(34)
+      w.string(value)
+    }
+  }
+}
+
 /// `posthouse.v1.ReplaceNodeRequest`.
 public struct AdminReplaceNodeRequest: ProtoMessage {
   /// `node`, field 1.
@@ -6560,6 +6695,10 @@ public enum AdminService {
   public static let replaceNode = MethodDescriptor(
     path: "/posthouse.v1.AdminService/ReplaceNode",
     clientStreaming: false, serverStreaming: false)
+  /// `AdminResolveRestoreRequest -> AdminResolveRestoreResponse`.
+  public static let resolveRestore = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/ResolveRestore",
+    clientStreaming: false, serverStreaming: false)
   /// `AdminMoveMetadataRequest -> AdminMetadataStatus`.
   public static let moveMetadata = MethodDescriptor(
     path: "/posthouse.v1.AdminService/MoveMetadata",
@@ -6608,6 +6747,7 @@ public enum AdminService {
     initCluster,
     getReports,
     replaceNode,
+    resolveRestore,
     moveMetadata,
     bindTenant,
   ]

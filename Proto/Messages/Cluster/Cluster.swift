@@ -1965,6 +1965,11 @@ public struct ClusterCopyHolding: ProtoMessage {
   public var base: UInt64 = 0
   /// `vouched`, field 13. The owner has vouched for the copy in this ownership.
   public var vouched: Bool = false
+  /// `digest`, field 14. In a review: of the slot's heads and accounts; 0: there are none; absent:
+  /// unknown.
+  public var digest: UInt64?
+  /// `takes_over`, field 15. In a review: the copy may take the slot without an operator.
+  public var takesOver: Bool = false
 
   public static var fullName: String { "posthouse.cluster.v1.CopyHolding" }
 
@@ -1981,7 +1986,9 @@ public struct ClusterCopyHolding: ProtoMessage {
     position: UInt64 = 0,
     partial: Bool = false,
     base: UInt64 = 0,
-    vouched: Bool = false
+    vouched: Bool = false,
+    digest: UInt64? = nil,
+    takesOver: Bool = false
   ) {
     self.slot = slot
     self.later = later
@@ -1995,6 +2002,8 @@ public struct ClusterCopyHolding: ProtoMessage {
     self.partial = partial
     self.base = base
     self.vouched = vouched
+    self.digest = digest
+    self.takesOver = takesOver
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2012,6 +2021,8 @@ public struct ClusterCopyHolding: ProtoMessage {
       case 88: partial = try r.bool()
       case 96: base = try r.uint64()
       case 104: vouched = try r.bool()
+      case 113: digest = try r.fixed64()
+      case 120: takesOver = try r.bool()
       default: try r.skip(tag)
       }
     }
@@ -2031,6 +2042,8 @@ public struct ClusterCopyHolding: ProtoMessage {
     if partial { n &+= 1 &+ WireSize.bool(partial) }
     if base != 0 { n &+= 1 &+ WireSize.uint64(base) }
     if vouched { n &+= 1 &+ WireSize.bool(vouched) }
+    if let value = digest { n &+= 1 &+ WireSize.fixed64(value) }
+    if takesOver { n &+= 1 &+ WireSize.bool(takesOver) }
     return n
   }
 
@@ -2082,6 +2095,14 @@ public struct ClusterCopyHolding: ProtoMessage {
     if vouched {
       w.tag(104)
       w.bool(vouched)
+    }
+    if let value = digest {
+      w.tag(113)
+      w.fixed64(value)
+    }
+    if takesOver {
+      w.tag(120)
+      w.bool(takesOver)
     }
   }
 }
@@ -2339,24 +2360,30 @@ public struct ClusterReopenRequest: ProtoMessage {
   }
 }
 
-/// `posthouse.cluster.v1.CopiesRequest`. What a node has of slots whose owner is to be given up.
+/// `posthouse.cluster.v1.CopiesRequest`. What a node has of slots whose owner is to be given up, or
+/// was restored from a backup.
 public struct ClusterCopiesRequest: ProtoMessage {
-  /// `slots`, field 1.
+  /// `slots`, field 1. As in VacantRequest.
   public var slots: [UInt8] = []
+  /// `reviews`, field 2. The caller owns the slots from a backup; `later` means: ask again.
+  public var reviews: Bool = false
 
   public static var fullName: String { "posthouse.cluster.v1.CopiesRequest" }
 
   public init() {}
   public init(
-    slots: [UInt8] = []
+    slots: [UInt8] = [],
+    reviews: Bool = false
   ) {
     self.slots = slots
+    self.reviews = reviews
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
     while case let tag = try r.nextTag(), tag != 0 {
       switch tag {
       case 10: slots = try r.bytes()
+      case 16: reviews = try r.bool()
       default: try r.skip(tag)
       }
     }
@@ -2365,6 +2392,7 @@ public struct ClusterCopiesRequest: ProtoMessage {
   public var encodedSize: Int {
     var n = 0
     if !slots.isEmpty { n &+= 1 &+ WireSize.bytes(slots) }
+    if reviews { n &+= 1 &+ WireSize.bool(reviews) }
     return n
   }
 
@@ -2373,21 +2401,29 @@ public struct ClusterCopiesRequest: ProtoMessage {
       w.tag(10)
       w.bytes(slots)
     }
+    if reviews {
+      w.tag(16)
+      w.bool(reviews)
+    }
   }
 }
 
 /// `posthouse.cluster.v1.CopiesResponse`.
 public struct ClusterCopiesResponse: ProtoMessage {
-  /// `holdings`, field 1.
+  /// `holdings`, field 1. Whole copies.
   public var holdings: [ClusterCopyHolding] = []
+  /// `reviews`, field 2. False: the node's version reports neither bases nor digests.
+  public var reviews: Bool = false
 
   public static var fullName: String { "posthouse.cluster.v1.CopiesResponse" }
 
   public init() {}
   public init(
-    holdings: [ClusterCopyHolding] = []
+    holdings: [ClusterCopyHolding] = [],
+    reviews: Bool = false
   ) {
     self.holdings = holdings
+    self.reviews = reviews
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2397,6 +2433,7 @@ public struct ClusterCopiesResponse: ProtoMessage {
         var value = ClusterCopyHolding()
         try r.merge(into: &value)
         holdings.append(value)
+      case 16: reviews = try r.bool()
       default: try r.skip(tag)
       }
     }
@@ -2405,12 +2442,274 @@ public struct ClusterCopiesResponse: ProtoMessage {
   public var encodedSize: Int {
     var n = 0
     for value in holdings { n &+= 1 &+ WireSize.message(value) }
+    if reviews { n &+= 1 &+ WireSize.bool(reviews) }
     return n
   }
 
   public func encode(into w: inout WireWriter) {
     for value in holdings {
       w.tag(10)
+      w.message(value)
+    }
+    if reviews {
+      w.tag(16)
+      w.bool(reviews)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.YieldRequest`. Slots that a restored owner gives to nodes with newer
+/// replicas: the request of `Reviewed`, to such a node, and then of `Yield`, to a node with a
+/// keeper. The answers are empty.
+public struct ClusterYieldRequest: ProtoMessage {
+  /// `slots`, field 1.
+  public var slots: [ClusterYieldedSlot] = []
+  /// `highest`, field 2. The highest base that the owner knows: the slots go on above it.
+  public var highest: UInt64 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.YieldRequest" }
+
+  public init() {}
+  public init(
+    slots: [ClusterYieldedSlot] = [],
+    highest: UInt64 = 0
+  ) {
+    self.slots = slots
+    self.highest = highest
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10:
+        var value = ClusterYieldedSlot()
+        try r.merge(into: &value)
+        slots.append(value)
+      case 16: highest = try r.uint64()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in slots { n &+= 1 &+ WireSize.message(value) }
+    if highest != 0 { n &+= 1 &+ WireSize.uint64(highest) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in slots {
+      w.tag(10)
+      w.message(value)
+    }
+    if highest != 0 {
+      w.tag(16)
+      w.uint64(highest)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.YieldedSlot`.
+public struct ClusterYieldedSlot: ProtoMessage {
+  /// `slot`, field 1.
+  public var slot: UInt32 = 0
+  /// `epoch`, field 2. Of the restored owner.
+  public var epoch: UInt64 = 0
+  /// `heir`, field 3.
+  public var heir: UInt64 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.YieldedSlot" }
+
+  public init() {}
+  public init(
+    slot: UInt32 = 0,
+    epoch: UInt64 = 0,
+    heir: UInt64 = 0
+  ) {
+    self.slot = slot
+    self.epoch = epoch
+    self.heir = heir
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 8: slot = try r.uint32()
+      case 16: epoch = try r.uint64()
+      case 25: heir = try r.fixed64()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if slot != 0 { n &+= 1 &+ WireSize.uint32(slot) }
+    if epoch != 0 { n &+= 1 &+ WireSize.uint64(epoch) }
+    if heir != 0 { n &+= 1 &+ WireSize.fixed64(heir) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if slot != 0 {
+      w.tag(8)
+      w.uint32(slot)
+    }
+    if epoch != 0 {
+      w.tag(16)
+      w.uint64(epoch)
+    }
+    if heir != 0 {
+      w.tag(25)
+      w.fixed64(heir)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.RestoredSlot`. The row of a slot that comes from a backup and whose review
+/// has not ended.
+public struct ClusterRestoredSlot: ProtoMessage {
+  /// `backup`, field 1. Base, rank and digest.
+  public var backup: ClusterCopyHolding?
+  /// `cleared`, field 2. Nodes that have nothing newer.
+  public var cleared: [UInt64] = []
+  /// `awaited`, field 3. Followers that have not answered.
+  public var awaited: [UInt64] = []
+  /// `newer`, field 4.
+  public var newer: [ClusterNewerReplica] = []
+  /// `yielding`, field 5.
+  public var yielding: Bool = false
+
+  public static var fullName: String { "posthouse.cluster.v1.RestoredSlot" }
+
+  public init() {}
+  public init(
+    backup: ClusterCopyHolding? = nil,
+    cleared: [UInt64] = [],
+    awaited: [UInt64] = [],
+    newer: [ClusterNewerReplica] = [],
+    yielding: Bool = false
+  ) {
+    self.backup = backup
+    self.cleared = cleared
+    self.awaited = awaited
+    self.newer = newer
+    self.yielding = yielding
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10:
+        var value = backup ?? ClusterCopyHolding()
+        try r.merge(into: &value)
+        backup = value
+      case 17: cleared.append(try r.fixed64())
+      case 18:
+        var values: [UInt64] = []
+        try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
+        cleared += values
+      case 25: awaited.append(try r.fixed64())
+      case 26:
+        var values: [UInt64] = []
+        try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
+        awaited += values
+      case 34:
+        var value = ClusterNewerReplica()
+        try r.merge(into: &value)
+        newer.append(value)
+      case 40: yielding = try r.bool()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if let value = backup { n &+= 1 &+ WireSize.message(value) }
+    if !cleared.isEmpty {
+      n &+= 1 &+ WireSize.delimited(WireSize.packed(cleared) { WireSize.fixed64($0) })
+    }
+    if !awaited.isEmpty {
+      n &+= 1 &+ WireSize.delimited(WireSize.packed(awaited) { WireSize.fixed64($0) })
+    }
+    for value in newer { n &+= 1 &+ WireSize.message(value) }
+    if yielding { n &+= 1 &+ WireSize.bool(yielding) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if let value = backup {
+      w.tag(10)
+      w.message(value)
+    }
+    if !cleared.isEmpty {
+      w.tag(18)
+      w.length(WireSize.packed(cleared) { WireSize.fixed64($0) })
+      for value in cleared { w.fixed64(value) }
+    }
+    if !awaited.isEmpty {
+      w.tag(26)
+      w.length(WireSize.packed(awaited) { WireSize.fixed64($0) })
+      for value in awaited { w.fixed64(value) }
+    }
+    for value in newer {
+      w.tag(34)
+      w.message(value)
+    }
+    if yielding {
+      w.tag(40)
+      w.bool(yielding)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.NewerReplica`.
+public struct ClusterNewerReplica: ProtoMessage {
+  /// `node`, field 1.
+  public var node: UInt64 = 0
+  /// `replica`, field 2.
+  public var replica: ClusterCopyHolding?
+
+  public static var fullName: String { "posthouse.cluster.v1.NewerReplica" }
+
+  public init() {}
+  public init(
+    node: UInt64 = 0,
+    replica: ClusterCopyHolding? = nil
+  ) {
+    self.node = node
+    self.replica = replica
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 9: node = try r.fixed64()
+      case 18:
+        var value = replica ?? ClusterCopyHolding()
+        try r.merge(into: &value)
+        replica = value
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if node != 0 { n &+= 1 &+ WireSize.fixed64(node) }
+    if let value = replica { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if node != 0 {
+      w.tag(9)
+      w.fixed64(node)
+    }
+    if let value = replica {
+      w.tag(18)
       w.message(value)
     }
   }

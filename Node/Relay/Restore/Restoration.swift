@@ -1,5 +1,6 @@
 import Base
 import Engine
+import Loop
 import Report
 import Store
 
@@ -20,8 +21,12 @@ struct Restoration: Sendable, Equatable {
   var taken: Instant
   var begun: Instant
   var revocations = Revocations.unasked
+  /// False: version 0.1.0 began this restore, and wrote no `RestoredRows`.
+  var isReviewed = true
 
   static let key = Array("lr".utf8)
+  /// The row has `begun` of the last restore that wrote `RestoredRows`.
+  static let reviewedKey = Array("lv".utf8)
 
   var value: [UInt8] {
     [1] + bigEndianBytes(taken.nanoseconds) + bigEndianBytes(begun.nanoseconds)
@@ -39,6 +44,7 @@ struct Restoration: Sendable, Equatable {
     taken = Instant(nanoseconds: Int64(bigEndianBytes: value[1..<9]))
     begun = Instant(nanoseconds: Int64(bigEndianBytes: value[9..<17]))
     revocations = known
+    isReviewed = try store.get(.meta, key: Self.reviewedKey) == bigEndianBytes(begun.nanoseconds)
   }
 
   func keep(in store: Store) throws(Fault) {
@@ -73,6 +79,8 @@ struct Restoration: Sendable, Equatable {
     let found = Restoration(taken: mark.taken, begun: now)
     let base = try rows.put(slots, .restored, steps: mark.step(at: now), at: now, into: &set)
     set.put(.meta, key: key, value: found.value)
+    set.put(.meta, key: reviewedKey, value: bigEndianBytes(now.nanoseconds))
+    try RestoredRows(store: store).begin(into: &set)
     try store.write(set, synced: true)
     try endKeyPackages(in: store)
     // If the mark stays after all, the next start goes on behind the next multiple.
@@ -85,6 +93,15 @@ struct Restoration: Sendable, Equatable {
 }
 
 extension NodeHost {
+  /// Has `posthouse check` ask for the revocations to be repeated: a slot has gone back to accounts that may lack some, and the
+  /// other nodes' word was applied before that. From any thread.
+  func doubtRevocations() {
+    loops[0].post { [self] in
+      authority.cluster?.mayLackRevocations = true
+      if restoration.value?.revocations == .known { receiveRevocations(.missing) }
+    }
+  }
+
   /// Notes how much is known of revocations since the backup was taken.
   func receiveRevocations(_ known: Restoration.Revocations) {
     guard var restoration = restoration.value, restoration.revocations != known else { return }

@@ -1,0 +1,66 @@
+internal import AdminMessages
+internal import Base
+internal import Settings
+
+/// Decides between a restored node's backup and replicas that are newer.
+enum BackupResolve: Command {
+  static let form = CommandForm(
+    "backup resolve",
+    "Other nodes have replicas that are newer than a restored node's backup: show them, or decide which to keep.",
+    arguments: [CommandArgument("NODE")],
+    options: [
+      CommandOption(
+        "--keep", value: "WHICH",
+        "replicas: drop what these slots have accepted since the restore. backup: drop the newer replicas."
+      ),
+      Call.yes,
+    ],
+    examples: ["posthouse backup resolve n2", "posthouse backup resolve n2 --keep replicas --yes"])
+
+  static func run(_ call: Call) throws(Fault) {
+    let (name, word) = (call.word(0), call.parsed.value("--keep"))
+    let keep: AdminResolveRestoreRequestKeep
+    switch word {
+    case nil: keep = .unspecified
+    case "backup": keep = .backup
+    case "replicas": keep = .replicas
+    case let other?: throw Fault(.usage, "--keep accepts replicas or backup, not \(other)")
+    }
+    let (link, timeout) = (try call.link(), try call.timeout())
+    var found: AdminResolveRestoreResponse = try link.call(
+      AdminService.resolveRestore, AdminResolveRestoreRequest(node: name), timeout: timeout)
+    if found.slots == 0 {
+      return show(found, kept: nil, call, Note("No slot of \(found.node) waits for a decision."))
+    }
+    guard keep != .unspecified else {
+      let command = call.again("posthouse backup resolve \(name) --keep replicas")
+      return show(found, kept: nil, call, Note("To decide: \(command), or --keep backup"))
+    }
+    try call.confirm(
+      keep == .backup
+        ? "Dropping the newer replicas of \(found.slots) slots"
+        : "Dropping what \(found.slots) slots of \(found.node) have accepted since the restore",
+      name: found.node)
+    found = try link.call(
+      AdminService.resolveRestore, AdminResolveRestoreRequest(node: name, keep: keep),
+      timeout: timeout)
+    show(found, kept: word, call, Note("Next: \(call.again("posthouse check"))", .good))
+  }
+
+  private static func show(
+    _ r: AdminResolveRestoreResponse, kept: String?, _ call: Call, _ note: Note
+  ) {
+    call.renderer.show(
+      .record(
+        [
+          Field("Node", r.node), Field("Slots", "\(r.slots)"),
+          Field("Newer on", Shown.list(r.newer)), Field("Not compared", Shown.list(r.unheard)),
+          Field("Kept", Shown.orDash(kept ?? "")),
+        ],
+        .object([
+          JsonMember("node", .string(r.node)), JsonMember("slots", .unsigned(UInt64(r.slots))),
+          JsonMember("newer", .strings(r.newer)), JsonMember("unheard", .strings(r.unheard)),
+          JsonMember("kept", kept.map { .string($0) } ?? .null),
+        ]), name: r.node, notes: [note]))
+  }
+}
