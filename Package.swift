@@ -371,8 +371,8 @@ let package = Package(
       [
         "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "AdminMessages",
         "ChannelMessages", "ClusterMessages", "EtcdMessages", "RegistryMessages", "SlimMessages",
-        "Loop", "Http", "Grpc", "Engine", "Token", "Ring", "Metadata", "Relay", "TestKit",
-        "machine",
+        "Loop", "Http", "Grpc", "Engine", "Token", "Ring", "Metadata", "Checks", "Relay",
+        "TestKit", "machine",
       ]),
     program(
       "bench", "Tests/bench", ["Base", "Report", "TestKit"], cold: true,

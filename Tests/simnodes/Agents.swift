@@ -151,7 +151,7 @@ final class Reader {
           return
         }
         ledger.record(response, due: due)
-        due += 1
+        due = response.sequence + 1
         world.outcome.delivered += 1
       } catch {
         if error.status != .deadlineExceeded { return }
@@ -161,7 +161,7 @@ final class Reader {
   }
 
   func checkComplete() {
-    if poll(.seconds(20), { due > ledger.last }) { return }
-    ledger.fail("a reader waits for \(due) of \(ledger.last)")
+    if poll(.seconds(20), { due > ledger.archiveEnd }) { return }
+    ledger.fail("a reader waits for \(due) of \(ledger.archiveEnd)")
   }
 }

@@ -33,6 +33,12 @@ final class ChannelLedger {
   private var gapless: Set<UInt64> = []
   private var expected: [MessageID] = []
   private(set) var last: UInt64 = 0
+  /// The last sequence of the final archive.
+  private(set) var archiveEnd: UInt64 = 0
+  /// The sequences that a restore, or an operator's decision, may have dropped. None is ever given to another message.
+  var rolledBack: [Range<UInt64>] = []
+  /// A restore has raised the slot's base, so the sequences may jump.
+  var mayJump = false
 
   init(_ name: String, in world: World) {
     self.name = name
@@ -45,17 +51,27 @@ final class ChannelLedger {
     if let other = messages.updateValue(message, forKey: sequence), other != message {
       fail("sequence \(sequence) was \(other), and is \(message)")
     }
-    if let other = sequences.updateValue(sequence, forKey: message), other != sequence {
+    if let other = sequences.updateValue(sequence, forKey: message), other != sequence,
+      !mayBeLost(other), !mayBeLost(sequence)
+    {
       fail("\(message) is at \(other) and at \(sequence)")
     }
-    if refused.contains(message) { fail("\(message) was refused, and is at \(sequence)") }
+    if refused.contains(message), !mayBeLost(sequence) {
+      fail("\(message) was refused, and is at \(sequence)")
+    }
     last = max(last, sequence)
   }
 
   /// Takes a refusal that leaves no doubt, of a message that is not sent again.
   func recordRefusal(of message: MessageID) {
-    if let sequence = sequences[message] { fail("\(message) is at \(sequence), and was refused") }
+    if let sequence = sequences[message], !mayBeLost(sequence) {
+      fail("\(message) is at \(sequence), and was refused")
+    }
     refused.insert(message)
+  }
+
+  private func mayBeLost(_ sequence: UInt64) -> Bool {
+    rolledBack.contains { $0.contains(sequence) }
   }
 
   func expectNoGap(from publisher: UInt64) { gapless.insert(publisher) }
@@ -63,8 +79,13 @@ final class ChannelLedger {
 
   /// Takes the next message of a read.
   func record(_ response: ReadResponse, due: UInt64) {
-    if response.sequence != due { fail("a reader got \(response.sequence) in place of \(due)") }
-    record(MessageID(payload: response.payload), at: due)
+    let isJump =
+      mayJump && response.sequence > due && response.sequence % Limits.lossStride == 0
+      && response.lostFrom != 0
+    guard response.sequence == due || isJump else {
+      fail("a reader got \(response.sequence) in place of \(due)")
+    }
+    record(MessageID(payload: response.payload), at: response.sequence)
   }
 
   /// Reads the whole channel: all that was acknowledged or delivered is there, each publisher's in its order.
@@ -72,15 +93,19 @@ final class ChannelLedger {
     let client = NodeClients(in: world).any()
     let stream = client.serverStream(ChannelService.read.path, ReadRequest(channel: name).encoded())
     var numbers: [UInt64: UInt64] = [:]
-    var due: UInt64 = 1
+    var archived: Set<UInt64> = []
+    var seen: Set<MessageID> = []
     do {
       while let response = try stream.next(ReadResponse.self, timeout: .seconds(30)) {
-        record(response, due: due)
-        due += 1
+        record(response, due: archiveEnd + 1)
+        archiveEnd = response.sequence
+        archived.insert(archiveEnd)
         let message = MessageID(payload: response.payload)
+        if !seen.insert(message).inserted { fail("\(message) is in the archive twice") }
         let before = numbers.updateValue(message.number, forKey: message.publisher) ?? 0
         if before >= message.number
-          || gapless.contains(message.publisher) && before + 1 < message.number
+          || rolledBack.isEmpty && gapless.contains(message.publisher)
+            && before + 1 < message.number
         {
           fail("\(message) follows number \(before)")
         }
@@ -88,7 +113,12 @@ final class ChannelLedger {
     } catch {
       fail("the archive cannot be read: \(error)")
     }
-    if due <= last { fail("the archive ends at \(due - 1), before \(last)") }
+    if let lost = messages.keys.filter({ !archived.contains($0) && !mayBeLost($0) }).min() {
+      let ends = archived.filter { !archived.contains($0 + 1) }.sorted()
+      fail(
+        "the archive lacks \(messages[lost]!) at \(lost); its runs end at \(ends), and \(rolledBack) may be lost"
+      )
+    }
     for message in expected where sequences[message] == nil {
       fail("\(message) is lost, and its stream has not ended")
     }

@@ -31,20 +31,22 @@ final class Episodes {
   }
 
   func runOne() {
-    switch world.random.below(10) {
+    switch world.onlyRestores ? 10 : world.random.below(13) {
     case 0...1 where !world.isPair: world.random.oneIn(4) ? rebootedFollower() : singleFault()
     case 2 where !world.isPair: world.random.oneIn(3) ? lostTarget() : lostDisk()
     case 3...4 where world.isSynced: blackout()
+    case 10...11: Restores(self, in: world).runOne()
+    case 12 where world.nodes.count > 3: removal()
     default: overlappingFaults()
     }
     sleep(duration(upTo: 2_500))
   }
 
-  private func duration(upTo milliseconds: Int) -> Interval {
+  func duration(upTo milliseconds: Int) -> Interval {
     Interval(nanoseconds: Int64(world.random.below(milliseconds * 1_000_000)))
   }
 
-  private func announce(_ fault: String) {
+  func announce(_ fault: String) {
     world.hurry(for: .milliseconds(20))
     sleep(.milliseconds(5))
     sleep(duration(upTo: 10))
@@ -112,6 +114,24 @@ final class Episodes {
       world.fail(
         "a planned move stalls a publisher for \(world.outcome.longestStallMilliseconds) ms")
     }
+  }
+
+  /// A node leaves for good: it is drained and stopped, or is killed and fails over. Then an operator has it forgotten.
+  private func removal() {
+    world.awaitCalm()
+    let (node, isDrained) = (world.random.pick(world.nodes), world.random.oneIn(2))
+    announce("remove \(node.name), \(isDrained ? "drained" : "killed")")
+    if isDrained { stage(node, as: "draining") } else { node.kill() }
+    world.expect("\(node.name) has no slots") { world.newestMap.load(of: node.id).owned == 0 }
+    if isDrained { node.stop() } else { ClusterCheck(in: world).expectBad("members") }
+    world.remove(node)
+    let request = AdminForgetNodeRequest(node: node.name, allowLoss: !isDrained).encoded()
+    world.expect("\(node.name) is forgotten") {
+      (try? clients.any().unary(AdminService.forgetNode.path, request, timeout: .seconds(30)))
+        != nil
+    }
+    world.outcome.removals += 1
+    world.awaitCalm()
   }
 
   private func overlappingFaults() {
@@ -230,7 +250,7 @@ final class Episodes {
     restart([source])
   }
 
-  private func restart(_ nodes: [SimulatedNode]) {
+  func restart(_ nodes: [SimulatedNode]) {
     together(
       nodes.map { node in
         { [self] in
@@ -314,7 +334,7 @@ final class Episodes {
   }
 
   /// Changes the node's state in the ring, as `posthouse node drain` and `node join` do. A drain may be refused.
-  private func stage(_ node: SimulatedNode, as state: String) {
+  func stage(_ node: SimulatedNode, as state: String) {
     let request = AdminStageRingRequest(node: node.name, state: state, apply: true)
     var refusal = ""
     let isDone = poll(.seconds(120), every: .milliseconds(300)) {

@@ -19,6 +19,8 @@ final class KeyOperator {
     /// The stream's node, and the number of its power cuts before the stream.
     var node: SimulatedNode
     var powerCuts: Int
+    /// The times of the key's acknowledged changes.
+    var changes = [elapsed]
   }
   private let tenant: String
   private unowned let world: World
@@ -26,6 +28,8 @@ final class KeyOperator {
   private let holders: NodeClients
   private var live: [Key] = []
   private var revoked: [Key] = []
+  /// The last request that failed has found nothing.
+  private var isNotFound = false
 
   init(_ tenant: String, in world: World) {
     (self.tenant, self.world) = (tenant, world)
@@ -43,7 +47,8 @@ final class KeyOperator {
     do {
       return try (through ?? clients.any()).unary(method, request, timeout: patience)
     } catch {
-      if error.status == .notFound { world.fail("\(request) finds nothing: \(error)") }
+      isNotFound = error.status == .notFound
+      if isNotFound, world.rollbacks.isEmpty { world.fail("\(request) finds nothing: \(error)") }
       return nil
     }
   }
@@ -94,12 +99,19 @@ final class KeyOperator {
       let request = AdminRevokeKeyRequest(keyID: key.id)
       let answer: AdminKey? = ask(AdminService.revokeKey, request, through: client)
       if world.random.oneIn(2) { client = clients.any() }
-      return answer != nil
+      return answer != nil || isNotFound && isRolledBack(key)
     }
     if !isRevoked { world.fail("key \(key.id) cannot be revoked") }
+    var key = key
+    key.changes.append(elapsed)
     revoked.append(key)
     world.note("operator", "key \(key.id) is revoked")
     world.outcome.keyChanges += 1
+  }
+
+  /// Whether a restore may have dropped a change of the key.
+  private func isRolledBack(_ key: Key) -> Bool {
+    key.changes.contains { time in world.rollbacks.contains { $0.contains(time) } }
   }
 
   func check() {
@@ -110,8 +122,14 @@ final class KeyOperator {
     }
     let isRevoked = Dictionary(
       uniqueKeysWithValues: list?.keys.map { ($0.keyID, $0.revokedUnixNs != 0) } ?? [])
-    for key in live where isRevoked[key.id] != false { world.fail("key \(key.id) is lost") }
+    for key in live where isRevoked[key.id] != false && !isRolledBack(key) {
+      world.fail("key \(key.id) is lost")
+    }
     for key in revoked {
+      if isRolledBack(key) {
+        guard isRevoked[key.id] == false, !world.wasToldToRepeatRevocations else { continue }
+        world.fail("the revoked key \(key.id) is valid after a restore, and check has not said so")
+      }
       if isRevoked[key.id] != true { world.fail("the revocation of key \(key.id) is lost") }
       guard let use = key.use else { continue }
       // A stream to a machine that lost power is silent, and not open.

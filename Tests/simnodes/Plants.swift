@@ -42,6 +42,11 @@ enum Plant: String, CaseIterable {
   case sealOvertakesChanges = "seal-overtakes-changes"
   case movedRecordsLost = "moved-records-lost"
   case movedKeysLost = "moved-keys-lost"
+  // Restores.
+  case newerReplicaOverwritten = "newer-replica-overwritten"
+  case replicasComparedByBase = "replicas-compared-by-base"
+  case revocationsNotReapplied = "revocations-not-reapplied"
+  case checkHidesDecision = "check-hides-decision"
   // The map, and notices.
   case staleMap = "stale-map"
   case mapWithoutCompare = "map-without-compare"
@@ -97,6 +102,14 @@ private final class PlantedCalls: @unchecked Sendable {
       guard var call = try? SlotMoveCall(bytes) else { break }
       edit(&call)
       return handler(from, call.encoded, reply)
+    case ("Copies", _): return handler(from, bytes, editing(reply) { self.edit(review: &$0) })
+    case ("Ended", .revocationsNotReapplied):
+      return handler(from, bytes) { result in
+        guard var answer = try? EndedAnswer(decoding: result.get()) else { return reply(result) }
+        answer.lines = []
+        reply(.success(answer.encoded))
+      }
+    case ("Admin", .checkHidesDecision): node.host?.troubles.end("rollback")
     case ("Push", .staleMap) where node.number == 2: node.host?.cluster?.isKeeping = true
     case ("TellBook", .revocationNotTold), ("ReadBook", .revocationNotTold):
       return reply(.failure(Fault(.unavailable)))
@@ -165,11 +178,23 @@ private final class PlantedCalls: @unchecked Sendable {
   private func edit(_ response: inout ClusterCopyResponse, for owner: NodeID) {
     followerRun = response.run
     if plant == .fencedFollowerConfirms { response.passedOver = [] }
-    guard plant == .logsNotCompared, let store = world.nodes[Int(owner.value) - 1].host?.store
+    guard plant == .logsNotCompared,
+      let store = world.nodes.first(where: { $0.id == owner })?.host?.store
     else { return }
     for (at, holding) in response.holdings.enumerated() {
       response.holdings[at].mark =
         (try? SlotRows.mark(UInt16(holding.slot), holding.last, in: store)) ?? 0
+    }
+  }
+
+  private func edit(review response: inout ClusterCopiesResponse) {
+    guard response.reviews, let store = node.host?.store else { return }
+    if plant == .newerReplicaOverwritten { response.holdings.removeAll { !$0.later } }
+    guard plant == .replicasComparedByBase else { return }
+    for (at, holding) in response.holdings.enumerated() {
+      let base = (try? SlotLossRows(store: store).loss(of: UInt16(holding.slot)))?.base ?? 0
+      response.holdings[at].base = base
+      (response.holdings[at].digest, response.holdings[at].takesOver) = (nil, false)
     }
   }
 

@@ -3,13 +3,16 @@ import FoundationEssentials
 import Glibc
 import machine
 
-/// `simnodes [--seed N] [--seeds M] [--jobs J] [--plant NAME] [--verbose]`: whole nodes on simulated machines, a process for each
-/// seed. Exit status 1: a promise was broken. `simnodes --plants` lists the planted bugs.
+/// `simnodes [--seed N] [--seeds M] [--jobs J] [--plant NAME] [--restores] [--verbose]`: whole nodes on simulated
+/// machines, a process for each seed. Exit status 1: a promise was broken.
+/// `simnodes --plants` lists the planted bugs.
 @main struct Program {
   var first: UInt64 = 1
   var count: UInt64 = 1
   var jobs = 1
   var plant: Plant?
+  /// Every episode is a restore.
+  var onlyRestores = false
   var isVerbose = false
 
   static func main() throws {
@@ -28,6 +31,7 @@ import machine
       case "--seeds": program.count = max(1, value { UInt32($0).map(UInt64.init) })
       case "--jobs": program.jobs = max(1, value { Int($0) })
       case "--plant": program.plant = value { Plant(rawValue: $0) }
+      case "--restores": program.onlyRestores = true
       case "--verbose": program.isVerbose = true
       case "--plants": return print(Plant.allCases.map(\.rawValue).joined(separator: "\n"))
       default: usage("unknown option \(name)")
@@ -38,7 +42,9 @@ import machine
 
   private static func usage(_ problem: String) -> Never {
     print(problem)
-    print("usage: simnodes [--seed N] [--seeds M] [--jobs J] [--plant NAME] [--verbose] | --plants")
+    print(
+      "usage: simnodes [--seed N] [--seeds M] [--jobs J] [--plant NAME] [--restores] [--verbose] | --plants"
+    )
     exit(2)
   }
 
@@ -68,7 +74,8 @@ import machine
         // A trap in a node is a violation. Other signals tell of the simulator's own limits.
         exitStatus = max(exitStatus, [0, SIGILL, SIGTRAP].contains(signal) ? 1 : 2)
         let planted = plant.map { " --plant \($0.rawValue)" } ?? ""
-        print("replay: simnodes --seed \(seed)\(planted) --verbose")
+        print(
+          "replay: simnodes --seed \(seed)\(planted)\(onlyRestores ? " --restores" : "") --verbose")
       }
       try? FileManager.default.removeItem(atPath: folder)
     }
@@ -83,6 +90,7 @@ import machine
     // A fiber that never waits would keep the run from ending.
     alarm(600)
     let world = World(seed: seed, home: home, plant: plant, isVerbose: isVerbose)
+    world.onlyRestores = onlyRestores
     guard machine_run(seed, runFiber, FiberWork { world.run() }.pointer),
       let data = try? JSONEncoder().encode(world.outcome),
       (try? data.write(to: URL(filePath: world.folder + "/outcome"))) != nil
@@ -97,6 +105,10 @@ struct Outcome: Codable, CustomStringConvertible {
   var delivered = 0
   var keyChanges = 0
   var faults = 0
+  var restores = 0
+  /// The restores after which an operator had to decide.
+  var decisions = 0
+  var removals = 0
   /// The changes of slots' owners, by their cause.
   var failovers = 0
   var handOvers = 0
@@ -111,6 +123,9 @@ struct Outcome: Codable, CustomStringConvertible {
     delivered += other.delivered
     keyChanges += other.keyChanges
     faults += other.faults
+    restores += other.restores
+    decisions += other.decisions
+    removals += other.removals
     failovers += other.failovers
     handOvers += other.handOvers
     longestWaitMilliseconds = max(longestWaitMilliseconds, other.longestWaitMilliseconds)
@@ -120,6 +135,7 @@ struct Outcome: Codable, CustomStringConvertible {
 
   var description: String {
     "\(acknowledged) acknowledged, \(delivered) delivered, \(keyChanges) key changes, \(faults) faults, "
+      + "\(restores) restores, \(decisions) decisions, \(removals) removals, "
       + "\(failovers) failovers, \(handOvers) hand-overs, longest wait \(longestWaitMilliseconds) ms, "
       + "longest stall \(longestStallMilliseconds) ms, 0 violations; digest \(String(digest, radix: 16))"
   }

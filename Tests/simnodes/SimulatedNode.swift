@@ -61,6 +61,7 @@ final class SimulatedNode: @unchecked Sendable {
         "cluster.detours=\(world.hasDetours)", "registry.ttl=10s",
         "archive.durability=\(world.isSynced ? "synced" : "written")",
       ] + (world.isPair ? [] : ["cluster.metadata=etcd://\(SimulatedEtcd.endpoint)"])
+      + (world.isManualPair ? ["cluster.failover_after=0s"] : [])
     return [
       "--data", data, "--node-name", name, "--grpc", "\(agentEndpoint)", "--http", "off",
       "--registry", world.hasRegistry ? "\(registryEndpoint)" : "off", "--auth", "open",

@@ -30,7 +30,14 @@ final class World: @unchecked Sendable {
   let hasWildClocks: Bool
   /// Two nodes keep the metadata themselves, wait for no majority, and never fail over.
   var isPair: Bool { nodes.count == 2 }
+  /// A pair whose nodes do not take a restored owner's slots without an operator.
+  var isManualPair: Bool { isPair && seed % 2 == 0 }
+  var onlyRestores = false
   var outcome = Outcome()
+  /// The times from a backup to the end of its restore in which changes of keys may be lost.
+  var rollbacks: [Range<Instant>] = []
+  /// `posthouse check` has asked for the revocations since a backup to be repeated.
+  var wasToldToRepeatRevocations = false
   /// The longest time that a publisher has waited for an answer.
   var longestAnswer = Interval(nanoseconds: 0)
   /// Agents begin nothing new.
@@ -82,6 +89,7 @@ final class World: @unchecked Sendable {
     keys.check()
     if hasRegistry { SkillAgent.check(skilled, in: self) }
     checkCopies()
+    ClusterCheck(in: self).expectHealthy()
     outcome.digest = machine_digest()
   }
 
@@ -158,7 +166,15 @@ final class World: @unchecked Sendable {
 
   var clusterHosts: [ClusterHost] { nodes.compactMap { $0.host?.cluster } }
 
-  func owner(of slot: UInt16) -> SimulatedNode { nodes[Int(newestMap.owner(of: slot).value) - 1] }
+  func owner(of slot: UInt16) -> SimulatedNode { node(newestMap.owner(of: slot)) }
+
+  func node(_ id: NodeID) -> SimulatedNode { nodes.first { $0.id == id }! }
+
+  /// Lets revisions be given again: the metadata is restored with the nodes that keep it.
+  func forgetMaps() { (maps, newestMap) = ([:], RingMap(slotBits: World.slotBits)) }
+
+  /// Takes a stopped node out of the run.
+  func remove(_ node: SimulatedNode) { nodes.removeAll { $0 === node } }
 
   /// Compares the nodes' maps, counts changes of owners, and hurries agents whose slot is about to be sealed.
   private func watch() {
@@ -190,7 +206,7 @@ final class World: @unchecked Sendable {
   }
 
   /// The reason why the cluster is not at rest with all its copies; nil: it is.
-  private var unrest: String? {
+  var unrest: String? {
     if let node = nodes.first(where: { $0.host == nil }) { return "\(node.name) does not serve" }
     if !newestMap.movingSlots.isEmpty { return "slots \(newestMap.movingSlots) are to move" }
     for host in clusterHosts {
@@ -200,6 +216,9 @@ final class World: @unchecked Sendable {
         return "\(host.name) is not proved"
       }
       if map.revision != newestMap.revision || owned == 0 { return "\(host.name) has another map" }
+      if host.review!.stages.keys.contains(where: { map.owner(of: $0) == host.own }) {
+        return "\(host.name) reviews restored slots"
+      }
       if !host.moves!.sources.isEmpty || !host.moves!.targets.isEmpty {
         return "\(host.name) has moves under way"
       }
@@ -226,7 +245,7 @@ final class World: @unchecked Sendable {
     let areEqual = poll(.seconds(3), every: .milliseconds(500)) {
       for slot in 0..<UInt16(newestMap.slotCount) {
         let stores = ([newestMap.owner(of: slot)] + newestMap.followerSlice(of: slot)).map {
-          nodes[Int($0.value) - 1].host!.store!
+          node($0).host!.store!
         }
         for range in SlotRows.copied(slot) {
           let rows = stores.map { try? $0.rows(in: range, limitBytes: .max) }

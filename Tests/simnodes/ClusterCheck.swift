@@ -1,0 +1,69 @@
+import AdminMessages
+import Base
+import Checks
+import Codec
+import Grpc
+import Report
+import TestKit
+
+@testable import Relay
+
+/// Runs `posthouse check` at a node that is up, and compares its verdict with the real state.
+struct ClusterCheck {
+  private unowned let world: World
+
+  init(in world: World) { self.world = world }
+
+  /// nil: the node does not answer.
+  func lines() -> [CheckLine]? {
+    let up = world.nodes.filter { $0.host != nil }
+    if up.isEmpty { return nil }
+    let client = NodeClients(in: world).client(of: world.random.pick(up))
+    defer { client.close() }
+    func ask<Response: ProtoMessage>(_ method: MethodDescriptor, _ request: some ProtoMessage)
+      throws -> Response
+    { try client.unary(method, request, timeout: .seconds(10)) }
+    var health = Health()
+    do {
+      health.wall = Timestamp.now()
+      health.status = try ask(AdminService.getStatus, AdminGetStatusRequest())
+      let all: AdminGetReportsResponse = try ask(AdminService.getReports, AdminGetReportsRequest())
+      (health.reports, health.missing) = (all.reports, all.missing)
+      let members: AdminListNodesResponse = try ask(AdminService.listNodes, AdminListNodesRequest())
+      health.members = members
+      health.ring = try ask(AdminService.getRing, AdminGetRingRequest(here: true))
+    } catch { return nil }
+    let lines = health.judge()
+    if lines.contains(where: { $0.check == "restore" }) { world.wasToldToRepeatRevocations = true }
+    return lines
+  }
+
+  /// The cluster is at rest with all its replicas: no line about it finds a problem.
+  func expectHealthy() {
+    // These nodes are open, have no backups by the admin API, and may have wrong clocks.
+    let ignored: Set = ["auth", "backups", "restore", "clocks"]
+    expect("finds no problem") { lines in
+      lines.allSatisfy { $0.grade == .ok || ignored.contains($0.check) }
+    }
+  }
+
+  /// Returns the line, once it is bad.
+  @discardableResult
+  func expectBad(_ check: String) -> CheckLine {
+    let isIt: (CheckLine) -> Bool = { $0.check == check && $0.grade == .bad }
+    return expect("calls \(check) bad") { $0.contains(where: isIt) }.first(where: isIt)!
+  }
+
+  /// Loads and membership lag by seconds, so the verdict may too.
+  @discardableResult
+  private func expect(_ claim: String, _ holds: ([CheckLine]) -> Bool) -> [CheckLine] {
+    var last: [CheckLine]?
+    let isRight = poll(.seconds(20), every: .milliseconds(500)) {
+      last = lines()
+      return last.map(holds) == true
+    }
+    if isRight { return last! }
+    let problems = last?.filter { $0.grade != .ok }.map { "\($0.check): \($0.text)" }
+    world.fail("check never \(claim); it says \(problems ?? ["nothing"])")
+  }
+}
