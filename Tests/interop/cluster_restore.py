@@ -137,6 +137,7 @@ def absent(t: Restores) -> None:
     t.restore("n2")
     t.send("new", "n2")
     t.f.expect("check names the follower", lambda: "replicas on n3 may be newer" in str(t.line("rollback")))
+    t.r.check("the metadata is recovered", t.f.succeeds("n1", "metadata", "recover", "--yes"))
     t.r.check("it is forgotten", t.f.succeeds("n1", "node", "forget", "n3", "--allow-loss", "--yes"))
     t.r.check("the review ends", poll(60, lambda: t.line("node") and not t.line("rollback")), t.line("rollback"))
     t.expect("n2", "old", "new")

@@ -45,7 +45,9 @@ struct RollbackFinding: Equatable {
       text =
         "\(stages.count) restored slots cannot move or fail over: the replicas on "
         + "\(missing.joined(separator: ", ")) may be newer than the backup"
-      cure = "start these nodes; for one that is lost: posthouse node forget NODE --allow-loss"
+      cure =
+        "start these nodes; for one that is lost, follow the line metadata if it is bad, then run "
+        + "posthouse node forget NODE --allow-loss"
     }
   }
 }
