@@ -11,7 +11,9 @@ import Testing
 @Suite("Rows of a restore", .timeLimit(.minutes(5))) struct RestoredRowsTests {
   private let (own, other) = (NodeID(1), NodeID(2))
 
-  @Test("turn the hand-overs of a backup into copies") func moves() throws {
+  @Test("rank its slots as their followers do, and turn its hand-overs into copies") func moves()
+    throws
+  {
     let folder = try TestFolder()
     var options = StoreOptions()
     options.createIfMissing = true
@@ -22,8 +24,11 @@ import Testing
     map.nodes = [own, other].map { RingNode(id: $0, name: "n\($0.value)") }
     map.owners = [own] + Array(repeating: other, count: 15)
     map.epochs = Array(repeating: 3, count: 16)
-    try ClusterRows(store: store).keep(
-      ClusterRows.Identity(node: own, incarnation: 9, cluster: "c"))
+    // The node has raised its incarnation within the run, and its followers know the first one.
+    for incarnation: UInt64 in [9, 12] {
+      let identity = ClusterRows.Identity(node: own, incarnation: incarnation, cluster: "c")
+      try ClusterRows(store: store).keep(identity, beginsRun: incarnation == 9)
+    }
     var set = WriteSet()
     set.put(.meta, key: ClusterRows.mapKey, value: map.encoded)
     for slot: UInt16 in [0, 1] {

@@ -9,6 +9,7 @@ import Store
 /// else is there:
 ///
 ///     ci   identity: u64 node · varint incarnation · counted cluster
+///     cb   u64, the incarnation with which the last run began; `ci` also rises within a run
 ///     cm   the last map
 ///     cs   the nodes and who hosts the metadata, as `ClusterState` without a map
 ///     ce   the etcd that holds the metadata, as `ClusterEtcd`
@@ -18,6 +19,7 @@ struct ClusterRows {
   let store: Store
 
   static let identityKey = Array("ci".utf8)
+  static let runKey = Array("cb".utf8)
   static let mapKey = Array("cm".utf8)
   static let stateKey = Array("cs".utf8)
   static let etcdKey = Array("ce".utf8)
@@ -65,17 +67,28 @@ struct ClusterRows {
     // Others refuse what is above the bound: a clock that far ahead is not gone by.
     identity.incarnation = max(
       identity.incarnation + 1, clock < Limits.memberIncarnation / 2 ? clock : 0)
-    try keep(identity)
+    try keep(identity, beginsRun: true)
     return identity
   }
 
-  func keep(_ identity: Identity) throws(Fault) {
+  /// The incarnation by which followers rank the last run's changes; 0: not known.
+  /// Version 0.1.0 has it in the list of nodes only.
+  func incarnationOfLastRun(of own: NodeID) throws(Fault) -> UInt64 {
+    let row = try store.get(.meta, key: ClusterRows.runKey)
+    let listed = try state()?.relays.first { $0.nodeID == own.value }?.incarnation
+    return max(row?.count == 8 ? UInt64(bigEndianBytes: row!) : 0, listed ?? 0)
+  }
+
+  func keep(_ identity: Identity, beginsRun: Bool = false) throws(Fault) {
     var out = ByteWriter()
     out.append(bigEndian: identity.node.value)
     out.append(varint: identity.incarnation)
     out.append(countedUTF8: identity.cluster)
     var set = WriteSet()
     set.put(.meta, key: ClusterRows.identityKey, value: out.array)
+    if beginsRun {
+      set.put(.meta, key: ClusterRows.runKey, value: bigEndianBytes(identity.incarnation))
+    }
     try store.write(set, synced: true)
   }
 

@@ -36,10 +36,11 @@ struct RestoredRows {
     let slots = (0..<map.slotCount).map { UInt16($0) }
     let (earlier, bases) = (try all(), try SlotLossRows(store: store).bases())
     let (copies, digests) = (try CopyKeeper.copies(in: store), try digests(of: slots))
+    let incarnation = try cluster.incarnationOfLastRun(of: identity.node)
     var ranks = copies.filter { $0.value.state != .partial }.mapValues(\.rank)
     for slot in slots where map.owner(of: slot) == identity.node && copies[slot] == nil {
       ranks[slot] = CopyRank(
-        epoch: map.epoch(of: slot), incarnation: identity.incarnation,
+        epoch: map.epoch(of: slot), incarnation: incarnation,
         position: store.recoveredSequence)
     }
     try abandonMoves(of: identity.node, by: map, &ranks, into: &set)
