@@ -151,7 +151,7 @@ enum Operation {
   /// A publish whose right is known already.
   case admitted(Item)
   case grant(TenantID, granted: Bool)
-  case delete(token: UInt64)
+  case delete(token: UInt64, lastRecord: RecordHash?)
   case retention
 }
 

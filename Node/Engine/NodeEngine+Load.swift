@@ -185,7 +185,7 @@ extension NodeEngine {
     case .publish(let item, let principal): admit(item, principal, c, at: now)
     case .admitted(let item): accept(item, c, at: now)
     case .grant(let tenant, let granted): grant(tenant, granted, c)
-    case .delete(let token): delete(c, token: token)
+    case .delete(let token, let lastRecord): delete(c, token: token, lastRecord: lastRecord)
     case .retention: examine(c, at: now)
     }
   }

@@ -9,13 +9,16 @@ extension NodeEngine {
   }
 
   /// Erases a channel: records, commits, producers, grants, name. Its head stays, so that no sequence is
-  /// ever used again. Its subscribers end. Answered by `.deleted`.
-  public mutating func receiveDelete(_ ref: ChannelRef, token: UInt64, at now: Now) {
+  /// ever used again. Its subscribers end. Answered by `.deleted`. With `lastRecord` it is a
+  /// compare-and-delete: a channel that has taken a message since that record answers `conflict`.
+  public mutating func receiveDelete(
+    _ ref: ChannelRef, token: UInt64, lastRecord: RecordHash? = nil, at now: Now
+  ) {
     guard let c = touch(ref) else {
       effects.append(.deleted(ref, token: token, Fault(.nameCollision)))
       return
     }
-    perform(.delete(token: token), on: c, at: now)
+    perform(.delete(token: token, lastRecord: lastRecord), on: c, at: now)
   }
 
   // MARK: retention
@@ -162,7 +165,7 @@ extension NodeEngine {
 
   // MARK: delete
 
-  mutating func delete(_ c: Channel, token: UInt64) {
+  mutating func delete(_ c: Channel, token: UInt64, lastRecord: RecordHash?) {
     if case .broken(let fault) = c.phase {
       effects.append(.deleted(c.ref, token: token, fault))
       return
@@ -179,6 +182,10 @@ extension NodeEngine {
     }
     if let trouble = inTrouble, failing || failure != nil {
       effects.append(.deleted(c.ref, token: token, trouble))
+      return
+    }
+    if let lastRecord, c.sealed.hash != lastRecord || !c.pending.isEmpty {
+      effects.append(.deleted(c.ref, token: token, Fault(.conflict, "the channel has changed")))
       return
     }
     // Messages taken before the deletion are written first; later ones wait.

@@ -1,4 +1,4 @@
-internal import Base
+public import Base
 
 /// Messages and bytes per tenant and day, as this writer has sealed them: the totals of usage rows.
 struct UsageTable {
@@ -71,8 +71,18 @@ struct UsageTable {
     return (total.messages, total.bytes)
   }
 
+  mutating func forget(_ tenant: TenantID) {
+    totals = totals.filter { $0.key.tenant != tenant }
+    touched.removeAll { $0.tenant == tenant }
+  }
+
   /// Forgets days before `day` whose rows are written.
   mutating func forget(before day: UInt32) {
     totals = totals.filter { $0.key.day >= day || $0.value.touched }
   }
+}
+
+extension NodeEngine {
+  /// Forgets what a deleted tenant has published: a later one of its name counts from zero. Its rows are the host's to delete.
+  public mutating func forgetUsage(of tenant: TenantID) { usage.forget(tenant) }
 }

@@ -34,6 +34,7 @@ struct Account {
   /// Tokens that are still good, by the kid of the signing key that made them.
   var live: [String: LiveTokens] = [:]
   var agents = AgentDirectory()
+  var erasing = ErasureProgress()
 
   func used(_ day: UInt32) -> UsageCount { usage[day]?.sum ?? UsageCount() }
 
@@ -53,6 +54,8 @@ struct Accounts {
   private(set) var orgs = SortedNames()
   /// Grants by who has them: channel -> tenant that owns it.
   private(set) var granted: [TenantID: [ChannelID: TenantID]] = [:]
+  /// Deleted tenants whose erasure is pending.
+  private(set) var erasing: Set<TenantID> = []
   /// Due times of keys, invites, joins and agents' key packages. One entry per record, pushed when it is first seen.
   var due = DueQueue()
 
@@ -166,6 +169,7 @@ struct Accounts {
     case .putJoin(let tenant, let record): putJoin(tenant, record, at: now)
     case .dropJoin(let tenant, let id): dropJoin(tenant, id)
     case .clear(let tenant): clear(tenant)
+    case .clearUsage(let tenant): byID[tenant]?.usage = [:]
     case .putTokens(let tenant, let day, _, let tokens): putTokens(tenant, day, tokens)
     case .putLive(let tenant, let kid, let live):
       byID[tenant]?.live[kid] = live.groups.isEmpty ? nil : live
@@ -178,6 +182,11 @@ struct Accounts {
   }
 
   private mutating func putTenant(_ record: TenantRecord, loading: Bool) {
+    if case .pending = record.erasure {
+      erasing.insert(record.id)
+    } else {
+      erasing.remove(record.id)
+    }
     if byID[record.id] != nil {
       byID[record.id]!.record = record
       return
@@ -240,6 +249,7 @@ struct Accounts {
   mutating func forget(_ tenant: TenantID) {
     guard let gone = byID.removeValue(forKey: tenant) else { return }
     orgs.remove(gone.record.org)
+    erasing.remove(tenant)
     for state in gone.channels.values {
       for grantee in state.grants.keys {
         granted[grantee]?[state.record.id] = nil
@@ -252,6 +262,8 @@ struct Accounts {
     guard let old = byID[tenant] else { return }
     var fresh = Account(record: old.record)
     fresh.usage = old.usage
+    // Only a deletion clears an account, and no row is loaded as this mutation.
+    fresh.erasing.isFirstHand = true
     byID[tenant] = fresh
   }
 

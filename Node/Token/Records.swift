@@ -113,6 +113,7 @@ enum Mutation {
   case dropJoin(TenantID, RecordID)
   /// Everything of the tenant but its own row, its usage and grants (those are dropped one by one).
   case clear(TenantID)
+  case clearUsage(TenantID)
   /// Tokens issued in this run of the process.
   case putTokens(TenantID, day: UInt32, writer: UInt64, UInt64)
   /// Counts tokens of a signing key that are still good; without any the row goes.

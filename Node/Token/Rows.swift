@@ -47,6 +47,7 @@ extension Mutation {
         let end = tenant.value == .max ? [kind + 1] : key(kind, TenantID(tenant.value + 1))
         set.deleteRange(.tokens, from: key(kind, tenant), to: end)
       }
+    case .clearUsage(let tenant): TokenRows.deleteUsage(of: tenant, into: &set)
     case .putTokens(let tenant, let day, let writer, let tokens):
       set.put(
         .tokens, key: UsageRow.key(tenant: tenant, day: day, writer: writer),

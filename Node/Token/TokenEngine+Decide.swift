@@ -9,7 +9,7 @@ extension TokenEngine {
     let caller = try caller(request.caller, at: now)
     switch request.action {
     case .createTenant, .listTenants, .suspendTenant, .resumeTenant, .deleteTenant, .setQuota,
-      .account:
+      .account, .recreateTenant:
       return try decideTenant(request.action, caller, entropy: entropy, at: now)
     case .createKey, .listKeys, .revokeKey, .authenticate, .prove, .issueToken, .checkPrincipal,
       .liveTokens:
@@ -52,6 +52,9 @@ extension TokenEngine {
     switch action {
     case .createTenant(let org, let withKey):
       return try createTenant(org, withKey: withKey, caller, entropy: entropy, at: now)
+    case .recreateTenant(let org, let withKey):
+      return try createTenant(
+        org, withKey: withKey, keepsChannels: true, caller, entropy: entropy, at: now)
     case .listTenants(let after, let limit): return .answer(listTenants(after, limit, at: now))
     case .suspendTenant(let org): return try setState(org, .suspended, caller, at: now)
     case .resumeTenant(let org): return try setState(org, .active, caller, at: now)

@@ -7,7 +7,8 @@ extension TokenEngine {
     return TenantView(
       org: tenant.org, id: tenant.id, state: tenant.state, generation: tenant.generation,
       created: tenant.created, quota: tenant.quota,
-      keys: account.keys.values.count { $0.isActive(now.wall) }, channels: account.channels.count,
+      keys: account.keys.values.count { $0.isActive(now.wall) },
+      channels: tenant.state == .deleted ? account.erasing.channels : account.channels.count,
       today: account.used(UsageRow.day(now.wall)))
   }
 
@@ -18,7 +19,8 @@ extension TokenEngine {
   }
 
   func createTenant(
-    _ org: String, withKey: Bool, _ caller: Caller, entropy: [UInt8], at now: Now
+    _ org: String, withKey: Bool, keepsChannels: Bool = false, _ caller: Caller, entropy: [UInt8],
+    at now: Now
   ) throws(Fault) -> Decision {
     guard isOrgName(org) else {
       throw Fault(.badRequest, "a tenant's name is 1 to 63 of a-z, 0-9 and -")
@@ -32,9 +34,12 @@ extension TokenEngine {
         throw Fault(.nameCollision, "another tenant has the same id; choose another name")
       }
       guard old.state == .deleted else { throw Fault(.conflict, "the tenant exists") }
+      try requireErased(old, keepsChannels: keepsChannels)
       tenant.generation = old.generation &+ 1
     }
     var change = Change(mutations: [.putTenant(tenant)])
+    // A count may have arrived after the erasure.
+    if tenant.generation > 1 { change.mutations.append(.clearUsage(id)) }
     change.effects.append(audit("tenant.create", caller, org))
     var key: KeyRecord?
     var text: String?
@@ -48,7 +53,6 @@ extension TokenEngine {
     }
     // As it will be: its rows are written together.
     var account = Account(record: tenant)
-    if let old = accounts[id] { account.usage = old.usage }
     if let key { account.keys[key.id] = key }
     change.reply = .tenantCreated(
       view(account, at: now), key.map { view(account, $0) }, apiKey: text)
@@ -91,10 +95,12 @@ extension TokenEngine {
     return .change(change)
   }
 
-  /// Its row stays and says deleted: whoever takes the name again begins with nothing of the old.
+  /// Its row stays and says deleted: whoever takes the name again begins with nothing of the old. The host erases its
+  /// channels (`pendingErasures`); until that is done, the tenant can be deleted again.
   func deleteTenant(_ org: String, _ caller: Caller, at now: Now) throws(Fault) -> Decision {
-    let account = try account(named: org)
-    let id = account.record.id
+    let id = TenantID(org: org)
+    guard let account = accounts[id], account.record.org == org, account.record.erasure != .done
+    else { throw Fault(.notFound, "no tenant of that name") }
     var change = Change(mutations: [])
     for state in account.channels.values {
       for grantee in state.grants.keys.sorted() {
@@ -108,7 +114,9 @@ extension TokenEngine {
     }
     var tenant = account.record
     tenant.state = .deleted
-    tenant.quota = .unlimited
+    let erasure: Erasure =
+      caller.actor == Self.restorer ? .kept : .pending(cutoff: now.wall + Erasure.margin)
+    tenant.quota = erasure.quota
     change.mutations += [.clear(id), .putTenant(tenant)]
     change.effects += [.tenantEnded(id), audit("tenant.delete", caller, org)]
     var left = Account(record: tenant)

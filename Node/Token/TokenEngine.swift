@@ -104,6 +104,14 @@ public struct TokenEngine {
     }
   }
 
+  /// The host has finished a pass of an erasure. It makes another one while the erasure is pending.
+  public mutating func receive(
+    _ pass: ErasurePass, of tenant: TenantID, at now: Now, into effects: inout [TokenEffect]
+  ) {
+    let job = Job(work: .erasure(tenant, pass), token: nil)
+    enqueueOrRun(job, .tenant(tenant), at: now, into: &effects)
+  }
+
   /// After a rotation.
   public mutating func receiveSigningKeys(_ keys: SigningKeySet) { signingKeys = keys }
 
@@ -116,7 +124,7 @@ public struct TokenEngine {
   public mutating func receiveUsageAdded(
     _ tenant: TenantID, day: UInt32, messages: UInt64, bytes: UInt64
   ) {
-    guard accounts[tenant] != nil else { return }
+    guard accounts[tenant] != nil, !isDeleted(tenant) else { return }
     accounts[tenant]!.usage[day, default: Account.Day()].others.messages &+= messages
     accounts[tenant]!.usage[day]!.others.bytes &+= bytes
     accounts.forgetOldDays(tenant)
@@ -147,6 +155,7 @@ public struct TokenEngine {
     enum Work {
       case request(TokenRequest, [UInt8])
       case sweep(TenantID, [DueQueue.Entry])
+      case erasure(TenantID, ErasurePass)
     }
     var work: Work
     var token: UInt64?
@@ -219,6 +228,7 @@ public struct TokenEngine {
       switch job.work {
       case .request(let request, let entropy):
         decision = try decide(request, entropy: entropy, at: now)
+      case .erasure(let tenant, let pass): decision = .change(judge(pass, of: tenant))
       case .sweep(let tenant, let entries):
         sweep = self.sweep(tenant, entries, at: now)
         decision = .change(Change(mutations: sweep.mutations, effects: sweep.effects))
@@ -304,7 +314,7 @@ public struct TokenEngine {
       return nil
     case .deleteTenant, .dropGrantee: return .all
     case .createTenant(let org, _), .suspendTenant(let org), .resumeTenant(let org),
-      .setQuota(let org, _):
+      .setQuota(let org, _), .recreateTenant(let org, _):
       return tenant(org)
     case .createKey(let org, _, _, _): return tenant(org)
     case .revokeKey(let id), .revokeInvite(let id):

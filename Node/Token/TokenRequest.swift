@@ -28,6 +28,8 @@ public struct TokenRequest: Sendable {
 public enum TokenAction: Sendable {
   // For operators only.
   case createTenant(org: String, withKey: Bool)
+  /// The same, also when a deleted tenant of this name has left channels: the new one gets them.
+  case recreateTenant(org: String, withKey: Bool)
   /// In the order of their names, those after `after` (all when empty).
   case listTenants(after: String, limit: Int)
   case suspendTenant(org: String)

@@ -50,7 +50,7 @@ extension TokenAction {
   var subject: TokenSubject {
     switch self {
     case .createTenant(let org, _), .suspendTenant(let org), .resumeTenant(let org),
-      .deleteTenant(let org), .setQuota(let org, _):
+      .deleteTenant(let org), .setQuota(let org, _), .recreateTenant(let org, _):
       return .tenant(TenantID(org: org))
     case .account(let org), .createKey(let org, _, _, _), .listKeys(let org),
       .usage(let org, _, _), .listAgents(let org, _, _, _, _), .getAgent(let org, _),
@@ -121,6 +121,7 @@ extension TokenAction {
   /// The nearest action that an older node knows, which neither parks nor keeps creators; nil: there is no such one.
   public var fallback: TokenAction? {
     switch self {
+    case .recreateTenant(let org, let withKey): .createTenant(org: org, withKey: withKey)
     case .claimChannel(let name, _, _): .registerChannel(name: name)
     case .releaseChannel(let name): .getChannel(name: name)
     case .awaitPending(let channel, _, _): .pending(channel: channel)

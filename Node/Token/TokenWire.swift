@@ -124,6 +124,9 @@ extension TokenAction {
     case .checkPrincipal(let principal):
       w.append(UInt8(15))
       w.append(principal)
+    case .recreateTenant(let org, let withKey):
+      w.append(60, org)
+      w.append(mark: withKey)
     default: writeChannel(&w)
     }
   }
@@ -207,6 +210,7 @@ extension TokenAction {
     case 14:
       self = .issueToken(ttlSeconds: try r.optionalInteger(), scope: try r.optionalWord())
     case 15: self = .checkPrincipal(try r.principal())
+    case 60: self = .recreateTenant(org: try r.word(), withKey: try r.mark())
     default: self = try TokenAction.channelAction(kind, &r)
     }
   }

@@ -38,6 +38,19 @@ struct RetentionTests {
     }
   }
 
+  @Test("A compare-and-delete spares a channel that has taken another message")
+  func compareAndDelete() throws {
+    let rig = rig(Retention())
+    rig.publish(1, ref, "old", token: 0)
+    let seen = try #require(rig.engine.channelState(ref.id)).hash
+    rig.publish(1, ref, "new", token: 0)
+    rig.turn { $0.receiveDelete(ref, token: 1, lastRecord: seen, at: $1) }
+    #expect(records(rig) == [1, 2])
+    let last = try #require(rig.engine.channelState(ref.id)).hash
+    rig.turn { $0.receiveDelete(ref, token: 2, lastRecord: last, at: $1) }
+    #expect(records(rig) == [])
+  }
+
   @Test("Age drops everything in the end, and the sequence and the chain go on")
   func everything() {
     let rig = rig(Retention(age: .seconds(30)))

@@ -22,6 +22,8 @@ struct TokenBench {
   var effects: [TokenEffect] = []
   /// When true, writes wait in `waiting`.
   var holdsWrites = false
+  /// When false, a deleted tenant's channels are erased before the next request.
+  var holdsErasures = false
   private var lastToken: UInt64 = 0
   private var runs: UInt64 = 1
 
@@ -56,12 +58,26 @@ struct TokenBench {
   /// Sends a request; its token.
   @discardableResult
   mutating func send(_ caller: TokenCaller, _ action: TokenAction) -> UInt64 {
+    if !holdsErasures, !holdsWrites { finishErasures() }
     lastToken += 1
     let entropy = (0..<8).flatMap { _ in bigEndianBytes(random.next()) }
     engine.receive(
       TokenRequest(caller, action), token: lastToken, entropy: entropy, at: now, into: &effects)
     drain()
     return lastToken
+  }
+
+  mutating func finishErasures() {
+    for tenant in engine.pendingErasures { pass(of: tenant) }
+  }
+
+  /// Reports a pass of an erasure that finds nothing, unless `change` says otherwise.
+  mutating func pass(of tenant: TenantID, _ change: (inout ErasurePass) -> Void = { _ in }) {
+    guard let (_, cutoff) = engine.pendingErasure(of: tenant) else { return }
+    var pass = ErasurePass(cutoff: cutoff)
+    change(&pass)
+    engine.receive(pass, of: tenant, at: now, into: &effects)
+    drain()
   }
 
   mutating func drain() {

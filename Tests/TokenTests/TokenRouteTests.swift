@@ -33,6 +33,7 @@ import Testing
   static let rows: [Row] = [
     Row(named: .createTenant(org: "acme", withKey: true)), Row(named: .suspendTenant(org: "acme")),
     Row(named: .resumeTenant(org: "acme")), Row(named: .deleteTenant(org: "acme")),
+    Row(named: .recreateTenant(org: "acme", withKey: true)),
     Row(named: .setQuota(org: "acme", TokenQuota(messagesPerDay: 1))),
     Row(.listTenants(after: "a", limit: 5), .everyNode, .everyNode),
     Row(named: .grant(channel: channel, org: "zeta")),

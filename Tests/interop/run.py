@@ -76,6 +76,7 @@ TESTS = [
     ("authz", ["authz_matrix.py"], (180, 300), "every endpoint and message type by whom it may be used"),
     ("admin-tokens", ["admin_tokens.py"], (240, 240), "admin tokens: life, read-only access, revocation, the audit log"),
     ("tenant-limits", ["tenant_limits.py"], (240, 240), "a tenant over its quota is throttled; the registry's bound in bytes"),
+    ("tenant-delete", ["tenant_delete.py"], (900, 900), "a deleted tenant is erased, also over a crash, and never a later one"),
     ("grpc-interop", ["grpc_interop.py"], (240, 600), "standard gRPC interop cases from grpcio"),
     ("grpc-http3", ["grpc_http3.py"], (900, 900), "the same cases over HTTP/3, with aioquic as the peer"),
     ("http3", ["http3.py"], (240, 900), "HTTP/3 with aioquic, pyqwest, ngtcp2, Chromium; migration, Retry, takeover"),

@@ -8,6 +8,8 @@ enum TenantCreate: Command {
     options: [
       CommandOption("--no-key", "Make no key."),
       CommandOption(
+        "--keep-channels", "Give it the channels of a deleted tenant that is not erased."),
+      CommandOption(
         "--region", value: "REGION", "Keep its keys and channels in this region from the start."),
       TenantRegion.slotsOption,
     ],
@@ -29,10 +31,12 @@ enum TenantCreate: Command {
     let made: AdminCreateTenantResponse
     do throws(Fault) {
       made = try call.link().call(
-        AdminService.createTenant, AdminCreateTenantRequest(tenant: name, withoutKey: without),
+        AdminService.createTenant,
+        AdminCreateTenantRequest(
+          tenant: name, withoutKey: without, keepChannels: call.parsed.has("--keep-channels")),
         timeout: try call.timeout())
     } catch {
-      guard error.code == .conflict else { throw error }
+      guard error.code == .conflict, !error.detail.contains("deleted tenant") else { throw error }
       throw Fault(
         .conflict,
         "there is a tenant \(name) already; for another key: \(call.again("posthouse key create \(name)"))"

@@ -13,10 +13,14 @@ enum TenantView {
     hasRegions ? columns.dropLast() + [.left("REGION")] : columns
   }
 
+  private static func state(_ t: AdminTenant) -> String {
+    t.erasure == "pending" ? "erasing" : t.erasure == "kept" ? "not erased" : t.state
+  }
+
   static func row(_ t: AdminTenant) -> ViewRow {
     ViewRow(
       cells: [
-        t.tenant, t.state, "\(t.keys)", "\(t.channels)", "\(t.messagesToday)",
+        t.tenant, state(t), "\(t.keys)", "\(t.channels)", "\(t.messagesToday)",
         Shown.size(t.bytesToday),
         t.tenantID, Shown.time(t.createdUnixNs), quotaText(t.quota ?? AdminQuota()),
         Shown.orDash(t.region),
@@ -26,12 +30,13 @@ enum TenantView {
   static func fields(_ t: AdminTenant) -> [Field] {
     let quota = t.quota ?? AdminQuota()
     return [
-      Field("Tenant", t.tenant), Field("State", t.state), Field("Id", t.tenantID, wide: true),
+      Field("Tenant", t.tenant), Field("State", state(t)), Field("Id", t.tenantID, wide: true),
       Field("Created", Shown.time(t.createdUnixNs)), Field("Keys", "\(t.keys)"),
       Field("Channels", "\(t.channels)"),
       Field("Today", "\(t.messagesToday) messages, \(Shown.size(t.bytesToday))"),
       Field("Quota a day", quotaText(quota)),
     ] + (t.region.isEmpty ? [] : [Field("Region", t.region)])
+      + (t.erasedChannels == 0 ? [] : [Field("Erased channels", "\(t.erasedChannels)")])
   }
 
   static func quotaText(_ q: AdminQuota) -> String {
@@ -59,7 +64,7 @@ enum TenantView {
           JsonMember("tokens_per_day", .unsigned(quota.tokensPerDay)),
         ])),
       JsonMember("region", RegionView.json(region: t.region)),
-    ]
+    ] + (t.erasure.isEmpty ? [] : [JsonMember("erasure", .string(t.erasure))])
   }
 
   static func record(_ t: AdminTenant, notes: [Note] = []) -> View {

@@ -79,6 +79,7 @@ final class AdminCalls: @unchecked Sendable {
       switch method {
       case AdminService.createTenant:
         let r = try AdminCreateTenantRequest(decoding: bytes)
+        if r.keepChannels { return .recreateTenant(org: r.tenant, withKey: !r.withoutKey) }
         return .createTenant(org: r.tenant, withKey: !r.withoutKey)
       case AdminService.listTenants:
         let r = try AdminListTenantsRequest(decoding: bytes)
@@ -166,6 +167,10 @@ final class AdminCalls: @unchecked Sendable {
     out.channels = UInt64(view.channels)
     out.messagesToday = view.today.messages
     out.bytesToday = view.today.bytes
+    if let erasure = view.erasure {
+      out.erasure = erasure == .done ? "done" : erasure == .kept ? "kept" : "pending"
+      (out.quota, out.channels, out.erasedChannels) = (AdminQuota(), 0, UInt64(view.channels))
+    }
     if let binding = node.regions.value[view.org], binding.isBound { out.region = binding.region }
     return out
   }

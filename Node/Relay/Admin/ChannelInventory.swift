@@ -39,22 +39,27 @@ struct ChannelInventory {
   func channels(
     prefix: String, after: String, limit: Int, isOwn: (UInt16) -> Bool = { _ in true }
   ) throws(Fault) -> [AdminChannel] {
-    var from = [StateKind.name]
-    if let (id, _, _) = Self.identity(after, by: regions) { from += id.bytes + [0] }
-    var found: [(ChannelID, String, Family)] = []
-    let hashed = SlimChannel.prefixes(prefix)
-    try unsafe store.scan(.state, from: from, to: [StateKind.name + 1]) { key, value in
-      guard let entry = unsafe Self.name(key, value), isOwn(entry.0.slot) else { return true }
-      if prefix.isEmpty || entry.1.hasPrefix(prefix) || hashed.contains(where: entry.1.hasPrefix) {
-        found.append(entry)
-      }
-      return found.count < limit
-    }
     var out: [AdminChannel] = []
-    for (id, name, family) in found {
+    for (id, name, family) in try names(prefix: prefix, after: after, limit: limit, isOwn: isOwn) {
       if let channel = try describe(id, name: name, family: family) { out.append(channel) }
     }
     return out
+  }
+
+  /// The same without reading more than the names.
+  func names(
+    prefix: String, after: String, limit: Int, isOwn: (UInt16) -> Bool = { _ in true }
+  ) throws(Fault) -> [(ChannelID, String, Family)] {
+    var from = [StateKind.name]
+    if let (id, _, _) = Self.identity(after, by: regions) { from += id.bytes + [0] }
+    var found: [(ChannelID, String, Family)] = []
+    let prefixes = [prefix] + SlimChannel.prefixes(prefix)
+    try unsafe store.scan(.state, from: from, to: [StateKind.name + 1]) { key, value in
+      guard let entry = unsafe Self.name(key, value), isOwn(entry.0.slot) else { return true }
+      if prefixes.contains(where: { entry.1.utf8.starts(with: $0.utf8) }) { found.append(entry) }
+      return found.count < limit
+    }
+    return found
   }
 
   /// The channel a text names; nil when it names none.

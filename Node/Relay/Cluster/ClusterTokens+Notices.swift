@@ -230,6 +230,7 @@ extension ClusterTokens {
     case .tenant(let tenant, let state, let created):
       if line.stands, state != .active { authority.end(tenant) } else { authority.letBack(tenant) }
       guard line.stands else { return }
+      if state == .active { node.eachShard { $0.ended.recreated[tenant] = created } }
       authority.submitHere(
         TokenRequest(
           .admin(actor: "cluster"),

@@ -90,7 +90,8 @@ extension ClusterTokens {
     guard list.allSatisfy({ owns($0.tenant) && held[$0.tenant.slot] == nil }) else {
       return reply(.failure(Fault(.unavailable, "a tenant is not this node's")))
     }
-    usageQueue.append(UsageCall(reports: list, reply: reply))
+    usageQueue.append(
+      UsageCall(reports: list.filter { !authority.accounts.isDeleted($0.tenant) }, reply: reply))
     if !isCountingUsage { countNext() }
   }
 

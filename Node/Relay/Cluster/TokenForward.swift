@@ -432,7 +432,7 @@ extension TokenAction {
   fileprivate var isTold: Bool {
     switch self {
     case .createTenant, .suspendTenant, .resumeTenant, .deleteTenant, .grant, .grantKnown,
-      .dropGrantee, .revokeKey, .endChannel, .revokeGrant, .join:
+      .dropGrantee, .revokeKey, .endChannel, .revokeGrant, .join, .recreateTenant:
       true
     default: false
     }

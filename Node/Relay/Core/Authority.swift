@@ -14,7 +14,7 @@ import Token
 final class Authority: @unchecked Sendable {
   typealias Reply = (Result<TokenReply, Fault>) -> Void
   /// The actor of changes that a restored node makes again.
-  static let restorer = "restore"
+  static let restorer = TokenEngine.restorer
   unowned let node: NodeHost
   let loop: EventLoop
   private var engine: TokenEngine
@@ -25,7 +25,7 @@ final class Authority: @unchecked Sendable {
   /// Replies that wait for a majority, by token.
   private var held: [UInt64: Result<TokenReply, Fault>] = [:]
   /// The log position of the last write of accounts.
-  private var lastWrite: UInt64 = 0
+  private(set) var lastWrite: UInt64 = 0
   private var nextToken: UInt64 = 1
   /// The keys that every loop verifies JWTs with.
   private(set) var keys: SigningKeySet
@@ -92,6 +92,13 @@ final class Authority: @unchecked Sendable {
     case .usage, .account, .listTenants:
       // Counts of the last second still stand with the shards.
       collectUsage { [self] in run(request, reply) }
+    case .deleteTenant:
+      run(request) { [node] result in
+        guard case .success(.tenant(let view)) = result, case .pending = view.erasure,
+          let eraser = node.eraser
+        else { return reply(result) }
+        eraser.begin(view) { reply(.success(.tenant($0))) }
+      }
     default:
       run(request, reply)
     }
@@ -122,7 +129,7 @@ final class Authority: @unchecked Sendable {
 
   private func receiveDone(_ action: TokenAction, _ reply: TokenReply) {
     switch action {
-    case .createTenant, .resumeTenant, .suspendTenant, .deleteTenant: break
+    case .createTenant, .recreateTenant, .resumeTenant, .suspendTenant, .deleteTenant: break
     default: return
     }
     switch reply {
@@ -313,6 +320,20 @@ final class Authority: @unchecked Sendable {
     node.eachShard { $0.slim.receiveGrant(channel, tenant, granted: granted) }
   }
 
+  // MARK: deleted tenants
+
+  /// The accounts, to read. On loop 0.
+  var accounts: TokenEngine { engine }
+
+  func receiveErased(channels: Int, of tenant: TenantID) {
+    engine.receiveErased(channels: channels, of: tenant)
+  }
+
+  func receive(_ pass: ErasurePass, of tenant: TenantID) {
+    engine.receive(pass, of: tenant, at: loop.now, into: &effects)
+    runEffects()
+  }
+
   // MARK: signing keys
 
   func rotateSigningKey(_ keys: SigningKeySet) {
@@ -328,7 +349,7 @@ final class Authority: @unchecked Sendable {
     let gathering = UsageGathering(shards: node.shards.count, done)
     for shard in node.shards {
       shard.loop.post { [self] in
-        let counts = shard.takeUsage()
+        let counts = shard.usageMeter.take(from: shard.engine, at: shard.loop.now)
         loop.post { [self] in
           for count in counts {
             if let cluster, !cluster.owns(count.tenant) {

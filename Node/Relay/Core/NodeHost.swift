@@ -64,6 +64,8 @@ public final class NodeHost: @unchecked Sendable {
   let dataAge = DataAge()
   let health = HealthServer()
   private(set) var audit: AuditLog!
+  /// nil: the directory of a cluster's node is opened without its cluster.
+  private(set) var eraser: TenantEraser?
   private(set) var adminTokens: AdminTokens!
   private(set) var signing: Guarded<SigningKeys>!
   let metrics = Metrics()
@@ -180,6 +182,9 @@ public final class NodeHost: @unchecked Sendable {
       return Shard(index: loop.index, loop: loop, node: self, engine: engine, signingKeys: keys)
     }
     authority = try Authority(node: self, loop: loops[0], keys: keys)
+    if serving == .all || (try? ClusterRows(store: store).identity() == nil) == true {
+      eraser = TenantEraser(node: self)
+    }
     let ended = authority.endedAtStart()
     for shard in shards {
       shard.ended = ended
@@ -246,6 +251,7 @@ public final class NodeHost: @unchecked Sendable {
       repair = RepairHost(cluster: host)
       AdminForward(node: self).serve(on: host)
       adminTokens.serve(on: host)
+      ChannelEraser.serve(on: host)
       ChannelSurvey.serve(on: host)
       TenantBinder.cancelAbandoned(on: host)
       (cluster, links) = (host, made)
@@ -289,6 +295,7 @@ public final class NodeHost: @unchecked Sendable {
     if shards[0].isSealed { return }
     authority.tick()
     adminTokens.tick()
+    eraser?.tick()
     watchDisk()
     fileLimitWatch.look(at: loops[0].now.monotonic, troubles, log)
     dataAge.look(in: store)

@@ -66,9 +66,7 @@ final class Shard: @unchecked Sendable {
   private(set) var slim: SlimHub!
   /// The keys that this loop verifies JWTs with.
   var signingKeys: SigningKeySet
-  /// Tenants whose usage this shard may hold, and the counts that were last taken.
-  private var lastMetered = TenantID.none
-  private var meteredTenants: [TenantID: (day: UInt32, messages: UInt64, bytes: UInt64)] = [:]
+  var usageMeter = UsageMeter()
 
   init(
     index: Int, loop: EventLoop, node: NodeHost, engine: NodeEngine, signingKeys: SigningKeySet
@@ -284,11 +282,13 @@ final class Shard: @unchecked Sendable {
   }
 
   /// Erases a channel of this shard; `done` is called on this loop.
-  func delete(_ channel: ChannelRef, _ done: @escaping (Fault?) -> Void) {
+  func delete(
+    _ channel: ChannelRef, lastRecord: RecordHash? = nil, _ done: @escaping (Fault?) -> Void
+  ) {
     let token = nextDeletion
     nextDeletion += 1
     deletions[token] = done
-    engine.receiveDelete(channel, token: token, at: loop.now)
+    engine.receiveDelete(channel, token: token, lastRecord: lastRecord, at: loop.now)
     runEffects()
   }
 
@@ -459,35 +459,15 @@ final class Shard: @unchecked Sendable {
   func endSessions(_ fault: Fault, where matches: (Principal) -> Bool) {
     var found: [Session] = []
     sessions.forEach { if matches($0.principal) { found.append($0) } }
-    for session in found { session.end(fault) }
+    for session in found {
+      // A publish that waits for a slot must not write into a channel that is erased meanwhile.
+      if fault.code == .tenantSuspended { session.dropsHeld = true }
+      session.end(fault)
+    }
   }
 
   /// Remembers the tenant whose usage is to be reported.
-  @inline(__always) func meter(_ tenant: TenantID) {
-    if tenant == lastMetered { return }
-    lastMetered = tenant
-    if meteredTenants[tenant] == nil { meteredTenants[tenant] = (0, 0, 0) }
-  }
-
-  /// Takes the usage counted since the last call, by tenant.
-  func takeUsage() -> [UsageDelta] {
-    let day = UsageRow.day(loop.now.wall)
-    var out: [UsageDelta] = []
-    for (tenant, last) in meteredTenants {
-      let total = engine.usageToday(tenant, at: loop.now)
-      let before = last.day == day ? last : (day: day, messages: 0, bytes: 0)
-      guard total.messages > before.messages || total.bytes > before.bytes else { continue }
-      out.append(
-        UsageDelta(
-          tenant: tenant, day: day, messages: total.messages - before.messages,
-          bytes: total.bytes - before.bytes,
-          total: UsageReport(
-            tenant: tenant, day: day, writer: engine.writer, messages: total.messages,
-            bytes: total.bytes)))
-      meteredTenants[tenant] = (day, total.messages, total.bytes)
-    }
-    return out
-  }
+  @inline(__always) func meter(_ tenant: TenantID) { usageMeter.note(tenant) }
 
   // MARK: the end
 

@@ -4,6 +4,8 @@ import Base
 struct EndedPrincipals: Sendable {
   var keys: Set<RecordID> = []
   var tenants: Set<TenantID> = []
+  /// When other nodes' tenants were created under a deleted tenant's name: an earlier JWT is the deleted one's.
+  var recreated: [TenantID: Instant] = [:]
 
   /// Why this one may not; nil: it may.
   func fault(_ principal: Principal) -> Fault? {

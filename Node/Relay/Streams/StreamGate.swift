@@ -156,9 +156,10 @@ struct StreamGate {
       case .success: session.resume(by: Session.checkPause)
       case .failure(let fault):
         let age = shard.loop.now.wall - issued
-        if fault.code == .unavailable, node.cluster != nil,
-          isOpen || age <= .seconds(Int64(Limits.jwtSeconds) + node.settings.clockAllowance)
-        {
+        let isRecent =
+          age <= .seconds(Int64(Limits.jwtSeconds) + node.settings.clockAllowance)
+          && issued >= shard.ended.recreated[session.principal.tenant] ?? .zero
+        if fault.code == .unavailable, node.cluster != nil, isOpen || isRecent {
           session.resume(by: Session.checkPause)
         } else if fault.code == .unauthorized, isOpen {
           // Its signature is ours, its key is unknown.

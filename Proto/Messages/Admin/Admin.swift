@@ -414,6 +414,11 @@ public struct AdminTenant: ProtoMessage {
   public var bytesToday: UInt64 = 0
   /// `region`, field 10. Empty: it is bound to none.
   public var region: String = ""
+  /// `erasure`, field 11. Of a deleted tenant's channels: pending, done or kept; empty: the node
+  /// does not erase.
+  public var erasure: String = ""
+  /// `erased_channels`, field 12. Since the erasure last began or resumed.
+  public var erasedChannels: UInt64 = 0
 
   public static var fullName: String { "posthouse.v1.Tenant" }
 
@@ -428,7 +433,9 @@ public struct AdminTenant: ProtoMessage {
     channels: UInt64 = 0,
     messagesToday: UInt64 = 0,
     bytesToday: UInt64 = 0,
-    region: String = ""
+    region: String = "",
+    erasure: String = "",
+    erasedChannels: UInt64 = 0
   ) {
     self.tenant = tenant
     self.tenantID = tenantID
@@ -440,6 +447,8 @@ public struct AdminTenant: ProtoMessage {
     self.messagesToday = messagesToday
     self.bytesToday = bytesToday
     self.region = region
+    self.erasure = erasure
+    self.erasedChannels = erasedChannels
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -458,6 +467,8 @@ public struct AdminTenant: ProtoMessage {
       case 64: messagesToday = try r.uint64()
       case 72: bytesToday = try r.uint64()
       case 82: region = try r.string()
+      case 90: erasure = try r.string()
+      case 96: erasedChannels = try r.uint64()
       default: try r.skip(tag)
       }
     }
@@ -475,6 +486,8 @@ public struct AdminTenant: ProtoMessage {
     if messagesToday != 0 { n &+= 1 &+ WireSize.uint64(messagesToday) }
     if bytesToday != 0 { n &+= 1 &+ WireSize.uint64(bytesToday) }
     if !region.isEmpty { n &+= 1 &+ WireSize.string(region) }
+    if !erasure.isEmpty { n &+= 1 &+ WireSize.string(erasure) }
+    if erasedChannels != 0 { n &+= 1 &+ WireSize.uint64(erasedChannels) }
     return n
   }
 
@@ -519,6 +532,14 @@ public struct AdminTenant: ProtoMessage {
       w.tag(82)
       w.string(region)
     }
+    if !erasure.isEmpty {
+      w.tag(90)
+      w.string(erasure)
+    }
+    if erasedChannels != 0 {
+      w.tag(96)
+      w.uint64(erasedChannels)
+    }
   }
 }
 
@@ -528,16 +549,21 @@ public struct AdminCreateTenantRequest: ProtoMessage {
   public var tenant: String = ""
   /// `without_key`, field 2.
   public var withoutKey: Bool = false
+  /// `keep_channels`, field 3. The tenant gets the channels that a deleted one of this name has
+  /// left.
+  public var keepChannels: Bool = false
 
   public static var fullName: String { "posthouse.v1.CreateTenantRequest" }
 
   public init() {}
   public init(
     tenant: String = "",
-    withoutKey: Bool = false
+    withoutKey: Bool = false,
+    keepChannels: Bool = false
   ) {
     self.tenant = tenant
     self.withoutKey = withoutKey
+    self.keepChannels = keepChannels
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -545,6 +571,7 @@ public struct AdminCreateTenantRequest: ProtoMessage {
       switch tag {
       case 10: tenant = try r.string()
       case 16: withoutKey = try r.bool()
+      case 24: keepChannels = try r.bool()
       default: try r.skip(tag)
       }
     }
@@ -554,6 +581,7 @@ public struct AdminCreateTenantRequest: ProtoMessage {
     var n = 0
     if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
     if withoutKey { n &+= 1 &+ WireSize.bool(withoutKey) }
+    if keepChannels { n &+= 1 &+ WireSize.bool(keepChannels) }
     return n
   }
 
@@ -565,6 +593,10 @@ public struct AdminCreateTenantRequest: ProtoMessage {
     if withoutKey {
       w.tag(16)
       w.bool(withoutKey)
+    }
+    if keepChannels {
+      w.tag(24)
+      w.bool(keepChannels)
     }
   }
 }

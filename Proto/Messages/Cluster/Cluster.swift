@@ -3296,3 +3296,150 @@ public struct ClusterVerifyResponse: ProtoMessage {
     }
   }
 }
+
+/// `posthouse.cluster.v1.EraseRequest`. The owner of a deleted tenant's slot asks a node to erase a
+/// page of the tenant's channels.
+public struct ClusterEraseRequest: ProtoMessage {
+  /// `tenant`, field 1.
+  public var tenant: String = ""
+  /// `cutoff_unix_ns`, field 2. A channel with a later message is not erased.
+  public var cutoffUnixNs: Int64 = 0
+  /// `after`, field 3. `next` of the page before.
+  public var after: String = ""
+
+  public static var fullName: String { "posthouse.cluster.v1.EraseRequest" }
+
+  public init() {}
+  public init(
+    tenant: String = "",
+    cutoffUnixNs: Int64 = 0,
+    after: String = ""
+  ) {
+    self.tenant = tenant
+    self.cutoffUnixNs = cutoffUnixNs
+    self.after = after
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10: tenant = try r.string()
+      case 16: cutoffUnixNs = try r.int64()
+      case 26: after = try r.string()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
+    if cutoffUnixNs != 0 { n &+= 1 &+ WireSize.int64(cutoffUnixNs) }
+    if !after.isEmpty { n &+= 1 &+ WireSize.string(after) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !tenant.isEmpty {
+      w.tag(10)
+      w.string(tenant)
+    }
+    if cutoffUnixNs != 0 {
+      w.tag(16)
+      w.int64(cutoffUnixNs)
+    }
+    if !after.isEmpty {
+      w.tag(26)
+      w.string(after)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.EraseResponse`.
+public struct ClusterEraseResponse: ProtoMessage {
+  /// `erased`, field 1.
+  public var erased: UInt64 = 0
+  /// `remaining`, field 2. Replicas that wait for their owner's deletion, and channels that changed
+  /// meanwhile.
+  public var remaining: UInt64 = 0
+  /// `newest_unix_ns`, field 3. The latest message after the cutoff in the node's own channels; 0:
+  /// there is none.
+  public var newestUnixNs: Int64 = 0
+  /// `wall_unix_ns`, field 4. The node's clock before it read the page.
+  public var wallUnixNs: Int64 = 0
+  /// `revision`, field 5. Of the node's map.
+  public var revision: UInt64 = 0
+  /// `next`, field 6. Empty: the last page; the tenant's usage on the node is erased too.
+  public var next: String = ""
+
+  public static var fullName: String { "posthouse.cluster.v1.EraseResponse" }
+
+  public init() {}
+  public init(
+    erased: UInt64 = 0,
+    remaining: UInt64 = 0,
+    newestUnixNs: Int64 = 0,
+    wallUnixNs: Int64 = 0,
+    revision: UInt64 = 0,
+    next: String = ""
+  ) {
+    self.erased = erased
+    self.remaining = remaining
+    self.newestUnixNs = newestUnixNs
+    self.wallUnixNs = wallUnixNs
+    self.revision = revision
+    self.next = next
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 8: erased = try r.uint64()
+      case 16: remaining = try r.uint64()
+      case 24: newestUnixNs = try r.int64()
+      case 32: wallUnixNs = try r.int64()
+      case 40: revision = try r.uint64()
+      case 50: next = try r.string()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if erased != 0 { n &+= 1 &+ WireSize.uint64(erased) }
+    if remaining != 0 { n &+= 1 &+ WireSize.uint64(remaining) }
+    if newestUnixNs != 0 { n &+= 1 &+ WireSize.int64(newestUnixNs) }
+    if wallUnixNs != 0 { n &+= 1 &+ WireSize.int64(wallUnixNs) }
+    if revision != 0 { n &+= 1 &+ WireSize.uint64(revision) }
+    if !next.isEmpty { n &+= 1 &+ WireSize.string(next) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if erased != 0 {
+      w.tag(8)
+      w.uint64(erased)
+    }
+    if remaining != 0 {
+      w.tag(16)
+      w.uint64(remaining)
+    }
+    if newestUnixNs != 0 {
+      w.tag(24)
+      w.int64(newestUnixNs)
+    }
+    if wallUnixNs != 0 {
+      w.tag(32)
+      w.int64(wallUnixNs)
+    }
+    if revision != 0 {
+      w.tag(40)
+      w.uint64(revision)
+    }
+    if !next.isEmpty {
+      w.tag(50)
+      w.string(next)
+    }
+  }
+}

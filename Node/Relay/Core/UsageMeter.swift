@@ -1,0 +1,38 @@
+import Base
+import Engine
+import Token
+
+/// The tenants whose usage a shard's engine may hold, and the counts that were last taken from it.
+struct UsageMeter {
+  private var last = TenantID.none
+  private var taken: [TenantID: (day: UInt32, messages: UInt64, bytes: UInt64)] = [:]
+
+  @inline(__always) mutating func note(_ tenant: TenantID) {
+    if tenant == last { return }
+    last = tenant
+    if taken[tenant] == nil { taken[tenant] = (0, 0, 0) }
+  }
+
+  /// Takes the usage counted since the last call, by tenant.
+  mutating func take(from engine: borrowing NodeEngine, at now: Now) -> [UsageDelta] {
+    let day = UsageRow.day(now.wall)
+    var out: [UsageDelta] = []
+    for (tenant, last) in taken {
+      let total = engine.usageToday(tenant, at: now)
+      let before = last.day == day ? last : (day: day, messages: 0, bytes: 0)
+      guard total.messages > before.messages || total.bytes > before.bytes else { continue }
+      out.append(
+        UsageDelta(
+          tenant: tenant, day: day, messages: total.messages - before.messages,
+          bytes: total.bytes - before.bytes,
+          total: UsageReport(
+            tenant: tenant, day: day, writer: engine.writer, messages: total.messages,
+            bytes: total.bytes)))
+      taken[tenant] = (day, total.messages, total.bytes)
+    }
+    return out
+  }
+
+  /// The engine counts this tenant from zero again.
+  mutating func reset(_ tenant: TenantID) { taken[tenant]? = (0, 0, 0) }
+}
