@@ -81,7 +81,7 @@ public enum ControlProgram {
   static let commands: [any Command.Type] = [
     StatusShow.self, HealthCheck.self, PathCheck.self, TopShow.self, UsageShow.self,
     TenantCreate.self, TenantList.self, TenantShow.self, TenantSuspend.self, TenantResume.self,
-    TenantDelete.self, TenantQuota.self, TenantRegion.self,
+    TenantDelete.self, TenantQuota.self, TenantRetention.self, TenantRegion.self,
     KeyCreate.self, KeyList.self, KeyRevoke.self, SigningKeyRotate.self,
     RegistryList.self, RegistryShow.self, RegistryDiscover.self, RegistryPurge.self,
     GossipStatus.self, GossipDigest.self, GossipSync.self, GossipPeerList.self,

@@ -19,11 +19,13 @@ public struct NodeSettings: Sendable {
     public var bytes: UInt64
     public var messages: UInt64
   }
-  /// Per tenant and day; 0: no limit.
+  /// Of a new tenant: the first three per day. 0: no limit.
   public struct Quota: Sendable, Equatable {
     public var messages: UInt64
     public var bytes: UInt64
     public var tokens: UInt64
+    public var storedBytes: UInt64 = 0
+    public var callsPerSecond: UInt64 = 0
   }
   public struct Rate: Sendable, Equatable {
     public var perSecond: Int
@@ -172,7 +174,8 @@ public struct NodeSettings: Sendable {
     shardTailBytes = Int(s.integer("tail.shard_bytes"))
     quota = Quota(
       messages: UInt64(s.integer("quota.messages")), bytes: UInt64(s.integer("quota.bytes")),
-      tokens: UInt64(s.integer("quota.tokens")))
+      tokens: UInt64(s.integer("quota.tokens")), storedBytes: UInt64(s.integer("quota.stored")),
+      callsPerSecond: UInt64(s.integer("quota.calls")))
     func rate(_ name: String) -> Rate {
       Rate(perSecond: Int(s.integer("rate.\(name)")), burst: Int(s.integer("rate.\(name)_burst")))
     }

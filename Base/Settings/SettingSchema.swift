@@ -153,6 +153,10 @@ extension SettingSchema {
     SettingKey(
       "quota.tokens", .integer(0...Int64.max), "0", "Tokens (JWTs) per tenant and day; 0: no limit."
     ),
+    SettingKey("quota.stored", .bytes, "0", "Bytes that a new tenant may store; 0: no limit."),
+    SettingKey(
+      "quota.calls", .integer(0...1_000_000), "0",
+      "Calls per second of all keys of a new tenant; 0: no limit."),
     SettingKey("rate.requests", .integer(1...1_000_000), "50", "HTTP requests per key and second."),
     SettingKey(
       "rate.requests_burst", .integer(1...1_000_000), "200", "HTTP requests a key may save up."),

@@ -178,7 +178,8 @@ public struct Overview {
         ("messages_today", .count(tenant.messagesToday)),
         ("bytes_today", .count(tenant.bytesToday)),
         ("messages_quota", .count(quota.messagesPerDay)),
-        ("bytes_quota", .count(quota.bytesPerDay)),
+        ("bytes_quota", .count(quota.bytesPerDay)), ("stored_bytes", .count(tenant.storedBytes)),
+        ("stored_quota", .count(tenant.limits?.storedBytes ?? 0)),
       ]
     }
   }

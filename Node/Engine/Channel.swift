@@ -205,6 +205,7 @@ final class Channel {
   }
   let ref: ChannelRef
   let slot: UInt16
+  let org: OrgHash
   var phase = Phase.loading
   var waiting = Ring<Operation>()
   /// A seek or a delete that everything after it waits for.
@@ -257,6 +258,7 @@ final class Channel {
   init(_ ref: ChannelRef) {
     self.ref = ref
     slot = ref.id.slot
+    org = ChannelRef.orgHash(of: ref.name, ref.family)
   }
 
   /// The sequence of the first entry of the tail.

@@ -141,6 +141,10 @@ extension NodeEngine {
     if !overdueSlots.isEmpty, c.ref.archived, overdueSlots.contains(c.slot) {
       return endWithoutMajority(item, c)
     }
+    if !fullOrgs.isEmpty, c.ref.archived, fullOrgs.contains(c.org) {
+      if !isRetry(item, c, at: now) { refuseFull(item, c) }
+      return
+    }
     if c.ref.archived, !c.held.isEmpty || diskFull || failing || failure != nil {
       if item.session.kind == .skytale {
         hold(item, c, at: now)

@@ -84,6 +84,7 @@ extension NodeEngine {
     _ part: Part, _ total: inout (messages: Int, bytes: Int), at now: Now
   ) {
     part.channel.partsInFlight -= 1
+    noteGrowth(part)
     if part.deletes { return finishDelete(part, at: now) }
     if !settings.faults.contains(.deliverBeforeAppend) { publish(part, at: now) }
     settle(part, at: now)

@@ -23,7 +23,10 @@ extension NodeEngine {
 
   // MARK: retention
 
-  private func policy(_ c: Channel) -> Retention { c.retention ?? settings.retention }
+  private func policy(_ c: Channel) -> Retention {
+    let node = c.retention ?? settings.retention
+    return orgRetention[c.org]?.of(c.ref.name, within: node) ?? node
+  }
 
   /// Whether the oldest record may go.
   private func exceeds(

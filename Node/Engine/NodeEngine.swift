@@ -62,6 +62,10 @@ public struct NodeEngine {
   /// The orders to the host, to be carried out in this order.
   public var effects: [Effect] = []
   public internal(set) var counters = EngineCounters()
+  /// Changes of the bytes that orgs store, for the host to take. Only with `reportsGrowth`.
+  public var growth: [(org: OrgHash, bytes: Int64)] = []
+  var fullOrgs: Set<OrgHash> = []
+  var orgRetention: [OrgHash: OrgRetention] = [:]
 
   var channels: [ChannelID: Channel] = [:] {
     didSet { lastTouched = nil }

@@ -32,6 +32,11 @@ public struct Retention: Sendable, Equatable {
     self.messages = messages
   }
   public var isUnlimited: Bool { age.nanoseconds <= 0 && bytes == 0 && messages == 0 }
+
+  /// Whether a channel of this size may have something to drop.
+  public func mayDrop(bytes kept: UInt64, messages count: UInt64) -> Bool {
+    age.nanoseconds > 0 || bytes > 0 && kept > bytes || messages > 0 && count > messages
+  }
 }
 
 /// Bugs that the simulator plants to prove that it finds them. Never set outside of it.
@@ -74,6 +79,8 @@ public struct EngineSettings: Sendable {
   public var loadedChannels = Limits.loadedChannels
   /// How often a loaded channel's retention is looked at.
   public var retentionInterval: Interval = .seconds(Int64(Limits.retentionSeconds))
+  /// The host takes `NodeEngine.growth` after each turn.
+  public var reportsGrowth = false
   public var faults: EngineFaults = []
   public init() {}
 }

@@ -34,6 +34,8 @@ struct Account {
   /// Tokens that are still good, by the kid of the signing key that made them.
   var live: [String: LiveTokens] = [:]
   var agents = AgentDirectory()
+  var limits = TenantLimits.unlimited
+  var calls = CallBudget()
   var erasing = ErasureProgress()
 
   func used(_ day: UInt32) -> UsageCount { usage[day]?.sum ?? UsageCount() }
@@ -56,6 +58,8 @@ struct Accounts {
   private(set) var granted: [TenantID: [ChannelID: TenantID]] = [:]
   /// Deleted tenants whose erasure is pending.
   private(set) var erasing: Set<TenantID> = []
+  /// Counts the changes of any tenant's limits.
+  private(set) var limitsRevision: UInt64 = 0
   /// Due times of keys, invites, joins and agents' key packages. One entry per record, pushed when it is first seen.
   var due = DueQueue()
 
@@ -129,6 +133,13 @@ struct Accounts {
   mutating func apply(_ mutation: Mutation, at now: Now, loading: Bool = false) {
     switch mutation {
     case .putTenant(let record): putTenant(record, loading: loading)
+    case .putLimits(let tenant, let created, let limits):
+      guard let record = byID[tenant]?.record, record.created == created, record.state != .deleted
+      else { return }
+      byID[tenant]!.limits = limits
+      // The debt of the buckets is in units of the old rate.
+      byID[tenant]!.calls = CallBudget()
+      limitsRevision += 1
     case .putKey(let tenant, let record): putKey(tenant, record, at: now)
     case .dropKey(let tenant, let id): byID[tenant]?.keys[id] = nil
     case .putChannel(let tenant, let record):
@@ -250,6 +261,7 @@ struct Accounts {
     guard let gone = byID.removeValue(forKey: tenant) else { return }
     orgs.remove(gone.record.org)
     erasing.remove(tenant)
+    limitsRevision += 1
     for state in gone.channels.values {
       for grantee in state.grants.keys {
         granted[grantee]?[state.record.id] = nil
@@ -265,6 +277,7 @@ struct Accounts {
     // Only a deletion clears an account, and no row is loaded as this mutation.
     fresh.erasing.isFirstHand = true
     byID[tenant] = fresh
+    limitsRevision += 1
   }
 
   private mutating func putTokens(_ tenant: TenantID, _ day: UInt32, _ tokens: UInt64) {

@@ -99,6 +99,9 @@ struct JoinRecord {
 /// One change of the accounts: a row to write and what it does in memory. Loading a row is the same change.
 enum Mutation {
   case putTenant(TenantRecord)
+  /// A row of its own behind the tenant's, of the same kind: a node that does not know it still reads the tenant, and moves and
+  /// replicates both. Such a node leaves it behind when it deletes the tenant, so it names the tenant's `created`.
+  case putLimits(TenantID, created: Instant, TenantLimits)
   case putKey(TenantID, KeyRecord)
   case dropKey(TenantID, RecordID)
   case putChannel(TenantID, ChannelRecord)
@@ -127,6 +130,8 @@ enum Mutation {
 
 enum RowKind {
   static let tenant = UInt8(ascii: "t")
+  /// The last byte of the key of a tenant's limits, behind the tenant's key.
+  static let limitsSuffix = UInt8(ascii: "l")
   static let key = UInt8(ascii: "k")
   static let channel = UInt8(ascii: "c")
   /// The last byte of a creator's key, behind its channel's key.

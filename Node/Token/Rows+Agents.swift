@@ -70,9 +70,10 @@ extension TokenRows {
   /// Keys of all key packages: from the first on, before the second.
   public static let keyPackages = (from: [RowKind.keyPackage], to: [RowKind.keyPackage + 1])
 
-  /// The row of a restored key package, now used: the package may have been given out after the backup was taken. nil: the row
-  /// stays, as a last resort's does, which may be given out again.
+  /// The row of a restored key package, now used: the package may have been given out after the backup was taken. Or that of a
+  /// tenant's limits, with its retention paused. nil: the row stays, as a last resort's does, which may be given out again.
   public static func afterRestore(_ row: Row) -> Row? {
+    if row.key.first == RowKind.tenant { return pausingRetention(row) }
     guard case .putKeyPackage(_, _, let package)? = Mutation(row), package.state == .waiting else {
       return nil
     }

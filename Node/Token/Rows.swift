@@ -13,6 +13,12 @@ extension Mutation {
     switch self {
     case .putTenant(let t):
       set.put(.tokens, key: key(RowKind.tenant, t.id), value: value(t))
+    case .putLimits(let tenant, let created, let limits):
+      if limits == .unlimited {
+        set.delete(.tokens, key: limitsKey(tenant))
+      } else {
+        set.put(.tokens, key: limitsKey(tenant), value: limits.rowValue(created: created))
+      }
     case .putKey(let tenant, let k):
       set.put(.tokens, key: key(RowKind.key, tenant, k.id.value), value: value(k))
     case .dropKey(let tenant, let id):
@@ -43,6 +49,7 @@ extension Mutation {
     case .dropJoin(let tenant, let id):
       set.delete(.tokens, key: key(RowKind.join, tenant, id.value))
     case .clear(let tenant):
+      set.delete(.tokens, key: limitsKey(tenant))
       for kind in RowKind.ofTenant {
         let end = tenant.value == .max ? [kind + 1] : key(kind, TenantID(tenant.value + 1))
         set.deleteRange(.tokens, from: key(kind, tenant), to: end)
@@ -76,6 +83,10 @@ extension Mutation {
 
   private func key(_ kind: UInt8, _ tenant: TenantID, _ record: UInt64? = nil) -> [UInt8] {
     [kind] + bigEndianBytes(tenant.value) + (record.map { bigEndianBytes($0) } ?? [])
+  }
+
+  private func limitsKey(_ tenant: TenantID) -> [UInt8] {
+    key(RowKind.tenant, tenant) + [RowKind.limitsSuffix]
   }
 
   private func creatorKey(_ tenant: TenantID, _ channel: ChannelID) -> [UInt8] {
@@ -196,6 +207,10 @@ extension Mutation {
       throw .malformed
     }
     switch kind {
+    case RowKind.tenant where !k.atEnd:
+      guard try k.byte() == RowKind.limitsSuffix else { throw .malformed }
+      let created = Instant(nanoseconds: try v.bigEndian())
+      return .putLimits(tenant, created: created, try TenantLimits(&v))
     case RowKind.tenant:
       guard let state = TenantState(rawValue: try v.byte()) else { throw .malformed }
       let generation: UInt32 = try v.bigEndian()

@@ -22,7 +22,11 @@ extension TokenEngine {
   mutating func admit(_ request: TokenRequest, at now: Now) throws(Fault) {
     let peer: String
     switch request.caller {
-    case .admin, .proven: return
+    case .proven: return
+    case .admin:
+      // The node asks this for each stream that opens with a JWT.
+      guard case .checkPrincipal(let principal) = request.action else { return }
+      return try charge(.stream, to: principal, at: now)
     case .bearer(_, let from), .redacted(let from): peer = from
     }
     let principal: Principal
@@ -45,6 +49,7 @@ extension TokenEngine {
       : accounts[principal.tenant]!.keys[principal.key]!.calls.take(
         at: now.monotonic, perSecond: settings.callsPerSecond, burst: settings.callsBurst)
     if !admitted { throw Fault(.rateLimited, "more calls of this key than its budget") }
+    try charge(request.action.isPoll ? .poll : .request, to: principal, at: now)
   }
 
   func caller(_ caller: TokenCaller, at now: Now) throws(Fault) -> Caller {

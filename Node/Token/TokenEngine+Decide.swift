@@ -9,7 +9,7 @@ extension TokenEngine {
     let caller = try caller(request.caller, at: now)
     switch request.action {
     case .createTenant, .listTenants, .suspendTenant, .resumeTenant, .deleteTenant, .setQuota,
-      .account, .recreateTenant:
+      .account, .recreateTenant, .limits, .changeLimits:
       return try decideTenant(request.action, caller, entropy: entropy, at: now)
     case .createKey, .listKeys, .revokeKey, .authenticate, .prove, .issueToken, .checkPrincipal,
       .liveTokens:
@@ -60,6 +60,8 @@ extension TokenEngine {
     case .resumeTenant(let org): return try setState(org, .active, caller, at: now)
     case .deleteTenant(let org): return try deleteTenant(org, caller, at: now)
     case .setQuota(let org, let quota): return try setQuota(org, quota, caller, at: now)
+    case .limits(let org): return .answer(.limits(try account(named: org).limits))
+    case .changeLimits(let org, let change): return try changeLimits(org, change, caller)
     default: preconditionFailure("not an action on tenants")
     }
   }

@@ -38,6 +38,9 @@ extension TokenEngine {
       tenant.generation = old.generation &+ 1
     }
     var change = Change(mutations: [.putTenant(tenant)])
+    if settings.limits != .unlimited {
+      change.mutations.append(.putLimits(id, created: tenant.created, settings.limits))
+    }
     // A count may have arrived after the erasure.
     if tenant.generation > 1 { change.mutations.append(.clearUsage(id)) }
     change.effects.append(audit("tenant.create", caller, org))

@@ -310,11 +310,12 @@ public struct TokenEngine {
     switch request.action {
     case .listTenants, .account, .listKeys, .authenticate, .prove, .checkPrincipal,
       .listChannels, .getChannel, .listGrants, .listInvites, .pending, .getWelcome, .usage,
-      .liveTokens, .listAgents, .getAgent, .countKeyPackages, .awaitPending, .awaitWelcome:
+      .liveTokens, .listAgents, .getAgent, .countKeyPackages, .awaitPending, .awaitWelcome,
+      .limits:
       return nil
     case .deleteTenant, .dropGrantee: return .all
     case .createTenant(let org, _), .suspendTenant(let org), .resumeTenant(let org),
-      .setQuota(let org, _), .recreateTenant(let org, _):
+      .setQuota(let org, _), .recreateTenant(let org, _), .changeLimits(let org, _):
       return tenant(org)
     case .createKey(let org, _, _, _): return tenant(org)
     case .revokeKey(let id), .revokeInvite(let id):

@@ -8,6 +8,7 @@ public enum TokenReply: Sendable {
   /// `next` goes into `after` of the next call; empty at the end.
   case tenants([TenantView], next: String)
   case account(TenantView, KeyView?)
+  case limits(TenantLimits)
   case keyCreated(KeyView, apiKey: String)
   case keys([KeyView])
   case key(KeyView)

@@ -20,12 +20,12 @@ extension TokenAction {
       .grantKnown, .createKey, .revokeKey, .registerChannel, .endChannel, .revokeGrant,
       .createInvite, .createFederationInvite, .revokeInvite, .join, .putWelcome, .registerAgent,
       .changeAgent, .endAgent, .addKeyPackages, .endKeyPackages, .claimChannel, .releaseChannel,
-      .putWelcomes, .recreateTenant:
+      .putWelcomes, .recreateTenant, .changeLimits:
       true
     case .listTenants, .dropGrantee, .liveTokens, .account, .listKeys, .authenticate, .prove,
       .issueToken, .checkPrincipal, .listChannels, .getChannel, .listGrants, .listInvites, .pending,
       .getWelcome, .usage, .listAgents, .getAgent, .takeKeyPackage, .countKeyPackages,
-      .awaitPending, .awaitWelcome:
+      .awaitPending, .awaitWelcome, .limits:
       false
     }
   }

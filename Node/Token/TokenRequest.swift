@@ -36,6 +36,8 @@ public enum TokenAction: Sendable {
   case resumeTenant(org: String)
   case deleteTenant(org: String)
   case setQuota(org: String, TokenQuota)
+  case limits(org: String)
+  case changeLimits(org: String, LimitsChange)
   /// Registers the channel when it is not.
   case grant(channel: String, org: String)
   /// The same for a tenant of another node, which has said that it is there.
@@ -144,8 +146,9 @@ public struct TokenSettings: Sendable {
   /// Polls of one key (pending, welcome): a budget of their own.
   public var pollsPerSecond = Limits.pollsPerSecond
   public var pollsBurst = Limits.pollsBurst
-  /// The quota of a new tenant.
+  /// The quota and the limits of a new tenant.
   public var quota = TokenQuota.unlimited
+  public var limits = TenantLimits.unlimited
   /// `--auth open`: strangers are let in elsewhere, so their attempts here are not counted against their address.
   public var expectsStrangers = false
 

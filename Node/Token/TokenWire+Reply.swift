@@ -85,6 +85,9 @@ extension TokenReply {
     case .proven(let proven):
       w.append(UInt8(20))
       proven.write(&w)
+    case .limits(let limits):
+      w.append(UInt8(60))
+      limits.write(&w)
     default: writeChannel(&w)
     }
   }
@@ -204,6 +207,7 @@ extension TokenReply {
       self = .invites(
         try r.list { (r) throws(ReadError) in try r.invite(withFederation: true) })
     case 27: self = .invite(try r.invite(withFederation: true))
+    case 60: self = .limits(try TenantLimits(&r))
     default: self = try TokenReply.joinReply(kind, &r)
     }
   }

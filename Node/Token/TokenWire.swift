@@ -127,6 +127,10 @@ extension TokenAction {
     case .recreateTenant(let org, let withKey):
       w.append(60, org)
       w.append(mark: withKey)
+    case .limits(let org): w.append(61, org)
+    case .changeLimits(let org, let change):
+      w.append(62, org)
+      change.write(&w)
     default: writeChannel(&w)
     }
   }
@@ -211,6 +215,8 @@ extension TokenAction {
       self = .issueToken(ttlSeconds: try r.optionalInteger(), scope: try r.optionalWord())
     case 15: self = .checkPrincipal(try r.principal())
     case 60: self = .recreateTenant(org: try r.word(), withKey: try r.mark())
+    case 61: self = .limits(org: try r.word())
+    case 62: self = .changeLimits(org: try r.word(), try LimitsChange(&r))
     default: self = try TokenAction.channelAction(kind, &r)
     }
   }

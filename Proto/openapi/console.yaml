@@ -139,7 +139,7 @@ components:
         stalled_ms: {type: integer}
     Tenant:
       type: object
-      required: [name, state, messages_today, bytes_today, messages_quota, bytes_quota]
+      required: [name, state, messages_today, bytes_today, messages_quota, bytes_quota, stored_bytes, stored_quota]
       properties:
         name: {type: string}
         state: {type: string}
@@ -147,6 +147,8 @@ components:
         bytes_today: {type: integer}
         messages_quota: {type: integer, description: "0 for no limit."}
         bytes_quota: {type: integer, description: "0 for no limit."}
+        stored_bytes: {type: integer, description: "Of the messages in its channels, without replicas."}
+        stored_quota: {type: integer, description: "0 for no limit."}
     Event:
       type: object
       required: [time_ms, kind, node, slots, to]

@@ -43,9 +43,12 @@ private func parse(_ line: String) throws -> CommandSyntax.Parsed? {
       ("tenant crate acme", "unknown command tenant crate; did you mean tenant create?"),
       (
         "tenant frobnicate",
-        "unknown command tenant frobnicate; there is create, ls, show, suspend, resume, delete, quota, region"
+        "unknown command tenant frobnicate; there is create, ls, show, suspend, resume, delete, quota, retention, region"
       ),
-      ("tenant", "tenant wants one of create, ls, show, suspend, resume, delete, quota, region"),
+      (
+        "tenant",
+        "tenant wants one of create, ls, show, suspend, resume, delete, quota, retention, region"
+      ),
       ("tenant create", "tenant create wants NAME"),
       ("tenant create a b", "tenant create: unexpected word \"b\""),
       ("tenant list", "unknown command tenant list; did you mean tenant ls?"),

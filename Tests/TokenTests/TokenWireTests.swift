@@ -81,7 +81,7 @@ import Testing
     .tenantCreated(tenant, nil, apiKey: nil), .tenants([tenant, tenant], next: "x"),
     .account(tenant, nil), .account(tenant, key), .keyCreated(key, apiKey: "sk"),
     .keys([key]), .key(key), .principal(TokenRouteTests.principal, [.usage]), .proven(proven),
-    .liveTokens(7, until: Instant(nanoseconds: 9)), .grantsDropped(4),
+    .liveTokens(7, until: Instant(nanoseconds: 9)), .grantsDropped(4), .limits(.unlimited),
     .token("jwt", expiresAt: Instant(nanoseconds: 4), .all),
     .channel(channel, created: true), .channels([channel], next: ""), .grants([grant]),
     .grant(grant), .inviteCreated(invite, token: "skt"), .invites([invite]), .invite(invite),
@@ -105,7 +105,7 @@ import Testing
 
   @Test("Every reply and every refusal comes over as it was")
   func answers() throws {
-    #expect(Set(Self.replies.map { String("\($0)".prefix { $0 != "(" }) }).count == 32)
+    #expect(Set(Self.replies.map { String("\($0)".prefix { $0 != "(" }) }).count == 33)
     var all = Self.replies.map { TokenAnswer.done(.success($0)) }
     all += FaultCode.allCases.map { .done(.failure(Fault($0, "because \($0)"))) }
     all.append(.notOwner(revision: 8))

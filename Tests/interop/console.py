@@ -256,6 +256,7 @@ def as_fifty_nodes(real: dict[str, Any]) -> dict[str, Any]:
 
     moves = [{"node": name, "slots": 1 + now % 80, "to": names} for name in names]
     use = {"state": "active", "messages_today": now % 999, "bytes_today": now, "messages_quota": 999, "bytes_quota": 0}
+    use |= {"stored_bytes": now, "stored_quota": 0}
     return real | {
         "nodes": [member(n) for n in range(50)],
         "ring": {"version": 50, "slots": 4096, "replicas": 3, "moving": moves},

@@ -76,6 +76,8 @@ TESTS = [
     ("authz", ["authz_matrix.py"], (180, 300), "every endpoint and message type by whom it may be used"),
     ("admin-tokens", ["admin_tokens.py"], (240, 240), "admin tokens: life, read-only access, revocation, the audit log"),
     ("tenant-limits", ["tenant_limits.py"], (240, 240), "a tenant over its quota is throttled; the registry's bound in bytes"),
+    ("tenant-storage", ["tenant_storage.py"], (400, 400), "limits of stored bytes and calls, and retention, at three nodes"),
+    ("tenant-flood", ["tenant_flood.py"], (240, 240), "a tenant floods a 450 MB volume for a minute; another sees no error"),
     ("tenant-delete", ["tenant_delete.py"], (900, 900), "a deleted tenant is erased, also over a crash, and never a later one"),
     ("grpc-interop", ["grpc_interop.py"], (240, 600), "standard gRPC interop cases from grpcio"),
     ("grpc-http3", ["grpc_http3.py"], (900, 900), "the same cases over HTTP/3, with aioquic as the peer"),
@@ -159,7 +161,7 @@ ALONE = {"readme", "python-calls", "slow-subscriber", "join-million", "badclient
 # Several nodes under load: one of these at a time.
 HEAVY = {"killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",
          "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions",
-         "failover", "python-bounds"}
+         "failover", "python-bounds", "tenant-flood"}
 
 # The tests of --http3. docs/quic.md says why others are not among them.
 OVER_HTTP3 = {"health", "skytale", "python", "python-calls", "agent-failover", "mls-talk", "mls-steps", "mls-race",

@@ -153,9 +153,7 @@ def restored(report: Report, fleet: Fleet) -> None:
     kept = sorted(on_disk(n1, org) | on_disk(n3, org))
 
     n2.kill9()
-    report.check(
-        "while the tenant's node is down, the deleted tenant's token is refused", is_refused(n1, old, kept[0])
-    )
+    report.check("while the tenant's node is down, the deleted tenant's token is refused", is_refused(n1, old, kept[0]))
     shutil.rmtree(n2.data)
     fleet.tool("backup", "restore", "--from", backup, "--data", n2.data)
     n2.start()

@@ -37,6 +37,16 @@ groups:
         for: 5m
         annotations:
           summary: "{{ $labels.instance }} has less than 2 GiB free; below disk.min_free it refuses messages"
+      - alert: PosthouseTenantNearLimit
+        expr: posthouse_tenants_near_limit > 0
+        for: 15m
+        annotations:
+          summary: "a tenant of {{ $labels.instance }} has used 80% of its limit ({{ $labels.limit }}); posthouse check names it"
+      - alert: PosthouseTenantOverLimit
+        expr: posthouse_tenants_over_limit > 0
+        for: 5m
+        annotations:
+          summary: "a tenant of {{ $labels.instance }} is refused or throttled at its limit ({{ $labels.limit }}); posthouse check names it"
       - alert: PosthouseDamage
         expr: increase(posthouse_damaged_records_total[10m]) > 0
         annotations:

@@ -4,20 +4,34 @@ internal import Settings
 
 enum TenantQuota: Command {
   static let form = CommandForm(
-    "tenant quota", "Show or set what a tenant may use a day (UTC).",
+    "tenant quota", "Show or set what a tenant may publish, store and call.",
     arguments: [CommandArgument("NAME")],
     options: [
-      CommandOption("--messages", value: "N", "Messages; 0: no limit."),
-      CommandOption("--bytes", value: "SIZE", "Bytes; 0: no limit."),
-      CommandOption("--tokens", value: "N", "Tokens (JWTs); 0: no limit."),
-    ], examples: ["posthouse tenant quota acme --messages 1000000 --bytes 10GiB"])
+      CommandOption("--messages", value: "N", "Messages a day (UTC); 0: no limit."),
+      CommandOption("--bytes", value: "SIZE", "Bytes a day; 0: no limit."),
+      CommandOption("--tokens", value: "N", "Tokens (JWTs) a day; 0: no limit."),
+      CommandOption("--stored", value: "SIZE", "Bytes in all its channels; 0: no limit."),
+      CommandOption("--calls", value: "N", "Calls a second, of all its keys; 0: no limit."),
+    ],
+    examples: [
+      "posthouse tenant quota acme --messages 1000000 --bytes 10GiB",
+      "posthouse tenant quota acme --stored 100GiB --calls 200",
+    ])
 
   static func run(_ call: Call) throws(Fault) {
     let messages = try call.number("--messages")
     let bytes = try call.size("--bytes")
     let tokens = try call.number("--tokens")
+    let stored = try call.size("--stored")
+    let calls = try call.number("--calls")
     let link = try call.link()
     let timeout = try call.timeout()
+    if stored != nil || calls != nil {
+      let _: AdminTenantLimits = try link.call(
+        AdminService.setLimits,
+        AdminSetLimitsRequest(tenant: call.word(0), storedBytes: stored, callsPerSecond: calls),
+        timeout: timeout)
+    }
     var tenant: AdminTenant = try link.call(
       AdminService.getTenant, AdminTenantRequest(tenant: call.word(0)), timeout: timeout)
     if messages != nil || bytes != nil || tokens != nil {
@@ -25,9 +39,12 @@ enum TenantQuota: Command {
       if let messages { quota.messagesPerDay = messages }
       if let bytes { quota.bytesPerDay = bytes }
       if let tokens { quota.tokensPerDay = tokens }
+      // This answer has the limits as the asked node knows them, which may be a second old.
+      let limits = tenant.limits
       tenant = try link.call(
         AdminService.setQuota, AdminSetQuotaRequest(tenant: tenant.tenant, quota: quota),
         timeout: timeout)
+      tenant.limits = limits
     }
     call.renderer.show(TenantView.record(tenant))
   }

@@ -35,8 +35,30 @@ enum TenantView {
       Field("Channels", "\(t.channels)"),
       Field("Today", "\(t.messagesToday) messages, \(Shown.size(t.bytesToday))"),
       Field("Quota a day", quotaText(quota)),
-    ] + (t.region.isEmpty ? [] : [Field("Region", t.region)])
+    ] + limitFields(t) + (t.region.isEmpty ? [] : [Field("Region", t.region)])
       + (t.erasedChannels == 0 ? [] : [Field("Erased channels", "\(t.erasedChannels)")])
+  }
+
+  private static func limitFields(_ t: AdminTenant) -> [Field] {
+    guard let limits = t.limits else { return [] }
+    let most = limits.storedBytes == 0 ? ", no limit" : " of \(Shown.size(limits.storedBytes))"
+    return [
+      Field("Stored", Shown.size(t.storedBytes) + most),
+      Field("Calls a second", Shown.limit(limits.callsPerSecond)),
+    ]
+  }
+
+  private static func limitMembers(_ t: AdminTenant) -> [JsonMember] {
+    guard let limits = t.limits else { return [] }
+    return [
+      JsonMember("stored_bytes", .unsigned(t.storedBytes)),
+      JsonMember(
+        "limits",
+        .object([
+          JsonMember("stored_bytes", .unsigned(limits.storedBytes)),
+          JsonMember("calls_per_second", .unsigned(limits.callsPerSecond)),
+        ])),
+    ]
   }
 
   static func quotaText(_ q: AdminQuota) -> String {
@@ -64,7 +86,7 @@ enum TenantView {
           JsonMember("tokens_per_day", .unsigned(quota.tokensPerDay)),
         ])),
       JsonMember("region", RegionView.json(region: t.region)),
-    ] + (t.erasure.isEmpty ? [] : [JsonMember("erasure", .string(t.erasure))])
+    ] + limitMembers(t) + (t.erasure.isEmpty ? [] : [JsonMember("erasure", .string(t.erasure))])
   }
 
   static func record(_ t: AdminTenant, notes: [Note] = []) -> View {

@@ -25,7 +25,7 @@ import { badge, card, html, note, table, visible } from "./dom.js";
  * @property {{channel: string, node: string, reader: string, behind: number, stalled_ms: number}[]} slow_readers
  * @property {number} slow_reader_count
  * @property {{name: string, state: string, messages_today: number, bytes_today: number, messages_quota: number,
- *   bytes_quota: number}[]} tenants
+ *   bytes_quota: number, stored_bytes: number, stored_quota: number}[]} tenants
  * @property {(Move & {time_ms: number, kind: string})[]} events
  */
 /** @typedef {{rates: number[], agreeing: number[], linksFrom: string}} Memory state that the page keeps itself */
@@ -255,13 +255,16 @@ function readers({ slow_readers, slow_reader_count }) {
 
 /** @type {Card} */
 function tenants({ tenants }) {
-  const list = table(["Tenant", ">Messages", ">Bytes", ">Quota used"], tenants, "No tenants are reported.", (tenant) => {
-    const { name, state, messages_today, bytes_today, messages_quota, bytes_quota } = tenant;
-    const used = Math.max(messages_quota && messages_today / messages_quota, bytes_quota && bytes_today / bytes_quota);
+  const heads = ["Tenant", ">Messages", ">Bytes", ">Stored", ">Quota used"];
+  const list = table(heads, tenants, "No tenants are reported.", (tenant) => {
+    const { name, state, messages_today, bytes_today, messages_quota, bytes_quota, stored_bytes, stored_quota } = tenant;
+    const used = Math.max(messages_quota && messages_today / messages_quota, bytes_quota && bytes_today / bytes_quota,
+      stored_quota && stored_bytes / stored_quota);
     const tone = used >= 1 ? "bad" : used >= 0.8 ? "warning" : "accent";
     return [
       state === "active" ? name : [`${name} `, badge("warning", state)], count(messages_today), size(bytes_today),
-      messages_quota || bytes_quota ? [`${Math.floor(100 * used)}%`, charts.bar(used, tone)] : "no limit",
+      size(stored_bytes),
+      messages_quota || bytes_quota || stored_quota ? [`${Math.floor(100 * used)}%`, charts.bar(used, tone)] : "no limit",
     ];
   });
   return card("tenants", "Tenants by use", "today (UTC)", list);

@@ -30,7 +30,7 @@ final class AdminCalls: @unchecked Sendable {
 
   // MARK: tenants and keys
 
-  private func ask(
+  func ask(
     _ action: TokenAction, _ home: EventLoop,
     _ reply: @escaping @Sendable (Result<TokenReply, Fault>) -> Void
   ) {
@@ -54,14 +54,18 @@ final class AdminCalls: @unchecked Sendable {
     {
       return listTenantsReached(action, home, reply)
     }
-    ask(action, home) { [self] result in
-      reply(
-        result.flatMap { answer in
-          guard let bytes = encode(answer) else {
-            return .failure(Fault(.internal, "an answer of the wrong shape"))
-          }
-          return .success(bytes)
-        })
+    // The answer is made on loop 0, which has the tenants' limits.
+    node.loops[0].post { [self] in
+      ask(action, node.loops[0]) { [self] result in
+        if case .success(.account(let view, _)) = result {
+          return describe(view) { tenant in home.post { reply(.success(tenant.encoded())) } }
+        }
+        let answer = result.flatMap { found -> Result<[UInt8], Fault> in
+          encode(found).map { .success($0) }
+            ?? .failure(Fault(.internal, "an answer of the wrong shape"))
+        }
+        home.post { reply(answer) }
+      }
     }
   }
 
@@ -152,6 +156,7 @@ final class AdminCalls: @unchecked Sendable {
     }
   }
 
+  /// On loop 0.
   func tenant(_ view: TenantView) -> AdminTenant {
     var out = AdminTenant()
     out.tenant = view.org
@@ -167,6 +172,7 @@ final class AdminCalls: @unchecked Sendable {
     out.channels = UInt64(view.channels)
     out.messagesToday = view.today.messages
     out.bytesToday = view.today.bytes
+    addLimits(to: &out)
     if let erasure = view.erasure {
       out.erasure = erasure == .done ? "done" : erasure == .kept ? "kept" : "pending"
       (out.quota, out.channels, out.erasedChannels) = (AdminQuota(), 0, UInt64(view.channels))

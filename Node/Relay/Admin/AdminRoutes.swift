@@ -47,6 +47,9 @@ struct AdminRoutes {
       AdminCalls(node: node).getChannel($0, $1, $2)
     }
     audited(
+      server, AdminService.setLimits, AdminSetLimitsRequest.self, AdminTenantLimits.self
+    ) { calls($0).setLimits($1, $2, $3) }
+    audited(
       server, AdminService.deleteChannel, AdminDeleteChannelRequest.self,
       AdminDeleteChannelResponse.self
     ) { calls($0).deleteChannel($1, $2, $3) }

@@ -6,6 +6,7 @@ import Codec
 import Loop
 import Settings
 import Store
+import Token
 
 // How this node is, and how the others say they are: `posthouse check` judges by it.
 extension AdminCalls {
@@ -59,6 +60,9 @@ extension AdminCalls {
       out.name = node.cluster?.name ?? node.settings.nodeName
       out.status = status
       out.troubles = node.troubles.all
+      out.limitUses = node.limitUses.prefix(NodeLimits.reportedLimitUses).map {
+        AdminLimitUse(tenant: $0.org, limit: $0.limit.rawValue, used: $0.used, most: $0.most)
+      }
       out.lastBackupUnixNs = (node.store.lastBackup ?? 0) * 1_000_000
       out.dataSinceUnixNs = node.dataAge.since.nanoseconds
       out.certificates = node.certificates.map { one in

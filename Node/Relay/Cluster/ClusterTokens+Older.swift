@@ -1,5 +1,6 @@
 import Base
 import Loop
+import Ring
 import Token
 
 // During a rolling upgrade a tenant's node may know fewer kinds of requests than the node that is asked. On loop 0.
@@ -26,6 +27,13 @@ extension ClusterTokens {
       }
     }
     return true
+  }
+
+  /// Explains the failure of a request that older nodes know in no form; nil: the failure has another cause.
+  func refusal(of request: TokenRequest, by peer: NodeID, _ fault: Fault) -> Fault? {
+    guard fault.code == .badRequest, case .changeLimits = request.action else { return nil }
+    let name = map.node(peer)?.name ?? "\(peer)"
+    return Fault(.unimplemented, "node \(name), which has this tenant, runs an older version")
   }
 
   private func putEach(

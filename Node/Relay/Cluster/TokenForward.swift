@@ -275,7 +275,7 @@ final class ClusterTokens: @unchecked Sendable {
       case .failure(let fault):
         // An older node refuses a kind of request that it does not know.
         if fault.code == .badRequest, sendOlder(request, of: tenant, wait, reply) { return }
-        reply(.failure(unreachable(to, fault)))
+        reply(.failure(refusal(of: request, by: to, fault) ?? unreachable(to, fault)))
       }
     }
   }

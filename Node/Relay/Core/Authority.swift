@@ -130,6 +130,7 @@ final class Authority: @unchecked Sendable {
   private func receiveDone(_ action: TokenAction, _ reply: TokenReply) {
     switch action {
     case .createTenant, .recreateTenant, .resumeTenant, .suspendTenant, .deleteTenant: break
+    case .changeLimits: node.limitKeeper?.review()
     default: return
     }
     switch reply {
@@ -377,6 +378,7 @@ final class Authority: @unchecked Sendable {
       return
     }
     quotasCheckedAt = now
+    node.limitKeeper?.review()
     collectUsage { [self] in
       spreadQuotas()
       cluster?.sendReports()

@@ -10,6 +10,7 @@ extension NodeHost {
     registerShardMetrics()
     registerStoreMetrics()
     registerTransportMetrics()
+    registerLimitMetrics()
     if let host = registryHost { registerRegistryMetrics(host) }
     if let cluster { registerClusterMetrics(cluster) }
     if let peerRelay { registerPeerMetrics(peerRelay) }

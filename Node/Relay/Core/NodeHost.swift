@@ -66,6 +66,9 @@ public final class NodeHost: @unchecked Sendable {
   private(set) var audit: AuditLog!
   /// nil: the directory of a cluster's node is opened without its cluster.
   private(set) var eraser: TenantEraser?
+  /// nil: only the admin socket is served.
+  private(set) var limitKeeper: LimitKeeper?
+  let storage = Guarded(StorageLedger())
   private(set) var adminTokens: AdminTokens!
   private(set) var signing: Guarded<SigningKeys>!
   let metrics = Metrics()
@@ -162,6 +165,7 @@ public final class NodeHost: @unchecked Sendable {
     audit = try AuditLog(path: settings.data + "/audit.log") { sha256($0) }
     adminTokens = AdminTokens(node: self)
     if serving == .all {
+      if try BackupMark(in: settings.data) != nil { try LimitKeeper.pauseRetention(in: store) }
       restoration.value = try Restoration.begin(settings.data, store, log)
     }
     let heads = try store.slotHeads(below: 1 << seams.slotBits)
@@ -214,7 +218,10 @@ public final class NodeHost: @unchecked Sendable {
         _ = loops[0].call { [authority] in authority!.forgetCopies(copied) }
       }
     }
-    if serving == .all { console = ConsoleHost(node: self) }
+    if serving == .all {
+      console = ConsoleHost(node: self)
+      limitKeeper = LimitKeeper(node: self)
+    }
     registerMetrics()
     registryHost?.start()
     repair?.start()
@@ -296,6 +303,7 @@ public final class NodeHost: @unchecked Sendable {
     authority.tick()
     adminTokens.tick()
     eraser?.tick()
+    limitKeeper?.tick()
     watchDisk()
     fileLimitWatch.look(at: loops[0].now.monotonic, troubles, log)
     dataAge.look(in: store)
@@ -328,6 +336,7 @@ public final class NodeHost: @unchecked Sendable {
     var sessions = 0
     var channels = 0
     var tenants = 0
+    var limitUses: [LimitUse] = []
   }
 
   /// Asks every shard; `done` runs on loop 0.
@@ -335,6 +344,7 @@ public final class NodeHost: @unchecked Sendable {
     let gathering = FactGathering(left: shards.count) { [self] sum in
       var facts = sum
       facts.tenants = authority.tenantCount
+      facts.limitUses = limitUses
       links?.refreshFacts()
       done(facts)
     }

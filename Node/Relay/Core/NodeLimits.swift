@@ -29,6 +29,8 @@ enum NodeLimits {
   /// Bytes that a loop publishes before quotas are checked ahead of the next second, and the least time between such checks.
   static let quotaCheckBytes = 8 << 20
   static let quotaCheckPause = Interval.milliseconds(50)
+  /// Tenants near a limit that a node's report names; the metrics count all.
+  static let reportedLimitUses = 20
   /// Milliseconds until a channel that nobody took is asked for again: doubled each time, from the first bound to the second.
   static let farRetryMilliseconds: ClosedRange<Int64> = 4...100
   /// Requests for the replay of SLIM groups that a loop keeps for repetition, and as many that came too early. No more are kept.

@@ -24,6 +24,7 @@ extension NodeSettings {
     }
     out.retention = Engine.Retention(
       age: retention.age, bytes: retention.bytes, messages: retention.messages)
+    out.reportsGrowth = true
     out.stallTimeout = stallTimeout
     out.tailBytes = tailBytes
     out.shardTailBytes = shardTailBytes
@@ -42,6 +43,8 @@ extension NodeSettings {
     out.tokenMaxSeconds = tokenMaxTTL.wholeSeconds
     out.quota = TokenQuota(
       messagesPerDay: quota.messages, bytesPerDay: quota.bytes, tokensPerDay: quota.tokens)
+    out.limits.storedBytes = quota.storedBytes
+    out.limits.callsPerSecond = quota.callsPerSecond
     out.clockAllowanceSeconds = clockAllowance
     out.expectsStrangers = auth == .open
     return out

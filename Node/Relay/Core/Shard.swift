@@ -308,6 +308,7 @@ final class Shard: @unchecked Sendable {
     // Streams that went on meanwhile have published: the next turn comes at once.
     if joined != nil { loop.post {} }
     tellTaken()
+    reportGrowth()
     if counts.publishedBytes &- checkedBytes > NodeLimits.quotaCheckBytes { askForQuotaCheck() }
     // With a third loop: a stream that hears that a message of its own is written sends the next one from there, and
     // that must find the first one delivered. So messages leave before any mail.

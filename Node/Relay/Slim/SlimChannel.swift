@@ -71,13 +71,7 @@ enum SlimChannel {
   }
 
   /// The first component of a name in the form above.
-  static func orgHash(ofText text: String) -> UInt64 {
-    var hash: UInt64 = 0
-    for digit in text.utf8.dropFirst(7).prefix(16) {
-      hash = hash << 4 | UInt64(digit <= 0x39 ? digit & 15 : digit & 15 + 9)
-    }
-    return hash
-  }
+  static func orgHash(ofText text: String) -> UInt64 { ChannelRef.orgHash(of: text, .slimA) }
 
   private static func word(_ text: String) -> UInt64? {
     text.utf8.count == 16 && text.utf8.allSatisfy { $0 != 0x2b && $0 != 0x2d }

@@ -419,6 +419,10 @@ public struct AdminTenant: ProtoMessage {
   public var erasure: String = ""
   /// `erased_channels`, field 12. Since the erasure last began or resumed.
   public var erasedChannels: UInt64 = 0
+  /// `limits`, field 13. Lists leave out the channels; absent: the node runs an older version.
+  public var limits: AdminTenantLimits?
+  /// `stored_bytes`, field 14. Of the messages in its channels, without replicas.
+  public var storedBytes: UInt64 = 0
 
   public static var fullName: String { "posthouse.v1.Tenant" }
 
@@ -435,7 +439,9 @@ public struct AdminTenant: ProtoMessage {
     bytesToday: UInt64 = 0,
     region: String = "",
     erasure: String = "",
-    erasedChannels: UInt64 = 0
+    erasedChannels: UInt64 = 0,
+    limits: AdminTenantLimits? = nil,
+    storedBytes: UInt64 = 0
   ) {
     self.tenant = tenant
     self.tenantID = tenantID
@@ -449,6 +455,8 @@ public struct AdminTenant: ProtoMessage {
     self.region = region
     self.erasure = erasure
     self.erasedChannels = erasedChannels
+    self.limits = limits
+    self.storedBytes = storedBytes
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -469,6 +477,11 @@ public struct AdminTenant: ProtoMessage {
       case 82: region = try r.string()
       case 90: erasure = try r.string()
       case 96: erasedChannels = try r.uint64()
+      case 106:
+        var value = limits ?? AdminTenantLimits()
+        try r.merge(into: &value)
+        limits = value
+      case 112: storedBytes = try r.uint64()
       default: try r.skip(tag)
       }
     }
@@ -488,6 +501,8 @@ public struct AdminTenant: ProtoMessage {
     if !region.isEmpty { n &+= 1 &+ WireSize.string(region) }
     if !erasure.isEmpty { n &+= 1 &+ WireSize.string(erasure) }
     if erasedChannels != 0 { n &+= 1 &+ WireSize.uint64(erasedChannels) }
+    if let value = limits { n &+= 1 &+ WireSize.message(value) }
+    if storedBytes != 0 { n &+= 1 &+ WireSize.uint64(storedBytes) }
     return n
   }
 
@@ -539,6 +554,327 @@ public struct AdminTenant: ProtoMessage {
     if erasedChannels != 0 {
       w.tag(96)
       w.uint64(erasedChannels)
+    }
+    if let value = limits {
+      w.tag(106)
+      w.message(value)
+    }
+    if storedBytes != 0 {
+      w.tag(112)
+      w.uint64(storedBytes)
+    }
+  }
+}
+
+/// `posthouse.v1.TenantLimits`. In both, 0 means no limit.
+public struct AdminTenantLimits: ProtoMessage {
+  /// `stored_bytes`, field 1.
+  public var storedBytes: UInt64 = 0
+  /// `calls_per_second`, field 2.
+  public var callsPerSecond: UInt64 = 0
+  /// `retention`, field 3.
+  public var retention: [AdminRetentionRule] = []
+  /// `retention_paused`, field 4. The rules are from a restored backup, and do not apply until they
+  /// are resumed.
+  public var retentionPaused: Bool = false
+
+  public static var fullName: String { "posthouse.v1.TenantLimits" }
+
+  public init() {}
+  public init(
+    storedBytes: UInt64 = 0,
+    callsPerSecond: UInt64 = 0,
+    retention: [AdminRetentionRule] = [],
+    retentionPaused: Bool = false
+  ) {
+    self.storedBytes = storedBytes
+    self.callsPerSecond = callsPerSecond
+    self.retention = retention
+    self.retentionPaused = retentionPaused
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 8: storedBytes = try r.uint64()
+      case 16: callsPerSecond = try r.uint64()
+      case 26:
+        var value = AdminRetentionRule()
+        try r.merge(into: &value)
+        retention.append(value)
+      case 32: retentionPaused = try r.bool()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if storedBytes != 0 { n &+= 1 &+ WireSize.uint64(storedBytes) }
+    if callsPerSecond != 0 { n &+= 1 &+ WireSize.uint64(callsPerSecond) }
+    for value in retention { n &+= 1 &+ WireSize.message(value) }
+    if retentionPaused { n &+= 1 &+ WireSize.bool(retentionPaused) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if storedBytes != 0 {
+      w.tag(8)
+      w.uint64(storedBytes)
+    }
+    if callsPerSecond != 0 {
+      w.tag(16)
+      w.uint64(callsPerSecond)
+    }
+    for value in retention {
+      w.tag(26)
+      w.message(value)
+    }
+    if retentionPaused {
+      w.tag(32)
+      w.bool(retentionPaused)
+    }
+  }
+}
+
+/// `posthouse.v1.RetentionRule`.
+public struct AdminRetentionRule: ProtoMessage {
+  /// `channel`, field 1. Empty: every channel of the tenant. A bound that a channel's rule sets
+  /// replaces the tenant's.
+  public var channel: String = ""
+  /// `age_seconds`, field 2.
+  public var ageSeconds: UInt64 = 0
+  /// `bytes`, field 3.
+  public var bytes: UInt64 = 0
+  /// `messages`, field 4.
+  public var messages: UInt64 = 0
+
+  public static var fullName: String { "posthouse.v1.RetentionRule" }
+
+  public init() {}
+  public init(
+    channel: String = "",
+    ageSeconds: UInt64 = 0,
+    bytes: UInt64 = 0,
+    messages: UInt64 = 0
+  ) {
+    self.channel = channel
+    self.ageSeconds = ageSeconds
+    self.bytes = bytes
+    self.messages = messages
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10: channel = try r.string()
+      case 16: ageSeconds = try r.uint64()
+      case 24: bytes = try r.uint64()
+      case 32: messages = try r.uint64()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !channel.isEmpty { n &+= 1 &+ WireSize.string(channel) }
+    if ageSeconds != 0 { n &+= 1 &+ WireSize.uint64(ageSeconds) }
+    if bytes != 0 { n &+= 1 &+ WireSize.uint64(bytes) }
+    if messages != 0 { n &+= 1 &+ WireSize.uint64(messages) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !channel.isEmpty {
+      w.tag(10)
+      w.string(channel)
+    }
+    if ageSeconds != 0 {
+      w.tag(16)
+      w.uint64(ageSeconds)
+    }
+    if bytes != 0 {
+      w.tag(24)
+      w.uint64(bytes)
+    }
+    if messages != 0 {
+      w.tag(32)
+      w.uint64(messages)
+    }
+  }
+}
+
+/// `posthouse.v1.SetLimitsRequest`. Changes the limits that are present, and keeps the others.
+public struct AdminSetLimitsRequest: ProtoMessage {
+  /// `tenant`, field 1.
+  public var tenant: String = ""
+  /// `stored_bytes`, field 2.
+  public var storedBytes: UInt64?
+  /// `calls_per_second`, field 3.
+  public var callsPerSecond: UInt64?
+  /// `channel`, field 4. The retention below is this channel's; empty: the tenant's.
+  public var channel: String = ""
+  /// `retention_age_seconds`, field 5.
+  public var retentionAgeSeconds: UInt64?
+  /// `retention_bytes`, field 6.
+  public var retentionBytes: UInt64?
+  /// `retention_messages`, field 7.
+  public var retentionMessages: UInt64?
+  /// `resume_retention`, field 8.
+  public var resumeRetention: Bool = false
+
+  public static var fullName: String { "posthouse.v1.SetLimitsRequest" }
+
+  public init() {}
+  public init(
+    tenant: String = "",
+    storedBytes: UInt64? = nil,
+    callsPerSecond: UInt64? = nil,
+    channel: String = "",
+    retentionAgeSeconds: UInt64? = nil,
+    retentionBytes: UInt64? = nil,
+    retentionMessages: UInt64? = nil,
+    resumeRetention: Bool = false
+  ) {
+    self.tenant = tenant
+    self.storedBytes = storedBytes
+    self.callsPerSecond = callsPerSecond
+    self.channel = channel
+    self.retentionAgeSeconds = retentionAgeSeconds
+    self.retentionBytes = retentionBytes
+    self.retentionMessages = retentionMessages
+    self.resumeRetention = resumeRetention
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10: tenant = try r.string()
+      case 16: storedBytes = try r.uint64()
+      case 24: callsPerSecond = try r.uint64()
+      case 34: channel = try r.string()
+      case 40: retentionAgeSeconds = try r.uint64()
+      case 48: retentionBytes = try r.uint64()
+      case 56: retentionMessages = try r.uint64()
+      case 64: resumeRetention = try r.bool()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
+    if let value = storedBytes { n &+= 1 &+ WireSize.uint64(value) }
+    if let value = callsPerSecond { n &+= 1 &+ WireSize.uint64(value) }
+    if !channel.isEmpty { n &+= 1 &+ WireSize.string(channel) }
+    if let value = retentionAgeSeconds { n &+= 1 &+ WireSize.uint64(value) }
+    if let value = retentionBytes { n &+= 1 &+ WireSize.uint64(value) }
+    if let value = retentionMessages { n &+= 1 &+ WireSize.uint64(value) }
+    if resumeRetention { n &+= 1 &+ WireSize.bool(resumeRetention) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !tenant.isEmpty {
+      w.tag(10)
+      w.string(tenant)
+    }
+    if let value = storedBytes {
+      w.tag(16)
+      w.uint64(value)
+    }
+    if let value = callsPerSecond {
+      w.tag(24)
+      w.uint64(value)
+    }
+    if !channel.isEmpty {
+      w.tag(34)
+      w.string(channel)
+    }
+    if let value = retentionAgeSeconds {
+      w.tag(40)
+      w.uint64(value)
+    }
+    if let value = retentionBytes {
+      w.tag(48)
+      w.uint64(value)
+    }
+    if let value = retentionMessages {
+      w.tag(56)
+      w.uint64(value)
+    }
+    if resumeRetention {
+      w.tag(64)
+      w.bool(resumeRetention)
+    }
+  }
+}
+
+/// `posthouse.v1.LimitUse`. A tenant that has used 80% of a limit or more.
+public struct AdminLimitUse: ProtoMessage {
+  /// `tenant`, field 1.
+  public var tenant: String = ""
+  /// `limit`, field 2. Stored | bytes | messages | tokens | calls.
+  public var limit: String = ""
+  /// `used`, field 3.
+  public var used: UInt64 = 0
+  /// `most`, field 4.
+  public var most: UInt64 = 0
+
+  public static var fullName: String { "posthouse.v1.LimitUse" }
+
+  public init() {}
+  public init(
+    tenant: String = "",
+    limit: String = "",
+    used: UInt64 = 0,
+    most: UInt64 = 0
+  ) {
+    self.tenant = tenant
+    self.limit = limit
+    self.used = used
+    self.most = most
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10: tenant = try r.string()
+      case 18: limit = try r.string()
+      case 24: used = try r.uint64()
+      case 32: most = try r.uint64()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
+    if !limit.isEmpty { n &+= 1 &+ WireSize.string(limit) }
+    if used != 0 { n &+= 1 &+ WireSize.uint64(used) }
+    if most != 0 { n &+= 1 &+ WireSize.uint64(most) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !tenant.isEmpty {
+      w.tag(10)
+      w.string(tenant)
+    }
+    if !limit.isEmpty {
+      w.tag(18)
+      w.string(limit)
+    }
+    if used != 0 {
+      w.tag(24)
+      w.uint64(used)
+    }
+    if most != 0 {
+      w.tag(32)
+      w.uint64(most)
     }
   }
 }
@@ -5632,6 +5968,8 @@ public struct AdminNodeReport: ProtoMessage {
   public var dataSinceUnixNs: Int64 = 0
   /// `activity`, field 10. On request; older nodes leave it out.
   public var activity: AdminActivity?
+  /// `limit_uses`, field 20. Of the node's tenants, the 20 highest.
+  public var limitUses: [AdminLimitUse] = []
 
   public static var fullName: String { "posthouse.v1.NodeReport" }
 
@@ -5646,7 +5984,8 @@ public struct AdminNodeReport: ProtoMessage {
     certificates: [AdminCertificateReport] = [],
     lastBackupUnixNs: Int64 = 0,
     dataSinceUnixNs: Int64 = 0,
-    activity: AdminActivity? = nil
+    activity: AdminActivity? = nil,
+    limitUses: [AdminLimitUse] = []
   ) {
     self.name = name
     self.nodeID = nodeID
@@ -5658,6 +5997,7 @@ public struct AdminNodeReport: ProtoMessage {
     self.lastBackupUnixNs = lastBackupUnixNs
     self.dataSinceUnixNs = dataSinceUnixNs
     self.activity = activity
+    self.limitUses = limitUses
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -5688,6 +6028,10 @@ public struct AdminNodeReport: ProtoMessage {
         var value = activity ?? AdminActivity()
         try r.merge(into: &value)
         activity = value
+      case 162:
+        var value = AdminLimitUse()
+        try r.merge(into: &value)
+        limitUses.append(value)
       default: try r.skip(tag)
       }
     }
@@ -5705,6 +6049,7 @@ public struct AdminNodeReport: ProtoMessage {
     if lastBackupUnixNs != 0 { n &+= 1 &+ WireSize.int64(lastBackupUnixNs) }
     if dataSinceUnixNs != 0 { n &+= 1 &+ WireSize.int64(dataSinceUnixNs) }
     if let value = activity { n &+= 1 &+ WireSize.message(value) }
+    for value in limitUses { n &+= 2 &+ WireSize.message(value) }
     return n
   }
 
@@ -5747,6 +6092,10 @@ public struct AdminNodeReport: ProtoMessage {
     }
     if let value = activity {
       w.tag(82)
+      w.message(value)
+    }
+    for value in limitUses {
+      w.tag(162)
       w.message(value)
     }
   }
@@ -6603,6 +6952,10 @@ public enum AdminService {
   public static let setQuota = MethodDescriptor(
     path: "/posthouse.v1.AdminService/SetQuota",
     clientStreaming: false, serverStreaming: false)
+  /// `AdminSetLimitsRequest -> AdminTenantLimits`.
+  public static let setLimits = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/SetLimits",
+    clientStreaming: false, serverStreaming: false)
   /// `AdminCreateKeyRequest -> AdminCreateKeyResponse`.
   public static let createKey = MethodDescriptor(
     path: "/posthouse.v1.AdminService/CreateKey",
@@ -6748,6 +7101,7 @@ public enum AdminService {
     resumeTenant,
     deleteTenant,
     setQuota,
+    setLimits,
     createKey,
     listKeys,
     revokeKey,

@@ -3443,3 +3443,258 @@ public struct ClusterEraseResponse: ProtoMessage {
     }
   }
 }
+
+/// `posthouse.cluster.v1.LimitsRequest`. Every node reads two tables of each other node: the limits
+/// of its tenants, and the bytes that its channels store.
+public struct ClusterLimitsRequest: ProtoMessage {
+  /// `run`, field 1. Of the last answer; with another run the tables are read from their start.
+  public var run: UInt64 = 0
+  /// `limits_after`, field 2. The revisions read so far.
+  public var limitsAfter: UInt64 = 0
+  /// `stored_after`, field 3.
+  public var storedAfter: UInt64 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.LimitsRequest" }
+
+  public init() {}
+  public init(
+    run: UInt64 = 0,
+    limitsAfter: UInt64 = 0,
+    storedAfter: UInt64 = 0
+  ) {
+    self.run = run
+    self.limitsAfter = limitsAfter
+    self.storedAfter = storedAfter
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 9: run = try r.fixed64()
+      case 16: limitsAfter = try r.uint64()
+      case 24: storedAfter = try r.uint64()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if run != 0 { n &+= 1 &+ WireSize.fixed64(run) }
+    if limitsAfter != 0 { n &+= 1 &+ WireSize.uint64(limitsAfter) }
+    if storedAfter != 0 { n &+= 1 &+ WireSize.uint64(storedAfter) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if run != 0 {
+      w.tag(9)
+      w.fixed64(run)
+    }
+    if limitsAfter != 0 {
+      w.tag(16)
+      w.uint64(limitsAfter)
+    }
+    if storedAfter != 0 {
+      w.tag(24)
+      w.uint64(storedAfter)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.LimitsResponse`.
+public struct ClusterLimitsResponse: ProtoMessage {
+  /// `run`, field 1.
+  public var run: UInt64 = 0
+  /// `limits`, field 2. Both in the order of their revisions.
+  public var limits: [ClusterLimitsEntry] = []
+  /// `stored`, field 3.
+  public var stored: [ClusterStoredEntry] = []
+  /// `more`, field 4.
+  public var more: Bool = false
+
+  public static var fullName: String { "posthouse.cluster.v1.LimitsResponse" }
+
+  public init() {}
+  public init(
+    run: UInt64 = 0,
+    limits: [ClusterLimitsEntry] = [],
+    stored: [ClusterStoredEntry] = [],
+    more: Bool = false
+  ) {
+    self.run = run
+    self.limits = limits
+    self.stored = stored
+    self.more = more
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 9: run = try r.fixed64()
+      case 18:
+        var value = ClusterLimitsEntry()
+        try r.merge(into: &value)
+        limits.append(value)
+      case 26:
+        var value = ClusterStoredEntry()
+        try r.merge(into: &value)
+        stored.append(value)
+      case 32: more = try r.bool()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if run != 0 { n &+= 1 &+ WireSize.fixed64(run) }
+    for value in limits { n &+= 1 &+ WireSize.message(value) }
+    for value in stored { n &+= 1 &+ WireSize.message(value) }
+    if more { n &+= 1 &+ WireSize.bool(more) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if run != 0 {
+      w.tag(9)
+      w.fixed64(run)
+    }
+    for value in limits {
+      w.tag(18)
+      w.message(value)
+    }
+    for value in stored {
+      w.tag(26)
+      w.message(value)
+    }
+    if more {
+      w.tag(32)
+      w.bool(more)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.LimitsEntry`.
+public struct ClusterLimitsEntry: ProtoMessage {
+  /// `org_hash`, field 1.
+  public var orgHash: UInt64 = 0
+  /// `revision`, field 2.
+  public var revision: UInt64 = 0
+  /// `tenant`, field 3.
+  public var tenant: UInt64 = 0
+  /// `limits`, field 4. As in the tenant's row.
+  public var limits: [UInt8] = []
+
+  public static var fullName: String { "posthouse.cluster.v1.LimitsEntry" }
+
+  public init() {}
+  public init(
+    orgHash: UInt64 = 0,
+    revision: UInt64 = 0,
+    tenant: UInt64 = 0,
+    limits: [UInt8] = []
+  ) {
+    self.orgHash = orgHash
+    self.revision = revision
+    self.tenant = tenant
+    self.limits = limits
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 9: orgHash = try r.fixed64()
+      case 16: revision = try r.uint64()
+      case 25: tenant = try r.fixed64()
+      case 34: limits = try r.bytes()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if orgHash != 0 { n &+= 1 &+ WireSize.fixed64(orgHash) }
+    if revision != 0 { n &+= 1 &+ WireSize.uint64(revision) }
+    if tenant != 0 { n &+= 1 &+ WireSize.fixed64(tenant) }
+    if !limits.isEmpty { n &+= 1 &+ WireSize.bytes(limits) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if orgHash != 0 {
+      w.tag(9)
+      w.fixed64(orgHash)
+    }
+    if revision != 0 {
+      w.tag(16)
+      w.uint64(revision)
+    }
+    if tenant != 0 {
+      w.tag(25)
+      w.fixed64(tenant)
+    }
+    if !limits.isEmpty {
+      w.tag(34)
+      w.bytes(limits)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.StoredEntry`.
+public struct ClusterStoredEntry: ProtoMessage {
+  /// `org_hash`, field 1.
+  public var orgHash: UInt64 = 0
+  /// `revision`, field 2.
+  public var revision: UInt64 = 0
+  /// `bytes`, field 3.
+  public var bytes: UInt64 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.StoredEntry" }
+
+  public init() {}
+  public init(
+    orgHash: UInt64 = 0,
+    revision: UInt64 = 0,
+    bytes: UInt64 = 0
+  ) {
+    self.orgHash = orgHash
+    self.revision = revision
+    self.bytes = bytes
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 9: orgHash = try r.fixed64()
+      case 16: revision = try r.uint64()
+      case 24: bytes = try r.uint64()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if orgHash != 0 { n &+= 1 &+ WireSize.fixed64(orgHash) }
+    if revision != 0 { n &+= 1 &+ WireSize.uint64(revision) }
+    if bytes != 0 { n &+= 1 &+ WireSize.uint64(bytes) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if orgHash != 0 {
+      w.tag(9)
+      w.fixed64(orgHash)
+    }
+    if revision != 0 {
+      w.tag(16)
+      w.uint64(revision)
+    }
+    if bytes != 0 {
+      w.tag(24)
+      w.uint64(bytes)
+    }
+  }
+}

@@ -1,0 +1,79 @@
+public import Base
+internal import Digest
+
+/// The `componentHash` of an org's name: all that the channels of every family have in common with their tenant.
+public typealias OrgHash = UInt64
+
+extension ChannelRef {
+  /// The org of a channel by its canonical name.
+  public static func orgHash(of name: String, _ family: Family) -> OrgHash {
+    if family == .skytale {
+      return componentHash(String(decoding: name.utf8.prefix { $0 != 0x2f }, as: UTF8.self))
+    }
+    // `slim-a:`, then the hash in hex.
+    var hash: UInt64 = 0
+    for digit in name.utf8.dropFirst(7).prefix(16) {
+      hash = hash << 4 | UInt64(digit <= 0x39 ? digit & 15 : digit & 15 + 9)
+    }
+    return hash
+  }
+}
+
+/// The retention that a tenant has for each of its channels.
+public struct OrgRetention: Sendable, Equatable {
+  public var all: Retention
+  /// By canonical name. A bound that is set here replaces that of `all`.
+  public var channels: [String: Retention]
+
+  public init(all: Retention = Retention(), channels: [String: Retention] = [:]) {
+    (self.all, self.channels) = (all, channels)
+  }
+
+  /// A channel's retention. It never exceeds the node's: a node that has not read the tenant's rules yet
+  /// must not drop what they keep.
+  public func of(_ channel: String, within node: Retention) -> Retention {
+    let own = channels[channel] ?? Retention()
+    func bound<T: BinaryInteger>(_ own: T, _ tenant: T, _ node: T) -> T {
+      let chosen = own > 0 ? own : tenant
+      return chosen > 0 && node > 0 ? min(chosen, node) : max(chosen, node)
+    }
+    return Retention(
+      age: Interval(
+        nanoseconds: bound(own.age.nanoseconds, all.age.nanoseconds, node.age.nanoseconds)),
+      bytes: bound(own.bytes, all.bytes, node.bytes),
+      messages: bound(own.messages, all.messages, node.messages))
+  }
+}
+
+// Limits of tenants. They bind a channel by its org, whoever publishes to it.
+extension NodeEngine {
+  static let storageFull = Fault(
+    .quotaExceeded, "the channel's tenant has reached its limit of stored bytes")
+
+  /// The channels of these orgs, and of no others, refuse new messages from now on.
+  public mutating func receiveFull(_ orgs: Set<OrgHash>) { fullOrgs = orgs }
+
+  /// Replaces all tenants' retention; it applies from the next sweep on.
+  public mutating func receiveRetention(_ rules: [OrgHash: OrgRetention]) { orgRetention = rules }
+
+  /// Refuses a new message of a full org. A stream that has no answers is closed, so that its messages are not dropped silently.
+  mutating func refuseFull(_ item: Item, _ c: Channel) {
+    if item.session.kind == .skytale {
+      item.session.dropsHeld = true
+      end(item.session, Self.storageFull)
+    }
+    refuse(item, c, Self.storageFull)
+  }
+
+  /// Notes by how much a confirmed part changes its channel's size. Before the part is applied.
+  @inline(__always) mutating func noteGrowth(_ part: Part) {
+    let c = part.channel
+    let bytes = Int64(truncatingIfNeeded: part.mark.bytesKept &- c.written.bytesKept)
+    guard settings.reportsGrowth, bytes != 0 else { return }
+    if growth.last?.org == c.org {
+      growth[growth.count - 1].bytes &+= bytes
+    } else {
+      growth.append((c.org, bytes))
+    }
+  }
+}

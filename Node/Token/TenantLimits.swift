@@ -1,0 +1,162 @@
+public import Base
+
+/// The bounds of what a channel keeps. 0: not set.
+public struct RetentionRule: Hashable, Sendable {
+  public var ageSeconds: UInt64 = 0
+  public var bytes: UInt64 = 0
+  public var messages: UInt64 = 0
+  public init() {}
+}
+
+/// A tenant's limits besides its daily quota. 0: no limit.
+public struct TenantLimits: Hashable, Sendable {
+  /// Channels of one tenant with a retention of their own: all are in one row, which every node reads. More are refused.
+  public static let mostChannels = 256
+  public static let mostCallsPerSecond: UInt64 = 1_000_000
+  /// 100 years, which fit into nanoseconds.
+  public static let mostAgeSeconds: UInt64 = 36_500 * 86_400
+  /// The calls of this many seconds may come at once, as with the default rate of a key.
+  static let burstSeconds = 4
+
+  public var storedBytes: UInt64 = 0
+  /// Of all keys together. Requests, polls and stream opens have a budget of this size each.
+  public var callsPerSecond: UInt64 = 0
+  public var retention = RetentionRule()
+  /// By canonical name; no rule is empty.
+  public var channels: [String: RetentionRule] = [:]
+  /// The rules are from a restored backup, and may have been relaxed since: none applies. Only with `hasRetention`.
+  public var isRetentionPaused = false
+
+  public init() {}
+  public static let unlimited = TenantLimits()
+
+  public var hasRetention: Bool { retention != RetentionRule() || !channels.isEmpty }
+
+  /// These limits after a change.
+  func applying(_ change: LimitsChange) throws(Fault) -> TenantLimits {
+    var next = self
+    next.storedBytes = change.storedBytes ?? storedBytes
+    next.callsPerSecond = change.callsPerSecond ?? callsPerSecond
+    var rule = change.channel.isEmpty ? retention : channels[change.channel] ?? RetentionRule()
+    rule.ageSeconds = change.ageSeconds ?? rule.ageSeconds
+    rule.bytes = change.bytes ?? rule.bytes
+    rule.messages = change.messages ?? rule.messages
+    if change.channel.isEmpty {
+      next.retention = rule
+    } else {
+      next.channels[change.channel] = rule == RetentionRule() ? nil : rule
+    }
+    if change.resumesRetention || !next.hasRetention { next.isRetentionPaused = false }
+    if let why = next.objection { throw Fault(.badRequest, why) }
+    return next
+  }
+
+  /// The bound that these limits break; nil: none.
+  private var objection: String? {
+    if callsPerSecond > Self.mostCallsPerSecond {
+      return "the limit of calls is at most \(Self.mostCallsPerSecond) a second"
+    }
+    if channels.count > Self.mostChannels {
+      return "at most \(Self.mostChannels) channels of a tenant have a retention of their own"
+    }
+    if channels.keys.contains(where: { $0.utf8.count > Limits.channelNameBytes }) {
+      return "a channel's name has at most \(Limits.channelNameBytes) bytes"
+    }
+    let rules = Array(channels.values) + [retention]
+    if rules.contains(where: { $0.ageSeconds > Self.mostAgeSeconds }) {
+      return "the age of a retention is at most \(Self.mostAgeSeconds / 86_400)d"
+    }
+    if rules.contains(where: { max($0.bytes, $0.messages) > UInt64(Int64.max) }) {
+      return "the bytes and messages of a retention are at most \(Int64.max)"
+    }
+    return nil
+  }
+}
+
+/// Sets the limits that are not nil.
+public struct LimitsChange: Hashable, Sendable {
+  public var storedBytes: UInt64?
+  public var callsPerSecond: UInt64?
+  /// The canonical name of the channel whose retention the rest is; empty: the tenant's.
+  public var channel = ""
+  public var ageSeconds: UInt64?
+  public var bytes: UInt64?
+  public var messages: UInt64?
+  public var resumesRetention = false
+  public init() {}
+}
+
+// MARK: as bytes, in rows and between nodes
+
+extension TenantLimits {
+  public var encoded: [UInt8] {
+    var w = ByteWriter()
+    write(&w)
+    return w.array
+  }
+
+  /// `created`: of the tenant.
+  func rowValue(created: Instant) -> [UInt8] {
+    [rowVersion] + bigEndianBytes(created.nanoseconds) + encoded
+  }
+
+  public init(decoding bytes: [UInt8]) throws(ReadError) {
+    self = try readWhole(bytes) { (r) throws(ReadError) in try TenantLimits(&r) }
+  }
+
+  func write(_ w: inout ByteWriter) {
+    w.append(bigEndian: storedBytes)
+    w.append(bigEndian: callsPerSecond)
+    w.append(mark: isRetentionPaused)
+    retention.write(&w)
+    w.append(varint: UInt64(channels.count))
+    for (name, rule) in channels.sorted(by: { $0.key < $1.key }) {
+      w.append(countedUTF8: name)
+      rule.write(&w)
+    }
+  }
+
+  init(_ r: inout ByteReader) throws(ReadError) {
+    storedBytes = try r.bigEndian()
+    callsPerSecond = try r.bigEndian()
+    isRetentionPaused = try r.mark()
+    retention = try RetentionRule(&r)
+    for _ in 0..<(try r.varint(atMost: Self.mostChannels)) {
+      let name = try r.word()
+      channels[name] = try RetentionRule(&r)
+    }
+    if objection != nil { throw .malformed }
+  }
+}
+
+extension RetentionRule {
+  fileprivate func write(_ w: inout ByteWriter) {
+    for bound in [ageSeconds, bytes, messages] { w.append(bigEndian: bound) }
+  }
+
+  fileprivate init(_ r: inout ByteReader) throws(ReadError) {
+    ageSeconds = try r.bigEndian()
+    bytes = try r.bigEndian()
+    messages = try r.bigEndian()
+  }
+}
+
+extension LimitsChange {
+  func write(_ w: inout ByteWriter) {
+    w.append(countedUTF8: channel)
+    w.append(mark: resumesRetention)
+    for value in [storedBytes, callsPerSecond, ageSeconds, bytes, messages] {
+      w.append(optional: value)
+    }
+  }
+
+  init(_ r: inout ByteReader) throws(ReadError) {
+    channel = try r.word()
+    resumesRetention = try r.mark()
+    storedBytes = try r.optionalInteger()
+    callsPerSecond = try r.optionalInteger()
+    ageSeconds = try r.optionalInteger()
+    bytes = try r.optionalInteger()
+    messages = try r.optionalInteger()
+  }
+}

@@ -1,0 +1,77 @@
+import Base
+import Digest
+import Engine
+import TestKit
+import Testing
+
+@Suite("Limits of an org's channels", .timeLimit(.minutes(10)))
+struct OrgLimitTests {
+  let ref = EngineRig.channel("acme/ns/a")
+  let other = EngineRig.channel("globex/ns/a")
+  let acme = componentHash("acme")
+
+  @Test("A full org refuses new messages, answers retries, and closes streams without answers")
+  func full() {
+    let rig = EngineRig()
+    rig.publish(1, ref, "old", producer: 5, producerSequence: 1)
+    _ = rig.hear()
+    rig.turn { engine, _ in engine.receiveFull([acme]) }
+    rig.publish(1, ref, "old", producer: 5, producerSequence: 1)
+    rig.publish(1, ref, "new", producer: 5, producerSequence: 2)
+    rig.publish(2, ref, "new", kind: .skytale, token: 0)
+    rig.publish(3, other, "free")
+    #expect(
+      rig.hear() == [
+        "accepted 1 #1 1 again", "refused 1 #1 quota_exceeded", "end 2 quota_exceeded",
+        "accepted 3 #1 1",
+      ])
+    #expect(rig.engine.counters.pendingBytes == 0)
+    rig.turn { engine, _ in engine.receiveFull([]) }
+    rig.publish(1, ref, "new", producer: 5, producerSequence: 2)
+    #expect(rig.hear() == ["accepted 1 #1 2"])
+  }
+
+  @Test("The growth adds up to the bytes kept, over retention and deletion")
+  func growth() {
+    var settings = EngineSettings()
+    settings.reportsGrowth = true
+    let rig = EngineRig(settings)
+    func sum() -> Int64 { rig.engine.growth.filter { $0.org == acme }.reduce(0) { $0 + $1.bytes } }
+    for channel in [ref, other] {
+      for i in 1...5 { rig.publish(1, channel, "m\(i)") }
+    }
+    let rules = [acme: OrgRetention(all: Retention(messages: 2))]
+    rig.turn { engine, _ in engine.receiveRetention(rules) }
+    rig.pass(.seconds(11))
+    #expect(rig.engine.channelState(ref.id)?.oldest == 4)
+    #expect(rig.engine.channelState(other.id)?.oldest == 1)
+    #expect(rig.engine.channelState(ref.id)?.bytesKept == UInt64(sum()))
+    rig.turn { $0.receiveDelete(ref, token: 1, at: $1) }
+    #expect(sum() == 0)
+  }
+
+  @Test(
+    "A channel's bound replaces its tenant's, and neither exceeds the node's",
+    arguments: [
+      [0, 0, 0, 0], [0, 5, 0, 5], [9, 5, 0, 9], [9, 5, 7, 7], [0, 0, 7, 7], [2, 5, 7, 2],
+    ] as [[UInt64]])
+  func precedence(row: [UInt64]) {
+    let rules = OrgRetention(
+      all: Retention(messages: row[1]), channels: [ref.name: Retention(messages: row[0])])
+    #expect(rules.of(ref.name, within: Retention(messages: row[2])).messages == row[3])
+  }
+
+  @Test("A scan replaces the ledger's totals, and keeps the growth that it has not seen")
+  func ledger() {
+    var ledger = StorageLedger()
+    ledger.add(50, to: 1)
+    ledger.add(9, to: 2)
+    ledger.beginScan()
+    ledger.add(7, to: 1)
+    ledger.endScan([1: 100])
+    #expect(ledger.stored == [1: 107] && ledger.hasChanged)
+    ledger.beginScan()
+    ledger.endScan(nil)
+    #expect(ledger.stored == [1: 107])
+  }
+}
