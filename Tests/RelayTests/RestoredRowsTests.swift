@@ -9,7 +9,8 @@ import Testing
 @testable import Ring
 
 @Suite("Rows of a restore", .timeLimit(.minutes(5))) struct RestoredRowsTests {
-  private let (own, other) = (NodeID(1), NodeID(2))
+  private let own = NodeID(1)
+  private let other = NodeID(2)
 
   @Test("rank its slots as their followers do, and turn its hand-overs into copies") func moves()
     throws

@@ -4,7 +4,9 @@ import Testing
 @testable import Ring
 
 @Suite("The review of a restored slot") struct RestoreReviewTests {
-  private let (a, b, c) = (NodeID(1), NodeID(2), NodeID(3))
+  private let a = NodeID(1)
+  private let b = NodeID(2)
+  private let c = NodeID(3)
   private var ledger = RingLedger(current: RingMap(slotBits: Limits.ringSlotBits.lowerBound))
   private var review: RestoreReview
   private var now = Instant.zero
