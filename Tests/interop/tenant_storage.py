@@ -5,6 +5,7 @@
 import json
 import shutil
 import sys
+import time
 
 from kit.fleet import Fleet
 from kit.node import Node, Report, SkytaleStream, arguments, poll
@@ -98,9 +99,11 @@ def calls(report: Report, fleet: Fleet) -> None:
     nodes, org = list(fleet.nodes.values()), fleet.name_of("n2", "t")
     token = nodes[0].token(nodes[0].create_tenant(org))
     keys = [fleet.json("n1", "key", "create", org)["api_key"] for _ in range(19)]
+    began = time.monotonic()
     nodes[0].posthouse("tenant", "quota", org, "--calls", "1")
     codes = [nodes[number % 3].get("/v1/account", key)[0] for number, key in enumerate(keys * 3)]
-    report.check("19 keys at three nodes share one rate", 4 <= codes.count(200) < 19 and 429 in codes, codes)
+    most = 5 + time.monotonic() - began
+    report.check("19 keys at three nodes share one rate", 4 <= codes.count(200) <= most and 429 in codes, codes)
     opens = [publish(nodes[0], token, f"{org}/a/b", [1]) for _ in range(20)]
     report.check("so do stream opens", opens[0] == [""] and ["RESOURCE_EXHAUSTED"] in opens, opens)
     report.check("check says so", f"{org} is over its limit of 1 calls" in finding(nodes[2]), finding(nodes[2]))
