@@ -3959,6 +3959,8 @@ public struct AdminRingNode: ProtoMessage {
   public var copiesWhole: UInt32 = 0
   /// `copies_behind_bytes`, field 13. That wait to be sent to them.
   public var copiesBehindBytes: UInt64 = 0
+  /// `incoming`, field 14. Slots that are to move to it.
+  public var incoming: UInt32 = 0
 
   public static var fullName: String { "posthouse.v1.RingNode" }
 
@@ -3976,7 +3978,8 @@ public struct AdminRingNode: ProtoMessage {
     copiesAfter: UInt32 = 0,
     copiesWanted: UInt32 = 0,
     copiesWhole: UInt32 = 0,
-    copiesBehindBytes: UInt64 = 0
+    copiesBehindBytes: UInt64 = 0,
+    incoming: UInt32 = 0
   ) {
     self.nodeID = nodeID
     self.name = name
@@ -3991,6 +3994,7 @@ public struct AdminRingNode: ProtoMessage {
     self.copiesWanted = copiesWanted
     self.copiesWhole = copiesWhole
     self.copiesBehindBytes = copiesBehindBytes
+    self.incoming = incoming
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -4009,6 +4013,7 @@ public struct AdminRingNode: ProtoMessage {
       case 88: copiesWanted = try r.uint32()
       case 96: copiesWhole = try r.uint32()
       case 104: copiesBehindBytes = try r.uint64()
+      case 112: incoming = try r.uint32()
       default: try r.skip(tag)
       }
     }
@@ -4029,6 +4034,7 @@ public struct AdminRingNode: ProtoMessage {
     if copiesWanted != 0 { n &+= 1 &+ WireSize.uint32(copiesWanted) }
     if copiesWhole != 0 { n &+= 1 &+ WireSize.uint32(copiesWhole) }
     if copiesBehindBytes != 0 { n &+= 1 &+ WireSize.uint64(copiesBehindBytes) }
+    if incoming != 0 { n &+= 1 &+ WireSize.uint32(incoming) }
     return n
   }
 
@@ -4084,6 +4090,10 @@ public struct AdminRingNode: ProtoMessage {
     if copiesBehindBytes != 0 {
       w.tag(104)
       w.uint64(copiesBehindBytes)
+    }
+    if incoming != 0 {
+      w.tag(112)
+      w.uint32(incoming)
     }
   }
 }
@@ -5970,6 +5980,8 @@ public struct AdminNodeReport: ProtoMessage {
   public var activity: AdminActivity?
   /// `limit_uses`, field 20. Of the node's tenants, the 20 highest.
   public var limitUses: [AdminLimitUse] = []
+  /// `replication`, field 15. Absent: a node of its own, or an older one.
+  public var replication: AdminReplicationReport?
 
   public static var fullName: String { "posthouse.v1.NodeReport" }
 
@@ -5985,7 +5997,8 @@ public struct AdminNodeReport: ProtoMessage {
     lastBackupUnixNs: Int64 = 0,
     dataSinceUnixNs: Int64 = 0,
     activity: AdminActivity? = nil,
-    limitUses: [AdminLimitUse] = []
+    limitUses: [AdminLimitUse] = [],
+    replication: AdminReplicationReport? = nil
   ) {
     self.name = name
     self.nodeID = nodeID
@@ -5998,6 +6011,7 @@ public struct AdminNodeReport: ProtoMessage {
     self.dataSinceUnixNs = dataSinceUnixNs
     self.activity = activity
     self.limitUses = limitUses
+    self.replication = replication
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -6032,6 +6046,10 @@ public struct AdminNodeReport: ProtoMessage {
         var value = AdminLimitUse()
         try r.merge(into: &value)
         limitUses.append(value)
+      case 122:
+        var value = replication ?? AdminReplicationReport()
+        try r.merge(into: &value)
+        replication = value
       default: try r.skip(tag)
       }
     }
@@ -6050,6 +6068,7 @@ public struct AdminNodeReport: ProtoMessage {
     if dataSinceUnixNs != 0 { n &+= 1 &+ WireSize.int64(dataSinceUnixNs) }
     if let value = activity { n &+= 1 &+ WireSize.message(value) }
     for value in limitUses { n &+= 2 &+ WireSize.message(value) }
+    if let value = replication { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -6097,6 +6116,198 @@ public struct AdminNodeReport: ProtoMessage {
     for value in limitUses {
       w.tag(162)
       w.message(value)
+    }
+    if let value = replication {
+      w.tag(122)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.v1.ReplicationReport`. The replicas of the slots that a node owns, as that node
+/// measures them.
+public struct AdminReplicationReport: ProtoMessage {
+  /// `followers`, field 1.
+  public var followers: [AdminFollowerReport] = []
+  /// `slots_without_quorum`, field 2. They acknowledge nothing.
+  public var slotsWithoutQuorum: UInt32 = 0
+  /// `slots_alone`, field 3. They should wait for a quorum, and acknowledge without one.
+  public var slotsAlone: UInt32 = 0
+
+  public static var fullName: String { "posthouse.v1.ReplicationReport" }
+
+  public init() {}
+  public init(
+    followers: [AdminFollowerReport] = [],
+    slotsWithoutQuorum: UInt32 = 0,
+    slotsAlone: UInt32 = 0
+  ) {
+    self.followers = followers
+    self.slotsWithoutQuorum = slotsWithoutQuorum
+    self.slotsAlone = slotsAlone
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10:
+        var value = AdminFollowerReport()
+        try r.merge(into: &value)
+        followers.append(value)
+      case 16: slotsWithoutQuorum = try r.uint32()
+      case 24: slotsAlone = try r.uint32()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in followers { n &+= 1 &+ WireSize.message(value) }
+    if slotsWithoutQuorum != 0 { n &+= 1 &+ WireSize.uint32(slotsWithoutQuorum) }
+    if slotsAlone != 0 { n &+= 1 &+ WireSize.uint32(slotsAlone) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in followers {
+      w.tag(10)
+      w.message(value)
+    }
+    if slotsWithoutQuorum != 0 {
+      w.tag(16)
+      w.uint32(slotsWithoutQuorum)
+    }
+    if slotsAlone != 0 {
+      w.tag(24)
+      w.uint32(slotsAlone)
+    }
+  }
+}
+
+/// `posthouse.v1.FollowerReport`.
+public struct AdminFollowerReport: ProtoMessage {
+  /// `node_id`, field 1.
+  public var nodeID: String = ""
+  /// `name`, field 2.
+  public var name: String = ""
+  /// `wanted`, field 3. Replicas that it is to have.
+  public var wanted: UInt32 = 0
+  /// `in_sync`, field 4.
+  public var inSync: UInt32 = 0
+  /// `idle_ns`, field 5. Since they last made progress, or fell out of sync; 0: all are in sync.
+  public var idleNs: Int64 = 0
+  /// `has_progressed`, field 6. Since they fell out of sync.
+  public var hasProgressed: Bool = false
+  /// `stalled`, field 7. It refuses requests, or leaves them unanswered.
+  public var stalled: Bool = false
+  /// `trouble`, field 8. Its last refusal; empty: it accepts requests.
+  public var trouble: String = ""
+  /// `newer`, field 9. Replicas that are newer than the owner's restored backup.
+  public var newer: UInt32 = 0
+  /// `too_old`, field 10. Its version has no replication.
+  public var tooOld: Bool = false
+
+  public static var fullName: String { "posthouse.v1.FollowerReport" }
+
+  public init() {}
+  public init(
+    nodeID: String = "",
+    name: String = "",
+    wanted: UInt32 = 0,
+    inSync: UInt32 = 0,
+    idleNs: Int64 = 0,
+    hasProgressed: Bool = false,
+    stalled: Bool = false,
+    trouble: String = "",
+    newer: UInt32 = 0,
+    tooOld: Bool = false
+  ) {
+    self.nodeID = nodeID
+    self.name = name
+    self.wanted = wanted
+    self.inSync = inSync
+    self.idleNs = idleNs
+    self.hasProgressed = hasProgressed
+    self.stalled = stalled
+    self.trouble = trouble
+    self.newer = newer
+    self.tooOld = tooOld
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10: nodeID = try r.string()
+      case 18: name = try r.string()
+      case 24: wanted = try r.uint32()
+      case 32: inSync = try r.uint32()
+      case 40: idleNs = try r.int64()
+      case 48: hasProgressed = try r.bool()
+      case 56: stalled = try r.bool()
+      case 66: trouble = try r.string()
+      case 72: newer = try r.uint32()
+      case 80: tooOld = try r.bool()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !nodeID.isEmpty { n &+= 1 &+ WireSize.string(nodeID) }
+    if !name.isEmpty { n &+= 1 &+ WireSize.string(name) }
+    if wanted != 0 { n &+= 1 &+ WireSize.uint32(wanted) }
+    if inSync != 0 { n &+= 1 &+ WireSize.uint32(inSync) }
+    if idleNs != 0 { n &+= 1 &+ WireSize.int64(idleNs) }
+    if hasProgressed { n &+= 1 &+ WireSize.bool(hasProgressed) }
+    if stalled { n &+= 1 &+ WireSize.bool(stalled) }
+    if !trouble.isEmpty { n &+= 1 &+ WireSize.string(trouble) }
+    if newer != 0 { n &+= 1 &+ WireSize.uint32(newer) }
+    if tooOld { n &+= 1 &+ WireSize.bool(tooOld) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !nodeID.isEmpty {
+      w.tag(10)
+      w.string(nodeID)
+    }
+    if !name.isEmpty {
+      w.tag(18)
+      w.string(name)
+    }
+    if wanted != 0 {
+      w.tag(24)
+      w.uint32(wanted)
+    }
+    if inSync != 0 {
+      w.tag(32)
+      w.uint32(inSync)
+    }
+    if idleNs != 0 {
+      w.tag(40)
+      w.int64(idleNs)
+    }
+    if hasProgressed {
+      w.tag(48)
+      w.bool(hasProgressed)
+    }
+    if stalled {
+      w.tag(56)
+      w.bool(stalled)
+    }
+    if !trouble.isEmpty {
+      w.tag(66)
+      w.string(trouble)
+    }
+    if newer != 0 {
+      w.tag(72)
+      w.uint32(newer)
+    }
+    if tooOld {
+      w.tag(80)
+      w.bool(tooOld)
     }
   }
 }

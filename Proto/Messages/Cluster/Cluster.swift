@@ -1887,6 +1887,8 @@ public struct ClusterCopyResponse: ProtoMessage {
   public var holdings: [ClusterCopyHolding] = []
   /// `passed_over`, field 3. Slots whose changes it did not make; as in VacantRequest.
   public var passedOver: [UInt8] = []
+  /// `declines_slots`, field 4. It is stopping or its disk is full: no slot is to be handed to it.
+  public var declinesSlots: Bool = false
 
   public static var fullName: String { "posthouse.cluster.v1.CopyResponse" }
 
@@ -1894,11 +1896,13 @@ public struct ClusterCopyResponse: ProtoMessage {
   public init(
     run: UInt64 = 0,
     holdings: [ClusterCopyHolding] = [],
-    passedOver: [UInt8] = []
+    passedOver: [UInt8] = [],
+    declinesSlots: Bool = false
   ) {
     self.run = run
     self.holdings = holdings
     self.passedOver = passedOver
+    self.declinesSlots = declinesSlots
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1910,6 +1914,7 @@ public struct ClusterCopyResponse: ProtoMessage {
         try r.merge(into: &value)
         holdings.append(value)
       case 26: passedOver = try r.bytes()
+      case 32: declinesSlots = try r.bool()
       default: try r.skip(tag)
       }
     }
@@ -1920,6 +1925,7 @@ public struct ClusterCopyResponse: ProtoMessage {
     if run != 0 { n &+= 1 &+ WireSize.fixed64(run) }
     for value in holdings { n &+= 1 &+ WireSize.message(value) }
     if !passedOver.isEmpty { n &+= 1 &+ WireSize.bytes(passedOver) }
+    if declinesSlots { n &+= 1 &+ WireSize.bool(declinesSlots) }
     return n
   }
 
@@ -1935,6 +1941,10 @@ public struct ClusterCopyResponse: ProtoMessage {
     if !passedOver.isEmpty {
       w.tag(26)
       w.bytes(passedOver)
+    }
+    if declinesSlots {
+      w.tag(32)
+      w.bool(declinesSlots)
     }
   }
 }
@@ -2120,6 +2130,8 @@ public struct ClusterVoteRequest: ProtoMessage {
   public var slots: [UInt8] = []
   /// `promises`, field 5.
   public var promises: Bool = false
+  /// `planned`, field 6. The owner has asked for the failover, so it need not be silent.
+  public var planned: Bool = false
 
   public static var fullName: String { "posthouse.cluster.v1.VoteRequest" }
 
@@ -2129,13 +2141,15 @@ public struct ClusterVoteRequest: ProtoMessage {
     version: UInt64 = 0,
     revision: UInt64 = 0,
     slots: [UInt8] = [],
-    promises: Bool = false
+    promises: Bool = false,
+    planned: Bool = false
   ) {
     self.owner = owner
     self.version = version
     self.revision = revision
     self.slots = slots
     self.promises = promises
+    self.planned = planned
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2146,6 +2160,7 @@ public struct ClusterVoteRequest: ProtoMessage {
       case 24: revision = try r.uint64()
       case 34: slots = try r.bytes()
       case 40: promises = try r.bool()
+      case 48: planned = try r.bool()
       default: try r.skip(tag)
       }
     }
@@ -2158,6 +2173,7 @@ public struct ClusterVoteRequest: ProtoMessage {
     if revision != 0 { n &+= 1 &+ WireSize.uint64(revision) }
     if !slots.isEmpty { n &+= 1 &+ WireSize.bytes(slots) }
     if promises { n &+= 1 &+ WireSize.bool(promises) }
+    if planned { n &+= 1 &+ WireSize.bool(planned) }
     return n
   }
 
@@ -2182,6 +2198,10 @@ public struct ClusterVoteRequest: ProtoMessage {
       w.tag(40)
       w.bool(promises)
     }
+    if planned {
+      w.tag(48)
+      w.bool(planned)
+    }
   }
 }
 
@@ -2189,14 +2209,18 @@ public struct ClusterVoteRequest: ProtoMessage {
 public struct ClusterVoteResponse: ProtoMessage {
   /// `votes`, field 1.
   public var votes: [ClusterVote] = []
+  /// `lacks_space`, field 2. The follower's disk is full, or nearly so.
+  public var lacksSpace: Bool = false
 
   public static var fullName: String { "posthouse.cluster.v1.VoteResponse" }
 
   public init() {}
   public init(
-    votes: [ClusterVote] = []
+    votes: [ClusterVote] = [],
+    lacksSpace: Bool = false
   ) {
     self.votes = votes
+    self.lacksSpace = lacksSpace
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2206,6 +2230,7 @@ public struct ClusterVoteResponse: ProtoMessage {
         var value = ClusterVote()
         try r.merge(into: &value)
         votes.append(value)
+      case 16: lacksSpace = try r.bool()
       default: try r.skip(tag)
       }
     }
@@ -2214,6 +2239,7 @@ public struct ClusterVoteResponse: ProtoMessage {
   public var encodedSize: Int {
     var n = 0
     for value in votes { n &+= 1 &+ WireSize.message(value) }
+    if lacksSpace { n &+= 1 &+ WireSize.bool(lacksSpace) }
     return n
   }
 
@@ -2221,6 +2247,10 @@ public struct ClusterVoteResponse: ProtoMessage {
     for value in votes {
       w.tag(10)
       w.message(value)
+    }
+    if lacksSpace {
+      w.tag(16)
+      w.bool(lacksSpace)
     }
   }
 }
@@ -2356,6 +2386,122 @@ public struct ClusterReopenRequest: ProtoMessage {
     if version != 0 {
       w.tag(8)
       w.uint64(version)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.SwitchoverRequest`. An owner asks a node with a keeper to fail its slots
+/// over.
+public struct ClusterSwitchoverRequest: ProtoMessage {
+  /// `slots`, field 1. As in VacantRequest.
+  public var slots: [UInt8] = []
+  /// `commits`, field 2. False: a poll, which changes nothing.
+  public var commits: Bool = false
+  /// `requires_space`, field 3. The poll leaves out slots whose new owner would lack free space.
+  public var requiresSpace: Bool = false
+
+  public static var fullName: String { "posthouse.cluster.v1.SwitchoverRequest" }
+
+  public init() {}
+  public init(
+    slots: [UInt8] = [],
+    commits: Bool = false,
+    requiresSpace: Bool = false
+  ) {
+    self.slots = slots
+    self.commits = commits
+    self.requiresSpace = requiresSpace
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10: slots = try r.bytes()
+      case 16: commits = try r.bool()
+      case 24: requiresSpace = try r.bool()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !slots.isEmpty { n &+= 1 &+ WireSize.bytes(slots) }
+    if commits { n &+= 1 &+ WireSize.bool(commits) }
+    if requiresSpace { n &+= 1 &+ WireSize.bool(requiresSpace) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !slots.isEmpty {
+      w.tag(10)
+      w.bytes(slots)
+    }
+    if commits {
+      w.tag(16)
+      w.bool(commits)
+    }
+    if requiresSpace {
+      w.tag(24)
+      w.bool(requiresSpace)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.SwitchoverResponse`.
+public struct ClusterSwitchoverResponse: ProtoMessage {
+  /// `slots`, field 1. Of a poll: those that can fail over.
+  public var slots: [UInt8] = []
+  /// `outranked`, field 2. Of a poll: those whose followers with free space have replicas of a
+  /// lower rank.
+  public var outranked: [UInt8] = []
+  /// `revision`, field 3. Of the map after the commit.
+  public var revision: UInt64 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.SwitchoverResponse" }
+
+  public init() {}
+  public init(
+    slots: [UInt8] = [],
+    outranked: [UInt8] = [],
+    revision: UInt64 = 0
+  ) {
+    self.slots = slots
+    self.outranked = outranked
+    self.revision = revision
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10: slots = try r.bytes()
+      case 18: outranked = try r.bytes()
+      case 24: revision = try r.uint64()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !slots.isEmpty { n &+= 1 &+ WireSize.bytes(slots) }
+    if !outranked.isEmpty { n &+= 1 &+ WireSize.bytes(outranked) }
+    if revision != 0 { n &+= 1 &+ WireSize.uint64(revision) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !slots.isEmpty {
+      w.tag(10)
+      w.bytes(slots)
+    }
+    if !outranked.isEmpty {
+      w.tag(18)
+      w.bytes(outranked)
+    }
+    if revision != 0 {
+      w.tag(24)
+      w.uint64(revision)
     }
   }
 }
