@@ -77,7 +77,7 @@ public struct CopySender: Sendable {
   /// The map version that whole copies are vouched for with; nil: not known yet.
   private var layout: UInt64?
   /// The follower's process.
-  private var run: UInt64 = 0
+  private(set) var run: UInt64 = 0
   /// Slots whose log is to be read; one at a time is.
   private var toRead: [UInt16] = []
   private var reading: (slot: UInt16, ticket: UInt64)?

@@ -47,21 +47,31 @@ extension Check {
     }
   }
 
+  /// Whether membership has given the node up, or the node has said that it stops.
+  static func isDown(_ n: AdminClusterNode) -> Bool { n.member == "dead" || n.member == "left" }
+
   static let members = clustered("members") { nodes, ring, health in
     // A node whose slots have failed over owns none, and is missed as a follower.
     let holders = Set(ring.nodes.filter { $0.copies > 0 }.map(\.nodeID))
     let away = nodes.filter { isAway($0) || $0.member == "left" && holders.contains($0.nodeID) }
     if away.isEmpty {
       return Finding(
-        check: "members", grade: .ok, text: "\(nodes.count) of \(nodes.count) there")
+        check: "members", grade: .ok, text: "\(nodes.count) of \(nodes.count) nodes up")
     }
     return Finding(
       check: "members", grade: .bad,
       text: away.map { "\($0.name) \($0.member == "unknown" ? "never heard from" : $0.member)" }
         .joined(separator: ", "),
       advice: "start them (systemctl start posthoused); for one that is lost: "
-        + (isMetadataWritable(health)
-          ? "posthouse node forget NODE --allow-loss" : "repair the metadata first"))
+        + (isMetadataWritable(health) ? forgetAdvice(away) : "repair the metadata first"))
+  }
+
+  /// Only a node that still owns slots takes data with it.
+  private static func forgetAdvice(_ away: [AdminClusterNode]) -> String {
+    let owners = away.filter { $0.owned > 0 }
+    if owners.isEmpty { return "posthouse node forget NODE" }
+    if owners.count == away.count { return "posthouse node forget NODE --allow-loss" }
+    return "posthouse node forget NODE, with --allow-loss for \(Readable.list(owners.map(\.name)))"
   }
 
   /// Nodes that run on another data directory than the cluster knows, or twice.
@@ -69,70 +79,6 @@ extension Check {
     (health.members?.nodes ?? []).filter { !$0.held.isEmpty }.map {
       Finding(check: "data", grade: .bad, text: $0.held, advice: $0.advice)
     }
-  }
-
-  /// Owners add a finding of their own for slots without a quorum.
-  static let slots = clustered("slots") { nodes, ring, _ in
-    let ownerless = nodes.filter { isAway($0) && $0.member != "suspect" && $0.owned > 0 }
-    if !ownerless.isEmpty {
-      let slots = ownerless.reduce(0) { $0 + Int($1.owned) }
-      return Finding(
-        check: "slots", grade: .bad,
-        text: "\(slots) of \(ring.slots) belong to nodes that are away",
-        advice: "start those nodes: nobody else serves these channels; the log of a follower says "
-          + "why they do not fail over")
-    }
-    if ring.moving > 0 {
-      return Finding(
-        check: "slots", grade: .warning, text: "\(ring.moving) of \(ring.slots) wait to move",
-        advice: "posthouse ring show")
-    }
-    return Finding(
-      check: "slots", grade: .ok, text: "\(ring.slots), map version \(ring.version)")
-  }
-
-  /// Replicas of slots on other nodes.
-  static let copies = clustered("copies") { nodes, ring, health in
-    let owners = nodes.filter { $0.owned > 0 }
-    if ring.replicas < 2 || owners.count < 2 { return nil }
-    // A node that does not serve replicates nothing, whatever its version and settings.
-    let unready = Set(health.reports.filter { $0.status?.ready == false }.map(\.nodeID))
-    let idle = nodes.filter { !isAway($0) && (!$0.held.isEmpty || unready.contains($0.nodeID)) }
-    let quiet = owners.filter { $0.copiesWanted == 0 && $0.hasLoad && !isAway($0) }
-    let silent = quiet.filter { !idle.contains($0) }
-    if !silent.isEmpty {
-      return Finding(
-        check: "copies", grade: .warning,
-        text: "\(silent.map(\.name).joined(separator: ", ")) keeps its slots to itself",
-        advice: "upgrade it, or take cluster.copies = false out of its configuration")
-    }
-    let behind = nodes.filter { $0.copiesWhole < $0.copiesWanted }
-    let wanted = nodes.reduce(0) { $0 + Int($1.copiesWanted) }
-    if behind.isEmpty, !quiet.isEmpty {
-      return Finding(
-        check: "copies", grade: .warning,
-        text: "the slots of \(Readable.list(quiet.map(\.name))) are not replicated",
-        advice: copiesAdvice(away: [], idle: quiet))
-    }
-    if behind.isEmpty {
-      return Finding(check: "copies", grade: .ok, text: "all \(wanted) are whole")
-    }
-    let missing = behind.map { "\($0.name) lacks \($0.copiesWanted - $0.copiesWhole)" }
-    return Finding(
-      check: "copies", grade: .warning, text: "of \(wanted), \(missing.joined(separator: ", "))",
-      advice: copiesAdvice(away: nodes.filter(isAway), idle: idle))
-  }
-
-  /// `idle`: nodes that run and do not serve. One look shows no progress, so none is promised.
-  private static func copiesAdvice(away: [AdminClusterNode], idle: [AdminClusterNode]) -> String {
-    var steps: [String] = []
-    if !away.isEmpty { steps.append("start \(Readable.list(away.map(\.name)))") }
-    if !idle.isEmpty {
-      steps.append("see the lines node and data for \(Readable.list(idle.map(\.name)))")
-    }
-    return steps.isEmpty
-      ? "check again in a minute; if the numbers do not fall, read the logs of these nodes"
-      : steps.joined(separator: "; ")
   }
 
   static let versions = clustered("versions") { nodes, _, _ in compareVersions(nodes) }

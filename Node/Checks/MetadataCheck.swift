@@ -62,9 +62,14 @@ extension Check {
     }
     let unwell = status.members.filter { !["leader", "follower"].contains($0.state) }
     if !unwell.isEmpty {
+      let down = nodes.filter { isAway($0) || isDown($0) }.map(\.name)
+        .filter { name in unwell.contains { $0.node == name } }
       return finding(
         .warning, "\(place); " + unwell.map { "\($0.node): \($0.state)" }.joined(separator: ", "),
-        "start nodes that are away, or forget them; other members are mended by themselves")
+        down.isEmpty
+          ? "check again in a minute; if this lasts, read the log of "
+            + Readable.list(unwell.map(\.node))
+          : "start \(Readable.list(down)), or forget what is lost")
     }
     let staying = nodes.filter { $0.ring != "draining" }
     let drained = status.members.map(\.node).filter { name in

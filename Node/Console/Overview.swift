@@ -41,8 +41,12 @@ public struct Overview {
   private var ring: JsonValue {
     guard health.members != nil else { return .null }
     var leaving: [String: [String]] = [:]
+    // After a failover the map leads slots back to their old owner, but none moves before that node is up.
+    let up = Set(
+      (health.members?.nodes ?? []).filter { ["self", "alive"].contains($0.member) }.map(\.nodeID))
     for slot in map.movingSlots {
-      guard let target = map.move(of: slot)?.target.owner else { continue }
+      guard let target = map.move(of: slot)?.target.owner, up.contains(target.description)
+      else { continue }
       leaving[map.name(of: map.owner(of: slot)), default: []].append(map.name(of: target))
     }
     let moving = JsonValue.rows(leaving.sorted { $0.key < $1.key }) {

@@ -70,7 +70,7 @@ components:
         version: {type: integer}
         slots: {type: integer}
         replicas: {type: integer}
-        moving: {type: array, items: {$ref: "#/components/schemas/Move"}}
+        moving: {description: "Without moves to nodes that are down.", type: array, items: {$ref: "#/components/schemas/Move"}}
     Move:
       type: object
       required: [node, slots, to]

@@ -7,6 +7,13 @@ import Testing
 struct OutageCheckTests {
   /// Three nodes with an etcd of their own, all well.
   private var list = AdminListNodesResponse()
+  private var ring = AdminRing(slots: 30, replicas: 3)
+  /// The measurements of n1.
+  private var replication = AdminReplicationReport(
+    followers: (2...3).map {
+      AdminFollowerReport(nodeID: "\($0)", name: "n\($0)", wanted: 10, inSync: 10)
+    })
+  private static let second: Int64 = 1_000_000_000
 
   init() {
     list.nodes = (1...3).map { number in
@@ -23,8 +30,9 @@ struct OutageCheckTests {
   private func finding(_ check: Check) throws -> Finding {
     var health = Health()
     health.members = list
-    health.ring.replicas = 3
-    return try #require(check.look(health).first)
+    health.ring = ring
+    health.reports = [AdminNodeReport(name: "n1", nodeID: "1", replication: replication)]
+    return try #require(check.look(health).max { $0.grade < $1.grade })
   }
 
   @Test("A node on an empty disk needs no upgrade, no other setting and no etcd package")
@@ -65,5 +73,68 @@ struct OutageCheckTests {
     #expect(try finding(.copies).advice.hasPrefix("check again in a minute"))
     list.nodes[2].member = "dead"
     #expect(try finding(.copies).advice == "start n3")
+  }
+
+  @Test(
+    "Replicas are said to catch up only while they do, and are bad after a minute without progress",
+    arguments: [
+      (true, 1, Finding.Grade.warning, "wait: the replicas are catching up"),
+      (false, 1, .warning, "check again in a minute"),
+      (true, 59, .warning, "check again in a minute"),
+      (true, 60, .bad, "see the other lines and the log of n2"),
+      (false, 60, .bad, "see the other lines and the log of n2"),
+    ])
+  mutating func progress(hasProgressed: Bool, idle: Int, grade: Finding.Grade, advice: String)
+    throws
+  {
+    replication.followers[0].inSync = 4
+    replication.followers[0].hasProgressed = hasProgressed
+    replication.followers[0].idleNs = Int64(idle) * Self.second
+    let found = try finding(.copies)
+    #expect(found.text.hasPrefix("6 of 60 replicas out of sync (on n2)"))
+    #expect(found.grade == grade && found.advice == advice)
+  }
+
+  @Test("Stuck replicas are bad also when one node owns all slots, or another does not replicate")
+  mutating func stuckBesideOthers() throws {
+    (replication.followers[0].inSync, replication.followers[0].idleNs) = (0, 90 * Self.second)
+    (list.nodes[2].copiesWanted, list.nodes[2].copiesWhole) = (0, 0)
+    #expect(try finding(.copies).grade == .bad)
+    (list.nodes[1].owned, list.nodes[2].owned) = (0, 0)
+    #expect(try finding(.copies).grade == .bad)
+  }
+
+  @Test("Slots that acknowledge nothing, or without a quorum, are bad")
+  mutating func quorum() throws {
+    #expect(try finding(.slots).grade == .ok)
+    (replication.followers[0].inSync, replication.followers[0].newer) = (0, 10)
+    replication.slotsAlone = 10
+    #expect(try finding(.slots).grade == .bad)
+    #expect(try finding(.slots).text.hasPrefix("10 slots of n1 acknowledge without a quorum"))
+    (replication.slotsAlone, replication.slotsWithoutQuorum) = (0, 10)
+    (list.nodes[1].member, list.nodes[1].owned) = ("left", 0)
+    #expect(try finding(.slots).grade == .bad)
+    #expect(try finding(.slots).advice == "start n2")
+  }
+
+  @Test("A node whose slots have failed over is forgotten without loss, and nothing moves to it")
+  mutating func failedOver() throws {
+    list.nodes[2].member = "dead"
+    #expect(try finding(.members).advice.hasSuffix("posthouse node forget NODE --allow-loss"))
+    list.nodes[2].owned = 0
+    ring.moving = 10
+    ring.nodes = [AdminRingNode(nodeID: "3", name: "n3", incoming: 10)]
+    #expect(try finding(.members).advice.hasSuffix("posthouse node forget NODE"))
+    #expect(try finding(.slots).text == "10 of 30 are served by other nodes in place of n3")
+    list.nodes[1].member = "dead"
+    #expect(try finding(.members).advice.hasSuffix("NODE, with --allow-loss for n2"))
+  }
+
+  @Test("No member of etcd is promised to recover")
+  mutating func members() throws {
+    list.metadata?.members[2].state = "failing"
+    #expect(try finding(.metadata).advice.hasSuffix("read the log of n3"))
+    list.nodes[2].member = "dead"
+    #expect(try finding(.metadata).advice.hasPrefix("start n3"))
   }
 }

@@ -74,6 +74,20 @@ struct ConsoleTests {
     #expect(all.map { convergence.behind($0) } == [1, 1, 0, 1, 1])
   }
 
+  @Test(
+    "A move shows only while its target is up", arguments: ["alive", "suspect", "dead", "left"])
+  func pendingMoves(target: String) throws {
+    let map = try planned(Array(nodes[..<2]), after: try planned([nodes[0]]))
+    var health = Health()
+    health.members = AdminListNodesResponse(
+      nodes: zip(nodes, ["self", target]).map {
+        AdminClusterNode(nodeID: $0.id.description, name: $0.name, member: $1)
+      })
+    let bytes = Overview(health, map: map, journal: Journal()).bytes
+    let moves = try #require(JsonValue(parsing: bytes)?["ring"]?["moving"]).items
+    #expect(moves.count == (target == "alive" ? 1 : 0))
+  }
+
   @Test("Of 10,000 channels on 50 nodes the overview lists the 20 busiest")
   func busiest() throws {
     var health = Health()

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""What `posthouse check` says while slots have no quorum, and after one backup is restored beside empty nodes."""
+"""What `posthouse check` says while slots have no quorum, while a node is down, and after one backup is restored beside
+empty nodes. The remedies that it prints are carried out."""
 
 import os
 import shutil
@@ -11,10 +12,10 @@ from kit.node import Report, arguments
 
 
 def line(f: Fleet, name: str, check: str) -> str:
-    """Result and text of one line; empty when check has none."""
+    """Result, text and remedy of one line; empty when check has none."""
     rows = f.json(name, "check")
     found = [row for row in rows if row["check"] == check] if isinstance(rows, list) else []
-    return "".join(f"{row['result']}: {row['found']}" for row in found)
+    return "".join(f"{row['result']}: {row['found']} -> {row['do']}" for row in found)
 
 
 def quorum(r: Report, f: Fleet) -> None:
@@ -31,6 +32,25 @@ def quorum(r: Report, f: Fleet) -> None:
     r.check("nothing says that channels are served", "are served" not in f.run("n1", "check").stdout)
     f.nodes["n2"].start()
     f.expect("one follower makes a quorum", lambda: (text := line(f, "n1", "slots")) and "no quorum" not in text)
+
+
+def node_down(r: Report, f: Fleet) -> None:
+    def says(check: str, result: str, remedy: str) -> bool:
+        text = line(f, "n1", check)
+        return text.startswith(result) and text.endswith(remedy)
+
+    f.nodes["n3"].kill9()
+    f.expect("n3's slots fail over, and none is said to move", lambda: says("slots", "warning", "start n3"))
+    f.expect("its replicas are a warning at first", lambda: says("copies", "warning", "start n3"), 20)
+    f.expect("etcd misses its member", lambda: says("metadata", "warning", "start n3, or forget what is lost"))
+    f.expect("after a minute without progress they are bad", lambda: says("copies", "bad", "start n3"), 90)
+    f.nodes["n3"].start()
+    f.expect("starting n3 repairs all of it", lambda: not f.troubles(), 120)
+    f.nodes["n3"].kill9()
+    f.expect("forgetting n3 is said to lose nothing", lambda: says("members", "bad", "posthouse node forget NODE"))
+    r.check("and that command succeeds", f.succeeds("n1", "node", "forget", "n3", "--yes"))
+    f.nodes.pop("n3").close()
+    f.expect("then all is well", lambda: not f.troubles(), 120)
 
 
 def restore(r: Report, f: Fleet) -> None:
@@ -57,7 +77,7 @@ def main() -> int:
     r = Report("check in outages")
     if not shutil.which("etcd"):
         return r.absent("no etcd")
-    for case in (quorum, restore):
+    for case in (quorum, node_down, restore):
         if a.only in ("", case.__name__):
             with Fleet(a, r) as f:
                 f.form()

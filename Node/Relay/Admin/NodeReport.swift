@@ -77,6 +77,7 @@ extension AdminCalls {
         return home.post { reply(done) }
       }
       out.nodeID = cluster.own.description
+      out.replication = cluster.copies?.report.value
       let (facts, now) = (links.facts, links.now)
       let begun = out
       cluster.loop.post {

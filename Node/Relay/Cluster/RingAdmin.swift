@@ -441,9 +441,11 @@ struct RingAdmin {
   }
 
   static func nodes(_ map: RingMap) -> [AdminRingNode] {
-    map.nodes.map { node in
+    let targets = map.movingSlots.compactMap { map.move(of: $0)?.target.owner }
+    return map.nodes.map { node in
       var row = RingAdmin.row(node)
       let load = map.load(of: node.id)
+      row.incoming = UInt32(targets.count { $0 == node.id })
       row.owned = UInt32(load.owned)
       row.copies = UInt32(load.copies)
       return row

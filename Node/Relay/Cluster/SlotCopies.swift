@@ -1,3 +1,4 @@
+import AdminMessages
 import Base
 import BaseCrypto
 import ClusterMessages
@@ -121,6 +122,9 @@ final class SlotCopies: @unchecked Sendable {
   private let isStopped = Lock(false)
   private var counted = CopiesFacts()
   let facts = Guarded(CopiesFacts())
+  private var meter = ReplicationMeter()
+  /// The last sample, for `posthouse check`. From any thread.
+  let report = Guarded(AdminReplicationReport())
   /// Whether a slot has a whole copy wherever one is wanted. From any thread.
   let copied = Guarded(SlotTable<Bool>())
 
@@ -382,7 +386,7 @@ final class SlotCopies: @unchecked Sendable {
     isDiskHung = node.readiness.isDiskHung
     vouch()
     endReadersIfCutOff()
-    reportSlotsWithoutQuorum()
+    report.value = meter.measure(self)
     counted.followers = [:]
     counted.overflows = 0
     var isCopied = SlotTable<Bool>()

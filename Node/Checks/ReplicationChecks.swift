@@ -1,0 +1,166 @@
+internal import AdminMessages
+
+// Checks of the slots' owners, quorums and replicas, by what each owner has measured.
+extension Check {
+  /// Nanoseconds without progress from which replicas are stuck, and below which they are catching up.
+  private static let stuckAfter: Int64 = 60_000_000_000
+  private static let progressWithin: Int64 = 10_000_000_000
+
+  static let slots = Check(name: "slots") { health in
+    guard let nodes = health.members?.nodes.filter({ !$0.forgotten }) else { return [] }
+    return [placement(nodes, health.ring)] + health.reports.flatMap { quorums($0, nodes) }
+  }
+
+  private static func placement(_ nodes: [AdminClusterNode], _ ring: AdminRing) -> Finding {
+    let ownerless = nodes.filter { isAway($0) && $0.member != "suspect" && $0.owned > 0 }
+    if !ownerless.isEmpty {
+      let slots = ownerless.reduce(0) { $0 + Int($1.owned) }
+      return Finding(
+        check: "slots", grade: .bad,
+        text: "\(slots) of \(ring.slots) belong to nodes that are away",
+        advice: "start those nodes: nobody else serves these channels; the log of a follower says "
+          + "why they do not fail over")
+    }
+    let down = Set(nodes.filter(isDown).map(\.nodeID))
+    let awaited = ring.nodes.filter { $0.incoming > 0 && down.contains($0.nodeID) }
+    if !awaited.isEmpty {
+      let count = awaited.reduce(0) { $0 + Int($1.incoming) }
+      let names = Readable.list(awaited.map(\.name))
+      return Finding(
+        check: "slots", grade: .warning,
+        text: "\(count) of \(ring.slots) are served by other nodes in place of \(names)",
+        advice: "start \(names)")
+    }
+    if ring.moving > 0 {
+      return Finding(
+        check: "slots", grade: .warning, text: "\(ring.moving) of \(ring.slots) wait to move",
+        advice: "posthouse ring show")
+    }
+    return Finding(check: "slots", grade: .ok, text: "\(ring.slots), map version \(ring.version)")
+  }
+
+  private static func quorums(_ report: AdminNodeReport, _ nodes: [AdminClusterNode]) -> [Finding] {
+    guard let replication = report.replication else { return [] }
+    let lagging = replication.followers.filter { $0.stalled || $0.inSync < $0.wanted }
+    let cause = "(followers out of sync: \(Readable.list(lagging.map(\.name))))"
+    return [
+      (replication.slotsWithoutQuorum, "have no quorum and acknowledge nothing"),
+      (replication.slotsAlone, "acknowledge without a quorum, so one lost disk loses messages"),
+    ].filter { $0.0 > 0 }.map { count, state in
+      Finding(
+        check: "slots", grade: .bad, text: "\(count) slots of \(report.name) \(state) \(cause)",
+        advice: remedies(lagging, nodes, idle: []))
+    }
+  }
+
+  /// Replicas of slots on other nodes.
+  static let copies = Check(name: "copies") { health in
+    guard let nodes = health.members?.nodes.filter({ !$0.forgotten }), health.ring.replicas > 1
+    else { return [] }
+    // After a failover one node may own all slots, and still have followers.
+    let isReplicated =
+      nodes.count { $0.owned > 0 } > 1 || nodes.contains { $0.owned > 0 && $0.copiesWanted > 0 }
+    guard isReplicated else { return [] }
+    // A node that does not serve replicates nothing, whatever its version and settings.
+    let unready = Set(health.reports.filter { $0.status?.ready == false }.map(\.nodeID))
+    let idle = nodes.filter { !isAway($0) && (!$0.held.isEmpty || unready.contains($0.nodeID)) }
+    let found = [unreplicated(nodes, idle), outOfSync(nodes, idle, health)].compactMap(\.self)
+    let wanted = nodes.reduce(0) { $0 + Int($1.copiesWanted) }
+    return found.isEmpty
+      ? [Finding(check: "copies", grade: .ok, text: "all \(wanted) replicas in sync")] : found
+  }
+
+  /// Owners that send their slots to no follower.
+  private static func unreplicated(_ nodes: [AdminClusterNode], _ idle: [AdminClusterNode])
+    -> Finding?
+  {
+    let quiet = nodes.filter { $0.owned > 0 && $0.copiesWanted == 0 && $0.hasLoad && !isAway($0) }
+    if quiet.isEmpty { return nil }
+    let silent = quiet.filter { !idle.contains($0) }
+    if !silent.isEmpty {
+      return Finding(
+        check: "copies", grade: .warning,
+        text: "\(silent.map(\.name).joined(separator: ", ")) keeps its slots to itself",
+        advice: "upgrade it, or take cluster.copies = false out of its configuration")
+    }
+    return Finding(
+      check: "copies", grade: .warning,
+      text: "the slots of \(Readable.list(quiet.map(\.name))) are not replicated",
+      advice: "see the lines node and data for \(Readable.list(quiet.map(\.name)))")
+  }
+
+  private static func outOfSync(
+    _ nodes: [AdminClusterNode], _ idle: [AdminClusterNode], _ health: Health
+  ) -> Finding? {
+    var (wanted, missing) = (0, 0)
+    var lagging: [AdminFollowerReport] = []
+    // Owners that are known to have such replicas only by their load, which says nothing of progress.
+    var unmeasured: [String] = []
+    for node in nodes {
+      let all = health.reports.first { $0.nodeID == node.nodeID }?.replication?.followers ?? []
+      let behind = all.filter { $0.inSync < $0.wanted }
+      if behind.isEmpty {
+        wanted += Int(node.copiesWanted)
+        guard node.copiesWhole < node.copiesWanted, node.owned > 0 else { continue }
+        missing += Int(node.copiesWanted - node.copiesWhole)
+        unmeasured.append(node.name)
+      } else {
+        wanted += all.reduce(0) { $0 + Int($1.wanted) }
+        missing += behind.reduce(0) { $0 + Int($1.wanted - $1.inSync) }
+        lagging += behind
+      }
+    }
+    if missing == 0 { return nil }
+    let places = names(lagging).map { "on \($0)" } + unmeasured.map { "of \($0)'s slots" }
+    let text = "\(missing) of \(wanted) replicas out of sync (\(Readable.list(places)))"
+    let stuck = lagging.filter { $0.idleNs >= stuckAfter }
+    if let longest = stuck.map(\.idleNs).max() {
+      return Finding(
+        check: "copies", grade: .bad,
+        text: "\(text); no progress on \(Readable.list(names(stuck))) for "
+          + "\(longest / 1_000_000_000) s",
+        advice: remedies(stuck, nodes, idle: idle))
+    }
+    return Finding(
+      check: "copies", grade: .warning, text: text,
+      advice: remedies(lagging, nodes, idle: idle, isComplete: unmeasured.isEmpty))
+  }
+
+  private static func names(_ followers: [AdminFollowerReport]) -> [String] {
+    Set(followers.map(\.name)).sorted()
+  }
+
+  /// Returns a step for each cause that keeps these followers out of sync. `idle`: nodes that run and do not serve.
+  /// `isComplete`: no other replicas are out of sync.
+  private static func remedies(
+    _ followers: [AdminFollowerReport], _ nodes: [AdminClusterNode], idle: [AdminClusterNode],
+    isComplete: Bool = true
+  ) -> String {
+    let ids = Set(followers.map(\.nodeID))
+    let away = nodes.filter { isAway($0) || isDown($0) && ids.contains($0.nodeID) }
+      .filter { !isComplete || ids.contains($0.nodeID) }
+    let idle = idle.filter { !isComplete || ids.contains($0.nodeID) }
+    let explained = Set((away + idle).map(\.nodeID))
+    let others = followers.filter { !explained.contains($0.nodeID) }
+    var steps: [String] = []
+    func add(_ names: [String], _ step: (String) -> String) {
+      if !names.isEmpty { steps.append(step(Readable.list(names))) }
+    }
+    add(away.map(\.name)) { "start \($0)" }
+    add(idle.map(\.name)) { "see the lines node and data for \($0)" }
+    add(names(others.filter(\.tooOld))) { "upgrade \($0)" }
+    add(names(others.filter { $0.newer > 0 })) {
+      "replicas on \($0) are newer than a restored backup: see the line rollback"
+    }
+    let rest = others.filter { !$0.tooOld && $0.newer == 0 }
+    let slow = rest.filter { $0.stalled || !$0.hasProgressed || $0.idleNs >= progressWithin }
+    let failing = slow.filter { $0.stalled || $0.idleNs >= stuckAfter }
+    add(names(failing)) { names in
+      let reason = failing.first { !$0.trouble.isEmpty }.map { " (\($0.trouble))" } ?? ""
+      return "see the other lines and the log of \(names)\(reason)"
+    }
+    if !steps.isEmpty { return steps.joined(separator: "; ") }
+    return isComplete && slow.isEmpty && !rest.isEmpty
+      ? "wait: the replicas are catching up" : "check again in a minute"
+  }
+}
