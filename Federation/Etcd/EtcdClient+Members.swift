@@ -29,6 +29,11 @@ extension EtcdClient {
     change("Cluster/MemberRemove", EtcdIdRequest(id: id).encoded(), done)
   }
 
+  /// Has the leader, which must be the endpoint, pass its role to this voter.
+  public func moveLeader(to id: UInt64, _ done: @escaping (Bool) -> Void) {
+    change("Maintenance/MoveLeader", EtcdIdRequest(id: id).encoded(), done)
+  }
+
   /// Asks one endpoint for its role. Learners answer, too.
   public func health(_ done: @escaping (ClusterEtcdReportHealth) -> Void) {
     ask("Maintenance/Status", [], hedged: false, for: EtcdStatusResponse.self) { result in

@@ -374,7 +374,7 @@ public struct CopySender: Sendable {
     return pieces.take()
   }
 
-  private mutating func put(_ step: CopyStep) {
+  mutating func put(_ step: CopyStep) {
     // Changes that came before it go before it.
     closeChanges()
     queue.append(step)

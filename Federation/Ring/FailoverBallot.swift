@@ -30,6 +30,8 @@ public struct FailoverBallot: Sendable {
   public let slots: [UInt16]
   private let ledger: RingLedger
   private var votes: [UInt16: [NodeID: FailoverVote]] = [:]
+  /// Voters whose disks are full, or nearly so. They win only where no other copy has the highest rank.
+  public var lackingSpace: Set<NodeID> = []
 
   /// `among`: nil is every slot of the owner. Slots with fewer than three copies have no majority, and are left out.
   public init(owner: NodeID, among: Set<UInt16>? = nil, in ledger: RingLedger) {
@@ -56,12 +58,14 @@ public struct FailoverBallot: Sendable {
     }
   }
 
-  /// The heir of each decided slot. Of equal copies the slot's target wins, then the node that inherits least.
+  /// The heir of each decided slot. Of equal copies those on disks with free space win, then the slot's target, then the node
+  /// that inherits least.
   public var heirs: [UInt16: NodeID] {
     var heirs: [UInt16: NodeID] = [:]
     var shares: [NodeID: Int] = [:]
     for slot in slots {
-      let best = candidates(for: slot)
+      var best = candidates(for: slot)
+      if !best.allSatisfy(lackingSpace.contains) { best.removeAll(where: lackingSpace.contains) }
       let target = map.move(of: slot)?.target.owner
       let least = best.min { (shares[$0] ?? 0, $0) < (shares[$1] ?? 0, $1) }
       guard let heir = best.first(where: { $0 == target }) ?? least else { continue }
@@ -69,6 +73,22 @@ public struct FailoverBallot: Sendable {
       shares[heir, default: 0] += 1
     }
     return heirs
+  }
+
+  /// Sorts the decided slots for a switchover. `outranked`: the heir would lack space while another voter has some.
+  /// `requiresSpace`: slots whose voters all lack space are left out.
+  public func switchover(requiresSpace: Bool) -> (ready: [UInt16], outranked: [UInt16]) {
+    var (ready, outranked): ([UInt16], [UInt16]) = ([], [])
+    for (slot, heir) in heirs.sorted(by: { $0.key < $1.key }) {
+      if !lackingSpace.contains(heir) {
+        ready.append(slot)
+      } else if votes[slot]?.keys.allSatisfy(lackingSpace.contains) == false {
+        outranked.append(slot)
+      } else if !requiresSpace {
+        ready.append(slot)
+      }
+    }
+    return (ready, outranked)
   }
 
   private func candidates(for slot: UInt16) -> [NodeID] {

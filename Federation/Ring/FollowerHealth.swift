@@ -7,6 +7,8 @@ public struct FollowerHealth: Sendable {
   private var troubledSince = Instant.zero
   /// The time of the first answer after an absence.
   private var backSince: Instant?
+  /// By its last answer the follower is stopping, or its disk is full.
+  public var declinesSlots = false
 
   /// A silence that may be the follower's absence.
   private static let absence = Interval.milliseconds(Limits.failoverLeastMilliseconds)
@@ -27,14 +29,19 @@ public struct FollowerHealth: Sendable {
 
   /// Whether slots may be handed to the follower: a node that comes and goes would cost them a failover each time.
   public func isSteady(at now: Instant) -> Bool {
-    trouble.isEmpty
+    trouble.isEmpty && !declinesSlots
       && backSince.map { now - $0 >= .milliseconds(Limits.copySteadyMilliseconds) } ?? true
   }
 
-  /// Whether the follower does not answer, or has only just come back. A follower that refuses copies answers, and no request
-  /// waits for it. `called`: the start of the call under way.
+  /// Whether the follower has left the call that began at `called` unanswered for as long as an owner may be silent.
+  public static func isSilent(at now: Instant, called: Instant?) -> Bool {
+    called.map { now - $0 > absence } ?? false
+  }
+
+  /// Whether the follower does not answer, has only just come back, or declines slots. A follower that refuses copies answers,
+  /// and no request waits for it. `called`: the start of the call under way.
   public func isAway(at now: Instant, called: Instant?, hasRequest: Bool) -> Bool {
-    if let called, now - called > Self.absence { return true }
+    if Self.isSilent(at: now, called: called) { return true }
     return !isSteady(at: now) && (hasRequest || trouble.isEmpty)
   }
 

@@ -39,13 +39,17 @@ public struct Journal: Sendable {
   }
 
   /// Records the slots that have another owner in `next`: one event for each former owner and kind.
-  public mutating func receive(_ next: RingMap, at wall: Instant) {
+  /// `isPlanned`: whether a former owner has asked for the change.
+  public mutating func receive(
+    _ next: RingMap, at wall: Instant, isPlanned: (NodeID) -> Bool = { _ in false }
+  ) {
     defer { map = next }
     guard next.slotCount == map.slotCount else { return }
     for slot in (0..<next.slotCount).lazy.map({ UInt16($0) }) {
       let (from, to) = (map.owner(of: slot), next.owner(of: slot))
       guard from != to, from != .none, to != .none else { continue }
-      var event = Event(time: wall, kind: kind(of: slot, in: next), node: map.name(of: from))
+      let kind = isPlanned(from) ? .move : kind(of: slot, in: next)
+      var event = Event(time: wall, kind: kind, node: map.name(of: from))
       if let at = events.lastIndex(where: { $0.node == event.node }), events[at].kind == event.kind,
         wall - events[at].time < ConsoleLimits.eventMerge
       {

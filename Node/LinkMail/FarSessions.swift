@@ -50,6 +50,8 @@ public struct FarSessions {
   }
 
   public var count: Int { sessions.count }
+  /// Whether a publish waits for its owner's answer.
+  public var hasUnanswered: Bool { sessions.all.contains { $0.pending > 0 } }
 
   /// Whether the session has used the channel through this.
   public func uses(_ id: SessionID, _ channel: ChannelID) -> Bool {

@@ -95,7 +95,8 @@ import Settings
       switch signals.next() {
       case .hangUp: host.reloadCertificates()
       case .terminate, .interrupt:
-        host.drain()
+        // A second signal skips the hand-over of slots.
+        host.drain(handingOverWhile: { !signals.endIsPending })
         return
       }
     }

@@ -78,8 +78,8 @@ final class MovingCluster: @unchecked Sendable {
     return node
   }
 
-  func stop(_ place: Int) {
-    if stopped.insert(place).inserted { nodes[place].drain() }
+  func stop(_ place: Int, handingOver: Bool = false) {
+    if stopped.insert(place).inserted { nodes[place].drain(handingOverWhile: { handingOver }) }
   }
 
   func start(again place: Int) throws {

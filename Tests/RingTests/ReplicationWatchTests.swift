@@ -60,6 +60,17 @@ struct ReplicationWatchTests {
     #expect(progress.since == nil)
   }
 
+  @Test("Only a replica that is in sync gets a new rank")
+  mutating func ranks() throws {
+    sender.receiveWanted([1: 1, 2: 1])
+    begin(.empty)
+    _ = answer()
+    sender.position = 9
+    sender.renewRanks(of: [1, 2])
+    let request = sender.next(at: time(1))
+    #expect(try #require(request).steps == [.whole(1, position: 9)])
+  }
+
   @Test(
     "A slot lacks its quorum after 5 s, or at once when its followers are stalled",
     arguments: [

@@ -133,6 +133,8 @@ TESTS = [
     ("upgrade", ["upgrade.py"], (1800, 1800), "a cluster of the released version is upgraded under load, and has copies"),
     ("cluster-moves", ["cluster_moves.py"], (420, 1500), "slots move under load, nodes are killed meanwhile"),
     ("move-stall", ["move_stall.py"], (600, 1500), "a drain, a join and a return keep no publisher waiting 200 ms"),
+    ("switchover", ["switchover.py"], (900, 900), "SIGTERM and a full disk hand slots to followers, and they return"),
+    ("stop-stall", ["stop_stall.py"], (600, 1800), "a restart by SIGTERM stalls publishers a fifth as long as kill -9"),
     ("cluster-token", ["cluster_token.py"], (180, 180), "tenants, keys, JWTs, invites and their ends on three nodes"),
     ("federation", ["federation.py"], (400, 1500), "two federated clusters: kills, partitions, clocks, a cluster gone"),
     ("cluster-agents", ["cluster_agents.py"], (400, 900), "Skytale and SLIM agents whose ends and owner are on three nodes"),
@@ -151,17 +153,17 @@ CORE = {"skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peer
 # Only with --counts proof, or when --only names them.
 PROOF = {"slim-versions", "cluster-cut", "p2p-peers", "p2p-relay", "upgrade", "etcd-members", "etcd-moves",
          "etcd-leader", "agent-loss", "grpc-http3", "cluster-power", "join-million", "p2p-hostile", "slim-slow",
-         "slim-windows", "cluster-moves", "move-stall"}
+         "slim-windows", "cluster-moves", "move-stall", "stop-stall"}
 
 # They measure rates or delays, or bind the ports of the documents, or are about the milliseconds in which an app has no
 # connection (what 3.3.8 publishes then is lost in the app): nothing runs beside them.
 ALONE = {"readme", "python-calls", "slow-subscriber", "join-million", "badclients", "drain", "takeover", "slim",
-         "slim-slow", "slim-drain", "slim-kill", "p2p-hostile", "proxy_path", "move-stall"}
+         "slim-slow", "slim-drain", "slim-kill", "p2p-hostile", "proxy_path", "move-stall", "stop-stall"}
 
 # Several nodes under load: one of these at a time.
 HEAVY = {"killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",
          "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions",
-         "failover", "python-bounds", "tenant-flood"}
+         "failover", "python-bounds", "tenant-flood", "switchover", "cluster-restore"}
 
 # The tests of --http3. docs/quic.md says why others are not among them.
 OVER_HTTP3 = {"health", "skytale", "python", "python-calls", "agent-failover", "mls-talk", "mls-steps", "mls-race",

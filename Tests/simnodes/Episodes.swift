@@ -35,6 +35,7 @@ final class Episodes {
     case 0...1 where !world.isPair: world.random.oneIn(4) ? rebootedFollower() : singleFault()
     case 2 where !world.isPair: world.random.oneIn(3) ? lostTarget() : lostDisk()
     case 3...4 where world.isSynced: blackout()
+    case 9 where !world.isPair: PlannedStops(world: world).runOne()
     case 10...11: Restores(self, in: world).runOne()
     case 12 where world.nodes.count > 3: removal()
     default: overlappingFaults()

@@ -92,7 +92,7 @@ final class SimulatedNode: @unchecked Sendable {
         _ = Unmanaged.passRetained(made)
         host = made
         endSignal.wait()
-        made.drain()
+        made.drain(handingOverWhile: { true })
         host = nil
       } catch {
         world.fail("\(name) does not start: \(error)")

@@ -20,7 +20,9 @@ extension CopyKeeper {
     }.sorted()
     if slots.isEmpty { return }
     opening.formUnion(slots)
-    let elected = slots.count { copies[$0]!.isElected(for: map.epoch(of: $0)) }
+    let elected = slots.count {
+      copies[$0]!.isElected(for: map.epoch(of: $0)) && !isPlanned(copies[$0]!)
+    }
     cluster.failover?.taken.change { $0 += elected }
     promoted.formUnion(slots.filter { copies[$0]!.isHandedOver(for: map.epoch(of: $0)) })
     let meanwhile = Dictionary(grouping: slots) {
@@ -41,6 +43,9 @@ extension CopyKeeper {
     }
     for copy in waiting.values { whenIdle(copy) { left.step() } }
   }
+
+  /// Whether the copy's owner has asked for the failover.
+  private func isPlanned(_ copy: Copy) -> Bool { cluster.failover?.isPlanned(copy.owner) == true }
 
   /// Makes each copy what it was at one moment, or nothing, and forgets that it was a copy.
   private func mend(_ taken: [UInt16: Copy], _ map: RingMap) {
@@ -121,7 +126,7 @@ extension CopyKeeper {
     if !empty.isEmpty { moves.stampEpochs() }
     moves.gate.clear(empty)
     for slot in empty { moves.freed(slot) }
-    if !used.isEmpty {
+    if !used.allSatisfy({ isPlanned(taken[$0]!) }) {
       node.log.warn("slots go on from copies, as their owner is gone", ["slots": .of(used.count)])
     }
     for slot in taken.keys.sorted() where used.contains(slot) || promoted.contains(slot) {

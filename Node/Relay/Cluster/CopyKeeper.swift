@@ -279,7 +279,8 @@ final class CopyKeeper: @unchecked Sendable {
         }
       let answer = ClusterCopyResponse(
         run: run, holdings: holdings.map(ClusterCopyHolding.init),
-        passedOver: SlotList.write(made.passedOver.sorted())
+        passedOver: SlotList.write(made.passedOver.sorted()),
+        declinesSlots: cluster.failover?.switchover.declinesSlots == true
       ).encoded()
       if made.set.isEmpty { return end(.success(answer)) }
       if made.isWhole { cluster.moves?.flushSoon() }

@@ -1,6 +1,7 @@
 import Base
 import ClusterMessages
 import Codec
+import Etcd
 import Loop
 import Report
 import Ring
@@ -10,7 +11,8 @@ import Settings
 /// may do so at once. On the cluster's loop.
 ///
 /// A failover is a poll that binds nobody, a read of the metadata, the followers' promises, and one change of the map. So no
-/// follower turns from its owner unless the failover is about to succeed.
+/// follower turns from its owner unless the failover is about to succeed. A `Switchover` takes the same steps at the owner's
+/// request.
 final class Failover: @unchecked Sendable {
   @safe unowned(unsafe) let cluster: ClusterHost
   private let loop: EventLoop
@@ -23,6 +25,9 @@ final class Failover: @unchecked Sendable {
   private var isReopening = false
   /// Counts the slots that this node has taken by failover. From any thread.
   let taken = Guarded(0)
+  let switchover: Switchover
+  /// The time of each owner's last switchover that this node took part in; for logs, metrics and the console alone.
+  private var plannedAt: [NodeID: Instant] = [:]
 
   /// Before the node listens for others.
   init(cluster: ClusterHost) {
@@ -30,6 +35,7 @@ final class Failover: @unchecked Sendable {
     loop = cluster.loop
     patience = cluster.settings.failoverAfter
     watch = OwnerWatch(own: cluster.own, patience: patience)
+    switchover = Switchover(cluster: cluster)
     cluster.observers.append { [self] in watch.receive($0, at: now) }
     cluster.calls.serve("Vote") { [self] _, bytes, reply in
       guard let request = try? ClusterVoteRequest(decoding: bytes),
@@ -43,17 +49,31 @@ final class Failover: @unchecked Sendable {
       }
       loop.post { [self] in reopen(request.version, reply) }
     }
+    cluster.calls.serve(Switchover.method) { [self] from, bytes, reply in
+      guard let request = try? ClusterSwitchoverRequest(decoding: bytes),
+        let slots = try? SlotList.read(request.slots)
+      else { return reply(.failure(Fault(.badRequest))) }
+      loop.post { [self] in lead(request, Set(slots), of: from, reply) }
+    }
     loop.post { [self] in tick() }
   }
 
   private var now: Instant { loop.now.monotonic }
 
   /// The node runs on a directory that the cluster knows, and belongs to the cluster.
-  private var isFit: Bool {
+  var isFit: Bool {
     cluster.proof.phase == .proved && !cluster.exile.isOn && !cluster.isSealed
   }
 
   func receiveWord(of owner: NodeID) { watch.receiveWord(of: owner, at: now) }
+
+  func notePlanned(_ owner: NodeID) { plannedAt[owner] = now }
+
+  /// Whether slots that the owner loses now leave at its own request.
+  func isPlanned(_ owner: NodeID) -> Bool {
+    plannedAt[owner].map { now < $0 + patience + .milliseconds(Limits.etcdRequestMilliseconds) }
+      ?? false
+  }
 
   private func tick() {
     if cluster.isSealed { return }
@@ -81,26 +101,61 @@ final class Failover: @unchecked Sendable {
         if let fault { return end(owner, "\(fault)") }
         guard isSilent(owner) else { return end(owner, nil) }
         let ballot = FailoverBallot(owner: owner, among: slots, in: keeper.now.ledger)
-        let losses = keeper.now.relays.mapValues(\.losses)
-        collect(ballot, promises: true) { [self] in commit($0, losses, by: keeper) }
+        commit(ballot, isPlanned: false, by: keeper) { [self] result in
+          switch result {
+          case .failure(let fault): return end(owner, "\(fault)")
+          case .success(0): break
+          case .success(let count):
+            cluster.node.log.warn(
+              "the slots of a silent node fail over",
+              ["peer": .of(name(owner)), "slots": .of(count)])
+          }
+          end(owner, nil)
+        }
       }
     }
   }
 
-  /// `losses`: the nodes' accepted losses before the promises. A voter on a new disk no longer knows its promise.
-  private func commit(_ ballot: FailoverBallot, _ losses: [NodeID: UInt64], by keeper: RingKeeper) {
-    var count = 0
-    keeper.change({ draft in
-      let areKept = ballot.voters.allSatisfy { draft.relays[$0]?.losses == losses[$0] }
-      count = areKept ? draft.ledger.failOver(by: ballot) : 0
-    }) { [self] result in
-      if case .failure(let fault) = result { return end(ballot.owner, "\(fault)") }
-      if count > 0 {
-        cluster.node.log.warn(
-          "the slots of a silent node fail over",
-          ["peer": .of(name(ballot.owner)), "slots": .of(count)])
+  /// Leads the poll or the commit of an owner's switchover.
+  private func lead(
+    _ request: ClusterSwitchoverRequest, _ slots: Set<UInt16>, of owner: NodeID,
+    _ reply: @escaping ClusterCalls.Reply
+  ) {
+    guard let keeper = cluster.keeper, isFit, patience.nanoseconds > 0 else {
+      return reply(.failure(Fault(.unavailable, "\(cluster.name) leads no failover")))
+    }
+    keeper.refresh { [self] fault in
+      if let fault { return reply(.failure(fault)) }
+      let ballot = FailoverBallot(owner: owner, among: slots, in: keeper.now.ledger)
+      guard request.commits else {
+        return collect(ballot, promises: false, isPlanned: true) { poll in
+          let found = poll.switchover(requiresSpace: request.requiresSpace)
+          let answer = ClusterSwitchoverResponse(
+            slots: SlotList.write(found.ready), outranked: SlotList.write(found.outranked))
+          reply(.success(answer.encoded()))
+        }
       }
-      end(ballot.owner, nil)
+      notePlanned(owner)
+      commit(ballot, isPlanned: true, by: keeper) { result in
+        let answer = ClusterSwitchoverResponse(revision: keeper.now.ledger.current.revision)
+        reply(result.map { _ in answer.encoded() })
+      }
+    }
+  }
+
+  /// Collects the promises and changes the map. `done` gets the number of slots that have failed over.
+  private func commit(
+    _ blank: FailoverBallot, isPlanned: Bool, by keeper: RingKeeper,
+    _ done: @escaping (Result<Int, Fault>) -> Void
+  ) {
+    // A voter that gets a new disk after this moment no longer knows its promise.
+    let losses = keeper.now.relays.mapValues(\.losses)
+    collect(blank, promises: true, isPlanned: isPlanned) { ballot in
+      var count = 0
+      keeper.change({ draft in
+        let areKept = ballot.voters.allSatisfy { draft.relays[$0]?.losses == losses[$0] }
+        count = areKept ? draft.ledger.failOver(by: ballot) : 0
+      }) { result in done(result.map { _ in count }) }
     }
   }
 
@@ -121,19 +176,22 @@ final class Failover: @unchecked Sendable {
 
   /// Asks all voters, and calls `done` once they have answered or every slot has an heir.
   private func collect(
-    _ ballot: FailoverBallot, promises: Bool, _ done: @escaping (FailoverBallot) -> Void
+    _ ballot: FailoverBallot, promises: Bool, isPlanned: Bool = false,
+    _ done: @escaping (FailoverBallot) -> Void
   ) {
     let voters = ballot.voters
     if voters.isEmpty { return done(ballot) }
     let request = ClusterVoteRequest(
       owner: ballot.owner.value, version: ballot.map.version, revision: ballot.map.revision,
-      slots: SlotList.write(ballot.slots), promises: promises
+      slots: SlotList.write(ballot.slots), promises: promises, planned: isPlanned
     ).encoded()
+    // The owner waits for its switchover no longer than for a failover, and one silent voter must not use that time up.
+    let timeout = isPlanned ? Interval(nanoseconds: patience.nanoseconds / 2) : patience
     let gathering = VoteGathering(ballot, left: voters.count, done)
     for voter in voters {
-      cluster.calls.ask(voter, "Vote", request, timeout: patience) { result in
+      cluster.calls.ask(voter, "Vote", request, timeout: timeout) { result in
         let answer = (try? result.get()).flatMap { try? ClusterVoteResponse(decoding: $0) }
-        gathering.receive(answer?.votes.map(FailoverVote.init) ?? [], from: voter)
+        gathering.receive(answer ?? ClusterVoteResponse(), from: voter)
       }
     }
   }
@@ -144,16 +202,24 @@ final class Failover: @unchecked Sendable {
     _ request: ClusterVoteRequest, _ slots: [UInt16], _ reply: @escaping ClusterCalls.Reply
   ) {
     let (owner, map) = (NodeID(request.owner), cluster.map.value)
+    let lacksSpace = switchover.lacksSpace
     let answer: @Sendable (Result<[FailoverVote], Fault>) -> Void = { result in
-      reply(result.map { ClusterVoteResponse(votes: $0.map(ClusterVote.init)).encoded() })
+      reply(
+        result.map {
+          ClusterVoteResponse(votes: $0.map(ClusterVote.init), lacksSpace: lacksSpace).encoded()
+        })
     }
     if map.revision < request.revision { cluster.wantMap(after: map.revision) }
     guard isFit, patience.nanoseconds > 0, map.version == request.version,
       let copies = cluster.copyKeeper
     else { return answer(.success([])) }
+    // Slots gain nothing by leaving one node that stops for another.
+    if request.planned, switchover.isStopping { return answer(.success([])) }
     guard request.promises else {
-      return answer(.success(isSilent(owner) ? copies.votes(on: slots, of: owner) : []))
+      let agrees = request.planned || isSilent(owner)
+      return answer(.success(agrees ? copies.votes(on: slots, of: owner) : []))
     }
+    plannedAt[owner] = request.planned ? now : nil
     copies.whenIdle(with: owner) { [self] in
       promisedAt = now
       copies.promise(slots, of: owner, version: request.version, answer)
@@ -166,6 +232,8 @@ final class Failover: @unchecked Sendable {
       now - since >= .milliseconds(Limits.failoverPromiseMilliseconds)
     else { return }
     let owners = copies.promisedOwners
+    // The owner of a switchover speaks throughout, so its commit gets all the time that the owner waits for it.
+    if now - since < patience, owners.contains(where: isPlanned) { return }
     promisedAt = owners.isEmpty ? nil : now
     guard owners.contains(where: { watch.isHeard($0, after: since) }) else { return }
     isReopening = true
@@ -195,9 +263,10 @@ private final class VoteGathering: @unchecked Sendable {
     self.done = done
   }
 
-  func receive(_ votes: [FailoverVote], from voter: NodeID) {
+  func receive(_ answer: ClusterVoteResponse, from voter: NodeID) {
     if done == nil { return }
-    ballot.receive(votes, from: voter)
+    ballot.receive(answer.votes.map(FailoverVote.init), from: voter)
+    if answer.lacksSpace { ballot.lackingSpace.insert(voter) }
     left -= 1
     if left == 0 || ballot.heirs.count == ballot.slots.count { done.take()?(ballot) }
   }

@@ -36,6 +36,7 @@ final class ShardFar: @unchecked Sendable {
   /// Where this loop's requests go. Loop 0's is that of the links and of the token API, too.
   var routes: SlotRoutes
   private var sessions: FarSessions
+  var hasUnanswered: Bool { sessions.hasUnanswered }
   /// True when sessions have channels that became this node's own after they were opened: they
   /// still ask by way of the link to this node itself.
   private var hasComeHome = false

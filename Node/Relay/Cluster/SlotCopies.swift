@@ -324,6 +324,7 @@ final class SlotCopies: @unchecked Sendable {
         one.request = nil
         one.isOld = false
         one.health.noteAnswer(toCallAt: one.pace.lastCall, at: now)
+        one.health.declinesSlots = answer.declinesSlots
         one.pace.noteAnswer(at: now)
         var effects: [CopyEffect] = []
         one.sender.receiveTaken(

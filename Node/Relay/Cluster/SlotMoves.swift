@@ -35,6 +35,8 @@ final class SlotMoves: @unchecked Sendable {
   var isChanging: Set<UInt16> = []
   /// Slots that were taken from this node, and that its loops have not let go of yet.
   private(set) var deposed: Set<UInt16> = []
+  /// Slots of this node that a switchover has sealed. None of them has a source.
+  var reserved: Set<UInt16> = []
   /// The last map, on disk here.
   private(set) var map: RingMap
   /// True once a map came; the first may be the one that an earlier run kept.
@@ -105,14 +107,17 @@ final class SlotMoves: @unchecked Sendable {
   /// Whether no hand-over and no other change of the slot's rows is under way here.
   func isIdle(_ slot: UInt16) -> Bool {
     sources[slot] == nil && targets[slot] == nil && !isChanging.contains(slot)
-      && !deposed.contains(slot)
+      && !deposed.contains(slot) && !reserved.contains(slot)
   }
 
   /// Has the loops let go of slots that `next` takes from this node without a hand-over. Before they hear of that map.
   func depose(_ slots: [UInt16], by next: RingMap) {
     if slots.isEmpty { return }
-    node.log.warn("other nodes have taken slots of this one", ["slots": .of(slots.count)])
+    if cluster.failover?.isPlanned(own) != true {
+      node.log.warn("other nodes have taken slots of this one", ["slots": .of(slots.count)])
+    }
     deposed.formUnion(slots)
+    reserved.subtract(slots)
     cluster.copies?.abandon(slots)
     gate.withdrawNotices(of: Set(slots))
     for slot in slots {

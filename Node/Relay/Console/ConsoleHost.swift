@@ -43,7 +43,9 @@ final class ConsoleHost: @unchecked Sendable {
     guard let cluster = node.cluster else { return }
     cluster.observers.append { [unowned self] map in
       noteMembers()
-      journal.receive(map, at: loop.now.wall)
+      journal.receive(map, at: loop.now.wall) {
+        self.node.cluster?.failover?.isPlanned($0) == true
+      }
     }
     loop.post { [unowned self] in watchMembers() }
   }

@@ -5,6 +5,7 @@ import Http
 import Loop
 import Quic
 import Report
+import Ring
 import Settings
 import Store
 import Synchronization
@@ -46,9 +47,9 @@ extension NodeHost {
   }
 
   /// Stops accepting, lets open calls end, ends agents' streams, closes the store. Blocks for at most the
-  /// drain time and a little.
-  public func drain() {
-    let order = drainOrder.withLock { held in
+  /// drain time and a little. In the first half of that time the node hands its slots over, as long as `goOn` says so.
+  public func drain(handingOverWhile goOn: () -> Bool = { false }) {
+    var order = drainOrder.withLock { held in
       let order =
         held
         ?? DrainOrder(
@@ -56,6 +57,13 @@ extension NodeHost {
         )
       held = order
       return order
+    }
+    // The successor of a hot restart serves the same slots within milliseconds.
+    if order.reason != .successor, goOn() {
+      let (began, half) = (Timestamp.monotonic(), order.grace.nanoseconds / 2)
+      handOverSlots(within: Interval(nanoseconds: half), while: goOn)
+      let spent = min((Timestamp.monotonic() - began).nanoseconds, half)
+      order.grace = Interval(nanoseconds: order.grace.nanoseconds - spent)
     }
     readiness.setDraining(isMoving: order.reason != .ending)
     health.setAll(.notServing)
@@ -87,6 +95,25 @@ extension NodeHost {
       stopLoops()
     }
     finishDrain()
+  }
+
+  /// The node serves as ever meanwhile.
+  private func handOverSlots(within limit: Interval, while goOn: () -> Bool) {
+    guard let cluster, let switchover = cluster.failover?.switchover else { return }
+    let before = cluster.map.value.load(of: cluster.own).owned
+    cluster.loop.post { switchover.beginStop(within: limit) }
+    waitUntil(limit) {
+      switchover.isFinished.value || !goOn()
+    }
+    let why = goOn() ? "timeout" : "a second signal"
+    _ = cluster.loop.call { switchover.abandon(why: why) }
+    guard cluster.map.value.load(of: cluster.own).owned < before else { return }
+    // Publishes that were held are on their way to the new owners, and not every protocol would repeat them.
+    var busy = shards
+    waitUntil(.seconds(1)) {
+      busy.removeAll { shard in shard.loop.call { shard.far?.hasUnanswered != true } ?? true }
+      return busy.isEmpty || !goOn()
+    }
   }
 
   private var servers: [GrpcServer] {

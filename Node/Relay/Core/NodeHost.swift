@@ -311,7 +311,8 @@ public final class NodeHost: @unchecked Sendable {
   }
 
   private func watchDisk() {
-    let full = UInt64(clamping: store.diskFree()) < settings.diskMinFreeBytes
+    let free = UInt64(clamping: store.diskFree())
+    let full = free < settings.diskMinFreeBytes
     if readiness.setDiskFull(full) {
       log.warn(full ? "disk below min_free: publishes are refused" : "disk has room again")
       eachShard { shard in
@@ -319,7 +320,13 @@ public final class NodeHost: @unchecked Sendable {
         shard.runEffects()
       }
     }
-    readiness.setTrouble(store.writeTrouble().map { "store: \($0)" })
+    let trouble = store.writeTrouble()
+    readiness.setTrouble(trouble.map { "store: \($0)" })
+    if let cluster, let switchover = cluster.failover?.switchover {
+      cluster.loop.post {
+        switchover.receiveDisk(free: free, isRefusing: trouble?.code == .diskFull)
+      }
+    }
     hangWatch.receive(commit: store.commitUnderWay)
     if hangWatch.isHung != readiness.isDiskHung {
       readiness.setDiskHung(hangWatch.isHung)

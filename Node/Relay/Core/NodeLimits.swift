@@ -8,6 +8,8 @@ enum NodeLimits {
   static let streamBuckets = 100_000
   /// Milliseconds that open calls get to end before the node ends them.
   static let callGraceMilliseconds: Int64 = 300
+  /// Milliseconds that a node which stops waits for etcd to take another leader; then etcd elects one.
+  static let resignMilliseconds: Int64 = 300
   /// Milliseconds that ended streams and idle connections get to go when another node takes over; beyond,
   /// they are cut.
   static let partingMilliseconds: Int64 = 500

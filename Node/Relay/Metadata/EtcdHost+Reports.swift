@@ -41,6 +41,16 @@ extension EtcdHost {
         + "it. SIGTERM stops it regardless")
   }
 
+  /// Spares etcd an election when this node, which is about to stop, runs its leader. Calls `done` in time, and maybe again.
+  func resign(_ done: @escaping @Sendable () -> Void) {
+    let followers = Set(reports.filter { $0.value.health == .follows }.keys.map(\.value))
+    guard let process, process.health == .leads, outage == nil, !followers.isEmpty else {
+      return done()
+    }
+    loop.schedule(after: .milliseconds(NodeLimits.resignMilliseconds), done)
+    process.moveLeader(toOneOf: followers, done)
+  }
+
   func name(_ id: NodeID) -> String { cluster.relays[id]?.name ?? id.description }
 
   func serveReports() {

@@ -129,6 +129,15 @@ final class EtcdProcess: @unchecked Sendable {
     }
   }
 
+  /// Passes this member's role as the leader to the voter on one of these nodes.
+  func moveLeader(toOneOf nodes: Set<UInt64>, _ done: @escaping () -> Void) {
+    probe.listMembers { [self] members in
+      let voters = (members ?? [:]).filter { $0.value.votes && nodes.contains($0.value.node) }
+      guard let id = voters.keys.min(), !isStopped else { return done() }
+      probe.moveLeader(to: id) { _ in done() }
+    }
+  }
+
   /// Kills the process and waits for its end, so that a successor finds its files unlocked. etcd syncs before it answers; on
   /// SIGTERM a leader would spend seconds on a hand-over through tunnels that are closed by then.
   func stop() {
