@@ -19,7 +19,7 @@ import Testing
     var options = StoreOptions()
     options.createIfMissing = true
     let store = try Store(path: folder.path + "/data", options: options)
-    defer { store.close() }
+    defer { try? store.close() }
     var map = RingMap(slotBits: 4)
     (map.version, map.revision) = (1, 1)
     map.nodes = [own, other].map { RingNode(id: $0, name: "n\($0.value)") }

@@ -142,7 +142,7 @@ struct SlotCopyTests {
     let cluster = try MovingCluster(copies: true)
     let copies = try #require(cluster.nodes[0].cluster?.copies)
     #expect(eventually { copies.mostFollowers.value == 2 })
-    copies.noteFollowers(most: 1)
+    copies.noteFollowers(most: 1, ownsRestored: false)
     #expect(cluster.nodes[0].awaitedCopies === copies)
   }
 
