@@ -72,12 +72,29 @@ def restore(r: Report, f: Fleet) -> None:
     r.check("check says to repeat revocations", line(f, "n2", "restore").startswith("warning"))
 
 
+def drained_disk(r: Report, f: Fleet) -> None:
+    for name in ("n1", "n2", "n3"):
+        f.restart(name, "cluster.failover_after=0s")
+    f.expect("without failover the cluster is at rest", lambda: not f.troubles(), 120)
+    r.check("n3 is drained", f.succeeds("n1", "ring", "stage", "n3", "--state", "draining"))
+    f.succeeds("n1", "ring", "apply", "--version", str(f.json("n1", "ring", "plan")["version"]))
+    f.expect("its slots leave", lambda: f.json("n1", "ring", "show")["moving"] == 0, 120)
+    f.nodes["n3"].kill9()
+    shutil.rmtree(f.nodes["n3"].data)
+    f.nodes["n3"].begin()
+    f.expect("check finds the empty disk", lambda: line(f, "n1", "data").startswith("bad"))
+    advice = next(row["do"] for row in f.json("n1", "check") if row["check"] == "data")
+    r.check("and offers no --allow-loss", advice.endswith("posthouse node replace n3 --yes"), advice)
+    r.check("that command succeeds", f.succeeds("n1", "node", "replace", "n3", "--yes"))
+    f.expect("and the disk is accepted", lambda: line(f, "n1", "node") and not line(f, "n1", "data"))
+
+
 def main() -> int:
     a = arguments(__doc__, only="")
     r = Report("check in outages")
     if not shutil.which("etcd"):
         return r.absent("no etcd")
-    for case in (quorum, node_down, restore):
+    for case in (quorum, node_down, restore, drained_disk):
         if a.only in ("", case.__name__):
             with Fleet(a, r) as f:
                 f.form()

@@ -23,7 +23,8 @@ enum NodeReplace: Command {
     let timeout = try call.timeout()
     let found: AdminReplaceNodeResponse = try link.call(
       AdminService.replaceNode, AdminReplaceNodeRequest(node: name), timeout: timeout)
-    guard call.parsed.has("--allow-loss") else {
+    // A node without slots has nothing that the others lack.
+    guard call.parsed.has("--allow-loss") || found.slots == 0 && call.parsed.has("--yes") else {
       show(
         found, call,
         [

@@ -116,8 +116,12 @@ extension ClusterHost {
   /// Why none of a node's slots are served, or who else would serve them, and what to do; nil: all is well.
   func held(_ id: NodeID, _ relay: ClusterRelay) -> (why: String, advice: String)? {
     if relay.forgotten { return nil }
+    var ownsSlots: Bool { newest.version == 0 || newest.load(of: id).owned > 0 }
     if id == own, let hold = proof.hold {
-      return (hold.text(node: name, data: node.settings.data), hold.advice(node: name))
+      return (
+        hold.text(node: name, data: node.settings.data, ownsSlots: ownsSlots),
+        hold.advice(node: name, ownsSlots: ownsSlots)
+      )
     }
     if let ended = proof.doubted[id]?.ended, !ended.isEmpty {
       if membership?.member(id)?.state == .alive { return nil }
@@ -135,11 +139,15 @@ extension ClusterHost {
           "end that one; another machine wants its own certificate (posthouse tls issue) and an empty directory"
         )
       }
-      return ("\(relay.name) runs on \(found.doubt.word)", found.doubt.advice(node: relay.name))
+      return (
+        "\(relay.name) runs on \(found.doubt.word)",
+        found.doubt.advice(node: relay.name, ownsSlots: ownsSlots)
+      )
     }
     if relay.held.isEmpty { return nil }
     return (
-      "\(relay.name) runs on \(relay.held)", DirectoryDoubt.other.advice(node: relay.name)
+      "\(relay.name) runs on \(relay.held)",
+      DirectoryDoubt.other.advice(node: relay.name, ownsSlots: ownsSlots)
     )
   }
 

@@ -113,19 +113,22 @@ extension DirectoryDoubt {
     }
   }
 
-  func advice(node: String) -> String {
-    self == .copy
-      ? "end the one that is not to go on, and start the other anew"
-      : "bring its disk; to go on without, from the copies on other nodes: posthouse node replace \(node) "
-        + "--allow-loss (a backup is older than those, and for slots without any)"
+  func advice(node: String, ownsSlots: Bool) -> String {
+    if self == .copy { return "end the one that is not to go on, and start the other anew" }
+    guard ownsSlots else {
+      return "bring its disk; or refill it from the replicas: posthouse node replace \(node) --yes"
+    }
+    return
+      "bring its disk; to go on without, from the copies on other nodes: posthouse node replace \(node) "
+      + "--allow-loss (a backup is older than those, and for slots without any)"
   }
 }
 
 extension DirectoryHold {
   /// Says what happened and what to do, for the log, `/readyz`, `status` and `check` of the node
   /// itself.
-  func text(node: String, data: String) -> String {
-    let advice = advice(node: node)
+  func text(node: String, data: String, ownsSlots: Bool = true) -> String {
+    let advice = advice(node: node, ownsSlots: ownsSlots)
     if !twin.isEmpty {
       return
         "two nodes with the identity of \(node) run: this one, and one at \(twin), which serves; \(advice)"
@@ -150,7 +153,7 @@ extension DirectoryHold {
     return "\(node) runs on \(doubt.word), \(data): \(known) \(advice)"
   }
 
-  func advice(node: String) -> String {
+  func advice(node: String, ownsSlots: Bool = true) -> String {
     if !twin.isEmpty {
       return
         "end one of the two; another machine wants its own certificate (posthouse tls issue) and an empty directory"
@@ -160,7 +163,7 @@ extension DirectoryHold {
       return
         "start it on an empty data directory, and it joins that one; without seeds it stays apart"
     }
-    return doubt.advice(node: node)
+    return doubt.advice(node: node, ownsSlots: ownsSlots)
   }
 
   /// For agents and users of the API.
