@@ -60,7 +60,7 @@ extension Check {
       return Finding(
         check: "restore", grade: .warning,
         text: "from a backup: what was revoked, suspended, deleted or rotated since "
-          + "\(Readable.exactTime(since)) is good again",
+          + "\(Readable.exactTime(since)) may be good again",
         advice: "do it again: key revoke, tenant suspend, channel revoke, signing-key rotate",
         node: report.name)
     }

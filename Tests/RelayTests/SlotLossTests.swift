@@ -114,6 +114,19 @@ struct SlotLossTests {
     #expect(slots.allSatisfy { $0 > base }, "\(slots)")
   }
 
+  @Test(
+    "A node that is restored with another one doubts revocations, although a third has answered")
+  func revocationsOfTwo() throws {
+    let cluster = try MovingCluster()
+    let taken = Timestamp.now()
+    for place in 1...2 { cluster.stop(place) }
+    for place in 1...2 { try mark(cluster, place, taken) }
+    for place in 1...2 { try cluster.start(again: place) }
+    try cluster.until("one asks to repeat revocations") {
+      cluster.nodes.contains { $0.restoration.value?.revocations == .missing }
+    }
+  }
+
   @Test("A host of the metadata that is put back serves no slot that has left it since")
   func oldMap() throws {
     let cluster = try MovingCluster()

@@ -85,6 +85,19 @@ extension ClusterTokens {
     map.nodes.filter { $0.id != host.own && $0.state != .gone }.map(\.id)
   }
 
+  /// Whether a slot of this node has one follower, which acknowledgements do not wait for.
+  private var ownsPairedSlot: Bool {
+    (0..<map.slotCount).contains {
+      map.owner(of: UInt16($0)) == host.own && map.followerSlice(of: UInt16($0)).count == 1
+    }
+  }
+
+  /// Has `posthouse check` ask for the revocations to be repeated, whatever the other nodes answer.
+  func doubtRevocations() {
+    mayLackRevocations = true
+    if node.restoration.value?.revocations == .known { node.receiveRevocations(.missing) }
+  }
+
   /// Holds back what other nodes ask of slots and tenants here, until one of them has answered.
   /// Before this node listens to them.
   func withholdUntilAsked() {
@@ -170,6 +183,8 @@ extension ClusterTokens {
         if after.isEmpty { highestHeard = max(highestHeard, answer.highest) }
         if let next = answer.next { return askEnded(peer, since: since, after: next) }
         if answer.lacksSince == nil { hasHeardAll = true }
+        // Notices are read after a revocation is acknowledged, so only a surviving quorum is sure to have the last ones.
+        if answer.lacksSince != nil || ownsPairedSlot { doubtRevocations() }
         heard(peer)
       case .failure(let fault): receiveMissed(peer, since, fault)
       }

@@ -61,7 +61,7 @@ final class ClusterTokens: @unchecked Sendable {
   var hasHeardAll = false
   /// The node serves nothing until somebody answers.
   var isWithheld = false
-  /// Restored accounts have come after the other nodes' revocations were applied.
+  /// The other nodes' answers may lack revocations, or restored accounts have come after they were applied.
   var mayLackRevocations = false
   var endingsUnderWay = 0
   var highestHeard: UInt64 = 0

@@ -96,10 +96,7 @@ extension NodeHost {
   /// Has `posthouse check` ask for the revocations to be repeated: a slot has gone back to accounts that may lack some, and the
   /// other nodes' word was applied before that. From any thread.
   func doubtRevocations() {
-    loops[0].post { [self] in
-      authority.cluster?.mayLackRevocations = true
-      if restoration.value?.revocations == .known { receiveRevocations(.missing) }
-    }
+    loops[0].post { [self] in authority.cluster?.doubtRevocations() }
   }
 
   /// Notes how much is known of revocations since the backup was taken.
@@ -114,7 +111,7 @@ extension NodeHost {
     }
     if known != .missing { return }
     log.warn(
-      "keys revoked, tenants suspended or deleted, grants withdrawn and signing keys replaced since the backup are good "
+      "keys revoked, tenants suspended or deleted, grants withdrawn and signing keys replaced since the backup may be good "
         + "again: repeat that",
       ["since": .of(Timestamp.text(restoration.taken))])
   }

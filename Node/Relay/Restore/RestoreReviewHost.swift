@@ -243,6 +243,10 @@ final class RestoreReviewHost: @unchecked Sendable {
     }
     guard let (heir, slots) = byHeir.randomElement() else { return }
     isYielding = true
+    // A single replica may lack acknowledged revocations, and it replaces the rows to which they were applied again.
+    if slots.contains(where: { review.slots[UInt16($0.slot)]?.newer.count == 1 }) {
+      node.doubtRevocations()
+    }
     let request = ClusterYieldRequest(
       slots: slots.sorted { $0.slot < $1.slot }, highest: node.highestBase.value
     ).encoded()
