@@ -346,6 +346,22 @@ def over_http(report: Report, home: str, daemon: str) -> None:
         running.wait(5)
 
 
+def as_in_a_terminal() -> None:
+    """A shell's background job ignores SIGINT, and so would its children."""
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
+    _die_with_parent()
+
+
+def children(parent: int) -> list[int]:
+    """Returns a pidfd for each child of a process."""
+    listed = subprocess.run(["ps", "-o", "pid=", "--ppid", str(parent)], capture_output=True, text=True)
+    found = []
+    for pid in listed.stdout.split():
+        with contextlib.suppress(ProcessLookupError):
+            found.append(os.pidfd_open(int(pid)))
+    return found
+
+
 def commands(report: Report, home: str) -> None:
     """`agentanycast demo` in one terminal, the other commands in a second one, on this machine."""
     program = str(pathlib.Path(sys.executable).parent / "agentanycast")
@@ -354,7 +370,7 @@ def commands(report: Report, home: str) -> None:
         stdout=subprocess.PIPE,
         text=True,
         env={**os.environ, "PYTHONUNBUFFERED": "1"},
-        preexec_fn=_die_with_parent,
+        preexec_fn=as_in_a_terminal,
     )
     try:
         peer = ""
@@ -374,11 +390,17 @@ def commands(report: Report, home: str) -> None:
         said = call("status")
         report.check("agentanycast status", "Peers:      1 connected" in said, said)
     finally:
+        # The demo starts its daemon in a session of its own, which outlives a demo that does not end in order.
+        daemons = children(demo.pid)
         demo.send_signal(signal.SIGINT)
         with contextlib.suppress(subprocess.TimeoutExpired):
             demo.wait(10)
         demo.kill()
         demo.stdout.close()
+        for daemon in daemons:
+            with contextlib.suppress(ProcessLookupError):
+                signal.pidfd_send_signal(daemon, signal.SIGKILL)
+            os.close(daemon)
 
 
 def main() -> int:
