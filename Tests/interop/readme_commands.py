@@ -14,6 +14,7 @@ import os
 import pathlib
 import re
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
@@ -22,6 +23,18 @@ from kit.node import ROOT, Report, _die_with_parent, arguments, poll
 
 PAGES = ["README.md", "docs/start.md", "docs/compatibility.md"]
 BLOCK = re.compile(r"(?:^<!-- (run|run: server|skip: [^\n]+?) -->\n)?^```bash\n(.*?)^```$", re.M | re.S)
+# The default port of the registry lies in the range from which the kernel takes ports for connections.
+REGISTRY_PORT = 50052
+
+
+def is_free(port: int) -> bool:
+    with socket.socket() as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind(("127.0.0.1", port))
+        except OSError:
+            return False
+    return True
 
 
 def blocks(page: str) -> list[tuple[str, str, int]]:
@@ -45,6 +58,9 @@ def run_page(page: str, programs: str, report: Report) -> None:
             if not mark:
                 report.check(f"{where}: marked as run or skip", False, first)
             elif mark == "run: server":
+                # An earlier test's connection keeps its port for a minute after it has ended (TIME_WAIT).
+                if not servers:
+                    poll(70, lambda: is_free(REGISTRY_PORT))
                 log_path = os.path.join(home, f"server-{len(servers)}.log")
                 with open(log_path, "wb") as log:
                     servers.append(subprocess.Popen(
