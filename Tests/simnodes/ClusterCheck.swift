@@ -14,11 +14,12 @@ struct ClusterCheck {
 
   init(in world: World) { self.world = world }
 
-  /// nil: the node does not answer.
-  func lines() -> [CheckLine]? {
-    let up = world.nodes.filter { $0.host != nil }
+  private var up: [SimulatedNode] { world.nodes.filter { $0.host != nil } }
+
+  /// Asks `node`, or any node that is up. nil: it does not answer.
+  func lines(at node: SimulatedNode? = nil) -> [CheckLine]? {
     if up.isEmpty { return nil }
-    let client = NodeClients(in: world).client(of: world.random.pick(up))
+    let client = NodeClients(in: world).client(of: node ?? world.random.pick(up))
     defer { client.close() }
     func ask<Response: ProtoMessage>(_ method: MethodDescriptor, _ request: some ProtoMessage)
       throws -> Response
@@ -47,19 +48,24 @@ struct ClusterCheck {
     }
   }
 
-  /// Returns the line, once it is bad.
+  /// Returns the line, once it is bad at every node that is up.
   @discardableResult
   func expectBad(_ check: String) -> CheckLine {
     let isIt: (CheckLine) -> Bool = { $0.check == check && $0.grade == .bad }
-    return expect("calls \(check) bad") { $0.contains(where: isIt) }.first(where: isIt)!
+    let verdicts = up.map { node in
+      expect("calls \(check) bad at \(node.name)", at: node) { $0.contains(where: isIt) }
+    }
+    return verdicts[0].first(where: isIt)!
   }
 
   /// Loads and membership lag by seconds, so the verdict may too.
   @discardableResult
-  private func expect(_ claim: String, _ holds: ([CheckLine]) -> Bool) -> [CheckLine] {
+  private func expect(
+    _ claim: String, at node: SimulatedNode? = nil, _ holds: ([CheckLine]) -> Bool
+  ) -> [CheckLine] {
     var last: [CheckLine]?
     let isRight = poll(.seconds(20), every: .milliseconds(500)) {
-      last = lines()
+      last = lines(at: node)
       return last.map(holds) == true
     }
     if isRight { return last! }

@@ -2,6 +2,7 @@ import AdminMessages
 import Base
 import ChannelMessages
 import Codec
+import Digest
 import Grpc
 import Loop
 import TestKit
@@ -114,22 +115,43 @@ final class KeyOperator {
     key.changes.contains { time in world.rollbacks.contains { $0.contains(time) } }
   }
 
-  func check() {
+  /// The slot that has the keys.
+  var slot: UInt16 { TenantID(org: tenant).slot }
+
+  /// Waits until `run` has revoked another key, for a few seconds at most.
+  func awaitRevocation() {
+    let count = revoked.count
+    _ = poll(.seconds(4), every: .milliseconds(50)) { revoked.count > count }
+  }
+
+  /// Returns whether each key is revoked. May be called beside `run`.
+  private func listKeys() -> [String: Bool] {
+    let (own, request) = (NodeClients(in: world), AdminTenantRequest(tenant: tenant))
     var list: AdminListKeysResponse?
     world.expect("a cluster at rest lists keys") {
-      list = ask(AdminService.listKeys, AdminTenantRequest(tenant: tenant))
+      list = try? own.any().unary(AdminService.listKeys, request, timeout: .seconds(2))
       return list != nil
     }
-    let isRevoked = Dictionary(
+    return Dictionary(
       uniqueKeysWithValues: list?.keys.map { ($0.keyID, $0.revokedUnixNs != 0) } ?? [])
+  }
+
+  /// No restore has made a key valid again, unless check has warned. A warning excuses all keys from then on, so this is
+  /// called before a later restore can give one.
+  func checkRolledBack() {
+    let (keys, isRevoked) = (revoked.filter(isRolledBack), listKeys())
+    for key in keys where isRevoked[key.id] == false && !world.wasToldToRepeatRevocations {
+      world.fail("the revoked key \(key.id) is valid after a restore, and check has not said so")
+    }
+  }
+
+  func check() {
+    checkRolledBack()
+    let isRevoked = listKeys()
     for key in live where isRevoked[key.id] != false && !isRolledBack(key) {
       world.fail("key \(key.id) is lost")
     }
-    for key in revoked {
-      if isRolledBack(key) {
-        guard isRevoked[key.id] == false, !world.wasToldToRepeatRevocations else { continue }
-        world.fail("the revoked key \(key.id) is valid after a restore, and check has not said so")
-      }
+    for key in revoked where !isRolledBack(key) {
       if isRevoked[key.id] != true { world.fail("the revocation of key \(key.id) is lost") }
       guard let use = key.use else { continue }
       // A stream to a machine that lost power is silent, and not open.

@@ -45,7 +45,6 @@ enum Plant: String, CaseIterable {
   // Restores.
   case newerReplicaOverwritten = "newer-replica-overwritten"
   case replicasComparedByBase = "replicas-compared-by-base"
-  case revocationsNotReapplied = "revocations-not-reapplied"
   case checkHidesDecision = "check-hides-decision"
   // The map, and notices.
   case staleMap = "stale-map"
@@ -103,12 +102,6 @@ private final class PlantedCalls: @unchecked Sendable {
       edit(&call)
       return handler(from, call.encoded, reply)
     case ("Copies", _): return handler(from, bytes, editing(reply) { self.edit(review: &$0) })
-    case ("Ended", .revocationsNotReapplied):
-      return handler(from, bytes) { result in
-        guard var answer = try? EndedAnswer(decoding: result.get()) else { return reply(result) }
-        answer.lines = []
-        reply(.success(answer.encoded))
-      }
     case ("Admin", .checkHidesDecision): node.host?.troubles.end("rollback")
     case ("Push", .staleMap) where node.number == 2: node.host?.cluster?.isKeeping = true
     case ("TellBook", .revocationNotTold), ("ReadBook", .revocationNotTold):

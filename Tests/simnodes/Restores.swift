@@ -79,11 +79,17 @@ final class Restores {
   /// Restores an owner that goes on from its backup while newer replicas exist: failover is off in a pair, and in a
   /// larger cluster a follower is down. The owner is drained meanwhile. Then an operator decides.
   private func restoreAndDecide() {
-    let (began, channel) = (elapsed, world.random.pick(world.channels))
+    // Half of the time the owner also has the keys, and one is revoked after the backup.
+    let beside = world.channels.filter {
+      world.owner(of: $0.slot) === world.owner(of: world.keys.slot)
+    }
+    let hasKeys = !beside.isEmpty && world.random.oneIn(2)
+    let (began, channel) = (elapsed, world.random.pick(hasKeys ? beside : world.channels))
     let owner = world.owner(of: channel.slot)
     let followers = world.newestMap.followerSlice(of: channel.slot).map(world.node)
     let keepsBackup = world.random.oneIn(2)
     takeBackup(of: owner)
+    if hasKeys { world.keys.awaitRevocation() }
     publish(to: channel, at: owner)
     sleep(.milliseconds(200))
     episodes.announce("restore \(owner.name), and keep the \(keepsBackup ? "backup" : "replicas")")
@@ -126,6 +132,7 @@ final class Restores {
     if isDrained { episodes.stage(owner, as: "serving") }
     world.awaitCalm()
     ClusterCheck(in: world).expectHealthy()
+    world.keys.checkRolledBack()
   }
 
   // MARK: steps

@@ -38,6 +38,7 @@ final class World: @unchecked Sendable {
   var rollbacks: [Range<Instant>] = []
   /// `posthouse check` has asked for the revocations since a backup to be repeated.
   var wasToldToRepeatRevocations = false
+  private(set) var keys: KeyOperator!
   /// The longest time that a publisher has waited for an answer.
   var longestAnswer = Interval(nanoseconds: 0)
   /// Agents begin nothing new.
@@ -72,7 +73,7 @@ final class World: @unchecked Sendable {
         Publisher(channels[$0 % channels.count], hasProducerID: $0 != 5, in: self).run
       } + channels.suffix(2).map { SkytaleAgent($0, in: self).run }
     let readers = channels.suffix(3).map { Reader($0, in: self) }
-    let keys = KeyOperator(organisation, in: self)
+    keys = KeyOperator(organisation, in: self)
     for reader in readers { spawn(reader.run) }
     let skilled = (0..<(hasRegistry ? 4 : 0)).map { SkillAgent($0, in: self) }
     for agent in skilled { spawn(agent.run) }
