@@ -142,7 +142,15 @@ def disks(a: argparse.Namespace, r: Report) -> None:
         leave_free(f, "n2", 20)
         f.expect("under load a full node gives its slots away", lambda: owned(f, "n1")["n2"] == 0)
         r.check("and all channels go on", go_on([*producers]))
-        f.expect("check names the node", lambda: "lines node and data for n2" in line(f, "n1", "copies"))
+
+        def is_named() -> bool:
+            # The node may delete files, and with half of disk.min_free it is a follower in sync again.
+            if (free := shutil.disk_usage(f.nodes["n2"].data).free >> 20) > 24:
+                r.number(f"n2 had {free} MiB free again")
+                leave_free(f, "n2", 20)
+            return "lines node and data for n2" in line(f, "n1", "copies")
+
+        f.expect("check names the node", is_named)
         r.check("and its disk", "disk.min_free" in line(f, "n1", "node"))
         leave_free(f, "n2", 400)
         await_rest(f)
