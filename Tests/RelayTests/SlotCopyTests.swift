@@ -15,10 +15,14 @@ import Token
 struct SlotCopyTests {
   private func copies(_ node: NodeHost) -> SlotCopies { node.cluster!.copies! }
 
-  /// Asks the loop, as `facts` may be older than the last move.
-  private func isWhole(_ copies: SlotCopies) -> Bool {
+  /// Asks the loop, as `facts` may be older than the last move or failed call. A follower that does not answer still counts
+  /// as whole and as caught up.
+  private func hasSentAll(_ copies: SlotCopies) -> Bool {
     copies.loop.call {
-      copies.followers.allSatisfy { $0.sender.wholeCount == $0.sender.wantedCount }
+      copies.followers.allSatisfy {
+        $0.trouble.isEmpty && $0.request == nil && $0.sender.waitingBytes == 0
+          && $0.sender.wholeCount == $0.sender.wantedCount
+      }
     } == true
   }
 
@@ -36,11 +40,7 @@ struct SlotCopyTests {
     try cluster.until("all copies are whole: \(last)") {
       last = "\(places.map { copies(cluster.nodes[$0]).facts.value })"
       return places.reduce(0) { $0 + copies(cluster.nodes[$1]).facts.value.whole } == wanted
-        && places.map { copies(cluster.nodes[$0]) }.allSatisfy {
-          // A follower that is just back counts as whole and as caught up until it answers again.
-          $0.facts.value.followers.values.allSatisfy(\.trouble.isEmpty) && $0.isCaughtUp
-            && isWhole($0)
-        }
+        && places.allSatisfy { hasSentAll(copies(cluster.nodes[$0])) }
     }
     var rows = 0
     let used = try places.flatMap { try SlotRows.used(in: cluster.nodes[$0].store) }
