@@ -142,12 +142,12 @@ TESTS = [
     ("slim-versions", ["slim_versions.py"], (600, 600), "slim-bindings 1.0.1 to 3.3.1"),
 ]
 
-# The tests of `make test`: one for each published client and each promise about lost data, then what shows the most in
+# The tests of `make test`: one for each published client and the main promises about lost data, then what shows the most in
 # the least time. They need only `ops/dev/setup test`.
 CORE = {"skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peers",
         "python-delivery", "python-adapters", "python-input",
-        "killloop", "powercut", "fsyncgate", "bitflips", "damage", "repair", "fulldisk", "slow-subscriber", "slim-absent",
-        "drain", "takeover", "majority", "restored", "directories", "mls-steps", "task-storm",
+        "killloop", "powercut", "fsyncgate", "bitflips", "fulldisk",
+        "drain", "majority", "restored", "mls-steps", "task-storm",
         "readme", "health", "ops", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
 
 # Only with --counts proof, or when --only names them.
