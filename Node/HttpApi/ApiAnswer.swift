@@ -78,6 +78,8 @@ struct ApiAnswer {
       ])
     case .welcomeStored(let id):
       body = .object([("request_id", .string(id)), ("status", .string("completed"))])
+    case .joinRefused(let id):
+      body = .object([("request_id", .string(id)), ("status", .string("refused"))])
     case .welcome(let id, let joinStatus, let welcome):
       var members: [(name: String, value: JsonValue)] = [
         ("request_id", .string(id)), ("status", .string(joinStatus.name)),
@@ -158,6 +160,9 @@ struct ApiAnswer {
     .object([
       ("channel", .string(grant.channel)), ("tenant", .string(grant.org)),
       ("created_at", time(grant.created)), ("joined", .bool(grant.joined)),
+      ("agents", .array(grant.agents.map { .string($0) })),
+      ("admins", .array(grant.admins.map { .string($0) })),
+      ("tenant_wide", .bool(grant.isTenantWide)),
     ])
   }
 
@@ -176,6 +181,8 @@ struct ApiAnswer {
       ("id", .string(request.id)),
       ("key_package", .string(StandardBase64.encode(request.keyPackage))),
       ("identity", .string(request.identity)), ("created_at", time(request.created)),
+      ("tenant", request.org.map { .string($0) } ?? .null),
+      ("invite_id", request.invite.map { .string($0) } ?? .null),
     ])
   }
 

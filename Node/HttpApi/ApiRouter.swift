@@ -23,6 +23,7 @@ struct ApiRouter {
     case creator(String)
     case grants(String)
     case grant(String, String)
+    case agentGrant(channel: String, org: String, agent: String)
     case agents
     case agent(String)
     case keyPackages(String)
@@ -36,6 +37,7 @@ struct ApiRouter {
       case .tokens, .join, .putWelcome, .takeKeyPackage: ["POST"]
       case .key, .invite, .grant, .creator: ["DELETE"]
       case .channel: ["GET", "DELETE"]
+      case .agentGrant: ["PUT", "DELETE"]
       case .agent: ["GET", "PUT", "DELETE"]
       case .keyPackages: ["GET", "POST", "DELETE"]
       }
@@ -49,7 +51,8 @@ struct ApiRouter {
       case .channels: ["name", "creator", "replace"]
       case .invites: ["channel", "max_uses", "ttl_seconds", "federation", "tenant"]
       case .join: ["channel", "token", "federation_token", "key_package", "identity"]
-      case .putWelcome: ["request_id", "request_ids", "welcome"]
+      case .putWelcome: ["request_id", "request_ids", "welcome", "refusal"]
+      case .agentGrant: ["admin"]
       case .agents: ["did", "display_name", "capabilities", "endpoint", "metadata", "public"]
       case .agent: ["display_name", "capabilities", "endpoint", "metadata", "public"]
       case .keyPackages: ["key_packages", "last_resort"]
@@ -63,7 +66,7 @@ struct ApiRouter {
   static func route(_ path: String) throws(Fault) -> Route? {
     if path == "/openapi.yaml" { return .openapi }
     let raw = path.split(separator: "/", omittingEmptySubsequences: false)
-    guard raw.count >= 3, raw.count <= 6, raw[0].isEmpty, raw[1] == "v1" else { return nil }
+    guard raw.count >= 3, raw.count <= 8, raw[0].isEmpty, raw[1] == "v1" else { return nil }
     var parts: [String] = []
     for segment in raw.dropFirst(2) {
       guard let part = PercentText.decode(segment) else {
@@ -102,6 +105,8 @@ struct ApiRouter {
     case (_, 2) where parts[1] == "creator": return .creator(parts[0])
     case (_, 2): return parts[1] == "grants" ? .grants(parts[0]) : nil
     case (_, 3): return parts[1] == "grants" ? .grant(parts[0], parts[2]) : nil
+    case (_, 5) where parts[1] == "grants" && parts[3] == "agents":
+      return .agentGrant(channel: parts[0], org: parts[2], agent: parts[4])
     default: return nil
     }
   }
@@ -150,6 +155,10 @@ struct ApiRouter {
       return method == "GET" ? .getChannel(name: name) : .endChannel(name: name)
     case .grants(let name): return .listGrants(channel: name)
     case .grant(let name, let org): return .revokeGrant(channel: name, org: org)
+    case .agentGrant(let name, let org, let agent):
+      if method == "DELETE" { return .revokeAgent(channel: name, org: org, agent: agent) }
+      return .grantAgent(
+        channel: name, org: org, agent: agent, isAdmin: try members.optionalBool("admin") ?? false)
     case .agents, .agent, .keyPackages, .takeKeyPackage:
       return try agentAction(route, method, query: query, members)
     }
@@ -175,6 +184,12 @@ struct ApiRouter {
   }
 
   private static func welcome(_ members: RequestBody) throws(Fault) -> TokenAction {
+    if let reason = try members.optionalString("refusal") {
+      if members.has("welcome") || members.has("request_ids") {
+        throw Fault(.badRequest, "`refusal` goes with one `request_id`, in place of `welcome`")
+      }
+      return .refuseJoin(request: try members.string("request_id"), reason: reason)
+    }
     guard members.has("request_ids") else {
       return .putWelcome(
         request: try members.string("request_id"), welcome: try members.base64("welcome"))

@@ -75,6 +75,7 @@ struct Accounts {
     var later: [Mutation] = []
     // Grants and creators belong to a channel, key packages to an agent: they come after all other records.
     var last: [Mutation] = []
+    var details: [Mutation] = []
     var usage: [UsageTotal] = []
     var loaded: Set<TenantID> = []
     for row in rows {
@@ -91,11 +92,12 @@ struct Accounts {
         loaded.insert(record.id)
         apply(mutation, at: now, loading: true)
       case .putGrant, .putCreator, .putKeyPackage: last.append(mutation)
+      case .grantAgents, .joinDetails: details.append(mutation)
       default: later.append(mutation)
       }
     }
     for mutation in later { apply(mutation, at: now, loading: true) }
-    for mutation in last { apply(mutation, at: now, loading: true) }
+    for mutation in last + details { apply(mutation, at: now, loading: true) }
     orgs.settle()
     let first = UsageRow.day(now.wall) &- UInt32(Limits.usageDays)
     for total in usage where total.day >= first { add(total, writer: writer) }
@@ -167,6 +169,9 @@ struct Accounts {
       guard byID[owner]?.channels[record.channel] != nil else { return }
       byID[owner]!.channels[record.channel]!.grants[record.tenant] = record
       granted[record.tenant, default: [:]][record.channel] = owner
+    case .grantAgents(let owner, let channel, let tenant, let created, let agents):
+      guard byID[owner]?.channels[channel]?.grants[tenant]?.created == created else { return }
+      byID[owner]!.channels[channel]!.grants[tenant]!.agents = agents
     case .dropGrant(let owner, let channel, let tenant):
       byID[owner]?.channels[channel]?.grants[tenant] = nil
       granted[tenant]?[channel] = nil
@@ -178,6 +183,7 @@ struct Accounts {
       }
     case .dropInvite(let tenant, let id): byID[tenant]?.invites[id] = nil
     case .putJoin(let tenant, let record): putJoin(tenant, record, at: now)
+    case .joinDetails(let tenant, let id, let details): byID[tenant]?.joins[id]?.details = details
     case .dropJoin(let tenant, let id): dropJoin(tenant, id)
     case .clear(let tenant): clear(tenant)
     case .clearUsage(let tenant): byID[tenant]?.usage = [:]

@@ -14,4 +14,9 @@ public enum JoinLimits {
   public static let batchBytes = 1 << 20
   /// Bytes of a Welcome times the requests that one call answers with it, as each stores it; more: `too_large`.
   public static let welcomeBatchBytes = 2 << 20
+  /// UTF-8 bytes of the reason for which a request is refused; more: `bad_request`.
+  public static let refusalBytes = 256
+  /// Agents that one grant names, and the bytes of their names; more: `conflict`. Requests that wait already are still recorded.
+  public static let grantAgents = 4_096
+  public static let grantAgentBytes = 256 << 10
 }

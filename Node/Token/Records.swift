@@ -51,12 +51,13 @@ struct CreatorRecord {
   var name: String
 }
 
-struct GrantRecord {
+struct GrantRecord: Equatable {
   var channel: ChannelID
   var tenant: TenantID
   var org: String
   var created: Instant
   var joined: Bool
+  var agents = GrantAgents.unrecorded
 }
 
 struct InviteRecord {
@@ -82,6 +83,7 @@ struct JoinRecord {
   var keyPackage: [UInt8]
   /// Empty until it is completed.
   var welcome: [UInt8]
+  var details = JoinDetails()
   /// memory: how often it was handed to the owner.
   var served = 0
   /// memory, monotonic: hidden from polls until then.
@@ -108,11 +110,17 @@ enum Mutation {
   /// With its creator.
   case dropChannel(TenantID, ChannelID)
   case putCreator(TenantID, CreatorRecord)
+  /// With its agents.
   case putGrant(TenantID, GrantRecord)
+  /// Only loaded: `putGrant` writes the row.
+  case grantAgents(TenantID, ChannelID, TenantID, created: Instant, GrantAgents)
   case dropGrant(TenantID, ChannelID, TenantID)
   case putInvite(TenantID, InviteRecord)
   case dropInvite(TenantID, RecordID)
+  /// With its details.
   case putJoin(TenantID, JoinRecord)
+  /// Only loaded: `putJoin` writes the row.
+  case joinDetails(TenantID, RecordID, JoinDetails)
   case dropJoin(TenantID, RecordID)
   /// Everything of the tenant but its own row, its usage and grants (those are dropped one by one).
   case clear(TenantID)
@@ -139,6 +147,8 @@ enum RowKind {
   static let grant = UInt8(ascii: "g")
   static let invite = UInt8(ascii: "i")
   static let join = UInt8(ascii: "j")
+  /// The last byte of the key of a row with further fields of a grant or join request, behind that record's key.
+  static let detailsSuffix = UInt8(ascii: "d")
   static let live = UInt8(ascii: "l")
   static let agent = UInt8(ascii: "a")
   static let keyPackage = UInt8(ascii: "p")

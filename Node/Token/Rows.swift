@@ -31,14 +31,15 @@ extension Mutation {
     case .putCreator(let tenant, let c):
       set.put(.tokens, key: creatorKey(tenant, c.channel), value: value(c))
     case .putGrant(let owner, let g):
-      set.put(
-        .tokens, key: key(RowKind.grant, owner) + g.channel.bytes + bigEndianBytes(g.tenant.value),
-        value: value(g))
+      let row = key(RowKind.grant, owner) + g.channel.bytes + bigEndianBytes(g.tenant.value)
+      set.put(.tokens, key: row, value: value(g))
+      set.putDetails(of: row, g.agents == .unrecorded ? nil : g.agents.rowValue(created: g.created))
       set.put(
         .state, key: GrantRow.key(channel: g.channel, tenant: g.tenant), value: Array(g.org.utf8))
     case .dropGrant(let owner, let channel, let tenant):
-      set.delete(
-        .tokens, key: key(RowKind.grant, owner) + channel.bytes + bigEndianBytes(tenant.value))
+      let row = key(RowKind.grant, owner) + channel.bytes + bigEndianBytes(tenant.value)
+      set.delete(.tokens, key: row)
+      set.putDetails(of: row, nil)
       set.delete(.state, key: GrantRow.key(channel: channel, tenant: tenant))
     case .putInvite(let tenant, let i):
       set.put(.tokens, key: key(RowKind.invite, tenant, i.id.value), value: value(i))
@@ -46,8 +47,11 @@ extension Mutation {
       set.delete(.tokens, key: key(RowKind.invite, tenant, id.value))
     case .putJoin(let tenant, let j):
       set.put(.tokens, key: key(RowKind.join, tenant, j.id.value), value: value(j))
+      set.putDetails(of: key(RowKind.join, tenant, j.id.value), j.details.rowValue)
     case .dropJoin(let tenant, let id):
       set.delete(.tokens, key: key(RowKind.join, tenant, id.value))
+      set.putDetails(of: key(RowKind.join, tenant, id.value), nil)
+    case .grantAgents, .joinDetails: preconditionFailure("details are written with their record")
     case .clear(let tenant):
       set.delete(.tokens, key: limitsKey(tenant))
       for kind in RowKind.ofTenant {
@@ -233,6 +237,9 @@ extension Mutation {
     case RowKind.grant:
       let channel = try k.channelID()
       let grantee = TenantID(try k.bigEndian())
+      if try k.isDetailsRow() {
+        return .grantAgents(tenant, channel, grantee, created: try v.instant(), try GrantAgents(&v))
+      }
       let joined = try v.byte() == 1
       let created = Instant(nanoseconds: try v.bigEndian())
       return .putGrant(
@@ -242,7 +249,10 @@ extension Mutation {
     case RowKind.invite:
       let id = RecordID(try k.bigEndian())
       return .putInvite(tenant, try invite(id, isFederation: version == federationVersion, &v))
-    case RowKind.join: return .putJoin(tenant, try join(RecordID(try k.bigEndian()), &v))
+    case RowKind.join:
+      let id = RecordID(try k.bigEndian())
+      if try k.isDetailsRow() { return .joinDetails(tenant, id, try JoinDetails(&v)) }
+      return .putJoin(tenant, try join(id, &v))
     case RowKind.live:
       guard let kid = String(validating: try k.array(k.remaining), as: UTF8.self) else {
         throw .malformed
@@ -324,6 +334,14 @@ struct UsageTotal {
   }
 }
 
+extension WriteSet {
+  /// Writes the row behind a record's, or with nil deletes it.
+  fileprivate mutating func putDetails(of row: [UInt8], _ value: [UInt8]?) {
+    let key = row + [RowKind.detailsSuffix]
+    if let value { put(.tokens, key: key, value: value) } else { delete(.tokens, key: key) }
+  }
+}
+
 extension ByteWriter {
   mutating func append(sized bytes: [UInt8]) {
     append(bigEndian: UInt32(bytes.count))
@@ -342,6 +360,12 @@ extension ByteReader {
   mutating func text() throws(ReadError) -> String {
     guard let text = String(validating: try sized(), as: UTF8.self) else { throw .malformed }
     return text
+  }
+  /// Reads the rest of a row's key, behind the record's.
+  fileprivate mutating func isDetailsRow() throws(ReadError) -> Bool {
+    if atEnd { return false }
+    guard try byte() == RowKind.detailsSuffix else { throw .malformed }
+    return true
   }
   fileprivate mutating func storedInstant() throws(ReadError) -> Instant? {
     let nanoseconds: Int64 = try bigEndian()

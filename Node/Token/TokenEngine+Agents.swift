@@ -165,7 +165,8 @@ extension TokenEngine {
     return .agents(found.map { view($0, account, isOwn: isOwn, at: now) }, total: total)
   }
 
-  private func isPlain(_ text: String) -> Bool {
+  /// Whether the text is free of control characters.
+  func isPlain(_ text: String) -> Bool {
     text.unicodeScalars.allSatisfy { $0.value >= 0x20 && $0.value != 0x7f }
   }
 

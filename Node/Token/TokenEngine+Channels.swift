@@ -158,12 +158,10 @@ extension TokenEngine {
     if grantee == account.record.id { throw Fault(.badRequest, "the channel is its own") }
     var change = Change(mutations: [])
     if let old = account.channels[id]?.grants[grantee] {
-      let confirmed = account.confirming(old)
-      let reply = TokenReply.grant(
-        GrantView(
-          channel: name.description, org: org, created: (confirmed ?? old).created,
-          joined: old.joined))
-      guard let confirmed else { return .answer(reply) }
+      var confirmed = account.confirming(old)
+      confirmed.agents.isTenantWide = true
+      let reply = TokenReply.grant(confirmed.view(name.description))
+      if confirmed == old { return .answer(reply) }
       return .change(
         Change(
           mutations: [.putGrant(account.record.id, confirmed)], reply: reply,
@@ -178,8 +176,7 @@ extension TokenEngine {
     change.effects = [
       .granted(id, grantee, org: org), audit("channel.grant", caller, "\(name) to \(org)"),
     ]
-    change.reply = .grant(
-      GrantView(channel: name.description, org: org, created: now.wall, joined: false))
+    change.reply = .grant(record.view(name.description))
     return .change(change)
   }
 
@@ -210,10 +207,7 @@ extension TokenEngine {
       throw Fault(.notFound, "no such channel")
     }
     let grants = state.grants.values.sorted { $0.org < $1.org }
-    return .grants(
-      grants.map {
-        GrantView(channel: state.record.name, org: $0.org, created: $0.created, joined: $0.joined)
-      })
+    return .grants(grants.map { $0.view(state.record.name) })
   }
 
   func revokeGrant(
@@ -228,8 +222,7 @@ extension TokenEngine {
     return .change(
       Change(
         mutations: [.dropGrant(account.record.id, id, old.tenant)],
-        reply: .grant(
-          GrantView(channel: name.description, org: org, created: old.created, joined: old.joined)),
+        reply: .grant(old.view(name.description)),
         effects: [
           .grantRevoked(id, old.tenant), audit("channel.revoke", caller, "\(name) from \(org)"),
         ]))

@@ -15,7 +15,8 @@ extension TokenEngine {
       .liveTokens:
       return try decideKey(request.action, caller, entropy: entropy, at: now)
     case .registerChannel, .listChannels, .getChannel, .endChannel, .grant, .grantKnown,
-      .listGrants, .revokeGrant, .dropGrantee, .claimChannel, .releaseChannel:
+      .listGrants, .revokeGrant, .dropGrantee, .claimChannel, .releaseChannel, .grantAgent,
+      .revokeAgent:
       return try decideChannel(request.action, caller, at: now)
     case .createInvite, .createFederationInvite, .listInvites, .revokeInvite:
       return try decideInvite(request.action, caller, entropy: entropy, at: now)
@@ -27,7 +28,9 @@ extension TokenEngine {
     case .awaitPending(let channel, let limit, _):
       return try awaitPending(channel, limit: limit, caller, at: now)
     case .awaitWelcome(let id, _): return try awaitWelcome(id, caller, at: now)
-    case .putWelcomes(let ids, let welcome): return try putWelcomes(ids, welcome, caller)
+    case .putWelcomes(let ids, let welcome):
+      return try putWelcomes(ids, welcome, of: request.batchOwner, caller)
+    case .refuseJoin(let id, let reason): return try refuseJoin(id, reason, caller, at: now)
     case .putWelcome(let id, let welcome):
       return try putWelcome(id, welcome, caller, at: now)
     case .getWelcome(let id): return .answer(try getWelcome(id, caller, at: now))
@@ -134,6 +137,11 @@ extension TokenEngine {
     case .dropGrantee(let tenant, let before): return try dropGrantee(tenant, before, caller)
     case .listGrants(let name): return .answer(try listGrants(name, caller))
     case .revokeGrant(let name, let org): return try revokeGrant(name, org, caller)
+    case .grantAgent(let name, let org, let agent, let isAdmin, let isKnown):
+      let agent = GrantAgents.Agent(name: agent, isAdmin: isAdmin)
+      return try grantAgent(name, org, agent, isKnown: isKnown, caller, at: now)
+    case .revokeAgent(let name, let org, let agent):
+      return try revokeAgent(name, org, agent, caller, at: now)
     default: preconditionFailure("not an action on channels")
     }
   }

@@ -44,7 +44,9 @@ extension TokenEngine {
     }
     let record = JoinRecord(
       id: recordID(entropy, at: 0), channel: id, joiner: joiner.tenant, status: .pending,
-      created: now.wall, identity: identity, keyPackage: keyPackage, welcome: [])
+      created: now.wall, identity: identity, keyPackage: keyPackage, welcome: [],
+      details: JoinDetails(org: joiner.org, invite: invite.id))
+    try account.channels[id]?.grants[joiner.tenant]?.agents.requireSpace(for: identity)
     guard account.joinBytes + record.bytes <= Limits.joinBytesPerTenant else {
       throw Fault(.conflict, "too many joins of this tenant's channels are waiting")
     }
@@ -57,7 +59,8 @@ extension TokenEngine {
         .putGrant(
           owner,
           GrantRecord(
-            channel: id, tenant: joiner.tenant, org: joiner.org, created: now.wall, joined: true)))
+            channel: id, tenant: joiner.tenant, org: joiner.org, created: now.wall, joined: true,
+            agents: GrantAgents(isTenantWide: false))))
       change.effects.append(.granted(id, joiner.tenant, org: joiner.org))
       change.effects.append(audit("channel.grant", caller, "\(name) to \(joiner.org)"))
     }
@@ -89,12 +92,10 @@ extension TokenEngine {
     try require(.channels, caller)
     let (name, id) = try channelID(channel)
     var found = Leases(channel: id)
-    if let own = caller.principal, own.org != name.org {
-      // Agents poll for what they have joined, too: they have nothing to serve.
-      _ = try visible(channel, caller)
-      return found
-    }
+    if let own = caller.principal, own.org != name.org { _ = try visible(channel, caller) }
     let owner = TenantID(org: name.org)
+    // Agents poll for all that they have joined, also where they admit nobody.
+    guard accounts[owner].map({ mayAdmit(caller, to: id, of: $0) }) == true else { return found }
     var open: [JoinRecord] = []
     for request in accounts[owner]?.waiting[id] ?? [] {
       guard let join = accounts[owner]?.joins[request], !lapsed(join, at: now) else { continue }
@@ -114,13 +115,23 @@ extension TokenEngine {
       accounts[owner]!.joins[join.id]!.served += 1
       accounts[owner]!.joins[join.id]!.leasedUntil =
         now.monotonic + .seconds(Int64(Limits.pendingLeaseSeconds))
-      found.leased.append(
-        PendingView(
-          id: JoinText.write(RecordAddress(tenant: owner, record: join.id)),
-          keyPackage: join.keyPackage, identity: join.identity, created: join.created))
+      found.leased.append(view(join, of: name))
     }
     found.available = open.count - found.leased.count
     return found
+  }
+
+  private func view(_ join: JoinRecord, of channel: ChannelName) -> PendingView {
+    let owner = TenantID(org: channel.org)
+    var org: String? = join.details.org
+    if join.details.org.isEmpty {
+      let grant = accounts[owner]?.channels[join.channel]?.grants[join.joiner]
+      org = join.joiner == owner ? channel.org : grant?.org
+    }
+    return PendingView(
+      id: JoinText.write(RecordAddress(tenant: owner, record: join.id)),
+      keyPackage: join.keyPackage, identity: join.identity, created: join.created, org: org,
+      invite: join.details.invite.map { "\(RecordAddress(tenant: owner, record: $0))" })
   }
 
   mutating func awaitPending(
@@ -149,23 +160,50 @@ extension TokenEngine {
   func putWelcome(
     _ id: String, _ welcome: [UInt8], _ caller: Caller, at now: Now
   ) throws(Fault) -> Decision {
-    try require(.channels, caller)
-    guard let address = JoinText.read(id), let account = accounts[address.tenant],
-      caller.isAdmin || caller.principal?.tenant == address.tenant,
-      let join = account.joins[address.record]
-    else { throw Fault(.notFound, "no such join request") }
+    let (account, join) = try answerable(id, caller)
     try check(welcome)
+    if join.details.refusal != nil { throw Fault(.conflict, "the request was refused already") }
     if join.status == .completed, join.welcome != welcome {
       throw Fault.otherWelcome
     }
     return try complete([join], with: welcome, in: account, reply: .welcomeStored(id: id))
   }
 
-  /// One write for all. A request that is unknown, or has another Welcome, is left out of the reply and fails no other.
-  func putWelcomes(_ ids: [String], _ welcome: [UInt8], _ caller: Caller) throws(Fault) -> Decision
-  {
+  /// A request that the caller may answer.
+  private func answerable(_ id: String, _ caller: Caller) throws(Fault) -> (Account, JoinRecord) {
     try require(.channels, caller)
-    let account = try subject(nil, caller)
+    guard let address = JoinText.read(id), let account = accounts[address.tenant],
+      let join = account.joins[address.record], mayAdmit(caller, to: join.channel, of: account)
+    else { throw Fault(.notFound, "no such join request") }
+    return (account, join)
+  }
+
+  func refuseJoin(
+    _ id: String, _ reason: String, _ caller: Caller, at now: Now
+  ) throws(Fault) -> Decision {
+    let (account, join) = try answerable(id, caller)
+    guard (1...JoinLimits.refusalBytes).contains(reason.utf8.count), isPlain(reason) else {
+      throw Fault(
+        .badRequest,
+        "refusal is 1 to \(JoinLimits.refusalBytes) bytes of text without control characters")
+    }
+    if join.status == .completed { throw Fault.otherWelcome }
+    if join.details.refusal != nil { return .answer(.joinRefused(id: id)) }
+    var refused = join
+    (refused.status, refused.keyPackage, refused.details.refusal) = (.expired, [], reason)
+    var change = releaseGrant(of: join, owner: account.record.id, by: caller.actor, at: now)
+    change.mutations.append(.putJoin(account.record.id, refused))
+    change.reply = .joinRefused(id: id)
+    return .change(change)
+  }
+
+  /// One write for all. A request that is unknown, refused or has another Welcome is left out of the reply and fails no other.
+  /// `owner`: the tenant of the requests; nil: the caller's.
+  func putWelcomes(
+    _ ids: [String], _ welcome: [UInt8], of owner: TenantID?, _ caller: Caller
+  ) throws(Fault) -> Decision {
+    try require(.channels, caller)
+    let found = owner == nil ? try subject(nil, caller) : owner.flatMap { accounts[$0] }
     guard (1...JoinLimits.batch).contains(ids.count) else {
       throw Fault(.badRequest, "request_ids has 1 to \(JoinLimits.batch) items")
     }
@@ -176,12 +214,13 @@ extension TokenEngine {
         "one call stores at most \(JoinLimits.welcomeBatchBytes) bytes of welcomes: name fewer requests"
       )
     }
+    guard let account = found else { return .answer(.welcomesStored(ids: [])) }
     var joins: [JoinRecord] = []
     var served: [String] = []
     for id in ids where !served.contains(id) {
       guard let address = JoinText.read(id), address.tenant == account.record.id,
-        let join = account.joins[address.record],
-        join.status != .completed || join.welcome == welcome
+        let join = account.joins[address.record], mayAdmit(caller, to: join.channel, of: account),
+        join.details.refusal == nil, join.status != .completed || join.welcome == welcome
       else { continue }
       joins.append(join)
       served.append(id)
@@ -212,12 +251,7 @@ extension TokenEngine {
     else {
       throw Fault(.conflict, "too many welcomes of this tenant are waiting")
     }
-    for join in joins where join.status != .completed {
-      guard let grant = account.channels[join.channel]?.grants[join.joiner],
-        let confirmed = account.confirming(grant)
-      else { continue }
-      change.mutations.append(.putGrant(account.record.id, confirmed))
-    }
+    change.mutations += account.admitting(joins.filter { $0.status != .completed })
     return .change(change)
   }
 
@@ -239,7 +273,10 @@ extension TokenEngine {
         accounts[address.tenant]!.joins[join.id]!.keptUntil =
           now.monotonic + .seconds(Int64(Limits.joinKeptSeconds))
       }
-    case .expired: break
+    case .expired:
+      if let reason = join.details.refusal {
+        throw Fault(.forbidden, "the join request was refused: \(reason)")
+      }
     }
     return .welcome(id: id, join.status, join.welcome)
   }
@@ -262,7 +299,9 @@ extension TokenEngine {
         sweep.mutations.append(mutation)
         sweep.retries.append(again)
         if case .putJoin(_, let expired) = mutation {
-          releaseGrant(of: expired, owner: tenant, into: &sweep, at: now)
+          let released = releaseGrant(of: expired, owner: tenant, by: "node", at: now)
+          sweep.mutations += released.mutations
+          sweep.effects += released.effects
         }
       }
       guard let next = outcome.next else { continue }

@@ -59,6 +59,7 @@ extension TokenEngine {
       case .putJoin(let tenant, let join):
         events.insert(join.status == .pending ? .request(join.channel) : .welcome(tenant, join.id))
       case .dropJoin(let tenant, let id): events.insert(.welcome(tenant, id))
+      case .putGrant(_, let grant): events.insert(.request(grant.channel))
       case .dropGrant(_, let channel, _): events.insert(.request(channel))
       // Rare, and it ends every join of the tenant.
       case .clear: return recheck(Set(parked.calls.keys), at: now, into: &effects)

@@ -324,12 +324,15 @@ public struct TokenEngine {
     case .grant(let channel, _), .grantKnown(let channel, _), .registerChannel(let channel),
       .endChannel(let channel), .claimChannel(let channel, _, _), .releaseChannel(let channel),
       .revokeGrant(let channel, _), .createInvite(let channel, _, _),
-      .createFederationInvite(let channel, _, _, _):
+      .createFederationInvite(let channel, _, _, _), .grantAgent(let channel, _, _, _, _),
+      .revokeAgent(let channel, _, _):
       return owner(channel)
     case .join(_, let token, _, _):
       return .tenant(Credential(invite: token)?.address.tenant ?? .none)
-    case .putWelcome(let id, _): return .tenant(JoinText.read(id)?.tenant ?? .none)
-    case .registerAgent, .changeAgent, .endAgent, .addKeyPackages, .endKeyPackages, .putWelcomes:
+    case .putWelcome(let id, _), .refuseJoin(let id, _):
+      return .tenant(JoinText.read(id)?.tenant ?? .none)
+    case .putWelcomes: return .tenant(request.batchOwner ?? own)
+    case .registerAgent, .changeAgent, .endAgent, .addKeyPackages, .endKeyPackages:
       return .tenant(own)
     case .takeKeyPackage(let org, _, _): return tenant(org)
     }

@@ -35,6 +35,7 @@ public enum TokenReply: Sendable {
   case welcomeStored(id: String)
   /// The requests that have this Welcome now.
   case welcomesStored(ids: [String])
+  case joinRefused(id: String)
   case welcome(id: String, JoinStatus, [UInt8])
   case usage(org: String, [UsageView])
   case agent(AgentView, created: Bool)
@@ -111,8 +112,13 @@ public struct GrantView: Sendable {
   public var channel: String
   public var org: String
   public var created: Instant
-  /// True: written by a join; false: by an operator.
+  /// True: written by a join; false: by an operator, or for an agent.
   public var joined: Bool
+  /// The tenant's agents that it names, and those of them that may answer join requests.
+  public var agents: [String] = []
+  public var admins: [String] = []
+  /// It is for every agent of the tenant, and does not end with the named ones.
+  public var isTenantWide = true
 }
 
 public struct InviteView: Sendable {
@@ -131,6 +137,9 @@ public struct PendingView: Sendable {
   public var keyPackage: [UInt8]
   public var identity: String
   public var created: Instant
+  /// The name of the joiner's tenant, and the id of the invite that it spent; nil: an older node has not recorded it.
+  public var org: String?
+  public var invite: String?
 }
 
 public enum JoinStatus: UInt8, Sendable {

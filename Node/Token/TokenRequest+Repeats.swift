@@ -20,7 +20,7 @@ extension TokenAction {
       .grantKnown, .createKey, .revokeKey, .registerChannel, .endChannel, .revokeGrant,
       .createInvite, .createFederationInvite, .revokeInvite, .join, .putWelcome, .registerAgent,
       .changeAgent, .endAgent, .addKeyPackages, .endKeyPackages, .claimChannel, .releaseChannel,
-      .putWelcomes, .recreateTenant, .changeLimits:
+      .putWelcomes, .recreateTenant, .changeLimits, .grantAgent, .revokeAgent, .refuseJoin:
       true
     case .listTenants, .dropGrantee, .liveTokens, .account, .listKeys, .authenticate, .prove,
       .issueToken, .checkPrincipal, .listChannels, .getChannel, .listGrants, .listInvites, .pending,

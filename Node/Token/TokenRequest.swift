@@ -77,6 +77,11 @@ public enum TokenAction: Sendable {
   case endChannel(name: String)
   case listGrants(channel: String)
   case revokeGrant(channel: String, org: String)
+  /// Lets one agent of another tenant use the channel. `isKnown`: that tenant's node has said that it exists. Idempotent.
+  case grantAgent(
+    channel: String, org: String, agent: String, isAdmin: Bool, isKnown: Bool = false)
+  /// A grant that is not tenant-wide ends with its last agent.
+  case revokeAgent(channel: String, org: String, agent: String)
 
   case createInvite(channel: String, maxUses: Int, ttlSeconds: Int64)
   /// The invites of one channel, or (empty) of all channels of the tenant.
@@ -91,8 +96,10 @@ public enum TokenAction: Sendable {
   case awaitPending(channel: String, limit: Int, seconds: Int)
   /// `getWelcome`, parked while the request is pending.
   case awaitWelcome(request: String, seconds: Int)
-  /// One Welcome for many requests to channels of the caller's tenant.
+  /// One Welcome for many requests to channels of one tenant.
   case putWelcomes(requests: [String], welcome: [UInt8])
+  /// Ends a request without a Welcome; its joiner gets `forbidden` with the reason. Idempotent.
+  case refuseJoin(request: String, reason: String)
 
   /// Days since 1970 (UTC), both included; nil: today.
   case usage(org: String?, from: UInt32?, to: UInt32?)

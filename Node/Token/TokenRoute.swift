@@ -31,11 +31,19 @@ extension TokenRequest {
     if case .redacted = caller { return .local }
     if case .everyNode = action.subject, case .admin = caller { return .everyNode }
     if case .bearer = caller, home == nil { return .local }
+    if let tenant = batchOwner { return .tenant(tenant) }
     switch action.subject {
     case .tenant(let tenant): return .tenant(tenant)
     case .everyNode: return .everyNode
     case .local: return own.map { .tenant($0) } ?? .local
     }
+  }
+
+  /// The other tenant whose join requests a batch answers, as a guest admin's does; nil: it names one of the caller's own, or none.
+  var batchOwner: TenantID? {
+    guard case .putWelcomes(let ids, _) = action, let own else { return nil }
+    let owners = ids.prefix(JoinLimits.batch).compactMap { JoinText.read($0)?.tenant }
+    return owners.contains(own) ? nil : owners.first
   }
 
   /// The caller's own tenant, unchecked; nil: an operator or a hidden key.
@@ -71,13 +79,15 @@ extension TokenAction {
       .revokeGrant(let channel, _), .createInvite(let channel, _, _),
       .createFederationInvite(let channel, _, _, _), .listInvites(let channel),
       .pending(let channel), .awaitPending(let channel, _, _), .claimChannel(let channel, _, _),
-      .releaseChannel(let channel):
+      .releaseChannel(let channel), .grantAgent(let channel, _, _, _, _),
+      .revokeAgent(let channel, _, _):
       return ChannelName(channel).map { .tenant(TenantID(org: $0.org)) } ?? .local
     case .revokeKey(let id), .revokeInvite(let id):
       return RecordAddress(id).map { .tenant($0.tenant) } ?? .local
     case .join(_, let token, _, _):
       return Credential(invite: token).map { .tenant($0.address.tenant) } ?? .local
-    case .putWelcome(let id, _), .getWelcome(let id), .awaitWelcome(let id, _):
+    case .putWelcome(let id, _), .getWelcome(let id), .awaitWelcome(let id, _),
+      .refuseJoin(let id, _):
       return JoinText.read(id).map { .tenant($0.tenant) } ?? .local
     }
   }

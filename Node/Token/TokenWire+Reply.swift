@@ -6,10 +6,17 @@ public enum TokenAnswer: Sendable {
   /// By its map the tenant is another node's; that map's revision.
   case notOwner(revision: UInt64)
 
-  public var encoded: [UInt8] {
+  public var encoded: [UInt8] { encoded(withDetails: true) }
+
+  /// `withDetails`: as `TokenForward.readsDetails` says.
+  public func encoded(withDetails: Bool) -> [UInt8] {
     var w = ByteWriter()
     w.append(TokenForward.version)
     switch self {
+    case .done(.success(let reply)) where withDetails && reply.hasDetails:
+      w.append(UInt8(4))
+      reply.write(&w)
+      reply.writeDetails(&w)
     case .done(.success(let reply)):
       w.append(UInt8(1))
       reply.write(&w)
@@ -34,6 +41,7 @@ public enum TokenAnswer: Sendable {
         guard let code = FaultCode(rawValue: try r.word()) else { throw .malformed }
         made = .done(.failure(Fault(code, try r.word())))
       case 3: made = .notOwner(revision: try r.bigEndian())
+      case 4: made = .done(.success(try TokenReply(&r).withDetails(&r)))
       default: throw .malformed
       }
       guard r.atEnd else { throw .malformed }
@@ -172,6 +180,7 @@ extension TokenReply {
     case .welcomesStored(let ids):
       w.append(UInt8(35))
       w.append(words: ids)
+    case .joinRefused(let id): w.append(70, id)
     default: writeAgent(&w)
     }
   }
@@ -238,6 +247,7 @@ extension TokenReply {
       let list = try r.list { (r) throws(ReadError) in try r.pending() }
       return .pendingBatch(list, available: try r.whole())
     case 35: return .welcomesStored(ids: try r.words())
+    case 70: return .joinRefused(id: try r.word())
     default: return try agentReply(kind, &r)
     }
   }

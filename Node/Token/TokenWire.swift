@@ -10,15 +10,20 @@ public struct TokenForward: Sendable {
   /// The revision of the map that the sender chose the node by.
   public var revision: UInt64
   public var request: TokenRequest
-  public init(revision: UInt64, _ request: TokenRequest) {
+  /// The sender reads the details of an answer (`TokenWire+Details`). The top bit of the revision, which older nodes ignore.
+  public var readsDetails: Bool
+  private static let detailsBit: UInt64 = 1 << 63
+
+  public init(revision: UInt64, _ request: TokenRequest, readsDetails: Bool = false) {
     self.revision = revision
+    self.readsDetails = readsDetails
     self.request = request
   }
 
   public var encoded: [UInt8] {
     var w = ByteWriter()
     w.append(TokenForward.version)
-    w.append(bigEndian: revision)
+    w.append(bigEndian: revision | (readsDetails ? Self.detailsBit : 0))
     request.caller.write(&w)
     request.action.write(&w)
     return w.array
@@ -29,7 +34,9 @@ public struct TokenForward: Sendable {
       guard try r.byte() == TokenForward.version else { throw .malformed }
       let revision: UInt64 = try r.bigEndian()
       let caller = try TokenCaller(&r)
-      let made = TokenForward(revision: revision, TokenRequest(caller, try TokenAction(&r)))
+      let made = TokenForward(
+        revision: revision & ~Self.detailsBit, TokenRequest(caller, try TokenAction(&r)),
+        readsDetails: revision & Self.detailsBit != 0)
       guard r.atEnd else { throw .malformed }
       return made
     }
@@ -185,6 +192,12 @@ extension TokenAction {
       w.append(UInt8(47))
       w.append(words: requests)
       w.append(counted: welcome)
+    case .grantAgent(let channel, let org, let agent, let isAdmin, let isKnown):
+      w.append(70, channel, org, agent)
+      w.append(mark: isAdmin)
+      w.append(mark: isKnown)
+    case .revokeAgent(let channel, let org, let agent): w.append(71, channel, org, agent)
+    case .refuseJoin(let request, let reason): w.append(72, request, reason)
     default: writeAgent(&w)
     }
   }
@@ -262,6 +275,12 @@ extension TokenAction {
     case 46: return .awaitWelcome(request: try r.word(), seconds: try r.whole())
     case 47:
       return .putWelcomes(requests: try r.words(), welcome: try r.counted(atMost: tokenWireBytes))
+    case 70:
+      return .grantAgent(
+        channel: try r.word(), org: try r.word(), agent: try r.word(), isAdmin: try r.mark(),
+        isKnown: try r.mark())
+    case 71: return .revokeAgent(channel: try r.word(), org: try r.word(), agent: try r.word())
+    case 72: return .refuseJoin(request: try r.word(), reason: try r.word())
     default: return try agentAction(kind, &r)
     }
   }

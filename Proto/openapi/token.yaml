@@ -458,6 +458,66 @@ paths:
         "404": {$ref: "#/components/responses/NotFound"}
         "429": {$ref: "#/components/responses/TooMany"}
         "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/channels/{name}/grants/{tenant}/agents/{agent}:
+    parameters:
+      - {$ref: "#/components/parameters/ChannelInPath"}
+      - {name: tenant, in: path, required: true, description: The guest tenant's name., schema: {type: string, minLength: 1}}
+      - name: agent
+        in: path
+        required: true
+        description: The agent's name, percent-encoded.
+        schema: {type: string, minLength: 1, maxLength: 1024, x-max-bytes: 1024}
+    put:
+      operationId: grantAgent
+      tags: [channels]
+      summary: Let one agent of another tenant use the channel
+      description: |
+        Needs the scope `invites`. Only for the channel's own tenant. The channel is registered when it was not, which needs the
+        scope `channels`. Repeating it changes nothing. A grant names at most 4,096 agents, with 256 KiB of names.
+      requestBody:
+        required: false
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                admin: {type: boolean, default: false, description: The agent may take and answer the channel's join requests.}
+      responses:
+        "200":
+          description: The tenant's grant.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Grant"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "413": {$ref: "#/components/responses/TooLarge"}
+        "415": {$ref: "#/components/responses/NotJson"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    delete:
+      operationId: revokeAgent
+      tags: [channels]
+      summary: Take one agent's grant back
+      description: |
+        Needs the scope `invites`. Unless it is `tenant_wide`, the tenant's grant ends with its last agent and its last waiting join
+        request, and its streams lose the channel within seconds.
+      responses:
+        "200":
+          description: The tenant's grant without the agent.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Grant"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
+        "503": {$ref: "#/components/responses/Unavailable"}
   /v1/channels/invites:
     get:
       operationId: listInvites
@@ -622,7 +682,7 @@ paths:
       summary: The next join requests of a channel
       description: |
         Needs the scope `channels`. Up to `limit` requests and 1 MiB, those served least, then the oldest. They are leased:
-        hidden from other calls for five seconds. Empty for a tenant that was granted the channel.
+        hidden from other calls for five seconds. Empty for a guest tenant, unless its grant names an admin.
 
         With `wait` the call is parked until a request arrives or a lease runs out. The node does not notice that a parked
         call's client has gone, and such a call can still take a lease; the newest call is served first. To avoid that,
@@ -663,22 +723,33 @@ paths:
       tags: [joins]
       summary: Answer join requests
       description: |
-        Needs the scope `channels`. Only for the channel's own tenant. Repeating it changes nothing.
+        Needs the scope `channels`. For the channel's own tenant, and a guest tenant whose grant names an admin. Repeating it
+        changes nothing. A Welcome for a guest names its `identity` in its tenant's grant.
 
-        With `request_ids` one Welcome serves many requests. One that is unknown or has another Welcome is left out of the
-        answer and fails no other. The Welcome's bytes times the number of requests are at most 2 MiB.
+        With `request_ids` one Welcome serves many requests to one tenant's channels. One that is unknown, refused or has another
+        Welcome is left out of the answer and fails no other. The Welcome's bytes times the number of requests are at most 2 MiB.
+
+        With `refusal` the request ends without a Welcome, and so does the grant that it brought. The invite's use stays spent.
+        A request gets either a Welcome or a refusal; the later one is answered with 409.
       requestBody:
         required: true
         content:
           application/json:
             schema:
               type: object
-              required: [welcome]
               oneOf:
-                - required: [request_id]
-                - required: [request_ids]
+                - required: [request_id, welcome]
+                - required: [request_ids, welcome]
+                - required: [request_id, refusal]
               properties:
                 request_id: {type: string}
+                refusal:
+                  type: string
+                  minLength: 1
+                  maxLength: 256
+                  x-max-bytes: 256
+                  pattern: "^[^\\x00-\\x1f\\x7f]+$"
+                  description: In place of `welcome`; the joiner is shown it.
                 request_ids:
                   type: array
                   minItems: 1
@@ -707,7 +778,7 @@ paths:
                   request_ids:
                     type: array
                     items: {$ref: "#/components/schemas/JoinId"}
-                  status: {const: completed}
+                  status: {enum: [completed, refused]}
         "400": {$ref: "#/components/responses/BadRequest"}
         "401": {$ref: "#/components/responses/Unauthorized"}
         "403": {$ref: "#/components/responses/Forbidden"}
@@ -716,6 +787,7 @@ paths:
         "413": {$ref: "#/components/responses/TooLarge"}
         "415": {$ref: "#/components/responses/NotJson"}
         "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
         "503": {$ref: "#/components/responses/Unavailable"}
   /v1/channels/welcome/{request_id}:
     get:
@@ -725,6 +797,7 @@ paths:
       description: |
         Needs the scope `channels`. Only for the tenant that joins. A welcome is kept for ten minutes after it was first
         fetched. With `wait` the call is parked while the request is pending; it does not expire meanwhile.
+        A refused request is answered with 403, `forbidden`, and the reason in `error`.
       parameters:
         - name: request_id
           in: path
@@ -1166,6 +1239,11 @@ components:
       content:
         application/json:
           schema: {$ref: "#/components/schemas/Error"}
+    OlderNode:
+      description: A node of the cluster runs a version that lacks this (`unimplemented`).
+      content:
+        application/json:
+          schema: {$ref: "#/components/schemas/Error"}
     Unavailable:
       description: Not now (`unavailable`, `draining`, `disk_full`).
       headers:
@@ -1335,7 +1413,12 @@ components:
         channel: {type: string}
         tenant: {type: string}
         created_at: {$ref: "#/components/schemas/Time"}
-        joined: {type: boolean, description: "True: by an invite; false: by an operator."}
+        joined: {type: boolean, description: "True: by an invite; false: by an operator, or for an agent."}
+        agents: {type: array, items: {type: string}, description: The tenant's agents that were granted the channel or admitted to it.}
+        admins: {type: array, items: {type: string}, description: Those of them that may answer join requests.}
+        tenant_wide:
+          type: boolean
+          description: For every agent of the tenant, until it is taken back as a whole. An operator gave it, or version 0.1.0.
     Invite:
       type: object
       required: [id, channel, max_uses, uses, created_at, expires_at, federation, tenant]
@@ -1356,6 +1439,8 @@ components:
         key_package: {type: string, description: Standard base64.}
         identity: {type: string}
         created_at: {$ref: "#/components/schemas/Time"}
+        tenant: {type: [string, "null"], description: "The joiner's tenant; null when an older node does not say."}
+        invite_id: {type: [string, "null"], description: "The `id` of the invite that it spent; null when an older node does not say."}
     Did:
       type: string
       minLength: 1

@@ -138,12 +138,12 @@ import Testing
       case 4: bench.finishWrites()
       default: if bench.random.oneIn(4) { bench.restart(losing: bench.random.oneIn(2)) }
       }
-      let won = bench.disk[.tokens]!.keys.count { $0.first == RowKind.join }
+      let won = bench.disk[.tokens]!.keys.count { $0.first == RowKind.join && $0.count == 17 }
       #expect(won <= uses)
     }
     bench.finishWrites()
     #expect(bench.engine.isIdle)
-    let stored = bench.disk[.tokens]!.keys.count { $0.first == RowKind.join }
+    let stored = bench.disk[.tokens]!.keys.count { $0.first == RowKind.join && $0.count == 17 }
     #expect(stored <= uses)
     for token in asked {
       if case .success(let reply) = bench.replies[token], case .joinRequested(let id) = reply {
@@ -397,9 +397,10 @@ import Testing
     #expect(bench.engine.damagedRows == 0)
     #expect(try picture(&bench, ids) == before)
     // The two copies of a grant agree.
-    let copies = bench.disk[.tokens]!.keys.filter { $0.first == RowKind.grant }.map {
-      $0.suffix(24)
-    }
+    let copies = bench.disk[.tokens]!.keys.filter { $0.first == RowKind.grant && $0.count == 33 }
+      .map {
+        $0.suffix(24)
+      }
     #expect(Set(copies) == Set((bench.disk[.state] ?? [:]).keys.map { $0.suffix(24) }))
   }
 

@@ -11,6 +11,7 @@ import Testing
   static let invite = Credential(address: record, secret: [UInt8](repeating: 3, count: 32))
     .text(.invite)
   static let join = JoinText.write(record)
+  static let ownJoin = JoinText.write(RecordAddress(tenant: bob, record: RecordID(7)))
   static let principal = Principal(tenant: acme, org: "acme", key: RecordID(7))
 
   /// The node that decides: for an operator, and for a key of `bob`.
@@ -71,7 +72,11 @@ import Testing
     Row(named: .releaseChannel(name: channel)),
     Row(named: .awaitPending(channel: channel, limit: 7, seconds: 9)),
     Row(named: .awaitWelcome(request: join, seconds: 9)),
-    Row(own: .putWelcomes(requests: [join, ""], welcome: [1, 2])),
+    Row(.putWelcomes(requests: [join, ""], welcome: [1, 2]), .local, .tenant(acme)),
+    Row(own: .putWelcomes(requests: [join, ownJoin], welcome: [1, 2])),
+    Row(named: .grantAgent(channel: channel, org: "zeta", agent: "é", isAdmin: true)),
+    Row(named: .revokeAgent(channel: channel, org: "zeta", agent: "é")),
+    Row(named: .refuseJoin(request: join, reason: "no")),
     Row(named: .putWelcome(request: join, welcome: [1, 2, 3])),
     Row(own: .putWelcome(request: "jr_", welcome: [])), Row(named: .getWelcome(request: join)),
     Row(own: .getWelcome(request: "\(record)")),
@@ -104,7 +109,7 @@ import Testing
   @Test("Every action has its tenant, or is its caller's, or every node's")
   func table() {
     // One row at least of each of the actions.
-    #expect(Set(Self.rows.map { Self.kind($0.action) }).count == 50)
+    #expect(Set(Self.rows.map { Self.kind($0.action) }).count == 53)
     for row in Self.rows {
       let admin = TokenRequest(.admin(actor: "a"), row.action)
       #expect(admin.subject == row.admin && admin.home == nil, "\(row.action)")

@@ -76,6 +76,11 @@ import Testing
     did: "d", org: "o", suite: 2, message: [0, 1], isLastResort: true, expires: .zero, stock: nil)
   private static let pending = PendingView(
     id: "jr", keyPackage: [0, 1, 0, 5], identity: "me", created: .zero)
+  private static let detailed = PendingView(
+    id: "jr", keyPackage: [0, 1, 0, 5], identity: "me", created: .zero, org: "bob", invite: "i")
+  private static let named = GrantView(
+    channel: "c", org: "o", created: .zero, joined: true, agents: ["a", "é"], admins: ["a"],
+    isTenantWide: false)
   static let replies: [TokenReply] = [
     .tenant(tenant), .tenantCreated(tenant, key, apiKey: "sk"),
     .tenantCreated(tenant, nil, apiKey: nil), .tenants([tenant, tenant], next: "x"),
@@ -97,6 +102,8 @@ import Testing
     .claim(channel, created: false, .taken(by: "a")),
     .claim(channel, created: false, .taken(by: nil)),
     .pendingBatch([pending, pending], available: 3), .welcomesStored(ids: ["jr", "js"]),
+    .joinRefused(id: "jr"), .grants([grant, named]), .grant(named), .pending([detailed]),
+    .pendingBatch([pending, detailed], available: 1),
     .joinRequested(id: "jr"), .pending([pending]), .pending([]), .welcomeStored(id: "jr"),
     .welcome(id: "jr", .completed, [1, 2]), .welcome(id: "jr", .pending, []),
     .usage(
@@ -105,7 +112,7 @@ import Testing
 
   @Test("Every reply and every refusal comes over as it was")
   func answers() throws {
-    #expect(Set(Self.replies.map { String("\($0)".prefix { $0 != "(" }) }).count == 33)
+    #expect(Set(Self.replies.map { String("\($0)".prefix { $0 != "(" }) }).count == 34)
     var all = Self.replies.map { TokenAnswer.done(.success($0)) }
     all += FaultCode.allCases.map { .done(.failure(Fault($0, "because \($0)"))) }
     all.append(.notOwner(revision: 8))
@@ -118,6 +125,20 @@ import Testing
       }
       #expect(throws: ReadError.self) { try TokenAnswer(decoding: bytes + [0]) }
     }
+  }
+
+  @Test("A node that does not ask for details gets the released form")
+  func releasedForm() throws {
+    for (new, old) in [
+      (TokenReply.grant(Self.named), TokenReply.grant(Self.grant)),
+      (.pending([Self.detailed]), .pending([Self.pending])),
+    ] {
+      let bytes = TokenAnswer.done(.success(new)).encoded(withDetails: false)
+      #expect(bytes == TokenAnswer.done(.success(old)).encoded && bytes[1] == 1)
+    }
+    let asked = TokenForward(
+      revision: 7, TokenRequest(.admin(actor: "x"), .authenticate), readsDetails: true)
+    #expect("\(try TokenForward(decoding: asked.encoded))" == "\(asked)")
   }
 
   @Test("Usage reports come over as they were")

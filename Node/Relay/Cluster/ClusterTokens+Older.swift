@@ -18,6 +18,10 @@ extension ClusterTokens {
       reply(.failure(Fault(.badRequest, "request_ids has 1 to \(JoinLimits.batch) items")))
       return true
     }
+    if case .proven = request.caller {
+      putEach(ids[...], welcome, request.caller, of: tenant, stored: [], reply)
+      return true
+    }
     // Proven first, so that the batch counts as one call of the key.
     prove(request, tenant, wait) { [self] result in
       switch result {
@@ -31,7 +35,11 @@ extension ClusterTokens {
 
   /// Explains the failure of a request that older nodes know in no form; nil: the failure has another cause.
   func refusal(of request: TokenRequest, by peer: NodeID, _ fault: Fault) -> Fault? {
-    guard fault.code == .badRequest, case .changeLimits = request.action else { return nil }
+    guard fault.code == .badRequest else { return nil }
+    switch request.action {
+    case .changeLimits, .grantAgent, .revokeAgent, .refuseJoin: break
+    default: return nil
+    }
     let name = map.node(peer)?.name ?? "\(peer)"
     return Fault(.unimplemented, "node \(name), which has this tenant, runs an older version")
   }

@@ -193,6 +193,8 @@ final class ClusterTokens: @unchecked Sendable {
         owner(TenantID(org: org)) != owner(tenant)
       {
         grantElsewhere(channel, org, request, of: tenant, wait, reply)
+      } else if case .grantAgent = request.action {
+        grantAgent(request, of: tenant, wait, reply)
       } else {
         ask(request, of: tenant, wait, reply)
       }
@@ -210,6 +212,23 @@ final class ClusterTokens: @unchecked Sendable {
       if case .failure(let fault) = found { return reply(.failure(fault)) }
       let grant = TokenRequest(request.caller, .grantKnown(channel: channel, org: org))
       ask(grant, of: tenant, wait, reply)
+    }
+  }
+
+  /// The guest's node says whether there is such a tenant. The channel's node checks the caller before it tells that there is none.
+  private func grantAgent(
+    _ request: TokenRequest, of tenant: TenantID, _ wait: TokenWait, _ reply: @escaping Reply
+  ) {
+    guard case .grantAgent(let channel, let org, let agent, let isAdmin, _) = request.action else {
+      preconditionFailure("not a grant for an agent")
+    }
+    let lookup = TokenRequest(.admin(actor: "cluster"), .account(org: org))
+    send(lookup, of: TenantID(org: org), wait) { [self] found in
+      if case .failure(let fault) = found, fault.code != .notFound { return reply(.failure(fault)) }
+      let action = TokenAction.grantAgent(
+        channel: channel, org: org, agent: agent, isAdmin: isAdmin,
+        isKnown: (try? found.get()) != nil)
+      ask(TokenRequest(request.caller, action), of: tenant, wait, reply)
     }
   }
 
@@ -298,7 +317,7 @@ final class ClusterTokens: @unchecked Sendable {
     guard let timeout = wait.timeout(request.action, at: loop.now.monotonic) else {
       return done(.failure(Fault(.deadlineExceeded)))
     }
-    let bytes = TokenForward(revision: map.revision, request).encoded
+    let bytes = TokenForward(revision: map.revision, request, readsDetails: true).encoded
     let back = OnLoop(done)
     host.calls.call(peer, "Token", bytes, timeout: timeout, on: loop) { result in
       switch result {
@@ -392,7 +411,7 @@ final class ClusterTokens: @unchecked Sendable {
     // An empty or old disk knows nothing of good keys: the caller hears that nobody can say.
     if let withheld { return reply(.failure(withheld)) }
     func answer(_ result: Result<TokenReply, Fault>) {
-      reply(.success(TokenAnswer.done(result).encoded))
+      reply(.success(TokenAnswer.done(result).encoded(withDetails: forward.readsDetails)))
     }
     switch request.subject {
     case .everyNode:
@@ -432,7 +451,8 @@ extension TokenAction {
   fileprivate var isTold: Bool {
     switch self {
     case .createTenant, .suspendTenant, .resumeTenant, .deleteTenant, .grant, .grantKnown,
-      .dropGrantee, .revokeKey, .endChannel, .revokeGrant, .join, .recreateTenant:
+      .dropGrantee, .revokeKey, .endChannel, .revokeGrant, .join, .recreateTenant, .grantAgent,
+      .revokeAgent, .refuseJoin:
       true
     default: false
     }

@@ -1,0 +1,77 @@
+internal import Base
+
+// Fields that views have gained since the first release. They follow the whole reply, view by view in its order, and only for
+// a node that says it reads them: every other node still gets the released form.
+
+/// A view with such fields.
+private protocol Detailed {
+  var hasDetails: Bool { get }
+  func writeDetails(_ w: inout ByteWriter)
+  mutating func readDetails(_ r: inout ByteReader) throws(ReadError)
+}
+
+extension TokenReply {
+  private var views: [any Detailed] {
+    switch self {
+    case .grant(let grant): [grant]
+    case .grants(let grants): grants
+    case .pending(let list), .pendingBatch(let list, _): list
+    default: []
+    }
+  }
+
+  var hasDetails: Bool { views.contains { $0.hasDetails } }
+
+  func writeDetails(_ w: inout ByteWriter) { for view in views { view.writeDetails(&w) } }
+
+  func withDetails(_ r: inout ByteReader) throws(ReadError) -> TokenReply {
+    switch self {
+    case .grant(let grant): .grant(try r.details(grant))
+    case .grants(let grants): .grants(try r.details(grants))
+    case .pending(let list): .pending(try r.details(list))
+    case .pendingBatch(let list, let more): .pendingBatch(try r.details(list), available: more)
+    default: throw .malformed
+    }
+  }
+}
+
+extension ByteReader {
+  fileprivate mutating func details<View: Detailed>(_ view: View) throws(ReadError) -> View {
+    var view = view
+    try view.readDetails(&self)
+    return view
+  }
+
+  fileprivate mutating func details<View: Detailed>(_ views: [View]) throws(ReadError) -> [View] {
+    var views = views
+    for index in views.indices { try views[index].readDetails(&self) }
+    return views
+  }
+}
+
+extension GrantView: Detailed {
+  fileprivate var hasDetails: Bool { !isTenantWide || !agents.isEmpty }
+
+  fileprivate func writeDetails(_ w: inout ByteWriter) {
+    w.append(mark: isTenantWide)
+    w.append(words: agents)
+    w.append(words: admins)
+  }
+
+  fileprivate mutating func readDetails(_ r: inout ByteReader) throws(ReadError) {
+    (isTenantWide, agents, admins) = (try r.mark(), try r.words(), try r.words())
+  }
+}
+
+extension PendingView: Detailed {
+  fileprivate var hasDetails: Bool { org != nil || invite != nil }
+
+  fileprivate func writeDetails(_ w: inout ByteWriter) {
+    w.append(optional: org)
+    w.append(optional: invite)
+  }
+
+  fileprivate mutating func readDetails(_ r: inout ByteReader) throws(ReadError) {
+    (org, invite) = (try r.optionalWord(), try r.optionalWord())
+  }
+}
