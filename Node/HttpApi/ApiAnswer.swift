@@ -92,7 +92,7 @@ struct ApiAnswer {
     case .agent, .agents, .keyPackagesAdded, .keyPackage, .keyPackages:
       self = ApiAnswer(ofAgents: reply, wall: wall)
     case .tenant, .tenantCreated, .tenants, .principal, .proven, .grantsDropped,
-      .liveTokens, .limits:
+      .liveTokens, .limits, .guests:
       // Asked by operators, streams and other nodes only, who do not come this way.
       self = ApiAnswer(Fault(.internal, "an answer that has no HTTP form"), wall: wall)
     }
@@ -144,7 +144,13 @@ struct ApiAnswer {
       ("scopes", .array(key.scopes.names.map { .string($0) })), ("created_at", time(key.created)),
       ("expires_at", time(key.expires)), ("revoked_at", time(key.revoked)),
       ("last_used_at", time(key.lastUsed)),
+      ("agent", key.binding.map { .string($0.agent) } ?? .null),
+      ("publish", patterns(key.binding?.publish)), ("read", patterns(key.binding?.read)),
     ]
+  }
+
+  private static func patterns(_ list: [ChannelPattern]?) -> JsonValue {
+    .array((list ?? []).map { .string($0.description) })
   }
 
   private static func channel(_ channel: ChannelView) -> [(name: String, value: JsonValue)] {

@@ -26,6 +26,7 @@ struct ApiRouter {
     case agentGrant(channel: String, org: String, agent: String)
     case agents
     case agent(String)
+    case agentKeys(String)
     case keyPackages(String)
     case takeKeyPackage(String)
 
@@ -34,7 +35,7 @@ struct ApiRouter {
       switch self {
       case .openapi, .relays, .account, .usage, .pending, .welcome, .grants: ["GET"]
       case .keys, .channels, .invites, .agents: ["GET", "POST"]
-      case .tokens, .join, .putWelcome, .takeKeyPackage: ["POST"]
+      case .tokens, .join, .putWelcome, .takeKeyPackage, .agentKeys: ["POST"]
       case .key, .invite, .grant, .creator: ["DELETE"]
       case .channel: ["GET", "DELETE"]
       case .agentGrant: ["PUT", "DELETE"]
@@ -48,6 +49,7 @@ struct ApiRouter {
       switch self {
       case .tokens: ["ttl_seconds", "scope"]
       case .keys: ["label", "scopes", "ttl_seconds"]
+      case .agentKeys: ["label", "scopes", "ttl_seconds", "publish", "read"]
       case .channels: ["name", "creator", "replace"]
       case .invites: ["channel", "max_uses", "ttl_seconds", "federation", "tenant"]
       case .join: ["channel", "token", "federation_token", "key_package", "identity"]
@@ -86,6 +88,7 @@ struct ApiRouter {
     case ("channels", _): return channelRoute(Array(parts.dropFirst()))
     case ("agents", 1): return .agents
     case ("agents", 2): return .agent(parts[1])
+    case ("agents", 3) where parts[2] == "keys": return .agentKeys(parts[1])
     case ("agents", 3): return parts[2] == "key-packages" ? .keyPackages(parts[1]) : nil
     case ("agents", 4):
       return parts[2] == "key-packages" && parts[3] == "take" ? .takeKeyPackage(parts[1]) : nil
@@ -127,11 +130,8 @@ struct ApiRouter {
         scope: try members.optionalString("scope"))
     case .usage:
       return .usage(org: nil, from: try query.day("from"), to: try query.day("to"))
-    case .keys where post:
-      return .createKey(
-        org: nil, label: try members.optionalString("label") ?? "",
-        scopes: try members.strings("scopes"),
-        ttlSeconds: try members.optionalInteger("ttl_seconds"))
+    case .keys where post: return try key(for: nil, members)
+    case .agentKeys(let agent): return try key(for: agent, members)
     case .keys: return .listKeys(org: nil)
     case .key(let id): return .revokeKey(id: id)
     case .channels where post: return try registration(members)
@@ -162,6 +162,21 @@ struct ApiRouter {
     case .agents, .agent, .keyPackages, .takeKeyPackage:
       return try agentAction(route, method, query: query, members)
     }
+  }
+
+  /// Bound keys have a path of their own: an older node ignores members that it does not know, and would make an unbound key.
+  private static func key(for agent: String?, _ members: RequestBody) throws(Fault) -> TokenAction {
+    let (label, scopes) = (try members.optionalString("label") ?? "", try members.strings("scopes"))
+    let seconds = try members.optionalInteger("ttl_seconds")
+    if let agent {
+      return .createBoundKey(
+        org: nil, label: label, scopes: scopes, ttlSeconds: seconds, agent: agent,
+        publish: try members.strings("publish"), read: try members.strings("read"))
+    }
+    if ["agent", "publish", "read"].contains(where: members.has) {
+      throw Fault(.badRequest, "a key for one agent is made by POST /v1/agents/{name}/keys")
+    }
+    return .createKey(org: nil, label: label, scopes: scopes, ttlSeconds: seconds)
   }
 
   private static func registration(_ members: RequestBody) throws(Fault) -> TokenAction {

@@ -21,6 +21,7 @@ info:
     that is missing (`ttl_second`). A body is UTF-8; a byte-order mark and UTF-16 are taken.
 
     Scopes of a key: `channels`, `invites`, `keys`, `tokens`, `usage`; a key without scopes has them all.
+    A key that is bound to an agent (`POST /v1/agents/{did}/keys`) acts only under that name and on its channels.
 
     Bounds stand where they hold. `maxLength` counts characters; where the server counts bytes of UTF-8,
     `x-max-bytes` says how many. What holds for every call is in `x-bounds`: over `head_bytes` or `header_fields`
@@ -123,7 +124,8 @@ paths:
       summary: Exchange the API key for a JWT
       description: |
         Needs the scope `tokens` and the API key itself. The JWT is signed with HS256 (`iss` skytale-api, `sub`
-        the id of the key, `org`, `scope`, `iat`, `exp`) and opens gRPC streams. The body may be left out.
+        the id of the key, `org`, `scope`, `iat`, `exp`) and opens gRPC streams. That of a bound key has `iss`
+        posthouse-bound, and also `agent`, `publish` and `read`. The body may be left out.
       requestBody:
         required: false
         content:
@@ -186,7 +188,7 @@ paths:
       summary: Make an API key
       description: |
         Needs the scope `keys` and an API key that has every scope it gives. A tenant has at most 1,000 keys; the oldest
-        that is revoked or expired makes room.
+        that is revoked or expired makes room. The key of a bound key has the same binding.
       requestBody:
         required: false
         content:
@@ -240,7 +242,7 @@ paths:
       operationId: revokeKey
       tags: [keys]
       summary: Revoke an API key
-      description: Needs the scope `keys`. Its streams end within seconds. Repeating it changes nothing.
+      description: Needs the scope `keys`. Its open invites are revoked, and its streams end within seconds. Repeating it changes nothing.
       parameters:
         - {$ref: "#/components/parameters/RecordId"}
       responses:
@@ -1027,6 +1029,55 @@ paths:
         "404": {$ref: "#/components/responses/NotFound"}
         "429": {$ref: "#/components/responses/TooMany"}
         "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/agents/{did}/keys:
+    parameters:
+      - {$ref: "#/components/parameters/AgentInPath"}
+    post:
+      operationId: createBoundKey
+      tags: [keys]
+      summary: Make an API key for one agent
+      description: |
+        As `POST /v1/keys`, but the key acts only under this name, which need not be registered. With patterns it may use only
+        those channels. Name and patterns have at most 2,048 bytes together. A bound key makes, lists and revokes only keys
+        within its own binding. In a cluster every node must answer, and enforce bound keys.
+      requestBody:
+        required: false
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                label: {type: string, maxLength: 128, x-max-bytes: 128, pattern: "^[^\\x00-\\x1f\\x7f]*$"}
+                scopes:
+                  type: array
+                  maxItems: 64
+                  items: {$ref: "#/components/schemas/Scope"}
+                  description: "`channels`, `invites` and `tokens` when left out or empty, as far as the asking key has them."
+                ttl_seconds: {type: integer, minimum: 1, maximum: 315360000}
+                publish: {$ref: "#/components/schemas/Patterns"}
+                read: {$ref: "#/components/schemas/Patterns"}
+      responses:
+        "201":
+          description: The key. `api_key` is shown this once.
+          content:
+            application/json:
+              schema:
+                allOf:
+                  - {$ref: "#/components/schemas/Key"}
+                  - type: object
+                    required: [api_key]
+                    properties:
+                      api_key: {type: string, pattern: "^sk_live_[a-z2-7]{77}$"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "413": {$ref: "#/components/responses/TooLarge"}
+        "415": {$ref: "#/components/responses/NotJson"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
+        "503": {$ref: "#/components/responses/Unavailable"}
   /v1/agents/{did}/key-packages:
     parameters:
       - {$ref: "#/components/parameters/AgentInPath"}
@@ -1391,6 +1442,19 @@ components:
         expires_at: {$ref: "#/components/schemas/OptionalTime"}
         revoked_at: {$ref: "#/components/schemas/OptionalTime"}
         last_used_at: {$ref: "#/components/schemas/OptionalTime"}
+        agent: {type: [string, "null"], description: The agent that it is bound to.}
+        publish: {$ref: "#/components/schemas/Patterns"}
+        read: {$ref: "#/components/schemas/Patterns"}
+    Patterns:
+      type: array
+      maxItems: 32
+      description: Channels of a bound key. With no pattern in either list it may use all that its tenant may.
+      items:
+        type: string
+        maxLength: 256
+        x-max-bytes: 256
+        pattern: "^[a-z0-9-]{1,63}/([*]|[^/*\\x00-\\x20\\x7f]+/([*]|[^*\\x00-\\x20\\x7f]+))$"
+        examples: ["acme/*", "acme/team/*", acme/team/general]
     Channel:
       type: object
       required: [id, name, tenant, owned, created_at, grants]

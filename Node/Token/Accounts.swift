@@ -92,7 +92,7 @@ struct Accounts {
         loaded.insert(record.id)
         apply(mutation, at: now, loading: true)
       case .putGrant, .putCreator, .putKeyPackage: last.append(mutation)
-      case .grantAgents, .joinDetails: details.append(mutation)
+      case .grantAgents, .joinDetails, .inviteMaker: details.append(mutation)
       default: later.append(mutation)
       }
     }
@@ -181,6 +181,7 @@ struct Accounts {
       if byID[tenant]!.invites.updateValue(record, forKey: record.id) == nil {
         pushDue(record.expires, .invite, tenant, record.id, at: now)
       }
+    case .inviteMaker(let tenant, let invite, let key): byID[tenant]?.invites[invite]?.maker = key
     case .dropInvite(let tenant, let id): byID[tenant]?.invites[id] = nil
     case .putJoin(let tenant, let record): putJoin(tenant, record, at: now)
     case .joinDetails(let tenant, let id, let details): byID[tenant]?.joins[id]?.details = details

@@ -11,10 +11,14 @@ public struct TokenClaims: Hashable, Sendable {
   /// Seconds since 1970.
   public var issuedAt: Int64
   public var expiresAt: Int64
+  /// Its key's: a stream is held to it without asking the tenant's node.
+  public var binding: KeyBinding?
 
   public init(
-    tenant: TenantID, org: String, key: RecordID, scopes: Scopes, issuedAt: Int64, expiresAt: Int64
+    tenant: TenantID, org: String, key: RecordID, scopes: Scopes, issuedAt: Int64, expiresAt: Int64,
+    binding: KeyBinding? = nil
   ) {
+    self.binding = binding
     self.tenant = tenant
     self.org = org
     self.key = key
@@ -28,11 +32,22 @@ public struct TokenClaims: Hashable, Sendable {
 /// Whether the key behind a token still lives is asked of the engine, not of the token.
 public enum JWT {
   static let issuer = "skytale-api"
+  /// The issuer of a bound key's tokens, which a node that cannot enforce the binding therefore refuses.
+  static let boundIssuer = "posthouse-bound"
 
   public static func sign(_ claims: TokenClaims, with keys: SigningKeySet) -> String {
     let subject = RecordAddress(tenant: claims.tenant, record: claims.key)
+    let issuer = claims.binding == nil ? issuer : boundIssuer
     var payload = Array(#"{"iss":"\#(issuer)","sub":"\#(subject)","org":"#.utf8)
     payload += FlatJSON.quote(claims.org)
+    if let binding = claims.binding {
+      let lists = [binding.publish, binding.read].map {
+        $0.map(\.description).joined(separator: " ")
+      }
+      for (name, text) in zip(["agent", "publish", "read"], [binding.agent] + lists) {
+        payload += Array(#","\#(name)":"#.utf8) + FlatJSON.quote(text)
+      }
+    }
     payload += Array(
       #","scope":"\#(claims.scopes.claim)","iat":\#(claims.issuedAt),"exp":\#(claims.expiresAt)}"#
         .utf8)
@@ -125,7 +140,8 @@ public enum JWT {
       throw refusal(
         "the token is nobody's: a node with --auth open made it, this one wants a tenant's")
     }
-    guard let members = parsed, members["iss"] == .string(issuer),
+    guard let members = parsed,
+      members["iss"] == .string(issuer) || members["iss"] == .string(boundIssuer),
       case .string(let subject)? = members["sub"], case .string(let org)? = members["org"],
       case .string(let scope)? = members["scope"], case .integer(let issued)? = members["iat"],
       case .integer(let expires)? = members["exp"],
@@ -136,7 +152,19 @@ public enum JWT {
     if members["nbf"] != nil { throw refusal("the token's claims are not ours") }
     return TokenClaims(
       tenant: address.tenant, org: org, key: address.record, scopes: scopes, issuedAt: issued,
-      expiresAt: expires)
+      expiresAt: expires, binding: members["iss"] == .string(issuer) ? nil : try binding(members))
+  }
+
+  private static func binding(_ members: [String: FlatJSON.Value]) throws(Fault) -> KeyBinding {
+    func patterns(_ text: String) -> [String] {
+      text.utf8.split(separator: 0x20).map { String(decoding: $0, as: UTF8.self) }
+    }
+    guard case .string(let agent)? = members["agent"],
+      case .string(let publish)? = members["publish"],
+      case .string(let read)? = members["read"],
+      let binding = try? KeyBinding(agent: agent, publish: patterns(publish), read: patterns(read))
+    else { throw refusal("the token's claims are not ours") }
+    return binding
   }
 
   /// The text that `skytale-sdk` 0.3.2 to 0.5.2 send in place of their API key: they write the key in the form

@@ -25,6 +25,8 @@ struct KeyRecord {
   var lastUsedWritten: Instant?
   /// memory: exact
   var lastUsed: Instant?
+  /// nil: not bound to an agent.
+  var binding: KeyBinding?
   /// memory
   var calls = RateBucket()
   /// memory
@@ -70,6 +72,8 @@ struct InviteRecord {
   var expires: Instant
   /// The only tenant whose agents may use the invite (empty: any tenant); nil: not a federation invite.
   var federation: String?
+  /// The key that made it, with which it is revoked; nil: an operator's, or not recorded. In a row behind the invite's.
+  var maker: RecordID?
 }
 
 struct JoinRecord {
@@ -115,7 +119,10 @@ enum Mutation {
   /// Only loaded: `putGrant` writes the row.
   case grantAgents(TenantID, ChannelID, TenantID, created: Instant, GrantAgents)
   case dropGrant(TenantID, ChannelID, TenantID)
+  /// With its maker.
   case putInvite(TenantID, InviteRecord)
+  /// Only loaded: `putInvite` writes the row.
+  case inviteMaker(TenantID, invite: RecordID, key: RecordID)
   case dropInvite(TenantID, RecordID)
   /// With its details.
   case putJoin(TenantID, JoinRecord)
@@ -147,7 +154,7 @@ enum RowKind {
   static let grant = UInt8(ascii: "g")
   static let invite = UInt8(ascii: "i")
   static let join = UInt8(ascii: "j")
-  /// The last byte of the key of a row with further fields of a grant or join request, behind that record's key.
+  /// The last byte of the key of a row with further fields of a grant, invite or join request, behind that record's key.
   static let detailsSuffix = UInt8(ascii: "d")
   static let live = UInt8(ascii: "l")
   static let agent = UInt8(ascii: "a")

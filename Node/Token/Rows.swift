@@ -6,6 +6,8 @@ internal import Base
 let rowVersion: UInt8 = 1
 /// Version of a federation invite's row: a node that does not know such invites reads the row as damaged, and lets nobody in.
 private let federationVersion: UInt8 = 2
+/// Version of a bound key's row: a node that cannot enforce the binding reads the row as damaged, and does not know the key.
+private let boundVersion: UInt8 = 3
 
 extension Mutation {
   /// Appends the row, or its removal.
@@ -43,15 +45,21 @@ extension Mutation {
       set.delete(.state, key: GrantRow.key(channel: channel, tenant: tenant))
     case .putInvite(let tenant, let i):
       set.put(.tokens, key: key(RowKind.invite, tenant, i.id.value), value: value(i))
+      if let maker = i.maker {
+        let row = key(RowKind.invite, tenant, i.id.value)
+        set.putDetails(of: row, [rowVersion] + bigEndianBytes(maker.value))
+      }
     case .dropInvite(let tenant, let id):
       set.delete(.tokens, key: key(RowKind.invite, tenant, id.value))
+      set.putDetails(of: key(RowKind.invite, tenant, id.value), nil)
     case .putJoin(let tenant, let j):
       set.put(.tokens, key: key(RowKind.join, tenant, j.id.value), value: value(j))
       set.putDetails(of: key(RowKind.join, tenant, j.id.value), j.details.rowValue)
     case .dropJoin(let tenant, let id):
       set.delete(.tokens, key: key(RowKind.join, tenant, id.value))
       set.putDetails(of: key(RowKind.join, tenant, id.value), nil)
-    case .grantAgents, .joinDetails: preconditionFailure("details are written with their record")
+    case .grantAgents, .joinDetails, .inviteMaker:
+      preconditionFailure("details are written with their record")
     case .clear(let tenant):
       set.delete(.tokens, key: limitsKey(tenant))
       for kind in RowKind.ofTenant {
@@ -112,7 +120,7 @@ extension Mutation {
 
   private func value(_ k: KeyRecord) -> [UInt8] {
     var w = ByteWriter()
-    w.append(rowVersion)
+    w.append(k.binding == nil ? rowVersion : boundVersion)
     w.append(k.digest)
     w.append(k.scopes.rawValue)
     w.append(bigEndian: k.created.nanoseconds)
@@ -120,6 +128,7 @@ extension Mutation {
     w.append(instant: k.revoked)
     w.append(instant: k.lastUsedWritten)
     w.append(sized: Array(k.label.utf8))
+    k.binding?.write(&w)
     return w.array
   }
 
@@ -207,7 +216,10 @@ extension Mutation {
     let kind = try k.byte()
     let tenant = TenantID(try k.bigEndian())
     let version = try v.byte()
-    guard version == rowVersion || version == federationVersion && kind == RowKind.invite else {
+    guard
+      version == rowVersion || version == federationVersion && kind == RowKind.invite
+        || version == boundVersion && kind == RowKind.key
+    else {
       throw .malformed
     }
     switch kind {
@@ -226,7 +238,9 @@ extension Mutation {
         TenantRecord(
           id: tenant, org: try v.text(), state: state, generation: generation, created: created,
           quota: quota))
-    case RowKind.key: return .putKey(tenant, try key(RecordID(try k.bigEndian()), &v))
+    case RowKind.key:
+      return .putKey(
+        tenant, try key(RecordID(try k.bigEndian()), isBound: version == boundVersion, &v))
     case RowKind.channel:
       let id = try k.channelID()
       let created = Instant(nanoseconds: try v.bigEndian())
@@ -248,6 +262,9 @@ extension Mutation {
           channel: channel, tenant: grantee, org: try v.text(), created: created, joined: joined))
     case RowKind.invite:
       let id = RecordID(try k.bigEndian())
+      if try k.isDetailsRow() {
+        return .inviteMaker(tenant, invite: id, key: RecordID(try v.bigEndian()))
+      }
       return .putInvite(tenant, try invite(id, isFederation: version == federationVersion, &v))
     case RowKind.join:
       let id = RecordID(try k.bigEndian())
@@ -273,7 +290,7 @@ extension Mutation {
   }
 
   private static func key(
-    _ id: RecordID, _ v: inout ByteReader
+    _ id: RecordID, isBound: Bool, _ v: inout ByteReader
   ) throws(ReadError) -> KeyRecord {
     let digest = try v.array(32)
     let scopes = Scopes(rawValue: try v.byte())
@@ -283,7 +300,8 @@ extension Mutation {
     let lastUsed = try v.storedInstant()
     return KeyRecord(
       id: id, digest: digest, label: try v.text(), scopes: scopes, created: created,
-      expires: expires, revoked: revoked, lastUsedWritten: lastUsed, lastUsed: lastUsed)
+      expires: expires, revoked: revoked, lastUsedWritten: lastUsed, lastUsed: lastUsed,
+      binding: isBound ? try KeyBinding(&v) : nil)
   }
 
   private static func invite(

@@ -15,6 +15,8 @@ public struct Scopes: OptionSet, Hashable, Sendable {
   public static let usage = Scopes(rawValue: 16)
 
   public static let all: Scopes = [.channels, .invites, .keys, .tokens, .usage]
+  /// The default of a key for one agent.
+  static let agent: Scopes = [.channels, .invites, .tokens]
 
   /// In the order they are written.
   static let named: [(name: String, scope: Scopes)] = [

@@ -13,6 +13,8 @@ struct Caller {
   /// For another node's tenant: whether that node says it is over its quota. nil: the accounts here
   /// say it.
   var isOverQuota: Bool?
+  /// nil: its key is not bound to an agent.
+  var binding: KeyBinding?
 
   var isAdmin: Bool { principal == nil }
 }
@@ -61,7 +63,7 @@ extension TokenEngine {
       return Caller(
         principal: own, scopes: proven.scopes, viaToken: proven.viaToken,
         actor: "key:\(RecordAddress(tenant: own.tenant, record: own.key))",
-        isOverQuota: proven.isOverQuota)
+        isOverQuota: proven.isOverQuota, binding: proven.binding)
     case .redacted:
       guard let (account, key) = onlyKey() else {
         throw Fault(.unauthorized, "a hidden key works on a node with one tenant only")
@@ -105,7 +107,8 @@ extension TokenEngine {
   ) -> Caller {
     Caller(
       principal: Principal(tenant: tenant.id, org: tenant.org, key: key.id), scopes: scopes,
-      viaToken: viaToken, actor: "key:\(RecordAddress(tenant: tenant.id, record: key.id))")
+      viaToken: viaToken, actor: "key:\(RecordAddress(tenant: tenant.id, record: key.id))",
+      binding: key.binding)
   }
 
   func check(_ tenant: TenantRecord, _ key: KeyRecord, wall: Instant) throws(Fault) {

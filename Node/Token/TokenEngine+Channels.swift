@@ -21,9 +21,10 @@ extension TokenEngine {
   ) throws(Fault) -> (state: ChannelState, owned: Bool) {
     let (name, id) = try channelID(text)
     let owned = caller.isAdmin || caller.principal?.org == name.org
-    let state = accounts[TenantID(org: name.org)]?.channels[id]
+    let account = accounts[TenantID(org: name.org)]
+    let state = account?.channels[id]
     if !owned {
-      guard let state, let tenant = caller.principal?.tenant, state.grants[tenant] != nil else {
+      guard let state, let account, isGuest(caller, of: id, in: account) else {
         throw Fault(.forbidden)
       }
       return (state, false)
@@ -105,7 +106,13 @@ extension TokenEngine {
     let limit = rows(limit)
     var found: [(name: String, view: ChannelView)] = []
     func take(_ account: Account, after: String) {
-      let names = account.names.list(prefix: prefix, after: after, limit: limit + 1 - found.count)
+      let most = limit + 1 - found.count
+      let names =
+        if let binding = caller.binding, !binding.coversAllChannels {
+          self.names(in: account, coveredBy: binding, prefix: prefix, after: after, limit: most)
+        } else {
+          account.names.list(prefix: prefix, after: after, limit: most)
+        }
       for name in names {
         let id = self.id(of: name, account.record.id)
         if let state = account.channels[id] { found.append((name, view(state, name, owned: true))) }
@@ -117,7 +124,9 @@ extension TokenEngine {
         take(try account(own.tenant), after: after)
       }
       for (id, owner) in accounts.granted[own.tenant] ?? [:] {
-        guard let state = accounts[owner]?.channels[id] else { continue }
+        guard let account = accounts[owner], let state = account.channels[id],
+          caller.may(.any, id, of: account), isGuest(caller, of: id, in: account)
+        else { continue }
         let name = state.record.name
         guard name.utf8.starts(with: prefix.utf8),
           after.isEmpty || after.utf8.lexicographicallyPrecedes(name.utf8)

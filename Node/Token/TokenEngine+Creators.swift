@@ -1,7 +1,7 @@
 internal import Base
 
 // A second group under a channel's name would cut off the members of the first. The relay cannot see groups, so it records
-// which agent name created one. The name is the caller's word: this prevents mistakes, and restricts no key of the tenant.
+// which agent name created one. Unless its key is bound, the name is the caller's word: this only prevents mistakes.
 
 extension TokenEngine {
   func claimChannel(

@@ -7,12 +7,13 @@ extension TokenEngine {
     _ request: TokenRequest, entropy: [UInt8], at now: Now
   ) throws(Fault) -> Decision {
     let caller = try caller(request.caller, at: now)
+    try caller.binding?.require(request.action)
     switch request.action {
     case .createTenant, .listTenants, .suspendTenant, .resumeTenant, .deleteTenant, .setQuota,
       .account, .recreateTenant, .limits, .changeLimits:
       return try decideTenant(request.action, caller, entropy: entropy, at: now)
     case .createKey, .listKeys, .revokeKey, .authenticate, .prove, .issueToken, .checkPrincipal,
-      .liveTokens:
+      .liveTokens, .createBoundKey:
       return try decideKey(request.action, caller, entropy: entropy, at: now)
     case .registerChannel, .listChannels, .getChannel, .endChannel, .grant, .grantKnown,
       .listGrants, .revokeGrant, .dropGrantee, .claimChannel, .releaseChannel, .grantAgent,
@@ -34,6 +35,8 @@ extension TokenEngine {
     case .putWelcome(let id, let welcome):
       return try putWelcome(id, welcome, caller, at: now)
     case .getWelcome(let id): return .answer(try getWelcome(id, caller, at: now))
+    case .checkGuests(let channel, let tenant, let agents):
+      return .answer(try checkGuests(channel, tenant, agents, caller))
     case .usage(let org, let from, let to):
       return .answer(try usage(org, from: from, to: to, caller, at: now))
     case .registerAgent, .listAgents, .getAgent, .changeAgent, .endAgent, .addKeyPackages,
@@ -76,10 +79,17 @@ extension TokenEngine {
     case .createKey(let org, let label, let scopes, let ttl):
       return try createKey(
         org, label: label, scopes: scopes, ttlSeconds: ttl, caller, entropy: entropy, at: now)
+    case .createBoundKey(let org, let label, let scopes, let ttl, let agent, let publish, let read):
+      return try createKey(
+        org, label: label, scopes: scopes, ttlSeconds: ttl,
+        binding: KeyBinding(agent: agent, publish: publish, read: read), caller, entropy: entropy,
+        at: now)
     case .listKeys(let org):
       try require(.keys, caller)
       let account = try subject(org, caller)
-      let keys = account.keys.values.sorted { ($0.created, $0.id) < ($1.created, $1.id) }
+      let keys = account.keys.values.filter(caller.manages).sorted {
+        ($0.created, $0.id) < ($1.created, $1.id)
+      }
       return .answer(.keys(keys.map { view(account, $0) }))
     case .revokeKey(let id): return try revokeKey(id, caller, at: now)
     case .authenticate:
@@ -95,7 +105,7 @@ extension TokenEngine {
         .proven(
           ProvenCaller(
             principal: principal, scopes: caller.scopes, viaToken: caller.viaToken,
-            isOverQuota: isOverQuota(principal.tenant, wall: now.wall))))
+            isOverQuota: isOverQuota(principal.tenant, wall: now.wall), binding: caller.binding)))
     case .liveTokens(let kid): return .answer(try liveTokens(kid, caller, at: now))
     case .issueToken(let ttl, let scope):
       return try issueToken(ttlSeconds: ttl, scope: scope, caller, at: now)

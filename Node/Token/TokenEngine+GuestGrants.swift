@@ -140,12 +140,15 @@ extension TokenEngine {
   }
 
   /// Whether the caller may lease and answer a channel's join requests: the channel is its tenant's, or its grant names an admin.
+  /// A bound key also requires the right to publish, and as a guest must be that admin's.
   func mayAdmit(_ caller: Caller, to channel: ChannelID, of account: Account) -> Bool {
     guard let own = caller.principal else { return true }
+    guard caller.may(.publish, channel, of: account) else { return false }
     if own.tenant == account.record.id { return true }
     guard account.record.state == .active,
       let agents = account.channels[channel]?.grants[own.tenant]?.agents
     else { return false }
+    if let binding = caller.binding { return agents[binding.agent]?.isAdmin == true }
     return agents.list.contains(where: \.isAdmin)
   }
 }

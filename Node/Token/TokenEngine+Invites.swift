@@ -41,7 +41,8 @@ extension TokenEngine {
       secret: Array(entropy[..<32]))
     let invite = InviteRecord(
       id: record, digest: credential.digest, channel: id, maxUses: UInt32(maxUses), uses: 0,
-      created: now.wall, expires: now.wall + .seconds(ttlSeconds), federation: federation)
+      created: now.wall, expires: now.wall + .seconds(ttlSeconds), federation: federation,
+      maker: caller.principal?.key)
     change.mutations.append(.putInvite(account.record.id, invite))
     change.reply = .inviteCreated(
       view(invite, name.description, account.record.id),
@@ -63,6 +64,7 @@ extension TokenEngine {
     }
     let open = account.invites.values.filter {
       $0.uses < $0.maxUses && now.wall < $0.expires && (only == nil || $0.channel == only)
+        && caller.may(.publish, $0.channel, of: account)
     }
     let sorted = open.sorted { ($0.created, $0.id) < ($1.created, $1.id) }
     return .invites(
@@ -75,7 +77,8 @@ extension TokenEngine {
     try require(.invites, caller)
     guard let address = RecordAddress(id), let account = accounts[address.tenant],
       caller.isAdmin || caller.principal?.tenant == address.tenant,
-      let invite = account.invites[address.record]
+      let invite = account.invites[address.record],
+      caller.may(.publish, invite.channel, of: account)
     else { throw Fault(.notFound, "no such invite") }
     let name = account.channels[invite.channel]?.record.name ?? ""
     return .change(

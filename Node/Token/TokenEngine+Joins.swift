@@ -31,7 +31,9 @@ extension TokenEngine {
       let account = accounts[credential.address.tenant], account.record.state == .active,
       var invite = account.invites[credential.address.record], credential.matches(invite.digest),
       invite.channel == id, account.record.org == name.org,
-      (invite.federation == nil) == (Credential(.invite, token) != nil)
+      (invite.federation == nil) == (Credential(.invite, token) != nil),
+      // An older node revokes a key without its invites.
+      invite.maker.flatMap({ account.keys[$0] })?.revoked == nil
     else { throw Fault(.notFound, "no such invite for this channel") }
     if let tenant = invite.federation, !tenant.isEmpty, tenant != joiner.org {
       throw Fault(.notFound, "the invite is for agents of another tenant")
@@ -261,7 +263,9 @@ extension TokenEngine {
     try require(.channels, caller)
     guard let address = JoinText.read(id),
       let join = accounts[address.tenant]?.joins[address.record],
-      caller.isAdmin || caller.principal?.tenant == join.joiner
+      caller.isAdmin || caller.principal?.tenant == join.joiner,
+      caller.binding?.isAgent(join.identity) ?? true,
+      accounts[address.tenant].map({ caller.may(.read, join.channel, of: $0) }) == true
     else { throw Fault(.notFound, "no such join request") }
     switch join.status {
     case .pending:

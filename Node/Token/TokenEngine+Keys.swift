@@ -5,7 +5,7 @@ extension TokenEngine {
     KeyView(
       id: "\(RecordAddress(tenant: account.record.id, record: key.id))", org: account.record.org,
       label: key.label, scopes: key.scopes, created: key.created, expires: key.expires,
-      revoked: key.revoked, lastUsed: key.lastUsed)
+      revoked: key.revoked, lastUsed: key.lastUsed, binding: key.binding)
   }
 
   /// Eight bytes of `entropy` from `offset` as an id.
@@ -27,7 +27,8 @@ extension TokenEngine {
   }
 
   func createKey(
-    _ org: String?, label: String, scopes: [String], ttlSeconds: Int64?, _ caller: Caller,
+    _ org: String?, label: String, scopes: [String], ttlSeconds: Int64?,
+    binding asked: KeyBinding? = nil, _ caller: Caller,
     entropy: [UInt8], at now: Now
   ) throws(Fault) -> Decision {
     try require(.keys, caller)
@@ -39,7 +40,11 @@ extension TokenEngine {
     guard scopes.count <= Limits.keyScopes, var wanted = Scopes(names: scopes) else {
       throw Fault(.badRequest, "scopes are at most \(Limits.keyScopes) of: \(Scopes.all.claim)")
     }
-    if scopes.isEmpty { wanted = caller.scopes }
+    if scopes.isEmpty { wanted = caller.scopes.intersection(asked == nil ? .all : .agent) }
+    if wanted.isEmpty {
+      throw Fault(.forbidden, "the key has none of the scopes \(Scopes.agent.claim)")
+    }
+    let binding = try binding(asked, madeBy: caller)
     guard caller.scopes.isSuperset(of: wanted) else {
       throw Fault(.forbidden, "a key cannot give scopes it has not")
     }
@@ -60,8 +65,9 @@ extension TokenEngine {
     // A key expires no later than the key that makes it.
     let maker = caller.principal.flatMap { account.keys[$0.key] }
     let expires = [ttlSeconds.map { now.wall + .seconds($0) }, maker?.expires].compactMap(\.self)
-    let made = makeKey(
+    var made = makeKey(
       account.record, label: label, scopes: wanted, expires: expires.min(), entropy, at: now)
+    made.key.binding = binding
     if account.keys[made.key.id] != nil { throw Fault(.unavailable, "an id was drawn twice") }
     change.mutations.append(.putKey(account.record.id, made.key))
     let key = view(account, made.key)
@@ -70,18 +76,36 @@ extension TokenEngine {
     return .change(change)
   }
 
+  /// The binding of a new key: never wider than its maker's, which it inherits where it names no agent or no patterns.
+  private func binding(_ asked: KeyBinding?, madeBy caller: Caller) throws(Fault) -> KeyBinding? {
+    guard let own = caller.binding else { return asked }
+    guard let asked else { return own }
+    try own.require(agent: asked.agent)
+    if asked.coversAllChannels { return own }
+    guard own.contains(asked) else {
+      throw Fault(.forbidden, "a key cannot give rights to channels that it has not")
+    }
+    return asked
+  }
+
+  /// With the invites that it made.
   func revokeKey(_ id: String, _ caller: Caller, at now: Now) throws(Fault) -> Decision {
     try require(.keys, caller)
     guard let address = RecordAddress(id), let account = accounts[address.tenant],
       caller.isAdmin || caller.principal?.tenant == address.tenant,
-      var key = account.keys[address.record]
+      var key = account.keys[address.record], caller.manages(key)
     else { throw Fault(.notFound, "no such key") }
     if key.revoked != nil { return .answer(.key(view(account, key))) }
     key.revoked = now.wall
-    return .change(
-      Change(
-        mutations: [.putKey(address.tenant, key)], reply: .key(view(account, key)),
-        effects: [.keyEnded(address.tenant, address.record), audit("key.revoke", caller, id)]))
+    var change = Change(
+      mutations: [.putKey(address.tenant, key)], reply: .key(view(account, key)),
+      effects: [.keyEnded(address.tenant, address.record), audit("key.revoke", caller, id)])
+    let invites = account.invites.values.filter { $0.maker == key.id }.map(\.id).sorted()
+    change.mutations += invites.map { .dropInvite(address.tenant, $0) }
+    if !invites.isEmpty {
+      change.effects.append(audit("invite.revoke", caller, "\(invites.count) of key \(id)"))
+    }
+    return .change(change)
   }
 
   func issueToken(
@@ -112,7 +136,7 @@ extension TokenEngine {
     expires = max(expires, issued + 1)
     let claims = TokenClaims(
       tenant: own.tenant, org: own.org, key: own.key, scopes: scopes, issuedAt: issued,
-      expiresAt: expires)
+      expiresAt: expires, binding: key.binding)
     let issuedToday = account.usage[day]?.tokens ?? 0
     var change = Change(mutations: [
       .putTokens(own.tenant, day: day, writer: settings.writer, issuedToday + 1)

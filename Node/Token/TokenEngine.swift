@@ -311,13 +311,14 @@ public struct TokenEngine {
     case .listTenants, .account, .listKeys, .authenticate, .prove, .checkPrincipal,
       .listChannels, .getChannel, .listGrants, .listInvites, .pending, .getWelcome, .usage,
       .liveTokens, .listAgents, .getAgent, .countKeyPackages, .awaitPending, .awaitWelcome,
-      .limits:
+      .limits, .checkGuests:
       return nil
     case .deleteTenant, .dropGrantee: return .all
     case .createTenant(let org, _), .suspendTenant(let org), .resumeTenant(let org),
       .setQuota(let org, _), .recreateTenant(let org, _), .changeLimits(let org, _):
       return tenant(org)
-    case .createKey(let org, _, _, _): return tenant(org)
+    case .createKey(let org, _, _, _), .createBoundKey(let org, _, _, _, _, _, _):
+      return tenant(org)
     case .revokeKey(let id), .revokeInvite(let id):
       return .tenant(RecordAddress(id)?.tenant ?? .none)
     case .issueToken: return .tenant(own)

@@ -24,6 +24,8 @@ public enum TokenReply: Sendable {
   case channels([ChannelView], next: String)
   case grants([GrantView])
   case grant(GrantView)
+  /// The agents that a grant admits, of those that were asked about.
+  case guests([String])
   /// `token` is shown this once.
   case inviteCreated(InviteView, token: String)
   case invites([InviteView])
@@ -85,6 +87,8 @@ public struct KeyView: Sendable {
   public var revoked: Instant?
   /// To the hour after a restart.
   public var lastUsed: Instant?
+  /// nil: it is not bound to an agent.
+  public var binding: KeyBinding?
 }
 
 public struct ChannelView: Sendable {

@@ -20,12 +20,13 @@ extension TokenAction {
       .grantKnown, .createKey, .revokeKey, .registerChannel, .endChannel, .revokeGrant,
       .createInvite, .createFederationInvite, .revokeInvite, .join, .putWelcome, .registerAgent,
       .changeAgent, .endAgent, .addKeyPackages, .endKeyPackages, .claimChannel, .releaseChannel,
-      .putWelcomes, .recreateTenant, .changeLimits, .grantAgent, .revokeAgent, .refuseJoin:
+      .putWelcomes, .recreateTenant, .changeLimits, .grantAgent, .revokeAgent, .refuseJoin,
+      .createBoundKey:
       true
     case .listTenants, .dropGrantee, .liveTokens, .account, .listKeys, .authenticate, .prove,
       .issueToken, .checkPrincipal, .listChannels, .getChannel, .listGrants, .listInvites, .pending,
       .getWelcome, .usage, .listAgents, .getAgent, .takeKeyPackage, .countKeyPackages,
-      .awaitPending, .awaitWelcome, .limits:
+      .awaitPending, .awaitWelcome, .limits, .checkGuests:
       false
     }
   }

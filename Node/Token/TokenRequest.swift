@@ -51,6 +51,10 @@ public enum TokenAction: Sendable {
   case account(org: String?)
   /// `ttlSeconds` nil: never expires. No scopes: all rights.
   case createKey(org: String?, label: String, scopes: [String], ttlSeconds: Int64?)
+  /// A key for one agent, with channel patterns as `KeyBinding` takes them. No scopes: those that an agent needs.
+  case createBoundKey(
+    org: String?, label: String, scopes: [String], ttlSeconds: Int64?, agent: String,
+    publish: [String], read: [String])
   case listKeys(org: String?)
   case revokeKey(id: String)
 
@@ -63,6 +67,8 @@ public enum TokenAction: Sendable {
   case issueToken(ttlSeconds: Int64?, scope: String?)
   /// Are tenant and key still active? For streams and cached JWTs; needs no credential text.
   case checkPrincipal(Principal)
+  /// Which of these agents does their tenant's grant admit to the channel? For streams of bound keys.
+  case checkGuests(channel: String, TenantID, agents: [String])
 
   /// Idempotent.
   case registerChannel(name: String)

@@ -63,7 +63,7 @@ extension TokenAction {
       return .tenant(TenantID(org: org))
     case .account(let org), .createKey(let org, _, _, _), .listKeys(let org),
       .usage(let org, _, _), .listAgents(let org, _, _, _, _), .getAgent(let org, _),
-      .takeKeyPackage(let org, _, _):
+      .takeKeyPackage(let org, _, _), .createBoundKey(let org, _, _, _, _, _, _):
       return org.map { .tenant(TenantID(org: $0)) } ?? .local
     case .listTenants, .dropGrantee, .liveTokens: return .everyNode
     case .listChannels(let prefix, _, _):
@@ -80,7 +80,7 @@ extension TokenAction {
       .createFederationInvite(let channel, _, _, _), .listInvites(let channel),
       .pending(let channel), .awaitPending(let channel, _, _), .claimChannel(let channel, _, _),
       .releaseChannel(let channel), .grantAgent(let channel, _, _, _, _),
-      .revokeAgent(let channel, _, _):
+      .revokeAgent(let channel, _, _), .checkGuests(let channel, _, _):
       return ChannelName(channel).map { .tenant(TenantID(org: $0.org)) } ?? .local
     case .revokeKey(let id), .revokeInvite(let id):
       return RecordAddress(id).map { .tenant($0.tenant) } ?? .local
@@ -151,7 +151,13 @@ public struct ProvenCaller: Hashable, Sendable {
   public var viaToken: Bool
   /// Its tenant has used what it may use today.
   public var isOverQuota: Bool
-  public init(principal: Principal, scopes: Scopes, viaToken: Bool, isOverQuota: Bool) {
+  /// nil: its key is not bound to an agent.
+  public var binding: KeyBinding?
+  public init(
+    principal: Principal, scopes: Scopes, viaToken: Bool, isOverQuota: Bool,
+    binding: KeyBinding? = nil
+  ) {
+    self.binding = binding
     self.principal = principal
     self.scopes = scopes
     self.viaToken = viaToken

@@ -16,6 +16,8 @@ extension TokenReply {
     case .grant(let grant): [grant]
     case .grants(let grants): grants
     case .pending(let list), .pendingBatch(let list, _): list
+    case .key(let key), .keyCreated(let key, _), .account(_, let key?): [key]
+    case .keys(let keys): keys
     default: []
     }
   }
@@ -30,6 +32,10 @@ extension TokenReply {
     case .grants(let grants): .grants(try r.details(grants))
     case .pending(let list): .pending(try r.details(list))
     case .pendingBatch(let list, let more): .pendingBatch(try r.details(list), available: more)
+    case .key(let key): .key(try r.details(key))
+    case .keyCreated(let key, let text): .keyCreated(try r.details(key), apiKey: text)
+    case .account(let tenant, let key?): .account(tenant, try r.details(key))
+    case .keys(let keys): .keys(try r.details(keys))
     default: throw .malformed
     }
   }
@@ -73,5 +79,18 @@ extension PendingView: Detailed {
 
   fileprivate mutating func readDetails(_ r: inout ByteReader) throws(ReadError) {
     (org, invite) = (try r.optionalWord(), try r.optionalWord())
+  }
+}
+
+extension KeyView: Detailed {
+  fileprivate var hasDetails: Bool { binding != nil }
+
+  fileprivate func writeDetails(_ w: inout ByteWriter) {
+    w.append(mark: binding != nil)
+    binding?.write(&w)
+  }
+
+  fileprivate mutating func readDetails(_ r: inout ByteReader) throws(ReadError) {
+    binding = try r.mark() ? try KeyBinding(&r) : nil
   }
 }

@@ -181,6 +181,9 @@ extension TokenReply {
       w.append(UInt8(35))
       w.append(words: ids)
     case .joinRefused(let id): w.append(70, id)
+    case .guests(let agents):
+      w.append(UInt8(71))
+      w.append(words: agents)
     default: writeAgent(&w)
     }
   }
@@ -248,6 +251,7 @@ extension TokenReply {
       return .pendingBatch(list, available: try r.whole())
     case 35: return .welcomesStored(ids: try r.words())
     case 70: return .joinRefused(id: try r.word())
+    case 71: return .guests(try r.words())
     default: return try agentReply(kind, &r)
     }
   }

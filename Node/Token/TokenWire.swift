@@ -77,16 +77,19 @@ extension ProvenCaller {
   func write(_ w: inout ByteWriter) {
     w.append(principal)
     w.append(scopes.rawValue)
-    w.append(UInt8((viaToken ? 1 : 0) | (isOverQuota ? 2 : 0)))
+    w.append(UInt8((viaToken ? 1 : 0) | (isOverQuota ? 2 : 0) | (binding == nil ? 0 : 4)))
+    // A node that cannot enforce a binding does not know its mark, and refuses the whole request or answer.
+    binding?.write(&w)
   }
 
   init(_ r: inout ByteReader) throws(ReadError) {
     let principal = try r.principal()
     let scopes = Scopes(rawValue: try r.byte())
     let marks = try r.byte()
-    guard marks < 4 else { throw .malformed }
+    guard marks < 8 else { throw .malformed }
     self.init(
-      principal: principal, scopes: scopes, viaToken: marks & 1 != 0, isOverQuota: marks & 2 != 0)
+      principal: principal, scopes: scopes, viaToken: marks & 1 != 0, isOverQuota: marks & 2 != 0,
+      binding: marks & 4 != 0 ? try KeyBinding(&r) : nil)
   }
 }
 
@@ -138,6 +141,11 @@ extension TokenAction {
     case .changeLimits(let org, let change):
       w.append(62, org)
       change.write(&w)
+    case .createBoundKey(let org, let label, let scopes, let ttl, let agent, let publish, let read):
+      w.append(73, label, agent)
+      w.append(optional: org)
+      w.append(optional: ttl)
+      for list in [scopes, publish, read] { w.append(words: list) }
     default: writeChannel(&w)
     }
   }
@@ -198,6 +206,10 @@ extension TokenAction {
       w.append(mark: isKnown)
     case .revokeAgent(let channel, let org, let agent): w.append(71, channel, org, agent)
     case .refuseJoin(let request, let reason): w.append(72, request, reason)
+    case .checkGuests(let channel, let tenant, let agents):
+      w.append(74, channel)
+      w.append(bigEndian: tenant.value)
+      w.append(words: agents)
     default: writeAgent(&w)
     }
   }
@@ -230,6 +242,12 @@ extension TokenAction {
     case 60: self = .recreateTenant(org: try r.word(), withKey: try r.mark())
     case 61: self = .limits(org: try r.word())
     case 62: self = .changeLimits(org: try r.word(), try LimitsChange(&r))
+    case 73:
+      let (label, agent, org) = (try r.word(), try r.word(), try r.optionalWord())
+      let ttl: Int64? = try r.optionalInteger()
+      self = .createBoundKey(
+        org: org, label: label, scopes: try r.words(), ttlSeconds: ttl, agent: agent,
+        publish: try r.words(), read: try r.words())
     default: self = try TokenAction.channelAction(kind, &r)
     }
   }
@@ -281,6 +299,8 @@ extension TokenAction {
         isKnown: try r.mark())
     case 71: return .revokeAgent(channel: try r.word(), org: try r.word(), agent: try r.word())
     case 72: return .refuseJoin(request: try r.word(), reason: try r.word())
+    case 74:
+      return .checkGuests(channel: try r.word(), TenantID(try r.bigEndian()), agents: try r.words())
     default: return try agentAction(kind, &r)
     }
   }

@@ -21,6 +21,8 @@ public struct MLSHeader: Sendable {
   /// PublicMessage sender: 1 member, 2 external, 3 new member's proposal, 4 new member's commit;
   /// else 0.
   public var sender: UInt8 = 0
+  /// A member's public commit without proposals: it can change nothing but that member's keys (RFC 9420 section 12.4).
+  public var isKeyUpdate = false
 
   /// Reads the header at the start, or behind the eight bytes that newer Skytale agents put before
   /// a padded message (mask, length XOR mask, both little-endian). nil: no MLS message.
@@ -65,6 +67,7 @@ public struct MLSHeader: Sendable {
       return nil
     }
     return MLSHeader(
-      content: content, epoch: epoch, groupID: group, wireFormat: format, sender: sender)
+      content: content, epoch: epoch, groupID: group, wireFormat: format, sender: sender,
+      isKeyUpdate: sender == 1 && content == .commit && r.vector()?.isEmpty == true)
   }
 }

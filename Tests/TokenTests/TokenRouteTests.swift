@@ -76,6 +76,11 @@ import Testing
     Row(own: .putWelcomes(requests: [join, ownJoin], welcome: [1, 2])),
     Row(named: .grantAgent(channel: channel, org: "zeta", agent: "é", isAdmin: true)),
     Row(named: .revokeAgent(channel: channel, org: "zeta", agent: "é")),
+    Row(named: .checkGuests(channel: channel, bob, agents: ["a", "é"])),
+    Row(
+      named: .createBoundKey(
+        org: "acme", label: "l", scopes: ["usage"], ttlSeconds: 9, agent: "é", publish: ["a/*"],
+        read: ["b/*", ""])),
     Row(named: .refuseJoin(request: join, reason: "no")),
     Row(named: .putWelcome(request: join, welcome: [1, 2, 3])),
     Row(own: .putWelcome(request: "jr_", welcome: [])), Row(named: .getWelcome(request: join)),
@@ -109,7 +114,7 @@ import Testing
   @Test("Every action has its tenant, or is its caller's, or every node's")
   func table() {
     // One row at least of each of the actions.
-    #expect(Set(Self.rows.map { Self.kind($0.action) }).count == 53)
+    #expect(Set(Self.rows.map { Self.kind($0.action) }).count == 55)
     for row in Self.rows {
       let admin = TokenRequest(.admin(actor: "a"), row.action)
       #expect(admin.subject == row.admin && admin.home == nil, "\(row.action)")

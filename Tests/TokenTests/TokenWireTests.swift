@@ -7,9 +7,16 @@ import Testing
   private static let proven = ProvenCaller(
     principal: TokenRouteTests.principal, scopes: [.keys, .usage], viaToken: true,
     isOverQuota: true)
+  private static let binding = try? KeyBinding(
+    agent: "é", publish: ["a/*"], read: ["a/b/c", "b/*"])
+  private static let bound = ProvenCaller(
+    principal: TokenRouteTests.principal, scopes: .all, viaToken: false, isOverQuota: false,
+    binding: binding)
+  private static let boundKey = KeyView(
+    id: "id", org: "acme", label: "", scopes: .all, created: .zero, binding: binding)
   private static let callers: [TokenCaller] = [
     .bearer(TokenRouteTests.key("bob"), peer: "10.0.0.1"), .redacted(peer: "::1"),
-    .admin(actor: "operator"), .proven(proven),
+    .admin(actor: "operator"), .proven(proven), .proven(bound),
   ]
 
   @Test("Every request comes over as it was, and every cut or changed one is refused or is another")
@@ -102,6 +109,8 @@ import Testing
     .claim(channel, created: false, .taken(by: "a")),
     .claim(channel, created: false, .taken(by: nil)),
     .pendingBatch([pending, pending], available: 3), .welcomesStored(ids: ["jr", "js"]),
+    .guests(["a", "é"]), .keys([key, boundKey]), .key(boundKey), .account(tenant, boundKey),
+    .keyCreated(boundKey, apiKey: "sk"), .proven(bound),
     .joinRefused(id: "jr"), .grants([grant, named]), .grant(named), .pending([detailed]),
     .pendingBatch([pending, detailed], available: 1),
     .joinRequested(id: "jr"), .pending([pending]), .pending([]), .welcomeStored(id: "jr"),
@@ -112,7 +121,7 @@ import Testing
 
   @Test("Every reply and every refusal comes over as it was")
   func answers() throws {
-    #expect(Set(Self.replies.map { String("\($0)".prefix { $0 != "(" }) }).count == 34)
+    #expect(Set(Self.replies.map { String("\($0)".prefix { $0 != "(" }) }).count == 35)
     var all = Self.replies.map { TokenAnswer.done(.success($0)) }
     all += FaultCode.allCases.map { .done(.failure(Fault($0, "because \($0)"))) }
     all.append(.notOwner(revision: 8))

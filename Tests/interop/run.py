@@ -74,6 +74,7 @@ TESTS = [
     ("agents-directory", ["agents_directory.py"], (180, 600),
      "skytale-sdk 0.5.2 registers agents; key packages are given out once, at three nodes, over kill -9"),
     ("authz", ["authz_matrix.py"], (180, 300), "every endpoint and message type by whom it may be used"),
+    ("authz-bound", ["authz_bound.py"], (240, 240), "keys for one agent on every wire, at three nodes"),
     ("admin-tokens", ["admin_tokens.py"], (240, 240), "admin tokens: life, read-only access, revocation, the audit log"),
     ("tenant-limits", ["tenant_limits.py"], (240, 240), "a tenant over its quota is throttled; the registry's bound in bytes"),
     ("tenant-storage", ["tenant_storage.py"], (400, 400), "limits of stored bytes and calls, and retention, at three nodes"),
@@ -170,7 +171,7 @@ OVER_HTTP3 = {"health", "skytale", "python", "python-calls", "agent-failover", "
               "agents-directory", "authz", "killloop", "powercut", "bitflips", "repair", "fsyncgate", "slow-subscriber",
               "join-million", "markers", "fulldisk", "drain", "slim", "slim-auth", "doors", "slim-tail", "slim-absent",
               "slim-slow", "slim-versions", "etcd", "restored", "directories", "copies", "majority", "regions", "failover",
-              "cluster-power", "cluster-moves", "cluster-token", "cluster-agents", "cluster-rolling"}
+              "cluster-power", "cluster-moves", "cluster-token", "cluster-agents", "cluster-rolling", "authz-bound"}
 
 
 def run_over_http3(words: list[str], limit: float, a: argparse.Namespace, show) -> tuple[str, float, str]:

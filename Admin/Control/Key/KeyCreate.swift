@@ -11,14 +11,25 @@ enum KeyCreate: Command {
       CommandOption(
         "--scope", value: "SCOPE", "Allow this only; may be given again.", repeats: true),
       CommandOption("--ttl", value: "DURATION", "Life of the key. Default: for ever."),
-    ], examples: ["posthouse key create acme --label ci --ttl 30d"])
+      CommandOption("--agent", value: "NAME", "Bind the key to this agent."),
+      CommandOption(
+        "--publish", value: "PATTERN",
+        "With --agent: channels that it may publish to and change; may be given again.",
+        repeats: true),
+      CommandOption(
+        "--read", value: "PATTERN",
+        "With --agent: channels that it may read and join; may be given again.", repeats: true),
+    ],
+    examples: [
+      "posthouse key create acme --label ci --ttl 30d",
+      "posthouse key create acme --agent bob --publish 'acme/team/*' --read 'acme/*'",
+    ])
 
   static func run(_ call: Call) throws(Fault) {
     let request = AdminCreateKeyRequest(
       tenant: call.word(0), label: call.parsed.value("--label") ?? "",
       scopes: call.parsed.values("--scope"), ttlSeconds: try call.seconds("--ttl") ?? 0)
-    let made: AdminCreateKeyResponse = try call.link().call(
-      AdminService.createKey, request, timeout: try call.timeout())
+    let made: AdminCreateKeyResponse = try create(request, call)
     let key = made.key ?? AdminKey()
     let view = View.record(
       [Field("API key", made.apiKey)] + KeyView.fields(key),
@@ -30,5 +41,21 @@ enum KeyCreate: Command {
         timeout: try call.timeout())
       return "key \(key.keyID) was revoked again"
     }
+  }
+
+  private static func create(
+    _ request: AdminCreateKeyRequest, _ call: Call
+  ) throws(Fault) -> AdminCreateKeyResponse {
+    let (publish, read) = (call.parsed.values("--publish"), call.parsed.values("--read"))
+    guard let agent = call.parsed.value("--agent") else {
+      guard publish.isEmpty, read.isEmpty else {
+        throw Fault(.badRequest, "--publish and --read require --agent")
+      }
+      return try call.link().call(AdminService.createKey, request, timeout: try call.timeout())
+    }
+    let binding = AdminKeyBinding(agent: agent, publish: publish, read: read)
+    return try call.link().call(
+      AdminService.createBoundKey, AdminCreateBoundKeyRequest(key: request, binding: binding),
+      timeout: try call.timeout())
   }
 }

@@ -4,7 +4,7 @@ internal import Settings
 
 enum KeyRevoke: Command {
   static let form = CommandForm(
-    "key revoke", "Revoke an API key; its streams end within 5 seconds.",
+    "key revoke", "Revoke an API key and its open invites; its streams end within 5 seconds.",
     arguments: [CommandArgument("KEY_ID")], options: [Call.yes])
 
   static func run(_ call: Call) throws(Fault) {

@@ -73,7 +73,7 @@ final class AdminCalls: @unchecked Sendable {
     AdminService.createTenant, AdminService.listTenants, AdminService.getTenant,
     AdminService.suspendTenant, AdminService.resumeTenant, AdminService.deleteTenant,
     AdminService.setQuota, AdminService.createKey, AdminService.listKeys, AdminService.revokeKey,
-    AdminService.grantChannel, AdminService.revokeGrant,
+    AdminService.grantChannel, AdminService.revokeGrant, AdminService.createBoundKey,
   ]
 
   private static func action(
@@ -101,6 +101,13 @@ final class AdminCalls: @unchecked Sendable {
         return .createKey(
           org: r.tenant, label: r.label, scopes: r.scopes,
           ttlSeconds: r.ttlSeconds == 0 ? nil : r.ttlSeconds)
+      case AdminService.createBoundKey:
+        let r = try AdminCreateBoundKeyRequest(decoding: bytes)
+        let (key, to) = (r.key ?? AdminCreateKeyRequest(), r.binding ?? AdminKeyBinding())
+        return .createBoundKey(
+          org: key.tenant, label: key.label, scopes: key.scopes,
+          ttlSeconds: key.ttlSeconds == 0 ? nil : key.ttlSeconds, agent: to.agent,
+          publish: to.publish, read: to.read)
       case AdminService.revokeKey:
         return .revokeKey(id: try AdminRevokeKeyRequest(decoding: bytes).keyID)
       case AdminService.grantChannel:
@@ -191,6 +198,10 @@ final class AdminCalls: @unchecked Sendable {
     out.expiresUnixNs = view.expires?.nanoseconds ?? 0
     out.revokedUnixNs = view.revoked?.nanoseconds ?? 0
     out.lastUsedUnixNs = view.lastUsed?.nanoseconds ?? 0
+    out.binding = view.binding.map {
+      AdminKeyBinding(
+        agent: $0.agent, publish: $0.publish.map(\.description), read: $0.read.map(\.description))
+    }
     return out
   }
 

@@ -37,8 +37,9 @@ extension ClusterTokens {
   func refusal(of request: TokenRequest, by peer: NodeID, _ fault: Fault) -> Fault? {
     guard fault.code == .badRequest else { return nil }
     switch request.action {
-    case .changeLimits, .grantAgent, .revokeAgent, .refuseJoin: break
-    default: return nil
+    case .changeLimits, .grantAgent, .revokeAgent, .refuseJoin, .createBoundKey, .checkGuests: break
+    default:
+      guard case .proven(let proven) = request.caller, proven.binding != nil else { return nil }
     }
     let name = map.node(peer)?.name ?? "\(peer)"
     return Fault(.unimplemented, "node \(name), which has this tenant, runs an older version")

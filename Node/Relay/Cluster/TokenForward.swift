@@ -112,6 +112,7 @@ final class ClusterTokens: @unchecked Sendable {
     }
     serve("Usage") { $0.serveUsage($2, $3) }
     serve("Keys") { $0.serveKeys($2, from: $1, $3) }
+    serve(Self.boundKeysMethod) { _, _, _, reply in reply(.success([])) }
     serve("KeysChanged") { tokens, from, _, reply in
       reply(.success([]))
       tokens.fetchKeys(announcedBy: from)
@@ -195,6 +196,10 @@ final class ClusterTokens: @unchecked Sendable {
         grantElsewhere(channel, org, request, of: tenant, wait, reply)
       } else if case .grantAgent = request.action {
         grantAgent(request, of: tenant, wait, reply)
+      } else if case .createBoundKey = request.action {
+        requireBoundKeys(for: request, wait) { [self] fault in
+          if let fault { reply(.failure(fault)) } else { ask(request, of: tenant, wait, reply) }
+        }
       } else {
         ask(request, of: tenant, wait, reply)
       }

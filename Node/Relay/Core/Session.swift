@@ -12,6 +12,8 @@ class Session {
   /// Shards live as long as their node, and that as long as any stream.
   @safe unowned(unsafe) let shard: Shard
   final private(set) var principal: Principal
+  /// The limits of a key for one agent; nil: the key is not bound. Set before anything of the stream is read.
+  final var bound: BoundAccess?
   let kind: SessionKind
   let call: GrpcCall
   /// The SLIM side of the session, which speaks an app's wire; nil: no SLIM app.

@@ -64,6 +64,7 @@ final class Shard: @unchecked Sendable {
   var outdated = SlimOutdated()
   /// SLIM apps of both families.
   private(set) var slim: SlimHub!
+  private(set) var guests: GuestWatch!
   /// The keys that this loop verifies JWTs with.
   var signingKeys: SigningKeySet
   var usageMeter = UsageMeter()
@@ -86,6 +87,7 @@ final class Shard: @unchecked Sendable {
     slimOutbox = Array(repeating: [], count: node.shardCount)
     slimTaken = Array(repeating: 0, count: node.shardCount)
     slim = SlimHub(shard: self, loops: node.shardCount)
+    guests = GuestWatch(shard: self)
   }
 
   /// Puts mail for another loop with what leaves at the end of the turn.

@@ -7,6 +7,8 @@ import Slim
 /// Why a message goes no further.
 enum SlimRefusal: Equatable {
   case none, noRight, badMac, expired
+  /// The key's binding allows no publish under this header. A subscription is judged by itself.
+  case outsideBinding
   case ask(ChannelID)
 }
 

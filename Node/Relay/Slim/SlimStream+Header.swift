@@ -5,6 +5,7 @@ import Grpc
 import Http
 import Loop
 import Slim
+import Token
 
 // A header decides about its message: whether it may go, and where.
 extension SlimStream {
@@ -52,28 +53,42 @@ extension SlimStream {
     switch unsafe rights.judge(
       header, record, version: hub.grantVersion, regions: session.shard.regions, at: now)
     {
-    case .yes: return SlimForward.hasHopLeft(header, family) ? .none : .expired
+    case .yes:
+      if session.bound?.slim.allowsPublish(header) == false { return .outsideBinding }
+      return SlimForward.hasHopLeft(header, family) ? .none : .expired
     case .no: return .noRight
     case .ask(let channel): return .ask(channel)
     }
   }
 
   /// Reads nothing more until it is known whether the tenant has a grant; then looks at the message again.
-  func ask(_ channel: ChannelID, _ bytes: UnsafeRawBufferPointer) {
+  func ask(_ channel: ChannelID, _ header: SlimKnownHeader, _ bytes: UnsafeRawBufferPointer) {
     let copy = unsafe Bytes(bytes)
     isAsking = true
     session.pause(by: Session.grantPause)
     hub.askGrant(channel, session.principal.tenant) { [weak self] granted, version in
       // Once closed the session may be gone, though something still holds this object.
       guard let self, !isClosed, session.call.isOpen, !session.call.isFinished else { return }
-      rights.learn(
-        channel, granted: granted, version: version, at: session.shard.loop.now.monotonic)
-      last = nil
-      isAsking = false
-      unsafe copy.withUnsafeBytes { unsafe self.receive($0) }
-      // Grants changed meanwhile, and it asks again: what comes after must wait on.
-      if !isAsking { session.resume(by: Session.grantPause) }
+      guard granted, session.bound?.admitted.contains(channel) == false else {
+        return resume(copy, channel, granted: granted, version: version)
+      }
+      // A bound key also requires that the grant is for its agent.
+      let name = header.header.destinationText.flatMap {
+        unsafe SlimNameText(header.record, body: $0)?.channelName(in: header.record)
+      }
+      session.shard.guests.ask(for: session, name?.description ?? "", channel) { [weak self] in
+        if self?.isClosed == false { self?.resume(copy, channel, granted: $0, version: version) }
+      }
     }
+  }
+
+  private func resume(_ message: Bytes, _ channel: ChannelID, granted: Bool, version: UInt64) {
+    rights.learn(channel, granted: granted, version: version, at: session.shard.loop.now.monotonic)
+    last = nil
+    isAsking = false
+    unsafe message.withUnsafeBytes { unsafe receive($0) }
+    // Grants changed meanwhile, and it asks again: what comes after must wait on.
+    if !isAsking { session.resume(by: Session.grantPause) }
   }
 
   /// Has this stream used that channel by a grant?
@@ -85,6 +100,9 @@ extension SlimStream {
     case .noRight:
       hub.counts.withoutRight &+= 1
       note("source or destination of another org, or a str_name that is not the name", destination)
+    case .outsideBinding:
+      hub.counts.withoutRight &+= 1
+      note("a source or destination that the key is not bound to", destination)
     case .badMac:
       hub.counts.badMacs &+= 1
       note("a header MAC that is missing or wrong", destination)

@@ -9,6 +9,7 @@ import Loop
 import Report
 import Settings
 import Slim
+import Token
 
 /// One SLIM app's stream, of family A or B, on the loop of its connection.
 ///
@@ -168,7 +169,7 @@ final class SlimStream {
   private func receivePublish(_ bytes: UnsafeRawBufferPointer, _ envelope: SlimEnvelope) {
     let header = unsafe header(bytes, envelope)
     guard header.isAllowed, let destination = header.destination else {
-      if case .ask(let channel) = header.refusal { return unsafe ask(channel, bytes) }
+      if case .ask(let channel) = header.refusal { return unsafe ask(channel, header, bytes) }
       count(header.refusal, header.destination)
       return
     }
@@ -219,8 +220,9 @@ final class SlimStream {
   private func receiveSubscription(_ bytes: UnsafeRawBufferPointer, _ envelope: SlimEnvelope) {
     let header = unsafe header(bytes, envelope)
     // A Subscribe stays on this hop: its ttl does not matter.
-    guard header.isAllowed || header.refusal == .expired, let name = header.destination else {
-      if case .ask(let channel) = header.refusal { return unsafe ask(channel, bytes) }
+    guard [.none, .expired, .outsideBinding].contains(header.refusal), let name = header.destination
+    else {
+      if case .ask(let channel) = header.refusal { return unsafe ask(channel, header, bytes) }
       count(header.refusal, header.destination)
       if header.refusal == .noRight {
         hub.acknowledge(
@@ -229,7 +231,11 @@ final class SlimStream {
       }
       return
     }
-    if envelope.kind == .subscribe {
+    if let bound = session.bound, !bound.slim.allows(.read, name) {
+      count(.outsideBinding, name)
+      hub.acknowledge(
+        session.id, id: envelope.subscriptionID, bound.binding.refusal(.read, "this name"))
+    } else if envelope.kind == .subscribe {
       hub.subscribe(self, name, id: envelope.subscriptionID)
     } else {
       hub.unsubscribe(self, name, id: envelope.subscriptionID)

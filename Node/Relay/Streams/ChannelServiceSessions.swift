@@ -61,6 +61,7 @@ final class PublishSession: Session, GrpcHandler {
       refuse(token, Fault(.badRequest, "the first request must name a channel"))
       return
     }
+    if bound != nil, unsafe !isAuthorized(request, bytes, channel, token: token) { return }
     let room = Limits.messageBytes - 4096
     guard request.payload.count <= room else {
       let fault = Fault(
@@ -95,6 +96,23 @@ final class PublishSession: Session, GrpcHandler {
     }
     shard.publish(self, channel, publication)
     shard.brake(self)
+  }
+
+  /// False: the latest request is refused, or is held and comes again.
+  private func isAuthorized(
+    _ request: PublishRequest, _ bytes: UnsafeRawBufferPointer, _ channel: ChannelRef, token: UInt64
+  ) -> Bool {
+    let right = unsafe request.payload.withUnsafeBytes { unsafe BoundAccess.right(toPublish: $0) }
+    do throws(Fault) {
+      if try unsafe authorize(request.welcomes.isEmpty ? right : .publish, channel, for: bytes) {
+        return true
+      }
+      waiting.removeLast()
+      nextToken = token
+    } catch {
+      refuse(token, error)
+    }
+    return false
   }
 
   override func takeHeld() {
@@ -214,6 +232,11 @@ final class ReadSession: Session, GrpcHandler {
       end(Fault(.forbidden))
       return
     }
+    do throws(Fault) {
+      guard try unsafe authorize(.read, channel, for: bytes) else { return }
+    } catch {
+      return end(error)
+    }
     auditRead(of: channel.name)
     follows = request.follow
     next = request.fromSequence > 1 ? request.fromSequence : 0
@@ -223,6 +246,12 @@ final class ReadSession: Session, GrpcHandler {
       Subscription(
         start: .sequence(request.fromSequence), follow: request.follow, limit: request.limit,
         token: 1))
+  }
+
+  override func takeHeld() {
+    guard let message = held.take() else { return }
+    started = false
+    unsafe message.withUnsafeBytes { unsafe receiveMessage($0, on: call) }
   }
 
   override func deliver(_ channel: ChannelRef, _ delivery: Delivery) {

@@ -6,6 +6,7 @@ import Engine
 import Grpc
 import Http
 import Loop
+import Token
 
 /// `dataplane.proto.v1.DataPlaneService/OpenChannel`: one stream per agent. The first message tells the
 /// wire family: Skytale, or SLIM A or B.
@@ -47,6 +48,7 @@ final class DataPlaneSession: Session, GrpcHandler {
     switch view.kind {
     case .subscribe:
       guard let channel = unsafe channel(view, bytes) else { return }
+      guard (try? unsafe authorize(.read, channel, for: bytes)) == true else { return }
       auditRead(of: channel.name)
       shard.subscribe(
         self, channel, Subscription(start: .replay, follow: true, limit: 0, token: 0))
@@ -128,6 +130,11 @@ final class DataPlaneSession: Session, GrpcHandler {
       return
     }
     guard let channel = unsafe channel(view, bytes) else { return }
+    if bound != nil {
+      let payload = unsafe UnsafeRawBufferPointer(rebasing: bytes[view.payload ?? 0..<0])
+      let right = unsafe BoundAccess.right(toPublish: payload)
+      guard (try? unsafe authorize(right, channel, for: bytes)) == true else { return }
+    }
     guard let built = unsafe SkytaleFrame.build(from: bytes, view: view) else {
       end(Self.unforwardable(bytes.count))
       return

@@ -5,6 +5,7 @@ import Engine
 import Grpc
 import Http
 import Loop
+import Token
 
 /// One of `ChannelService`'s calls about a channel's MLS group: `GetWelcome`, `GetGroupInfo` or `RepairEpoch`. It goes to the
 /// channel's owner as a publish does, and ends with the answer.
@@ -30,7 +31,10 @@ final class GroupCallSession: Session, GrpcHandler {
       guard let parsed = ChannelName(name) else {
         throw Fault(.badChannelName, "\(name.prefix(80))")
       }
-      asked = (shard.channel(parsed), kind)
+      let channel = shard.channel(parsed)
+      guard try unsafe authorize(method == .repairEpoch ? .publish : .read, channel, for: bytes)
+      else { return }
+      asked = (channel, kind)
       if method != .repairEpoch { auditRead(of: parsed.description) }
     } catch let fault as Fault {
       return end(fault)
@@ -39,6 +43,11 @@ final class GroupCallSession: Session, GrpcHandler {
     }
     if waits, call.deadline == nil { limitWait() }
     ask()
+  }
+
+  override func takeHeld() {
+    guard let message = held.take() else { return }
+    unsafe message.withUnsafeBytes { unsafe receiveMessage($0, on: call) }
   }
 
   private func read(_ bytes: UnsafeRawBufferPointer) throws -> (String, GroupRequest.Kind) {
@@ -136,7 +145,7 @@ final class GroupCallSession: Session, GrpcHandler {
   }
 
   func receiveHalfClose(on call: GrpcCall) {
-    if asked == nil, call.isOpen { end(Fault(.badRequest, "no request came")) }
+    if asked == nil, held == nil, call.isOpen { end(Fault(.badRequest, "no request came")) }
   }
   func receiveClosed(on call: GrpcCall) { shard.closed(self) }
 }

@@ -21,7 +21,7 @@ struct StreamGate {
   private enum Opener {
     case anyone
     /// By a JWT, which was made then.
-    case tenant(Principal, issued: Instant)
+    case tenant(Principal, issued: Instant, KeyBinding?)
     /// By an API key: the authority knows whose it is.
     case key(String)
   }
@@ -53,7 +53,8 @@ struct StreamGate {
     guard shard.streamBudget.take(principal.key, at: shard.loop.now.monotonic) else {
       throw Fault(.rateLimited, "this key opens streams too fast")
     }
-    return .tenant(principal, issued: Instant(nanoseconds: claims.issuedAt * 1_000_000_000))
+    return .tenant(
+      principal, issued: Instant(nanoseconds: claims.issuedAt * 1_000_000_000), claims.binding)
   }
 
   private static func check(_ scopes: Scopes, _ needed: Scopes) throws(Fault) {
@@ -127,7 +128,7 @@ struct StreamGate {
       return nil
     }
     var principal = Self.anyone
-    if case .tenant(let known, _) = opener { principal = known }
+    if case .tenant(let known, _, _) = opener { principal = known }
     let session = make(shard.sessions.nextID(), shard, principal)
     if case .anyone = opener { session.auditedAs = actor(of: call) }
     call.forgetMetadata()
@@ -136,7 +137,9 @@ struct StreamGate {
     if call.userData is OpeningStream { session.pause(by: Session.openingPause) }
     switch opener {
     case .anyone: break
-    case .tenant(_, let issued): confirm(session, issued, shard)
+    case .tenant(_, let issued, let binding):
+      session.bound = binding.map { BoundAccess($0) }
+      confirm(session, issued, shard)
     case .key(let text): identify(session, text, shard, needed)
     }
     return session
@@ -163,6 +166,7 @@ struct StreamGate {
           session.resume(by: Session.checkPause)
         } else if fault.code == .unauthorized, isOpen {
           // Its signature is ours, its key is unknown.
+          session.bound = nil
           session.become(Self.anyone)
           session.resume(by: Session.checkPause)
         } else {
@@ -180,15 +184,16 @@ struct StreamGate {
     let id = session.id
     let peer = TokenApi.host(session.call.peer.text)
     node.authority.submit(
-      TokenRequest(.bearer(text, peer: peer), .authenticate), from: shard.loop
+      TokenRequest(.bearer(text, peer: peer), .prove(polling: false)), from: shard.loop
     ) { result in
       guard let session = shard.sessions.find(id) else { return }
       do throws(Fault) {
         switch result {
-        case .success(.principal(let principal, let scopes)):
-          if let fault = shard.ended.fault(principal) { throw fault }
-          try StreamGate.check(scopes, needed)
-          session.become(principal)
+        case .success(.proven(let caller)):
+          if let fault = shard.ended.fault(caller.principal) { throw fault }
+          try StreamGate.check(caller.scopes, needed)
+          session.bound = caller.binding.map { BoundAccess($0) }
+          session.become(caller.principal)
         case .failure(let fault) where fault.code != .unauthorized && fault.code != .unavailable:
           throw fault
         case .success, .failure: break

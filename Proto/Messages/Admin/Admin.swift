@@ -1232,6 +1232,8 @@ public struct AdminKey: ProtoMessage {
   public var revokedUnixNs: Int64 = 0
   /// `last_used_unix_ns`, field 8.
   public var lastUsedUnixNs: Int64 = 0
+  /// `binding`, field 9. Absent: not bound to an agent.
+  public var binding: AdminKeyBinding?
 
   public static var fullName: String { "posthouse.v1.Key" }
 
@@ -1244,7 +1246,8 @@ public struct AdminKey: ProtoMessage {
     createdUnixNs: Int64 = 0,
     expiresUnixNs: Int64 = 0,
     revokedUnixNs: Int64 = 0,
-    lastUsedUnixNs: Int64 = 0
+    lastUsedUnixNs: Int64 = 0,
+    binding: AdminKeyBinding? = nil
   ) {
     self.keyID = keyID
     self.tenant = tenant
@@ -1254,6 +1257,7 @@ public struct AdminKey: ProtoMessage {
     self.expiresUnixNs = expiresUnixNs
     self.revokedUnixNs = revokedUnixNs
     self.lastUsedUnixNs = lastUsedUnixNs
+    self.binding = binding
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1267,6 +1271,10 @@ public struct AdminKey: ProtoMessage {
       case 48: expiresUnixNs = try r.int64()
       case 56: revokedUnixNs = try r.int64()
       case 64: lastUsedUnixNs = try r.int64()
+      case 74:
+        var value = binding ?? AdminKeyBinding()
+        try r.merge(into: &value)
+        binding = value
       default: try r.skip(tag)
       }
     }
@@ -1282,6 +1290,7 @@ public struct AdminKey: ProtoMessage {
     if expiresUnixNs != 0 { n &+= 1 &+ WireSize.int64(expiresUnixNs) }
     if revokedUnixNs != 0 { n &+= 1 &+ WireSize.int64(revokedUnixNs) }
     if lastUsedUnixNs != 0 { n &+= 1 &+ WireSize.int64(lastUsedUnixNs) }
+    if let value = binding { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -1317,6 +1326,120 @@ public struct AdminKey: ProtoMessage {
     if lastUsedUnixNs != 0 {
       w.tag(64)
       w.int64(lastUsedUnixNs)
+    }
+    if let value = binding {
+      w.tag(74)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.v1.KeyBinding`. Without patterns the key may use every channel that its tenant may.
+public struct AdminKeyBinding: ProtoMessage {
+  /// `agent`, field 1.
+  public var agent: String = ""
+  /// `publish`, field 2. Org/*, org/namespace/* or a channel's name.
+  public var publish: [String] = []
+  /// `read`, field 3.
+  public var read: [String] = []
+
+  public static var fullName: String { "posthouse.v1.KeyBinding" }
+
+  public init() {}
+  public init(
+    agent: String = "",
+    publish: [String] = [],
+    read: [String] = []
+  ) {
+    self.agent = agent
+    self.publish = publish
+    self.read = read
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10: agent = try r.string()
+      case 18: publish.append(try r.string())
+      case 26: read.append(try r.string())
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !agent.isEmpty { n &+= 1 &+ WireSize.string(agent) }
+    for value in publish { n &+= 1 &+ WireSize.string(value) }
+    for value in read { n &+= 1 &+ WireSize.string(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !agent.isEmpty {
+      w.tag(10)
+      w.string(agent)
+    }
+    for value in publish {
+      w.tag(18)
+      w.string(value)
+    }
+    for value in read {
+      w.tag(26)
+      w.string(value)
+    }
+  }
+}
+
+/// `posthouse.v1.CreateBoundKeyRequest`.
+public struct AdminCreateBoundKeyRequest: ProtoMessage {
+  /// `key`, field 1.
+  public var key: AdminCreateKeyRequest?
+  /// `binding`, field 2.
+  public var binding: AdminKeyBinding?
+
+  public static var fullName: String { "posthouse.v1.CreateBoundKeyRequest" }
+
+  public init() {}
+  public init(
+    key: AdminCreateKeyRequest? = nil,
+    binding: AdminKeyBinding? = nil
+  ) {
+    self.key = key
+    self.binding = binding
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10:
+        var value = key ?? AdminCreateKeyRequest()
+        try r.merge(into: &value)
+        key = value
+      case 18:
+        var value = binding ?? AdminKeyBinding()
+        try r.merge(into: &value)
+        binding = value
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if let value = key { n &+= 1 &+ WireSize.message(value) }
+    if let value = binding { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if let value = key {
+      w.tag(10)
+      w.message(value)
+    }
+    if let value = binding {
+      w.tag(18)
+      w.message(value)
     }
   }
 }
@@ -7171,6 +7294,11 @@ public enum AdminService {
   public static let createKey = MethodDescriptor(
     path: "/posthouse.v1.AdminService/CreateKey",
     clientStreaming: false, serverStreaming: false)
+  /// `AdminCreateBoundKeyRequest -> AdminCreateKeyResponse`. A call of its own, which an older node
+  /// refuses: it would ignore further fields, and make an unbound key.
+  public static let createBoundKey = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/CreateBoundKey",
+    clientStreaming: false, serverStreaming: false)
   /// `AdminTenantRequest -> AdminListKeysResponse`.
   public static let listKeys = MethodDescriptor(
     path: "/posthouse.v1.AdminService/ListKeys",
@@ -7314,6 +7442,7 @@ public enum AdminService {
     setQuota,
     setLimits,
     createKey,
+    createBoundKey,
     listKeys,
     revokeKey,
     listChannels,

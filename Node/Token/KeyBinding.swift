@@ -1,0 +1,107 @@
+public import Base
+
+/// What an API key for one agent is limited to, and so are its JWTs and the keys that it makes.
+public struct KeyBinding: Hashable, Sendable {
+  /// What a caller wants to do with a channel.
+  public enum Right: Sendable {
+    /// Subscribe, read the archive, join, fetch Welcomes and GroupInfo.
+    case read
+    /// Publish, and all that changes the channel or its members.
+    case publish
+    /// Either will do.
+    case any
+  }
+
+  /// Patterns of one right; more: `bad_request`.
+  public static let patterns = 32
+  /// Bytes of the name and all patterns as JSON strings, so that a JWT stays under `Limits.jwtBytes`; more: `bad_request`.
+  public static let bytes = 2_048
+
+  public let agent: String
+  /// With neither list the key may use every channel that its tenant may.
+  public let publish: [ChannelPattern]
+  public let read: [ChannelPattern]
+
+  /// Throws `bad_request`.
+  public init(agent: String, publish: [String] = [], read: [String] = []) throws(Fault) {
+    guard (1...Limits.identityBytes).contains(agent.utf8.count),
+      agent.utf8.allSatisfy({ $0 >= 0x20 && $0 != 0x7f })
+    else {
+      throw Fault(
+        .badRequest,
+        "a bound key requires its agent's name: 1 to \(Limits.identityBytes) bytes without control characters"
+      )
+    }
+    self.agent = agent
+    (self.publish, self.read) = (try Self.parse(publish), try Self.parse(read))
+    guard ([agent] + publish + read).reduce(0, { $0 + FlatJSON.quote($1).count }) <= Self.bytes
+    else { throw Fault(.badRequest, "name and patterns of a key have at most \(Self.bytes) bytes") }
+  }
+
+  private static func parse(_ texts: [String]) throws(Fault) -> [ChannelPattern] {
+    guard texts.count <= patterns else {
+      throw Fault(
+        .badRequest, "a key has at most \(patterns) patterns to publish, and as many to read")
+    }
+    return try texts.map { text throws(Fault) in
+      guard let pattern = ChannelPattern(text) else {
+        throw Fault(
+          .badRequest,
+          "`\(text.prefix(80))` is no channel pattern: write org/*, org/namespace/* or a channel's name, without blanks"
+        )
+      }
+      return pattern
+    }
+  }
+
+  public var coversAllChannels: Bool { publish.isEmpty && read.isEmpty }
+
+  /// By bytes, as MLS compares credentials.
+  public func isAgent(_ name: String) -> Bool { agent.utf8.elementsEqual(name.utf8) }
+
+  public func allows(_ right: Right, _ channel: String) -> Bool {
+    coversAllChannels || right != .read && publish.contains { $0.matches(channel) }
+      || right != .publish && read.contains { $0.matches(channel) }
+  }
+
+  /// Throws `forbidden`.
+  public func require(_ right: Right, _ channel: String) throws(Fault) {
+    if !allows(right, channel) { throw refusal(right, channel) }
+  }
+
+  public func refusal(_ right: Right, _ channel: String) -> Fault {
+    let verb = right == .read ? "read" : right == .publish ? "publish to or change" : "use"
+    return Fault(.forbidden, "the key of agent \(agent) may not \(verb) \(channel.prefix(256))")
+  }
+
+  /// Throws `forbidden`.
+  public func require(agent name: String) throws(Fault) {
+    if !isAgent(name) { throw Fault(.forbidden, "the key is bound to agent \(agent)") }
+  }
+
+  /// Whether a key with the other binding (nil: none) may do nothing that this one may not.
+  func contains(_ other: KeyBinding?) -> Bool {
+    guard let other, isAgent(other.agent) else { return false }
+    if coversAllChannels { return true }
+    return !other.coversAllChannels
+      && other.publish.allSatisfy { pattern in publish.contains { $0.contains(pattern) } }
+      && other.read.allSatisfy { pattern in read.contains { $0.contains(pattern) } }
+  }
+}
+
+// The same bytes in a key's row and between nodes.
+extension KeyBinding {
+  func write(_ w: inout ByteWriter) {
+    w.append(countedUTF8: agent)
+    w.append(words: publish.map(\.description))
+    w.append(words: read.map(\.description))
+  }
+
+  init(_ r: inout ByteReader) throws(ReadError) {
+    let (agent, publish, read) = (try r.word(), try r.words(), try r.words())
+    guard let made = try? KeyBinding(agent: agent, publish: publish, read: read) else {
+      throw .malformed
+    }
+    self = made
+  }
+}
