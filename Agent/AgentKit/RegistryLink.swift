@@ -16,6 +16,8 @@ internal import class Report.Lock
 package actor RegistryLink {
   /// Signs with the Ed25519 key that the peer id names.
   package typealias Signer = @Sendable ([UInt8]) throws(AgentError) -> [UInt8]
+  /// Gives a tenant's JWT that is in date.
+  package typealias TokenSource = @Sendable () async throws(AgentError) -> String
 
   package nonisolated let peerID: String
   private let loop: AgentLoop
@@ -24,6 +26,8 @@ package actor RegistryLink {
   private var choice: AddressChoice
   private var lastTime: Int64 = 0
   private var registered: AnycastRegisterSkillsRequest?
+  private var token: TokenSource?
+  private var registering = RegistryService.registerSkills
   private var life = 0.0
   private var heart: Task<Void, Never>?
 
@@ -65,9 +69,15 @@ package actor RegistryLink {
 
   // MARK: calls
 
+  /// Sends a token with every call from now on: registrations belong to its tenant, and discovery finds that tenant's private ones.
+  /// Only for a registry of the token's own cluster, reached over a network that may see the token.
+  package func actForTenant(privately isPrivate: Bool, token: @escaping TokenSource) {
+    self.token = token
+    registering = isPrivate ? RegistryService.registerPrivateSkills : RegistryService.registerSkills
+  }
+
   package func register(_ request: AnycastRegisterSkillsRequest) async throws(AgentError) {
-    let answer: AnycastRegisterSkillsResponse = try await call(
-      RegistryService.registerSkills, request)
+    let answer: AnycastRegisterSkillsResponse = try await call(registering, request)
     registered = request
     noteLife(answer.expiresAt)
     if heart != nil { return }
@@ -138,8 +148,7 @@ package actor RegistryLink {
     var sent: AnycastRegisterSkillsRequest?
     while let request = registered, request != sent {
       sent = request
-      let answer: AnycastRegisterSkillsResponse? = try? await call(
-        RegistryService.registerSkills, request)
+      let answer: AnycastRegisterSkillsResponse? = try? await call(registering, request)
       if let answer { noteLife(answer.expiresAt) }
     }
     if registered == nil { try? await takeOut() }
@@ -156,6 +165,8 @@ package actor RegistryLink {
     _ method: MethodDescriptor, _ request: Request
   ) async throws(AgentError) -> Response {
     let bytes = request.encoded()
+    let credential = try await token?()
+    let bearer = credential.map { [("authorization", "Bearer \($0)")] } ?? []
     var tries = 0
     while true {
       tries += 1
@@ -165,7 +176,7 @@ package actor RegistryLink {
       let proof = try prove(method.path, bytes)
       feed.begin { [client = clients[index]] in
         client.ask(
-          method.path, framed(bytes), metadata: [("posthouse-proof", proof)],
+          method.path, framed(bytes), metadata: [("posthouse-proof", proof)] + bearer,
           timeout: .seconds(AgentLimits.registrySeconds), feed)
       }
       do throws(AgentError) {

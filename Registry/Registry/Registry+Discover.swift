@@ -197,7 +197,12 @@ extension Registry {
     }
     find(wanted, at: now, into: &found)
     fetch(found)
-    var size = 0
+    return frame(of: found, at: now)
+  }
+
+  /// As many of these entries as fit into an answer. `head`: encoded agents that stand before them.
+  func frame(of found: [UInt32], after head: [UInt8] = [], at now: Now) -> Bytes {
+    var size = head.count
     var count = 0
     for number in found {
       let whole = 1 + WireSize.delimited(answerSize(number, now))
@@ -210,6 +215,7 @@ extension Registry {
       unsafe GrpcFrame.writePrefix(size, to: room)
       var w = unsafe WireWriter(
         UnsafeMutableRawBufferPointer(rebasing: room[GrpcFrame.prefixBytes...]))
+      if !head.isEmpty { unsafe head.withUnsafeBytes { unsafe w.raw($0) } }
       for i in 0..<count {
         w.tag(10)
         w.length(answerSize(found[i], now))

@@ -185,7 +185,7 @@ extension Registry {
     now.monotonic.nanoseconds &- entries[number].time >= settings.ttl.nanoseconds
   }
 
-  private func guardProof(_ existing: UInt32?, _ peerID: String, _ proved: Bool) throws(Fault) {
+  func guardProof(_ existing: UInt32?, _ peerID: String, _ proved: Bool) throws(Fault) {
     if !proved, let existing, entries[existing].flags.contains(.proved) {
       throw Fault(.forbidden, "peer \(peerID) has proved its key: sign the call")
     }

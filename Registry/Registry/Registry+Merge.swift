@@ -53,6 +53,9 @@ extension Registry {
       counts.refused += 1
       return .refused(error.description)
     }
+    if settings.notesDisplaced, let existing, isOwnLive(existing) {
+      displaced.append((self.record(existing), record.stamp.origin))
+    }
     _ = put(record, over: existing, home: home, source: source, at: now)
     counts.merged += 1
     if record.isTombstone, settings.faults.contains(.tombstoneDropped) {

@@ -34,6 +34,8 @@ public struct RegistrySettings: Sendable {
   public var originCapacity: Int
   /// Agents and skills are kept in order, too, for lists that people page through.
   public var keepsLists = false
+  /// Local agents' records that another relay's replace are noted until `TenantRegistry.reclaim` takes them.
+  public var notesDisplaced = false
   /// A random seed for hashes, so that nobody can choose names that collide.
   public var seed: UInt64
   public var faults: RegistryFaults = []
@@ -115,6 +117,8 @@ public struct Registry: Sendable {
   var foreignLive = 0
   var footprint = Footprint()
   var isLoading = true
+  /// With the origin of the record that replaced each.
+  var displaced: [(record: Record, origin: String)] = []
   /// Wall time at which this relay last said that it lives, from the store.
   var lastAlive: Instant?
 
@@ -302,6 +306,11 @@ public struct Registry: Sendable {
   /// Local agents, adopted ones, then every other home.
   static func group(_ e: Entry) -> UInt32 {
     e.home > 0 ? e.home + 1 : e.source > 0 ? 1 : 0
+  }
+
+  mutating func takeDisplaced() -> [(record: Record, origin: String)] {
+    defer { displaced = [] }
+    return displaced
   }
 
   // MARK: rows

@@ -20,6 +20,7 @@ final class RegistryHost: @unchecked Sendable {
   let settings: NodeSettings.Registry
   var registry: Registry
   var gossip: Gossip
+  let tenants: TenantRegistryHost
   let proof: PeerProofs
   /// Answers that go out when the rows of this turn are written.
   private var waiting: [(Fault?) -> Void] = []
@@ -72,10 +73,12 @@ final class RegistryHost: @unchecked Sendable {
     limits.originTimeout = settings.originTimeout
     limits.tombstoneLife = settings.tombstoneLife
     limits.keepsLists = node.settings.registryApi != nil
-    registry = Registry(settings: limits, at: loop.now)
     var rhythm = GossipSettings(relayID: settings.relayID, seed: Random.uint64())
     rhythm.interval = settings.interval
     rhythm.fanout = settings.fanout
+    tenants = TenantRegistryHost(limits, rhythm, at: loop.now)
+    limits.notesDisplaced = true
+    registry = Registry(settings: limits, at: loop.now)
     gossip = Gossip(
       settings: rhythm,
       peers: settings.peers.map { peer in
@@ -85,6 +88,7 @@ final class RegistryHost: @unchecked Sendable {
       })
     proof = PeerProofs(settings.proof)
     dialer = settings.peers.isEmpty ? nil : try RelayDialer(settings, index: index + 1)
+    tenants.host = self
   }
 
   /// Reads the rows, some seconds for a million agents, and begins the steps of the clock. Before the
@@ -103,7 +107,12 @@ final class RegistryHost: @unchecked Sendable {
     let now = loop.now
     do throws(Fault) {
       try unsafe node.store.scan(.registry, bulk: true) { key, value in
-        unsafe registry.load(key: [UInt8](key), value: [UInt8](value), at: now)
+        let (key, value) = unsafe ([UInt8](key), [UInt8](value))
+        if key.first == TenantRegistryHost.rowPrefix {
+          tenants.load(key: key, value: value, at: now)
+        } else {
+          registry.load(key: key, value: value, at: now)
+        }
         return true
       }
     } catch {
@@ -111,10 +120,9 @@ final class RegistryHost: @unchecked Sendable {
       isSealed = true
     }
     registry.finishLoading(at: now)
-    if registry.counts.damagedRows > 0 {
-      node.log.error(
-        "damaged registry rows are not used", ["rows": .of(registry.counts.damagedRows)])
-    }
+    tenants.engine.registry.finishLoading(at: now)
+    let damaged = registry.counts.damagedRows + tenants.engine.registry.counts.damagedRows
+    if damaged > 0 { node.log.error("damaged registry rows are not used", ["rows": .of(damaged)]) }
   }
 
   // MARK: time
@@ -122,6 +130,7 @@ final class RegistryHost: @unchecked Sendable {
   private func everySecond() {
     if isSealed { return }
     registry.receiveTick(at: loop.now)
+    tenants.tick()
     complain()
     refreshFacts()
     loop.schedule(after: .seconds(1)) { [unowned self] in everySecond() }
@@ -150,6 +159,7 @@ final class RegistryHost: @unchecked Sendable {
   private func everyRound() {
     if isSealed { return }
     for call in gossip.receiveTick(&registry, at: loop.now) { make(call) }
+    tenants.round()
     // Ten looks in an interval, at least one in 100 ms.
     let wait = max(10_000_000, min(settings.interval.nanoseconds / 10, 100_000_000))
     loop.schedule(after: Interval(nanoseconds: wait)) { [unowned self] in everyRound() }
@@ -159,6 +169,7 @@ final class RegistryHost: @unchecked Sendable {
   func syncNow() -> Int {
     let calls = gossip.receiveTick(&registry, forced: true, at: loop.now)
     for call in calls { make(call) }
+    tenants.round(forced: true)
     return calls.count
   }
 
@@ -190,7 +201,8 @@ final class RegistryHost: @unchecked Sendable {
   func afterWrite(_ done: @escaping (Fault?) -> Void) { waiting.append(done) }
 
   private func endTurn() {
-    guard registry.hasWrites || !waiting.isEmpty else { return }
+    tenants.engine.reclaim(in: &registry, at: loop.now)
+    guard registry.hasWrites || tenants.hasWrites || !waiting.isEmpty else { return }
     let answers = waiting
     waiting = []
     if isSealed {
@@ -199,7 +211,9 @@ final class RegistryHost: @unchecked Sendable {
     }
     writesUnderWay += 1
     let holder = AnswerHolder(answers)
-    node.store.submit(registry.takeWrites(), synced: false) { [self] result in
+    var rows = registry.takeWrites()
+    tenants.addWrites(to: &rows)
+    node.store.submit(rows, synced: false) { [self] result in
       loop.post { [self] in
         writesUnderWay -= 1
         var fault: Fault?
@@ -209,7 +223,9 @@ final class RegistryHost: @unchecked Sendable {
     }
   }
 
-  var isQuiet: Bool { writesUnderWay == 0 && waiting.isEmpty && !registry.hasWrites }
+  var isQuiet: Bool {
+    writesUnderWay == 0 && waiting.isEmpty && !registry.hasWrites && !tenants.hasWrites
+  }
 
   /// The last rows are on their way; nothing is written after them.
   func seal() {
@@ -227,7 +243,9 @@ final class RegistryHost: @unchecked Sendable {
   // MARK: calls to other relays
 
   private func make(_ call: GossipCall) {
-    if let node = clusterNodes[call.peer] { return ask(node, call) }
+    if let node = clusterNodes[call.peer] {
+      return ask(node, Self.clusterMethod, call) { [self] in receive($0, to: call, isSync: $1) }
+    }
     guard let dialer else { return }
     let path: String
     let bytes: [UInt8]
@@ -246,29 +264,17 @@ final class RegistryHost: @unchecked Sendable {
     }
   }
 
-  func receive(_ outcome: RelayDialer.Outcome, to call: GossipCall, isSync: Bool) {
-    let now = loop.now
-    switch outcome {
-    case .answer(let bytes):
-      var next: GossipCall?
-      if isSync, let answer = try? AnycastSyncRegistrationsResponse(decoding: bytes) {
-        next = gossip.receive(answer, to: call, &registry, at: now)
-      } else if !isSync, let answer = try? AnycastPushRegistrationsResponse(decoding: bytes) {
-        next = gossip.receive(answer, to: call, &registry, at: now)
-      } else {
-        gossip.receiveFailure("the answer is no valid message", to: call, at: now)
-      }
-      if let next { make(next) }
-    case .failure(let status, let message):
-      let before = gossip.peers[call.peer].failing
-      let refuses = status == .unimplemented || status == .permissionDenied
-      gossip.receiveFailure(
-        "\(status): \(message)", refusesPush: refuses, to: call, at: now)
-      if before == 0, gossip.peers[call.peer].failing == 1 {
-        node.log.warn(
-          "a relay does not answer",
-          ["relay": .of(gossip.peers[call.peer].name), "why": .of("\(status): \(message)")])
-      }
+  private func receive(_ outcome: RelayDialer.Outcome, to call: GossipCall, isSync: Bool) {
+    let before = gossip.peers[call.peer].failing
+    if let next = gossip.receive(outcome, to: call, isSync: isSync, &registry, at: loop.now) {
+      make(next)
+    }
+    if case .failure(let status, let message) = outcome, before == 0,
+      gossip.peers[call.peer].failing == 1
+    {
+      node.log.warn(
+        "a relay does not answer",
+        ["relay": .of(gossip.peers[call.peer].name), "why": .of("\(status): \(message)")])
     }
   }
 
@@ -292,6 +298,29 @@ final class RegistryHost: @unchecked Sendable {
       return .own(relayID)
     }
     return .nothing
+  }
+}
+
+extension Gossip {
+  /// Takes in the outcome of a call, and returns the next call of its exchange.
+  mutating func receive(
+    _ outcome: RelayDialer.Outcome, to call: GossipCall, isSync: Bool, _ registry: inout Registry,
+    at now: Now
+  ) -> GossipCall? {
+    switch outcome {
+    case .answer(let bytes):
+      if isSync, let answer = try? AnycastSyncRegistrationsResponse(decoding: bytes) {
+        return receive(answer, to: call, &registry, at: now)
+      }
+      if !isSync, let answer = try? AnycastPushRegistrationsResponse(decoding: bytes) {
+        return receive(answer, to: call, &registry, at: now)
+      }
+      receiveFailure("the answer is no valid message", to: call, at: now)
+    case .failure(let status, let message):
+      let refuses = status == .unimplemented || status == .permissionDenied
+      receiveFailure("\(status): \(message)", refusesPush: refuses, to: call, at: now)
+    }
+    return nil
   }
 }
 

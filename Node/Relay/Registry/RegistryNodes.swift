@@ -2,6 +2,7 @@ import Base
 import Codec
 import Gossip
 import Loop
+import Registry
 import RegistryMessages
 import Ring
 
@@ -17,7 +18,10 @@ extension RegistryHost {
     calls = cluster.calls
     let own = cluster.own
     cluster.calls.serve(Self.clusterMethod) { [self] _, request, reply in
-      loop.post { [self] in serve(request, reply) }
+      loop.post { [self] in serve(request, &gossip, &registry, reply) }
+    }
+    cluster.calls.serve(TenantRegistryHost.clusterMethod) { [self] _, request, reply in
+      loop.post { [self] in tenants.serve(request, reply) }
     }
     cluster.observers.append { [self] map in
       loop.post { [self] in receive(map, own: own) }
@@ -41,11 +45,19 @@ extension RegistryHost {
     for (id, at) in clusterPeers where map.node(id).map({ $0.state == .gone }) ?? true {
       gossip.setPeer(at, isGone: true)
     }
+    tenants.receive(
+      peers: clusterPeers.filter { !gossip.peers[$0.value].isGone }.mapValues {
+        gossip.peers[$0].name
+      })
   }
 
   // MARK: asking
 
-  func ask(_ node: NodeID, _ call: GossipCall) {
+  /// `done` is not called once the registry is sealed.
+  func ask(
+    _ node: NodeID, _ method: String, _ call: GossipCall,
+    _ done: @escaping @Sendable (RelayDialer.Outcome, _ isSync: Bool) -> Void
+  ) {
     guard let calls else { return }
     let (kind, message): (Kind, [UInt8])
     switch call.request {
@@ -53,7 +65,7 @@ extension RegistryHost {
     case .push(let request): (kind, message) = (.push, request.encoded())
     }
     let timeout = Interval.seconds(Int64(Limits.gossipCallSeconds))
-    calls.call(node, Self.clusterMethod, [kind.rawValue] + message, timeout: timeout, on: loop) {
+    calls.call(node, method, [kind.rawValue] + message, timeout: timeout, on: loop) {
       [self] result in
       if isSealed { return }
       let outcome: RelayDialer.Outcome
@@ -61,15 +73,19 @@ extension RegistryHost {
       case .success(let bytes): outcome = .answer(bytes)
       case .failure(let fault): outcome = .failure(fault.code.grpc, fault.description)
       }
-      receive(outcome, to: call, isSync: kind == .sync)
+      done(outcome, kind == .sync)
     }
   }
 
   // MARK: answering
 
-  private func serve(_ request: [UInt8], _ reply: @escaping ClusterCalls.Reply) {
-    if isSealed { return reply(.failure(Fault(.draining))) }
+  /// Returns the caller's relay id; nil: it was refused.
+  @discardableResult func serve(
+    _ request: [UInt8], _ gossip: inout Gossip, _ registry: inout Registry,
+    _ reply: @escaping ClusterCalls.Reply
+  ) -> String? {
     do throws(Fault) {
+      if isSealed { throw Fault(.draining) }
       guard let first = request.first, let kind = Kind(rawValue: first) else {
         throw Fault(.badRequest, "an exchange of registrations that cannot be read")
       }
@@ -79,14 +95,17 @@ extension RegistryHost {
         let wanted = try AnycastSyncRegistrationsRequest(request: body)
         let answer = try gossip.receiveSync(wanted, .everything, &registry, at: loop.now).encoded()
         reply(.success(answer))
+        return wanted.relayID
       case .push:
         let pushed = try AnycastPushRegistrationsRequest(request: body)
         let answer = try gossip.receivePush(pushed, .everything, &registry, at: loop.now).encoded()
         // Once it is on disk here: then the peer need not offer it again.
         afterWrite { fault in reply(fault.map { .failure($0) } ?? .success(answer)) }
+        return pushed.relayID
       }
     } catch {
       reply(.failure(error))
+      return nil
     }
   }
 }

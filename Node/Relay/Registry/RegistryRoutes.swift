@@ -15,7 +15,14 @@ struct RegistryRoutes {
   let host: RegistryHost
 
   func register(on server: GrpcServer) {
-    serve(server, RegistryService.registerSkills, answersLater: true, register)
+    serve(server, RegistryService.registerSkills, answersLater: true) {
+      call, request, caller throws(Fault) in
+      try register(call, request, caller, isPrivate: false)
+    }
+    serve(server, RegistryService.registerPrivateSkills, answersLater: true) {
+      call, request, caller throws(Fault) in
+      try register(call, request, caller, isPrivate: true)
+    }
     serve(server, RegistryService.unregisterSkills, answersLater: true, unregister)
     serve(server, RegistryService.heartbeat, answersLater: false, heartbeat)
     serve(server, RegistryService.discoverBySkill, answersLater: false, discover)
@@ -23,7 +30,7 @@ struct RegistryRoutes {
     serve(server, FederationService.pushRegistrations, answersLater: true, push)
   }
 
-  typealias Serve = @Sendable (GrpcCall, [UInt8]) throws(Fault) -> Bytes
+  typealias Serve = @Sendable (GrpcCall, [UInt8], Registrant?) throws(Fault) -> Bytes
 
   /// `answersLater`: once what the call changed is written.
   private func serve(
@@ -38,48 +45,66 @@ struct RegistryRoutes {
     return ProtoTimestamp(seconds: seconds, nanos: Int32(nanos))
   }
 
-  @Sendable private func register(_ call: GrpcCall, _ request: [UInt8]) throws(Fault) -> Bytes {
+  private func register(
+    _ call: GrpcCall, _ request: [UInt8], _ caller: Registrant?, isPrivate: Bool
+  ) throws(Fault) -> Bytes {
     let registration = try Registration(decoding: request)
     try registration.check()
     let proved = try host.proof.check(call, peerID: registration.peerID, request: request)
-    let until = try host.registry.receiveRegister(
-      registration, proved: proved, from: TokenApi.host(call.peer.text), at: call.loop.now)
-    return AnycastRegisterSkillsResponse(expiresAt: Self.timestamp(until)).framed()
+    let until = try host.tenants.engine.receiveRegister(
+      registration, by: caller, isPrivate: isPrivate, proved: proved,
+      from: TokenApi.host(call.peer.text), open: &host.registry, at: call.loop.now)
+    return AnycastRegisterSkillsResponse(
+      expiresAt: Self.timestamp(until), tenant: caller?.org ?? ""
+    ).framed()
   }
 
-  @Sendable private func unregister(_ call: GrpcCall, _ bytes: [UInt8]) throws(Fault) -> Bytes {
+  @Sendable private func unregister(_ call: GrpcCall, _ bytes: [UInt8], _ caller: Registrant?)
+    throws(Fault) -> Bytes
+  {
     let request = try AnycastUnregisterSkillsRequest(request: bytes)
     if request.peerID.isEmpty { throw Fault(.badRequest, "peer_id is required") }
     let proved = try host.proof.check(call, peerID: request.peerID, request: bytes)
-    try host.registry.receiveUnregister(
-      request.peerID, skills: request.skillIds, proved: proved, at: call.loop.now)
+    try host.tenants.engine.receiveUnregister(
+      request.peerID, skills: request.skillIds, by: caller, proved: proved, open: &host.registry,
+      at: call.loop.now)
     return AnycastUnregisterSkillsResponse().framed()
   }
 
-  @Sendable private func heartbeat(_ call: GrpcCall, _ bytes: [UInt8]) throws(Fault) -> Bytes {
+  @Sendable private func heartbeat(_ call: GrpcCall, _ bytes: [UInt8], _ caller: Registrant?)
+    throws(Fault) -> Bytes
+  {
     let request = try AnycastHeartbeatRequest(request: bytes)
     if request.peerID.isEmpty { throw Fault(.badRequest, "peer_id is required") }
     let proved = try host.proof.check(call, peerID: request.peerID, request: bytes)
-    let until = try host.registry.receiveHeartbeat(
-      request.peerID, proved: proved, at: call.loop.now)
+    let until = try host.tenants.engine.receiveHeartbeat(
+      request.peerID, by: caller, proved: proved, open: &host.registry, at: call.loop.now)
     return AnycastHeartbeatResponse(expiresAt: Self.timestamp(until)).framed()
   }
 
-  @Sendable private func discover(_ call: GrpcCall, _ bytes: [UInt8]) throws(Fault) -> Bytes {
+  @Sendable private func discover(_ call: GrpcCall, _ bytes: [UInt8], _ caller: Registrant?)
+    throws(Fault) -> Bytes
+  {
     let wanted = try unsafe bytes.withUnsafeBufferPointer { part throws(Fault) in
       try unsafe Discovery(
         decoding: UnsafeRawBufferPointer(part), alwaysOthers: host.settings.alwaysFederated)
     }
-    return host.registry.receiveDiscover(wanted, at: call.loop.now)
+    guard let caller else { return host.registry.receiveDiscover(wanted, at: call.loop.now) }
+    return host.tenants.engine.receiveDiscover(
+      wanted, by: caller, open: &host.registry, at: call.loop.now)
   }
 
-  @Sendable private func sync(_ call: GrpcCall, _ bytes: [UInt8]) throws(Fault) -> Bytes {
+  @Sendable private func sync(_ call: GrpcCall, _ bytes: [UInt8], _: Registrant?) throws(Fault)
+    -> Bytes
+  {
     let request = try AnycastSyncRegistrationsRequest(request: bytes)
     let trust = try host.trust(request.relayID, call)
     return try host.gossip.receiveSync(request, trust, &host.registry, at: call.loop.now).framed()
   }
 
-  @Sendable private func push(_ call: GrpcCall, _ bytes: [UInt8]) throws(Fault) -> Bytes {
+  @Sendable private func push(_ call: GrpcCall, _ bytes: [UInt8], _: Registrant?) throws(Fault)
+    -> Bytes
+  {
     let request = try AnycastPushRegistrationsRequest(request: bytes)
     let trust = try host.trust(request.relayID, call)
     return try host.gossip.receivePush(request, trust, &host.registry, at: call.loop.now).framed()
@@ -120,13 +145,28 @@ final class RegistryCall: GrpcHandler {
       call.finish(.internal, "a unary call carries one request")
       return
     }
+    // Other relays are known by their certificates or addresses, whatever else they send.
+    guard call.metadata("authorization") != nil, call.path.contains(RegistryService.serviceName)
+    else {
+      return serve(call, request, by: nil)
+    }
+    method.host.tenants.identify(call) { [self] result in
+      guard call.isOpen else { return }
+      switch result {
+      case .success(let caller): serve(call, request, by: caller)
+      case .failure(let fault): call.finish(fault)
+      }
+    }
+  }
+
+  private func serve(_ call: GrpcCall, _ request: [UInt8], by caller: Registrant?) {
     if method.host.isSealed {
       call.finish(Fault(.draining))
       return
     }
     let frame: Bytes
     do throws(Fault) {
-      frame = try method.serve(call, request)
+      frame = try method.serve(call, request, caller)
     } catch {
       call.finish(error)
       return

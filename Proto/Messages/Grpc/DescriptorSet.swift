@@ -397,6 +397,7 @@ public enum DescriptorSet {
         "agentanycast.v1.RegistryService.UnregisterSkills",
         "agentanycast.v1.RegistryService.DiscoverBySkill",
         "agentanycast.v1.RegistryService.Heartbeat",
+        "agentanycast.v1.RegistryService.RegisterPrivateSkills",
       ],
       dependencies: [
         "google/protobuf/timestamp.proto",
@@ -414,23 +415,25 @@ public enum DescriptorSet {
         MhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcFIJZXhwaXJlc0F0EiIKDWhvbWVfcmVsYXlfaWQYZCABKAlSC2hvbW\
         VSZWxheUlkIrABChVSZWdpc3RlclNraWxsc1JlcXVlc3QSFwoHcGVlcl9pZBgBIAEoCVIGcGVlcklkEjIKBnNraWxs\
         cxgCIAMoCzIaLmFnZW50YW55Y2FzdC52MS5Ta2lsbEluZm9SBnNraWxscxIdCgphZ2VudF9uYW1lGAMgASgJUglhZ2\
-        VudE5hbWUSKwoRYWdlbnRfZGVzY3JpcHRpb24YBCABKAlSEGFnZW50RGVzY3JpcHRpb24iUwoWUmVnaXN0ZXJTa2ls\
+        VudE5hbWUSKwoRYWdlbnRfZGVzY3JpcHRpb24YBCABKAlSEGFnZW50RGVzY3JpcHRpb24iawoWUmVnaXN0ZXJTa2ls\
         bHNSZXNwb25zZRI5CgpleHBpcmVzX2F0GAEgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcFIJZXhwaXJlc0\
-        F0Ik8KF1VucmVnaXN0ZXJTa2lsbHNSZXF1ZXN0EhcKB3BlZXJfaWQYASABKAlSBnBlZXJJZBIbCglza2lsbF9pZHMY\
-        AiADKAlSCHNraWxsSWRzIhoKGFVucmVnaXN0ZXJTa2lsbHNSZXNwb25zZSLnAQoWRGlzY292ZXJCeVNraWxsUmVxdW\
-        VzdBIZCghza2lsbF9pZBgBIAEoCVIHc2tpbGxJZBJFCgR0YWdzGAIgAygLMjEuYWdlbnRhbnljYXN0LnYxLkRpc2Nv\
-        dmVyQnlTa2lsbFJlcXVlc3QuVGFnc0VudHJ5UgR0YWdzEhQKBWxpbWl0GAMgASgFUgVsaW1pdBIcCglmZWRlcmF0ZW\
-        QYBCABKAhSCWZlZGVyYXRlZBo3CglUYWdzRW50cnkSEAoDa2V5GAEgASgJUgNrZXkSFAoFdmFsdWUYAiABKAlSBXZh\
-        bHVlOgI4ASJVChdEaXNjb3ZlckJ5U2tpbGxSZXNwb25zZRI6CgZhZ2VudHMYASADKAsyIi5hZ2VudGFueWNhc3Qudj\
-        EuU2tpbGxSZWdpc3RyYXRpb25SBmFnZW50cyIrChBIZWFydGJlYXRSZXF1ZXN0EhcKB3BlZXJfaWQYASABKAlSBnBl\
-        ZXJJZCJOChFIZWFydGJlYXRSZXNwb25zZRI5CgpleHBpcmVzX2F0GAEgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbW\
-        VzdGFtcFIJZXhwaXJlc0F0MpcDCg9SZWdpc3RyeVNlcnZpY2USYQoOUmVnaXN0ZXJTa2lsbHMSJi5hZ2VudGFueWNh\
-        c3QudjEuUmVnaXN0ZXJTa2lsbHNSZXF1ZXN0GicuYWdlbnRhbnljYXN0LnYxLlJlZ2lzdGVyU2tpbGxzUmVzcG9uc2\
-        USZwoQVW5yZWdpc3RlclNraWxscxIoLmFnZW50YW55Y2FzdC52MS5VbnJlZ2lzdGVyU2tpbGxzUmVxdWVzdBopLmFn\
-        ZW50YW55Y2FzdC52MS5VbnJlZ2lzdGVyU2tpbGxzUmVzcG9uc2USZAoPRGlzY292ZXJCeVNraWxsEicuYWdlbnRhbn\
-        ljYXN0LnYxLkRpc2NvdmVyQnlTa2lsbFJlcXVlc3QaKC5hZ2VudGFueWNhc3QudjEuRGlzY292ZXJCeVNraWxsUmVz\
-        cG9uc2USUgoJSGVhcnRiZWF0EiEuYWdlbnRhbnljYXN0LnYxLkhlYXJ0YmVhdFJlcXVlc3QaIi5hZ2VudGFueWNhc3\
-        QudjEuSGVhcnRiZWF0UmVzcG9uc2ViBnByb3RvMw
+        F0EhYKBnRlbmFudBhkIAEoCVIGdGVuYW50Ik8KF1VucmVnaXN0ZXJTa2lsbHNSZXF1ZXN0EhcKB3BlZXJfaWQYASAB\
+        KAlSBnBlZXJJZBIbCglza2lsbF9pZHMYAiADKAlSCHNraWxsSWRzIhoKGFVucmVnaXN0ZXJTa2lsbHNSZXNwb25zZS\
+        LnAQoWRGlzY292ZXJCeVNraWxsUmVxdWVzdBIZCghza2lsbF9pZBgBIAEoCVIHc2tpbGxJZBJFCgR0YWdzGAIgAygL\
+        MjEuYWdlbnRhbnljYXN0LnYxLkRpc2NvdmVyQnlTa2lsbFJlcXVlc3QuVGFnc0VudHJ5UgR0YWdzEhQKBWxpbWl0GA\
+        MgASgFUgVsaW1pdBIcCglmZWRlcmF0ZWQYBCABKAhSCWZlZGVyYXRlZBo3CglUYWdzRW50cnkSEAoDa2V5GAEgASgJ\
+        UgNrZXkSFAoFdmFsdWUYAiABKAlSBXZhbHVlOgI4ASJVChdEaXNjb3ZlckJ5U2tpbGxSZXNwb25zZRI6CgZhZ2VudH\
+        MYASADKAsyIi5hZ2VudGFueWNhc3QudjEuU2tpbGxSZWdpc3RyYXRpb25SBmFnZW50cyIrChBIZWFydGJlYXRSZXF1\
+        ZXN0EhcKB3BlZXJfaWQYASABKAlSBnBlZXJJZCJOChFIZWFydGJlYXRSZXNwb25zZRI5CgpleHBpcmVzX2F0GAEgAS\
+        gLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcFIJZXhwaXJlc0F0MoEECg9SZWdpc3RyeVNlcnZpY2USYQoOUmVn\
+        aXN0ZXJTa2lsbHMSJi5hZ2VudGFueWNhc3QudjEuUmVnaXN0ZXJTa2lsbHNSZXF1ZXN0GicuYWdlbnRhbnljYXN0Ln\
+        YxLlJlZ2lzdGVyU2tpbGxzUmVzcG9uc2USZwoQVW5yZWdpc3RlclNraWxscxIoLmFnZW50YW55Y2FzdC52MS5VbnJl\
+        Z2lzdGVyU2tpbGxzUmVxdWVzdBopLmFnZW50YW55Y2FzdC52MS5VbnJlZ2lzdGVyU2tpbGxzUmVzcG9uc2USZAoPRG\
+        lzY292ZXJCeVNraWxsEicuYWdlbnRhbnljYXN0LnYxLkRpc2NvdmVyQnlTa2lsbFJlcXVlc3QaKC5hZ2VudGFueWNh\
+        c3QudjEuRGlzY292ZXJCeVNraWxsUmVzcG9uc2USUgoJSGVhcnRiZWF0EiEuYWdlbnRhbnljYXN0LnYxLkhlYXJ0Ym\
+        VhdFJlcXVlc3QaIi5hZ2VudGFueWNhc3QudjEuSGVhcnRiZWF0UmVzcG9uc2USaAoVUmVnaXN0ZXJQcml2YXRlU2tp\
+        bGxzEiYuYWdlbnRhbnljYXN0LnYxLlJlZ2lzdGVyU2tpbGxzUmVxdWVzdBonLmFnZW50YW55Y2FzdC52MS5SZWdpc3\
+        RlclNraWxsc1Jlc3BvbnNlYgZwcm90bzM
         """)),
     FileDescriptor(
       name: "agentanycast/v1/streaming.proto",

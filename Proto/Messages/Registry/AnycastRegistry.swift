@@ -256,14 +256,18 @@ public struct AnycastRegisterSkillsRequest: ProtoMessage {
 public struct AnycastRegisterSkillsResponse: ProtoMessage {
   /// `expires_at`, field 1.
   public var expiresAt: ProtoTimestamp?
+  /// `tenant`, field 100. The tenant that the registration belongs to; empty: none.
+  public var tenant: String = ""
 
   public static var fullName: String { "agentanycast.v1.RegisterSkillsResponse" }
 
   public init() {}
   public init(
-    expiresAt: ProtoTimestamp? = nil
+    expiresAt: ProtoTimestamp? = nil,
+    tenant: String = ""
   ) {
     self.expiresAt = expiresAt
+    self.tenant = tenant
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -273,6 +277,7 @@ public struct AnycastRegisterSkillsResponse: ProtoMessage {
         var value = expiresAt ?? ProtoTimestamp()
         try r.merge(into: &value)
         expiresAt = value
+      case 802: tenant = try r.string()
       default: try r.skip(tag)
       }
     }
@@ -281,6 +286,7 @@ public struct AnycastRegisterSkillsResponse: ProtoMessage {
   public var encodedSize: Int {
     var n = 0
     if let value = expiresAt { n &+= 1 &+ WireSize.message(value) }
+    if !tenant.isEmpty { n &+= 2 &+ WireSize.string(tenant) }
     return n
   }
 
@@ -288,6 +294,10 @@ public struct AnycastRegisterSkillsResponse: ProtoMessage {
     if let value = expiresAt {
       w.tag(10)
       w.message(value)
+    }
+    if !tenant.isEmpty {
+      w.tag(802)
+      w.string(tenant)
     }
   }
 }
@@ -577,10 +587,17 @@ public enum RegistryService {
   public static let heartbeat = MethodDescriptor(
     path: "/agentanycast.v1.RegistryService/Heartbeat",
     clientStreaming: false, serverStreaming: false)
+  /// `AnycastRegisterSkillsRequest -> AnycastRegisterSkillsResponse`. Posthouse's own: for the
+  /// tenant of the call's token only. A relay that would ignore a field for this refuses the
+  /// method.
+  public static let registerPrivateSkills = MethodDescriptor(
+    path: "/agentanycast.v1.RegistryService/RegisterPrivateSkills",
+    clientStreaming: false, serverStreaming: false)
   public static let methods: [MethodDescriptor] = [
     registerSkills,
     unregisterSkills,
     discoverBySkill,
     heartbeat,
+    registerPrivateSkills,
   ]
 }
