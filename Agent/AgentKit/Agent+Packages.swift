@@ -71,21 +71,29 @@ extension Agent {
 
 extension AgentChannel {
   /// Adds an agent that offers key packages, whether it runs or not: it comes in by `Agent.join(_:timeout:)`. `tenant`: where it
-  /// belongs to another one. That the key package is that agent's is the token API's word: compare fingerprints where that is
-  /// not enough.
-  /// - Throws: `not_found` when no such agent offers any, `conflict` when it is a member.
+  /// belongs to another one. A guest gets its grant at the relay. `role`: nil makes a guest a member, and others admins.
+  ///
+  /// With its `fingerprint` the agent is verified. Without, its key is the token API's word the first time, and pinned from then on.
+  /// - Throws: `not_found` when no such agent offers any, `conflict` when it is a member; `not_admin`, `key_changed`,
+  ///   `unverified_member`.
   public func add(
-    agent other: String, tenant: String? = nil, timeout: Duration? = nil
+    agent other: String, tenant: String? = nil, role: Role? = nil, fingerprint: String? = nil,
+    timeout: Duration? = nil
   ) async throws(AgentError) {
+    let membership = engine.group.membership
+    guard membership.isAdmin else { throw AgentError.notAdmin(name, "add members to") }
+    let wanted = MemberName(tenant: tenant ?? membership.home, name: other)
+    guard membership.leaves(replacedBy: wanted, key: []).isEmpty else {
+      throw AgentError(.runtime, "conflict", "\(other) is in \(name) already")
+    }
+    let home = membership.home
     try await link.bounded(timeout, "adding \(other)") { () async throws(AgentError) in
-      if await self.members.contains(other) {
-        throw AgentError(.runtime, "conflict", "\(other) is in \(self.name) already")
-      }
-      let bytes = try await self.link.api.take(from: other, tenant: tenant)
+      let bytes = try await self.link.api.take(from: other, tenant: wanted.tenant)
       guard let package = (try? MLSMessage(decoding: bytes))?.keyPackage,
         ChannelGroup.name(package.leaf.credential) == other
       else { throw AgentError(.mls, "mls", "the token API gave no key package of \(other)") }
-      _ = try await self.change(.add(package, welcomeAtRelay: true))
+      let joiner = Joiner(package, tenant: tenant, role: role, home: home)
+      _ = try await self.add(joiner, fingerprint: fingerprint, isFromDirectory: true)
     }
   }
 }

@@ -23,6 +23,10 @@ public actor Agent {
   private var isClosed = false
   /// Keeps key packages at the token API.
   var supplier: Task<Void, Never>?
+  /// Erases used keys, and has the channels update theirs.
+  private var upkeep: Task<Void, Never>?
+  /// SHA-256 of the key that signs this agent's messages in all its channels, in hexadecimal: `Member.fingerprint` for others.
+  public nonisolated let fingerprint: String
 
   /// Opens the agent's directory, or makes it. Nothing is sent before a channel is opened.
   /// - Throws: `conflict` when another process uses the directory or another agent owns it, `bad_request` for an address or a
@@ -41,6 +45,7 @@ public actor Agent {
       let link = try RelayLink(settings)
       let registry = try RegistryLink(settings, key, on: link.loop)
       (signatureKey, self.link, self.registry) = (key, link, registry)
+      fingerprint = Member.fingerprint(of: key.publicKey)
       contact = try ContactLink.make(settings.contact, registry.peerID, link, store, key)
     } catch {
       store.end()
@@ -78,6 +83,14 @@ public actor Agent {
 
   /// Whether the relay is reached, and the last cause if it is not.
   public nonisolated var connection: ConnectionState { link.connection }
+
+  /// Pins another agent's key as verified, for the channels that this one joins or adds it to from now on.
+  /// - Throws: `bad_request` for a fingerprint or a tenant that is none.
+  public func trust(_ name: String, tenant: String, fingerprint: String) throws(AgentError) {
+    try Pins(store: store).pin(
+      MemberName(tenant: try AgentChannel.checked(tenant: tenant), name: name),
+      fingerprint: try Member.fingerprint(pasted: fingerprint), isVerified: true)
+  }
 
   // MARK: channels
 
@@ -125,7 +138,9 @@ public actor Agent {
     let claim = try await link.api.claim(name, creator: settings.identity, replacing: replacing)
     if case .taken(let creator) = claim { throw AgentError.taken(name, by: creator) }
     let package = try makePackage()
-    let group = try withMLS { () throws(MLSError) in try ChannelGroup(creating: name, package) }
+    let group = try withMLS { () throws(MLSError) in
+      try ChannelGroup(creating: name, package, requiresVerified: settings.requiresVerified)
+    }
     group.mayReplace = replacing || claim == .granted
     let channel = try await begin(name, group)
     guard claim == .unrecorded, !replacing, link.api.hasKey else { return channel }
@@ -143,18 +158,30 @@ public actor Agent {
     return channel
   }
 
-  /// Joins with an invitation, or goes on when this agent is in already. `timeout` bounds the whole call: the agent
-  /// that made the invitation must run to let this one in.
-  /// - Throws: `join_timeout` when nobody did in time; the next call goes on with the same request.
+  /// Joins with an invitation, or goes on when this agent is in already. `timeout` bounds the whole call: an admin
+  /// must run to let this one in. `secret`: the second part of a verified `Invitation`.
+  /// - Throws: `join_timeout` when nobody did in time; the next call goes on with the same request. `forbidden` when an admin has
+  ///   refused it; `unverified_welcome`.
   public func join(
-    _ name: String, token: String, timeout: Duration = .seconds(60)
+    _ name: String, token: String, secret: String? = nil, timeout: Duration = .seconds(60)
   ) async throws(AgentError) -> AgentChannel {
+    guard !InvitationSecret.isInside(token) else {
+      throw AgentError(
+        .runtime, "bad_request", "the token has an invitation's secret in it",
+        remedy: "pass the secret as its own argument")
+    }
+    var terms = JoinTerms(requiresVerified: settings.requiresVerified)
+    if let secret {
+      let parsed = try InvitationSecret.parse(secret)
+      terms.secret = parsed.secret
+      terms.requiresVerified = terms.requiresVerified || parsed.requiresVerified
+    }
     let known = try await open(name)
     let ending = await known?.fault
     if let known, ending == nil { return known }
     do throws(AgentError) {
-      return try await within(timeout, "joining") { () async throws(AgentError) in
-        try await self.joinNow(name, token.trimmed)
+      return try await within(timeout, "joining") { [terms] () async throws(AgentError) in
+        try await self.joinNow(name, token.trimmed, terms)
       }
     } catch {
       if error.code == "timeout" {
@@ -162,7 +189,7 @@ public actor Agent {
           AgentError(
             .transport, "join_timeout", "nobody let this agent into \(name) in time",
             remedy:
-              "the agent that made the invitation must be running, under another name than this one"
+              "the agent that made the invitation or another admin must be running, under another name than this one"
           ))
       }
       // The invitation of the time before says less than how that ended.
@@ -171,23 +198,33 @@ public actor Agent {
     }
   }
 
-  private func joinNow(_ name: String, _ token: String) async throws(AgentError) -> AgentChannel {
+  /// What a joiner expects of its Welcome.
+  private struct JoinTerms {
+    var secret: InvitationSecret?
+    var requiresVerified: Bool
+  }
+
+  private func joinNow(_ name: String, _ token: String, _ terms: JoinTerms) async throws(AgentError)
+    -> AgentChannel
+  {
     // One call at a time: a second request would take the seat that the first one got.
     while !joining.insert(Array(name.utf8)).inserted {
       do { try await Task.sleep(for: .milliseconds(20)) } catch { throw .cancelled }
     }
     defer { joining.remove(Array(name.utf8)) }
     if let known = try await open(name), await known.fault == nil { return known }
-    var request = try await askToJoin(name, token)
+    var request = try await askToJoin(name, token, terms.secret)
     while !Task.isCancelled {
       let state = try await link.api.awaitWelcome(request)
-      if state.status == "expired" { request = try await askToJoin(name, token) }
+      if state.status == "expired" { request = try await askToJoin(name, token, terms.secret) }
       guard state.status == "completed", let text = state.welcome, !text.isEmpty else { continue }
       do throws(AgentError) {
-        return try await join(name, welcome: StandardBase64.decode(text) ?? [])
+        return try await join(name, welcome: StandardBase64.decode(text) ?? [], terms)
       } catch {
         // The next call makes a new request, and does not meet the same Welcome again.
-        if error.kind == .mls { try? store.write([.delete(.pending, "join " + name)]) }
+        if [.mls, .auth].contains(error.kind) {
+          try? store.write([.delete(.pending, "join " + name)])
+        }
         throw error
       }
     }
@@ -195,7 +232,9 @@ public actor Agent {
   }
 
   /// The number of the join request: of an earlier run that ended before it was let in, or a new one.
-  private func askToJoin(_ name: String, _ token: String) async throws(AgentError) -> String {
+  private func askToJoin(_ name: String, _ token: String, _ secret: InvitationSecret?)
+    async throws(AgentError) -> String
+  {
     let row = "join " + name
     if let kept = try withStore({ () throws(Fault) in try store.value(.pending, row) }) {
       let request = String(decoding: kept.readable(0..<kept.count), as: UTF8.self)
@@ -205,9 +244,13 @@ public actor Agent {
         if error.kind == .transport { throw error }
       }
     }
-    let package = try makeKeyPackage()
+    let proof = secret?.joinProof(
+      group: ChannelGroup.id(name), name: Array(settings.identity.utf8), key: signatureKey.publicKey
+    )
+    let package = KeptPackage(try makePackage(proof: proof))
+    try keep([package])
     let request = try await link.api.join(
-      name, token, package: package, identity: settings.identity
+      name, token, package: package.message, identity: settings.identity
     ).requestId
     try withStore { () throws(Fault) in
       try store.write([.put(.pending, row, Secret(Array(request.utf8)))])
@@ -238,7 +281,22 @@ public actor Agent {
     let channel = try AgentChannel(name, group, link, store, tellsReading: settings.tellsReading)
     channels[Array(name.utf8)] = channel
     await channel.begin()
+    upkeep =
+      upkeep
+      ?? Task { [weak self] in
+        repeat {
+          try? await Task.sleep(for: AgentLimits.upkeepPause)
+        } while await self?.keepUp() == true
+      }
     return channel
+  }
+
+  /// Returns false once the agent is closed.
+  private func keepUp() async -> Bool {
+    let keyLife = settings.keyUpdateInterval.map { Interval.seconds($0.components.seconds) }
+    for channel in channels.values where !isClosed { await channel.keepUp(keyLife: keyLife) }
+    store.forgetOld()
+    return !isClosed
   }
 
   /// An offer to be added to one channel, for an agent that adds this one by hand. Its private keys are kept until `join`; it
@@ -275,9 +333,16 @@ public actor Agent {
   }
 
   /// Joins with the Welcome that came for one of this agent's key packages.
-  /// - Throws: `mls` when the bytes are no Welcome, or one for somebody else or for another channel.
+  /// - Throws: `mls` when the bytes are no Welcome, or one for somebody else or for another channel;
+  ///   `unverified_welcome`.
   public func join(_ name: String, welcome bytes: [UInt8]) async throws(AgentError) -> AgentChannel
   {
+    try await join(name, welcome: bytes, JoinTerms(requiresVerified: settings.requiresVerified))
+  }
+
+  private func join(
+    _ name: String, welcome bytes: [UInt8], _ terms: JoinTerms
+  ) async throws(AgentError) -> AgentChannel {
     if let known = try await open(name), await known.fault == nil { return known }
     guard let welcome = (try? MLSMessage(decoding: bytes))?.welcome else {
       throw AgentError(.mls, "mls", "the bytes are no Welcome")
@@ -286,13 +351,29 @@ public actor Agent {
       let row = KeptPackage.name(receiver)
       let kept = try withStore { () throws(Fault) in try store.value(.keyPackage, row) }
       guard let kept, let package = KeptPackage.open(kept, signatureKey) else { continue }
-      let group = try withMLS { () throws(MLSError) in try ChannelGroup(joining: welcome, package) }
+      let group = try withMLS { () throws(MLSError) in
+        try ChannelGroup(joining: name, welcome, package)
+      }
       // Other libraries may give a group an id of their own; one of another length is no hash of a name.
       let id = ChannelGroup.id(name)
       guard group.mls.id == id || group.mls.id.count != id.count else {
         throw AgentError(
           .mls, "mls", "the Welcome is for another channel than \(name)",
           remedy: "join under the name of the channel that this agent was added to")
+      }
+      let pins = Pins(store: store)
+      let isProved = group.receiveWelcome(package.package, secret: terms.secret) { signer in
+        let named = MemberName(tenant: signer.tenant ?? "", name: signer.name)
+        let finding = try? pins.check(named, key: signer.key, pinsFirstUse: false)
+        return if case .verified? = finding { true } else { false }
+      }
+      if terms.requiresVerified {
+        guard isProved else {
+          throw AgentError.unverifiedWelcome(name, "nothing proves that it is the inviter's")
+        }
+        guard group.membership.roster.requiresVerified else {
+          throw AgentError.unverifiedWelcome(name, "the channel admits unverified members")
+        }
       }
       // The package's keys go with the same write: nobody can use this Welcome again.
       return try await begin(
@@ -303,14 +384,16 @@ public actor Agent {
       remedy: "make a key package, and have it added")
   }
 
-  func makePackage() throws(AgentError) -> KeyPackageSecrets {
+  /// `proof`: of an invitation's secret.
+  func makePackage(proof: [UInt8]? = nil) throws(AgentError) -> KeyPackageSecrets {
     let now = Wall.seconds
     let (key, identity) = (signatureKey, Array(settings.identity.utf8))
     return try withMLS { () throws(MLSError) in
       try KeyPackageSecrets(
         key, credential: .basic(identity: identity), notBefore: now - 3_600,
         notAfter: now + 84 * 86_400,
-        capabilities: Capabilities(extensions: [SealedSignal.capability]))
+        capabilities: ChannelGroup.capabilities,
+        extensions: proof.map { [Extension(type: Roster.extensionType, data: $0)] } ?? [])
     }
   }
 
@@ -326,6 +409,7 @@ public actor Agent {
     }
     await registry.close()
     supplier?.cancel()
+    upkeep?.cancel()
     await contact?.close()
     let end = ContinuousClock.now + timeout
     var failure: AgentError?

@@ -4,8 +4,10 @@ internal import MLS
 
 // Lets the holders of invitations in.
 extension AgentChannel {
-  /// A token that lets others ask to join, `uses` times within so many `seconds`; this agent lets them in while it runs.
-  /// - Throws: `unreachable` when no token API answers, and what it refuses.
+  /// A token that lets others ask to join, `uses` times within so many `seconds`; any admin that runs lets them in.
+  /// They are unverified: that a key is the holder's is the relay's word.
+  /// - Throws: `not_admin`, `unverified_member` where the channel requires verified members; `unreachable` when no token API
+  ///   answers, and what it refuses.
   public func invite(
     uses: Int = 1, seconds: Int = 3_600, timeout: Duration? = nil
   ) async throws(AgentError) -> String {
@@ -14,13 +16,49 @@ extension AgentChannel {
     }
   }
 
+  /// An invitation whose holder is verified, whatever the relay does. It admits agents of one `tenant` (nil: the channel's) in
+  /// one `role` (nil: admin for that tenant, member for others). Removing or demoting a verified admin ends all open ones.
+  /// - Throws: `not_admin`, `unverified_member` when this agent is not verified itself, and what `invite` throws.
+  public func inviteVerified(
+    tenant: String? = nil, role: Role? = nil, uses: Int = 1, seconds: Int = 3_600,
+    timeout: Duration? = nil
+  ) async throws(AgentError) -> Invitation {
+    try await link.bounded(timeout, "inviting") { () async throws(AgentError) in
+      try await self.inviteVerifiedNow(tenant, role, uses, seconds)
+    }
+  }
+
   private func inviteNow(_ uses: Int, _ seconds: Int) async throws(AgentError) -> String {
+    if engine.group.membership.roster.requiresVerified {
+      throw AgentError.unverified(name, "the holder of a token alone is not")
+    }
+    return try await makeInvite(uses, seconds).token
+  }
+
+  private func inviteVerifiedNow(
+    _ wanted: String?, _ role: Role?, _ uses: Int, _ seconds: Int
+  ) async throws(AgentError) -> Invitation {
+    let home = engine.group.membership.home
+    let tenant = try AgentChannel.checked(tenant: wanted ?? home)
+    // The token API checks the uses and the seconds.
+    let invite = try await makeInvite(uses, seconds)
+    let secret = InvitationSecret(key: Secret.random(InvitationSecret.bytes))
+    let terms = OpenInvitation(
+      id: secret.id, relayID: invite.id ?? "", tenant: tenant,
+      role: role ?? (tenant == home ? .admin : .member), usesLeft: UInt32(clamping: uses),
+      expires: Wall.seconds + UInt64(UInt32(clamping: seconds)))
+    _ = try await change(.invite(terms, secret))
+    let requiresVerified = engine.group.membership.roster.requiresVerified
+    return Invitation(token: invite.token, secret: secret.text(requiresVerified: requiresVerified))
+  }
+
+  private func makeInvite(_ uses: Int, _ seconds: Int) async throws(AgentError) -> TokenApi.Invite {
     _ = try await change(.announce)
-    let token = try await link.api.invite(name, uses: uses, seconds: seconds).token
+    guard engine.group.membership.isAdmin else { throw AgentError.notAdmin(name, "invite to") }
+    let invite = try await link.api.invite(name, uses: uses, seconds: seconds)
     try check()
     try engine.becomeOwner()
-    run(.admitting) { await $0.admit() }
-    return token
+    return invite
   }
 
   /// Adds the owner of this key package, which must have the key of the `peer`; returns the Welcome.
@@ -28,23 +66,39 @@ extension AgentChannel {
     guard let package = (try? MLSMessage(decoding: keyPackage))?.keyPackage,
       PeerName.make(package.leaf.signatureKey) == peer
     else { throw AgentError(.mls, "mls", "the key package is not that of \(peer)") }
-    return try await change(.add(package, welcomeAtRelay: false))?.welcomes.first?.welcome ?? []
+    let joiner = Joiner(package, tenant: nil, home: engine.group.membership.home)
+    return try await add(joiner, fingerprint: nil, isFromDirectory: false)
   }
 
-  /// Waits at the token API for join requests, and adds all that have come with one commit.
+  /// While this agent is an admin: waits at the token API for join requests, and adds all that have come with one commit.
   func admit() async {
-    // Invitations need an API key.
-    guard link.api.hasKey else { return }
     await retrying("cannot admit agents to \(name)") { () throws(AgentError) in
-      let requests = try await link.api.awaitJoinRequests(name).compactMap { request in
+      guard engine.group.membership.isAdmin else { return true }
+      guard await isTurnToAdmit() else { return false }
+      let found = try await link.api.awaitJoinRequests(name) { await self.isTurnToAdmit() }
+      let requests = found.compactMap { request in
         let message = StandardBase64.decode(request.keyPackage).flatMap {
           try? MLSMessage(decoding: $0)
         }
-        return message?.keyPackage.map { JoinRequest(id: request.id, package: $0) }
+        return message?.keyPackage.map {
+          JoinRequest(
+            id: request.id, package: $0, tenant: request.tenant, inviteID: request.inviteId)
+        }
       }
       if !requests.isEmpty { _ = try await change(.admit(requests)) }
       return false
     }
+  }
+
+  /// An inviter admits at once. Other admins step in when nobody has been added for a while, so that they neither compete for
+  /// epochs nor use up their key's rate of calls.
+  private func isTurnToAdmit() async -> Bool {
+    let size = engine.group.membership.leaves.count
+    let end = ContinuousClock.now + AgentLimits.admissionDelay * Double.random(in: 1...2)
+    while !engine.group.isOwner, !Task.isCancelled, ContinuousClock.now < end {
+      try? await Task.sleep(for: AgentLimits.admissionDelay / 8)
+    }
+    return engine.group.isOwner || engine.group.membership.leaves.count <= size
   }
 
   /// Gives the token API the Welcomes of accepted commits, also those that an earlier run left.

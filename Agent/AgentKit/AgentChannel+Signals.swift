@@ -51,7 +51,7 @@ extension AgentChannel {
     if isClosed { throw AgentError.closed }
     if fault == nil {
       try await catchUp()
-      if engine.group.isAlone { await releaseName() } else { _ = try await send(.signal(.leave)) }
+      if engine.group.isAlone { await releaseName() } else { try await askToBeRemoved() }
       if isClosed { throw AgentError.closed }
       if Task.isCancelled { throw AgentError.cancelled }
     }
@@ -59,8 +59,19 @@ extension AgentChannel {
     try engine.store.delete()
   }
 
+  private func askToBeRemoved() async throws(AgentError) {
+    do throws(AgentError) {
+      _ = try await change(.markLeaving)
+    } catch {
+      // An admin removes a member on its signal alone.
+      if error.code != "commit_blocked" { throw error }
+    }
+    _ = try await send(.signal(.leave))
+  }
+
   /// Ends the channel for all members: each gets the messages up to here and then `channel_closed`, and sends no more. Members
   /// whose agents do not know how to close are removed, so that nobody reads what they send.
+  /// - Throws: `not_admin`.
   public func closeForAll(timeout: Duration? = .seconds(30)) async throws(AgentError) {
     try await link.bounded(timeout, "closing \(name) for all") { () async throws(AgentError) in
       try await self.flush()
@@ -119,7 +130,7 @@ extension AgentChannel {
     await retrying("cannot remove members that left \(name)") { () throws(AgentError) in
       let (seats, leavers) = (engine.group.seats, engine.store.leavers)
       let others = seats.filter { $0.leaf != engine.group.ownLeaf }
-      guard others.contains(where: { leavers.contains($0.key) }) else {
+      guard others.contains(where: { engine.group.mayRemove($0, leavers: leavers) }) else {
         engine.store.setLeavers([])
         return true
       }

@@ -34,6 +34,8 @@ extension AgentChannel {
       case .disconnect: streams.close()
       case .repair(let commit): streams.repairer = Task { await self.repair(commit) }
       case .deliverWelcomes: run(.deliveringWelcomes) { await $0.deliverWelcomes() }
+      case .refuse(let request, let reason):
+        Task { [api = link.api] in try? await api.refuse(request, reason) }
       case .connected: link.monitor.receiveConnected(to: link.address)
       case .warning(let text): link.monitor.warn(text)
       }

@@ -18,6 +18,7 @@ public actor AgentChannel {
   public nonisolated let messages: AgentMessages
   let engine: ChannelEngine
   let link: RelayLink
+  let pins: Pins
   let outbox = Outbox()
   let posts = Posts()
   /// How far the program has read; nil: the agent does not tell.
@@ -30,7 +31,7 @@ public actor AgentChannel {
   /// Callers that wait for the engine's next step.
   private var waiting: [CheckedContinuation<Void, Never>] = []
 
-  enum Job { case admitting, deliveringWelcomes, reporting, removingLeavers, timer }
+  enum Job { case admitting, deliveringWelcomes, reporting, removingLeavers, granting, timer }
 
   init(
     _ name: String, _ group: sending ChannelGroup, _ link: RelayLink, _ store: AgentStore,
@@ -38,6 +39,7 @@ public actor AgentChannel {
   ) throws(AgentError) {
     self.name = name
     self.link = link
+    pins = Pins(store: store)
     let reading = tellsReading ? ReadingMark() : nil
     self.reading = reading
     let rows = try ChannelStore(name, store) { reading?.note($0) }
@@ -47,13 +49,12 @@ public actor AgentChannel {
 
   func begin() {
     step { _ in engine.start() }
-    if engine.group.isOwner { run(.admitting) { await $0.admit() } }
     if reading != nil { run(.reporting) { await $0.reportReading() } }
   }
 
   // MARK: what an agent does
 
-  /// Names of the members, this agent's among them.
+  /// Labels of the members, this agent's among them. `roster` has more.
   public var members: [String] { engine.group.members }
   /// The number of changes of the group; it grows by one with each.
   public var epoch: UInt64 { engine.group.epoch }
@@ -61,22 +62,29 @@ public actor AgentChannel {
   public var fingerprint: [UInt8] { engine.group.fingerprint }
 
   /// Adds an agent by its key package, and returns the Welcome for it once the relay has taken the change.
-  /// A member of the same name goes with the change: it has lost its state.
+  /// A member of the same tenant and name goes with the change: it has lost its state. `tenant`: where the agent is a guest.
+  /// `role`: nil makes a guest a member, and others admins. With its `fingerprint` the agent is verified.
   /// - Throws: `mls` when the bytes are no key package, or one that the group cannot take; `conflict` when an agent came in by it
-  ///   already.
+  ///   already; `not_admin`, `key_changed`, `unverified_member`.
   public func add(
-    _ keyPackage: [UInt8], timeout: Duration? = nil
+    _ keyPackage: [UInt8], tenant: String? = nil, role: Role? = nil, fingerprint: String? = nil,
+    timeout: Duration? = nil
   ) async throws(AgentError) -> [UInt8] {
     guard let package = (try? MLSMessage(decoding: keyPackage))?.keyPackage else {
       throw AgentError(.mls, "mls", "the bytes are no key package")
     }
-    let made = try await change(.add(package, welcomeAtRelay: false), timeout, "adding a member")
-    return made?.welcomes.first?.welcome ?? []
+    let joiner = Joiner(package, tenant: tenant, role: role, home: engine.group.membership.home)
+    return try await link.bounded(timeout, "adding a member") { () async throws(AgentError) in
+      try await self.add(joiner, fingerprint: fingerprint, isFromDirectory: false)
+    }
   }
 
   /// Takes a member out: it reads nothing that is sent from then on. Without an effect when no member has that name. An
-  /// invitation that it still holds lets it ask again.
+  /// invitation that it still holds lets it ask again. A guest loses its grant at the relay.
+  /// - Throws: `not_admin`.
   public func remove(_ member: String, timeout: Duration? = nil) async throws(AgentError) {
+    let eviction = Task { await self.revokeGrantIfSlow(of: member) }
+    defer { eviction.cancel() }
     _ = try await change(.remove(member), timeout, "removing \(member)")
   }
 
@@ -121,6 +129,12 @@ public actor AgentChannel {
     if engine.isRunning {
       if engine.deadline != nil { run(.timer) { await $0.tick() } }
       if !engine.store.leavers.isEmpty { run(.removingLeavers) { await $0.removeLeavers() } }
+      if !engine.group.membership.grantsDue.isEmpty, jobs[.granting] == nil {
+        run(.granting) { await $0.updateGrants() }
+      }
+      if link.api.hasKey, engine.group.membership.isAdmin, jobs[.admitting] == nil {
+        run(.admitting) { await $0.admit() }
+      }
     } else {
       for job in jobs.values { job.cancel() }
       reading?.end()
@@ -137,6 +151,8 @@ public actor AgentChannel {
       jobs[job] = nil
     }
   }
+
+  func keepUp(keyLife: Interval?) { step { engine.receiveUpkeep(keyLife: keyLife, at: $0) } }
 
   /// The engine's deadline only ever moves later, so one sleep serves many.
   private func tick() async {

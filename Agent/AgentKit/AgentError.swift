@@ -13,7 +13,8 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible {
   public var kind: Kind
   /// A row of the error catalogue, or one of an agent's own: `timeout` and `join_timeout`; `cancelled`; `closed` (here),
   /// `channel_closed` (for everybody), `not_member`, `state_outdated`, `group_replaced`, `commit_void`,
-  /// `agent_cloned`, `log_rewound`, `channel_taken`; `messages_lost`, `unconfirmed`, `commit_blocked`; `mls`.
+  /// `agent_cloned`, `log_rewound`, `channel_taken`; `messages_lost`, `unconfirmed`, `commit_blocked`; `mls`;
+  /// `not_admin`, `unverified_member`, `unverified_welcome`, `key_changed`.
   public var code: String
   public var text: String
   /// What to do; empty when nothing helps but waiting.
@@ -107,6 +108,50 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible {
       remedy:
         "have a key of the channel's tenant with the scope invites call RepairEpoch, or move to a new channel"
     )
+  }
+
+  // MARK: members
+
+  /// `deed` stands before the channel's name: "remove members from".
+  static func notAdmin(_ name: String, _ deed: String) -> AgentError {
+    AgentError(
+      .auth, "not_admin", "only an admin may \(deed) \(name), and this agent is a member",
+      remedy: "ask an admin to do it, or to make this agent one")
+  }
+  static func noMember(_ label: String, _ name: String) -> AgentError {
+    AgentError(.runtime, "not_found", "\(name) has no member \(label)")
+  }
+  static func noRoster(_ name: String) -> AgentError {
+    AgentError(
+      .runtime, "conflict", "this agent does not know the roles in \(name): an older SDK added it",
+      remedy: "upgrade the channel's first member, and wait for its next change of keys")
+  }
+  static func unverified(_ name: String, _ cause: String) -> AgentError {
+    AgentError(
+      .auth, "unverified_member", "the members of \(name) must be verified, and \(cause)",
+      remedy: "use a verified invitation, or give the agent's fingerprint")
+  }
+  static func cannotVerify(_ name: String) -> AgentError {
+    AgentError(
+      .auth, "unverified_member", "only a verified admin of \(name) can vouch for others",
+      remedy: "compare fingerprints with a verified admin, and call verify on both sides")
+  }
+  static func unverifiedWelcome(_ name: String, _ cause: String) -> AgentError {
+    AgentError(
+      .auth, "unverified_welcome", "the Welcome to \(name) was refused: \(cause)",
+      remedy:
+        "join with a verified invitation, or trust the fingerprint of the admin that adds this agent"
+    )
+  }
+  static func keyChanged(_ agent: String, from pinned: String, to found: String) -> AgentError {
+    AgentError(
+      .auth, "key_changed", "the key of \(agent) has the fingerprint \(found), not \(pinned)",
+      remedy: "ask that agent's owner for its fingerprint, by another way than this relay")
+  }
+  static func tooManyInvitations(_ name: String) -> AgentError {
+    AgentError(
+      .runtime, "conflict", "\(name) has \(Roster.mostInvitations) verified invitations open",
+      remedy: "give one invitation several uses, or a shorter life")
   }
 
   // MARK: lost messages

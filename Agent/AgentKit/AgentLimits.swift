@@ -73,6 +73,15 @@ enum AgentLimits {
   static let offers = 64
   static let offerSeconds: Int64 = 600
 
+  /// Between two rounds that erase used keys and read messages, and look whether keys are to be updated.
+  static let upkeepPause = Duration.seconds(4)
+  static let keyUpdateIntervals = Duration.seconds(1)...Duration.seconds(3_650 * 86_400)
+
+  /// An admin that has not invited leaves a join request to the inviter for so long, and up to as long again.
+  static let admissionDelay = Duration.seconds(2)
+  /// A guest whose removal takes longer loses its grant first: it may be publishing commits to prevent the removal.
+  static let removalPatience = Duration.seconds(3)
+
   /// Before a read position is told, so that one message tells of many reads.
   static let readingDelay = Duration.milliseconds(200)
   /// Between two read positions of one agent: a second for each five members, so that a channel carries at most five a second.

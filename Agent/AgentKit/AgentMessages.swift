@@ -2,9 +2,11 @@
 public struct AgentMessage: Sendable, Equatable {
   /// Its place in the channel.
   public var sequence: UInt64
-  /// The sender's name, as its credential in the group says.
+  /// The sender's name in this channel: `Member.label`.
   public var sender: String
   public var data: [UInt8]
+  /// The sender when the message was read from the log; nil: an older version has stored the message.
+  public var member: Member?
 }
 
 // An inbox stores a loss in order among its messages: as a message with the top bit of its sequence set, and the error's text.
@@ -14,6 +16,9 @@ extension AgentMessage {
   init(loss: AgentError, at sequence: UInt64) {
     self.init(sequence: sequence | AgentMessage.lossBit, sender: "", data: Array(loss.text.utf8))
   }
+
+  /// Stands for a message that the program has dealt with, in a row whose later ones are unread.
+  static let erased = AgentMessage(sequence: 0, sender: "", data: [])
 
   var isLoss: Bool { sequence & AgentMessage.lossBit != 0 }
   var position: UInt64 { sequence & ~AgentMessage.lossBit }

@@ -30,6 +30,11 @@ public struct AgentSettings: Sendable {
   public var nearest: Bool?
   /// Whether an agent that measures its nodes uses QUIC in place of TLS over TCP, where a node offers it and UDP gets through.
   public var quic = true
+  /// Whether the channels that this agent creates require verified members. It then joins only such channels, and only by a
+  /// Welcome that proves an invitation's secret or is signed by a key that `Agent.trust` was given.
+  public var requiresVerified = false
+  /// How often the agent commits new keys in each open channel, to a precision of some seconds; nil: never.
+  public var keyUpdateInterval: Duration? = .seconds(86_400)
   /// Hears of connections, losses, retries and whatever else belongs into the program's log. Called on any thread.
   public var log: (@Sendable (AgentEvent) -> Void)?
 
@@ -88,6 +93,10 @@ public struct AgentSettings: Sendable {
         .auth, "unauthorized",
         "the API key has whitespace, a control character or a letter outside ASCII in it",
         remedy: "copy the key again")
+    }
+    if let keyUpdateInterval, !AgentLimits.keyUpdateIntervals.contains(keyUpdateInterval) {
+      throw AgentError(
+        .runtime, "bad_request", "the interval of key updates is 1 second to 10 years")
     }
     clean.directory = try AgentSettings.expanded(directory)
     clean.authority = try authority.map { path throws(AgentError) in

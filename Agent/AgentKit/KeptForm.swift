@@ -6,7 +6,9 @@ internal import MLSCrypto
 package enum KeptForm: String, CaseIterable, Sendable {
   /// A channel as a directory of format 1 has it.
   case whole
-  case frame, keys, pending, messages, progress
+  case frame, keys, pending, messages, progress, members
+  /// No row: the roster as commits carry it.
+  case note
 
   /// Frame and keys of one group: each is read with the other.
   private static let pair: (frame: Secret, keys: Secret)? = {
@@ -29,6 +31,12 @@ package enum KeptForm: String, CaseIterable, Sendable {
       let group = KeptForm.pair.flatMap { read($0.frame, $0.keys) }
       group?.resume(row)
       return group?.progressRow
+    case .members:
+      guard let group = KeptForm.pair.flatMap({ read($0.frame, $0.keys) }),
+        group.resume(members: row)
+      else { return nil }
+      return group.membership.row
+    case .note: return RosterNote(row.readable(0..<row.count)).map { Secret($0.encoded) }
     }
   }
 
@@ -39,7 +47,7 @@ package enum KeptForm: String, CaseIterable, Sendable {
   private static func makePackage(_ name: String) throws -> KeyPackageSecrets {
     try KeyPackageSecrets(
       try .generate(ChannelEngine.suite), credential: .basic(identity: Array(name.utf8)),
-      notBefore: 0, notAfter: .max)
+      notBefore: 0, notAfter: .max, capabilities: ChannelGroup.capabilities)
   }
 
   /// Valid rows of a group with two members, made for this call.
@@ -49,15 +57,20 @@ package enum KeptForm: String, CaseIterable, Sendable {
     if let pair { rows += [(.frame, pair.frame), (.keys, pair.keys)] }
     founder.badCommits.add(BadCommits.Commit(epoch: 3, sequence: 9))
     rows.append((.progress, founder.progressRow))
-    let guest = Proposal.add(try makePackage("guest").package)
-    let commit = try founder.commit(CommitPlan(changes: [guest], welcomeTo: "jr_1"))
+    rows.append((.members, founder.membership.row))
+    let guest = Joiner(try makePackage("guest").package, tenant: "globex", home: "acme")
+    let commit = try founder.commit(
+      CommitPlan(changes: [.add(guest.package)], welcomeTo: "jr_1", joiners: [guest]))
+    rows.append((.note, Secret(try MLSMessage(decoding: commit.message).associated ?? [])))
     founder.pending = commit
     rows.append((.pending, commit.encoded))
     let entry = LogEntry(sequence: 1, payload: commit.message, producer: 1, number: 1)
     guard case .accepted? = founder.receive(entry).first else { return rows }
     _ = try founder.mls.encrypt([1, 2, 3])
     rows.append((.whole, founder.row(founder.mls.encodedState())))
-    let message = AgentMessage(sequence: 2, sender: "guest", data: [UInt8](repeating: 7, count: 90))
+    let message = AgentMessage(
+      sequence: 2, sender: "guest", data: [UInt8](repeating: 7, count: 90),
+      member: founder.membership.list.last)
     return rows + [(.messages, AgentMessage.encode([message, message]))]
   }
 }

@@ -12,6 +12,15 @@ extension SecretBuffer {
     append(bigEndian: UInt32(bytes.count))
     append(bytes)
   }
+  mutating func append(text: String) { append(sized: Array(text.utf8)) }
+  /// One byte; the first flag is its lowest bit.
+  mutating func append(flags: [Bool]) {
+    append(bigEndian: flags.reversed().reduce(UInt8(0)) { $0 << 1 | ($1 ? 1 : 0) })
+  }
+  mutating func append<T>(list: [T], _ write: (inout SecretBuffer, T) -> Void) {
+    append(bigEndian: UInt32(list.count))
+    for one in list { write(&self, one) }
+  }
 }
 
 struct RowReader {
@@ -28,6 +37,19 @@ struct RowReader {
     return at..<at + Int(count)
   }
   mutating func bytes() -> [UInt8]? { range().map { row.readable($0) } }
+  mutating func text() -> String? { bytes().map { String(decoding: $0, as: UTF8.self) } }
+  /// Eight of them.
+  mutating func flags() -> [Bool]? { number(1).map { byte in (0..<8).map { byte >> $0 & 1 != 0 } } }
+  /// - Precondition: `read` takes at least a byte, so that a count cannot ask for more than the row has.
+  mutating func list<T>(_ read: (inout RowReader) -> T?) -> [T]? {
+    guard let count = number(4) else { return nil }
+    var all: [T] = []
+    for _ in 0..<count {
+      guard let one = read(&self) else { return nil }
+      all.append(one)
+    }
+    return all
+  }
 }
 
 extension PendingCommit {
@@ -61,12 +83,21 @@ extension PendingCommit {
 }
 
 extension AgentMessage {
+  /// In the place of a sequence: the member follows that has sent the next messages of the row, or nothing for none.
+  private static let memberMark = UInt64.max
+
   /// Messages that came at once, as one row. A directory of format 1 has a row for each message.
   static func encode(_ messages: [AgentMessage]) -> Secret {
     var buffer = SecretBuffer()
+    var member: Member?
     for one in messages {
+      if one.member != member {
+        member = one.member
+        buffer.append(bigEndian: memberMark)
+        buffer.append(list: member.map { [$0] } ?? []) { $1.write(to: &$0) }
+      }
       buffer.append(bigEndian: one.sequence)
-      buffer.append(sized: Array(one.sender.utf8))
+      buffer.append(text: one.sender)
       buffer.append(sized: one.data)
     }
     return buffer.finish()
@@ -75,12 +106,16 @@ extension AgentMessage {
   static func list(_ row: Secret) -> [AgentMessage]? {
     var reader = RowReader(row: row)
     var out: [AgentMessage] = []
+    var member: Member?
     while reader.at < row.count {
-      guard let sequence = reader.number(8), let sender = reader.bytes(), let data = reader.bytes()
-      else { return nil }
-      out.append(
-        AgentMessage(
-          sequence: sequence, sender: String(decoding: sender, as: UTF8.self), data: data))
+      guard let sequence = reader.number(8) else { return nil }
+      if sequence == memberMark {
+        guard let members = reader.list({ Member(from: &$0) }) else { return nil }
+        member = members.first
+        continue
+      }
+      guard let sender = reader.text(), let data = reader.bytes() else { return nil }
+      out.append(AgentMessage(sequence: sequence, sender: sender, data: data, member: member))
     }
     return out
   }
@@ -134,6 +169,8 @@ enum Wall {
 }
 
 extension Now {
+  var unixSeconds: UInt64 { UInt64(max(0, (wall - .zero).wholeSeconds)) }
+
   private static let start = ContinuousClock.now
 
   static var current: Now {
@@ -208,7 +245,7 @@ struct ChannelNotes {
 
   /// Deletes the rows of an earlier membership, but for messages that were not read.
   static func reset(_ name: String) -> [AgentStore.Change] {
-    ["", "/keys/", "/progress/", "/reads/", "/leaving/", "/ended/"].map {
+    ["", "/keys/", "/progress/", "/members/", "/reads/", "/leaving/", "/ended/"].map {
       .delete(.pending, $0 + name)
     }
   }

@@ -34,7 +34,10 @@ final class TokenApi: Sendable {
     var token: String
     var expiresAt: String?
   }
-  struct Invite: Decodable { var token: String }
+  struct Invite: Decodable {
+    var token: String
+    var id: String?
+  }
   struct JoinTicket: Decodable { var requestId: String }
   struct JoinState: Decodable {
     var status: String
@@ -44,6 +47,9 @@ final class TokenApi: Sendable {
     var id: String
     var keyPackage: String
     var identity: String?
+    /// nil from an older relay.
+    var tenant: String?
+    var inviteId: String?
   }
   private struct JoinRequests: Decodable {
     var requests: [JoinRequest]
@@ -161,14 +167,17 @@ final class TokenApi: Sendable {
 
   /// Waits for join requests and leases up to `TokenApiLimits.joinBatch` of them. An empty list comes after about
   /// `TokenApiLimits.waitSeconds`, and never before `TokenApiLimits.requestsPause`: a plain loop is right with any relay.
-  func awaitJoinRequests(_ channel: String) async throws(AgentError) -> [JoinRequest] {
+  /// `mayLease` is asked once requests wait.
+  func awaitJoinRequests(
+    _ channel: String, mayLease: @Sendable () async -> Bool = { true }
+  ) async throws(AgentError) -> [JoinRequest] {
     let began = ContinuousClock.now
     // The parked call leases nothing: it outlives this agent at the relay, and must not hide a request from the next run.
     var watch = pendingCall(channel, limit: 0)
     watch.waits = true
     var answer: JoinRequests = try await calls.ask(watch)
     var found = answer.requests
-    if let available = answer.available, available > 0 {
+    if let available = answer.available, available > 0, await mayLease() {
       answer = try await calls.ask(pendingCall(channel, limit: TokenApiLimits.joinBatch))
       found = answer.requests
     }
@@ -227,6 +236,33 @@ final class TokenApi: Sendable {
       let isCompleted = error.code == "conflict" && error.text.contains("another welcome")
       if error.code != "not_found", !isCompleted { throw error }
     }
+  }
+
+  /// Ends a join request with this reason for its agent. An older relay lets the request expire instead.
+  func refuse(_ request: String, _ reason: String) async throws(AgentError) {
+    let _: JSONValue = try await ask(
+      "POST", "/v1/channels/welcome", ["request_id": request, "refusal": reason])
+  }
+
+  // MARK: grants
+
+  private func grantPath(_ channel: String, _ guest: MemberName) -> String {
+    "/v1/channels/\(Self.escaped(channel))/grants/\(Self.escaped(guest.tenant))/agents/"
+      + Self.escaped(guest.name)
+  }
+
+  /// Lets another tenant's agent use the channel; an admin may also answer join requests.
+  func grant(_ channel: String, to guest: MemberName, isAdmin: Bool) async throws(AgentError) {
+    if !hasKey { return }
+    let _: JSONValue = try await ask("PUT", grantPath(channel, guest), ["admin": isAdmin])
+  }
+
+  /// Does nothing where the agent has no grant, or the relay has none for single agents.
+  func revokeGrant(_ channel: String, of guest: MemberName) async throws(AgentError) {
+    if !hasKey { return }
+    var call = TokenCall("DELETE", grantPath(channel, guest))
+    call.answerStatus = 404
+    let _: JSONValue = try await calls.ask(call)
   }
 
   // MARK: the directory of agents

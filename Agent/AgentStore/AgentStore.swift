@@ -8,7 +8,7 @@ internal import class Report.Lock
 /// An agent's state on its disk: rows of bytes, each sealed under a key of its own. One agent at a time uses a directory;
 /// every `write` is one transaction.
 ///
-/// Files: `agent.db` (SQLite, format 2), `agent.key` (32 random bytes, mode 0600, unless the caller brings the key),
+/// Files: `agent.db` (SQLite, format 3), `agent.key` (32 random bytes, mode 0600, unless the caller brings the key),
 /// `agent.read` (`ReadMarks`), and `agent.lock`.
 public final class AgentStore: Sendable {
   /// The raw value is part of the format.
@@ -33,8 +33,9 @@ public final class AgentStore: Sendable {
     }
   }
 
-  /// Format 1 has neither rows with several messages nor a group's keys apart from the rest.
-  public static let format: Int32 = 2
+  /// Format 1 has neither rows with several messages nor a group's keys apart from the rest. Format 2 has no rosters,
+  /// and its messages do not name their members. Rows of both are read as they are.
+  public static let format: Int32 = 3
   private static let suite = CipherSuite.p384Aes256
   private static let saltBytes = 16
 
@@ -72,7 +73,8 @@ public final class AgentStore: Sendable {
     }
   }
 
-  /// Overwrites old versions of rows in the journal: after keys that nobody may have any more were replaced.
+  /// Overwrites old versions of rows in the database and its journal: after keys that nobody may have any more were replaced.
+  /// Costs nothing when no row has changed since.
   public func forgetOld() { table.withLock { $0?.forgetOld() } }
 
   // MARK: opening

@@ -22,6 +22,8 @@ final class RowTable {
   private let database: OpaquePointer
   private var statements = [OpaquePointer?](repeating: nil, count: Statement.allCases.count)
   private var isSyncing = true
+  /// The journal has changes, perhaps of an earlier run, and so the files have old versions of rows.
+  private var hasOldRows = true
 
   init(_ path: String) throws(Fault) {
     self.path = path
@@ -48,7 +50,9 @@ final class RowTable {
 
   /// Overwrites old versions of rows in the journal.
   func forgetOld() {
-    sqlite3_wal_checkpoint_v2(database, nil, SQLITE_CHECKPOINT_TRUNCATE, nil, nil)
+    guard hasOldRows else { return }
+    hasOldRows =
+      sqlite3_wal_checkpoint_v2(database, nil, SQLITE_CHECKPOINT_TRUNCATE, nil, nil) != SQLITE_OK
     rest()
   }
 
@@ -108,6 +112,7 @@ final class RowTable {
   func write(
     _ changes: [(kind: Int32, name: String, value: [UInt8]?)], synced: Bool
   ) throws(Fault) {
+    hasOldRows = true
     if synced != isSyncing {
       try run("PRAGMA synchronous = \(synced ? "FULL" : "NORMAL")")
       isSyncing = synced

@@ -9,6 +9,14 @@ extension Group {
     _ changes: [Proposal] = [], renewsKeys: Bool = true, associated: [UInt8] = [],
     forJoiners: [Extension] = []
   ) throws(MLSError) -> OwnCommit {
+    try commit(changes, renewsKeys: renewsKeys) { _ in (associated, forJoiners) }
+  }
+
+  /// The same for a host whose additions depend on the members of the next epoch.
+  package mutating func commit(
+    _ changes: [Proposal], renewsKeys: Bool = true,
+    annotate: ([(leaf: Int, node: LeafNode)]) -> (associated: [UInt8], forJoiners: [Extension])
+  ) throws(MLSError) -> OwnCommit {
     guard state == .member else { throw .notMember }
     let me = Sender.member(leaf: UInt32(ownLeaf))
     // Nobody commits updates of the own leaf: the path does more.
@@ -32,6 +40,7 @@ extension Group {
       let made = try makePath(&applied, signatureKey, group: id)
       (path, secrets, keys) = (made.path, made.secrets, made.keys)
     }
+    let (associated, forJoiners) = annotate(applied.tree.members.map { ($0.index, $0.leaf) })
     let commit = Commit(
       proposals: all.map { one in
         one.reference.map { .reference($0) } ?? .proposal(one.proposal)
@@ -56,7 +65,9 @@ extension Group {
   private func makePath(
     _ applied: inout CommitApplied, _ key: SignatureKey, group: [UInt8]
   ) throws(MLSError) -> (path: UpdatePath, secrets: PathSecrets, keys: PrivateTree) {
-    guard let leaf = applied.tree.leaf(ownLeaf) else { throw .notMember }
+    guard var leaf = applied.tree.leaf(ownLeaf) else { throw .notMember }
+    let listed = leaf.capabilities.extensions
+    leaf.capabilities.extensions += policy.listedExtensions.filter { !listed.contains($0) }
     return try applied.renewPath(
       of: ownLeaf, leaf, key, keys: epoch.keys, newMembers: Set(applied.newMembers))
   }

@@ -57,6 +57,7 @@ extension Group {
     self.init(
       Epoch(info, tree, keyTree, epochSecrets), own.signatureKey, policy: policy,
       preSharedKeys: preSharedKeys)
+    joinSigner = Int(info.signer)
     joinExtensions = info.extensions.filter { $0.type != Extension.ratchetTree }
   }
 

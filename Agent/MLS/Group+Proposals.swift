@@ -13,9 +13,10 @@ extension Group {
   /// for another member's commit to refer to it.
   func acceptableProposals(beside own: [SentProposal]) -> [SentProposal] {
     let candidates = proposals.filter { one in
+      guard case .member(let author) = one.sender else { return false }
       switch one.proposal {
-      case .add, .update, .remove: one.isOfMember
-      default: false
+      case .add, .update, .remove: return policy.takesUp(one.proposal, Int(author))
+      default: return false
       }
     }
     if candidates.isEmpty || isValid(candidates + own) { return candidates }

@@ -160,6 +160,7 @@ extension Group {
     }
     let list = try resolve(commit, by: sender)
     var applied = try CommitApplied(list, by: sender, to: epoch, policy: policy)
+    applied.effect.associated = content.framed.associated
     if applied.list.removes.contains(ownLeaf) {
       applied.effect.removesSelf = true
       return StagedCommit(

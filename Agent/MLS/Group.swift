@@ -36,6 +36,8 @@ public struct Group: ~Copyable, Sendable {
   public internal(set) var state = State.member
   /// Extensions of the GroupInfo that this member joined by; not kept.
   public internal(set) var joinExtensions: [Extension] = []
+  /// The leaf that signed that GroupInfo; not kept.
+  public internal(set) var joinSigner: Int?
 
   public enum State: Equatable, Sendable {
     case member
@@ -101,6 +103,12 @@ public struct Group: ~Copyable, Sendable {
       throw .tooLarge(count, limit: 255 * suite.hashBytes)
     }
     return epoch.secrets.export(suite, label: label, context: context, count: count)
+  }
+
+  /// Opens what was sealed to the encryption key of this member's leaf; nil: it was not.
+  package func open(_ sealed: HpkeSealed, label: String, context: [UInt8]) -> Secret? {
+    guard let own = epoch.keys.keys[2 * ownLeaf] else { return nil }
+    return try? suite.open(sealed, with: own, label: label, context: context)
   }
 
   /// The group's state for joiners without an invitation, with the tree (section 12.4.3.2).

@@ -256,6 +256,10 @@ public struct MLSMessage: Equatable, Sendable {
     else { return nil }
     return (Int(leaf), commit.path?.leaf.credential)
   }
+  /// The authenticated data of a message in the clear. Not verified.
+  package var associated: [UInt8]? {
+    if case .publicMessage(let message) = body { message.framed.associated } else { nil }
+  }
   public var welcome: Welcome? { if case .welcome(let welcome) = body { welcome } else { nil } }
   public var groupInfo: GroupInfo? { if case .groupInfo(let info) = body { info } else { nil } }
   /// Group and epoch of a message of a group; nil for others.

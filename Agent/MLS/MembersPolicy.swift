@@ -17,6 +17,10 @@ public struct MembersPolicy: Sendable {
   /// False: a commit takes up every proposal that waits, and none may wait when the member sends. True: it takes up only
   /// `Group.acceptableProposals`, and the host decides when to commit them.
   public var selectsProposals = false
+  /// Under `selectsProposals`: whether a commit may take up this proposal of the member at this leaf.
+  package var takesUp: @Sendable (Proposal, _ author: Int) -> Bool = { _, _ in true }
+  /// Types of extensions that this member's leaf lists from its next commit on.
+  package var listedExtensions: [UInt16] = []
 
   public init(
     now: UInt64? = nil, allowsExternalJoins: Bool = false, sendsPublicHandshakes: Bool = false,

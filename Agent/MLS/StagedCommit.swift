@@ -12,6 +12,8 @@ public struct CommitEffect: Equatable, Sendable {
   public var removesSelf = false
   public var reInit: ReInit?
   public var extensions: [Extension]?
+  /// The authenticated data of another member's commit.
+  public var associated: [UInt8] = []
 
   public struct Member: Equatable, Sendable {
     public var leaf: Int
@@ -28,6 +30,11 @@ public struct StagedCommit: ~Copyable, Sendable {
   /// The epoch that it ends; in another one it cannot be merged.
   let base: UInt64
   let baseTag: [UInt8]
+
+  /// The members of the epoch that it begins; nil: this member is removed by it.
+  package var members: [(leaf: Int, node: LeafNode)]? {
+    next?.tree.members.map { ($0.index, $0.leaf) }
+  }
 }
 
 /// An own commit with the messages that go with it.

@@ -17,7 +17,7 @@ public struct AgentSchedule {
 
   enum Fault: CaseIterable {
     case restart, connectionReset, outage, crashLoop, retention, snapshot, restore, backup, clone
-    case wipe, revocation, keyPackageExpiry, strangers, faultyMember
+    case wipe, revocation, keyPackageExpiry, strangers, faultyMember, offender, roleChange
   }
 
   /// Bugs that the simulator must find, by the names that `--plant` takes. The seeds then have restarts and the fault named.
@@ -32,10 +32,12 @@ public struct AgentSchedule {
     ("loss-not-reported", .lossNotReported, .retention), ("keys-reused", .keysReused, .restart),
     ("close-repeats", .closeRepeats, .restart),
     ("lifetimes-checked-late", .lifetimesCheckedLate, .keyPackageExpiry),
+    ("roles-ignored", .rolesIgnored, .offender), ("anybody-closes", .anybodyCloses, .offender),
+    ("proposals-of-any-role", .proposalsOfAnyRole, .offender),
   ]
   public static var plantNames: [String] { plants.map(\.name) }
   private static let steps = 250
-  private static let mostPrograms = 7
+  private static let mostPrograms = 8
 
   private let world: AgentWorld
   private let kinds: [Fault]
@@ -62,16 +64,18 @@ public struct AgentSchedule {
     return schedule.report
   }
 
-  /// A seed has few kinds of fault, so that most errors have no excuse in it.
+  /// A seed has few kinds of fault, so that most errors have no excuse in it. Every one without a planted bug has a guest
+  /// that breaks the rules.
   private init(seed: UInt64, _ planted: ChannelFaults, only: Fault?) {
     var random = SimRandom(seed: ~seed)
     let share = random.pick([2, 4, 4, 8])
     kinds = Fault.allCases.filter {
-      $0 == .restart || $0 == only || only == nil && random.oneIn(share)
+      $0 == .restart || $0 == only || only == nil && ($0 == .offender || random.oneIn(share))
     }
     let retained = kinds.contains(.retention) ? UInt64(random.within(4...40)) : 0
     world = AgentWorld(seed: seed, retained: retained, faults: planted)
     if retained > 0 { world.expected.formUnion(AgentSchedule.afterLoss) }
+    world.roles.mayFork = has(.snapshot, .restore, .retention, .faultyMember)
     if kinds.contains(.strangers) || kinds.contains(.faultyMember), random.oneIn(4) {
       world.relay.allowsRepairs = false
       world.expected.insert("commit_blocked")
@@ -84,6 +88,12 @@ public struct AgentSchedule {
     let creator = world.makeProgram("alice")
     try world.create(creator)
     try world.add(["bob", "carol"].map(world.makeProgram), by: creator, byHand: false)
+    if has(.offender) {
+      // It has the name of a member of the channel's tenant.
+      let guest = world.makeProgram("bob", tenant: "globex")
+      world.roles.offenders.insert(guest.fullName)
+      try world.add([guest], by: creator, byHand: false)
+    }
     try world.flush()
     for _ in 0..<AgentSchedule.steps {
       if world.random.oneIn(12) {
@@ -134,9 +144,11 @@ public struct AgentSchedule {
   }
 
   private func changeMembers(by member: SimProgram) throws {
-    if world.random.oneIn(3), let other = any(world.programs.filter { $0.name != member.name }) {
-      world.expected.insert("not_member")
-      try world.change(member, .remove(other.name))
+    if world.random.oneIn(3),
+      let other = any(world.programs.filter { $0.fullName != member.fullName })
+    {
+      if !member.isGuest { world.expected.insert("not_member") }
+      try world.change(member, .remove(other.fullName))
     } else if world.programs.count < AgentSchedule.mostPrograms {
       let byHand = world.random.oneIn(2)
       let new = (0..<(byHand ? 1 : 2)).map { _ in world.makeProgram("agent\(world.programs.count)")
@@ -148,7 +160,7 @@ public struct AgentSchedule {
   /// A program that is in no group, or was told that it is out, gets a new invitation.
   private func rejoin(_ program: SimProgram) throws {
     guard program.memory.seat == nil || program.hasSeenEnding,
-      let member = any(active.filter { $0.name != program.name })
+      let member = any(active.filter { $0.fullName != program.fullName && !$0.isGuest })
     else { return }
     // Two invitations may cross, and the later one takes the earlier one's seat.
     world.expected.insert("not_member")
@@ -174,6 +186,28 @@ public struct AgentSchedule {
     case .keyPackageExpiry: try expire()
     case .strangers: try publishAsStranger()
     case .faultyMember: try publishAsMember()
+    case .offender: try offend()
+    case .roleChange: try changeRole(of: program)
+    }
+  }
+
+  private func changeRole(of program: SimProgram) throws {
+    guard !program.isGuest, let admin = any(active) else { return }
+    world.expected.formUnion(["not_admin", "not_found", "conflict"])
+    try world.change(admin, .setRole(world.random.pick(Role.allCases), of: program.fullName))
+  }
+
+  /// The guest's keys serve for as long as their epoch lasts, also when its own engine has given up.
+  private func offend() throws {
+    guard world.relay.isUp, let guest = any(world.programs.filter { $0.isGuest && $0.run != nil }),
+      let group = guest.engine?.group, group.isMember, !group.isAlone
+    else { return }
+    expectBlockedEpochs()
+    for _ in 0...world.random.below(3) {
+      let victim = world.random.pick(group.seats.filter { $0.leaf != group.ownLeaf }).leaf
+      let offence = world.random.pick(Offence.allCases)
+      world.trace?("\(guest.label) tries \(offence) against leaf \(victim)")
+      world.relay.inject(try offence.payload(by: group, against: victim))
     }
   }
 
@@ -227,7 +261,7 @@ public struct AgentSchedule {
     program.backup = nil
     world.expected.formUnion(["state_outdated", "agent_cloned"])
     if fault == .clone, world.programs.count >= AgentSchedule.mostPrograms { return }
-    let target = fault == .clone ? world.makeProgram(program.name) : program
+    let target = fault == .clone ? world.makeProgram(program.name, tenant: program.tenant) : program
     try world.stop(target, .crash)
     try target.replaceDirectory(with: backup)
     try world.start(target)
@@ -285,7 +319,8 @@ public struct AgentSchedule {
   }
 
   private func publishAsMember() throws {
-    guard world.relay.isUp, let member = any(active), let engine = member.engine,
+    guard world.relay.isUp, let member = any(active.filter { !$0.isGuest }),
+      let engine = member.engine,
       !engine.group.isAlone
     else { return }
     expectBlockedEpochs()
@@ -305,7 +340,11 @@ public struct AgentSchedule {
     case 2: proposal = .preSharedKey(PreSharedKeyID(.external([1]), nonce: [2]))
     default:
       world.expected.insert("not_member")
-      proposal = .remove(leaf: UInt32(world.random.pick(group.seats).leaf))
+      let leaf = world.random.pick(group.seats).leaf
+      if let one = group.membership.members[leaf] {
+        world.roles.receive(.remove("\(one.tenant ?? "")/\(one.name)"), by: member)
+      }
+      proposal = .remove(leaf: UInt32(leaf))
     }
     let message = try group.mls.propose(proposal)
     group.hasNewFrame = true

@@ -23,9 +23,12 @@ final class AgentWorld: @unchecked Sendable {
     }
   }
 
+  static let home = ChannelGroup.home(of: SimRelay.channel)
+
   var random: SimRandom
   let relay: SimRelay
   var checker = PromiseChecker()
+  var roles = RoleChecker()
   private(set) var programs: [SimProgram] = []
   private(set) var calls: [Call] = []
   /// Error codes that the faults so far can cause. Any other is a violation.
@@ -39,7 +42,8 @@ final class AgentWorld: @unchecked Sendable {
   private let folder: String
   /// Memberships, by their signature keys; and the key packages that wait for a Welcome, by seat.
   private var seats: [[UInt8]: Int] = [:]
-  private var joiners: [Int: (program: SimProgram, package: KeyPackageSecrets)] = [:]
+  private var joiners:
+    [Int: (program: SimProgram, package: KeyPackageSecrets, secret: InvitationSecret?)] = [:]
   private var welcomes: [(seat: Int, welcome: [UInt8])] = []
   /// Messages by the anchors of their ciphertexts.
   private var ciphertexts: [[UInt8]: Int] = [:]
@@ -66,8 +70,10 @@ final class AgentWorld: @unchecked Sendable {
 
   // MARK: programs
 
-  func makeProgram(_ name: String) -> SimProgram {
-    programs.append(SimProgram(name, number: programs.count, in: folder))
+  func makeProgram(_ name: String) -> SimProgram { makeProgram(name, tenant: AgentWorld.home) }
+
+  func makeProgram(_ name: String, tenant: String) -> SimProgram {
+    programs.append(SimProgram(name, tenant: tenant, number: programs.count, in: folder))
     return programs.last!
   }
 
@@ -76,9 +82,10 @@ final class AgentWorld: @unchecked Sendable {
     return seats.count - 1
   }
 
-  func create(_ program: SimProgram) throws {
+  func create(_ program: SimProgram, requiresVerified: Bool = false) throws {
     let package = try Forgery.keyPackage(program.name)
-    let group = try ChannelGroup(creating: SimRelay.channel, package)
+    let group = try ChannelGroup(
+      creating: SimRelay.channel, package, requiresVerified: requiresVerified)
     group.mayReplace = true
     try stop(program, .clean)
     program.memory.seat = makeSeat(package)
@@ -116,9 +123,7 @@ final class AgentWorld: @unchecked Sendable {
         try run.engine.store.noteDelivered(requests)
       }
     }
-    if run.engine.group.epoch != epoch, run.engine.group.members.contains("outsider") {
-      throw Violation("\(program.label) has a member that nobody added")
-    }
+    if run.engine.group.epoch != epoch { try roles.check(run.engine.group, of: program) }
     if let violation { throw violation }
   }
 
@@ -150,7 +155,7 @@ final class AgentWorld: @unchecked Sendable {
 
   private func note(_ error: AgentError, of program: SimProgram) {
     errors[error.code, default: 0] += 1
-    if expected.contains(error.code) { return }
+    if expected.contains(error.code) || roles.offenders.contains(program.fullName) { return }
     violation =
       violation ?? Violation("\(program.label) got an error that no fault explains: \(error)")
   }
@@ -164,7 +169,7 @@ final class AgentWorld: @unchecked Sendable {
   func send(_ program: SimProgram, timeout: Interval? = nil, bytes: Int = 0) throws -> Call? {
     guard let engine = program.engine else { return nil }
     let id = checker.receiveSend(
-      .init(sender: program.name, seats: otherSeats(engine.group)))
+      .init(sender: program.fullName, seats: otherSeats(engine.group)))
     let call = makeCall("send \(id)", program, timeout)
     program.run!.sends += 1
     let turn = program.run!.sends
@@ -190,6 +195,7 @@ final class AgentWorld: @unchecked Sendable {
     accepted: @escaping @Sendable (PendingCommit) -> Void = { _ in }
   ) throws -> Call {
     let call = makeCall(String("\(change)".prefix { $0 != "(" }), program, timeout)
+    roles.receive(change, by: program)
     let item = CommitQueue.Item(change: change, isWanted: { call.outcome == nil }) {
       [self] result in
       if case .failure(let error) = result { return finish(call, error) }
@@ -203,17 +209,19 @@ final class AgentWorld: @unchecked Sendable {
   /// Has a member add programs: one by hand, or several as the holders of an invitation. They join with `deliverWelcomes`.
   @discardableResult
   func add(
-    _ new: [SimProgram], by member: SimProgram, byHand: Bool, lifetime: Int64? = nil
+    _ new: [SimProgram], by member: SimProgram, byHand: Bool, lifetime: Int64? = nil,
+    secret: InvitationSecret? = nil
   ) throws -> Call {
     let notAfter = lifetime.map { UInt64((now.wall - .zero).wholeSeconds + $0) } ?? .max
     let requests = try new.map { program in
-      let package = try Forgery.keyPackage(program.name, notAfter: notAfter)
+      let package = try Forgery.keyPackage(program.name, notAfter: notAfter, secret: secret)
       let seat = makeSeat(package)
-      joiners[seat] = (program, package)
-      return JoinRequest(id: "\(seat)", package: package.package)
+      joiners[seat] = (program, package, secret)
+      return JoinRequest(id: "\(seat)", package: package.package, tenant: program.tenant)
     }
     guard byHand else { return try change(member, .admit(requests)) }
-    return try change(member, .add(requests[0].package, welcomeAtRelay: false)) { [self] commit in
+    let joiner = Joiner(requests[0].package, tenant: new[0].tenant, home: AgentWorld.home)
+    return try change(member, .add(joiner, welcomeAtRelay: false)) { [self] commit in
       welcomes.append((Int(requests[0].id)!, commit.welcomes[0].welcome))
     }
   }
@@ -223,10 +231,12 @@ final class AgentWorld: @unchecked Sendable {
     let all = welcomes
     welcomes = []
     for (seat, bytes) in all {
-      guard let (program, package) = joiners.removeValue(forKey: seat),
+      guard let (program, package, secret) = joiners.removeValue(forKey: seat),
         program.memory.seat == nil || program.hasSeenEnding
       else { continue }
-      let group = try ChannelGroup(joining: try MLSMessage(decoding: bytes).welcome!, package)
+      let group = try ChannelGroup(
+        joining: SimRelay.channel, try MLSMessage(decoding: bytes).welcome!, package)
+      group.receiveWelcome(package.package, secret: secret) { _ in false }
       try stop(program, .clean)
       trace?("\(program.label) joins in epoch \(group.epoch), seat \(seat)")
       program.memory.seat = seat
@@ -277,7 +287,8 @@ final class AgentWorld: @unchecked Sendable {
       throw Violation("\(program.label) read message \(id) at a sequence that did not have it")
     }
     trace?("\(program.label) reads \(id) at \(message.sequence)")
-    try checker.checkDelivery(id, time: time, from: message.sender, to: program)
+    let sender = "\(message.member?.tenant ?? "?")/\(message.member?.name ?? "?")"
+    try checker.checkDelivery(id, time: time, from: sender, to: program)
     program.run?.inHand = (taken.first, .message(id: id, time: time))
     return .message(id: id, time: time)
   }

@@ -9,11 +9,17 @@ import MLSCrypto
 enum Forgery {
   static let groupID = ChannelGroup.id(SimRelay.channel)
 
-  static func keyPackage(_ name: String, notAfter: UInt64 = .max) throws -> KeyPackageSecrets {
-    try KeyPackageSecrets(
-      try .generate(ChannelEngine.suite), credential: .basic(identity: Array(name.utf8)),
-      notBefore: 0, notAfter: notAfter,
-      capabilities: Capabilities(extensions: [SealedSignal.capability]))
+  /// `secret`: of the invitation that the package proves.
+  static func keyPackage(
+    _ name: String, notAfter: UInt64 = .max, secret: InvitationSecret? = nil,
+    capabilities: Capabilities = ChannelGroup.capabilities
+  ) throws -> KeyPackageSecrets {
+    let key = try SignatureKey.generate(ChannelEngine.suite)
+    let proof = secret?.joinProof(group: groupID, name: Array(name.utf8), key: key.publicKey)
+    return try KeyPackageSecrets(
+      key, credential: .basic(identity: Array(name.utf8)), notBefore: 0, notAfter: notAfter,
+      capabilities: capabilities,
+      extensions: proof.map { [Extension(type: Roster.extensionType, data: $0)] } ?? [])
   }
 
   /// An encrypted message whose clear header is right and whose content is noise.

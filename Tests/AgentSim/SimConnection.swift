@@ -48,7 +48,7 @@ final class SimConnection {
         close(&repairer)
         delayed = nil
       case .deliverWelcomes: hasWelcomes = true
-      case .connected, .warning: break
+      case .connected, .warning, .refuse: break
       }
       if let (read, until) = delayed, until <= now.monotonic { begin(read) }
     }

@@ -40,6 +40,7 @@ final class SimProgram: @unchecked Sendable {
   }
 
   let name: String
+  let tenant: String
   let label: String
   private let directory: String
   var memory = Memory()
@@ -48,13 +49,15 @@ final class SimProgram: @unchecked Sendable {
   var isCut = false { didSet { run?.connection.isCut = isCut } }
   var isRevoked = false { didSet { run?.connection.isRevoked = isRevoked } }
 
-  init(_ name: String, number: Int, in folder: String) {
-    self.name = name
+  init(_ name: String, tenant: String, number: Int, in folder: String) {
+    (self.name, self.tenant) = (name, tenant)
     label = "\(name)#\(number)"
     directory = "\(folder)/\(number)"
   }
 
   var engine: ChannelEngine? { run?.engine }
+  var fullName: String { "\(tenant)/\(name)" }
+  var isGuest: Bool { tenant != AgentWorld.home }
   /// It runs, and the channel has not ended for it.
   var isActive: Bool { engine?.isRunning == true }
   var hasSeenEnding: Bool { memory.seat.map { memory.history.last == .ended(seat: $0) } ?? false }
@@ -70,6 +73,7 @@ final class SimProgram: @unchecked Sendable {
       return store.end()
     }
     group.faults = faults
+    group.selectProposals()
     if faults.contains(.proposalsNotSelected) { group.mls.policy.selectsProposals = false }
     let engine = ChannelEngine(group, try ChannelStore(SimRelay.channel, store), producer: producer)
     let connection = SimConnection(relay)

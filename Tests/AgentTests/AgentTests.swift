@@ -23,7 +23,8 @@ struct AgentTests {
     var messages = theirs.messages.makeAsyncIterator()
     let first = try #require(try await messages.next())
     #expect(
-      first == AgentMessage(sequence: sent.sequence, sender: "alice", data: Array("hello".utf8)))
+      first.sequence == sent.sequence && first.sender == "alice"
+        && first.data == Array("hello".utf8))
     try await theirs.rotateKeys()
     try await theirs.send(Array("back".utf8))
     var answers = mine.messages.makeAsyncIterator()

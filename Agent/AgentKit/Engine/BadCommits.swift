@@ -6,6 +6,8 @@ struct BadCommits {
     var sequence: UInt64
     /// Other members may have applied it: it fails on something that only this agent has or lacks.
     var isDoubtful = false
+    /// The leaf that signed a doubtful one; nil: unknown.
+    var author: Int?
   }
   /// The lowest epochs are the ones remembered.
   private static let most = 64
@@ -23,6 +25,11 @@ struct BadCommits {
   mutating func remove(before epoch: UInt64) { all.removeAll { $0.epoch < epoch } }
 
   var hasDoubtful: Bool { all.contains(where: \.isDoubtful) }
+
+  /// The member at this leaf is being removed, and must not prevent that by a commit that only some can apply.
+  mutating func dropDoubts(about leaf: Int) {
+    for index in all.indices where all[index].author == leaf { all[index].isDoubtful = false }
+  }
 
   /// The commit to declare void next: the relay repairs from the latest epoch down. nil while others may have built on one.
   var nextToRepair: Commit? { hasDoubtful ? nil : all.last }

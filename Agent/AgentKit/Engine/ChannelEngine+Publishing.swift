@@ -179,17 +179,25 @@ extension ChannelEngine {
   }
 
   private func stage(_ change: GroupChange, at now: Now) throws(AgentError) -> PendingCommit? {
-    let plan = try change.plan(group, leavers: store.leavers, &admissions, at: now)
-    for request in admissions.refused {
-      let joiner = ChannelGroup.name(request.package.leaf.credential)
-      effects.append(.warning("cannot add \(joiner) to \(name): its key package is not acceptable"))
-    }
+    let plan = try change.plan(group, of: name, leavers: store.leavers, &admissions, at: now)
+    for refusal in admissions.refused { report(refusal) }
     admissions.refused = []
     guard let plan else { return nil }
-    let made = try withMLS { () throws(MLSError) in try group.commit(plan) }
+    let made = try group.commit(plan)
     let bytes = made.welcomes.reduce(made.message.count) { $0 + $1.welcome.count }
     guard bytes <= ChannelEngine.mostBytes else { throw AgentError.tooLarge }
     return made
+  }
+
+  private func report(_ refusal: Admissions.Refusal) {
+    let (request, leaf) = (refusal.request, Leaf(refusal.request.package.leaf))
+    effects.append(.warning("cannot add \(leaf.name) to \(name): \(refusal.reason)"))
+    guard refusal.isFinal else { return }
+    let asker = Member(
+      tenant: request.tenant, name: leaf.name, label: leaf.name, key: leaf.key, role: .member,
+      isVerified: false, enforcesRoles: leaf.enforcesRoles)
+    group.membership.note(.refused, asker, refusal.reason)
+    effects.append(.refuse(request: request.id, reason: refusal.reason))
   }
 
   private func launch(_ commit: PendingCommit) {
@@ -237,8 +245,13 @@ extension ChannelEngine {
     }
     guard var item = dropCommit() else { return }
     item.blocks += 1
+    var mostBlocks = CommitQueue.mostBlocks
+    if case .remove(let label) = item.change, let leaf = group.membership.leaf(of: label) {
+      group.badCommits.dropDoubts(about: leaf)
+      if group.badCommits.nextToRepair != nil { mostBlocks = CommitQueue.mostBlocksOfRemoval }
+    }
     let failure = commits.repairFailure
-    if item.blocks > CommitQueue.mostBlocks || item.blocks > 1 && failure != nil {
+    if item.blocks > mostBlocks || item.blocks > 1 && failure != nil {
       return fail(item, .commitBlocked(name, epoch: group.epoch, at: winner, failure))
     }
     commits.repairFailure = nil

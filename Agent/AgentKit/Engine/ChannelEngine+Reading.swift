@@ -136,7 +136,9 @@ extension ChannelEngine {
     case .read(let sequence): if !isOwn { store.notePosition(sequence, of: seat.name) }
     case .leave: if !isOwn { store.setLeavers(store.leavers.union([seat.key])) }
     case .rewound: if !isOwn, !group.position.hasGap { report(.rewind, mayRepeat: true) }
-    case .close: end(.channelClosed(name, by: seat.name))
+    case .close:
+      let isAdmin = group.membership.members[seat.leaf]?.role == .admin
+      if isAdmin || faults.contains(.anybodyCloses) { end(.channelClosed(name, by: seat.name)) }
     }
   }
 

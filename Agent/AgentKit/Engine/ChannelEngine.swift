@@ -14,6 +14,8 @@ enum ChannelEffect {
   case repair(BadCommits.Commit)
   /// Welcomes of accepted commits wait in the store for the token API.
   case deliverWelcomes
+  /// Tells the token API that a join request will not be met.
+  case refuse(request: String, reason: String)
   /// The log was verified and read to its end.
   case connected
   /// Something that the program's log should have.
@@ -113,14 +115,51 @@ final class ChannelEngine {
     try store.save(group, synced: true)
   }
 
+  /// Changes what this agent knows of the members, outside of a commit.
+  func noteMembers(_ change: (inout Membership) -> Void) throws(AgentError) {
+    guard isRunning else { throw ending ?? .closed }
+    change(&group.membership)
+    try store.save(group, synced: false)
+  }
+
+  /// Takes used keys and read messages out of the channel's rows, and commits new keys when the last are `keyLife` old. The host
+  /// calls it every few seconds.
+  func receiveUpkeep(keyLife: Interval?, at now: Now) {
+    do throws(AgentError) {
+      if !isClosed { try withStore { () throws(Fault) in try inbox.eraseRead() } }
+      guard isRunning, group.hasCaughtUp else { return }
+      scheduleKeyUpdate(keyLife, at: now)
+      if store.hasProgress || group.hasNewMembership || group.hasUnsavedKeys {
+        try store.save(group, synced: false)
+      }
+    } catch {
+      effects.append(.warning("cannot erase the used keys of \(name): \(error)"))
+    }
+    advance(at: now)
+  }
+
+  private func scheduleKeyUpdate(_ keyLife: Interval?, at now: Now) {
+    let (updatedAt, seconds) = (group.membership.keysUpdatedAt, now.unixSeconds)
+    let isDue =
+      keyLife.map { Int64(seconds) - Int64(clamping: updatedAt) >= $0.wholeSeconds } ?? false
+    // A seat from an older version takes part in roles only after a commit.
+    let isOld = group.membership.members[group.ownLeaf]?.enforcesRoles == false
+    guard updatedAt == 0 || updatedAt > seconds || isDue else { return }
+    // An update that fails, as with a key that may only read, is tried again after another `keyLife`.
+    group.membership.keysUpdatedAt = seconds
+    if group.isAlone || keyLife == nil { return }
+    if updatedAt == 0 ? isOld : isDue { group.wantsNewKeys = true }
+  }
+
   /// Fails what is still to be sent. `isHandled`: the program has dealt with the messages that its iterators gave it.
   func close(isHandled: Bool) {
     if isClosed { return }
     isClosed = true
     stop(.closed)
     inbox.close(isHandled: isHandled && !faults.contains(.closeRepeats))
+    try? inbox.eraseRead()
     // Unsaved entries are read again.
-    if store.hasProgress { try? store.save(group, synced: false) }
+    if store.hasProgress || group.hasUnsavedKeys { try? store.save(group, synced: false) }
   }
 
   // MARK: the relay

@@ -26,4 +26,10 @@ struct ChannelFaults: OptionSet, Sendable {
   static let closeRepeats = ChannelFaults(rawValue: 1 << 10)
   /// A reader checks the lifetime of a key package when it gets to the commit.
   static let lifetimesCheckedLate = ChannelFaults(rawValue: 1 << 11)
+  /// A member applies a commit that its author's role forbids.
+  static let rolesIgnored = ChannelFaults(rawValue: 1 << 12)
+  /// An admin commits what a member without that right has proposed.
+  static let proposalsOfAnyRole = ChannelFaults(rawValue: 1 << 13)
+  /// A member closes the channel for everybody.
+  static let anybodyCloses = ChannelFaults(rawValue: 1 << 14)
 }

@@ -155,9 +155,9 @@ extension ChannelGroup {
     do throws(MLSError) {
       switch try mls.receive(message) {
       case .application(let data, _, let leaf, let epoch):
-        // The leaf may have another owner since.
-        let sender = mls.member(leaf, in: epoch).map { ChannelGroup.name($0.credential) } ?? "?"
-        let read = LogEvent.message(AgentMessage(sequence: cursor, sender: sender, data: data))
+        let member = member(at: leaf, in: epoch)
+        let read = LogEvent.message(
+          AgentMessage(sequence: cursor, sender: member?.label ?? "?", data: data, member: member))
         guard !position.hasBegun, let loss = beginUnseen() else { return [read] }
         return [loss, read]
       case .proposal:
@@ -168,6 +168,17 @@ extension ChannelGroup {
     } catch {
       return unreadable(message, error).map { [$0] } ?? []
     }
+  }
+
+  private func member(at leaf: Int, in sentIn: UInt64) -> Member? {
+    if sentIn == epoch { return membership.members[leaf] }
+    // The leaf may have another owner since.
+    guard let then = mls.member(leaf, in: sentIn).map({ Leaf($0) }) else { return nil }
+    if let same = membership.members[leaf], same.key == then.key { return same }
+    return membership.member(withKey: then.key)
+      ?? Member(
+        tenant: nil, name: then.name, label: then.name, key: then.key, role: .member,
+        isVerified: false, enforcesRoles: then.enforcesRoles)
   }
 
   /// Anybody who may publish can send garbage, so a message counts as a loss only where something shows that a member sent it.
@@ -246,32 +257,44 @@ extension ChannelGroup {
     } catch {
       return .ending(.outdated)
     }
-    beginEpoch()
+    let note = (try? MLSMessage(decoding: commit.message))?.associated.flatMap { RosterNote($0) }
+    beginEpoch(by: ownLeaf, note)
     return .accepted(commit)
   }
 
   private func apply(_ message: MLSMessage?) -> LogEvent? {
     guard let message else { return reject(isDoubtful: false) }
+    let (committer, note): (Int, RosterNote?)
     do throws(MLSError) {
       guard case .commit(let staged) = try mls.receive(message) else {
         preconditionFailure("a message was taken for a commit")
       }
+      guard case .member(let leaf) = staged.effect.committer else {
+        return reject(isDoubtful: false)
+      }
+      (committer, note) = (Int(leaf), RosterNote(staged.effect.associated))
+      if let rule = violation(staged, by: committer, note) {
+        membership.note(.forbiddenCommit, membership.members[committer], rule)
+        return reject(isDoubtful: false)
+      }
       try mls.merge(staged)
     } catch {
       if error == .invalid(.ownMessage) { return .ending(.outdated) }
-      return reject(isDoubtful: error.mayBeLocal && mls.isSignedByMember(message))
+      let isDoubtful = error.mayBeLocal && mls.isSignedByMember(message)
+      return reject(isDoubtful: isDoubtful, by: isDoubtful ? message.committer?.leaf : nil)
     }
     hasNewFrame = true
     guard isMember else { return .ending(.removed) }
     let loss = position.hasBegun ? nil : beginUnseen()
-    beginEpoch()
+    beginEpoch(by: committer, note)
     return loss ?? .newEpoch
   }
 
-  private func reject(isDoubtful: Bool) -> LogEvent? {
+  private func reject(isDoubtful: Bool, by author: Int? = nil) -> LogEvent? {
     if !position.hasBegun { return nil }
     let isDoubtful = isDoubtful || position.hasGap
-    badCommits.add(BadCommits.Commit(epoch: epoch, sequence: cursor, isDoubtful: isDoubtful))
+    badCommits.add(
+      BadCommits.Commit(epoch: epoch, sequence: cursor, isDoubtful: isDoubtful, author: author))
     return .badCommit
   }
 

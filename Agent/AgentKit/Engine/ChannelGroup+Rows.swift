@@ -27,7 +27,7 @@ struct KeptRow {
 // A group as rows of the directory.
 extension ChannelGroup {
   /// Goes on from stored rows: the group, and the keys of its messages. A directory of format 1 has one row for both.
-  convenience init(_ frameRow: Secret, keys keysRow: Secret?) throws(MLSError) {
+  convenience init(_ frameRow: Secret, keys keysRow: Secret?, home: String = "") throws(MLSError) {
     let frame = try KeptRow(frameRow)
     let keys = try keysRow.map { row throws(MLSError) in try KeptRow(row) }
     let latest = keys ?? frame
@@ -38,7 +38,7 @@ extension ChannelGroup {
     let hasBegun = latest.cursor > 0 && mls.number > 0 && latest.flags & 2 == 0
     self.init(
       mls, LogPosition(cursor: latest.cursor, begunAt: latest.begunAt, hasBegun: hasBegun), own,
-      isOwner: latest.flags & 1 != 0)
+      isOwner: latest.flags & 1 != 0, home: home)
     (hasNewFrame, hasNewProposals) = (keys == nil, true)
   }
 
@@ -51,7 +51,17 @@ extension ChannelGroup {
       )
     }
     guard let frame else { return nil }
-    let group = try withMLS { () throws(MLSError) in try ChannelGroup(frame, keys: keys) }
+    let group = try withMLS { () throws(MLSError) in
+      try ChannelGroup(frame, keys: keys, home: home(of: name))
+    }
+    // Without the row, the channel is from a directory of format 2.
+    if let row = try withStore({ () throws(Fault) in try store.value(.pending, "/members/" + name) }
+    ) {
+      guard group.resume(members: row) || !group.isMember else {
+        throw AgentError(Fault(.damaged, "the roster of \(name) in \(store.directory) is damaged"))
+      }
+    }
+    group.selectProposals()
     if let commit = pending.flatMap({ PendingCommit($0) }), commit.epoch == group.epoch {
       group.pending = commit
     }
@@ -61,10 +71,25 @@ extension ChannelGroup {
 
   /// The rows that have changed. The group without its message keys changes with commits and proposals only.
   func rows(_ name: String) -> [AgentStore.Change] {
-    let always: [AgentStore.Change] = [
+    var rows: [AgentStore.Change] = [
       .put(.pending, "/keys/" + name, keysRow), .put(.pending, "/progress/" + name, progressRow),
     ]
-    return hasNewFrame ? [.put(.channel, name, frameRow)] + always : always
+    if hasNewFrame { rows.append(.put(.channel, name, frameRow)) }
+    if hasNewMembership { rows.append(.put(.pending, "/members/" + name, membership.row)) }
+    return rows
+  }
+
+  /// The rows of the last `rows` are in the directory.
+  func receiveSaved() { (hasNewFrame, hasNewMembership, hasUnsavedKeys) = (false, false, false) }
+
+  /// Returns false when the row is not this group's membership.
+  func resume(members row: Secret) -> Bool {
+    guard
+      let kept = Membership(row, home: membership.home, ownLeaf: ownLeaf, leaves: membership.leaves)
+    else { return false }
+    membership = kept
+    (hasNewMembership, wantsNewKeys) = (false, kept.shouldShare)
+    return true
   }
 
   var frameRow: Secret { row(mls.encodedFrame()) }
@@ -91,8 +116,7 @@ extension ChannelGroup {
       UInt64(keys.logged), position.generation.map { UInt64($0) } ?? .max,
     ]
     for number in numbers { buffer.append(bigEndian: number) }
-    let flags = [position.expectsBeginning, keys.isSuperseded, mayReplace, hasForerunner]
-    buffer.append(bigEndian: flags.reversed().reduce(UInt8(0)) { $0 << 1 | ($1 ? 1 : 0) })
+    buffer.append(flags: [position.expectsBeginning, keys.isSuperseded, mayReplace, hasForerunner])
     buffer.append(sized: position.anchor)
     for bad in badCommits.all {
       buffer.append(bigEndian: bad.epoch)

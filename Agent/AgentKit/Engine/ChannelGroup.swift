@@ -27,6 +27,9 @@ final class ChannelGroup {
   var mls: Group
   var position: LogPosition
   var keys: OwnKeys
+  var membership: Membership { didSet { hasNewMembership = true } }
+  /// It has changed since it was saved.
+  var hasNewMembership = true
   var badCommits = BadCommits()
   var pending: PendingCommit?
   /// Whether this agent admits the holders of invitations.
@@ -39,11 +42,13 @@ final class ChannelGroup {
   var forerunnerCreator: String?
   /// The group has changed in more than the keys of messages since it was saved.
   var hasNewFrame = true
+  /// The directory has the key of a message that was sent.
+  var hasUnsavedKeys = false
   /// This run has read the log to its end once, so it knows all that earlier runs sent.
   var hasCaughtUp = false
   /// A member has proposed something in this epoch that has not been looked at.
   var hasNewProposals = false
-  /// A member's message was unreadable, and a commit would start its ratchet anew.
+  /// A commit is due: to start the ratchet of an unreadable sender anew, to share the roster, or by the schedule.
   var wantsNewKeys = false
   var faults: ChannelFaults = []
   /// Keys of the leaves that members came with.
@@ -53,10 +58,20 @@ final class ChannelGroup {
   static var policy: MembersPolicy {
     var policy = MembersPolicy(sendsPublicHandshakes: true)
     policy.selectsProposals = true
+    policy.listedExtensions = capabilities.extensions
     return policy
   }
 
-  init(_ mls: consuming Group, _ position: LogPosition, _ keys: OwnKeys, isOwner: Bool) {
+  /// What a leaf of this kit lists.
+  static let capabilities = Capabilities(extensions: [
+    SealedSignal.capability, Roster.extensionType,
+  ])
+
+  /// The roster is provisional until the caller brings one. `home` is the channel's tenant.
+  init(
+    _ mls: consuming Group, _ position: LogPosition, _ keys: OwnKeys, isOwner: Bool, home: String
+  ) {
+    membership = Membership(home: home, ownLeaf: mls.ownLeaf, leaves: Leaf.table(mls.members))
     self.mls = mls
     self.position = position
     self.keys = keys
@@ -64,15 +79,28 @@ final class ChannelGroup {
   }
 
   /// A new group. Its id is that of Skytale's agents: the hash of the channel's name.
-  convenience init(creating name: String, _ package: KeyPackageSecrets) throws(MLSError) {
+  convenience init(
+    creating name: String, _ package: KeyPackageSecrets, requiresVerified: Bool = false
+  ) throws(MLSError) {
+    let home = ChannelGroup.home(of: name)
     self.init(
       try Group(creating: ChannelGroup.id(name), package, policy: ChannelGroup.policy),
       LogPosition(cursor: 0, hasBegun: false), OwnKeys(epoch: 0, afterRestart: false),
-      isOwner: true)
+      isOwner: true, home: home)
+    let roster = Roster(
+      entries: [ownLeaf: Roster.Entry(tenant: home, role: .admin, isVerified: true)],
+      requiresVerified: requiresVerified)
+    membership = Membership(
+      home: home, ownLeaf: ownLeaf, leaves: membership.leaves, roster: roster,
+      trusted: [package.signatureKey.publicKey])
+    selectProposals()
   }
 
   /// Without the extension for joiners the log is read from its beginning, and passed over up to the own epoch.
-  convenience init(joining welcome: Welcome, _ package: KeyPackageSecrets) throws(MLSError) {
+  /// `receiveWelcome` follows.
+  convenience init(
+    joining name: String, _ welcome: Welcome, _ package: KeyPackageSecrets
+  ) throws(MLSError) {
     let mls = try Group(joining: welcome, [package], policy: ChannelGroup.policy)
     let place = mls.joinExtensions.first { $0.type == ChannelGroup.placeExtension }?.data ?? []
     var position = LogPosition(cursor: 0, hasBegun: false)
@@ -81,7 +109,7 @@ final class ChannelGroup {
       position.expectsBeginning = true
     }
     let keys = OwnKeys(epoch: mls.number, afterRestart: false)
-    self.init(mls, position, keys, isOwner: false)
+    self.init(mls, position, keys, isOwner: false, home: ChannelGroup.home(of: name))
   }
 
   static func id(_ channel: String) -> [UInt8] { ChannelEngine.suite.hash(Array(channel.utf8)) }
@@ -95,7 +123,7 @@ final class ChannelGroup {
   var isAlone: Bool { mls.members.count == 1 }
   /// Created here, and without a commit in the log.
   var isNew: Bool { epoch == 0 }
-  var members: [String] { mls.members.map { ChannelGroup.name($0.node.credential) } }
+  var members: [String] { membership.list.map(\.label) }
   var ownName: String {
     mls.member(ownLeaf, in: epoch).map { ChannelGroup.name($0.credential) } ?? ""
   }
@@ -130,6 +158,7 @@ final class ChannelGroup {
     precondition(!keys.mustSync, "key \(keys.next) is beyond the lease")
     let payload = try mls.encrypt(data).encoded
     keys.use(1)
+    hasUnsavedKeys = true
     return (payload, keys.next - 1)
   }
 
@@ -147,13 +176,28 @@ final class ChannelGroup {
   }
 
   func checkLifetimes(at now: Now) {
-    mls.policy.now = UInt64(max(0, (now.wall - .zero).wholeSeconds))
+    mls.policy.now = now.unixSeconds
   }
 
   /// Stages a commit. It takes effect when it comes back in the log.
-  func commit(_ plan: CommitPlan) throws(MLSError) -> PendingCommit {
+  func commit(_ plan: CommitPlan) throws(AgentError) -> PendingCommit {
     let place = Extension(type: ChannelGroup.placeExtension, data: bigEndianBytes(cursor))
-    let own = try mls.commit(plan.changes, forJoiners: [place])
+    let author = RosterAuthor(self)
+    var violation: String?
+    let own: OwnCommit
+    do throws(MLSError) {
+      own = try mls.commit(plan.changes) { members in
+        var note = author.note(for: plan, members: members, violation: &violation)
+        let forJoiners = Extension(type: Roster.extensionType, data: note.encoded)
+        note.proofs = []
+        return (note.encoded, [place, forJoiners])
+      }
+    } catch {
+      throw AgentError(error)
+    }
+    if let violation {
+      throw AgentError(.auth, "not_admin", "the members would reject this change: \(violation)")
+    }
     let message = own.message.encoded
     return PendingCommit(
       hash: ChannelEngine.suite.hash(message), message: message, epoch: epoch,
@@ -161,15 +205,29 @@ final class ChannelGroup {
       welcomes: own.welcome.map { [(plan.welcomeTo, MLSMessage($0).encoded)] } ?? [])
   }
 
-  /// The removal of the other member of this name; empty: there is none.
-  func removal(of name: String) -> [Proposal] {
-    mls.members.filter { ChannelGroup.name($0.node.credential) == name && $0.leaf != ownLeaf }
-      .prefix(1).map { .remove(leaf: UInt32($0.leaf)) }
+  /// The changes that add an agent. A member of the same tenant and name has lost its state, and goes with the same commit.
+  func addition(of joiner: Joiner) -> [Proposal] {
+    membership.leaves(replacedBy: joiner.name, key: joiner.key).map { .remove(leaf: UInt32($0)) }
+      + [.add(joiner.package)]
   }
 
-  /// The changes that add an agent. A member of the same name has lost its state, and goes with the same commit.
-  func addition(of package: KeyPackage) -> [Proposal] {
-    removal(of: ChannelGroup.name(package.leaf.credential)) + [.add(package)]
+  /// Whether the joiner would take this agent's own seat.
+  func isReplaced(by joiner: Joiner) -> Bool {
+    membership.leaves(replacedBy: joiner.name, key: joiner.key).contains(ownLeaf)
+  }
+
+  /// Why the channel's terms keep the joiner out; nil: they do not.
+  func refusal(of joiner: Joiner) -> String? {
+    guard membership.roster.requiresVerified else { return nil }
+    if !Leaf(joiner.package.leaf).enforcesRoles { return "it runs an older SDK" }
+    return joiner.isVerified ? nil : "it has proved no secret, and its fingerprint is unknown"
+  }
+
+  /// Whether this agent may remove a member because that has left. `leavers` have said so in a signal.
+  func mayRemove(_ seat: Seat, leavers: Set<[UInt8]>) -> Bool {
+    leavers.contains(seat.key)
+      && (membership.isAdmin || !membership.enforcesRoles
+        || membership.roster.entries[seat.leaf]?.isLeaving == true)
   }
 
   /// Whether somebody has come into the group by this key package, as far as the tree and this run know.
@@ -178,13 +236,14 @@ final class ChannelGroup {
     return used.contains(key) || mls.members.contains { $0.node.encryptionKey == key }
   }
 
-  /// The commit at the cursor was merged.
-  func beginEpoch() {
+  /// The commit at the cursor, by the member at this leaf, was merged.
+  func beginEpoch(by committer: Int, _ note: RosterNote?) {
+    receive(note, by: committer)
     position.beginEpoch()
     keys.begin(epoch, keeping: mls.policy.pastEpochs, mayBeUsed: !hasCaughtUp)
     badCommits.remove(before: epoch)
     (hasNewFrame, hasForerunner, hasNewProposals, pending) = (true, false, false, nil)
-    wantsNewKeys = false
+    wantsNewKeys = membership.shouldShare
     if used.count > ChannelGroup.packagesKnown { used = [] }
     for (_, leaf) in mls.members {
       if case .keyPackage = leaf.source { used.insert(leaf.encryptionKey) }

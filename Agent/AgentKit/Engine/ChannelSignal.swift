@@ -117,7 +117,7 @@ extension ChannelGroup {
     let content = opened.readable(SealedSignal.signatureBytes..<opened.count)
     guard verifier.isValid(signature, ChannelGroup.label, mls.id + sealed.head + content)
     else { return nil }
-    return ChannelSignal(content).map { ($0, Seat(sender)) }
+    return ChannelSignal(content).map { ($0, seat(sender)) }
   }
 
   // MARK: who is there
@@ -128,14 +128,14 @@ extension ChannelGroup {
     var name: String
     var key: [UInt8]
     var knowsSignals: Bool
-
-    init(_ member: (leaf: Int, node: LeafNode)) {
-      leaf = member.leaf
-      name = ChannelGroup.name(member.node.credential)
-      key = member.node.encryptionKey
-      knowsSignals = member.node.capabilities.extensions.contains(SealedSignal.capability)
-    }
   }
 
-  var seats: [Seat] { mls.members.map { Seat($0) } }
+  private func seat(_ member: (leaf: Int, node: LeafNode)) -> Seat {
+    Seat(
+      leaf: member.leaf, name: membership.members[member.leaf]?.label ?? "?",
+      key: member.node.encryptionKey,
+      knowsSignals: member.node.capabilities.extensions.contains(SealedSignal.capability))
+  }
+
+  var seats: [Seat] { mls.members.map { seat($0) } }
 }

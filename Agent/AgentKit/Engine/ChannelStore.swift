@@ -13,7 +13,7 @@ final class ChannelStore {
   let name: String
   let inbox: Inbox
   private let store: AgentStore
-  /// How far the programs of other members have read, by name.
+  /// How far the programs of other members have read, by label.
   private(set) var positions: [String: UInt64]
   /// Keys of the seats whose members have asked to be removed.
   private(set) var leavers: Set<[UInt8]>
@@ -124,7 +124,7 @@ final class ChannelStore {
     try withStore { () throws(Fault) in try store.write(all, synced: isSynced) }
     hasFailed = false
     unsaved = Unsaved()
-    group.hasNewFrame = false
+    group.receiveSaved()
     if isSynced { group.keys.receiveSynced() }
     if new.hasNewKeys { store.forgetOld() }
     inbox.append(new.messages)
@@ -137,7 +137,7 @@ final class ChannelStore {
   ) throws(AgentError) {
     let rows = ChannelNotes.reset(name) + changes + group.rows(name)
     try withStore { () throws(Fault) in try store.write(rows) }
-    group.hasNewFrame = false
+    group.receiveSaved()
     group.keys.receiveSynced()
   }
 

@@ -10,6 +10,8 @@ struct CommitQueue {
   }
   /// Blocks after which a change fails. Each one is followed by a repair, which another bad commit may undo.
   static let mostBlocks = 3
+  /// The same for a removal, whose target may be what blocks it.
+  static let mostBlocksOfRemoval = 64
 
   private var waiting: [Item] = []
   /// The change behind the pending commit; nil also for one of an earlier run.

@@ -6,6 +6,33 @@ struct CommitPlan {
   var changes: [Proposal] = []
   /// As `PendingCommit.welcomes` says. An agent that a member has proposed finds its Welcome at the relay.
   var welcomeTo = PendingCommit.relay
+  /// The agents that `changes` add.
+  var joiners: [Joiner] = []
+  /// Changes the roster, once it lists the members of the next epoch.
+  var edit: (inout Roster) -> Void = { _ in }
+}
+
+/// An agent that is to be added, with its entry in the roster.
+struct Joiner: Sendable {
+  var package: KeyPackage
+  var tenant: String
+  var role: Role
+  var isVerified = false
+  /// The secret that it has proved.
+  var secret: InvitationSecret?
+
+  var key: [UInt8] { package.leaf.signatureKey }
+  var name: MemberName {
+    MemberName(tenant: tenant, name: ChannelGroup.name(package.leaf.credential))
+  }
+  var entry: Roster.Entry { Roster.Entry(tenant: tenant, role: role, isVerified: isVerified) }
+
+  /// Without a role, agents of the channel's own tenant are admins and guests are members.
+  init(_ package: KeyPackage, tenant: String?, role: Role? = nil, home: String) {
+    self.package = package
+    self.tenant = tenant ?? home
+    self.role = role ?? (self.tenant == home ? .admin : .member)
+  }
 }
 
 /// A change of the group that a caller wants. It is planned anew whenever another member's commit comes first.
@@ -13,34 +40,120 @@ enum GroupChange: Sendable {
   case rotateKeys
   /// The first commit of a new group, if an earlier group's members have to hear of it.
   case announce
-  case add(KeyPackage, welcomeAtRelay: Bool)
+  case add(Joiner, welcomeAtRelay: Bool)
   case admit([JoinRequest])
   case remove(String)
   /// Removes the members that have asked for it.
   case removeLeavers
   /// Removes members that do not know signals, as many as one commit may.
   case removeSignalless
+  /// Lets any member remove this agent.
+  case markLeaving
+  case setRole(Role, of: String)
+  /// Tells the others that the member with this key is verified.
+  case markVerified(key: [UInt8])
+  case requireVerified
+  case invite(OpenInvitation, InvitationSecret)
 
-  /// Returns nil when there is nothing to change.
+  /// Returns nil when there is nothing to change. `channel` is for the texts of errors.
   func plan(
-    _ group: ChannelGroup, leavers: Set<[UInt8]>, _ admissions: inout Admissions, at now: Now
+    _ group: ChannelGroup, of channel: String, leavers: Set<[UInt8]>,
+    _ admissions: inout Admissions, at now: Now
   ) throws(AgentError) -> CommitPlan? {
+    let membership = group.membership
+    if let deed = adminDeed, !membership.isAdmin { throw .notAdmin(channel, deed) }
     switch self {
     case .rotateKeys: return CommitPlan()
     case .announce: return group.hasForerunner ? CommitPlan() : nil
-    case .add(let package, let isAtRelay):
-      let name = ChannelGroup.name(package.leaf.credential)
-      guard name != group.ownName, !group.knows(package) else {
-        throw AgentError(
-          .mls, "conflict", "\(name) is in the channel by this key package already",
-          remedy: "ask the agent for a new key package")
-      }
-      return CommitPlan(
-        changes: group.addition(of: package), welcomeTo: isAtRelay ? PendingCommit.relay : "")
-    case .admit(let requests): return admissions.plan(requests, group, at: now.monotonic)
-    case .remove(let name): return GroupChange.plan(group.removal(of: name))
-    case .removeLeavers: return GroupChange.removal(group) { leavers.contains($0.key) }
+    case .add(let joiner, let isAtRelay):
+      var plan = try GroupChange.addition(joiner, group, channel)
+      plan.welcomeTo = isAtRelay ? PendingCommit.relay : ""
+      return plan
+    case .admit(let requests): return admissions.plan(requests, group, at: now)
+    case .remove(let label):
+      let leaf = membership.leaf(of: label)
+      return GroupChange.removal(group) { $0.leaf == leaf }
+    case .removeLeavers: return GroupChange.removal(group) { group.mayRemove($0, leavers: leavers) }
     case .removeSignalless: return GroupChange.removal(group) { !$0.knowsSignals }
+    case .markLeaving:
+      guard !membership.roster.isProvisional, !membership.own.isLeaving else { return nil }
+      return CommitPlan { $0.entries[membership.ownLeaf]?.isLeaving = true }
+    case .setRole(let role, let label):
+      return try GroupChange.plan(role, of: label, membership, channel)
+    case .markVerified(let key):
+      guard membership.canVerify, let leaf = membership.leaves.first(where: { $1.key == key })?.key,
+        membership.roster.entries[leaf]?.isVerified == false
+      else { return nil }
+      return CommitPlan { $0.entries[leaf]?.isVerified = true }
+    case .requireVerified: return try GroupChange.planRequiring(membership, channel)
+    case .invite(let invitation, let secret):
+      guard membership.canVerify else { throw .cannotVerify(channel) }
+      let open = membership.roster.invitations.filter { $0.expires > now.unixSeconds }
+      guard open.count < Roster.mostInvitations else { throw .tooManyInvitations(channel) }
+      group.membership.secrets[invitation.id] = secret
+      return CommitPlan { $0.invitations = open + [invitation] }
+    }
+  }
+
+  /// What only an admin may do, as a verb; nil: any member may make this change.
+  private var adminDeed: String? {
+    switch self {
+    case .add, .admit: "add members to"
+    case .remove: "remove members from"
+    case .removeSignalless: "close"
+    case .setRole: "change roles in"
+    case .requireVerified: "require verified members in"
+    case .invite: "invite to"
+    case .rotateKeys, .announce, .removeLeavers, .markLeaving, .markVerified: nil
+    }
+  }
+
+  private static func addition(
+    _ wanted: Joiner, _ group: ChannelGroup, _ channel: String
+  ) throws(AgentError) -> CommitPlan {
+    var joiner = wanted
+    let name = joiner.name.name
+    guard !group.isReplaced(by: joiner), !group.knows(joiner.package) else {
+      throw AgentError(
+        .mls, "conflict", "\(name) is in the channel by this key package already",
+        remedy: "ask the agent for a new key package")
+    }
+    joiner.isVerified = wanted.isVerified && group.membership.canVerify
+    if let reason = group.refusal(of: joiner) {
+      throw wanted.isVerified && !joiner.isVerified
+        ? .cannotVerify(channel) : .unverified(channel, "\(name) cannot be added: \(reason)")
+    }
+    return CommitPlan(changes: group.addition(of: joiner), joiners: [joiner])
+  }
+
+  private static func plan(
+    _ role: Role, of label: String, _ membership: Membership, _ channel: String
+  ) throws(AgentError) -> CommitPlan? {
+    guard let leaf = membership.leaf(of: label) else { throw .noMember(label, channel) }
+    if membership.members[leaf]?.role == role { return nil }
+    let admins = membership.roster.entries.filter { $1.role == .admin && !$1.isLeaving }
+    guard role == .admin || admins.keys.contains(where: { $0 != leaf }) else {
+      throw AgentError(
+        .runtime, "conflict", "\(label) is the last admin of \(channel)",
+        remedy: "make another member an admin first")
+    }
+    guard !membership.roster.isProvisional || membership.isFirst else { throw .noRoster(channel) }
+    return CommitPlan { $0.entries[leaf]?.role = role }
+  }
+
+  private static func planRequiring(
+    _ membership: Membership, _ channel: String
+  ) throws(AgentError) -> CommitPlan? {
+    if membership.roster.requiresVerified { return nil }
+    let lacking = membership.list.filter { !$0.isVerified || !$0.enforcesRoles }.map(\.label)
+    guard lacking.isEmpty else {
+      let names = lacking.prefix(8).joined(separator: ", ")
+      throw .unverified(channel, "\(lacking.count) are unverified or run an older SDK: \(names)")
+    }
+    guard membership.canVerify else { throw .cannotVerify(channel) }
+    return CommitPlan { roster in
+      roster.requiresVerified = true
+      for leaf in membership.members.keys { roster.entries[leaf]?.isVerified = true }
     }
   }
 
@@ -48,66 +161,8 @@ enum GroupChange: Sendable {
     _ group: ChannelGroup, where goes: (ChannelGroup.Seat) -> Bool
   ) -> CommitPlan? {
     let seats = group.seats.filter { $0.leaf != group.ownLeaf && goes($0) }
-    return plan(seats.prefix(MLSLimits.proposals).map { .remove(leaf: UInt32($0.leaf)) })
-  }
-
-  private static func plan(_ changes: [Proposal]) -> CommitPlan? {
-    changes.isEmpty ? nil : CommitPlan(changes: changes)
-  }
-}
-
-/// The holder of an invitation asks to be added.
-struct JoinRequest: Sendable {
-  var id: String
-  var package: KeyPackage
-}
-
-/// Decides which join requests go into a commit.
-struct Admissions {
-  /// A member that has added the agent of a request should have delivered its Welcome within this time.
-  private static let welcomeTimeout = Interval.seconds(12)
-  private static let requestsKnown = 4_096
-
-  /// Requests whose agents are in the group, with the time when that was first seen.
-  private var added: [String: Instant] = [:]
-  /// Requests that no commit can meet, since the host last took them.
-  var refused: [JoinRequest] = []
-
-  /// All requests that are valid together. The rest stays at the token API, which offers it again.
-  mutating func plan(
-    _ requests: [JoinRequest], _ group: ChannelGroup, at now: Instant
-  ) -> CommitPlan? {
-    if added.count > Admissions.requestsKnown { added = [:] }
-    var names: Set<String> = []
-    var chosen: [JoinRequest] = []
-    for request in requests {
-      let name = ChannelGroup.name(request.package.leaf.credential)
-      if name == group.ownName {
-        refused.append(request)
-      } else if isDue(request, group, at: now), names.insert(name).inserted {
-        chosen.append(request)
-      }
-    }
-    func isValid(_ some: [JoinRequest]) -> Bool {
-      group.mls.canCommit(some.flatMap { group.addition(of: $0.package) })
-    }
-    if !isValid(chosen) {
-      refused += chosen.filter { !isValid([$0]) }
-      chosen.removeAll { !isValid([$0]) }
-      if !isValid(chosen) { chosen = [chosen[0]] }
-    }
-    if chosen.isEmpty { return nil }
+    if seats.isEmpty { return nil }
     return CommitPlan(
-      changes: chosen.flatMap { group.addition(of: $0.package) },
-      welcomeTo: chosen.map(\.id).joined(separator: ","))
-  }
-
-  private mutating func isDue(_ request: JoinRequest, _ group: ChannelGroup, at now: Instant)
-    -> Bool
-  {
-    guard group.knows(request.package) else { return true }
-    let since = added[request.id, default: now]
-    added[request.id] = since
-    return now - since > Admissions.welcomeTimeout
+      changes: seats.prefix(MLSLimits.proposals).map { .remove(leaf: UInt32($0.leaf)) })
   }
 }

@@ -26,6 +26,8 @@ final class Inbox: Sendable {
     /// What a taker gets when no message waits: for good, and while the cause lasts.
     var ending: AgentError?
     var interruption: AgentError?
+    /// The mark up to which messages were erased.
+    var erasedTo: [UInt8]?
 
     var isReady: Bool { isClosed || queue.hasWaiting || ending != nil || interruption != nil }
   }
@@ -60,6 +62,26 @@ final class Inbox: Sendable {
 
   func append(_ messages: [AgentMessage]) {
     if !messages.isEmpty { wake { $0.queue.append(messages, isAwaited: !$0.takers.isEmpty) } }
+  }
+
+  /// Takes the messages that the program has dealt with out of the directory: finished rows, and the beginning of the next.
+  func eraseRead() throws(Fault) {
+    try state.withLock { state in
+      Result { () throws(Fault) in
+        let (finished, mark) = (state.queue.finishedRows, store.mark(name))
+        var changes = finished.map { AgentStore.Change.delete(.inbox, key($0)) }
+        if mark != state.erasedTo, let begun = mark.flatMap({ InboxMark($0) }), begun.done > 0,
+          !finished.contains(begun.row),
+          var messages = (try? store.value(.inbox, key(begun.row))).flatMap(AgentMessage.list)
+        {
+          for index in messages.indices.dropLast().prefix(begun.done) { messages[index] = .erased }
+          changes.append(.put(.inbox, key(begun.row), AgentMessage.encode(messages)))
+        }
+        if !changes.isEmpty { try store.write(changes, synced: false) }
+        state.queue.forget(finished)
+        state.erasedTo = mark
+      }
+    }.get()
   }
 
   /// The program gets the error after the messages that wait, from every call.

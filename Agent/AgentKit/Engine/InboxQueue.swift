@@ -25,7 +25,7 @@ struct InboxQueue {
   /// What a message costs in memory besides its data.
   private static let messageBytes = 96
   /// Finished rows that may wait for the next write of the engine to delete them.
-  private static let finishedRows = 16
+  private static let mostFinishedRows = 16
 
   /// Rows whose messages have running numbers, and behind them those that are on disk only.
   private var loaded: [Loaded] = []
@@ -62,9 +62,11 @@ struct InboxQueue {
 
   /// Returns the finished rows, which go when `append` confirms the write.
   mutating func beginDeleting() -> [InboxRow] {
-    deleting = loaded.prefix { $0.end <= done }.map(\.row)
+    deleting = finishedRows
     return deleting
   }
+
+  var finishedRows: [InboxRow] { loaded.prefix { $0.end <= done }.map(\.row) }
 
   /// These messages were written as `nextRow`.
   mutating func append(_ messages: [AgentMessage], isAwaited: Bool = false) {
@@ -82,7 +84,8 @@ struct InboxQueue {
   /// These are the messages of the first stored row.
   mutating func load(_ messages: [AgentMessage]) {
     // A row that was marked as begun has a message left, unless it is damaged and a loss stands for it.
-    let unread = messages.dropFirst(min(skipped, max(0, messages.count - 1)))
+    let read = max(skipped, messages.prefix { $0 == .erased }.count)
+    let unread = messages.dropFirst(min(read, max(0, messages.count - 1)))
     waiting += unread
     waitingBytes += unread.reduce(0) { $0 + InboxQueue.cost($1) }
     loaded.append(
@@ -142,14 +145,14 @@ struct InboxQueue {
     }
     guard let sequence else { return nil }
     if given.isEmpty { given = [] }
-    let finished = loaded.prefix { $0.end <= done }.map(\.row)
+    let finished = finishedRows
     guard finished.count < loaded.count else {
       return Progress(mark: nil, deleted: finished, sequence: sequence)
     }
     let begun = loaded[finished.count]
     return Progress(
       mark: InboxMark(row: begun.row, done: done - begun.end + begun.count),
-      deleted: finished.count > InboxQueue.finishedRows ? finished : [], sequence: sequence)
+      deleted: finished.count > InboxQueue.mostFinishedRows ? finished : [], sequence: sequence)
   }
 }
 

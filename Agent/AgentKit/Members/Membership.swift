@@ -1,0 +1,225 @@
+internal import Base
+internal import BaseCrypto
+
+/// A tenant and a name.
+struct MemberName: Hashable, Sendable {
+  var tenant: String
+  var name: String
+}
+
+/// One agent's knowledge of a channel's members: the shared roster, and which keys this agent has reason to believe.
+///
+/// Invariant: `roster.entries`, `leaves` and `members` have the same keys.
+struct Membership {
+  /// Events that are stored; older ones are dropped.
+  static let mostEvents = 256
+
+  /// The channel's tenant.
+  let home: String
+  let ownLeaf: Int
+  private(set) var roster: Roster
+  private(set) var leaves: [Int: Leaf]
+  private(set) var members: [Int: Member] = [:]
+  /// Every member that keeps a roster has this one.
+  private(set) var isShared: Bool
+  /// Keys that are verified for this agent. The roster's marks count only when a key in here has set them, so that a member
+  /// that the relay has made up cannot vouch for itself.
+  private(set) var trusted: Set<[UInt8]>
+  /// Members that went in the epochs whose messages can still be read.
+  var departed: [(epoch: UInt64, member: Member)] = []
+  var events: [MemberEvent] = []
+  /// Secrets of open invitations, by id. Only verified admins have any.
+  var secrets: [[UInt8]: InvitationSecret] = [:]
+  /// Guests whose grants at the relay this agent has yet to bring in line with the roster.
+  var grantsDue: Set<MemberName> = []
+  /// When this agent's leaf last got new keys, in seconds since 1970; 0: not recorded yet.
+  var keysUpdatedAt: UInt64 = 0
+
+  /// Without a roster that fits the leaves, a provisional one stands in.
+  init(
+    home: String, ownLeaf: Int, leaves: [Int: Leaf], roster: Roster? = nil, isShared: Bool = true,
+    trusted: Set<[UInt8]> = []
+  ) {
+    (self.home, self.ownLeaf, self.leaves, self.trusted) = (home, ownLeaf, leaves, trusted)
+    self.roster =
+      roster.flatMap { Set($0.entries.keys) == Set(leaves.keys) ? $0 : nil }
+      ?? Roster(entries: leaves.mapValues { _ in .unknown }, isProvisional: true)
+    self.isShared = isShared && !self.roster.isProvisional
+    listMembers()
+  }
+
+  private mutating func listMembers() {
+    precondition(roster.entries.count == leaves.count, "the roster does not fit the tree")
+    let labels = roster.labels(leaves, home: home)
+    members = [:]
+    for (index, leaf) in leaves {
+      guard let entry = roster.entries[index] else { preconditionFailure("no entry for \(index)") }
+      members[index] = Member(
+        tenant: entry.tenant, name: leaf.name, label: labels[index] ?? leaf.name, key: leaf.key,
+        role: entry.role, isVerified: trusted.contains(leaf.key), enforcesRoles: leaf.enforcesRoles)
+    }
+  }
+
+  // MARK: facts
+
+  var list: [Member] { members.sorted { $0.key < $1.key }.map(\.value) }
+  var own: Roster.Entry { roster.entries[ownLeaf] ?? Roster.Entry(role: .member) }
+  var isAdmin: Bool { own.role == .admin }
+  private var allKeepRosters: Bool { leaves.values.allSatisfy(\.enforcesRoles) }
+  /// An older SDK applies any commit, so rejecting one would split the group.
+  var enforcesRoles: Bool { isShared && allKeepRosters }
+
+  var protection: Protection {
+    Protection(
+      enforcesRoles: enforcesRoles, requiresVerified: roster.requiresVerified,
+      olderMembers: list.filter { !$0.enforcesRoles }.map(\.label))
+  }
+
+  /// Whether this agent may vouch for others: it is a verified admin, and believes every mark of the roster.
+  var canVerify: Bool {
+    own.isVerifiedAdmin
+      && roster.entries.allSatisfy { !$1.isVerified || members[$0]?.isVerified == true }
+  }
+
+  /// The first member's provisional roster becomes the channel's.
+  var isFirst: Bool { leaves.keys.min() == ownLeaf }
+
+  /// Whether a commit of this agent would put roles into force.
+  var shouldShare: Bool {
+    !isShared && allKeepRosters && (roster.isProvisional ? isFirst : isAdmin)
+  }
+
+  /// The leaf of the member with this label, or else with this `tenant/name`.
+  func leaf(of label: String) -> Int? {
+    let exact = members.filter { $1.label == label }.keys
+    return exact.filter { $0 != ownLeaf }.min() ?? exact.first
+      ?? members.first { _, one in one.tenant.map { "\($0)/\(one.name)" } == label }?.key
+  }
+
+  /// The leaves that a joiner replaces: that of its tenant and name, and that of its key.
+  func leaves(replacedBy joiner: MemberName, key: [UInt8]) -> [Int] {
+    members.filter { _, one in
+      one.key == key || one.name == joiner.name && one.tenant ?? home == joiner.tenant
+    }.keys.sorted()
+  }
+
+  /// The member that had this key in a recent epoch.
+  func member(withKey key: [UInt8]) -> Member? {
+    members.values.first { $0.key == key } ?? departed.last { $0.member.key == key }?.member
+  }
+
+  // MARK: commits
+
+  /// The rule that a commit breaks; nil: it is to be applied.
+  func violation(_ change: TreeChange, claimed: Roster?) -> String? {
+    guard enforcesRoles else { return nil }
+    let new = claimed ?? roster.following(change, home: home)
+    return RosterRules(old: roster, new: new, change: change, home: home).violation
+  }
+
+  /// Begins the epoch of a commit that was merged.
+  mutating func apply(_ change: TreeChange, claimed: Roster?, epoch: UInt64, pastEpochs: Int) {
+    let (old, before, wasProtected) = (roster, members, protection)
+    let wasEnforced = enforcesRoles
+    if let claimed, !claimed.isProvisional, Set(claimed.entries.keys) == Set(change.after.keys) {
+      (roster, isShared) = (claimed, true)
+    } else {
+      (roster, isShared) = (old.following(change, home: home), wasEnforced)
+      for leaf in change.added { roster.entries[leaf] = claimed?.entries[leaf] ?? .unknown }
+    }
+    leaves = change.after
+    updateTrust(change, from: old)
+    listMembers()
+    secrets = secrets.filter { id, _ in
+      own.isVerifiedAdmin && roster.invitations.contains { $0.id == id }
+    }
+    departed.removeAll { $0.epoch + UInt64(pastEpochs) <= epoch }
+    departed += change.removed.compactMap { before[$0] }.map { (epoch, $0) }
+    noteEvents(change, before: before, old: old)
+    if change.committer == ownLeaf { noteGrants(change, before: before) }
+    let now = protection
+    if now.enforcesRoles != wasProtected.enforcesRoles {
+      note(.protectionChanged, nil, "roles are \(now.enforcesRoles ? "" : "not ")enforced")
+    }
+    if now.requiresVerified, !wasProtected.requiresVerified {
+      note(.protectionChanged, nil, "verified members are required")
+    }
+  }
+
+  private mutating func updateTrust(_ change: TreeChange, from old: Roster) {
+    let author = change.before[change.committer]?.key ?? []
+    let isBelieved =
+      change.committer == ownLeaf
+      || trusted.contains(author) && old.entries[change.committer]?.role == .admin
+    var next: Set<[UInt8]> = []
+    for (index, leaf) in leaves {
+      guard let entry = roster.entries[index] else { continue }
+      let was = change.added.contains(index) ? nil : old.entries[index]
+      let isSame = was?.tenant == entry.tenant && change.before[index]?.name == leaf.name
+      let stays =
+        was != nil && isSame && trusted.contains(leaf.key)
+        && (entry.isVerified || was?.isVerified == false)
+      let isVouchedFor = entry.isVerified && was?.isVerified != true && isBelieved
+      if stays || isVouchedFor || entry.isVerified && index == ownLeaf { next.insert(leaf.key) }
+    }
+    trusted = next
+  }
+
+  private mutating func noteEvents(_ change: TreeChange, before: [Int: Member], old: Roster) {
+    var gone = change.removed.sorted()
+    for leaf in change.added.sorted() {
+      guard let new = members[leaf] else { continue }
+      let earlier = gone.firstIndex {
+        before[$0]?.name == new.name && before[$0]?.tenant ?? home == new.tenant ?? home
+      }.flatMap { before[gone.remove(at: $0)] }
+      if let earlier, earlier.key != new.key {
+        note(.keyChanged, new, "its fingerprint was \(earlier.fingerprint)")
+      } else {
+        note(.joined, new)
+      }
+    }
+    for leaf in gone { note(old.entries[leaf]?.isLeaving == true ? .left : .removed, before[leaf]) }
+    for leaf in change.kept {
+      guard let was = before[leaf], let now = members[leaf] else { continue }
+      if was.key != now.key || was.name != now.name {
+        note(.keyChanged, now, "it was \(was.label) with the fingerprint \(was.fingerprint)")
+      }
+      if was.role != now.role { note(.roleChanged, now, "it was \(was.role)") }
+      if now.isVerified, !was.isVerified { note(.verified, now) }
+    }
+  }
+
+  /// The author of a commit sees to the grants of the guests that it changes.
+  private mutating func noteGrants(_ change: TreeChange, before: [Int: Member]) {
+    let changed = change.kept.filter { before[$0]?.role != members[$0]?.role }
+    let all = change.removed.map { before[$0] } + change.added.union(changed).map { members[$0] }
+    for case let one? in all {
+      if let tenant = one.tenant, tenant != home {
+        grantsDue.insert(MemberName(tenant: tenant, name: one.name))
+      }
+    }
+  }
+
+  // MARK: this agent's own findings
+
+  /// Believes a member's key. With a verified admin's key, that covers the members that the roster marks as verified.
+  mutating func trust(_ leaf: Int) {
+    let before = members
+    let isVoucher = roster.entries[leaf]?.isVerifiedAdmin == true && enforcesRoles
+    for (index, one) in leaves
+    where index == leaf || isVoucher && roster.entries[index]?.isVerified == true {
+      trusted.insert(one.key)
+    }
+    listMembers()
+    for index in members.keys.sorted()
+    where members[index]?.isVerified != before[index]?.isVerified {
+      note(.verified, members[index])
+    }
+  }
+
+  mutating func note(_ kind: MemberEvent.Kind, _ member: Member?, _ detail: String = "") {
+    let number = (events.last?.number ?? 0) + 1
+    events.append(MemberEvent(number: number, kind: kind, member: member, detail: detail))
+    if events.count > Membership.mostEvents { events.removeFirst() }
+  }
+}

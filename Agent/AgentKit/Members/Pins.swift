@@ -1,0 +1,38 @@
+internal import AgentStore
+internal import Base
+internal import BaseCrypto
+internal import MLSCrypto
+
+/// The keys that an agent expects of other agents, by tenant and name, for all its channels.
+struct Pins: Sendable {
+  enum Finding {
+    /// A program has given this key's fingerprint.
+    case verified
+    /// The key is the one first seen under this name, or the first.
+    case unverified
+    /// Another key is pinned, with this fingerprint.
+    case changed(from: String)
+  }
+
+  let store: AgentStore
+
+  private func row(_ agent: MemberName) -> String { "/pin/\(agent.tenant)\n\(agent.name)" }
+
+  func pin(_ agent: MemberName, fingerprint: String, isVerified: Bool) throws(AgentError) {
+    let value = Secret([isVerified ? 1 : 0] + Array(fingerprint.utf8))
+    try withStore { () throws(Fault) in try store.write([.put(.pending, row(agent), value)]) }
+  }
+
+  /// `pinsFirstUse`: a key under a name that has no pin becomes its pin.
+  func check(_ agent: MemberName, key: [UInt8], pinsFirstUse: Bool) throws(AgentError) -> Finding {
+    let fingerprint = Member.fingerprint(of: key)
+    let kept = try withStore { () throws(Fault) in try store.value(.pending, row(agent)) }
+    guard let kept, kept.count > 1 else {
+      if pinsFirstUse { try pin(agent, fingerprint: fingerprint, isVerified: false) }
+      return .unverified
+    }
+    let pinned = String(decoding: kept.readable(1..<kept.count), as: UTF8.self)
+    guard pinned == fingerprint else { return .changed(from: pinned) }
+    return kept.readable(0..<1) == [1] ? .verified : .unverified
+  }
+}

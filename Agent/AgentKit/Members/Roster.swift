@@ -1,0 +1,115 @@
+internal import Base
+internal import MLS
+internal import MLSCrypto
+
+/// A leaf of the group's tree, as far as the roster depends on it.
+struct Leaf: Equatable {
+  var name: String
+  /// The credential as it is: different bytes may decode to one name.
+  var credential: Credential
+  var key: [UInt8]
+  var encryptionKey: [UInt8]
+  /// The member has not committed since it was added.
+  var isFromKeyPackage: Bool
+  var enforcesRoles: Bool
+
+  init(_ node: LeafNode) {
+    (name, credential) = (ChannelGroup.name(node.credential), node.credential)
+    (key, encryptionKey) = (node.signatureKey, node.encryptionKey)
+    isFromKeyPackage = if case .keyPackage = node.source { true } else { false }
+    enforcesRoles = node.capabilities.extensions.contains(Roster.extensionType)
+  }
+
+  static func table(_ members: [(leaf: Int, node: LeafNode)]) -> [Int: Leaf] {
+    Dictionary(uniqueKeysWithValues: members.map { ($0.leaf, Leaf($0.node)) })
+  }
+}
+
+/// What a commit does to the tree.
+struct TreeChange {
+  let committer: Int
+  let before: [Int: Leaf]
+  let after: [Int: Leaf]
+  /// A leaf whose member was replaced is in both.
+  let added: Set<Int>
+  let removed: Set<Int>
+
+  init(by committer: Int, from before: [Int: Leaf], to after: [Int: Leaf]) {
+    (self.committer, self.before, self.after) = (committer, before, after)
+    let added = Set(
+      after.filter { $1.isFromKeyPackage && $1.encryptionKey != before[$0]?.encryptionKey }.keys)
+    self.added = added
+    removed = Set(before.keys.filter { after[$0] == nil || added.contains($0) })
+  }
+
+  var kept: [Int] { before.keys.filter { !removed.contains($0) }.sorted() }
+}
+
+/// Tenants, roles and open invitations of a channel. Every commit and Welcome of this kit carries it whole (`RosterNote`), so
+/// all members have the same one in an epoch.
+struct Roster: Equatable, Sendable {
+  /// A leaf lists it among its capabilities when its agent keeps a roster. Also the type of the extensions that carry a roster
+  /// in a Welcome, and an invitation's proof in a key package.
+  static let extensionType: UInt16 = 0xf0a3
+  /// Former names that are remembered. Beyond that every guest is shown with its tenant.
+  static let mostFormerNames = 1_024
+  static let mostInvitations = 256
+
+  struct Entry: Equatable, Sendable {
+    var tenant: String?
+    var role: Role
+    var isVerified = false
+    /// The member has asked to be removed, which any member may then do.
+    var isLeaving = false
+
+    /// Of a member that an older SDK added: it may do everything, as in that SDK.
+    static let unknown = Entry(tenant: nil, role: .admin)
+    var isVerifiedAdmin: Bool { isVerified && role == .admin }
+  }
+
+  /// By leaf.
+  var entries: [Int: Entry] = [:]
+  var invitations: [OpenInvitation] = []
+  /// Hashes of the names of departed members that were no guests.
+  var formerNames: Set<UInt32> = []
+  var requiresVerified = false
+  /// Made up by an agent that has not been sent a roster. It replaces nobody's.
+  var isProvisional = false
+
+  static func hash(_ name: String) -> UInt32 {
+    UInt32(bigEndianBytes: ChannelEngine.suite.hash(Array(name.utf8))[..<4])
+  }
+
+  /// The roster after a commit that says nothing about it. `home` is the channel's tenant.
+  func following(_ change: TreeChange, home: String) -> Roster {
+    var next = self
+    for leaf in change.removed.sorted() {
+      guard let entry = next.entries.removeValue(forKey: leaf), entry.tenant ?? home == home,
+        next.formerNames.count < Roster.mostFormerNames, let name = change.before[leaf]?.name
+      else { continue }
+      next.formerNames.insert(Roster.hash(name))
+    }
+    for leaf in change.added { next.entries[leaf] = .unknown }
+    return next
+  }
+
+  /// The names that programs see, by leaf. A guest has its tenant before its name where the name alone could be another's.
+  func labels(_ leaves: [Int: Leaf], home: String) -> [Int: String] {
+    var labels = leaves.mapValues(\.name)
+    let guests = entries.compactMapValues { $0.tenant == home ? nil : $0.tenant }
+    if guests.isEmpty { return labels }
+    var uses: [String: Int] = [:]
+    for name in labels.values { uses[name, default: 0] += 1 }
+    let tenants = Set(guests.values).union([home])
+    for (leaf, tenant) in guests {
+      guard let name = labels[leaf] else { continue }
+      let looksQualified = name.firstIndex(of: "/").map { tenants.contains(String(name[..<$0])) }
+      let wasTaken =
+        formerNames.count >= Roster.mostFormerNames || formerNames.contains(Roster.hash(name))
+      if uses[name] != 1 || wasTaken || looksQualified == true {
+        labels[leaf] = "\(tenant)/\(name)"
+      }
+    }
+    return labels
+  }
+}
