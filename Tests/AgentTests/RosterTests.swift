@@ -1,3 +1,4 @@
+import AgentStore
 import Base
 import BaseCrypto
 import MLS
