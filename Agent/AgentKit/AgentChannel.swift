@@ -83,8 +83,6 @@ public actor AgentChannel {
   /// invitation that it still holds lets it ask again. A guest loses its grant at the relay.
   /// - Throws: `not_admin`.
   public func remove(_ member: String, timeout: Duration? = nil) async throws(AgentError) {
-    let eviction = Task { await self.revokeGrantIfSlow(of: member) }
-    defer { eviction.cancel() }
     _ = try await change(.remove(member), timeout, "removing \(member)")
   }
 

@@ -134,7 +134,7 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible {
   static func cannotVerify(_ name: String) -> AgentError {
     AgentError(
       .auth, "unverified_member", "only a verified admin of \(name) can vouch for others",
-      remedy: "compare fingerprints with a verified admin, and call verify on both sides")
+      remedy: "have a verified admin verify this agent, then verify each verified member here")
   }
   static func unverifiedWelcome(_ name: String, _ cause: String) -> AgentError {
     AgentError(

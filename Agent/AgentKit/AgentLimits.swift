@@ -79,8 +79,6 @@ enum AgentLimits {
 
   /// An admin that has not invited leaves a join request to the inviter for so long, and up to as long again.
   static let admissionDelay = Duration.seconds(2)
-  /// A guest whose removal takes longer loses its grant first: it may be publishing commits to prevent the removal.
-  static let removalPatience = Duration.seconds(3)
 
   /// Before a read position is told, so that one message tells of many reads.
   static let readingDelay = Duration.milliseconds(200)

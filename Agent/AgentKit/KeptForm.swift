@@ -9,6 +9,8 @@ package enum KeptForm: String, CaseIterable, Sendable {
   case frame, keys, pending, messages, progress, members
   /// No row: the roster as commits carry it.
   case note
+  /// No row either.
+  case eviction
 
   /// Frame and keys of one group: each is read with the other.
   private static let pair: (frame: Secret, keys: Secret)? = {
@@ -36,6 +38,7 @@ package enum KeptForm: String, CaseIterable, Sendable {
         group.resume(members: row)
       else { return nil }
       return group.membership.row
+    case .eviction: return Eviction(row.readable(0..<row.count)).map { Secret($0.encoded) }
     case .note: return RosterNote(row.readable(0..<row.count)).map { Secret($0.encoded) }
     }
   }
@@ -62,6 +65,8 @@ package enum KeptForm: String, CaseIterable, Sendable {
     let commit = try founder.commit(
       CommitPlan(changes: [.add(guest.package)], welcomeTo: "jr_1", joiners: [guest]))
     rows.append((.note, Secret(try MLSMessage(decoding: commit.message).associated ?? [])))
+    rows.append(
+      (.eviction, Secret(try Eviction(of: 1, by: founder, commit: commit.message).encoded)))
     founder.pending = commit
     rows.append((.pending, commit.encoded))
     let entry = LogEntry(sequence: 1, payload: commit.message, producer: 1, number: 1)

@@ -34,6 +34,7 @@ public struct AgentSchedule {
     ("lifetimes-checked-late", .lifetimesCheckedLate, .keyPackageExpiry),
     ("roles-ignored", .rolesIgnored, .offender), ("anybody-closes", .anybodyCloses, .offender),
     ("proposals-of-any-role", .proposalsOfAnyRole, .offender),
+    ("no-evictions", .noEvictions, .offender),
   ]
   public static var plantNames: [String] { plants.map(\.name) }
   private static let steps = 250
@@ -203,11 +204,31 @@ public struct AgentSchedule {
       let group = guest.engine?.group, group.isMember, !group.isAlone
     else { return }
     expectBlockedEpochs()
+    if world.random.oneIn(6) { return try resistRemoval(guest) }
     for _ in 0...world.random.below(3) {
       let victim = world.random.pick(group.seats.filter { $0.leaf != group.ownLeaf }).leaf
       let offence = world.random.pick(Offence.allCases)
       world.trace?("\(guest.label) tries \(offence) against leaf \(victim)")
       world.relay.inject(try offence.payload(by: group, against: victim))
+    }
+  }
+
+  /// A removal ends although its target takes every epoch first. Other faults may keep it from ending.
+  private func resistRemoval(_ guest: SimProgram) throws {
+    try world.flush()
+    guard let group = guest.engine?.group, group.isMember,
+      let admin = any(active.filter { $0.engine?.group.membership.isAdmin == true })
+    else { return }
+    let squatter = try Squatter(group, world.random.pick(Squatter.Way.allCases))
+    world.trace?("\(guest.label) resists its removal")
+    // Other members' commits lose against the guest's as well.
+    world.expected.insert("commit_blocked")
+    let isConnected = admin.engine?.reader.isFollowing == true
+    let call = try world.change(admin, .remove(guest.fullName))
+    try squatter.resist(call, in: world, rounds: 60)
+    let isUndisturbed = kinds.allSatisfy { [.restart, .offender, .wipe].contains($0) }
+    if isUndisturbed, isConnected, admin.isActive, call.outcome != "ok" {
+      throw Violation("\(guest.label) has blocked its removal: \(call.outcome ?? "it waits")")
     }
   }
 

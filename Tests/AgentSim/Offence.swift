@@ -9,9 +9,9 @@ enum Offence: CaseIterable {
   case removes, removesWithoutRoster, adds, promotesItself, demotes, verifiesItself
   case takesTheHostsTenant, marksAnotherLeaving, invites, sendsProvisionalRoster, dropsAnEntry
   case renamesItself, hidesItsCapability, changesParameters
-  case proposesRemoval, proposesAddition, closes
+  case proposesRemoval, proposesAddition, closes, evicts
 
-  var isCommit: Bool { ![.proposesRemoval, .proposesAddition, .closes].contains(self) }
+  var isCommit: Bool { ![.proposesRemoval, .proposesAddition, .closes, .evicts].contains(self) }
 
   /// Leaves the offender's group as it is.
   func payload(by group: ChannelGroup, against victim: Int) throws -> [UInt8] {
@@ -24,7 +24,7 @@ enum Offence: CaseIterable {
     case .closes: return try group.seal(.close).encoded
     case .proposesRemoval: return try mls.propose(removal).encoded
     case .proposesAddition: return try mls.propose(outsider).encoded
-    case .removes, .removesWithoutRoster: changes = [removal]
+    case .removes, .removesWithoutRoster, .evicts: changes = [removal]
     case .adds: changes = [outsider]
     case .changesParameters: changes = [.contextExtensions([])]
     case .renamesItself, .hidesItsCapability:
@@ -46,7 +46,8 @@ enum Offence: CaseIterable {
       edit(&roster, own: membership.ownLeaf, victim: victim)
       return (self == .removesWithoutRoster ? [] : RosterNote(roster: roster).encoded, [])
     }
-    return own.message.encoded
+    let commit = own.message.encoded
+    return self == .evicts ? try Eviction(of: victim, by: group, commit: commit).encoded : commit
   }
 
   private func edit(_ roster: inout Roster, own: Int, victim: Int) {

@@ -2,6 +2,7 @@ import AgentStore
 import Base
 import BaseCrypto
 import MLS
+import MLSCrypto
 import Testing
 
 @testable import AgentKit
@@ -96,14 +97,14 @@ final class RosterTests {
 
   @Test("A forbidden commit changes nothing, and the channel goes on", arguments: Offence.allCases)
   func offence(_ offence: Offence) throws {
-    let before = view(alice).list
+    let before = view(alice).roster
     world.relay.inject(try offence.payload(by: gina.engine!.group, against: 0))
     world.expected.insert("state_outdated")
     try world.flush()
     for honest in [alice, bob] {
       #expect(events(honest).contains("forbidden_commit gina") == offence.isCommit)
       #expect(try change(honest, .rotateKeys) == "ok")
-      #expect(view(honest).list == before)
+      #expect(view(honest).roster == before && labels(honest) == ["alice", "bob", "gina"])
     }
     #expect(alice.engine?.group.fingerprint == bob.engine?.group.fingerprint)
   }
@@ -143,6 +144,51 @@ final class RosterTests {
     try world.flush()
     #expect(try change(alice, .remove("gina")) == "ok")
     #expect(labels(bob) == ["alice", "bob"])
+  }
+
+  @Test(
+    "A member that takes every epoch first is removed, also where nobody may repair an epoch",
+    arguments: Squatter.Way.allCases, [true, false])
+  func eviction(_ way: Squatter.Way, allowsRepairs: Bool) throws {
+    world.relay.allowsRepairs = allowsRepairs
+    world.expected.insert("state_outdated")
+    let squatter = try Squatter(gina.engine!.group, way)
+    let call = try world.change(alice, .remove("gina"))
+    try squatter.resist(call, in: world, rounds: 60)
+    #expect(call.outcome == "ok")
+    try world.settle()
+    #expect(labels(bob) == ["alice", "bob"])
+    try world.send(alice)
+    try world.flush()
+    #expect(try world.read(bob) != nil)
+  }
+
+  @Test("A member that followed a commit which the admin could not apply is told that it is out")
+  func splitByTarget() throws {
+    world.relay.allowsRepairs = false
+    world.roles.mayFork = true
+    world.expected.formUnion(["state_outdated", "commit_void", "messages_lost"])
+    // Gina's commit refers to a proposal that only Bob has got.
+    let group = gina.engine!.group
+    var other = try Group(
+      resuming: alice.engine!.group.mls.encodedState(), unsure: 0, policy: group.mls.policy)
+    let proposal = try other.proposeUpdate()
+    for member in [group, bob.engine!.group] { _ = try member.mls.receive(proposal) }
+    world.relay.inject(try group.commit(CommitPlan()).message)
+    try world.flush()
+    #expect([alice, bob].map { $0.engine?.group.epoch } == [1, 2])
+    #expect(try change(alice, .remove("gina")) == "ok")
+    #expect(bob.engine?.ending?.code == "commit_void")
+  }
+
+  @Test("A replayed eviction does not hit the next member of that leaf")
+  func replayedEviction() throws {
+    let old = try Eviction(of: 2, by: alice.engine!.group, commit: [0]).encoded
+    try change(alice, .remove("gina"))
+    let next = try admit("carol", by: alice)
+    world.relay.inject(old)
+    #expect(try change(next, .rotateKeys) == "ok")
+    #expect(bob.engine?.group.fingerprint == next.engine?.group.fingerprint)
   }
 
   @Test("Roles are not enforced while a member runs an older SDK, and the channel says so")

@@ -21,9 +21,11 @@ extension ChannelEngine {
     var published = 0
     while group.pending == nil, commits.repairing == nil {
       if commits.repairFailure == nil, !group.position.hasGap,
+        commits.repairsInARow < CommitQueue.mostRepairsInARow,
         let bad = group.badCommits.nextToRepair
       {
         commits.repairing = bad
+        commits.repairsInARow += 1
         effects.append(.repair(bad))
       } else if let item = commits.takeNext() {
         try commit(item, at: now)
@@ -34,6 +36,8 @@ extension ChannelEngine {
         if hasMoreToPublish { return }
         try publishNextItem()
         published += 1
+      } else if commits.repairsInARow > 0 {
+        commits.repairsInARow = 0
       } else {
         return
       }
@@ -67,6 +71,7 @@ extension ChannelEngine {
           try group.encrypt(data)
         }
       case .signal(let signal): publish.payload = try group.seal(signal).encoded
+      case .raw(let bytes, let isCommit): (publish.payload, publish.isCommit) = (bytes, isCommit)
       }
     } catch {
       return item.done(.failure(error))
@@ -82,6 +87,7 @@ extension ChannelEngine {
       group.keys.receiveLogged(generation, in: own.epoch)
       isReadable = group.isReadable(own.epoch) || faults.contains(.lateMessageAcknowledged)
     }
+    if case .raw = item.content { isReadable = true }
     guard isReadable else { return window.sendAgain(item) }
     item.done(.success(Receipt(sequence: sequence, durability: item.durability)))
   }
@@ -155,10 +161,11 @@ extension ChannelEngine {
   }
 
   private func commit(_ item: CommitQueue.Item, at now: Now) throws(AgentError) {
+    commits.repairsInARow = 0
     let made: PendingCommit?
     do throws(AgentError) {
       made = try group.checkingLifetimes(at: now) { () throws(AgentError) in
-        try stage(item.change, at: now)
+        try stage(item, at: now)
       }
     } catch {
       return fail(item, error)
@@ -178,15 +185,22 @@ extension ChannelEngine {
     launch(made)
   }
 
-  private func stage(_ change: GroupChange, at now: Now) throws(AgentError) -> PendingCommit? {
-    let plan = try change.plan(group, of: name, leavers: store.leavers, &admissions, at: now)
+  private func stage(_ item: CommitQueue.Item, at now: Now) throws(AgentError) -> PendingCommit? {
+    let plan = try item.change.plan(group, of: name, leavers: store.leavers, &admissions, at: now)
     for refusal in admissions.refused { report(refusal) }
     admissions.refused = []
     guard let plan else { return nil }
-    let made = try group.commit(plan)
+    let made = try group.commit(
+      plan, evicting: item.losses < CommitQueue.lossesBeforeEviction ? nil : evictable(by: item))
     let bytes = made.welcomes.reduce(made.message.count) { $0 + $1.welcome.count }
     guard bytes <= ChannelEngine.mostBytes else { throw AgentError.tooLarge }
     return made
+  }
+
+  /// The leaf that the item removes, if an `Eviction` can do that.
+  private func evictable(by item: CommitQueue.Item) -> Int? {
+    guard case .remove(let label) = item.change, group.canEvict else { return nil }
+    return group.membership.leaf(of: label)
   }
 
   private func report(_ refusal: Admissions.Refusal) {
@@ -202,7 +216,9 @@ extension ChannelEngine {
 
   private func launch(_ commit: PendingCommit) {
     let welcomes = commit.welcomes.filter { $0.request == PendingCommit.relay }.map(\.welcome)
-    let publish = Publish(number: 0, payload: commit.message, isCommit: true, welcomes: welcomes)
+    let publish = Publish(
+      number: 0, payload: commit.message, isCommit: Eviction(commit.message) == nil,
+      welcomes: welcomes)
     effects.append(.publish(window.launch(publish, nil, epoch: commit.epoch)))
   }
 
@@ -245,13 +261,12 @@ extension ChannelEngine {
     }
     guard var item = dropCommit() else { return }
     item.blocks += 1
-    var mostBlocks = CommitQueue.mostBlocks
     if case .remove(let label) = item.change, let leaf = group.membership.leaf(of: label) {
       group.badCommits.dropDoubts(about: leaf)
-      if group.badCommits.nextToRepair != nil { mostBlocks = CommitQueue.mostBlocksOfRemoval }
     }
     let failure = commits.repairFailure
-    if item.blocks > mostBlocks || item.blocks > 1 && failure != nil {
+    let isHopeless = item.blocks > CommitQueue.mostBlocks || item.blocks > 1 && failure != nil
+    if isHopeless, evictable(by: item) == nil {
       return fail(item, .commitBlocked(name, epoch: group.epoch, at: winner, failure))
     }
     commits.repairFailure = nil

@@ -149,6 +149,7 @@ extension ChannelEngine {
     case .loss(let cause): receiveLoss(cause)
     case .accepted(let commit):
       store.noteCommit(accepted: commit)
+      if let eviction = Eviction(commit.message) { followUp(eviction) }
       finishCommit()?.done?(.success(commit))
     case .newEpoch:
       store.noteCommit(accepted: nil)
@@ -162,6 +163,14 @@ extension ChannelEngine {
       end(.cloned(name, store.directory), isFinal: false)
     case .ending(let ending): end(AgentError(ending, name, store.directory))
     }
+  }
+
+  /// Confirms an own eviction. Its commit also takes its epoch at the relay if that is open, where a member that has missed the
+  /// eviction could take it.
+  private func followUp(_ eviction: Eviction) {
+    window.add(Outgoing(content: .raw(eviction.commit, isCommit: true)) { _ in })
+    guard let done = try? Eviction(of: eviction.target, by: group, commit: []) else { return }
+    window.add(Outgoing(content: .raw(done.encoded, isCommit: false)) { _ in })
   }
 
   private func receiveLoss(_ cause: LossCause) {

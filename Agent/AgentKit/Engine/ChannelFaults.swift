@@ -32,4 +32,6 @@ struct ChannelFaults: OptionSet, Sendable {
   static let proposalsOfAnyRole = ChannelFaults(rawValue: 1 << 13)
   /// A member closes the channel for everybody.
   static let anybodyCloses = ChannelFaults(rawValue: 1 << 14)
+  /// A removal competes for an epoch with its target's commits, however often it loses.
+  static let noEvictions = ChannelFaults(rawValue: 1 << 15)
 }

@@ -98,7 +98,9 @@ extension ChannelGroup {
 
   /// Whether this is the commit that began the current epoch.
   func isBeginning(_ entry: LogEntry) -> Bool {
-    guard let message = try? MLSMessage(decoding: entry.payload) else { return false }
+    guard let message = try? MLSMessage(decoding: Eviction.unwrap(entry.payload)) else {
+      return false
+    }
     return message.isCommit && mls.isBegun(by: message)
   }
 
@@ -130,6 +132,7 @@ extension ChannelGroup {
       badCommits.remove(at: entry.voids)
       return entry.voids == position.begunAt ? [.ending(.voided)] : []
     }
+    if let eviction = Eviction(entry.payload) { return receive(eviction, entry).map { [$0] } ?? [] }
     var message = try? MLSMessage(decoding: entry.payload)
     if message?.place?.group != mls.id { message = nil }
     let commitEpoch = message?.isCommit == true ? message?.place?.epoch : entry.commitEpoch
@@ -233,6 +236,25 @@ extension ChannelGroup {
     return ended < position.epochAtLoss ? .ending(.rewound) : nil
   }
 
+  private func receive(_ eviction: Eviction, _ entry: LogEntry) -> LogEvent? {
+    if let pending, ChannelEngine.suite.hash(entry.payload) == pending.hash {
+      return receiveOwn(pending)
+    }
+    guard position.hasBegun, eviction.holds(in: self) else { return nil }
+    if eviction.target == ownLeaf { return .ending(.removed) }
+    if eviction.commit.isEmpty { return .ending(.voided) }
+    membership.evicted.insert(eviction.target)
+    guard let message = try? MLSMessage(decoding: eviction.commit), message.isCommit,
+      message.place?.epoch == epoch
+    else { return nil }
+    // The relay has counted no commit here, so there is none to repair.
+    let counted = badCommits
+    let event = apply(message)
+    guard case .badCommit? = event else { return event }
+    badCommits = counted
+    return nil
+  }
+
   /// The commit that began the current epoch. Its author publishes it a second time when a restore has taken the first.
   private func receiveBeginning() -> LogEvent? {
     position.begunAt = cursor
@@ -252,12 +274,16 @@ extension ChannelGroup {
   }
 
   private func receiveOwn(_ commit: PendingCommit) -> LogEvent {
+    let eviction = Eviction(commit.message)
+    if eviction != nil, position.hasGap { return .ending(.outdated) }
     do throws(MLSError) {
       try mls.merge(kept: commit.after)
     } catch {
       return .ending(.outdated)
     }
-    let note = (try? MLSMessage(decoding: commit.message))?.associated.flatMap { RosterNote($0) }
+    let note = (try? MLSMessage(decoding: eviction?.commit ?? commit.message))?.associated.flatMap {
+      RosterNote($0)
+    }
     beginEpoch(by: ownLeaf, note)
     return .accepted(commit)
   }

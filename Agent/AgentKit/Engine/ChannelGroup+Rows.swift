@@ -61,6 +61,7 @@ extension ChannelGroup {
         throw AgentError(Fault(.damaged, "the roster of \(name) in \(store.directory) is damaged"))
       }
     }
+    group.wantsNewKeys = group.membership.shouldShare
     group.selectProposals()
     if let commit = pending.flatMap({ PendingCommit($0) }), commit.epoch == group.epoch {
       group.pending = commit
@@ -88,7 +89,7 @@ extension ChannelGroup {
       let kept = Membership(row, home: membership.home, ownLeaf: ownLeaf, leaves: membership.leaves)
     else { return false }
     membership = kept
-    (hasNewMembership, wantsNewKeys) = (false, kept.shouldShare)
+    hasNewMembership = false
     return true
   }
 

@@ -180,7 +180,8 @@ final class ChannelGroup {
   }
 
   /// Stages a commit. It takes effect when it comes back in the log.
-  func commit(_ plan: CommitPlan) throws(AgentError) -> PendingCommit {
+  /// `evicting`: the leaf that the plan removes by an `Eviction`.
+  func commit(_ plan: CommitPlan, evicting target: Int? = nil) throws(AgentError) -> PendingCommit {
     let place = Extension(type: ChannelGroup.placeExtension, data: bigEndianBytes(cursor))
     let author = RosterAuthor(self)
     var violation: String?
@@ -198,7 +199,8 @@ final class ChannelGroup {
     if let violation {
       throw AgentError(.auth, "not_admin", "the members would reject this change: \(violation)")
     }
-    let message = own.message.encoded
+    var message = own.message.encoded
+    if let target { message = try Eviction(of: target, by: self, commit: message).encoded }
     return PendingCommit(
       hash: ChannelEngine.suite.hash(message), message: message, epoch: epoch,
       after: mls.encodedState(merging: own),
@@ -209,6 +211,11 @@ final class ChannelGroup {
   func addition(of joiner: Joiner) -> [Proposal] {
     membership.leaves(replacedBy: joiner.name, key: joiner.key).map { .remove(leaf: UInt32($0)) }
       + [.add(joiner.package)]
+  }
+
+  /// After a gap only the relay's count of epochs shows that a commit is the group's, and an eviction passes that by.
+  var canEvict: Bool {
+    membership.enforcesRoles && !position.hasGap && !faults.contains(.noEvictions)
   }
 
   /// Whether the joiner would take this agent's own seat.

@@ -7,11 +7,15 @@ struct CommitQueue {
     let done: (@Sendable (Result<PendingCommit?, AgentError>) -> Void)?
     /// How often a commit that nobody applied had taken its epoch.
     var blocks = 0
+    /// How often it has lost its epoch, in any way.
+    var losses = 0
   }
   /// Blocks after which a change fails. Each one is followed by a repair, which another bad commit may undo.
   static let mostBlocks = 3
-  /// The same for a removal, whose target may be what blocks it.
-  static let mostBlocksOfRemoval = 64
+  /// Losses after which a removal becomes an `Eviction`.
+  static let lossesBeforeEviction = 2
+  /// Repairs after which changes and messages have their turn, although more bad commits have come.
+  static let mostRepairsInARow = 8
 
   private var waiting: [Item] = []
   /// The change behind the pending commit; nil also for one of an earlier run.
@@ -20,6 +24,7 @@ struct CommitQueue {
   var winner: UInt64?
   /// The bad commit whose repair is under way.
   var repairing: BadCommits.Commit?
+  var repairsInARow = 0
   /// Why the last repair failed. The next one is tried when a change needs it, or another bad commit comes.
   var repairFailure: AgentError?
 
@@ -46,6 +51,8 @@ struct CommitQueue {
 
   /// The engine's own commits are not repeated: it asks for one again if it still needs it.
   mutating func retry(_ item: Item) {
+    var item = item
+    item.losses += 1
     if item.done != nil || item.blocks > 0 { waiting.insert(item, at: 0) }
   }
 

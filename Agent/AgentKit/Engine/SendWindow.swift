@@ -5,6 +5,8 @@ struct Outgoing: Sendable {
   enum Content: Sendable {
     case data([UInt8])
     case signal(ChannelSignal)
+    /// Bytes that hold in any epoch, and are published as they are.
+    case raw([UInt8], isCommit: Bool)
   }
   let content: Content
   var durability = Durability.written

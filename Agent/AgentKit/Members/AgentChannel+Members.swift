@@ -160,15 +160,4 @@ extension AgentChannel {
     engine.group.membership.members.values
       .first { $0.tenant == guest.tenant && $0.name == guest.name }?.role
   }
-
-  /// Locks a guest out of the relay when its removal takes long although the relay answers.
-  func revokeGrantIfSlow(of label: String) async {
-    try? await Task.sleep(for: AgentLimits.removalPatience)
-    let membership = engine.group.membership
-    guard !Task.isCancelled, membership.isAdmin, engine.reader.isFollowing,
-      let member = membership.leaf(of: label).flatMap({ membership.members[$0] }),
-      let tenant = member.tenant, tenant != membership.home
-    else { return }
-    try? await link.api.revokeGrant(name, of: MemberName(tenant: tenant, name: member.name))
-  }
 }

@@ -13,6 +13,7 @@ extension ChannelGroup {
   /// The rule that another member's commit breaks; nil: it is to be applied.
   func violation(_ staged: borrowing StagedCommit, by leaf: Int, _ note: RosterNote?) -> String? {
     guard membership.enforcesRoles, !faults.contains(.rolesIgnored) else { return nil }
+    if membership.evicted.contains(leaf) { return "an admin is removing its author" }
     if staged.effect.reInit != nil || staged.effect.extensions != nil {
       return "it changes the group's parameters"
     }
@@ -54,6 +55,7 @@ extension ChannelGroup {
   func selectProposals() {
     let (entries, leaves) = (membership.roster.entries, membership.leaves)
     let (isAdmin, isEnforced) = (membership.isAdmin, membership.enforcesRoles)
+    let requiresVerified = membership.roster.requiresVerified
     let ignoresRoles = faults.contains(.proposalsOfAnyRole)
     mls.policy.takesUp = { proposal, author in
       let mayPropose = isAdmin && (entries[author]?.role == .admin || ignoresRoles)
@@ -63,7 +65,7 @@ extension ChannelGroup {
         return old?.credential == new.credential && old?.key == new.key
           && (new.enforcesRoles || !isEnforced)
       case .remove(let leaf): return mayPropose || isAdmin && Int(leaf) == author
-      case .add: return mayPropose && !isEnforced
+      case .add: return mayPropose && !requiresVerified
       default: return false
       }
     }
@@ -71,8 +73,8 @@ extension ChannelGroup {
 
   // MARK: joining
 
-  /// Takes the roster from the Welcome. Its marks are believed if the Welcome proves the `secret`, or if `isPinned`
-  /// holds for its signer. Returns whether they are.
+  /// Takes the roster from the Welcome. Its signer is believed if the Welcome proves the `secret`, or if `isPinned`
+  /// holds for it; the roster's marks, if that signer also vouches for them. Returns whether they are.
   @discardableResult
   func receiveWelcome(
     _ package: KeyPackage, secret: InvitationSecret?, isPinned: (Member) -> Bool
@@ -90,13 +92,14 @@ extension ChannelGroup {
         let proof = secret?.welcomeProof(group: mls.id, admin: signer.key, joiner: package)
         return proof.map { note?.proofs.contains($0) == true } == true || isPinned(signer)
       } == true
+    let isVouchedFor = isProved && note?.isVouchedFor == true
     let believed = unproved.members.filter { leaf, _ in
       let isMarked = unproved.roster.entries[leaf]?.isVerified == true
-      return isMarked && (isProved || leaf == ownLeaf) || isProved && leaf == mls.joinSigner
+      return isMarked && (isVouchedFor || leaf == ownLeaf) || isProved && leaf == mls.joinSigner
     }
     membership = view(trusting: Set(believed.values.map(\.key)))
     if let note { openSecrets(note) }
     selectProposals()
-    return isProved
+    return isVouchedFor
   }
 }

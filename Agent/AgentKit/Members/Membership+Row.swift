@@ -30,6 +30,7 @@ extension Membership {
       $0.append(text: $1.tenant)
       $0.append(text: $1.name)
     }
+    buffer.append(list: evicted.sorted()) { $0.append(bigEndian: UInt32($1)) }
     return buffer.finish()
   }
 
@@ -49,14 +50,14 @@ extension Membership {
       let grants = reader.list({ reader -> MemberName? in
         guard let tenant = reader.text(), let name = reader.text() else { return nil }
         return MemberName(tenant: tenant, name: name)
-      })
+      }), let evicted = reader.list({ $0.number(4).map { Int($0) } })
     else { return nil }
     self.init(
       home: home, ownLeaf: ownLeaf, leaves: leaves, roster: roster, isShared: flags[0],
       trusted: Set(trusted))
     (self.departed, self.events, keysUpdatedAt) = (departed, events, updatedAt)
     for secret in secrets { self.secrets[secret.id] = secret }
-    grantsDue = Set(grants)
+    (grantsDue, self.evicted) = (Set(grants), Set(evicted))
   }
 }
 

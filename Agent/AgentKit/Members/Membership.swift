@@ -28,6 +28,8 @@ struct Membership {
   /// Members that went in the epochs whose messages can still be read.
   var departed: [(epoch: UInt64, member: Member)] = []
   var events: [MemberEvent] = []
+  /// Leaves that an `Eviction` has named. Joiners know of none, so a commit that adds members clears them.
+  var evicted: Set<Int> = []
   /// Secrets of open invitations, by id. Only verified admins have any.
   var secrets: [[UInt8]: InvitationSecret] = [:]
   /// Guests whose grants at the relay this agent has yet to bring in line with the roster.
@@ -128,6 +130,7 @@ struct Membership {
       for leaf in change.added { roster.entries[leaf] = claimed?.entries[leaf] ?? .unknown }
     }
     leaves = change.after
+    evicted = change.added.isEmpty ? evicted.subtracting(change.removed) : []
     updateTrust(change, from: old)
     listMembers()
     secrets = secrets.filter { id, _ in
@@ -202,14 +205,11 @@ struct Membership {
 
   // MARK: this agent's own findings
 
-  /// Believes a member's key. With a verified admin's key, that covers the members that the roster marks as verified.
+  /// Believes a member's key. That says nothing about the others, even for an admin: anybody can put a published key package
+  /// into a group.
   mutating func trust(_ leaf: Int) {
     let before = members
-    let isVoucher = roster.entries[leaf]?.isVerifiedAdmin == true && enforcesRoles
-    for (index, one) in leaves
-    where index == leaf || isVoucher && roster.entries[index]?.isVerified == true {
-      trusted.insert(one.key)
-    }
+    if let key = leaves[leaf]?.key { trusted.insert(key) }
     listMembers()
     for index in members.keys.sorted()
     where members[index]?.isVerified != before[index]?.isVerified {

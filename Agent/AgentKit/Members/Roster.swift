@@ -72,6 +72,8 @@ struct Roster: Equatable, Sendable {
   var invitations: [OpenInvitation] = []
   /// Hashes of the names of departed members that were no guests.
   var formerNames: Set<UInt32> = []
+  /// Counts the commits that have added members.
+  var additions: UInt32 = 0
   var requiresVerified = false
   /// Made up by an agent that has not been sent a roster. It replaces nobody's.
   var isProvisional = false
@@ -90,6 +92,7 @@ struct Roster: Equatable, Sendable {
       next.formerNames.insert(Roster.hash(name))
     }
     for leaf in change.added { next.entries[leaf] = .unknown }
+    if !change.added.isEmpty { next.additions &+= 1 }
     return next
   }
 

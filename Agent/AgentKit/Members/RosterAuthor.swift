@@ -39,6 +39,7 @@ struct RosterAuthor {
     }
     plan.edit(&note.roster)
     if endsAdmin(change, note.roster) { note.roster.invitations = [] }
+    note.isVouchedFor = membership.canVerify
     note.secrets = sealSecrets(change, note.roster)
     violation = membership.violation(change, claimed: note.roster)
     return note

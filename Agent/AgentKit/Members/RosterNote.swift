@@ -13,6 +13,8 @@ struct RosterNote: Equatable {
   var secrets: [Int: HpkeSealed] = [:]
   /// In a Welcome: `InvitationSecret.welcomeProof` for each joiner that proved a secret.
   var proofs: [[UInt8]] = []
+  /// The author believes every mark of the roster. An admin that a relay has lured into a group of its own does not.
+  var isVouchedFor = false
 
   var encoded: [UInt8] {
     var buffer = SecretBuffer()
@@ -24,6 +26,7 @@ struct RosterNote: Equatable {
       buffer.append(sized: one.value.ciphertext)
     }
     buffer.append(list: proofs) { $0.append(sized: $1) }
+    buffer.append(flags: [isVouchedFor])
     let bytes = buffer.finish()
     return bytes.readable(0..<bytes.count)
   }
@@ -39,16 +42,19 @@ extension RosterNote {
         guard let leaf = reader.number(4), let key = reader.bytes(), let text = reader.bytes()
         else { return nil }
         return (Int(leaf), HpkeSealed(encapsulated: key, ciphertext: text))
-      }), let proofs = reader.list({ $0.bytes() })
+      }), let proofs = reader.list({ $0.bytes() }), let flags = reader.flags()
     else { return nil }
-    self.init(roster: roster, secrets: Dictionary(secrets) { first, _ in first }, proofs: proofs)
+    self.init(
+      roster: roster, secrets: Dictionary(secrets) { first, _ in first }, proofs: proofs,
+      isVouchedFor: flags[0])
   }
 }
 
 extension Roster {
-  /// Flags; the tenants; for each entry its leaf, its tenant's index from 1 (0: unknown) and flags; invitations; former names.
+  /// Flags; additions; the tenants; for each entry its leaf, its tenant's index from 1 (0: unknown) and flags; invitations; former names.
   func write(to buffer: inout SecretBuffer) {
     buffer.append(flags: [requiresVerified, isProvisional])
+    buffer.append(bigEndian: additions)
     let tenants = Set(entries.values.compactMap(\.tenant)).sorted()
     let places = Dictionary(uniqueKeysWithValues: zip(tenants, UInt32(1)...))
     buffer.append(list: tenants) { $0.append(text: $1) }
@@ -70,7 +76,8 @@ extension Roster {
   }
 
   init?(from reader: inout RowReader) {
-    guard let flags = reader.flags(), let tenants = reader.list({ $0.text() }),
+    guard let flags = reader.flags(), let additions = reader.number(4),
+      let tenants = reader.list({ $0.text() }),
       let entries = reader.list({ reader -> (Int, Entry)? in
         guard let leaf = reader.number(4), let place = reader.number(4), place <= tenants.count,
           let flags = reader.flags()
@@ -87,7 +94,8 @@ extension Roster {
     else { return nil }
     self.init(
       entries: Dictionary(entries) { first, _ in first }, invitations: invitations,
-      formerNames: Set(names), requiresVerified: flags[0], isProvisional: flags[1])
+      formerNames: Set(names), additions: UInt32(additions), requiresVerified: flags[0],
+      isProvisional: flags[1])
   }
 }
 

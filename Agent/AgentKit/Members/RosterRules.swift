@@ -24,8 +24,9 @@ struct RosterRules {
         old.entries[leaf]?.tenant == new.entries[leaf]?.tenant
       else { return "it changes a member's tenant, name, signature key or capabilities" }
     }
-    if new.formerNames != old.following(change, home: home).formerNames {
-      return "it changes the names of former members"
+    let expected = old.following(change, home: home)
+    if new.formerNames != expected.formerNames || new.additions != expected.additions {
+      return "it changes the record of former members"
     }
     if old.requiresVerified, !new.requiresVerified { return "it stops requiring verified members" }
     if new.requiresVerified,
@@ -51,7 +52,8 @@ struct RosterRules {
   private func violation(byAdmin author: Roster.Entry) -> String? {
     for leaf in change.added {
       let (tenant, name) = (new.entries[leaf]?.tenant, change.after[leaf]?.name)
-      if tenant == nil { return "it adds a member without a tenant" }
+      // Nobody has recorded the tenant of an agent that came by a proposal.
+      if tenant == nil { continue }
       let isTaken = change.after.contains {
         $0 != leaf && $1.name == name && new.entries[$0]?.tenant == tenant
       }
