@@ -1,8 +1,9 @@
 internal import AgentKit
 internal import FoundationEssentials
 
-// AgentKit for other languages, in ten functions. A call begins with `posthouse_call` and is waited for in short turns, so that
-// the caller's own runtime can run signal handlers between them. A later version only adds functions, methods and fields.
+// AgentKit for other languages, in eleven functions. A call begins with `posthouse_call` and is waited for in short turns, so
+// that the caller's own runtime can run signal handlers between them. A later version only adds functions, methods
+// and fields.
 //
 //     int32_t posthouse_version(void);
 //     int64_t posthouse_call(const char *method, const char *json, const uint8_t *data, size_t count);
@@ -16,6 +17,8 @@ internal import FoundationEssentials
 //     void    posthouse_read(int64_t channel, int32_t count);
 //     // since version 3:
 //     int64_t posthouse_take(int64_t channel, int32_t most);
+//     // since version 4:
+//     int64_t posthouse_take_with_members(int64_t channel, int32_t most);
 //
 // `posthouse_wait` gives 0: not yet, 1: done, 2: a fault. `out` is the length of a JSON object (4 bytes, little-endian), the
 // object, and data behind it. Ticket 0 stands for all calls: its answer is `{"tickets": [...]}`, those that have ended since it
@@ -28,9 +31,13 @@ internal import FoundationEssentials
 // so many more of them, the oldest first; the next `posthouse_messages` or `next` says it of all. `posthouse_take` is the same
 // without that. Whatever was not dealt with comes again after a close or a crash. The fault `messages_lost` stands among the
 // messages, and counts as one of them.
+//
+// `posthouse_take_with_members` is `posthouse_take` with other data: of each message its place (8 bytes), the lengths of its
+// origin and of its data (4 bytes each), its origin and its data. An origin is the JSON object `{"sender": ..., "member": ...}`;
+// an empty one stands for that of the message before it in the same answer. `Members.swift` has the fields of a member.
 
 @_cdecl("posthouse_version")
-public func posthouseVersion() -> Int32 { 3 }
+public func posthouseVersion() -> Int32 { 4 }
 
 @_cdecl("posthouse_call")
 public func posthouseCall(
@@ -82,6 +89,11 @@ public func posthouseMessages(_ channel: Int64, _ most: Int32) -> Int64 {
 @_cdecl("posthouse_take")
 public func posthouseTake(_ channel: Int64, _ most: Int32) -> Int64 {
   Calls.shared.messages(channel, Int(most), acknowledges: false)
+}
+
+@_cdecl("posthouse_take_with_members")
+public func posthouseTakeWithMembers(_ channel: Int64, _ most: Int32) -> Int64 {
+  Calls.shared.messages(channel, Int(most), acknowledges: false, withMembers: true)
 }
 
 @_cdecl("posthouse_read")

@@ -33,9 +33,6 @@ extension Answer {
 
   /// Writes for each message its place (8 bytes), its sender's name and its data, both behind 4 bytes of length; little-endian.
   init(_ messages: [AgentMessage]) {
-    func append(_ value: some FixedWidthInteger) {
-      withUnsafeBytes(of: value.littleEndian) { data.append(contentsOf: $0) }
-    }
     data.reserveCapacity(messages.reduce(0) { $0 + $1.data.count + 64 })
     for one in messages {
       append(one.sequence)
@@ -44,6 +41,26 @@ extension Answer {
       append(UInt32(one.data.count))
       data += one.data
     }
+  }
+
+  /// The form of `posthouse_take_with_members`.
+  init(_ messages: [AgentMessage], _ origins: Origins) {
+    data.reserveCapacity(messages.reduce(512) { $0 + $1.data.count + 16 })
+    var last: AgentMessage?
+    for one in messages {
+      let isSame = last?.sender == one.sender && last?.member == one.member
+      let origin = isSame ? [] : origins.json(of: one)
+      if !isSame { last = one }
+      append(one.sequence)
+      append(UInt32(origin.count))
+      append(UInt32(one.data.count))
+      data += origin
+      data += one.data
+    }
+  }
+
+  private mutating func append(_ value: some FixedWidthInteger) {
+    withUnsafeBytes(of: value.littleEndian) { data.append(contentsOf: $0) }
   }
 }
 
@@ -127,15 +144,20 @@ final class Calls: @unchecked Sendable {
     }
   }
 
-  func messages(_ channel: Int64, _ most: Int, acknowledges: Bool) -> Int64 {
+  func messages(
+    _ channel: Int64, _ most: Int, acknowledges: Bool, withMembers: Bool = false
+  ) -> Int64 {
     let ticket = makeTicket()
     guard let open = objects.channel(channel) else {
       finish(ticket, Answer(AgentError.noObject))
       return ticket
     }
+    @Sendable func answer(_ messages: [AgentMessage]) -> Answer {
+      withMembers ? Answer(messages, open.origins) : Answer(messages)
+    }
     do throws(AgentError) {
       if let messages = try open.nextReady(atMost: most, acknowledges: acknowledges) {
-        finish(ticket, Answer(messages))
+        finish(ticket, answer(messages))
         return ticket
       }
     } catch {
@@ -145,7 +167,7 @@ final class Calls: @unchecked Sendable {
     Task.detached { [self] in
       do throws(AgentError) {
         let messages = try await open.next(atMost: most, acknowledges: acknowledges)
-        finish(ticket, messages.map { Answer($0) } ?? .end)
+        finish(ticket, messages.map(answer) ?? .end)
       } catch {
         finish(ticket, Answer(error))
       }
@@ -255,10 +277,24 @@ struct CallFields: Sendable {
     if case .number(let value) = values[name] { value } else { nil }
   }
   func required(_ name: String) throws(AgentError) -> String {
-    guard let value = text(name) else {
-      throw AgentError(.runtime, "bad_request", "the call lacks '\(name)'")
-    }
+    guard let value = text(name) else { throw AgentError.lacks(name) }
     return value
+  }
+  /// For a field whose absence weakens a check: a value of another type is refused, and not taken as absent.
+  func optional(_ name: String) throws(AgentError) -> String? {
+    switch values[name] {
+    case nil, .null: return nil
+    case .string(let value): return value
+    default: throw AgentError(.runtime, "bad_request", "'\(name)' must be a string")
+    }
+  }
+  /// The same for a flag.
+  func optionalFlag(_ name: String) throws(AgentError) -> Bool? {
+    switch values[name] {
+    case nil, .null: return nil
+    case .bool(let value): return value
+    default: throw AgentError(.runtime, "bad_request", "'\(name)' must be true or false")
+    }
   }
   func strings(_ name: String) -> [String: String] {
     guard case .object(let object) = values[name] else { return [:] }

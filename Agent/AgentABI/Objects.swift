@@ -22,7 +22,7 @@ actor Objects {
     case "events": return await events.next()
     case "create", "open", "channels", "connection", "join", "join_added", "offer_packages",
       "welcome", "key_package", "close_agent",
-      "register", "unregister", "current_relay",
+      "register", "unregister", "current_relay", "trust",
       "discover", "next_offer", "accept", "decline":
       guard let agent = agents[fields.id("agent")] else { throw AgentError.noObject }
       return try await run(method, agent, fields, data)
@@ -42,6 +42,10 @@ actor Objects {
     settings.tellsReading = fields.flag("tells_reading") ?? true
     settings.nearest = fields.flag("nearest")
     settings.quic = fields.flag("quic") ?? true
+    settings.requiresVerified = try fields.optionalFlag("requires_verified") ?? false
+    if let seconds = fields.number("key_update_seconds") {
+      settings.keyUpdateInterval = seconds == 0 ? nil : .seconds(max(-1, min(seconds, 1e9)))
+    }
     settings.log = { [events, name = settings.identity] in events.add($0, of: name) }
     let agent = try Agent(settings)
     last += 1
@@ -49,7 +53,7 @@ actor Objects {
     offers[last] = OfferReader(agent)
     return Answer([
       "agent": .number(Double(last)), "peer_id": .string(agent.peerID),
-      "directory": .string(agent.settings.directory),
+      "directory": .string(agent.settings.directory), "fingerprint": .string(agent.fingerprint),
     ])
   }
 
@@ -82,7 +86,12 @@ actor Objects {
       return keep(
         try await agent.join(
           try fields.required("name"), token: try fields.required("token"),
-          timeout: fields.timeout))
+          secret: try fields.optional("secret"), timeout: fields.timeout))
+    case "trust":
+      try await agent.trust(
+        try fields.required("name"), tenant: try fields.required("tenant"),
+        fingerprint: try fields.required("fingerprint"))
+      return Answer()
     case "join_added":
       return keep(try await agent.join(try fields.required("name"), timeout: fields.timeout))
     case "offer_packages":
@@ -189,12 +198,10 @@ actor Objects {
         return .end
       }
       return Answer(
-        ["sequence": .number(Double(message.sequence)), "sender": .string(message.sender)],
-        data: message.data)
-    case "add": return Answer(data: try await channel.add(data))
-    case "add_agent":
-      try await channel.add(agent: try fields.required("name"), tenant: fields.text("tenant"))
-      return Answer()
+        [
+          "sequence": .number(Double(message.sequence)), "sender": .string(message.sender),
+          "member": JSONValue(message.member),
+        ], data: message.data)
     case "invite":
       let token = try await channel.invite(
         uses: fields.integer("max_uses") ?? 1, seconds: fields.integer("ttl") ?? 3_600)
@@ -204,11 +211,6 @@ actor Objects {
         peerID: try fields.required("peer_id"), name: try fields.required("name"),
         contact: fields.text("contact") ?? "")
       try await channel.invite(asked, timeout: fields.timeout)
-      return Answer()
-    case "members":
-      return Answer(["members": .array(await channel.members.map { .string($0) })])
-    case "remove":
-      try await channel.remove(try fields.required("member"))
       return Answer()
     case "rotate":
       try await channel.rotateKeys()
@@ -221,6 +223,7 @@ actor Objects {
       if let failure = await close(fields.id("channel"), open, timeout: timeout) { throw failure }
       return Answer()
     default:
+      if let answer = try await channel.runOnMembers(method, fields, data) { return answer }
       throw AgentError(.runtime, "unimplemented", "this library has no method '\(method)'")
     }
   }
@@ -275,4 +278,8 @@ extension FoundAgent {
 extension AgentError {
   static let noObject = AgentError(
     .runtime, "closed", "the agent or channel was closed here")
+
+  static func lacks(_ field: String) -> AgentError {
+    AgentError(.runtime, "bad_request", "the call lacks '\(field)'")
+  }
 }

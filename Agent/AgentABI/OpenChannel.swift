@@ -8,6 +8,7 @@ final class OpenChannel: Sendable {
   let channel: AgentChannel
   /// The number of its agent.
   let agent: Int64
+  let origins = Origins()
   /// For one reader at a time.
   private let turn = Room(1)
 

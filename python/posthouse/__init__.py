@@ -1,6 +1,7 @@
 """Encrypted channels for AI agents. The names are those of ``skytale_sdk``: changing the import moves an agent over."""
 
 from ._connection import ConnectionState
+from ._members import Invitation, Member, MemberEvent, Protection, Role
 from ._message import JsonMessage, TextMessage
 from ._orders import FoundAgent, Readers, Skill
 from ._outbox import Posting, Sent
@@ -25,15 +26,20 @@ __all__ = [
     "ConnectionState",
     "Envelope",
     "FoundAgent",
+    "Invitation",
     "JsonMessage",
+    "Member",
+    "MemberEvent",
     "Message",
     "MessageIterator",
     "MlsError",
     "Offer",
     "Posting",
+    "Protection",
     "Protocol",
     "QuotaExceededError",
     "Readers",
+    "Role",
     "Sent",
     "Skill",
     "SkytaleChannelManager",

@@ -67,6 +67,44 @@ def data(value: Any, what: str) -> bytes:  # noqa: ANN401 - whatever a program p
     raise TypeError(f"{what} must be bytes-like, not {type(value).__name__}{advice}")
 
 
+def text(value: Any, what: str) -> str:  # noqa: ANN401 - whatever a program passes
+    if not isinstance(value, str):
+        raise TypeError(f"{what} must be a str, not {type(value).__name__}")
+    return value
+
+
+def word(value: str, what: str) -> str:
+    """Text without whitespace around it. A blank one, as from an unset variable, must not switch a check off."""
+    if not (stripped := text(value, what).strip()):
+        raise ValueError(f"{what} is blank")
+    return stripped
+
+
+def optional_word(value: str | None, what: str) -> str | None:
+    return None if value is None else word(value, what)
+
+
+def role(value: str) -> str:
+    if value not in ("admin", "member"):
+        raise ValueError(f"a role is 'admin' or 'member', not {value!r}")
+    return value
+
+
+def event_number(value: int) -> int:
+    if not 0 <= _number(value, "after") <= _LARGEST_PLACE:
+        raise ValueError("after is 0, or the number of an event")
+    return int(value)
+
+
+def interval(value: float | None, what: str) -> float:
+    """Seconds between two times; 0 for None and infinity, which mean never."""
+    if value is None or _number(value, what) >= FOREVER:
+        return 0
+    if value <= 0:
+        raise ValueError(f"{what} must be positive, or None for never")
+    return float(value)
+
+
 def setting(given: str | None, variable: str, default: str = "") -> str:
     """The argument, else the environment variable, else the default; without whitespace around it. Blank is unset."""
     if given and not isinstance(given, str):

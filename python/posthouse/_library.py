@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from .errors import SkytaleError, make_error
 
-VERSION = 3
+VERSION = 4
 # Seconds of one wait in the library: for the main thread, which runs signal handlers between turns, and for others.
 SHORT_TURN = 0.05
 LONG_TURN = 0.5
@@ -57,8 +57,8 @@ def _open() -> None:
     made.posthouse_post.argtypes = [ctypes.c_int64, ctypes.c_char_p, ctypes.c_size_t, ctypes.c_int32]
     made.posthouse_places.restype = ctypes.c_int32
     made.posthouse_places.argtypes = [ctypes.c_void_p, ctypes.c_int32, ctypes.c_void_p]
-    made.posthouse_take.restype = ctypes.c_int64
-    made.posthouse_take.argtypes = [ctypes.c_int64, ctypes.c_int32]
+    made.posthouse_take_with_members.restype = ctypes.c_int64
+    made.posthouse_take_with_members.argtypes = [ctypes.c_int64, ctypes.c_int32]
     made.posthouse_read.restype = None
     made.posthouse_read.argtypes = [ctypes.c_int64, ctypes.c_int32]
     _library = made
@@ -201,7 +201,7 @@ def take_places(tickets: list[int], places: ctypes.Array[ctypes.c_int64]) -> Non
 def take(channel: int, most: int, tickets: list[int]) -> None:
     """Begins to wait for the next messages of a channel, and appends the ticket to ``tickets``."""
     # No bytecode, and so no signal handler, runs between the call and the append: a lost ticket would lose messages.
-    tickets.extend(map(_library.posthouse_take, (channel,), (most,)))
+    tickets.extend(map(_library.posthouse_take_with_members, (channel,), (most,)))
 
 
 def acknowledger(channel: int) -> Callable[[int], None]:

@@ -1,19 +1,23 @@
-"""The forms in which a program gets a message. Each has the sender's name and the message's place in the channel."""
+"""The forms in which a program gets a message. Each has the sender's name and the message's place in the channel.
+
+``member`` is the sender as the channel knew it then; None for a message that an older version stored."""
 
 from __future__ import annotations
 
 import dataclasses
+import functools
 import json
 import logging
 import struct
 from typing import Any
 
+from ._members import Member, read_member
 from .envelope import Envelope, Protocol
 
 logger = logging.getLogger("posthouse")
 
-# Place of a message and length of its sender's name; length of its data.
-_HEAD, _SIZE = struct.Struct("<QI"), struct.Struct("<I")
+# Place of a message, and the lengths of its origin and its data.
+_HEAD = struct.Struct("<QII")
 
 
 class Message(bytes):
@@ -24,6 +28,7 @@ class Message(bytes):
 
     sequence: int
     sender: str
+    member: Member | None = None
 
 
 class TextMessage(str):
@@ -31,6 +36,7 @@ class TextMessage(str):
 
     sequence: int
     sender: str
+    member: Member | None = None
 
 
 class JsonMessage(dict[str, Any]):
@@ -38,26 +44,36 @@ class JsonMessage(dict[str, Any]):
 
     sequence: int
     sender: str
+    member: Member | None = None
+
+
+@functools.lru_cache(maxsize=4096)
+def _origin(text: bytes) -> tuple[str, Member | None]:
+    fields = json.loads(text.decode(errors="replace"))
+    return fields["sender"], fields["member"] and read_member(fields["member"])
 
 
 def unpack(data: bytes) -> list[Message]:
     """The messages in the library's answer to a take."""
     at, found = 0, []
+    sender, member = "", None
     while at < len(data):
-        sequence, length = _HEAD.unpack_from(data, at)
-        name = at + _HEAD.size
-        start = name + length + _SIZE.size
-        at = start + _SIZE.unpack_from(data, name + length)[0]
+        sequence, origin, size = _HEAD.unpack_from(data, at)
+        start = at + _HEAD.size + origin
+        if origin:
+            sender, member = _origin(data[start - origin : start])
+        at = start + size
         message = Message(data[start:at])
         message.sequence = sequence
-        message.sender = data[name : name + length].decode(errors="replace")
+        message.sender = sender
+        message.member = member
         found.append(message)
     return found
 
 
 def as_text(message: Message) -> TextMessage:
     text = TextMessage(message, errors="replace")
-    text.sequence, text.sender = message.sequence, message.sender
+    text.sequence, text.sender, text.member = message.sequence, message.sender, message.member
     return text
 
 
@@ -67,7 +83,7 @@ def as_envelope(message: Message) -> Envelope:
         envelope = Envelope.deserialize(message)
     except ValueError:
         envelope = Envelope(Protocol.RAW, "application/octet-stream", bytes(message))
-    return dataclasses.replace(envelope, sender=message.sender, sequence=message.sequence)
+    return dataclasses.replace(envelope, sender=message.sender, sequence=message.sequence, member=message.member)
 
 
 def as_json(message: Message, channel: str) -> JsonMessage | None:
@@ -80,5 +96,5 @@ def as_json(message: Message, channel: str) -> JsonMessage | None:
         logger.warning("%s: skipped message %d of %r: not a JSON object", channel, message.sequence, message.sender)
         return None
     found = JsonMessage(value)
-    found.sequence, found.sender = message.sequence, message.sender
+    found.sequence, found.sender, found.member = message.sequence, message.sender, message.member
     return found

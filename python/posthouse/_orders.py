@@ -9,6 +9,7 @@ from typing import Any, Generic, Literal, TypeVar
 from . import _input, _library, _watch
 from ._connection import Connection, ConnectionState
 from ._library import Answer, Call
+from ._members import Invitation, Member, MemberEvent, Protection, Role, read_event, read_member, read_protection
 
 T = TypeVar("T")
 Durability = Literal["written", "synced"]
@@ -112,6 +113,19 @@ def _sequence(answer: Answer) -> int:
     return int(answer.fields["sequence"])
 
 
+def _invitation(answer: Answer) -> Invitation:
+    return Invitation(answer.fields["token"], answer.fields["secret"])
+
+
+def _seat(tenant: str | None, role: Role | None, fingerprint: str | None = None) -> dict[str, Any]:
+    """The fields that say who a new member is."""
+    return {
+        "tenant": None if tenant is None else _input.text(tenant, "tenant"),
+        "role": None if role is None else _input.role(role),
+        "fingerprint": _input.optional_word(fingerprint, "fingerprint"),
+    }
+
+
 def is_synced(durability: Durability) -> bool:
     if durability not in ("written", "synced"):
         raise ValueError(f"durability is 'written' or 'synced', not {durability!r}")
@@ -142,6 +156,12 @@ class AgentOrders:
 
     def offer_packages(self, public: bool) -> Order[None]:
         return self.order("offer_packages", _nothing, public=public)
+
+    def trust(self, name: str, tenant: str, fingerprint: str) -> Order[None]:
+        name, tenant = _input.text(name, "name"), _input.word(tenant, "tenant")
+        return self.order(
+            "trust", _nothing, name=name, tenant=tenant, fingerprint=_input.word(fingerprint, "fingerprint")
+        )
 
     def key_package(self) -> Order[bytes]:
         return self.order("key_package", lambda answer: answer.data)
@@ -188,15 +208,24 @@ class ChannelOrders:
         is_unbounded = _input.seconds(timeout) == _input.FOREVER
         return self._order("wait_for_readers", _readers, sequence=sequence, count=count, unbounded=is_unbounded)
 
-    def add(self, key_package: bytes) -> Order[bytes]:
-        return self._order("add", lambda answer: answer.data, _input.data(key_package, "key_package"))
+    def add(
+        self, key_package: bytes, tenant: str | None = None, role: Role | None = None, fingerprint: str | None = None
+    ) -> Order[bytes]:
+        data = _input.data(key_package, "key_package")
+        return self._order("add", lambda answer: answer.data, data, **_seat(tenant, role, fingerprint))
 
-    def add_agent(self, name: str, tenant: str | None) -> Order[None]:
-        return self._order("add_agent", _nothing, name=name, tenant=tenant)
+    def add_agent(
+        self, name: str, tenant: str | None, role: Role | None = None, fingerprint: str | None = None
+    ) -> Order[None]:
+        return self._order("add_agent", _nothing, name=name, **_seat(tenant, role, fingerprint))
 
     def invite(self, max_uses: int, ttl: int) -> Order[str]:
         max_uses, ttl = _input.count(max_uses, "max_uses"), _input.count(ttl, "ttl")
         return self._order("invite", lambda answer: str(answer.fields["token"]), max_uses=max_uses, ttl=ttl)
+
+    def invite_verified(self, tenant: str | None, role: Role | None, max_uses: int, ttl: int) -> Order[Invitation]:
+        max_uses, ttl = _input.count(max_uses, "max_uses"), _input.count(ttl, "ttl")
+        return self._order("invite_verified", _invitation, max_uses=max_uses, ttl=ttl, **_seat(tenant, role))
 
     def invite_agent(self, agent: FoundAgent, seconds: float) -> Order[None]:
         return self._order(
@@ -205,6 +234,31 @@ class ChannelOrders:
 
     def members(self) -> Order[list[str]]:
         return self._order("members", lambda answer: list(answer.fields["members"]))
+
+    def roster(self) -> Order[list[Member]]:
+        return self._order("roster", lambda answer: list(map(read_member, answer.fields["members"])))
+
+    def protection(self) -> Order[Protection]:
+        return self._order("protection", lambda answer: read_protection(answer.fields))
+
+    def member_events(self, after: int, timeout: float | None) -> Order[list[MemberEvent]]:
+        """The library ends this call in time."""
+        return self._order(
+            "member_events",
+            lambda answer: list(map(read_event, answer.fields["events"])),
+            after=_input.event_number(after),
+            timeout=_input.seconds(timeout),
+        )
+
+    def require_verified(self) -> Order[None]:
+        return self._order("require_verified", _nothing)
+
+    def set_role(self, name: str, role: Role) -> Order[None]:
+        return self._order("set_role", _nothing, member=_input.text(name, "name"), role=_input.role(role))
+
+    def verify(self, name: str, fingerprint: str) -> Order[None]:
+        name, fingerprint = _input.text(name, "name"), _input.word(fingerprint, "fingerprint")
+        return self._order("verify", _nothing, member=name, fingerprint=fingerprint)
 
     def remove(self, name: str) -> Order[None]:
         return self._order("remove", _nothing, member=name)

@@ -10,6 +10,7 @@ from types import TracebackType
 from . import _input
 from ._closing import FLUSH_SECONDS
 from ._connection import ConnectionState
+from ._members import Invitation, Member, MemberEvent, Protection, Role
 from ._orders import Durability, FoundAgent, Order, Readers, Skill
 from ._outbox import Sent, make_sent
 from ._reader import Loop
@@ -57,15 +58,42 @@ class Channel:
         """Waits until so many members have read past the message at this place."""
         return await self._orders.wait_for_readers(place, count, timeout).run_async(timeout)
 
-    async def add_member(self, key_package: bytes, timeout: float | None = None) -> bytes:
-        return await self._orders.add(key_package).run_async(timeout)
+    async def add_member(
+        self,
+        key_package: bytes,
+        timeout: float | None = None,
+        *,
+        tenant: str | None = None,
+        role: Role | None = None,
+        fingerprint: str | None = None,
+    ) -> bytes:
+        return await self._orders.add(key_package, tenant, role, fingerprint).run_async(timeout)
 
-    async def add_agent(self, name: str, tenant: str | None = None, timeout: float | None = None) -> None:
+    async def add_agent(
+        self,
+        name: str,
+        tenant: str | None = None,
+        timeout: float | None = None,
+        *,
+        role: Role | None = None,
+        fingerprint: str | None = None,
+    ) -> None:
         """Adds an agent that offers key packages, also while it is away; it comes in by ``join_added``."""
-        await self._orders.add_agent(name, tenant).run_async(timeout)
+        await self._orders.add_agent(name, tenant, role, fingerprint).run_async(timeout)
 
     async def invite(self, max_uses: int = 1, ttl: int = 3600, timeout: float | None = None) -> str:
         return await self._orders.invite(max_uses, ttl).run_async(timeout)
+
+    async def invite_verified(
+        self,
+        tenant: str | None = None,
+        role: Role | None = None,
+        max_uses: int = 1,
+        ttl: int = 3600,
+        timeout: float | None = None,
+    ) -> Invitation:
+        """An invitation whose holder joins as a verified member; the blocking ``Channel`` says more."""
+        return await self._orders.invite_verified(tenant, role, max_uses, ttl).run_async(timeout)
 
     async def invite_agent(self, agent: FoundAgent, timeout: float = 60.0) -> None:
         """Asks an agent that ``discover`` found into this channel, and waits until it has accepted."""
@@ -74,6 +102,29 @@ class Channel:
 
     async def members(self) -> list[str]:
         return await self._orders.members().run_async()
+
+    async def roster(self) -> list[Member]:
+        """The members, this agent among them, with their tenants, keys and roles."""
+        return await self._orders.roster().run_async()
+
+    async def protection(self) -> Protection:
+        """Whether roles are enforced, and whether members must be verified."""
+        return await self._orders.protection().run_async()
+
+    async def member_events(self, after: int = 0, timeout: float | None = 0.0) -> list[MemberEvent]:
+        """The events with a ``number`` above ``after``; waits for the first, and returns none at the timeout."""
+        return await self._orders.member_events(after, timeout).run_async()
+
+    async def require_verified(self, timeout: float | None = None) -> None:
+        """From now on, and for good, only verified members can be in this channel."""
+        await self._orders.require_verified().run_async(timeout)
+
+    async def set_role(self, name: str, role: Role, timeout: float | None = None) -> None:
+        await self._orders.set_role(name, role).run_async(timeout)
+
+    async def verify_member(self, name: str, fingerprint: str, timeout: float | None = None) -> None:
+        """Marks a member as verified if its key has this fingerprint, which must not come by way of the relay."""
+        await self._orders.verify(name, fingerprint).run_async(timeout)
 
     async def remove_member(self, name: str, timeout: float | None = None) -> None:
         await self._orders.remove(name).run_async(timeout)
@@ -112,6 +163,7 @@ class Client:
         self._orders = client.orders
         self._table = client._table
         self.peer_id = client.peer_id
+        self.fingerprint = client.fingerprint
 
     async def _open(self, order: Order[BlockingChannel], timeout: float | None) -> Channel:
         return Channel(await order.run_async(timeout))
@@ -138,9 +190,16 @@ class Client:
         """The names of the channels that this agent stores, open or not."""
         return await self._orders.channels().run_async()
 
-    async def join_with_token(self, name: str, token: str, timeout: float = 60.0) -> Channel:
+    async def join_with_token(
+        self, name: str, token: str | Invitation, timeout: float = 60.0, *, secret: str | None = None
+    ) -> Channel:
+        """For a verified invitation pass the ``Invitation``, or its token and its ``secret``."""
         seconds = _input.seconds(timeout)
-        return await self._open(self._table.join("join", name, token=token, timeout=seconds), seconds + ANSWER_SECONDS)
+        return await self._open(self._table.join_invited(name, token, secret, seconds), seconds + ANSWER_SECONDS)
+
+    async def trust(self, name: str, tenant: str, fingerprint: str) -> None:
+        """Pins the key of another agent as verified. The fingerprint must not come by way of the relay."""
+        await self._orders.trust(name, tenant, fingerprint).run_async()
 
     async def offer_key_packages(self, public: bool = False, timeout: float | None = 30.0) -> None:
         """Lets others add this agent to their channels while it is away; ``public``: other tenants' agents, too."""

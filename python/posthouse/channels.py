@@ -11,10 +11,11 @@ from . import _input, _library
 from ._closing import FLUSH_SECONDS
 from ._connection import ConnectionState
 from ._inbox import BATCH, BATCH_BYTES
+from ._members import Invitation, Member, MemberEvent, Protection, Role
 from ._message import Message, as_envelope, as_text
 from ._orders import FoundAgent, Skill
 from ._outbox import Posting, Sent
-from .client import Channel, Offer, SkytaleClient
+from .client import KEY_UPDATE_SECONDS, Channel, Offer, SkytaleClient
 from .envelope import Envelope, Protocol
 from .errors import ChannelError, SkytaleError, UnknownChannelError
 
@@ -46,6 +47,8 @@ class SkytaleChannelManager:
         nearest: bool | None = None,
         quic: bool = True,
         authority: str | os.PathLike[str] | None = None,
+        requires_verified: bool = False,
+        key_update_interval: float | None = KEY_UPDATE_SECONDS,
     ) -> None:
         self._client = SkytaleClient(
             endpoint or "",
@@ -59,8 +62,11 @@ class SkytaleChannelManager:
             contact=contact,
             nearest=nearest,
             quic=quic,
+            requires_verified=requires_verified,
+            key_update_interval=key_update_interval,
         )
         self.peer_id = self._client.peer_id
+        self.fingerprint = self._client.fingerprint
         self.is_closed = False
 
     def _check_open(self) -> None:
@@ -125,14 +131,31 @@ class SkytaleChannelManager:
     def join(self, channel_name: str, welcome: bytes, timeout: float | None = None) -> None:
         self._client.join_channel(channel_name, welcome, timeout)
 
-    def join_with_token(self, channel_name: str, token: str, timeout: float = 60.0) -> None:
-        self._client.join_with_token(channel_name, token, timeout)
+    def join_with_token(
+        self, channel_name: str, token: str | Invitation, timeout: float = 60.0, *, secret: str | None = None
+    ) -> None:
+        """For a verified invitation pass the ``Invitation``, or its token and its ``secret``."""
+        self._client.join_with_token(channel_name, token, timeout, secret=secret)
+
+    def trust(self, name: str, tenant: str, fingerprint: str) -> None:
+        """Pins the key of another agent as verified. The fingerprint must not come by way of the relay."""
+        self._client.trust(name, tenant, fingerprint)
 
     def key_package(self) -> bytes:
         return self._client.generate_key_package()
 
-    def add_member(self, channel_name: str, key_package: bytes, timeout: float | None = None) -> bytes:
-        return self._channel(channel_name).add_member(key_package, timeout)
+    def add_member(
+        self,
+        channel_name: str,
+        key_package: bytes,
+        timeout: float | None = None,
+        *,
+        tenant: str | None = None,
+        role: Role | None = None,
+        fingerprint: str | None = None,
+    ) -> bytes:
+        channel = self._channel(channel_name)
+        return channel.add_member(key_package, timeout, tenant=tenant, role=role, fingerprint=fingerprint)
 
     def remove_member(self, channel_name: str, name: str, timeout: float | None = None) -> None:
         self._channel(channel_name).remove_member(name, timeout)
@@ -140,11 +163,46 @@ class SkytaleChannelManager:
     def members(self, channel_name: str) -> list[str]:
         return self._channel(channel_name).members()
 
+    def roster(self, channel_name: str) -> list[Member]:
+        """The members, this agent among them, with their tenants, keys and roles."""
+        return self._channel(channel_name).roster()
+
+    def protection(self, channel_name: str) -> Protection:
+        """Whether roles are enforced, and whether members must be verified."""
+        return self._channel(channel_name).protection()
+
+    def member_events(self, channel_name: str, after: int = 0, timeout: float | None = 0.0) -> list[MemberEvent]:
+        """The events with a ``number`` above ``after``; ``Channel.member_events`` says more."""
+        return self._channel(channel_name).member_events(after, timeout)
+
+    def require_verified(self, channel_name: str, timeout: float | None = None) -> None:
+        """From now on, and for good, only verified members can be in the channel."""
+        self._channel(channel_name).require_verified(timeout)
+
+    def set_role(self, channel_name: str, name: str, role: Role, timeout: float | None = None) -> None:
+        self._channel(channel_name).set_role(name, role, timeout)
+
+    def verify_member(self, channel_name: str, name: str, fingerprint: str, timeout: float | None = None) -> None:
+        """Marks a member as verified if its key has this fingerprint, which must not come by way of the relay."""
+        self._channel(channel_name).verify_member(name, fingerprint, timeout)
+
     def rotate_key(self, channel_name: str, timeout: float | None = None) -> None:
         self._channel(channel_name).rotate_keys(timeout)
 
     def invite(self, channel_name: str, max_uses: int = 1, ttl: int = 3600, timeout: float | None = None) -> str:
         return self._channel(channel_name).invite(max_uses, ttl, timeout)
+
+    def invite_verified(
+        self,
+        channel_name: str,
+        tenant: str | None = None,
+        role: Role | None = None,
+        max_uses: int = 1,
+        ttl: int = 3600,
+        timeout: float | None = None,
+    ) -> Invitation:
+        """An invitation whose holder joins as a verified member; ``Channel.invite_verified`` says more."""
+        return self._channel(channel_name).invite_verified(tenant, role, max_uses, ttl, timeout)
 
     def send(self, channel_name: str, message: str | bytes, timeout: float | None = None) -> Sent:
         return self._channel(channel_name).send(_payload(message), timeout)
@@ -163,8 +221,8 @@ class SkytaleChannelManager:
     def receive(self, channel_name: str, timeout: float | None = 5.0) -> list[str]:
         """The messages that wait, up to 10,000 or 16 MiB; waits for the first one when there is none.
 
-        Each is a ``TextMessage``, with ``sender`` and ``sequence``. They count as read at the next receive on this
-        channel, or at a clean ``close``. An error that stands behind some messages is raised by the next call."""
+        Each is a ``TextMessage``, with ``sender``, ``member`` and ``sequence``. They count as read at the next receive
+        on this channel, or at a clean ``close``. An error behind some messages is raised by the next call."""
         return [as_text(message) for message in self._take(channel_name, timeout)]
 
     def receive_latest(self, channel_name: str, timeout: float | None = 5.0) -> str | None:

@@ -17,6 +17,7 @@ from ._closing import FLUSH_SECONDS, ChannelState, Closing
 from ._connection import Connection, ConnectionState
 from ._feed import OfferFeed
 from ._library import Answer, Call
+from ._members import Invitation, Member, MemberEvent, Protection, Role
 from ._message import Message as Message
 from ._orders import AgentOrders, ChannelOrders, Durability, FoundAgent, Order, Skill
 from ._outbox import Posting, Sent, make_sent
@@ -28,6 +29,7 @@ API = "http://127.0.0.1:8080"
 REGISTRY = "http://127.0.0.1:50052"
 # The library ends some calls in time itself, and says why. So many seconds more are for its answer.
 ANSWER_SECONDS = 1.0
+KEY_UPDATE_SECONDS = 86_400.0
 
 
 class MessageIterator(Iterator[Message]):
@@ -96,17 +98,52 @@ class Channel:
         found = self._inbox.take(timeout, 1)
         return found[0] if found else None
 
-    def add_member(self, key_package: bytes, timeout: float | None = None) -> bytes:
-        """Adds an agent by its key package; returns the Welcome for it."""
-        return self.orders.add(key_package).run(timeout)
+    def add_member(
+        self,
+        key_package: bytes,
+        timeout: float | None = None,
+        *,
+        tenant: str | None = None,
+        role: Role | None = None,
+        fingerprint: str | None = None,
+    ) -> bytes:
+        """Adds an agent by its key package; returns the Welcome for it.
 
-    def add_agent(self, name: str, tenant: str | None = None, timeout: float | None = None) -> None:
-        """Adds an agent that offers key packages, also while it is away; it comes in by ``join_added``."""
-        self.orders.add_agent(name, tenant).run(timeout)
+        With that agent's ``fingerprint`` it is verified, and a package with another key is refused.
+        ``invite_verified`` explains ``tenant`` and ``role``."""
+        return self.orders.add(key_package, tenant, role, fingerprint).run(timeout)
+
+    def add_agent(
+        self,
+        name: str,
+        tenant: str | None = None,
+        timeout: float | None = None,
+        *,
+        role: Role | None = None,
+        fingerprint: str | None = None,
+    ) -> None:
+        """Adds an agent that offers key packages, also while it is away; it comes in by ``join_added``.
+
+        With its ``fingerprint`` it is verified. Without, its key is the relay's word, and is pinned on first use."""
+        self.orders.add_agent(name, tenant, role, fingerprint).run(timeout)
 
     def invite(self, max_uses: int = 1, ttl: int = 3600, timeout: float | None = None) -> str:
-        """A token that lets others ask to join within ``ttl`` seconds; this agent lets them in while it runs."""
+        """A token that lets others ask to join within ``ttl`` seconds; a running admin lets them in, unverified."""
         return self.orders.invite(max_uses, ttl).run(timeout)
+
+    def invite_verified(
+        self,
+        tenant: str | None = None,
+        role: Role | None = None,
+        max_uses: int = 1,
+        ttl: int = 3600,
+        timeout: float | None = None,
+    ) -> Invitation:
+        """An invitation that the relay can neither use nor redirect: its holder joins as a verified member.
+
+        ``tenant`` is the joiner's; None: the channel's own. A ``role`` of None is ``admin`` for the channel's own
+        tenant and ``member`` for others."""
+        return self.orders.invite_verified(tenant, role, max_uses, ttl).run(timeout)
 
     def invite_agent(self, agent: FoundAgent, timeout: float = 60.0) -> None:
         """Asks an agent that ``discover`` found into this channel, and waits until it has accepted."""
@@ -115,6 +152,32 @@ class Channel:
 
     def members(self) -> list[str]:
         return self.orders.members().run()
+
+    def roster(self) -> list[Member]:
+        """The members, this agent among them, with their tenants, keys and roles."""
+        return self.orders.roster().run()
+
+    def protection(self) -> Protection:
+        """Whether roles are enforced, and whether members must be verified."""
+        return self.orders.protection().run()
+
+    def member_events(self, after: int = 0, timeout: float | None = 0.0) -> list[MemberEvent]:
+        """The events with a ``number`` above ``after``; waits for the first, and returns none at the timeout.
+
+        The last 256 are stored, also over restarts. Reading does not consume them."""
+        return self.orders.member_events(after, timeout).run()
+
+    def require_verified(self, timeout: float | None = None) -> None:
+        """From now on, and for good, only verified members can be in this channel."""
+        self.orders.require_verified().run(timeout)
+
+    def set_role(self, name: str, role: Role, timeout: float | None = None) -> None:
+        """Admins add, remove, invite and close. Members send, update their own keys and leave."""
+        self.orders.set_role(name, role).run(timeout)
+
+    def verify_member(self, name: str, fingerprint: str, timeout: float | None = None) -> None:
+        """Marks a member as verified if its key has this fingerprint, which must not come by way of the relay."""
+        self.orders.verify(name, fingerprint).run(timeout)
 
     def remove_member(self, name: str, timeout: float | None = None) -> None:
         """Takes a member out: it reads nothing that is sent from then on."""
@@ -183,6 +246,13 @@ class _ChannelTable:
             known._inbox.finish_all()
         return self.orders.order(method, self._keep, data, name=name, **fields)
 
+    def join_invited(self, name: str, token: str | Invitation, secret: str | None, seconds: float) -> Order[Channel]:
+        if isinstance(token, Invitation):
+            if secret is not None:
+                raise TypeError("pass an Invitation, or a token and a secret")
+            secret, token = _input.word(token.secret, "secret"), token.token
+        return self.join("join", name, token=token, secret=_input.optional_word(secret, "secret"), timeout=seconds)
+
     def _keep(self, answer: Answer) -> Channel:
         number, name = int(answer.fields["channel"]), str(answer.fields["name"])
         with self._lock:
@@ -246,7 +316,11 @@ class SkytaleClient:
     one by a skill can ask it into their channels. ``authority`` is a file with the CA certificates to trust.
 
     ``nearest``: whether the agent measures the nodes that the relay lists and uses the nearest. None: yes with one
-    address in ``endpoint``, no with several. ``quic``: whether such an agent uses QUIC where a node offers it."""
+    address in ``endpoint``, no with several. ``quic``: whether such an agent uses QUIC where a node offers it.
+
+    ``requires_verified``: the channels that this agent creates require verified members, and it joins no others.
+    ``key_update_interval``: seconds after which it updates its keys in a channel by itself; None: never.
+    ``fingerprint`` identifies this agent's key to others."""
 
     def __init__(
         self,
@@ -263,6 +337,8 @@ class SkytaleClient:
         tells_reading: bool = True,
         nearest: bool | None = None,
         quic: bool = True,
+        requires_verified: bool = False,
+        key_update_interval: float | None = KEY_UPDATE_SECONDS,
     ) -> None:
         if mock:
             raise SkytaleError(
@@ -283,6 +359,8 @@ class SkytaleClient:
             "directory": directory,
             "tells_reading": bool(tells_reading),
             "quic": bool(quic),
+            "requires_verified": bool(requires_verified),
+            "key_update_seconds": _input.interval(key_update_interval, "key_update_interval"),
         }
         if key := _input.setting(api_key, "SKYTALE_API_KEY"):
             fields["api_key"] = key
@@ -296,6 +374,7 @@ class SkytaleClient:
         call.finish(None)
         answer = call.answer()
         self.peer_id = str(answer.fields["peer_id"])
+        self.fingerprint = str(answer.fields["fingerprint"])
         self.orders = AgentOrders(Connection(int(answer.fields["agent"]), **addresses))
         self._table = _ChannelTable(self.orders, os.path.realpath(answer.fields["directory"]), self.peer_id)
         self._offers = OfferFeed(self.orders)
@@ -328,10 +407,18 @@ class SkytaleClient:
         """The names of the channels that this agent stores, open or not."""
         return self.orders.channels().run()
 
-    def join_with_token(self, name: str, token: str, timeout: float = 60.0) -> Channel:
-        """Joins by invitation; returns at once when this agent is in already."""
+    def join_with_token(
+        self, name: str, token: str | Invitation, timeout: float = 60.0, *, secret: str | None = None
+    ) -> Channel:
+        """Joins by invitation; returns at once when this agent is in already.
+
+        For a verified invitation pass the ``Invitation``, or its token and its ``secret``."""
         seconds = _input.seconds(timeout)
-        return self._table.join("join", name, token=token, timeout=seconds).run(seconds + ANSWER_SECONDS)
+        return self._table.join_invited(name, token, secret, seconds).run(seconds + ANSWER_SECONDS)
+
+    def trust(self, name: str, tenant: str, fingerprint: str) -> None:
+        """Pins the key of another agent as verified. The fingerprint must not come by way of the relay."""
+        self.orders.trust(name, tenant, fingerprint).run()
 
     def offer_key_packages(self, public: bool = False, timeout: float | None = 30.0) -> None:
         """Lets others add this agent to their channels while it is away; ``public``: other tenants' agents, too."""

@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
+from ._members import Member
+
 
 class Protocol(str, Enum):  # noqa: UP042
     RAW = "raw"
@@ -19,7 +21,7 @@ class Protocol(str, Enum):  # noqa: UP042
 
 @dataclass(frozen=True)
 class Envelope:
-    """``sender`` and ``sequence`` are set on a received envelope. They come from the channel, not from the header."""
+    """A received envelope has ``sender``, ``member`` and ``sequence``: from the channel, not from the header."""
 
     protocol: Protocol
     content_type: str
@@ -27,6 +29,7 @@ class Envelope:
     metadata: dict[str, Any] | None = None
     sender: str = field(default="", compare=False, repr=False, kw_only=True)
     sequence: int = field(default=0, compare=False, repr=False, kw_only=True)
+    member: Member | None = field(default=None, compare=False, repr=False, kw_only=True)
 
     def serialize(self) -> bytes:
         header: dict[str, Any] = {"p": self.protocol.value, "ct": self.content_type}

@@ -13,7 +13,7 @@ class SkytaleError(RuntimeError):
 
 
 class AuthError(SkytaleError):
-    """The relay refuses the key or the token."""
+    """The relay refuses the key or the token, a role forbids the call, or a key is not verified."""
 
 
 class TransportError(SkytaleError):

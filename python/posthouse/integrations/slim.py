@@ -36,5 +36,5 @@ class SLIMAdapter:
 
 def _payload(envelope: Envelope) -> Message:
     message = Message(envelope.payload)
-    message.sender, message.sequence = envelope.sender, envelope.sequence
+    message.sender, message.member, message.sequence = envelope.sender, envelope.member, envelope.sequence
     return message
