@@ -45,6 +45,8 @@ TESTS = [
     ("python-tools", ["python_tools.py"], (180, 180), "tools for models: errors as text, senders, restarts"),
     ("python-examples", ["python_examples.py"], (300, 300), "each example three times on the same directories"),
     ("python-bounds", ["python_bounds.py"], (480, 480), "retention, a revoked key, backlogs, 100 agents, 200 channels"),
+    ("trust", ["trust.py"], (180, 180), "members' tenants, roles and keys; guests' grants; used keys leave the directory"),
+    ("lying-relay", ["lying_relay.py"], (180, 180), "a relay that swaps key packages and Welcomes is refused, or shows"),
     ("agent-failover", ["agent_failover.py"], (180, 180), "agents with three nodes' addresses: one killed, one stopped"),
     ("agent-nearest", ["agent_nearest.py"], (180, 900), "agents find the nearest of three regions, fail over, return"),
     ("agent-quic", ["agent_quic.py"], (180, 600), "agents on QUIC: UDP blocked, UDP cut, a change of address"),
@@ -147,7 +149,7 @@ TESTS = [
 # The tests of `make test`: one for each published client and the main promises about lost data, then what shows the most in
 # the least time. They need only `ops/dev/setup test`.
 CORE = {"skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peers",
-        "python-delivery", "python-adapters", "python-input",
+        "python-delivery", "python-adapters", "python-input", "trust", "lying-relay",
         "killloop", "powercut", "fsyncgate", "bitflips", "fulldisk",
         "drain", "majority", "restored", "mls-steps", "task-storm",
         "readme", "health", "ops", "authz", "api-bounds", "doors", "saved-files", "registry-api"}

@@ -1,6 +1,7 @@
 """What the tests of the Python package share: its import from this checkout, agents in one channel, named cases."""
 
 import argparse
+import concurrent.futures
 import contextlib
 import json
 import logging
@@ -9,6 +10,7 @@ import pathlib
 import signal
 import subprocess
 import sys
+import threading
 import time
 import traceback
 from collections.abc import Callable, Iterator
@@ -18,6 +20,8 @@ from kit.node import ROOT, Report, arguments, poll
 
 # Seconds for what should happen at once.
 SOON = 20
+# Cases may run in threads.
+REPORTING = threading.Lock()
 
 
 def use_package(description: str | None) -> argparse.Namespace:
@@ -58,7 +62,8 @@ class Case(contextlib.ExitStack):
         self.callback(logger.removeHandler, self.log)
 
     def check(self, what: str, condition: object, detail: object = "") -> None:
-        self.report.check(what, condition, "" if condition else str(detail)[:1500])
+        with REPORTING:
+            self.report.check(what, condition, "" if condition else str(detail)[:1500])
 
     def same(self, what: str, found: object, wanted: object) -> None:
         self.check(what, found == wanted, f"{found!r:.700}, not {wanted!r:.700}")
@@ -75,6 +80,17 @@ class Case(contextlib.ExitStack):
         from posthouse import SkytaleChannelManager
 
         return self.enter_context(contextlib.closing(SkytaleChannelManager(**self.settings(name, **changes))))
+
+    def new_tenant(self, name: str) -> tuple[str, str]:
+        """The name and the API key of another tenant, which is this case's own."""
+        tenant = f"{name}-{self.name}"
+        tool = pathlib.Path(os.environ["POSTHOUSED"]).with_name("posthouse")
+        line = [tool, "tenant", "create", tenant, "-o", "json", "--admin-socket", f"{self.relay.directory}/admin.sock"]
+        return tenant, json.loads(subprocess.check_output(line, timeout=60))["api_key"]
+
+    def guest(self, name: str, key: str, **changes: object) -> Any:  # noqa: ANN401
+        """An agent of the tenant of this key. It may have the name of another agent of the case."""
+        return self.client(f"guest-{name}", identity=name, api_key=key, **changes)
 
     def channels(self, *names: str) -> list[Any]:
         """Channels of alice, with bob as a member that does not run now."""
@@ -142,21 +158,50 @@ def raised(call: Callable[..., object], *arguments: object, **named: object) -> 
     return None
 
 
-def run_cases(title: str, a: argparse.Namespace, cases: list[Callable[[Case], None]]) -> int:
-    """Runs the cases, or those that --only names, against one relay. An exception fails its case alone."""
+def code_of(call: Callable[..., object], *arguments: object, **named: object) -> str:
+    """The code of the error that the call raises, else its class; empty if it raises none."""
+    error = raised(call, *arguments, **named)
+    return "" if error is None else getattr(error, "code", type(error).__name__)
+
+
+def member(channel: Any, label: str) -> Any:  # noqa: ANN401
+    """The channel's member with this label, or None."""
+    return next((one for one in channel.roster() if one.label == label), None)
+
+
+def await_event(channel: Any, kind: str, label: str | None = None, after: int = 0) -> Any:  # noqa: ANN401
+    """The first event of this kind, about this member if one is named; None when none comes soon."""
+    end = time.monotonic() + SOON
+    while events := channel.member_events(after, end - time.monotonic()):
+        for event in events:
+            if event.kind == kind and (label is None or event.member and event.member.label == label):
+                return event
+        after = events[-1].number
+    return None
+
+
+def run_cases(title: str, a: argparse.Namespace, cases: list[Callable[[Case], None]], lanes: int = 1) -> int:
+    """Runs the cases, or those that --only names, against one relay. An exception fails its case alone.
+
+    With several `lanes`, so many cases run at a time, in threads."""
     from posthouse.testing import Relay
 
     report = Report(title)
-    with Relay() as relay:
-        for case in cases:
-            if a.only and case.__name__ not in a.only.split(","):
-                continue
-            began = time.monotonic()
-            try:
-                with Case(case.__name__.replace("_", "-"), report, relay) as one:
-                    case(one)
-            except Exception:
+
+    def run(case: Callable[[Case], None]) -> None:
+        began = time.monotonic()
+        try:
+            with Case(case.__name__.replace("_", "-"), report, relay) as one:
+                case(one)
+        except Exception:
+            with REPORTING:
                 report.check(case.__name__, False, traceback.format_exc()[-1200:])
-            if (seconds := time.monotonic() - began) > 3:
+        if (seconds := time.monotonic() - began) > 3:
+            with REPORTING:
                 print(f"     {title}: {case.__name__} took {seconds:.0f} s", flush=True)
+
+    chosen = [case for case in cases if not a.only or case.__name__ in a.only.split(",")]
+    with Relay() as relay, concurrent.futures.ThreadPoolExecutor(lanes) as pool:
+        # Cases about signals need the main thread.
+        list((pool.map if lanes > 1 else map)(run, chosen))
     return report.finish()
