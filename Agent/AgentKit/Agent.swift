@@ -231,15 +231,22 @@ public actor Agent {
     throw AgentError.cancelled
   }
 
-  /// The number of the join request: of an earlier run that ended before it was let in, or a new one.
+  /// The number of the join request: of an earlier call with the same secret that ended before it was let in, or a new one.
   private func askToJoin(_ name: String, _ token: String, _ secret: InvitationSecret?)
     async throws(AgentError) -> String
   {
     let row = "join " + name
+    // The row has the request's id, then that of the secret which it proves.
+    let proved = secret.map { Text.hex($0.id) } ?? ""
     if let kept = try withStore({ () throws(Fault) in try store.value(.pending, row) }) {
-      let request = String(decoding: kept.readable(0..<kept.count), as: UTF8.self)
+      let words = String(decoding: kept.readable(0..<kept.count), as: UTF8.self)
+        .split(separator: " ", omittingEmptySubsequences: false).map(String.init)
       do throws(AgentError) {
-        if try await link.api.joinState(request).status != "expired" { return request }
+        if words.dropFirst().first ?? "" == proved,
+          try await link.api.joinState(words[0]).status != "expired"
+        {
+          return words[0]
+        }
       } catch {
         if error.kind == .transport { throw error }
       }
@@ -253,7 +260,7 @@ public actor Agent {
       name, token, package: package.message, identity: settings.identity
     ).requestId
     try withStore { () throws(Fault) in
-      try store.write([.put(.pending, row, Secret(Array(request.utf8)))])
+      try store.write([.put(.pending, row, Secret(Array("\(request) \(proved)".utf8)))])
     }
     return request
   }

@@ -61,12 +61,14 @@ extension AgentChannel {
     return invite
   }
 
-  /// Adds the owner of this key package, which must have the key of the `peer`; returns the Welcome.
-  func admit(_ keyPackage: [UInt8], of peer: String) async throws(AgentError) -> [UInt8] {
+  /// Adds the owner of this key package, which must have the key of the agent that was found; returns the Welcome. The agent
+  /// counts as one of the tenant in which it takes requests.
+  func admit(_ keyPackage: [UInt8], of agent: FoundAgent) async throws(AgentError) -> [UInt8] {
     guard let package = (try? MLSMessage(decoding: keyPackage))?.keyPackage,
-      PeerName.make(package.leaf.signatureKey) == peer
-    else { throw AgentError(.mls, "mls", "the key package is not that of \(peer)") }
-    let joiner = Joiner(package, tenant: nil, home: engine.group.membership.home)
+      PeerName.make(package.leaf.signatureKey) == agent.peerID
+    else { throw AgentError(.mls, "mls", "the key package is not that of \(agent.peerID)") }
+    let joiner = Joiner(
+      package, tenant: ChannelGroup.home(of: agent.contact), home: engine.group.membership.home)
     return try await add(joiner, fingerprint: nil, isFromDirectory: false)
   }
 
@@ -74,7 +76,6 @@ extension AgentChannel {
   func admit() async {
     await retrying("cannot admit agents to \(name)") { () throws(AgentError) in
       guard engine.group.membership.isAdmin else { return true }
-      guard await isTurnToAdmit() else { return false }
       let found = try await link.api.awaitJoinRequests(name) { await self.isTurnToAdmit() }
       let requests = found.compactMap { request in
         let message = StandardBase64.decode(request.keyPackage).flatMap {
@@ -91,10 +92,15 @@ extension AgentChannel {
   }
 
   /// An inviter admits at once. Other admins step in when nobody has been added for a while, so that they neither compete for
-  /// epochs nor use up their key's rate of calls.
+  /// epochs nor use up their key's rate of calls. One that lacks the secrets of open invitations lets the others go first.
   private func isTurnToAdmit() async -> Bool {
-    let size = engine.group.membership.leaves.count
-    let end = ContinuousClock.now + AgentLimits.admissionDelay * Double.random(in: 1...2)
+    let membership = engine.group.membership
+    let size = membership.leaves.count
+    let lacksSecrets = membership.roster.invitations.contains {
+      $0.usesLeft > 0 && membership.secrets[$0.id] == nil
+    }
+    let turns = Double.random(in: 1...2) + (lacksSecrets ? 2 : 0)
+    let end = ContinuousClock.now + AgentLimits.admissionDelay * turns
     while !engine.group.isOwner, !Task.isCancelled, ContinuousClock.now < end {
       try? await Task.sleep(for: AgentLimits.admissionDelay / 8)
     }

@@ -214,7 +214,7 @@ extension AgentChannel {
     guard !package.isEmpty else {
       throw AgentError(.runtime, "declined", "\(agent.name) does not want to join \(name)")
     }
-    let welcome = try await admit(package, of: agent.peerID)
+    let welcome = try await admit(package, of: agent)
     let letter = ContactLetter(.welcome, from: key, id: id, welcome)
     _ = try await door.publish(try letter.sealed(for: agent.contact, key))
   }

@@ -254,7 +254,22 @@ final class TokenApi: Sendable {
   /// Lets another tenant's agent use the channel; an admin may also answer join requests.
   func grant(_ channel: String, to guest: MemberName, isAdmin: Bool) async throws(AgentError) {
     if !hasKey { return }
-    let _: JSONValue = try await ask("PUT", grantPath(channel, guest), ["admin": isAdmin])
+    var call = TokenCall("PUT", grantPath(channel, guest), ["admin": isAdmin])
+    call.answerStatus = 404
+    let answer: MayFail = try await calls.ask(call)
+    guard let text = answer.error else { return }
+    let isOlder = text.hasPrefix("no such path")
+    throw AgentError(
+      .runtime, "not_found", isOlder ? "the relay cannot grant \(channel) to one agent" : text,
+      remedy: isOlder ? "upgrade the relay, or give the guest an invitation" : "")
+  }
+  private struct MayFail: Decodable { var error: String? }
+
+  /// The tenants that have a grant.
+  func guestTenants(of channel: String) async throws(AgentError) -> [String] {
+    struct Channel: Decodable { var grants: [String] }
+    let found: Channel = try await ask("GET", "/v1/channels/\(Self.escaped(channel))", String?.none)
+    return found.grants
   }
 
   /// Does nothing where the agent has no grant, or the relay has none for single agents.

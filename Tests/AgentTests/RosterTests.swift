@@ -277,6 +277,13 @@ final class RosterTests {
     #expect(try change(carol, .add(byHand, welcomeAtRelay: false)) == "unverified_member")
   }
 
+  @Test("A fingerprint verifies one key, and not the marks of the group that the key is in")
+  func fingerprint() throws {
+    try admit("carol", by: alice, secret: try invite())
+    try bob.engine?.noteMembers { $0.trust(0) }
+    #expect(verified(bob) == ["alice"])
+  }
+
   @Test("An unverified admin cannot verify anybody")
   func unverifiedAdmin() throws {
     world.expected.insert("state_outdated")

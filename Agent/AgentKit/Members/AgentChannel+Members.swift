@@ -120,9 +120,7 @@ extension AgentChannel {
   ) async throws(AgentError) -> PendingCommit? {
     let membership = engine.group.membership
     let needsGrant = joiner.tenant != membership.home && membership.isAdmin
-    if needsGrant {
-      try await link.api.grant(name, to: joiner.name, isAdmin: joiner.role == .admin)
-    }
+    if needsGrant { try await grant(joiner) }
     do throws(AgentError) {
       return try await change(.add(joiner, welcomeAtRelay: isFromDirectory))
     } catch {
@@ -132,6 +130,17 @@ extension AgentChannel {
   }
 
   // MARK: grants
+
+  /// An older relay, or a key without the scope `invites`, gives no grant. One that the guest's tenant has already is enough.
+  private func grant(_ guest: Joiner) async throws(AgentError) {
+    do throws(AgentError) {
+      try await link.api.grant(name, to: guest.name, isAdmin: guest.role == .admin)
+    } catch {
+      guard error.kind != .transport,
+        (try? await link.api.guestTenants(of: name))?.contains(guest.tenant) == true
+      else { throw error }
+    }
+  }
 
   /// Brings the grants of guests in line with the roster, also those that an earlier run left.
   func updateGrants() async {

@@ -205,16 +205,11 @@ struct Membership {
 
   // MARK: this agent's own findings
 
-  /// Believes a member's key. That says nothing about the others, even for an admin: anybody can put a published key package
-  /// into a group.
+  /// Believes one member's key. That says nothing of the roster's marks: anybody can put a published key package into a group.
   mutating func trust(_ leaf: Int) {
-    let before = members
-    if let key = leaves[leaf]?.key { trusted.insert(key) }
+    guard let key = leaves[leaf]?.key, trusted.insert(key).inserted else { return }
     listMembers()
-    for index in members.keys.sorted()
-    where members[index]?.isVerified != before[index]?.isVerified {
-      note(.verified, members[index])
-    }
+    note(.verified, members[leaf])
   }
 
   mutating func note(_ kind: MemberEvent.Kind, _ member: Member?, _ detail: String = "") {

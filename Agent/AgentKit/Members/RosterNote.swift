@@ -51,7 +51,8 @@ extension RosterNote {
 }
 
 extension Roster {
-  /// Flags; additions; the tenants; for each entry its leaf, its tenant's index from 1 (0: unknown) and flags; invitations; former names.
+  /// Flags; additions; the tenants; for each entry its leaf, its tenant's index from 1 (0: unknown) and flags; invitations;
+  /// former names.
   func write(to buffer: inout SecretBuffer) {
     buffer.append(flags: [requiresVerified, isProvisional])
     buffer.append(bigEndian: additions)
