@@ -112,7 +112,11 @@ extension NodeEngine {
     var affected: [Channel] = []
     var lost: [ObjectIdentifier: [Item]] = [:]
     for write in failed {
+      var operations = 0
       unsafe write.set.forEach { op, table, key, _ in
+        // The rows that an undo puts back are not new, and must stay.
+        operations += 1
+        guard operations > write.undoOperations else { return }
         if table == .tokens, let row = unsafe UsageTable.key(of: key) { usage.touch(row) }
         // Heads are written anew, and records are deleted as a range.
         guard op == 1, table == .slots || table == .state,
@@ -165,6 +169,8 @@ extension NodeEngine {
     for item in items { putBack(item, c) }
     c.gate.rollBack(to: c.written.last)
     c.shelf.rollBack(to: c.written.last)
+    // The undo may fail as well, so the next head brings the losses again.
+    if !c.losses.isEmpty { c.hasNewLosses = true }
     c.pending.removeAll()
     c.last = c.written.last
     c.sealed = c.written

@@ -29,6 +29,7 @@ extension NodeEngine {
     let inHand = counters.pendingBytes + counters.pendingBytes / 16 + dirty.count * 512
     set.bytes.reserveCapacity(min(inHand, Limits.writeSetBytes) + 1_024)
     var write = WriteInFlight(ticket: ticket(), parts: [], usage: [], set: WriteSet())
+    if !set.isEmpty { unsafe set.forEach { _, _, _, _ in write.undoOperations += 1 } }
     write.parts.reserveCapacity(dirty.count)
     var synced = false
     var taken = 0

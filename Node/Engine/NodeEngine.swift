@@ -125,6 +125,8 @@ public struct NodeEngine {
     var parts: [Part]
     var usage: [UsageCharge]
     var set: WriteSet
+    /// So many operations at the beginning of `set` take back failed writes.
+    var undoOperations = 0
     var doomed = false
   }
   struct UsageCharge {

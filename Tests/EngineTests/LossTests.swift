@@ -250,6 +250,24 @@ struct LossTests {
     #expect(rig.verify(ref) == [])
   }
 
+  @Test("A loss stays known when a write fails, and its undo too", arguments: [false, true])
+  func failedTwice(wasWritten: Bool) {
+    let rig = EngineRig()
+    publish(rig, 1...3)
+    rig.turn { engine, _ in engine.receiveLoss(slot: slot, base: base) }
+    if wasWritten { rig.publish(1, ref, "written") }
+    rig.writes = false
+    rig.publish(1, ref, "refused")
+    rig.failWrites()
+    rig.pass(.seconds(1))
+    #expect(rig.heldWrites.count == 1)
+    rig.failWrites()
+    rig.writes = true
+    rig.pass(.seconds(1))
+    rig.publish(1, ref, "later")
+    #expect(rig.verify(ref) == [])
+  }
+
   @Test("Channels that nobody keeps begin as ever")
   func unarchived() {
     let rig = restored(SimDisk())
