@@ -69,7 +69,7 @@ package actor RegistryLink {
 
   // MARK: calls
 
-  /// Sends a token with every call from now on: registrations belong to its tenant, and discovery finds that tenant's private ones.
+  /// Sends a token with every call: registrations belong to its tenant, and discovery finds that tenant's private ones.
   /// Only for a registry of the token's own cluster, reached over a network that may see the token.
   package func actForTenant(privately isPrivate: Bool, token: @escaping TokenSource) {
     self.token = token

@@ -8,7 +8,7 @@ struct GrantAgents: Equatable {
     var isAdmin: Bool
   }
 
-  /// The grant is for every agent of the tenant, and outlasts the named ones: an operator gave it, or a node that records no agents.
+  /// The grant is for every agent of the tenant, and outlasts the named ones: an operator or an older node gave it.
   var isTenantWide = true
   /// In the order of their first grant. Names are compared by bytes, as MLS compares credentials.
   private(set) var list: [Agent] = []

@@ -56,9 +56,7 @@ extension TokenEngine {
     try require(.invites, caller)
     let (name, id) = try channelID(text)
     let account = try owner(name, caller)
-    guard (1...Limits.identityBytes).contains(agent.name.utf8.count) else {
-      throw Fault(.badRequest, "an agent's name has 1 to \(Limits.identityBytes) bytes")
-    }
+    try check(agent: agent.name)
     let (owner, grantee) = (account.record.id, TenantID(org: org))
     if grantee == owner { throw Fault(.badRequest, "the channel is its own") }
     if !isKnown { _ = try self.account(named: org) }
@@ -90,6 +88,7 @@ extension TokenEngine {
     try require(.invites, caller)
     let (name, id) = try channelID(text)
     let account = try owner(name, caller)
+    try check(agent: agent)
     guard var grant = account.channels[id]?.grants[TenantID(org: org)], grant.org == org,
       grant.agents[agent] != nil
     else { throw Fault(.notFound, "no such grant for this agent") }
@@ -101,6 +100,12 @@ extension TokenEngine {
     change.reply = .grant(grant.view(name.description))
     change.effects.insert(audit("channel.revoke", caller, "\(name) from \(org)/\(agent)"), at: 0)
     return .change(change)
+  }
+
+  private func check(agent name: String) throws(Fault) {
+    guard (1...Limits.identityBytes).contains(name.utf8.count) else {
+      throw Fault(.badRequest, "an agent's name has 1 to \(Limits.identityBytes) bytes")
+    }
   }
 
   /// Revokes the provisional grant of a request that expires or is refused, or passes it to a request that still waits.

@@ -39,7 +39,7 @@ extension TokenRequest {
     }
   }
 
-  /// The other tenant whose join requests a batch answers, as a guest admin's does; nil: it names one of the caller's own, or none.
+  /// The other tenant whose join requests a batch answers, as a guest admin's does; nil: it names one of the caller's, or none.
   var batchOwner: TenantID? {
     guard case .putWelcomes(let ids, _) = action, let own else { return nil }
     let owners = ids.prefix(JoinLimits.batch).compactMap { JoinText.read($0)?.tenant }

@@ -15,15 +15,15 @@ public struct Registrant: Sendable {
 
 /// The registrations that belong to tenants, and the guard in front of the open registry.
 ///
-/// They are records of a second registry, which only the nodes of one cluster exchange; a tag on each skill names the owner. A public
-/// one also has an ordinary record in the open registry, which is all that other relays and older nodes see.
+/// They are records of a second registry, which only the nodes of one cluster exchange; a tag on each skill names the owner.
+/// A public one also has an ordinary record in the open registry, which is all that other relays and older nodes see.
 public struct TenantRegistry: Sendable {
   public var registry: Registry
   /// Relay ids of the cluster's nodes that guard tenants' registrations themselves.
   public var members: Set<String> = []
 
   /// Its value is the org for a private registration, and the org and `publicSuffix` for a public one.
-  public static let ownerTag = "posthouse.tenant"
+  public static let ownerTag = "posthouse-tenant"
   private static let publicSuffix = "/public"
 
   private struct Claim {
@@ -155,8 +155,8 @@ public struct TenantRegistry: Sendable {
       isProved: listing.record.isProved, registration: registration)
   }
 
-  /// A peer's claim, if the caller may change it: as its owner, or with the signature that the owner lacked, so that no tenant can
-  /// keep a peer from the id of its own key.
+  /// A peer's claim, if the caller may change it: as its owner, or with the signature that the owner lacked, so that no tenant
+  /// can keep a peer from the id of its own key.
   private func claim(
     _ peerID: String, usableBy caller: Registrant?, proved: Bool, at now: Now
   ) throws(Fault) -> Claim? {

@@ -153,6 +153,8 @@ public let allMessages: [any ProtoMessage.Type] = [
   AnycastPushRegistrationsRequest.self,
   AnycastPushRegistrationsResponse.self,
   AnycastRawPart.self,
+  AnycastRegisterPrivateSkillsRequest.self,
+  AnycastRegisterPrivateSkillsResponse.self,
   AnycastRegisterSkillsRequest.self,
   AnycastRegisterSkillsResponse.self,
   AnycastSendStreamingArtifactRequest.self,

@@ -24,6 +24,8 @@ Send = Callable[[Any], int]
 Case = tuple[str, Any, Any]
 # Refused for the value itself. Everything else (404: no such invite) came after the bounds.
 REFUSED = {400, 401, 413, 431}
+# Members that hold channel names, or lists of them.
+CHANNELS = ("name", "channel", "publish", "read")
 
 
 def b64(data: bytes) -> str:
@@ -43,7 +45,7 @@ def scopes(length: int) -> str:
 
 def of_length(name: str, length: int) -> str:
     """A text for this member that is right in all but, perhaps, its length."""
-    if name in ("name", "channel"):
+    if name in CHANNELS:
         return "acme/t/a"[:length] if length < 9 else "acme/t/" + "x" * (length - 7)
     if name == "scope":
         return scopes(length)
@@ -56,7 +58,7 @@ def of_length(name: str, length: int) -> str:
 
 def of_bytes(name: str, count: int) -> str:
     """The same with characters of two bytes, so that the length in characters is no reason."""
-    head = "acme/t/" if name in ("name", "channel") else ""
+    head = "acme/t/" if name in CHANNELS else ""
     left = count - len(head)
     return head + "ü" * (left // 2) + "x" * (left % 2)
 
@@ -69,6 +71,11 @@ def unlike(pattern: str, good: str) -> str | None:
                 if text and not re.fullmatch(pattern.strip("^$") if "|" not in pattern else pattern, text):
                     return text
     return None
+
+
+def item(name: str) -> str:
+    """A good item of the list of this name."""
+    return CHANNEL if name in CHANNELS else "usage"
 
 
 def cases(name: str, schema: Schema, good: object) -> Iterator[Case]:
@@ -86,7 +93,7 @@ def cases(name: str, schema: Schema, good: object) -> Iterator[Case]:
         elif word == "x-max-bytes":
             yield f"{word} {value}", of_bytes(name, value), of_bytes(name, value + 1)
         elif word == "maxItems":
-            yield f"{word} {value}", ["usage"] * value, ["usage"] * (value + 1)
+            yield f"{word} {value}", [item(name)] * value, [item(name)] * (value + 1)
         elif word == "minItems":
             yield f"{word} {value}", ["usage"] * value, ["usage"] * (value - 1)
         elif word == "pattern":
@@ -158,6 +165,11 @@ class Walk:
             "replace": False,
             "request_ids": ["jr_none"],
             "wait": 0,
+            "agent": "bob",
+            "admin": False,
+            "refusal": "no proof",
+            "publish": [CHANNEL],
+            "read": [CHANNEL],
         }[name]
 
     def check(self, where: str, name: str, schema: Schema, send: Send) -> None:
@@ -165,7 +177,7 @@ class Walk:
         found = list(cases(name, schema, self.good(name)))
         if schema.get("type") in ("array", ["array", "null"]):
             items = self.resolve(schema["items"])
-            found += [(what, [on], [off]) for what, on, off in cases(name, items, "usage")]
+            found += [(what, [on], [off]) for what, on, off in cases(name, items, item(name))]
         for what, on, off in found:
             self.compare(f"{where} {name}: {what}", send, on, off)
 
@@ -187,7 +199,7 @@ class Walk:
             def call(value: object) -> int:
                 # Of members that stand for each other the first.
                 choice = [one["required"] for one in schema.get("oneOf", schema.get("anyOf", []))]
-                needed = schema.get("required", []) + ([] if [name] in choice else sum(choice[:1], []))
+                needed = schema.get("required", []) + next((c for c in choice if name in c), sum(choice[:1], []))
                 body = {one: self.good(one) for one in needed} | {name: value}
                 return int(self.node.call(method, path, body, self.key)[0])
 

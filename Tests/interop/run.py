@@ -77,7 +77,7 @@ TESTS = [
      "skytale-sdk 0.5.2 registers agents; key packages are given out once, at three nodes, over kill -9"),
     ("authz", ["authz_matrix.py"], (180, 300), "every endpoint and message type by whom it may be used"),
     ("authz-bound", ["authz_bound.py"], (240, 240), "keys for one agent on every wire, at three nodes"),
-    ("registry-tenants", ["registry_tenants.py"], (180, 180), "registrations that belong to a tenant or are private to it, at three nodes"),
+    ("registry-tenants", ["registry_tenants.py"], (180, 180), "owned and private registrations, at three nodes"),
     ("admin-tokens", ["admin_tokens.py"], (240, 240), "admin tokens: life, read-only access, revocation, the audit log"),
     ("tenant-limits", ["tenant_limits.py"], (240, 240), "a tenant over its quota is throttled; the registry's bound in bytes"),
     ("tenant-storage", ["tenant_storage.py"], (400, 400), "limits of stored bytes and calls, and retention, at three nodes"),

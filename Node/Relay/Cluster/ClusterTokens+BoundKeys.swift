@@ -9,7 +9,7 @@ extension ClusterTokens {
   /// The call that only such nodes answer.
   static let boundKeysMethod = "BoundKeys"
 
-  /// Asks all other nodes, once the caller is known: a stranger causes no calls and learns no names. `done` gets nil when all agree.
+  /// Asks all other nodes, once the caller is known: a stranger learns no names. `done` gets nil when all agree.
   func requireBoundKeys(
     for request: TokenRequest, _ wait: TokenWait, _ done: @escaping (Fault?) -> Void
   ) {

@@ -220,7 +220,7 @@ final class ClusterTokens: @unchecked Sendable {
     }
   }
 
-  /// The guest's node says whether there is such a tenant. The channel's node checks the caller before it tells that there is none.
+  /// The guest's node says whether there is such a tenant. The channel's node checks the caller before it says so.
   private func grantAgent(
     _ request: TokenRequest, of tenant: TenantID, _ wait: TokenWait, _ reply: @escaping Reply
   ) {

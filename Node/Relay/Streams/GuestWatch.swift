@@ -5,7 +5,7 @@ import Loop
 import Token
 
 /// The streams of one loop that use another tenant's channel with a bound key. Every node has the tenants' grants, but only the
-/// node of the channel's tenant knows which agents they name: it is asked at a stream's first use, and again while the stream lasts.
+/// node of the channel's tenant knows which agents they name: it is asked at a stream's first use, and then periodically.
 final class GuestWatch: @unchecked Sendable {
   /// Between two questions about one grant, however many streams use it.
   private static let period = Interval.seconds(2)

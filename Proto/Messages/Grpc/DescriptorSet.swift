@@ -385,6 +385,8 @@ public enum DescriptorSet {
         "agentanycast.v1.SkillRegistration",
         "agentanycast.v1.RegisterSkillsRequest",
         "agentanycast.v1.RegisterSkillsResponse",
+        "agentanycast.v1.RegisterPrivateSkillsRequest",
+        "agentanycast.v1.RegisterPrivateSkillsResponse",
         "agentanycast.v1.UnregisterSkillsRequest",
         "agentanycast.v1.UnregisterSkillsResponse",
         "agentanycast.v1.DiscoverBySkillRequest",
@@ -417,23 +419,28 @@ public enum DescriptorSet {
         cxgCIAMoCzIaLmFnZW50YW55Y2FzdC52MS5Ta2lsbEluZm9SBnNraWxscxIdCgphZ2VudF9uYW1lGAMgASgJUglhZ2\
         VudE5hbWUSKwoRYWdlbnRfZGVzY3JpcHRpb24YBCABKAlSEGFnZW50RGVzY3JpcHRpb24iawoWUmVnaXN0ZXJTa2ls\
         bHNSZXNwb25zZRI5CgpleHBpcmVzX2F0GAEgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcFIJZXhwaXJlc0\
-        F0EhYKBnRlbmFudBhkIAEoCVIGdGVuYW50Ik8KF1VucmVnaXN0ZXJTa2lsbHNSZXF1ZXN0EhcKB3BlZXJfaWQYASAB\
-        KAlSBnBlZXJJZBIbCglza2lsbF9pZHMYAiADKAlSCHNraWxsSWRzIhoKGFVucmVnaXN0ZXJTa2lsbHNSZXNwb25zZS\
-        LnAQoWRGlzY292ZXJCeVNraWxsUmVxdWVzdBIZCghza2lsbF9pZBgBIAEoCVIHc2tpbGxJZBJFCgR0YWdzGAIgAygL\
-        MjEuYWdlbnRhbnljYXN0LnYxLkRpc2NvdmVyQnlTa2lsbFJlcXVlc3QuVGFnc0VudHJ5UgR0YWdzEhQKBWxpbWl0GA\
-        MgASgFUgVsaW1pdBIcCglmZWRlcmF0ZWQYBCABKAhSCWZlZGVyYXRlZBo3CglUYWdzRW50cnkSEAoDa2V5GAEgASgJ\
-        UgNrZXkSFAoFdmFsdWUYAiABKAlSBXZhbHVlOgI4ASJVChdEaXNjb3ZlckJ5U2tpbGxSZXNwb25zZRI6CgZhZ2VudH\
-        MYASADKAsyIi5hZ2VudGFueWNhc3QudjEuU2tpbGxSZWdpc3RyYXRpb25SBmFnZW50cyIrChBIZWFydGJlYXRSZXF1\
-        ZXN0EhcKB3BlZXJfaWQYASABKAlSBnBlZXJJZCJOChFIZWFydGJlYXRSZXNwb25zZRI5CgpleHBpcmVzX2F0GAEgAS\
-        gLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcFIJZXhwaXJlc0F0MoEECg9SZWdpc3RyeVNlcnZpY2USYQoOUmVn\
-        aXN0ZXJTa2lsbHMSJi5hZ2VudGFueWNhc3QudjEuUmVnaXN0ZXJTa2lsbHNSZXF1ZXN0GicuYWdlbnRhbnljYXN0Ln\
-        YxLlJlZ2lzdGVyU2tpbGxzUmVzcG9uc2USZwoQVW5yZWdpc3RlclNraWxscxIoLmFnZW50YW55Y2FzdC52MS5VbnJl\
-        Z2lzdGVyU2tpbGxzUmVxdWVzdBopLmFnZW50YW55Y2FzdC52MS5VbnJlZ2lzdGVyU2tpbGxzUmVzcG9uc2USZAoPRG\
-        lzY292ZXJCeVNraWxsEicuYWdlbnRhbnljYXN0LnYxLkRpc2NvdmVyQnlTa2lsbFJlcXVlc3QaKC5hZ2VudGFueWNh\
-        c3QudjEuRGlzY292ZXJCeVNraWxsUmVzcG9uc2USUgoJSGVhcnRiZWF0EiEuYWdlbnRhbnljYXN0LnYxLkhlYXJ0Ym\
-        VhdFJlcXVlc3QaIi5hZ2VudGFueWNhc3QudjEuSGVhcnRiZWF0UmVzcG9uc2USaAoVUmVnaXN0ZXJQcml2YXRlU2tp\
-        bGxzEiYuYWdlbnRhbnljYXN0LnYxLlJlZ2lzdGVyU2tpbGxzUmVxdWVzdBonLmFnZW50YW55Y2FzdC52MS5SZWdpc3\
-        RlclNraWxsc1Jlc3BvbnNlYgZwcm90bzM
+        F0EhYKBnRlbmFudBhkIAEoCVIGdGVuYW50IrcBChxSZWdpc3RlclByaXZhdGVTa2lsbHNSZXF1ZXN0EhcKB3BlZXJf\
+        aWQYASABKAlSBnBlZXJJZBIyCgZza2lsbHMYAiADKAsyGi5hZ2VudGFueWNhc3QudjEuU2tpbGxJbmZvUgZza2lsbH\
+        MSHQoKYWdlbnRfbmFtZRgDIAEoCVIJYWdlbnROYW1lEisKEWFnZW50X2Rlc2NyaXB0aW9uGAQgASgJUhBhZ2VudERl\
+        c2NyaXB0aW9uInIKHVJlZ2lzdGVyUHJpdmF0ZVNraWxsc1Jlc3BvbnNlEjkKCmV4cGlyZXNfYXQYASABKAsyGi5nb2\
+        9nbGUucHJvdG9idWYuVGltZXN0YW1wUglleHBpcmVzQXQSFgoGdGVuYW50GGQgASgJUgZ0ZW5hbnQiTwoXVW5yZWdp\
+        c3RlclNraWxsc1JlcXVlc3QSFwoHcGVlcl9pZBgBIAEoCVIGcGVlcklkEhsKCXNraWxsX2lkcxgCIAMoCVIIc2tpbG\
+        xJZHMiGgoYVW5yZWdpc3RlclNraWxsc1Jlc3BvbnNlIucBChZEaXNjb3ZlckJ5U2tpbGxSZXF1ZXN0EhkKCHNraWxs\
+        X2lkGAEgASgJUgdza2lsbElkEkUKBHRhZ3MYAiADKAsyMS5hZ2VudGFueWNhc3QudjEuRGlzY292ZXJCeVNraWxsUm\
+        VxdWVzdC5UYWdzRW50cnlSBHRhZ3MSFAoFbGltaXQYAyABKAVSBWxpbWl0EhwKCWZlZGVyYXRlZBgEIAEoCFIJZmVk\
+        ZXJhdGVkGjcKCVRhZ3NFbnRyeRIQCgNrZXkYASABKAlSA2tleRIUCgV2YWx1ZRgCIAEoCVIFdmFsdWU6AjgBIlUKF0\
+        Rpc2NvdmVyQnlTa2lsbFJlc3BvbnNlEjoKBmFnZW50cxgBIAMoCzIiLmFnZW50YW55Y2FzdC52MS5Ta2lsbFJlZ2lz\
+        dHJhdGlvblIGYWdlbnRzIisKEEhlYXJ0YmVhdFJlcXVlc3QSFwoHcGVlcl9pZBgBIAEoCVIGcGVlcklkIk4KEUhlYX\
+        J0YmVhdFJlc3BvbnNlEjkKCmV4cGlyZXNfYXQYASABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wUglleHBp\
+        cmVzQXQyjwQKD1JlZ2lzdHJ5U2VydmljZRJhCg5SZWdpc3RlclNraWxscxImLmFnZW50YW55Y2FzdC52MS5SZWdpc3\
+        RlclNraWxsc1JlcXVlc3QaJy5hZ2VudGFueWNhc3QudjEuUmVnaXN0ZXJTa2lsbHNSZXNwb25zZRJnChBVbnJlZ2lz\
+        dGVyU2tpbGxzEiguYWdlbnRhbnljYXN0LnYxLlVucmVnaXN0ZXJTa2lsbHNSZXF1ZXN0GikuYWdlbnRhbnljYXN0Ln\
+        YxLlVucmVnaXN0ZXJTa2lsbHNSZXNwb25zZRJkCg9EaXNjb3ZlckJ5U2tpbGwSJy5hZ2VudGFueWNhc3QudjEuRGlz\
+        Y292ZXJCeVNraWxsUmVxdWVzdBooLmFnZW50YW55Y2FzdC52MS5EaXNjb3ZlckJ5U2tpbGxSZXNwb25zZRJSCglIZW\
+        FydGJlYXQSIS5hZ2VudGFueWNhc3QudjEuSGVhcnRiZWF0UmVxdWVzdBoiLmFnZW50YW55Y2FzdC52MS5IZWFydGJl\
+        YXRSZXNwb25zZRJ2ChVSZWdpc3RlclByaXZhdGVTa2lsbHMSLS5hZ2VudGFueWNhc3QudjEuUmVnaXN0ZXJQcml2YX\
+        RlU2tpbGxzUmVxdWVzdBouLmFnZW50YW55Y2FzdC52MS5SZWdpc3RlclByaXZhdGVTa2lsbHNSZXNwb25zZWIGcHJv\
+        dG8z
         """)),
     FileDescriptor(
       name: "agentanycast/v1/streaming.proto",

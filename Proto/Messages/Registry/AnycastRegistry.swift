@@ -302,6 +302,127 @@ public struct AnycastRegisterSkillsResponse: ProtoMessage {
   }
 }
 
+/// `agentanycast.v1.RegisterPrivateSkillsRequest`. The fields of RegisterSkillsRequest: one decoder
+/// reads both.
+public struct AnycastRegisterPrivateSkillsRequest: ProtoMessage {
+  /// `peer_id`, field 1.
+  public var peerID: String = ""
+  /// `skills`, field 2.
+  public var skills: [AnycastSkillInfo] = []
+  /// `agent_name`, field 3.
+  public var agentName: String = ""
+  /// `agent_description`, field 4.
+  public var agentDescription: String = ""
+
+  public static var fullName: String { "agentanycast.v1.RegisterPrivateSkillsRequest" }
+
+  public init() {}
+  public init(
+    peerID: String = "",
+    skills: [AnycastSkillInfo] = [],
+    agentName: String = "",
+    agentDescription: String = ""
+  ) {
+    self.peerID = peerID
+    self.skills = skills
+    self.agentName = agentName
+    self.agentDescription = agentDescription
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10: peerID = try r.string()
+      case 18:
+        var value = AnycastSkillInfo()
+        try r.merge(into: &value)
+        skills.append(value)
+      case 26: agentName = try r.string()
+      case 34: agentDescription = try r.string()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !peerID.isEmpty { n &+= 1 &+ WireSize.string(peerID) }
+    for value in skills { n &+= 1 &+ WireSize.message(value) }
+    if !agentName.isEmpty { n &+= 1 &+ WireSize.string(agentName) }
+    if !agentDescription.isEmpty { n &+= 1 &+ WireSize.string(agentDescription) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !peerID.isEmpty {
+      w.tag(10)
+      w.string(peerID)
+    }
+    for value in skills {
+      w.tag(18)
+      w.message(value)
+    }
+    if !agentName.isEmpty {
+      w.tag(26)
+      w.string(agentName)
+    }
+    if !agentDescription.isEmpty {
+      w.tag(34)
+      w.string(agentDescription)
+    }
+  }
+}
+
+/// `agentanycast.v1.RegisterPrivateSkillsResponse`. The fields of RegisterSkillsResponse.
+public struct AnycastRegisterPrivateSkillsResponse: ProtoMessage {
+  /// `expires_at`, field 1.
+  public var expiresAt: ProtoTimestamp?
+  /// `tenant`, field 100.
+  public var tenant: String = ""
+
+  public static var fullName: String { "agentanycast.v1.RegisterPrivateSkillsResponse" }
+
+  public init() {}
+  public init(
+    expiresAt: ProtoTimestamp? = nil,
+    tenant: String = ""
+  ) {
+    self.expiresAt = expiresAt
+    self.tenant = tenant
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10:
+        var value = expiresAt ?? ProtoTimestamp()
+        try r.merge(into: &value)
+        expiresAt = value
+      case 802: tenant = try r.string()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if let value = expiresAt { n &+= 1 &+ WireSize.message(value) }
+    if !tenant.isEmpty { n &+= 2 &+ WireSize.string(tenant) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if let value = expiresAt {
+      w.tag(10)
+      w.message(value)
+    }
+    if !tenant.isEmpty {
+      w.tag(802)
+      w.string(tenant)
+    }
+  }
+}
+
 /// `agentanycast.v1.UnregisterSkillsRequest`.
 public struct AnycastUnregisterSkillsRequest: ProtoMessage {
   /// `peer_id`, field 1.
@@ -587,9 +708,9 @@ public enum RegistryService {
   public static let heartbeat = MethodDescriptor(
     path: "/agentanycast.v1.RegistryService/Heartbeat",
     clientStreaming: false, serverStreaming: false)
-  /// `AnycastRegisterSkillsRequest -> AnycastRegisterSkillsResponse`. Posthouse's own: for the
-  /// tenant of the call's token only. A relay that would ignore a field for this refuses the
-  /// method.
+  /// `AnycastRegisterPrivateSkillsRequest -> AnycastRegisterPrivateSkillsResponse`. Posthouse's
+  /// own: for the tenant of the call's token only. A relay that would ignore a field for this
+  /// refuses the method.
   public static let registerPrivateSkills = MethodDescriptor(
     path: "/agentanycast.v1.RegistryService/RegisterPrivateSkills",
     clientStreaming: false, serverStreaming: false)
