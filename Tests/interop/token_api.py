@@ -358,13 +358,14 @@ def schemathesis(report: Report, node: Node, acme: str, examples: int) -> None:
 
     # Of all names the generator could think of, hardly one is the tenant's own: a copy says which are.
     text = (ROOT / "Proto/openapi/token.yaml").read_text()
-    generic = "^[a-z0-9-]{1,63}/"
+    # Channel names only: answers list keys with patterns of any tenant.
+    generic = "^[a-z0-9-]{1,63}/[^/]"
     assert generic in text
     narrowed = pathlib.Path(node.home) / "narrowed.yaml"
     # A generated `wait` would park the call for longer than the generator waits.
     wait = '        - {$ref: "#/components/parameters/Wait"}\n'
     assert wait in text
-    narrowed.write_text(text.replace(generic, "^acme/").replace(wait, ""))
+    narrowed.write_text(text.replace(generic, "^acme/[^/]").replace(wait, ""))
     served = f"http://{node.http}/openapi.yaml"
     # Key revocation apart, because a revoked key of one's own answers 401 from then on.
     for what, where, choice in [
