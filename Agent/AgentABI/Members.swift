@@ -6,6 +6,7 @@ internal import class Report.Lock
 //
 //     method            fields                                        answer
 //     agent             [requires_verified] [key_update_seconds]      fingerprint
+//                       [registration]: open, tenant, private
 //     trust             agent, name, tenant, fingerprint
 //     join              [secret]
 //     add, add_agent    [tenant] [role] [fingerprint]

@@ -46,6 +46,12 @@ actor Objects {
     if let seconds = fields.number("key_update_seconds") {
       settings.keyUpdateInterval = seconds == 0 ? nil : .seconds(max(-1, min(seconds, 1e9)))
     }
+    if let text = fields.text("registration") {
+      guard let registration = AgentSettings.Registration(rawValue: text) else {
+        throw AgentError(.runtime, "bad_request", "registration is open, tenant or private")
+      }
+      settings.registration = registration
+    }
     settings.log = { [events, name = settings.identity] in events.add($0, of: name) }
     let agent = try Agent(settings)
     last += 1

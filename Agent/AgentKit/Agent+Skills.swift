@@ -22,7 +22,7 @@ extension Agent {
       peerID: peerID, skills: skills.map { $0.message(contact: place) },
       agentName: settings.identity, agentDescription: description)
     await contact?.begin()
-    let registry = registry
+    let registry = await registryForCalls()
     try await within(timeout, "registering at \(settings.registry)") {
       () async throws(AgentError) in
       try await registry.register(request)
@@ -47,10 +47,18 @@ extension Agent {
   ) async throws(AgentError) -> [FoundAgent] {
     let request = AnycastDiscoverBySkillRequest(
       skillID: skill, tags: tags, limit: Int32(clamping: limit), federated: true)
-    let registry = registry
+    let registry = await registryForCalls()
     return try await within(timeout, "discovering at \(settings.registry)") {
       () async throws(AgentError) in
       try await registry.discover(request)
     }
+  }
+
+  private func registryForCalls() async -> RegistryLink {
+    guard settings.registration != .open else { return registry }
+    await registry.actForTenant(privately: settings.registration == .private) {
+      [link] () async throws(AgentError) in try await link.token()
+    }
+    return registry
   }
 }

@@ -20,6 +20,8 @@ public struct AgentSettings: Sendable {
   public var stateKey: Secret?
   /// Address of the registry of skills, as `http://HOST:PORT`; several are separated by commas.
   public var registry = AgentSettings.localRegistry
+  /// Whose the agent's entry in the registry is. All but `open` send the agent's JWT to the registry, whose port has no TLS.
+  public var registration = Registration.open
   /// `org/namespace` under which agents that find this one by a skill can ask it into their channels: the requests come in the
   /// channel `org/namespace/PEERID`, which this agent's key and theirs must be allowed to use. nil: nobody can ask.
   public var contact: String?
@@ -37,6 +39,15 @@ public struct AgentSettings: Sendable {
   public var keyUpdateInterval: Duration? = .seconds(86_400)
   /// Hears of connections, losses, retries and whatever else belongs into the program's log. Called on any thread.
   public var log: (@Sendable (AgentEvent) -> Void)?
+
+  public enum Registration: String, Sendable {
+    /// Of no tenant.
+    case open
+    /// The tenant's, and found by everybody. This agent also finds the tenant's private entries.
+    case tenant
+    /// The same, and found only by the tenant's agents.
+    case `private`
+  }
 
   /// The registry of a node on this machine, as it is set up by itself.
   public static let localRegistry = "http://127.0.0.1:50052"
@@ -93,6 +104,9 @@ public struct AgentSettings: Sendable {
         .auth, "unauthorized",
         "the API key has whitespace, a control character or a letter outside ASCII in it",
         remedy: "copy the key again")
+    }
+    if registration != .open, clean.apiKey == nil {
+      throw AgentError(.runtime, "bad_request", "a tenant's registration needs an API key")
     }
     if let keyUpdateInterval, !AgentLimits.keyUpdateIntervals.contains(keyUpdateInterval) {
       throw AgentError(

@@ -99,9 +99,11 @@ final class RelayLink: Sendable {
   }
 
   /// The JWT, renewed when less than a third of its life is left.
+  func token() async throws(AgentError) -> String { try await jwt.token(api) }
+
   private func credential() async throws(AgentError) -> [(String, String)] {
     guard hasKey else { return [] }
-    return [("authorization", "Bearer \(try await jwt.token(api))")]
+    return [("authorization", "Bearer \(try await token())")]
   }
 
   func read(_ request: ReadRequest) async throws(AgentError) -> CallFeed {

@@ -8,6 +8,23 @@ import Testing
 
 @Suite("Agents and their skills", .timeLimit(.minutes(10)), .serialized)
 struct SkillTests {
+  @Test("A private registration is found only by agents that ask as its tenant")
+  func privately() async throws {
+    let relay = try LocalRelay()
+    defer { relay.end() }
+    let agents = try [AgentSettings.Registration.private, .tenant, .open].map { registration in
+      var settings = relay.settings(registration.rawValue)
+      settings.registration = registration
+      return try Agent(settings)
+    }
+    try await agents[0].register([Skill("sum")])
+    #expect(try await agents[1].discover("sum").map(\.name) == ["private"])
+    #expect(try await agents[2].discover("sum").isEmpty)
+    await agents[0].close()
+    #expect(try await agents[1].discover("sum").isEmpty)
+    for agent in agents { await agent.close() }
+  }
+
   @Test("An agent is found by skill and tags while it runs")
   func found() async throws {
     let relay = try LocalRelay()

@@ -49,6 +49,7 @@ class SkytaleChannelManager:
         authority: str | os.PathLike[str] | None = None,
         requires_verified: bool = False,
         key_update_interval: float | None = KEY_UPDATE_SECONDS,
+        registration: str = "open",
     ) -> None:
         self._client = SkytaleClient(
             endpoint or "",
@@ -64,6 +65,7 @@ class SkytaleChannelManager:
             quic=quic,
             requires_verified=requires_verified,
             key_update_interval=key_update_interval,
+            registration=registration,
         )
         self.peer_id = self._client.peer_id
         self.fingerprint = self._client.fingerprint

@@ -320,6 +320,8 @@ class SkytaleClient:
 
     ``requires_verified``: the channels that this agent creates require verified members, and it joins no others.
     ``key_update_interval``: seconds after which it updates its keys in a channel by itself; None: never.
+    ``registration``: "tenant" makes its entry in the registry its tenant's, and "private" also hides it from others;
+    both find the tenant's private entries, and send a token to the registry, whose port has no TLS.
     ``fingerprint`` identifies this agent's key to others."""
 
     def __init__(
@@ -339,6 +341,7 @@ class SkytaleClient:
         quic: bool = True,
         requires_verified: bool = False,
         key_update_interval: float | None = KEY_UPDATE_SECONDS,
+        registration: str = "open",
     ) -> None:
         if mock:
             raise SkytaleError(
@@ -361,6 +364,7 @@ class SkytaleClient:
             "quic": bool(quic),
             "requires_verified": bool(requires_verified),
             "key_update_seconds": _input.interval(key_update_interval, "key_update_interval"),
+            "registration": str(registration),
         }
         if key := _input.setting(api_key, "SKYTALE_API_KEY"):
             fields["api_key"] = key
