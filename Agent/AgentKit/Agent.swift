@@ -378,7 +378,7 @@ public actor Agent {
         guard isProved else {
           throw AgentError.unverifiedWelcome(name, "nothing proves that it is the inviter's")
         }
-        guard group.membership.roster.requiresVerified else {
+        guard group.membership.protection.requiresVerified else {
           throw AgentError.unverifiedWelcome(name, "the channel admits unverified members")
         }
       }

@@ -97,7 +97,7 @@ extension AgentChannel {
     let membership = engine.group.membership
     let size = membership.leaves.count
     let lacksSecrets = membership.roster.invitations.contains {
-      $0.usesLeft > 0 && membership.secrets[$0.id] == nil
+      $0.usesLeft > 0 && $0.expires > Wall.seconds && membership.secrets[$0.id] == nil
     }
     let turns = Double.random(in: 1...2) + (lacksSecrets ? 2 : 0)
     let end = ContinuousClock.now + AgentLimits.admissionDelay * turns

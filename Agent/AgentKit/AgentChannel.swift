@@ -127,7 +127,9 @@ public actor AgentChannel {
     if engine.isRunning {
       if engine.deadline != nil { run(.timer) { await $0.tick() } }
       if !engine.store.leavers.isEmpty { run(.removingLeavers) { await $0.removeLeavers() } }
-      if !engine.group.membership.grantsDue.isEmpty, jobs[.granting] == nil {
+      if !engine.group.membership.grantsDue.isEmpty, engine.reader.isFollowing,
+        jobs[.granting] == nil
+      {
         run(.granting) { await $0.updateGrants() }
       }
       if link.api.hasKey, engine.group.membership.isAdmin, jobs[.admitting] == nil {

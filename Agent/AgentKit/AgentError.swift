@@ -124,7 +124,7 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible {
   static func noRoster(_ name: String) -> AgentError {
     AgentError(
       .runtime, "conflict", "this agent does not know the roles in \(name): an older SDK added it",
-      remedy: "upgrade the channel's first member, and wait for its next change of keys")
+      remedy: "upgrade the channel's creator, and wait for its next change of keys")
   }
   static func unverified(_ name: String, _ cause: String) -> AgentError {
     AgentError(

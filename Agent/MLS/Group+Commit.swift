@@ -9,13 +9,15 @@ extension Group {
     _ changes: [Proposal] = [], renewsKeys: Bool = true, associated: [UInt8] = [],
     forJoiners: [Extension] = []
   ) throws(MLSError) -> OwnCommit {
-    try commit(changes, renewsKeys: renewsKeys) { _ in (associated, forJoiners) }
+    try commit(changes, renewsKeys: renewsKeys) { _, _ in (associated, forJoiners) }
   }
 
   /// The same for a host whose additions depend on the members of the next epoch.
   package mutating func commit(
     _ changes: [Proposal], renewsKeys: Bool = true,
-    annotate: ([(leaf: Int, node: LeafNode)]) -> (associated: [UInt8], forJoiners: [Extension])
+    annotate: ([(leaf: Int, node: LeafNode)], _ added: [Int]) -> (
+      associated: [UInt8], forJoiners: [Extension]
+    )
   ) throws(MLSError) -> OwnCommit {
     guard state == .member else { throw .notMember }
     let me = Sender.member(leaf: UInt32(ownLeaf))
@@ -40,7 +42,8 @@ extension Group {
       let made = try makePath(&applied, signatureKey, group: id)
       (path, secrets, keys) = (made.path, made.secrets, made.keys)
     }
-    let (associated, forJoiners) = annotate(applied.tree.members.map { ($0.index, $0.leaf) })
+    let (associated, forJoiners) = annotate(
+      applied.tree.members.map { ($0.index, $0.leaf) }, applied.newMembers)
     let commit = Commit(
       proposals: all.map { one in
         one.reference.map { .reference($0) } ?? .proposal(one.proposal)

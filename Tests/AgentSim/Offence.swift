@@ -10,11 +10,15 @@ enum Offence: CaseIterable {
   case takesTheHostsTenant, marksAnotherLeaving, invites, sendsProvisionalRoster, dropsAnEntry
   case renamesItself, hidesItsCapability, changesParameters
   case proposesRemoval, proposesAddition, closes, evicts
+  /// Removes a member and adds it again by its first key package, which leaves the tree as it was.
+  case reseats
 
   var isCommit: Bool { ![.proposesRemoval, .proposesAddition, .closes, .evicts].contains(self) }
 
   /// Leaves the offender's group as it is.
-  func payload(by group: ChannelGroup, against victim: Int) throws -> [UInt8] {
+  func payload(by group: ChannelGroup, against victim: Int, first: KeyPackage? = nil) throws
+    -> [UInt8]
+  {
     var mls = try Group(resuming: group.mls.encodedState(), unsure: 0, policy: group.mls.policy)
     mls.clearProposals()
     let outsider = Proposal.add(try Forgery.keyPackage("outsider").package)
@@ -25,6 +29,7 @@ enum Offence: CaseIterable {
     case .proposesRemoval: return try mls.propose(removal).encoded
     case .proposesAddition: return try mls.propose(outsider).encoded
     case .removes, .removesWithoutRoster, .evicts: changes = [removal]
+    case .reseats: changes = [removal] + (first.map { [.add($0)] } ?? [])
     case .adds: changes = [outsider]
     case .changesParameters: changes = [.contextExtensions([])]
     case .renamesItself, .hidesItsCapability:
@@ -39,9 +44,10 @@ enum Offence: CaseIterable {
     default: break
     }
     let membership = group.membership
-    let own = try mls.commit(changes) { members in
+    let own = try mls.commit(changes) { members, added in
       let change = TreeChange(
-        by: membership.ownLeaf, from: membership.leaves, to: Leaf.table(members))
+        by: membership.ownLeaf, from: membership.leaves, to: Leaf.table(members),
+        adding: self == .reseats ? [] : added)
       var roster = membership.roster.following(change, home: membership.home)
       edit(&roster, own: membership.ownLeaf, victim: victim)
       return (self == .removesWithoutRoster ? [] : RosterNote(roster: roster).encoded, [])

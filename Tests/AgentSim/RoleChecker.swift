@@ -6,6 +6,8 @@ struct RoleChecker {
   var offenders: Set<String> = []
   /// The relay may lose or void a commit that some have applied, so an epoch may have two groups.
   var mayFork = false
+  /// Roles are not enforced, so a guest's addition holds.
+  var allowsOutsiders = false
   /// Members that an agent of the channel's tenant has asked to remove.
   private var removable: Set<String> = []
   private var groups: [UInt64: [UInt8]] = [:]
@@ -33,7 +35,7 @@ struct RoleChecker {
     if Set(group.members).count != group.members.count {
       throw Violation("\(who) has two members of one label")
     }
-    if membership.list.contains(where: { $0.name == "outsider" }) {
+    if !allowsOutsiders, membership.list.contains(where: { $0.name == "outsider" }) {
       throw Violation("\(who) has a member that nobody added")
     }
     guard !offenders.isEmpty else { return }

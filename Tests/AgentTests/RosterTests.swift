@@ -198,13 +198,59 @@ final class RosterTests {
     #expect(
       view(bob).protection
         == Protection(enforcesRoles: false, requiresVerified: false, olderMembers: ["old"]))
-    // It would apply this commit, so everybody does. The mark that comes with it is not believed.
+    // It would apply this commit, so everybody does, but without the mark that comes with it.
     world.expected.insert("state_outdated")
     world.relay.inject(try Offence.verifiesItself.payload(by: gina.engine!.group, against: 0))
     try world.flush()
     #expect(alice.engine?.group.epoch == 3 && verified(alice) == ["alice"])
     try change(alice, .remove("old"))
     #expect(view(bob).protection.enforcesRoles)
+  }
+
+  @Test(
+    "What a member takes while roles are not enforced does not stay",
+    arguments: [Offence.promotesItself, .takesTheHostsTenant, .invites, .demotes, .adds])
+  func takeover(_ offence: Offence) throws {
+    let old = try Forgery.keyPackage("old", capabilities: Capabilities())
+    try change(alice, .add(Joiner(old.package, tenant: nil, home: "acme"), welcomeAtRelay: false))
+    let before = view(alice).roster
+    world.expected.insert("state_outdated")
+    world.roles.allowsOutsiders = true
+    world.relay.inject(try offence.payload(by: gina.engine!.group, against: 0))
+    try world.flush()
+    let after = view(bob).roster
+    #expect(bob.engine?.group.epoch == 3 && after.invitations.isEmpty)
+    #expect(after.entries.allSatisfy { $1 == before.entries[$0] ?? Roster.Entry(role: .member) })
+  }
+
+  @Test("A member cannot remove another and add it again by its first key package")
+  func reseating() throws {
+    let first = try Forgery.keyPackage("carol").package
+    try change(alice, .add(Joiner(first, tenant: nil, home: "acme"), welcomeAtRelay: false))
+    world.expected.insert("state_outdated")
+    world.relay.inject(
+      try Offence.reseats.payload(by: gina.engine!.group, against: 3, first: first))
+    try world.flush()
+    #expect(events(alice).last == "forbidden_commit gina")
+  }
+
+  @Test("An unverified admin cannot plant an invitation while roles are not enforced")
+  func plantedInvitation() throws {
+    let old = try Forgery.keyPackage("old", capabilities: Capabilities())
+    try change(alice, .add(Joiner(old.package, tenant: nil, home: "acme"), welcomeAtRelay: false))
+    let (secret, group) = (InvitationSecret(key: .random(32)), bob.engine!.group)
+    let terms = OpenInvitation(
+      id: secret.id, relayID: "", tenant: "acme", role: .admin, usesLeft: 1, expires: .max)
+    group.membership.secrets[secret.id] = secret
+    try bob.engine?.noteMembers { $0.trust(0) }
+    world.expected.insert("state_outdated")
+    let plan = CommitPlan {
+      ($0.invitations, $0.requiresVerified) = ([terms], true)
+    }
+    world.relay.inject(try group.commit(plan).message)
+    try world.flush()
+    #expect(alice.engine?.group.epoch == 3 && !view(alice).roster.requiresVerified)
+    #expect(view(alice).secrets.isEmpty && view(alice).roster.invitations.isEmpty)
   }
 
   @Test("A channel from a directory without rosters gets one from its first member")
@@ -251,8 +297,23 @@ final class RosterTests {
     #expect(labels(alice) == ["alice", "bob", "gina", "carol"])
     #expect(
       view(alice).events.filter { $0.kind == .refused }.map(\.detail)
-        == ["is for another tenant", "is used up", "has expired", "is not open in this channel"]
+        == [
+          "is for another tenant", "is used up", "has expired or was ended",
+          "is not open in this channel",
+        ]
         .map { "its invitation " + $0 })
+  }
+
+  @Test("The request of a member that was removed does not admit it again")
+  func replayedRequest() throws {
+    let package = try Forgery.keyPackage("carol", secret: try invite("acme", .member)).package
+    try change(alice, .admit([JoinRequest(id: "98", package: package)]))
+    try change(alice, .remove("carol"))
+    for _ in 0..<2 {
+      try change(alice, .admit([JoinRequest(id: "99", package: package)]))
+      try world.pass(.seconds(13))
+    }
+    #expect(labels(alice) == ["alice", "bob", "gina"])
   }
 
   @Test("A proof is good for one key only")

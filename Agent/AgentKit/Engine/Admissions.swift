@@ -83,15 +83,15 @@ struct Admissions {
     let proof = request.package.extensions.first { $0.type == Roster.extensionType }?.data
     let named = invitations.first { proof?.starts(with: $0.id) == true }
     if let invitation = named ?? invitations.first(where: { $0.relayID == request.inviteID }) {
-      // An admin that has the secret will get the request again.
-      guard let secret = membership.secrets[invitation.id], membership.canVerify else { return nil }
-      let expected = secret.joinProof(
-        group: group.mls.id, name: Array(joiner.name.name.utf8), key: joiner.key)
-      let isRepeated = group.knows(request.package)
+      let isRepeated = membership.leaves.values.contains(Leaf(request.package.leaf))
       if let reason = Admissions.breach(of: invitation, by: request, isRepeated, at: now) {
         refuse(request, reason, isFinal: true)
         return nil
       }
+      // An admin that has the secret will get the request again.
+      guard let secret = membership.secrets[invitation.id], membership.canVerify else { return nil }
+      let expected = secret.joinProof(
+        group: group.mls.id, name: Array(joiner.name.name.utf8), key: joiner.key)
       joiner.role = .member
       if Secret(expected).equals(proof ?? []) {
         (joiner.tenant, joiner.role) = (invitation.tenant, invitation.role)
@@ -110,7 +110,7 @@ struct Admissions {
   private static func breach(
     of invitation: OpenInvitation, by request: JoinRequest, _ isRepeated: Bool, at now: Now
   ) -> String? {
-    if invitation.expires <= now.unixSeconds { return "its invitation has expired" }
+    if invitation.expires <= now.unixSeconds { return "its invitation has expired or was ended" }
     if invitation.usesLeft == 0, !isRepeated { return "its invitation is used up" }
     guard request.tenant ?? invitation.tenant == invitation.tenant else {
       return "its invitation is for another tenant"

@@ -108,6 +108,11 @@ extension ChannelEngine {
   }
 
   private func receiveRefusal(_ error: AgentError, _ answer: PublishAnswer) {
+    // A key that may not make this commit would be refused on every connection, and could never send again.
+    if error.code == "forbidden", answer.number == window.commitNumber {
+      retryCommit()
+      group.wantsNewKeys = false
+    }
     // The relay is busy, or the credential needs renewing: the next connection brings everything again.
     if error.isRetriable || error.kind == .auth { return receiveFailure(error) }
     guard let refused = window.remove(answer.number) else { return }

@@ -31,6 +31,8 @@ final class ChannelEngine {
   static let suite = CipherSuite.x25519Aes128Ed25519
   /// The longest wait for the log to show an entry that the relay has named. The log is then read anew.
   private static let logTimeout = Interval.seconds(5)
+  /// The pause before a scheduled update of keys is tried again that has failed, or lost its epoch.
+  private static let keyUpdateRetry = Interval.seconds(60)
 
   let name: String
   /// Identifies this run's publishes, whose numbers begin at 1.
@@ -50,6 +52,8 @@ final class ChannelEngine {
   private(set) var isClosed = false
   /// When the host is to call `receiveTick`.
   private(set) var deadline: Instant?
+  /// No scheduled update of keys is tried before.
+  private var nextKeyUpdate: Instant?
   /// The cursor when the deadline was set.
   private var deadlineCursor: UInt64 = 0
   /// More can be published. The host carries out the effects first, so that the relay works while the next are encrypted, and
@@ -139,16 +143,17 @@ final class ChannelEngine {
   }
 
   private func scheduleKeyUpdate(_ keyLife: Interval?, at now: Now) {
-    let (updatedAt, seconds) = (group.membership.keysUpdatedAt, now.unixSeconds)
-    let isDue =
-      keyLife.map { Int64(seconds) - Int64(clamping: updatedAt) >= $0.wholeSeconds } ?? false
+    let seconds = now.unixSeconds
+    if !(1...max(1, seconds)).contains(group.membership.keysUpdatedAt) {
+      (group.membership.keysUpdatedAt, nextKeyUpdate) = (seconds, nil)
+    }
+    let age = Int64(clamping: seconds) - Int64(clamping: group.membership.keysUpdatedAt)
     // A seat from an older version takes part in roles only after a commit.
     let isOld = group.membership.members[group.ownLeaf]?.enforcesRoles == false
-    guard updatedAt == 0 || updatedAt > seconds || isDue else { return }
-    // An update that fails, as with a key that may only read, is tried again after another `keyLife`.
-    group.membership.keysUpdatedAt = seconds
-    if group.isAlone || keyLife == nil { return }
-    if updatedAt == 0 ? isOld : isDue { group.wantsNewKeys = true }
+    guard isOld || keyLife.map({ age >= $0.wholeSeconds }) == true, !group.isAlone,
+      nextKeyUpdate.map({ $0 <= now.monotonic }) ?? true
+    else { return }
+    (group.wantsNewKeys, nextKeyUpdate) = (true, now.monotonic + ChannelEngine.keyUpdateRetry)
   }
 
   /// Fails what is still to be sent. `isHandled`: the program has dealt with the messages that its iterators gave it.

@@ -240,7 +240,10 @@ extension ChannelGroup {
     if let pending, ChannelEngine.suite.hash(entry.payload) == pending.hash {
       return receiveOwn(pending)
     }
-    guard position.hasBegun, eviction.holds(in: self) else { return nil }
+    guard position.hasBegun else {
+      return eviction.overtakesWelcome(of: self) ? .ending(.voided) : nil
+    }
+    guard eviction.holds(in: self) else { return nil }
     if eviction.target == ownLeaf { return .ending(.removed) }
     if eviction.commit.isEmpty { return .ending(.voided) }
     membership.evicted.insert(eviction.target)
@@ -284,13 +287,13 @@ extension ChannelGroup {
     let note = (try? MLSMessage(decoding: eviction?.commit ?? commit.message))?.associated.flatMap {
       RosterNote($0)
     }
-    beginEpoch(by: ownLeaf, note)
+    beginEpoch(by: ownLeaf, adding: note?.added ?? [], note)
     return .accepted(commit)
   }
 
   private func apply(_ message: MLSMessage?) -> LogEvent? {
     guard let message else { return reject(isDoubtful: false) }
-    let (committer, note): (Int, RosterNote?)
+    let (committer, added, note): (Int, [Int], RosterNote?)
     do throws(MLSError) {
       guard case .commit(let staged) = try mls.receive(message) else {
         preconditionFailure("a message was taken for a commit")
@@ -299,6 +302,7 @@ extension ChannelGroup {
         return reject(isDoubtful: false)
       }
       (committer, note) = (Int(leaf), RosterNote(staged.effect.associated))
+      added = staged.effect.added.map(\.leaf)
       if let rule = violation(staged, by: committer, note) {
         membership.note(.forbiddenCommit, membership.members[committer], rule)
         return reject(isDoubtful: false)
@@ -312,7 +316,7 @@ extension ChannelGroup {
     hasNewFrame = true
     guard isMember else { return .ending(.removed) }
     let loss = position.hasBegun ? nil : beginUnseen()
-    beginEpoch(by: committer, note)
+    beginEpoch(by: committer, adding: added, note)
     return loss ?? .newEpoch
   }
 

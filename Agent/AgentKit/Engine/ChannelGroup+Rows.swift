@@ -61,7 +61,7 @@ extension ChannelGroup {
         throw AgentError(Fault(.damaged, "the roster of \(name) in \(store.directory) is damaged"))
       }
     }
-    group.wantsNewKeys = group.membership.shouldShare
+    group.wantsNewKeys = group.membership.shouldShare(isOwner: group.isOwner)
     group.selectProposals()
     if let commit = pending.flatMap({ PendingCommit($0) }), commit.epoch == group.epoch {
       group.pending = commit

@@ -187,8 +187,8 @@ final class ChannelGroup {
     var violation: String?
     let own: OwnCommit
     do throws(MLSError) {
-      own = try mls.commit(plan.changes) { members in
-        var note = author.note(for: plan, members: members, violation: &violation)
+      own = try mls.commit(plan.changes) { members, added in
+        var note = author.note(for: plan, members: members, added: added, violation: &violation)
         let forJoiners = Extension(type: Roster.extensionType, data: note.encoded)
         note.proofs = []
         return (note.encoded, [place, forJoiners])
@@ -244,13 +244,13 @@ final class ChannelGroup {
   }
 
   /// The commit at the cursor, by the member at this leaf, was merged.
-  func beginEpoch(by committer: Int, _ note: RosterNote?) {
-    receive(note, by: committer)
+  func beginEpoch(by committer: Int, adding added: [Int], _ note: RosterNote?) {
+    receive(note, by: committer, adding: added)
     position.beginEpoch()
     keys.begin(epoch, keeping: mls.policy.pastEpochs, mayBeUsed: !hasCaughtUp)
     badCommits.remove(before: epoch)
     (hasNewFrame, hasForerunner, hasNewProposals, pending) = (true, false, false, nil)
-    wantsNewKeys = membership.shouldShare
+    wantsNewKeys = membership.shouldShare(isOwner: isOwner)
     if used.count > ChannelGroup.packagesKnown { used = [] }
     for (_, leaf) in mls.members {
       if case .keyPackage = leaf.source { used.insert(leaf.encryptionKey) }

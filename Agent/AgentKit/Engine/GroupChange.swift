@@ -8,6 +8,8 @@ struct CommitPlan {
   var welcomeTo = PendingCommit.relay
   /// The agents that `changes` add.
   var joiners: [Joiner] = []
+  /// The members that it removes have left of their own accord.
+  var isForLeavers = false
   /// Changes the roster, once it lists the members of the next epoch.
   var edit: (inout Roster) -> Void = { _ in }
 }
@@ -73,12 +75,19 @@ enum GroupChange: Sendable {
     case .remove(let label):
       let leaf = membership.leaf(of: label)
       return GroupChange.removal(group) { $0.leaf == leaf }
-    case .removeLeavers: return GroupChange.removal(group) { group.mayRemove($0, leavers: leavers) }
+    case .removeLeavers:
+      var plan = GroupChange.removal(group) { group.mayRemove($0, leavers: leavers) }
+      plan?.isForLeavers = true
+      return plan
     case .removeSignalless: return GroupChange.removal(group) { !$0.knowsSignals }
     case .markLeaving:
       guard !membership.roster.isProvisional, !membership.own.isLeaving else { return nil }
       return CommitPlan { $0.entries[membership.ownLeaf]?.isLeaving = true }
     case .setRole(let role, let label):
+      guard !membership.roster.isProvisional || membership.beginsRoster(isOwner: group.isOwner)
+      else {
+        throw .noRoster(channel)
+      }
       return try GroupChange.plan(role, of: label, membership, channel)
     case .markVerified(let key):
       guard membership.canVerify, let leaf = membership.leaves.first(where: { $1.key == key })?.key,
@@ -137,19 +146,18 @@ enum GroupChange: Sendable {
         .runtime, "conflict", "\(label) is the last admin of \(channel)",
         remedy: "make another member an admin first")
     }
-    guard !membership.roster.isProvisional || membership.isFirst else { throw .noRoster(channel) }
     return CommitPlan { $0.entries[leaf]?.role = role }
   }
 
   private static func planRequiring(
     _ membership: Membership, _ channel: String
   ) throws(AgentError) -> CommitPlan? {
-    if membership.roster.requiresVerified { return nil }
     let lacking = membership.list.filter { !$0.isVerified || !$0.enforcesRoles }.map(\.label)
     guard lacking.isEmpty else {
       let names = lacking.prefix(8).joined(separator: ", ")
       throw .unverified(channel, "\(lacking.count) are unverified or run an older SDK: \(names)")
     }
+    if membership.roster.requiresVerified { return nil }
     guard membership.canVerify else { throw .cannotVerify(channel) }
     return CommitPlan { roster in
       roster.requiresVerified = true

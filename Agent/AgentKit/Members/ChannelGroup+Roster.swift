@@ -22,16 +22,23 @@ extension ChannelGroup {
       let isAllowed = membership.members[leaf]?.role == .admin || membership.own.isLeaving
       return isAllowed ? nil : "only an admin removes members"
     }
-    let change = TreeChange(by: leaf, from: membership.leaves, to: Leaf.table(after))
+    let change = TreeChange(
+      by: leaf, from: membership.leaves, to: Leaf.table(after),
+      adding: staged.effect.added.map(\.leaf))
     return membership.violation(change, claimed: note?.roster)
   }
 
   /// The commit of this leaf was merged.
-  func receive(_ note: RosterNote?, by committer: Int) {
-    let change = TreeChange(by: committer, from: membership.leaves, to: Leaf.table(mls.members))
+  func receive(_ note: RosterNote?, by committer: Int, adding added: [Int]) {
+    let change = TreeChange(
+      by: committer, from: membership.leaves, to: Leaf.table(mls.members), adding: added)
+    // The secret of a stranger's invitation would make this agent vouch for whomever that stranger sends.
+    let isAuthorVerified =
+      membership.members[committer]?.isVerified == true
+      && membership.roster.entries[committer]?.isVerifiedAdmin == true
     membership.apply(
       change, claimed: note?.roster, epoch: epoch, pastEpochs: mls.policy.pastEpochs)
-    if let note { openSecrets(note) }
+    if let note, isAuthorVerified { openSecrets(note) }
     if committer == ownLeaf { membership.keysUpdatedAt = 0 }
     selectProposals()
   }
@@ -98,7 +105,7 @@ extension ChannelGroup {
       return isMarked && (isVouchedFor || leaf == ownLeaf) || isProved && leaf == mls.joinSigner
     }
     membership = view(trusting: Set(believed.values.map(\.key)))
-    if let note { openSecrets(note) }
+    if let note, isProved, note.isVouchedFor { openSecrets(note) }
     selectProposals()
     return isVouchedFor
   }

@@ -51,9 +51,21 @@ struct Eviction {
   /// Whether an admin has signed it, and it is of these members.
   func holds(in group: ChannelGroup) -> Bool {
     let membership = group.membership
-    guard membership.enforcesRoles, additions == membership.roster.additions,
-      membership.members[target] != nil, !membership.evicted.contains(author), author != target,
-      let admin = membership.members[author], admin.role == .admin,
+    return membership.enforcesRoles && additions == membership.roster.additions
+      && membership.members[target] != nil && !membership.evicted.contains(author)
+      && author != target && isSignedByAdmin(of: group)
+  }
+
+  /// Whether it has ended the epoch before the commit that added this joiner could. The relay knows nothing of that, and gives out
+  /// that commit's Welcome.
+  func overtakesWelcome(of group: ChannelGroup) -> Bool {
+    guard let ended = (try? MLSMessage(decoding: commit))?.place?.epoch else { return false }
+    return ended &+ 1 == group.epoch && additions &+ 1 == group.membership.roster.additions
+      && isSignedByAdmin(of: group)
+  }
+
+  private func isSignedByAdmin(of group: ChannelGroup) -> Bool {
+    guard let admin = group.membership.members[author], admin.role == .admin,
       let key = try? VerifyKey(ChannelEngine.suite, admin.key)
     else { return false }
     return key.isValid(signature, Eviction.label, group.mls.id + head + commit)

@@ -46,6 +46,7 @@ struct Membership {
     self.roster =
       roster.flatMap { Set($0.entries.keys) == Set(leaves.keys) ? $0 : nil }
       ?? Roster(entries: leaves.mapValues { _ in .unknown }, isProvisional: true)
+    if !self.roster.canRequireVerified(leaves) { self.roster.requiresVerified = false }
     self.isShared = isShared && !self.roster.isProvisional
     listMembers()
   }
@@ -73,7 +74,8 @@ struct Membership {
 
   var protection: Protection {
     Protection(
-      enforcesRoles: enforcesRoles, requiresVerified: roster.requiresVerified,
+      enforcesRoles: enforcesRoles,
+      requiresVerified: roster.requiresVerified && members.values.allSatisfy(\.isVerified),
       olderMembers: list.filter { !$0.enforcesRoles }.map(\.label))
   }
 
@@ -83,12 +85,15 @@ struct Membership {
       && roster.entries.allSatisfy { !$1.isVerified || members[$0]?.isVerified == true }
   }
 
-  /// The first member's provisional roster becomes the channel's.
-  var isFirst: Bool { leaves.keys.min() == ownLeaf }
+  /// Whether this agent's provisional roster is to become the channel's. `isOwner`: it has created the channel or invited to it,
+  /// so it is no guest.
+  func beginsRoster(isOwner: Bool) -> Bool {
+    roster.isProvisional && isOwner && leaves.keys.min() == ownLeaf
+  }
 
   /// Whether a commit of this agent would put roles into force.
-  var shouldShare: Bool {
-    !isShared && allKeepRosters && (roster.isProvisional ? isFirst : isAdmin)
+  func shouldShare(isOwner: Bool) -> Bool {
+    !isShared && allKeepRosters && (roster.isProvisional ? beginsRoster(isOwner: isOwner) : isAdmin)
   }
 
   /// The leaf of the member with this label, or else with this `tenant/name`.
@@ -122,13 +127,8 @@ struct Membership {
   /// Begins the epoch of a commit that was merged.
   mutating func apply(_ change: TreeChange, claimed: Roster?, epoch: UInt64, pastEpochs: Int) {
     let (old, before, wasProtected) = (roster, members, protection)
-    let wasEnforced = enforcesRoles
-    if let claimed, !claimed.isProvisional, Set(claimed.entries.keys) == Set(change.after.keys) {
-      (roster, isShared) = (claimed, true)
-    } else {
-      (roster, isShared) = (old.following(change, home: home), wasEnforced)
-      for leaf in change.added { roster.entries[leaf] = claimed?.entries[leaf] ?? .unknown }
-    }
+    (roster, isShared) = next(after: change, claimed: claimed)
+    if !roster.canRequireVerified(change.after) { roster.requiresVerified = false }
     leaves = change.after
     evicted = change.added.isEmpty ? evicted.subtracting(change.removed) : []
     updateTrust(change, from: old)
@@ -139,7 +139,9 @@ struct Membership {
     departed.removeAll { $0.epoch + UInt64(pastEpochs) <= epoch }
     departed += change.removed.compactMap { before[$0] }.map { (epoch, $0) }
     noteEvents(change, before: before, old: old)
-    if change.committer == ownLeaf { noteGrants(change, before: before) }
+    let isByGuest = old.entries[change.committer]?.tenant ?? home != home
+    let mayGrant = isAdmin && own.tenant ?? home == home
+    if isByGuest ? mayGrant : change.committer == ownLeaf { noteGrants(change, before: before) }
     let now = protection
     if now.enforcesRoles != wasProtected.enforcesRoles {
       note(.protectionChanged, nil, "roles are \(now.enforcesRoles ? "" : "not ")enforced")
@@ -147,6 +149,32 @@ struct Membership {
     if now.requiresVerified, !wasProtected.requiresVerified {
       note(.protectionChanged, nil, "verified members are required")
     }
+  }
+
+  /// Where roles are not enforced a commit is applied whatever it claims, but its roster counts only as far as its author's role
+  /// goes: what a member takes then would stay when the older SDK has gone.
+  private func next(after change: TreeChange, claimed: Roster?) -> (Roster, isShared: Bool) {
+    var plain = roster.following(change, home: home)
+    guard var claimed, Set(claimed.entries.keys) == Set(change.after.keys) else {
+      return (plain, enforcesRoles)
+    }
+    let author = roster.entries[change.committer]
+    let isAdmin = author?.role == .admin
+    if claimed.isProvisional {
+      for leaf in change.added where isAdmin { plain.entries[leaf] = claimed.entries[leaf] }
+      return (plain, enforcesRoles)
+    }
+    if enforcesRoles || roster.isProvisional { return (claimed, true) }
+    guard isAdmin else {
+      let rules = RosterRules(old: roster, new: claimed, change: change, home: home)
+      return rules.violationByMember == nil ? (claimed, true) : (plain, false)
+    }
+    if author?.isVerified == false, !claimed.invitations.isEmpty,
+      claimed.invitations != roster.endedInvitations
+    {
+      claimed.invitations = roster.invitations
+    }
+    return (claimed, true)
   }
 
   private mutating func updateTrust(_ change: TreeChange, from old: Roster) {
@@ -192,7 +220,7 @@ struct Membership {
     }
   }
 
-  /// The author of a commit sees to the grants of the guests that it changes.
+  /// The author of a commit sees to the grants of the guests that it changes. A guest cannot, so the admins do it then.
   private mutating func noteGrants(_ change: TreeChange, before: [Int: Member]) {
     let changed = change.kept.filter { before[$0]?.role != members[$0]?.role }
     let all = change.removed.map { before[$0] } + change.added.union(changed).map { members[$0] }

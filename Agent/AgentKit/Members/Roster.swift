@@ -1,4 +1,5 @@
 internal import Base
+internal import BaseCrypto
 internal import MLS
 internal import MLSCrypto
 
@@ -34,10 +35,13 @@ struct TreeChange {
   let added: Set<Int>
   let removed: Set<Int>
 
-  init(by committer: Int, from before: [Int: Leaf], to after: [Int: Leaf]) {
+  /// `known`: leaves that the commit adds. The trees do not show one whose member is added again by the same key package.
+  init(by committer: Int, from before: [Int: Leaf], to after: [Int: Leaf], adding known: [Int]) {
     (self.committer, self.before, self.after) = (committer, before, after)
-    let added = Set(
-      after.filter { $1.isFromKeyPackage && $1.encryptionKey != before[$0]?.encryptionKey }.keys)
+    let fresh = after.filter {
+      $1.isFromKeyPackage && $1.encryptionKey != before[$0]?.encryptionKey
+    }
+    let added = Set(fresh.keys).union(known.filter { after[$0] != nil })
     self.added = added
     removed = Set(before.keys.filter { after[$0] == nil || added.contains($0) })
   }
@@ -72,8 +76,8 @@ struct Roster: Equatable, Sendable {
   var invitations: [OpenInvitation] = []
   /// Hashes of the names of departed members that were no guests.
   var formerNames: Set<UInt32> = []
-  /// Counts the commits that have added members.
-  var additions: UInt32 = 0
+  /// Counts the commits that have added members. It begins anywhere, so that two groups of one name differ in it.
+  var additions = UInt32(truncatingIfNeeded: Random.uint64())
   var requiresVerified = false
   /// Made up by an agent that has not been sent a roster. It replaces nobody's.
   var isProvisional = false
@@ -91,9 +95,25 @@ struct Roster: Equatable, Sendable {
       else { continue }
       next.formerNames.insert(Roster.hash(name))
     }
-    for leaf in change.added { next.entries[leaf] = .unknown }
+    // Where roles are not enforced, a member can add others. They get no more than it has.
+    let role = entries[change.committer]?.role ?? .member
+    for leaf in change.added { next.entries[leaf] = Entry(tenant: nil, role: role) }
     if !change.added.isEmpty { next.additions &+= 1 }
     return next
+  }
+
+  /// The invitations once they have been ended. They stay, so that their tokens are refused too.
+  var endedInvitations: [OpenInvitation] {
+    invitations.map { one in
+      var ended = one
+      ended.expires = 0
+      return ended
+    }
+  }
+
+  /// Whether every member is marked as verified, and enforces roles.
+  func canRequireVerified(_ leaves: [Int: Leaf]) -> Bool {
+    entries.allSatisfy { $1.isVerified && leaves[$0]?.enforcesRoles == true }
   }
 
   /// The names that programs see, by leaf. A guest has its tenant before its name where the name alone could be another's.

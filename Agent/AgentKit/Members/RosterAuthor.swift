@@ -18,15 +18,17 @@ struct RosterAuthor {
 
   /// The note of a commit that leads to these members. `violation` gets the rule that the commit would break.
   func note(
-    for plan: CommitPlan, members: [(leaf: Int, node: LeafNode)], violation: inout String?
+    for plan: CommitPlan, members: [(leaf: Int, node: LeafNode)], added: [Int],
+    violation: inout String?
   ) -> RosterNote {
-    let change = TreeChange(by: ownLeaf, from: membership.leaves, to: Leaf.table(members))
+    let change = TreeChange(
+      by: ownLeaf, from: membership.leaves, to: Leaf.table(members), adding: added)
     let old = membership.roster
     var note = RosterNote(roster: old.following(change, home: membership.home))
-    if old.isProvisional, membership.isFirst {
+    if membership.beginsRoster(isOwner: isOwner) {
       note.roster.isProvisional = false
       note.roster.entries[ownLeaf] = Roster.Entry(
-        tenant: isOwner ? membership.home : nil, role: .admin, isVerified: true)
+        tenant: membership.home, role: .admin, isVerified: true)
     }
     let joiners = Dictionary(plan.joiners.map { ($0.key, $0) }) { first, _ in first }
     for leaf in change.added.sorted() {
@@ -38,26 +40,29 @@ struct RosterAuthor {
           group: groupID, admin: ownKey, joiner: joiner.package))
     }
     plan.edit(&note.roster)
-    if endsAdmin(change, note.roster) { note.roster.invitations = [] }
+    if !plan.isForLeavers, endsAdmin(change, note.roster) {
+      note.roster.invitations = note.roster.endedInvitations
+    }
+    note.added = added
     note.isVouchedFor = membership.canVerify
     note.secrets = sealSecrets(change, note.roster)
     violation = membership.violation(change, claimed: note.roster)
     return note
   }
 
-  /// Whether a verified admin is removed or demoted: it knows the secrets of the open invitations. One that leaves, or comes
-  /// back in place of its old seat, does not count.
+  /// Whether a verified admin is removed or demoted: it knows the secrets of the open invitations. One that comes back in
+  /// place of its old seat does not count.
   private func endsAdmin(_ change: TreeChange, _ new: Roster) -> Bool {
     change.added.isEmpty
       && membership.roster.entries.contains { leaf, entry in
-        entry.isVerifiedAdmin && !entry.isLeaving && new.entries[leaf]?.isVerifiedAdmin != true
+        entry.isVerifiedAdmin && new.entries[leaf]?.isVerifiedAdmin != true
       }
   }
 
   /// A new invitation's secret goes to all verified admins, and all secrets go to a new one.
   private func sealSecrets(_ change: TreeChange, _ new: Roster) -> [Int: HpkeSealed] {
     let old = membership.roster
-    let open = new.invitations.compactMap { membership.secrets[$0.id] }
+    let open = new.invitations.filter { $0.expires > 0 }.compactMap { membership.secrets[$0.id] }
     if open.isEmpty { return [:] }
     let hasNew = new.invitations.contains { one in !old.invitations.contains { $0.id == one.id } }
     var buffer = SecretBuffer()

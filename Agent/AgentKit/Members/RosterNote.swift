@@ -15,6 +15,8 @@ struct RosterNote: Equatable {
   var proofs: [[UInt8]] = []
   /// The author believes every mark of the roster. An admin that a relay has lured into a group of its own does not.
   var isVouchedFor = false
+  /// The leaves that the commit adds, for its author after a restart. Others see them in the commit.
+  var added: [Int] = []
 
   var encoded: [UInt8] {
     var buffer = SecretBuffer()
@@ -27,6 +29,7 @@ struct RosterNote: Equatable {
     }
     buffer.append(list: proofs) { $0.append(sized: $1) }
     buffer.append(flags: [isVouchedFor])
+    buffer.append(list: added) { $0.append(bigEndian: UInt32($1)) }
     let bytes = buffer.finish()
     return bytes.readable(0..<bytes.count)
   }
@@ -42,11 +45,12 @@ extension RosterNote {
         guard let leaf = reader.number(4), let key = reader.bytes(), let text = reader.bytes()
         else { return nil }
         return (Int(leaf), HpkeSealed(encapsulated: key, ciphertext: text))
-      }), let proofs = reader.list({ $0.bytes() }), let flags = reader.flags()
+      }), let proofs = reader.list({ $0.bytes() }), let flags = reader.flags(),
+      let added = reader.list({ $0.number(4).map { Int($0) } })
     else { return nil }
     self.init(
       roster: roster, secrets: Dictionary(secrets) { first, _ in first }, proofs: proofs,
-      isVouchedFor: flags[0])
+      isVouchedFor: flags[0], added: added)
   }
 }
 

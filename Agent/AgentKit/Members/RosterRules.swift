@@ -29,15 +29,13 @@ struct RosterRules {
       return "it changes the record of former members"
     }
     if old.requiresVerified, !new.requiresVerified { return "it stops requiring verified members" }
-    if new.requiresVerified,
-      !new.entries.allSatisfy({ $1.isVerified && change.after[$0]?.enforcesRoles == true })
-    {
+    if new.requiresVerified, !new.canRequireVerified(change.after) {
       return "the channel requires verified members"
     }
     return nil
   }
 
-  private var violationByMember: String? {
+  var violationByMember: String? {
     if !change.added.isEmpty { return "only an admin adds members" }
     if change.removed.contains(where: { old.entries[$0]?.isLeaving != true }) {
       return "only an admin removes members"
@@ -63,7 +61,7 @@ struct RosterRules {
     let verifies = new.entries.contains { leaf, entry in
       entry.isVerified && (change.added.contains(leaf) || old.entries[leaf]?.isVerified != true)
     }
-    guard !verifies, new.invitations.allSatisfy(old.invitations.contains) else {
+    guard !verifies, [old.invitations, old.endedInvitations].contains(new.invitations) else {
       return "only a verified admin verifies members"
     }
     return nil
