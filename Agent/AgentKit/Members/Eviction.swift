@@ -56,7 +56,7 @@ struct Eviction {
       && author != target && isSignedByAdmin(of: group)
   }
 
-  /// Whether it has ended the epoch before the commit that added this joiner could. The relay knows nothing of that, and gives out
+  /// Whether it has ended the epoch before the commit that added this joiner could. The relay cannot tell, and gives out
   /// that commit's Welcome.
   func overtakesWelcome(of group: ChannelGroup) -> Bool {
     guard let ended = (try? MLSMessage(decoding: commit))?.place?.epoch else { return false }
