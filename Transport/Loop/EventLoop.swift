@@ -69,7 +69,7 @@ public final class EventLoop: @unchecked Sendable {
   /// Sources closed in this turn: events of the same batch may still name them.
   private var graveyard: [EventSource] = []
   private var stopping = false
-  private var threadID: UInt64 = 0
+  private let threadID = Atomic<UInt64>(0)
   private let worked = Atomic<Int64>(0)
   private let finished = Handoff<Void>()
   /// Tells the loop that an answer is about to come. With nothing else going on, the loop looks for events a little before it
@@ -122,7 +122,12 @@ public final class EventLoop: @unchecked Sendable {
   }
 
   /// True on the loop's own thread.
-  public var isCurrent: Bool { inbox.withLock { _ in threadID } == sys_thread_id() }
+  public var isCurrent: Bool { threadID.load(ordering: .relaxed) == sys_thread_id() }
+
+  /// Traps off the loop's own thread, in every build.
+  public func assertCurrent(file: StaticString = #fileID, line: UInt = #line) {
+    if !isCurrent { fatalError("called off loop \(index)", file: file, line: line) }
+  }
 
   /// Runs `work` on the loop, in order of posting. Dropped once the loop has ended.
   public func post(_ work: @escaping @Sendable () -> Void) {
@@ -202,7 +207,7 @@ public final class EventLoop: @unchecked Sendable {
   // MARK: the turn
 
   private func run() {
-    inbox.withLock { _ in threadID = sys_thread_id() }
+    threadID.store(sys_thread_id(), ordering: .relaxed)
     let room = 256
     let events = UnsafeMutablePointer<epoll_event>.allocate(capacity: room)
     defer { events.deallocate() }
