@@ -266,11 +266,12 @@ let package = Package(
         "Codec", "AdminMessages", "ChannelMessages", "ClusterMessages", "EtcdMessages",
         "GrpcMessages", "RegistryMessages", "SlimMessages", "TaskMessages", "WellKnownMessages",
       ], cold: true),
+    room("Seeded", "Tests/Seeded"),
     adapter(
       "TestKit", "Tests/TestKit",
       [
         "Base", "Digest", "BaseCrypto", "Report", "Store", "Codec", "RegistryMessages",
-        "TaskMessages", "Engine", "Token", "Registry", "Gossip", "P2P", "Tasks", "CSys",
+        "TaskMessages", "Engine", "Token", "Registry", "Gossip", "P2P", "Tasks", "CSys", "Seeded",
       ]),
     adapter(
       "AgentSim", "Tests/AgentSim",
@@ -297,7 +298,7 @@ let package = Package(
     suite("P2PTests", ["Base", "BaseCrypto", "Loop", "P2P", "P2PHost"]),
     suite("LinkMailTests", ["Base", "Codec", "Engine", "Link", "LinkMail", "TestKit"]),
     suite("LinkTests", ["Base", "Link"]),
-    suite("RingTests", ["Base", "Digest", "Ring"], excluding: ["transcripts"]),
+    suite("RingTests", ["Base", "Digest", "Ring", "Seeded"], excluding: ["transcripts"]),
     suite("MetadataTests", ["Base", "Digest", "Metadata"]),
     suite("MembershipTests", ["Base", "Digest", "Membership"], excluding: ["transcripts"]),
     suite(

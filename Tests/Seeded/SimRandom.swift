@@ -23,5 +23,9 @@ public struct SimRandom: RandomNumberGenerator, Sendable {
   /// True once in `n` times.
   public mutating func oneIn(_ n: Int) -> Bool { below(n) == 0 }
 
+  public mutating func byte() -> UInt8 { UInt8(truncatingIfNeeded: next()) }
+
+  public mutating func bytes(_ count: Int) -> [UInt8] { (0..<count).map { _ in byte() } }
+
   public mutating func pick<T>(_ from: [T]) -> T { from[below(from.count)] }
 }
