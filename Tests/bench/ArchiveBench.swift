@@ -8,8 +8,10 @@ struct ArchiveBench {
   /// A server with the wire that the load speaks to it.
   enum Place: String, CaseIterable, Encodable {
     case kept = "posthoused, Skytale's wire"
+    case baseline = "baseline, Skytale's wire"
     case relayed = "archive off, Skytale's wire"
     case slimKept = "posthoused, SLIM's wire"
+    case slimBaseline = "baseline, SLIM's wire"
     case slimRelayed = "archive off, SLIM's wire"
     case jetstream = "JetStream, file storage"
     case redis = "Redis streams, append-only file"
@@ -18,7 +20,7 @@ struct ArchiveBench {
     var isRelayed: Bool { self == .relayed || self == .slimRelayed }
 
     /// The row that this one is measured against.
-    var ours: Place { self == .slimKept || self == .slimRelayed ? .slimKept : .kept }
+    var ours: Place { [.slimKept, .slimBaseline, .slimRelayed].contains(self) ? .slimKept : .kept }
   }
 
   struct Cell: Encodable {
@@ -96,12 +98,16 @@ struct ArchiveBench {
         + (result.trouble.map { ", TROUBLE: \($0)" } ?? ""))
   }
 
-  /// Nil: not installed.
+  /// Nil: not installed, or not asked for.
   private func start(_ place: Place) throws -> (Server, family: String?)? {
     switch place {
     case .kept, .relayed: (try Server.posthoused(archive: place == .kept, options), nil)
     case .slimKept, .slimRelayed:
       (try Server.posthoused(archive: place == .slimKept, options), "B")
+    case .baseline, .slimBaseline:
+      try options.baseline.map {
+        (try Server.posthoused(archive: true, $0), place == .baseline ? nil : "B")
+      }
     case .jetstream: try options.nats.map { (try Server.jetstream($0, options), "jetstream") }
     case .redis: try options.redis.map { (try Server.redis($0, options), "redis") }
     }

@@ -45,8 +45,12 @@ final class ClusterServers {
       let name = "n\(i + 1)"
       let home = directory.appendingPathComponent(name)
       try FileManager.default.createDirectory(at: home, withIntermediateDirectories: true)
-      let certificates = home.appendingPathComponent("certs").path
-      _ = try ask(["tls", "issue", "--dir", authority, "--node", name, "--out", certificates])
+      let certificates = certificates(of: i).path
+      // Nodes ignore the host; the nats-servers that borrow these certificates check it.
+      _ = try ask([
+        "tls", "issue", "--dir", authority, "--node", name, "--host", "127.0.0.1", "--out",
+        certificates,
+      ])
       let admin = home.appendingPathComponent("admin.sock").path
       var words = [
         "--data", home.appendingPathComponent("data").path, "--node-name", name,
@@ -67,6 +71,9 @@ final class ClusterServers {
     }
     try waitUntilAgreed()
   }
+
+  /// The folder with `ca.pem`, `node.pem` and `node.key` of a node, counted from 0.
+  func certificates(of node: Int) -> URL { directory.appendingPathComponent("n\(node + 1)/certs") }
 
   func end() {
     for node in nodes { node.child.end() }

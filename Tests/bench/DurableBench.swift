@@ -12,12 +12,20 @@ struct DurableBench {
     let node = try Server.posthoused(archive: true, options)
     servers.append(node)
     try AckRounds.fillLog(node, options)
-    let entrants = [
+    var entrants = [
       AckRounds.Entrant("limitlog", servers[0], mode: "rawdurable"),
       AckRounds.Entrant(node: "posthoused", node, durability: "synced"),
       AckRounds.Entrant(node: "posthoused", node, durability: "written"),
       AckRounds.Entrant("RocksDB, one synced batch a turn", servers[1], mode: "rawdurable"),
     ]
-    return try [1, 64].map { try AckRounds(entrants, publishers: $0, options) }
+    if let baseline = options.baseline {
+      let other = try Server.posthoused(archive: true, baseline)
+      servers.append(other)
+      try AckRounds.fillLog(other, options)
+      entrants += ["synced", "written"].map {
+        AckRounds.Entrant(node: "baseline", other, durability: $0)
+      }
+    }
+    return try [.one, .many].map { try AckRounds(entrants, $0, options) }
   }
 }

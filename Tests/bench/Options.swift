@@ -9,6 +9,8 @@ struct Options {
   var form = OutputForm.table
   var seconds = 3.0
   var server: URL
+  /// The `posthoused` of another build, which `archive`, `durable` and `copies` run beside `server`.
+  private var baselineServer: URL?
   /// Where `loadgen`, `slimbench`, `limitgrpc` and `limitlog` are.
   var tools: URL
   /// Where data directories and logs are made; must be a real disk for `durable`.
@@ -42,6 +44,14 @@ struct Options {
   /// Seconds to wait for a quiet machine before each measurement.
   var quietWait = 20.0
 
+  /// These options with the other build as their server; nil without `--baseline`.
+  var baseline: Options? {
+    guard let baselineServer else { return nil }
+    var other = self
+    other.server = baselineServer
+    return other
+  }
+
   static let usage = """
     usage: bench COMMAND ... [options]
       relay     messages through channels to their subscribers, beside limitgrpc
@@ -65,6 +75,7 @@ struct Options {
       -o table|json|markdown
       --secs S              seconds of each measurement (3)
       --server PATH         posthoused (beside bench)
+      --baseline DIR        `archive`, `durable`, `copies`: also run the posthoused (and posthouse) of another build
       --tools DIR           loadgen, slimbench, limitgrpc, limitlog (beside bench)
       --data DIR            where data directories are made (the temporary directory)
       --peer 1.4.1,3.3.8    `slim`, `slim-idle`, `agent`: environments with slim-bindings (or versions in
@@ -142,6 +153,8 @@ struct Options {
       guard let seconds = Double(value), seconds >= 0 else { return false }
       quietWait = seconds
     case "--server": server = URL(fileURLWithPath: value)
+    case "--baseline":
+      baselineServer = URL(fileURLWithPath: value).appendingPathComponent("posthoused")
     case "--tools": tools = URL(fileURLWithPath: value)
     case "--data": data = URL(fileURLWithPath: value)
     case "--shapes": shapes = value.split(separator: ",").map(String.init)

@@ -192,6 +192,11 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
     {
       throw BenchTrouble("no \(P2pBench.daemon(options).path): ops/dev/p2p_venv")
     }
+    if let other = options.baseline?.server,
+      !FileManager.default.isExecutableFile(atPath: other.path)
+    {
+      throw BenchTrouble("--baseline: no \(other.path)")
+    }
     for program in programs + (needsNode ? [options.server] : [])
     where !FileManager.default.isExecutableFile(atPath: program.path) {
       throw BenchTrouble("no \(program.path): ops/dev/build --all")

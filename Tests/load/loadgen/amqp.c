@@ -103,7 +103,7 @@ static void begin(int fd, int publisher) {
 }
 
 /// Declares a durable quorum queue, whose leader is the node that is asked, and drops the messages of earlier runs.
-static int prepare(const options *o) {
+static void prepare(const options *o, int *ports) {
   if (o->size > frame_max - head_bytes - 1) die("--size is more than one AMQP frame");
   int fd = socket_connect(o->host, o->port);
   if (fd < 0) die("connect");
@@ -111,7 +111,6 @@ static int prepare(const options *o) {
   call(fd, queue_declare, ARGUMENTS("\0\0" QUEUE "\2" "\0\0\0\30" "\14x-queue-type" "S\0\0\0\6quorum"));
   call(fd, queue_purge, ARGUMENTS("\0\0" QUEUE "\0"));
   close(fd);
-  return o->port;
 }
 
 static void publish(byte_queue *out, int channel, int publisher, const uint8_t *payload, size_t size) {

@@ -11,8 +11,8 @@ typedef struct {
 
 typedef struct {
   const char *mode;
-  /// Creates the stream or queue, and returns the client port of its leader.
-  int (*prepare)(const options *o);
+  /// Creates the streams or the queue. `ports`, one for each channel, become the client ports of their leaders.
+  void (*prepare)(const options *o, int *ports);
   /// Opens the session of a publisher on a connected socket.
   void (*begin)(int fd, int publisher);
   void (*publish)(byte_queue *out, int channel, int publisher, const uint8_t *payload, size_t size);
@@ -20,7 +20,7 @@ typedef struct {
   broker_answer (*receive)(byte_queue *in, byte_queue *out, uint64_t answered);
 } broker;
 
-/// A JetStream stream with three replicas. Servers must be named by their client ports.
+/// JetStream streams with three replicas. Servers must be named by their client ports.
 extern const broker jetstream_broker;
 /// A RabbitMQ quorum queue with publisher confirms, in AMQP 0-9-1.
 extern const broker amqp_broker;

@@ -5,19 +5,22 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-static const char stream[] = "{\"name\":\"ACKS\",\"subjects\":[\"acks.*\"],\"storage\":\"file\",\"num_replicas\":3}";
 static const char hello[] = "CONNECT {\"verbose\":false,\"pedantic\":false}\r\n";
 
-static int prepare(const options *o) {
+/// Creates a stream, and returns the client port of its leader.
+static int create_stream(const options *o, const char *name, const char *subjects) {
   static const char key[] = "\"leader\":\"";
+  char stream[200];
+  int size = snprintf(
+      stream, sizeof stream, "{\"name\":\"%s\",\"subjects\":[\"%s\"],\"storage\":\"file\",\"num_replicas\":3}", name, subjects);
   // A cluster that has just started elects its leaders first. The same stream again changes nothing.
   for (int attempt = 0; attempt < 300; attempt++) {
     int fd = socket_connect(o->host, o->port);
     if (fd < 0) die("connect");
     dprintf(
-        fd, "%sSUB api 1\r\nPUB $JS.API.STREAM.CREATE.ACKS api %zu\r\n%s\r\nPUB $JS.API.STREAM.INFO.ACKS api 0\r\n\r\n",
-        hello, strlen(stream), stream);
-    usleep(100000);
+        fd, "%sSUB api 1\r\nPUB $JS.API.STREAM.CREATE.%s api %d\r\n%s\r\nPUB $JS.API.STREAM.INFO.%s api 0\r\n\r\n",
+        hello, name, size, stream, name);
+    usleep(attempt == 0 ? 10000 : 100000);
     char text[16384] = {0};
     const char *leader = recv(fd, text, sizeof text - 1, MSG_DONTWAIT) > 0 ? strstr(text, key) : NULL;
     close(fd);
@@ -25,6 +28,20 @@ static int prepare(const options *o) {
   }
   die("the stream has no leader after 30 s");
   return 0;
+}
+
+/// The two layouts use the same subjects, so one cluster can serve only one of them.
+static void prepare(const options *o, int *ports) {
+  for (int channel = 0; channel < o->channels; channel++) {
+    if (o->stream_per_channel) {
+      char name[32], subject[32];
+      snprintf(name, sizeof name, "ACKS%d", channel);
+      snprintf(subject, sizeof subject, "acks.%d", channel);
+      ports[channel] = create_stream(o, name, subject);
+    } else {
+      ports[channel] = channel == 0 ? create_stream(o, "ACKS", "acks.*") : ports[0];
+    }
+  }
 }
 
 static void begin(int fd, int inbox) { dprintf(fd, "%sSUB inbox.%d 1\r\n", hello, inbox); }

@@ -8,12 +8,14 @@ static const char usage[] =
     "usage: loadgen fanout|publish|read|rawdurable|jetstream|amqp|etcd|idle --port P [options]\n"
     "  --host ADDRESS          127.0.0.1\n"
     "  --publish-port P        fanout: publishers connect there, subscribers to --port\n"
+    "  --channel-ports P,Q     publish: a port for each channel, where its publishers connect\n"
+    "  --stream-per-channel    jetstream: a stream for each channel, with its publishers at its leader\n"
     "  --run N                 channels are ORG/bench-N in hexadecimal/ch0 and on; else N is of this process\n"
     "  --wire skytale|slim-a   fanout, idle: skytale (names as text) or slim-a (encoded names)\n"
     "  --channels N            1\n"
     "  --subscribers N         fanout: per channel, 1\n"
     "  --connections N         publish, rawdurable: publishers; idle: subscribers in all; 1\n"
-    "  --depth N               publish, rawdurable: requests open per publisher, 1\n"
+    "  --depth N               publish, rawdurable, jetstream, amqp: requests open per publisher, 1\n"
     "  --size BYTES            payload, 1024 (at least 32)\n"
     "  --window N              fanout: messages on the way to each subscriber, 256\n"
     "  --rate N                fanout: messages a second over all channels instead of a window\n"
@@ -66,6 +68,19 @@ static durability parse_durability(const char *text) {
   return durability_default;
 }
 
+/// A port for each channel: those of the list, or `o->port` without a list.
+static int *channel_ports(const options *o, char *list) {
+  int *ports = calloc((size_t)o->channels, sizeof *ports);
+  if (ports == NULL) die("out of memory");
+  bool has_list = list != NULL;
+  for (int i = 0; i < o->channels; i++) {
+    if (has_list && list == NULL) refuse("--channel-ports");
+    ports[i] = has_list ? (int)whole_number(strsep(&list, ","), "--channel-ports", 1, 65535) : o->port;
+  }
+  if (list != NULL) refuse("--channel-ports");
+  return ports;
+}
+
 static const struct option long_options[] = {
     {"host", 1, NULL, 'h'},     {"port", 1, NULL, 'P'},       {"wire", 1, NULL, 'p'},
     {"channels", 1, NULL, 'c'}, {"subscribers", 1, NULL, 's'}, {"connections", 1, NULL, 'n'},
@@ -73,6 +88,7 @@ static const struct option long_options[] = {
     {"rate", 1, NULL, 'r'},     {"messages", 1, NULL, 'M'},   {"warmup", 1, NULL, 'W'},
     {"seconds", 1, NULL, 'd'},  {"durability", 1, NULL, 'u'}, {"no-producer", 0, NULL, 'N'},
     {"publish-port", 1, NULL, 'q'}, {"run", 1, NULL, 'R'},
+    {"channel-ports", 1, NULL, 'C'}, {"stream-per-channel", 0, NULL, 'E'},
     {"token", 1, NULL, 'T'},    {"org", 1, NULL, 'o'},        {"pids", 1, NULL, 'x'},
     {NULL, 0, NULL, 0},
 };
@@ -96,6 +112,7 @@ static void apply(options *o, int option, const char *value) {
     case 'd': o->seconds = number(value, "--seconds"); break;
     case 'u': o->durability = parse_durability(value); break;
     case 'N': o->producer_ids = false; break;
+    case 'E': o->stream_per_channel = true; break;
     case 'T': o->token = bearer(value); break;
     case 'o': o->org = value; break;
     case 'x': process_list_parse(&o->server, value); break;
@@ -121,12 +138,18 @@ options options_parse(int count, char **arguments) {
   };
   if (count < 2) refuse("a mode is missing");
   o.mode = arguments[1];
+  char *port_list = NULL;
   int option;
   while ((option = getopt_long(count - 1, arguments + 1, "", long_options, NULL)) != -1) {
-    apply(&o, option, optarg);
+    if (option == 'C') {
+      port_list = optarg;
+    } else {
+      apply(&o, option, optarg);
+    }
   }
   if (o.port == 0) refuse("--port is missing");
   if (o.publish_port == 0) o.publish_port = o.port;
+  o.channel_ports = channel_ports(&o, port_list);
   if (strlen(o.org) > 63) refuse("--org");
   return o;
 }

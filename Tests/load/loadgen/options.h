@@ -11,6 +11,8 @@ typedef struct {
   const char *host;
   int port;
   int publish_port;       // fanout: where publishers connect; `port` unless given
+  int *channel_ports;     // where the publishers of each channel connect; `port` unless given
+  bool stream_per_channel;  // jetstream
   wire_family wire;
   int channels;
   int subscribers;        // per channel

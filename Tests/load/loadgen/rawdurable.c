@@ -119,7 +119,7 @@ int run_rawdurable(const options *o) {
   settings = o;
   if (strcmp(o->mode, jetstream_broker.mode) == 0) peer = &jetstream_broker;
   if (strcmp(o->mode, amqp_broker.mode) == 0) peer = &amqp_broker;
-  int port = peer != NULL ? peer->prepare(o) : o->port;
+  if (peer != NULL) peer->prepare(o, o->channel_ports);
   poller = epoll_create1(EPOLL_CLOEXEC);
   request = calloc(1, header_bytes + o->size);
   publishers = calloc((size_t)o->connections, sizeof *publishers);
@@ -128,7 +128,7 @@ int run_rawdurable(const options *o) {
     publisher *p = &publishers[i];
     p->channel = i % o->channels;
     p->requests = request_ring_make(o->depth);
-    p->fd = socket_connect(o->host, port);
+    p->fd = socket_connect(o->host, o->channel_ports[p->channel]);
     if (p->fd < 0) die("connect");
     if (peer != NULL) peer->begin(p->fd, i);
     struct epoll_event event = {.events = EPOLLIN, .data.ptr = p};
