@@ -8,32 +8,14 @@ import shutil
 import signal
 import sys
 import tempfile
-import threading
 import time
 
+from kit.cluster import Cluster, agree
 from kit.node import ROOT, Report, arguments, poll
-from test_cluster import Cluster, agree
+from kit.package import Reader
 
 # It has the tenant and the channel: without a tenant's node its API calls are refused until the node is back.
 OWNER = "n3"
-
-
-class Reader(threading.Thread):
-    """Takes the channel's messages until the last one, and knows the longest time between two."""
-
-    def __init__(self, channel: object) -> None:
-        super().__init__(daemon=True)
-        self.channel = channel
-        self.texts: list[str] = []
-        self.longest = 0.0
-
-    def run(self) -> None:
-        last = time.monotonic()
-        for message in self.channel.messages():  # type: ignore[attr-defined]
-            self.longest, last = max(self.longest, time.monotonic() - last), time.monotonic()
-            if message == b"last":
-                return
-            self.texts.append(message.decode())
 
 
 def addresses(c: Cluster, names: list[str], what: str) -> str:

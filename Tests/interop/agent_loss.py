@@ -9,7 +9,7 @@ import threading
 import time
 from collections.abc import Iterable
 
-from far_relays import QUIC, FarNode, World, run_isolated
+from kit.far_relays import QUIC, FarNode, World, run_isolated
 from kit.node import arguments, poll
 
 CHANNELS, RATE = 10, 100

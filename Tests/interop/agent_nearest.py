@@ -6,7 +6,7 @@ import signal
 import sys
 import time
 
-from far_relays import FarNode, Flow, World, run_isolated
+from kit.far_relays import FarNode, Flow, World, run_isolated
 from kit.node import arguments, poll
 
 

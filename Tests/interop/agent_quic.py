@@ -4,7 +4,7 @@ UDP is blocked or cut. Each message arrives once, in order. Needs root."""
 
 import sys
 
-from far_relays import QUIC, FarNode, Flow, World, run_isolated
+from kit.far_relays import QUIC, FarNode, Flow, World, run_isolated
 from kit.node import arguments, poll
 
 

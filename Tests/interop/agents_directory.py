@@ -19,9 +19,9 @@ import time
 import urllib.parse
 from typing import Any
 
-from cluster_token import EVERYONE, Member, Places
+from kit.api_calls import EVERYONE, Member, Places
+from kit.cluster import EMBEDDED, Cluster, agree
 from kit.node import ROOT, Node, Report, _die_with_parent, arguments, base64_text, poll
-from test_cluster import EMBEDDED, Cluster, agree
 
 VERSION = "0.5.2"
 CHANNEL = "acme/team/directory"

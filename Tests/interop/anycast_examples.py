@@ -19,9 +19,9 @@ import sys
 import tempfile
 import threading
 
+from kit.cluster import EMBEDDED, Cluster, token
 from kit.node import ROOT, Report, _die_with_parent, arguments, poll
 from kit.slim_pair import slim_python
-from test_cluster import EMBEDDED, Cluster, token
 
 EXAMPLES = ROOT / "examples"
 ANYCAST = str(pathlib.Path(sys.executable).parent / "agentanycast")

@@ -12,7 +12,8 @@ import tempfile
 import urllib.parse
 
 import grpc
-from cluster_token import EVERYONE, LIMIT, Member, Places
+from kit.api_calls import EVERYONE, LIMIT, WELCOME, Member, Places, invite, join, path_of, pending, put_welcome
+from kit.cluster import EMBEDDED, NO_FAILOVER, Cluster, agree
 from kit.node import (
     Publisher,
     Report,
@@ -27,8 +28,6 @@ from kit.node import (
     read_channel,
 )
 from kit.slim_wire import EVERYBODY, Name, SlimStream, settle
-from test_cluster import EMBEDDED, NO_FAILOVER, Cluster, agree
-from token_api import WELCOME, invite, join, path_of, pending, put_welcome
 
 # Whether each may publish to the channel, and read it.
 RIGHTS = {

@@ -10,7 +10,7 @@ import grpc
 
 from kit.node import (Node, Publisher, Report, SkytaleStream, Stubs, arguments, base64_text, bearer, dial,
                   mls_application, poll, read_channel)
-from token_api import KEY_PACKAGE, WELCOME, invite, join
+from kit.api_calls import KEY_PACKAGE, WELCOME, invite, join
 
 CHANNEL = "acme/team/matrix"
 CONFIG = "[rate]\nrequests = 1000000\nrequests_burst = 1000000\n"

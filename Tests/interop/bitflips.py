@@ -16,12 +16,11 @@ import subprocess
 import sys
 import tempfile
 
+from kit.disks import IDLE_NAMES, used
 from kit.node import Node, Publisher, Report, arguments, read_channel
 
 CHANNELS = ["acme/flips/one", "acme/flips/two", "acme/flips/three"]
 MESSAGES = 240  # to a channel
-# What no promise depends on: text for people, locks, sockets.
-IDLE_NAMES = ("LOCK", "LOG", "admin.sock")
 # What verify may name as the damaged file.
 FILE = re.compile(r"\d+\.(sst|run|log)|MANIFEST-\d+|CURRENT")
 
@@ -177,12 +176,6 @@ def judge_verify(node: Node, image: Image, broken: dict[str, str]) -> tuple[str,
         if not any(FILE.fullmatch(f["file"]) and int(f["sequence"]) >= 1 for f in mine):
             return "", f"verify names no file and sequence of {channel} ({error[:150]}): {findings}"
     return Outcome.NAMED, ""
-
-
-def used(path: str) -> int:
-    """Bytes of a file without the zeros that the log is filled with beforehand."""
-    with open(path, "rb") as file:
-        return max(len(file.read().rstrip(b"\0")), 1)
 
 
 def flip(task) -> tuple[str, str, str]:

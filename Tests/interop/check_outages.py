@@ -7,15 +7,8 @@ import shutil
 import signal
 import sys
 
-from kit.fleet import Fleet
+from kit.fleet import Fleet, line
 from kit.node import Report, arguments
-
-
-def line(f: Fleet, name: str, check: str) -> str:
-    """Result, text and remedy of one line; empty when check has none."""
-    rows = f.json(name, "check")
-    found = [row for row in rows if row["check"] == check] if isinstance(rows, list) else []
-    return "".join(f"{row['result']}: {row['found']} -> {row['do']}" for row in found)
 
 
 def quorum(r: Report, f: Fleet) -> None:

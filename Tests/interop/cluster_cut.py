@@ -10,12 +10,12 @@ import subprocess
 import sys
 import tempfile
 
-from federation import Net, Relay
+from kit.lan import Lan, Relay
 from kit.network import enter_own_network
 from kit.node import Report, arguments, poll
 
 
-def nodes(a: argparse.Namespace, net: Net, folder: str, detours: bool) -> list[Relay]:
+def nodes(a: argparse.Namespace, net: Lan, folder: str, detours: bool) -> list[Relay]:
     """Three that found a cluster; the second and the third go by one name among relays."""
 
     def posthouse(*words: str) -> None:
@@ -52,7 +52,7 @@ def checked(node: Relay) -> dict[str, dict]:
     return {row["check"]: row for row in json.loads(node.posthouse("check", "-o", "json", check=False).stdout)}
 
 
-def run(report: Report, a: argparse.Namespace, net: Net, folder: str, detours: bool) -> None:
+def run(report: Report, a: argparse.Namespace, net: Lan, folder: str, detours: bool) -> None:
     three = nodes(a, net, folder, detours)
     try:
         for node in three:
@@ -114,7 +114,7 @@ def main() -> int:
         return report.skip(f"NOT RUN: {reason}")
     folder = tempfile.mkdtemp(prefix="posthouse-cut-")
     try:
-        net = Net(3)
+        net = Lan(3)
     except RuntimeError as error:
         return report.skip(f"NOT RUN: {error}")
     try:

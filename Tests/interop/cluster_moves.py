@@ -3,7 +3,6 @@
 drain and come back so that slots move with their channels; one is killed in the middle. Sequences have no gap, nothing is
 doubled, reordered, or lost that was acknowledged.  20 live moves (ci), 300 (proof)."""
 
-import json
 import shutil
 import struct
 import sys
@@ -11,8 +10,9 @@ import tempfile
 import threading
 import time
 
-from kit.node import Publisher, Report, Stubs, arguments, dial, poll, read_channel
-from test_cluster import Cluster
+from kit.cluster import Cluster, settled
+from kit.node import Publisher, Report, arguments, poll, read_channel
+from kit.traffic import Follower
 
 CHANNELS = 48
 PER_SECOND = 2  # of each producer, two to a channel; at higher rates the waits are those of this process
@@ -68,31 +68,6 @@ class Producer(threading.Thread):
             publisher.finish(30)
 
 
-class Follower(threading.Thread):
-    """Reads a channel from its first message on, by one node."""
-
-    def __init__(self, address: str, channel: str):
-        super().__init__(daemon=True)
-        self.channel = channel
-        self.got: list[tuple[int, bytes]] = []
-        self.error = None
-        self.connection = dial(address)
-        self.pb, services = Stubs.channel()
-        self.call = services.ChannelServiceStub(self.connection).Read(
-            self.pb.ReadRequest(channel=channel, from_sequence=1, follow=True))
-
-    def run(self) -> None:
-        try:
-            for message in self.call:
-                self.got.append((message.sequence, message.payload[:16]))
-        except Exception as error:  # noqa: BLE001: whatever ended it
-            self.error = error
-
-    def close(self) -> None:
-        self.call.cancel()
-        self.connection.close()
-
-
 def owners(c: Cluster) -> list[str]:
     slots = c.json("n1", "ring", "show", "--slots")
     return [row["owner"] for row in sorted(slots, key=lambda row: row["slot"])]
@@ -101,11 +76,6 @@ def owners(c: Cluster) -> list[str]:
 def slots_of(c: Cluster, names) -> dict[str, int]:
     """Of all channels; each is on the disk of its owner only."""
     return {row["channel"]: int(row["slot"]) for n in names for row in c.json(n, "channel", "ls") or []}
-
-
-def settled(c: Cluster, names) -> bool:
-    rings = [c.json(n, "ring", "show", "--here") for n in names]
-    return all(rings) and len({r["revision"] for r in rings}) == 1 and rings[0]["moving"] == 0
 
 
 def check(r: Report, address: str, channel: str, producers: list[Producer],

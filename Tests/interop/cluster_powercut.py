@@ -14,9 +14,9 @@ import sys
 import tempfile
 import time
 
+from kit.disks import Burst, Volume, payload
 from kit.fleet import Fleet
 from kit.node import Node, Report, arguments, poll, read_channel
-from powercut import Burst, Volume, payload
 
 NAMES = ("n1", "n2", "n3")
 

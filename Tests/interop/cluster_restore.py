@@ -8,7 +8,7 @@ import sys
 import grpc
 from kit.fleet import Fleet
 from kit.node import Report, Stubs, arguments, bearer, dial, poll
-from restored import publish
+from kit.traffic import publish_texts
 
 THREE = ("n1", "n2", "n3")
 NO_FAILOVER = "cluster.failover_after=0s"
@@ -33,7 +33,7 @@ class Restores:
     def send(self, text: str, *owners: str) -> None:
         def is_taken(channel: str) -> bool:
             try:
-                return isinstance(publish(self.f.nodes["n1"].grpc, self.token, channel, [text])[0], int)
+                return isinstance(publish_texts(self.f.nodes["n1"].grpc, self.token, channel, [text])[0], int)
             except grpc.RpcError:
                 return False
 

@@ -14,10 +14,10 @@ import time
 
 import grpc
 
-from cluster_agents import FAMILIES, Talks, begin, cluster, drawn, skytale_chat
+from kit.cluster import Cluster, agree
+from kit.cluster_talks import FAMILIES, Talks, begin, cluster, drawn, skytale_chat
 from kit.node import Publisher, Report, Stubs, arguments, dial, poll, read_channel
 from kit.slim_pair import NotInstalled, slim_python
-from test_cluster import Cluster, agree
 
 NODES = ["n1", "n2", "n3"]
 

@@ -20,55 +20,12 @@ import urllib.request
 
 import grpc
 
-from cluster_moves import settled
-from kit.node import Node, Publisher, Report, SkytaleStream, arguments, poll, read_channel
+from kit.api_calls import EVERYONE, LIMIT, Member, Places, invite, join, path_of, pending, put_welcome
+from kit.cluster import EMBEDDED, NO_FAILOVER, Cluster, agree, settled
+from kit.node import Publisher, Report, SkytaleStream, arguments, poll, read_channel
 from kit.skytale_pair import converse
 from kit.slim_raw import RawSlim, framed, group
 from kit.slim_wire import Name, xxh64
-from test_cluster import EMBEDDED, NO_FAILOVER, Cluster, agree
-from token_api import invite, join, path_of, pending, put_welcome
-
-EVERYONE = ["n1", "n2", "n3"]
-LIMIT = 5.0  # seconds until what was revoked is refused everywhere and its streams have ended
-
-
-class Member:
-    """One node of the cluster, asked as a node alone is."""
-
-    call, get, token, usage_messages = Node.call, Node.get, Node.token, Node.usage_messages
-
-    def __init__(self, c: Cluster, name: str):
-        self.name, self.c = name, c
-        self.http, self.grpc = c.nodes[name]["http"], c.nodes[name]["grpc"]
-
-    def posthouse(self, *words: str):
-        return self.c.posthouse(self.name, *words)
-
-    def json(self, *words: str):
-        return self.c.json(self.name, *words)
-
-    def code(self, key: str) -> str:
-        """How an account is answered: "200", or the code of the error."""
-        status, answer = self.get("/v1/account", key)
-        return str(status) if status == 200 else answer.get("code", str(status))
-
-
-class Places:
-    """Which node has what: names become slots as on every node."""
-
-    def __init__(self, c: Cluster):
-        self.owners = [row["owner"] for row in c.json("n1", "ring", "show", "--slots")]
-        self.shift = 64 - (len(self.owners) - 1).bit_length()
-
-    def of(self, name: str) -> str:
-        return self.owners[xxh64(name.encode()) >> self.shift]
-
-    def org(self, node: str, stem: str) -> str:
-        return next(o for o in (f"{stem}{i}" for i in range(10_000)) if self.of(o) == node)
-
-    def channel(self, node: str, org: str) -> str:
-        names = (f"{org}/team/room{i}" for i in range(10_000))
-        return next(name for name in names if self.of(name) == node)
 
 
 def stream_code(member: Member, token: str, channel: str):

@@ -22,9 +22,9 @@ from typing import Any
 import jsonschema
 import yaml
 from kit.browser import CHROMIUM, Tab, chromium
+from kit.cluster import EMBEDDED, NO_FAILOVER, Cluster, skills
 from kit.node import ROOT, Node, Publisher, Report, SkytaleStream, arguments, mls_application, poll
 from playwright.sync_api import Browser
-from test_cluster import EMBEDDED, NO_FAILOVER, Cluster, skills
 
 DESCRIPTION = yaml.safe_load((ROOT / "Proto/openapi/console.yaml").read_text())
 SCHEMA = jsonschema.Draft202012Validator({**DESCRIPTION, "$ref": "#/components/schemas/Overview"})

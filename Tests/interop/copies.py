@@ -10,21 +10,8 @@ import sys
 import tempfile
 import time
 
+from kit.cluster import EMBEDDED, NO_FAILOVER, NODES, Cluster, channel_of, token, whole
 from kit.node import Publisher, Report, arguments, poll, read_channel
-from test_cluster import EMBEDDED, NO_FAILOVER, Cluster, channel_of, token
-
-NODES = ["n1", "n2", "n3"]
-
-
-def whole(c: Cluster, asked: str = "n1") -> bool:
-    """Every copy that is wanted is there."""
-    ring = c.json(asked, "ring", "show")
-    nodes = ring["nodes"] if ring else []
-    return (
-        bool(nodes)
-        and ring["moving"] == 0
-        and all(node["copies_whole"] == node["copies_wanted"] > 0 for node in nodes if node["slots"])
-    )
 
 
 def publish(c: Cluster, jwt: str, channel: str, words: list[str]) -> list[str]:

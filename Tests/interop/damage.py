@@ -10,37 +10,11 @@ import shutil
 import sys
 import tempfile
 
-import grpc
-from kit.node import Node, Report, Stubs, arguments
+from kit.admin import Admin
+from kit.node import Node, Report, arguments
 
 TENANTS = 60
 FILE = re.compile(r"\b\d+\.sst is damaged")
-
-
-class Admin:
-    """The admin service over the node's socket: one process for hundreds of calls."""
-
-    def __init__(self, node: Node) -> None:
-        Stubs.load()
-        import posthouse.v1.admin_pb2 as messages
-        import posthouse.v1.admin_pb2_grpc as services
-
-        self.messages = messages
-        self.channel = grpc.insecure_channel("unix:" + node.admin)
-        self.service = services.AdminServiceStub(self.channel)
-
-    def __enter__(self) -> "Admin":
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.channel.close()
-
-    def create(self, tenant: str) -> str:
-        request = self.messages.CreateTenantRequest(tenant=tenant)
-        return self.service.CreateTenant(request, timeout=20).api_key
-
-    def delete(self, tenant: str) -> None:
-        self.service.DeleteTenant(self.messages.TenantRequest(tenant=tenant), timeout=20)
 
 
 def fill(programs: str, data: str) -> tuple[list[str], list[str]]:

@@ -10,16 +10,15 @@ import sys
 import time
 from collections.abc import Iterator
 
-from etcd import THREE
-from federation import Net, Relay
-from kit.fleet import Fleet
+from kit.cluster import stopped
+from kit.fleet import THREE, Fleet
+from kit.lan import Lan, Relay
 from kit.network import enter_own_network
 from kit.node import Report, arguments
-from majority import stopped
 
 
 @contextlib.contextmanager
-def fault(kind: str, f: Fleet, net: Net, name: str) -> Iterator[None]:
+def fault(kind: str, f: Fleet, net: Lan, name: str) -> Iterator[None]:
     node, place = f.nodes[name], THREE.index(name)
     if kind == "killed":
         node.kill9()
@@ -42,7 +41,7 @@ def main() -> int:
         return r.absent("no etcd")
     if reason := enter_own_network():
         return r.skip(f"NOT RUN: {reason}")
-    with contextlib.closing(Net(3)) as net, Fleet(a, r) as f:
+    with contextlib.closing(Lan(3)) as net, Fleet(a, r) as f:
         for place, name in enumerate(THREE):
             f.add(name, net.addresses[place], functools.partial(Relay, place, net))
         for kind in ("killed", "paused", "cut off"):

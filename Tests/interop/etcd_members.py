@@ -10,10 +10,9 @@ import shutil
 import signal
 import sys
 
-from etcd import THREE, Traffic
-from kit.fleet import Fleet
+from kit.cluster import lives
+from kit.fleet import THREE, Fleet, Traffic
 from kit.node import Report, arguments
-from test_cluster import lives
 
 
 def data(f: Fleet, name: str) -> list[pathlib.Path]:

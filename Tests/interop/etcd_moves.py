@@ -11,8 +11,7 @@ import sys
 import time
 from collections.abc import Iterator
 
-from etcd import THREE, Traffic
-from kit.fleet import Fleet, free_port
+from kit.fleet import THREE, Fleet, Traffic, free_port
 from kit.node import Node, Report, _die_with_parent, arguments, poll
 
 EMBEDDED = "cluster.metadata=embedded"

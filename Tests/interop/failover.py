@@ -14,24 +14,22 @@ import os
 import pathlib
 import shutil
 import signal
-import struct
 import subprocess
 import sys
-import threading
 import time
 from collections.abc import Callable, Generator, Iterator
 
-from cluster_agents import FAMILIES
-from cluster_moves import Follower
-from failover_agents import Agents
-from federation import Net, Relay
 from kit import hung_disk
+from kit.cluster_talks import FAMILIES
+from kit.failover_agents import Agents
+from kit.failover_traffic import NAMES, PERIOD, SLOW_PERIOD, Producer, go_on, wrongs
 from kit.fleet import Fleet
+from kit.lan import Lan, Relay
 from kit.network import enter_own_network
-from kit.node import Publisher, Report, arguments, poll, read_channel
+from kit.node import Report, arguments, poll
 from kit.slim_pair import NotInstalled, slim_python
+from kit.traffic import Follower
 
-NAMES = ("n1", "n2", "n3")
 FAULTS = ("kill", "stop", "pause", "cut", "cut-out", "cut-in", "cut-some", "disk", "backup", "hang")
 # Seconds from a fault to the next answer, and the longest wait of another node's channel.
 FAILOVER, BYSTANDER = 3.0, 1.0
@@ -41,8 +39,6 @@ PATIENCE = 11.0
 DURATIONS = {"pause": (2, 5, 30), "cut": (PATIENCE + 1,)}
 # Rounds in a row with one victim and the same agents, by counts.
 SERIES = {"ci": 2, "proof": 4}
-# Seconds between a producer's messages, and the same while it only accompanies the slots' return.
-PERIOD, SLOW_PERIOD = 0.02, 0.2
 
 
 class Reachable(Relay):
@@ -62,66 +58,6 @@ class Reachable(Relay):
         """Asks /readyz from within the node's namespace."""
         words = ["ip", "netns", "exec", self.net.names[self.place], "curl", "-s", f"http://{self.http}/readyz"]
         return subprocess.run(words, capture_output=True, text=True, timeout=20, check=False).stdout
-
-
-class Producer(threading.Thread):
-    """Publishes 1, 2, 3, ... to one channel, eight at a time. When its stream ends, it repeats the unanswered messages
-    at the next address."""
-
-    def __init__(self, addresses: list[str], channel: str, identity: int, period: float = PERIOD) -> None:
-        super().__init__(daemon=True)
-        self.addresses, self.channel, self.identity, self.period = addresses, channel, identity, period
-        self.acked = TimedAnswers()
-        self.sent = 0
-        self.streams = 0
-        self.over = threading.Event()
-        self.start()
-
-    def payload(self, number: int) -> bytes:
-        return struct.pack(">QQ", self.identity, number)
-
-    def run(self) -> None:
-        for address in itertools.cycle(self.addresses):
-            self.streams += 1
-            stream = Publisher(address, None, window=8)
-            stream.acked = self.acked
-            first = next(n for n in itertools.count(1) if n not in self.acked)
-            for number in itertools.count(first):
-                if stream.refused or (self.over.is_set() and number > self.sent):
-                    break
-                self.sent = max(self.sent, number)
-                body, synced = self.payload(number), self.identity % 2 == 0
-                if not stream.publish(self.channel, body, producer=self.identity, number=number, synced=synced):
-                    break
-                self.over.wait(self.period)
-            stream.finish(20)
-            if self.over.is_set() and len(self.acked) == self.sent:
-                return
-            time.sleep(0.1)
-
-    def longest_wait(self, since: float) -> float:
-        times = [since, *(at for at in list(self.acked.times) if at > since)]
-        return max((b - a for a, b in itertools.pairwise(times)), default=float("inf"))
-
-
-class TimedAnswers(dict[int, int]):
-    """Sequences by producer number, and the time of each answer."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.times: list[float] = []
-        self.changed: list[int] = []
-
-    def __setitem__(self, number: int, sequence: int) -> None:
-        self.times.append(time.monotonic())
-        if self.setdefault(number, sequence) != sequence:
-            self.changed.append(number)
-
-
-def go_on(producers: list[Producer], seconds: float = 30) -> bool:
-    """Waits until each producer has more answers than one window holds."""
-    goals = [len(p.acked) + 12 for p in producers]
-    return bool(poll(seconds, lambda: all(len(p.acked) >= n for p, n in zip(producers, goals, strict=True)), 0.01))
 
 
 def strike(node: Relay, fault: str) -> Callable[[], None]:
@@ -159,23 +95,6 @@ def strike(node: Relay, fault: str) -> Callable[[], None]:
         node.start()
 
     return start
-
-
-def wrongs(address: str, channel: str, producers: list[Producer], readers: list[Follower]) -> list[str]:
-    """Compares a channel with the answers to its producers and the deliveries to its readers."""
-    log = [(one.sequence, one.payload) for one in read_channel(address, None, channel)]
-    found = [] if [s for s, _ in log] == list(range(1, len(log) + 1)) else ["the sequences have a gap"]
-    at = dict(log)
-    for p in (p for p in producers if p.channel == channel):
-        found += [f"answer {s} is lost" for n, s in p.acked.items() if at.get(s) != p.payload(n)]
-        found += [f"producer {p.identity}: two answers to {n}" for n in p.acked.changed]
-        if [body for _, body in log if body[:8] == p.payload(0)[:8]] != [p.payload(n + 1) for n in range(p.sent)]:
-            found.append(f"producer {p.identity}: a message is missing, doubled or out of order")
-    for reader in (reader for reader in readers if reader.channel == channel):
-        poll(20, lambda reader=reader: reader.error or len(reader.got) >= len(log))
-        if reader.got != (log[: len(reader.got)] if reader.error else log):
-            found.append(f"a reader got {len(reader.got)} of {len(log)} messages, or others")
-    return found
 
 
 def await_return(nodes: Fleet, title: str, asked: str, producers: list[Producer]) -> None:
@@ -300,7 +219,7 @@ def main() -> int:
         return r.absent(str(error))
     if reason := enter_own_network():
         return r.skip(f"NOT RUN: {reason}")
-    with contextlib.closing(Net(3)) as net, Fleet(a, r) as nodes:
+    with contextlib.closing(Lan(3)) as net, Fleet(a, r) as nodes:
         for place, name in enumerate(NAMES):
             nodes.add(name, net.addresses[place], functools.partial(Reachable, place, net, auth="open"))
         # The first node has no seeds. On an empty disk it must hear from the others before it founds a cluster.

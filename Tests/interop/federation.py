@@ -16,82 +16,19 @@ import tempfile
 import threading
 import time
 
+from kit.lan import Lan, Relay
 from kit.network import enter_own_network
-from kit.node import Node, Report, arguments, poll
-from registry import C, Client, certificates, failure, fed, grpc, skill
+from kit.node import Report, arguments, poll
+from kit.registry_client import C, Client, certificates, failure, fed, grpc, skill
 
 HOURS = 3600
 FAKETIME = next(iter(glob.glob("/usr/lib/*/faketime/libfaketime.so.1")), "")
 
 
-def ip(*words: str, check: bool = True) -> bool:
-    done = subprocess.run(["ip", *words], capture_output=True, text=True)
-    if check and done.returncode != 0:
-        raise RuntimeError(f"ip {' '.join(words)}: {done.stderr.strip()}")
-    return done.returncode == 0
-
-
-class Net:
-    """Network namespaces on a bridge, all inside one that nobody else is in. A cut is a neighbour with a wrong
-    address: what is sent there is lost without a word, one way."""
-
-    def __init__(self, count: int):
-        self.names = [f"ph{os.getpid()}-{i}" for i in range(count)]
-        self.addresses = [f"10.77.0.{i + 1}" for i in range(count)]
-        ip("link", "set", "lo", "up")
-        ip("link", "add", "hub", "type", "bridge")
-        ip("addr", "add", "10.77.0.254/24", "dev", "hub")
-        ip("link", "set", "hub", "up")
-        for i, name in enumerate(self.names):
-            ip("netns", "add", name)
-            ip("link", "add", f"leg{i}", "type", "veth", "peer", "name", "eth0", "netns", name)
-            ip("link", "set", f"leg{i}", "master", "hub", "up")
-            for words in (("link", "set", "lo", "up"), ("link", "set", "eth0", "up"),
-                          ("addr", "add", f"{self.addresses[i]}/24", "dev", "eth0")):
-                ip("-n", name, *words)
-
-    def cut(self, source: int, target: int) -> None:
-        ip("-n", self.names[source], "neigh", "replace", self.addresses[target], "lladdr",
-           "02:00:00:00:00:fe", "dev", "eth0", "nud", "permanent")
-
-    def heal(self) -> None:
-        for name in self.names:
-            for address in self.addresses:
-                ip("-n", name, "neigh", "del", address, "dev", "eth0", check=False)
-
-    def close(self) -> None:
-        for name in self.names:
-            ip("netns", "del", name, check=False)
-
-
-class Relay(Node):
-    """A node in its own network namespace."""
-
-    def __init__(self, place: int, net: Net, *words, **named):
-        super().__init__(*words, **named)
-        self.place, self.net = place, net
-
-    def command(self) -> list[str]:
-        return ["ip", "netns", "exec", self.net.names[self.place], *super().command()]
-
-    def metrics(self) -> str:
-        """Figures are for callers on the same machine: asked from within its namespace."""
-        code = f"import urllib.request as r; print(r.urlopen('http://{self.http}/metrics').read().decode())"
-        return subprocess.run(["ip", "netns", "exec", self.net.names[self.place], sys.executable, "-c", code],
-                              capture_output=True, text=True, timeout=20, check=True).stdout
-
-    def gauge(self, name: str) -> int:
-        return int(float(next(line.split()[1] for line in self.metrics().splitlines()
-                              if line.startswith(f"posthouse_{name} "))))
-
-    def client(self) -> Client:
-        return Client(self.registry)
-
-
 class Side:
     """A cluster of its own: its nodes know each other by it. `others`: the relays that it names as its peers."""
 
-    def __init__(self, a, net: Net, folder: str, places: list[int], others: list[int], settings: list[str]):
+    def __init__(self, a, net: Lan, folder: str, places: list[int], others: list[int], settings: list[str]):
         self.nodes = []
 
         def posthouse(*words: str) -> None:
@@ -146,7 +83,7 @@ class Side:
 class World:
     """Both sides, and agents that keep speaking up at their home."""
 
-    def __init__(self, a, report: Report, net: Net, folder: str):
+    def __init__(self, a, report: Report, net: Lan, folder: str):
         self.a, self.report, self.net = a, report, net
         proof = a.counts == "proof"
         # The proof waits for the real time-out, 90 s.
@@ -499,7 +436,7 @@ def main() -> int:
         return report.skip(f"NOT RUN: {reason}")
     folder = tempfile.mkdtemp(prefix="posthouse-sides-")
     try:
-        net = Net(4)
+        net = Lan(4)
     except RuntimeError as error:
         return report.skip(f"NOT RUN: {error}")
     try:

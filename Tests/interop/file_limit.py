@@ -8,8 +8,8 @@ import resource
 import socket
 import sys
 
-from badclients import PREFACE, SETTINGS, frame
 from kit.fleet import Fleet
+from kit.http2 import PREFACE, SETTINGS, frame
 from kit.node import Publisher, Report, arguments, poll
 
 LIMIT = 512

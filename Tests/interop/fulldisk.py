@@ -3,10 +3,9 @@
 back, publishing recovers by itself and nothing acknowledged is gone. Needs root (tmpfs)."""
 
 import os
-import subprocess
 import sys
-import tempfile
 
+from kit.disks import free_mib, small
 from kit.node import Node, Publisher, Report, arguments, mls_application, poll, read_channel
 
 CHANNEL = "acme/full/disk"
@@ -37,16 +36,6 @@ def starts_full(a, report: Report, mount: str, text: str) -> None:
         node.close()
 
 
-def small(size: str, body) -> None:
-    mount = tempfile.mkdtemp(prefix="posthouse-small-")
-    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", mount], check=True)
-    try:
-        body(mount)
-    finally:
-        subprocess.run(["umount", mount], check=False)
-        os.rmdir(mount)
-
-
 def main() -> int:
     a = arguments(__doc__)
     report = Report("full disk")
@@ -56,11 +45,6 @@ def main() -> int:
         small(size, lambda mount: starts_full(a, report, mount, f"a volume of {size}"))
     small(f"{SIZE_MIB}m", lambda mount: run(a, report, mount))
     return report.finish()
-
-
-def free_mib(mount: str) -> float:
-    facts = os.statvfs(mount)
-    return facts.f_bavail * facts.f_frsize / (1 << 20)
 
 
 def run(a, report: Report, mount: str) -> None:

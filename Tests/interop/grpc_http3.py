@@ -6,9 +6,8 @@ import os
 import tempfile
 from collections.abc import Callable
 
-import grpc_interop
 from aioquic.h3.exceptions import InvalidConnectionStateError
-from grpc_interop import Peer, World, equal, expect, still_serves
+from kit.grpc_cases import CASES, Peer, World, equal, expect, still_serves, stubs
 from kit.h3 import GRPC, Client
 from kit.h3_bridge import H3_REQUEST_CANCELLED, Bridge, self_signed
 from kit.node import Report, arguments
@@ -77,8 +76,8 @@ def interop_cases(report: Report, programs: str, only: str) -> None:
         certificate, key = self_signed(folder)
         peer = Peer(f"{programs}/grpcpeer", certificate, key, f"{folder}/grpc.sock")
         try:
-            world = World(peer, *grpc_interop.stubs(folder), Bridge(peer.quic, certificate).address)
-            for case in grpc_interop.CASES:
+            world = World(peer, *stubs(folder), Bridge(peer.quic, certificate).address)
+            for case in CASES:
                 if case.__name__.startswith(only) and not case.__name__.startswith(OF_TCP):
                     fault = failure(BY_HAND.get(case.__name__, case), world)
                     report.check(case.__name__, not fault, fault)

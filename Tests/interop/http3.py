@@ -21,11 +21,11 @@ import pyqwest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from kit.browser import chromium
+from kit.certificates import certificates
 from kit.far_link import far_link
 from kit.h3 import GRPC, ChannelServer, Client, Incoming, framed, udp_socket
 from kit.node import Node, Report, Stubs, arguments, bearer, poll
 from kit.p2p_lines import move_out
-from slim_auth import certificates
 
 # All ports are free in the namespace.
 QUIC, HTTPS, GRPC_TLS, FOREIGN = 4433, 8443, 5443, 4434

@@ -3,70 +3,15 @@
 deliveries. An owner is killed under ten publishers while a follower lags, and its disk is deleted: no acknowledged or
 delivered message and no key is lost, and retries double nothing.  2 lost disks (ci), 100 (proof)."""
 
-import contextlib
-import os
 import pathlib
 import shutil
-import signal
-import struct
 import sys
 import tempfile
-import threading
 import time
-from collections.abc import Iterator
 
-import grpc
-from cluster_moves import Follower
-from copies import whole
+from kit.cluster import NO_FAILOVER, Cluster, channel_of, stopped, whole
 from kit.node import Publisher, Report, arguments, poll, read_channel
-from test_cluster import NO_FAILOVER, Cluster, channel_of
-
-
-class Producer(threading.Thread):
-    """Publishes 1, 2, 3, ... to one channel, and repeats unanswered messages on a new stream."""
-
-    def __init__(self, address: str, channel: str, identity: int) -> None:
-        super().__init__(daemon=True)
-        self.address, self.channel, self.identity = address, channel, identity
-        self.acked: dict[int, int] = {}
-        self.over = threading.Event()
-        self.start()
-
-    def payload(self, number: int) -> bytes:
-        return struct.pack(">QQ", self.identity, number)
-
-    def run(self) -> None:
-        while not self.over.is_set():
-            stream = Publisher(self.address, None, window=1)
-            stream.acked = self.acked
-            while not (self.over.is_set() or stream.refused or stream.ended.is_set()):
-                # The window has room once the last message is answered.
-                if stream.room.acquire(timeout=0.1):
-                    stream.room.release()
-                    number = len(self.acked) + 1
-                    synced = self.identity % 2 == 0
-                    stream.publish(
-                        self.channel, self.payload(number), producer=self.identity, number=number, synced=synced
-                    )
-            stream.finish(10)
-            self.over.wait(0.05)
-
-
-@contextlib.contextmanager
-def stopped(*pids: int) -> Iterator[None]:
-    for pid in pids:
-        os.kill(pid, signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        for pid in pids:
-            os.kill(pid, signal.SIGCONT)
-
-
-def go_on(producers: list[Producer]) -> bool:
-    """Waits until each producer has ten more answers."""
-    goals = [len(p.acked) + 10 for p in producers]
-    return bool(poll(40, lambda: all(len(p.acked) >= n for p, n in zip(producers, goals, strict=True)), 0.01))
+from kit.traffic import Follower, Producer, faults, go_on
 
 
 def followers_stop(r: Report, c: Cluster, until_the_fault: bool) -> None:
@@ -89,21 +34,6 @@ def followers_stop(r: Report, c: Cluster, until_the_fault: bool) -> None:
     r.check("it is delivered when they go on", poll(30, lambda: len(reader.got) == 3), reader.got)
     publisher.close()
     reader.close()
-
-
-def faults(address: str, channel: str, producers: list[Producer], delivered: list[tuple[int, bytes]]) -> list[str]:
-    """Compares a channel with the answers of its producers and the deliveries to its reader."""
-    try:
-        log = {one.sequence: one.payload for one in read_channel(address, None, channel)}
-    except grpc.RpcError as error:
-        return [str(error)]
-    found = [f"delivery {sequence} is lost" for sequence, body in delivered if log.get(sequence) != body]
-    for p in (p for p in producers if p.channel == channel):
-        found += [f"answer {sequence} is lost" for n, sequence in p.acked.items() if log.get(sequence) != p.payload(n)]
-        own = [body for body in log.values() if body[:8] == p.payload(0)[:8]]
-        if own != [p.payload(n + 1) for n in range(len(own))]:
-            found.append(f"producer {p.identity}: a message is missing, doubled or out of order")
-    return found
 
 
 def lose_disk(r: Report, c: Cluster, turn: int) -> int:

@@ -16,12 +16,8 @@ import dave
 import mls_rs_uniffi as rs
 import rine_mls
 from gbp_stack import MlsContext
-from kit.mls import KEY_PACKAGE, WELCOME, ExternalSender, Member, commit_and_rest, vector
+from kit.mls import KEY_PACKAGE, WELCOME, ExternalSender, Member, client, commit_and_rest, vector
 from kit.node import Report, arguments
-
-
-def client(name: bytes) -> rs.Client:
-    return rs.Client(name, rs.generate_signature_keypair(rs.CipherSuite.CURVE25519_AES128), rs.client_config_default())
 
 
 def with_mls_rs(report: Report, program: pathlib.Path) -> None:

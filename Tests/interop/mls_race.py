@@ -5,7 +5,6 @@ are killed with -9 and come back. 20 agents and 3 rounds (ci), 50 agents and 200
 
 import argparse
 import json
-import pathlib
 import random
 import shutil
 import subprocess
@@ -15,8 +14,9 @@ import threading
 import time
 import urllib.request
 
+from kit.cluster import EMBEDDED, Cluster
+from kit.disks import state_folder
 from kit.node import Report, _die_with_parent, arguments
-from test_cluster import EMBEDDED, Cluster
 
 NODES = ["n1", "n2", "n3"]
 
@@ -33,12 +33,6 @@ def tenant(cluster: Cluster) -> tuple[str, str]:
     request.add_header("Content-Type", "application/json")
     with urllib.request.urlopen(request, timeout=10) as reply:
         return key, json.loads(reply.read())["token"]
-
-
-def state_folder() -> str:
-    """In memory where there is room: agents sync their state at every commit."""
-    memory = pathlib.Path("/dev/shm")
-    return tempfile.mkdtemp(prefix="posthouse-agents-", dir=memory if memory.is_dir() else None)
 
 
 class Killer(threading.Thread):

@@ -9,8 +9,8 @@ import re
 import subprocess
 import sys
 
+from kit.disks import state_folder
 from kit.node import Node, Report, _die_with_parent, arguments
-from mls_race import state_folder
 
 WAYS = {"kill": "killed with -9", "power": "the machine's power cut", "backup": "put back from a copy"}
 

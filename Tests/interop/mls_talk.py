@@ -11,9 +11,9 @@ from collections.abc import Callable
 
 import grpc
 import mls_rs_uniffi as rs
+from kit.mls import client
 from kit.node import ROOT, Node, Publisher, Report, Stubs, arguments, bearer, dial, poll, read_channel
 from kit.skytale_pair import Peer
-from mls_peers import client
 
 CHANNEL = "acme/team/talk"
 

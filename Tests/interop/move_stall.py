@@ -8,7 +8,7 @@ import sys
 import time
 from collections.abc import Callable
 
-from failover import NAMES, Producer, go_on, wrongs
+from kit.failover_traffic import NAMES, Producer, go_on, wrongs
 from kit.fleet import Fleet
 from kit.node import Node, Report, arguments, poll
 

@@ -14,8 +14,8 @@ import tempfile
 import tomllib
 import urllib.request
 
+from kit.cluster import Cluster
 from kit.node import ROOT, Node, Report, arguments, poll
-from test_cluster import Cluster
 
 PAGE = ROOT / "docs/reference/metrics.md"
 HEAD = """# Metrics

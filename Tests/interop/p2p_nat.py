@@ -5,17 +5,14 @@ and a firewall as home routers have them. Needs root and nft."""
 
 import asyncio
 import importlib.util
-import os
 import pathlib
 import re
 import shutil
-import subprocess
 import sys
-import tempfile
 
 from kit.network import Net, ip
 from kit.node import Node as Relay
-from kit.node import Report, _die_with_parent, arguments, poll
+from kit.node import Report, arguments, poll
 from kit.p2p_lines import move_out
 
 if importlib.util.find_spec("agentanycast") is None:
@@ -25,6 +22,7 @@ import agentanycast as aa  # noqa: E402
 from agentanycast import AgentCard, Artifact, Message, Node, Part, Skill  # noqa: E402
 from agentanycast._generated.agentanycast.v1 import common_pb2 as common  # noqa: E402
 from agentanycast._generated.agentanycast.v1 import node_service_pb2 as calls  # noqa: E402
+from kit.anycast import Daemon  # noqa: E402
 
 # What comes from outside passes only as an answer.
 ROUTER = """
@@ -57,27 +55,17 @@ def home(number: int, outside: str) -> list[Net]:
     return [machine, router]
 
 
-class Daemon:
-    def __init__(self, program: str, net: Net, folder: str, relay: str, quic: bool) -> None:
-        self.socket = f"unix://{folder}/socket"
-        pathlib.Path(folder).mkdir()
-        settings = {
-            "HOME": folder,
-            "AGENTANYCAST_GRPC_LISTEN": self.socket,
-            "AGENTANYCAST_BOOTSTRAP_PEERS": relay,
-            "AGENTANYCAST_ENABLE_QUIC": str(quic).lower(),
-            "AGENTANYCAST_ENABLE_DHT": "true",
-            "AGENTANYCAST_LOG_LEVEL": "debug",
-        }
-        with open(folder + "/log", "wb") as log:
-            self.process = subprocess.Popen(
-                net.inside(program), env=os.environ | settings, stdout=log, stderr=log, preexec_fn=_die_with_parent
-            )
-        assert poll(10, pathlib.Path(folder, "socket").exists), pathlib.Path(folder, "log").read_text()
-
-    def end(self) -> None:
-        self.process.terminate()
-        self.process.wait(10)
+def start_daemon(programs: str, net: Net, relay: str, quic: bool) -> Daemon:
+    settings = {
+        "LISTEN_ADDRS": "/ip4/0.0.0.0/tcp/0,/ip4/0.0.0.0/udp/0/quic-v1",
+        "BOOTSTRAP_PEERS": relay,
+        "ENABLE_QUIC": str(quic).lower(),
+        "ENABLE_DHT": "true",
+        "LOG_LEVEL": "debug",
+    }
+    daemon = Daemon(programs, settings, net)
+    assert daemon.serves(), daemon.log()
+    return daemon
 
 
 async def ask(client: Node, server: Node) -> str:
@@ -96,8 +84,8 @@ async def direct(client: Node, server: Node) -> bool:
 
 async def meet(report: Report, name: str, relay: Relay, one: Daemon, other: Daemon) -> None:
     card = AgentCard(name="server", skills=[Skill(id="echo", description="echoes")])
-    server = Node(card=card, daemon_addr=one.socket)
-    client = Node(card=AgentCard(name="client"), daemon_addr=other.socket)
+    server = Node(card=card, daemon_addr=one.calls)
+    client = Node(card=AgentCard(name="client"), daemon_addr=other.calls)
     async with server, client:
 
         @server.on_task
@@ -134,18 +122,14 @@ def main() -> int:
         return status
     pathlib.Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
     homes = [home(1, "198.51.100"), home(2, "203.0.113")]
-    program = str(pathlib.Path(a.bin, "agentanycastd").resolve())
     for name in ("QUIC", "TCP"):
-        with tempfile.TemporaryDirectory() as folder, Relay(a.bin, extra=["--p2p", "198.51.100.1:0"]) as relay:
-            daemons = [
-                Daemon(program, net[0], f"{folder}/{number}", relay.p2p, quic=name == "QUIC")
-                for number, net in enumerate(homes)
-            ]
+        with Relay(a.bin, extra=["--p2p", "198.51.100.1:0"]) as relay:
+            daemons = [start_daemon(a.bin, net[0], relay.p2p, quic=name == "QUIC") for net in homes]
             asyncio.run(meet(report, name, relay, daemons[0], daemons[1]))
-            for daemon in daemons:
+            for number, daemon in enumerate(daemons):
+                if report.failures and a.keep:
+                    shutil.copy(f"{daemon.home}/log", f"/tmp/p2p-nat-{name}-{number}.log")
                 daemon.end()
-            if report.failures and a.keep:
-                shutil.copytree(folder, f"/tmp/p2p-nat-{name}", dirs_exist_ok=True)
     for net in [*homes[0], *homes[1]]:
         net.end()
     return report.finish()

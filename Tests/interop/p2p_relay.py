@@ -8,10 +8,9 @@ import pathlib
 import re
 import sys
 
-from kit.node import Node, Report, arguments, poll
+from kit.node import Node, Report, Successive, arguments, poll
 from kit.p2p_go import GoPeer, receive
 from kit.p2p_lines import PROGRAMS, Peer, move_out, python_peer
-from takeover import Successive
 
 ECHO = "/echo/1.0.0"
 # p2pd keeps a reservation at this relay, and at no other.

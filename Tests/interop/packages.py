@@ -21,9 +21,9 @@ import subprocess
 import sys
 import tempfile
 
-from completions import SHELLS, Shell, prepare_home
 from kit.debian import Machine, bootstrap, descendant, run
 from kit.node import ROOT, Report, arguments, poll
+from kit.shells import SHELLS, Shell, prepare_home
 
 APT = "apt-get -y --no-install-recommends"
 CONFIG = "/etc/posthouse/posthouse.toml"

@@ -6,68 +6,21 @@ connections."""
 
 import argparse
 import concurrent.futures
-import contextlib
 import pathlib
-import re
 import shutil
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 import grpc
-from kit.node import ROOT, Node, Publisher, Report, SkytaleStream, arguments, mls_application, poll
-from kit.proxy import STREAM_MODULE, nginx_configuration, reserved_address, running
+from kit.certificates import certificates
+from kit.node import Node, Publisher, Report, SkytaleStream, arguments, mls_application, poll
+from kit.proxy import STREAM_MODULE, Proxy, shown, started
 from kit.skytale_pair import converse as skytale_converse
 from kit.slim_pair import NotInstalled, Setup, slim_python
 from kit.slim_pair import converse as slim_converse
-from slim_auth import certificates
-
-PAGE = ROOT / "docs/proxies.md"
-
-
-def shown(name: str) -> str:
-    """The code block of the page that has this name in a comment before it."""
-    found = re.search(rf"<!-- {name} -->\n```\w+\n(.*?)```", PAGE.read_text(), re.S)
-    if not found:
-        raise RuntimeError(f"{PAGE} shows no {name}")
-    return found.group(1)
-
-
-class Proxy:
-    """The addresses of one of the two proxies."""
-
-    def __init__(self, name: str, addresses: list[str]) -> None:
-        self.name = name
-        self.tls, self.plain, self.web, self.through = addresses
-
-    def placed(self, text: str, node: Node, certificate: str) -> str:
-        """The same with this test's addresses and files."""
-        for port, address in ((5443, self.tls), (443, self.web), (6443, self.through)):
-            text = re.sub(rf"\b(bind|listen) :?{port}\b", rf"\1 {address}", text)
-        for written, used in (
-            ("127.0.0.1:5001", self.plain),
-            ("127.0.0.1:5000", node.grpc),
-            ("127.0.0.1:8080", node.http),
-            ("127.0.0.1:5444", node.grpc_tls),
-            ("port 8080", f"port {node.http.rsplit(':', 1)[1]}"),
-            ("/etc/posthouse/proxy.pem", certificate),
-        ):
-            text = text.replace(written, used)
-        return text
-
-
-@contextlib.contextmanager
-def started(name: str, node: Node, certificate: str) -> Iterator[Proxy]:
-    with contextlib.ExitStack() as stack:
-        proxy = Proxy(name, [stack.enter_context(reserved_address()) for _ in range(4)])
-        text = (
-            shown("haproxy") if name == "haproxy" else nginx_configuration(shown("nginx stream"), shown("nginx http"))
-        )
-        stack.enter_context(running(name, proxy.placed(text, node, certificate), proxy.plain))
-        yield proxy
-
 
 # --- clients -------------------------------------------------------------------------------------
 

@@ -26,8 +26,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from kit.node import Node, Report, arguments
-from kit.proxy import STREAM_MODULE, connect, nginx_configuration, reserved_address, running
-from proxies import shown, started
+from kit.proxy import STREAM_MODULE, connect, nginx_configuration, reserved_address, running, shown, started
 
 Places = dict[str, list[str]]
 Findings = list[dict[str, Any]]

@@ -12,10 +12,10 @@ import tempfile
 import threading
 import uuid
 
+from kit.cluster import EMBEDDED, Cluster, agree, token
 from kit.node import Publisher, Report, arguments, poll, read_channel
 from kit.slim_raw import group
 from kit.slim_wire import Name, SlimStream
-from test_cluster import EMBEDDED, Cluster, agree, token
 
 REGIONS = {"n1": "us", "n2": "us", "n3": "eu", "n4": "eu"}
 US, EU = ["n1", "n2"], ["n3", "n4"]

@@ -7,10 +7,10 @@ import sys
 import tempfile
 
 import grpc
-from cluster_token import EVERYONE, Member
+from kit.api_calls import EVERYONE, Member
+from kit.cluster import EMBEDDED, NO_FAILOVER, Cluster, agree
 from kit.node import Report, arguments, bearer, dial, poll
 from kit.slim_wire import data, number, parse
-from test_cluster import EMBEDDED, NO_FAILOVER, Cluster, agree
 
 DENIED = grpc.StatusCode.PERMISSION_DENIED
 

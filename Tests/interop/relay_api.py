@@ -9,7 +9,7 @@ import sys
 import urllib.parse
 
 from kit.node import Node, Report, arguments, poll
-from registry import Client, free_port, skill
+from kit.registry_client import Client, free_port, skill
 
 
 class Web:

@@ -13,10 +13,9 @@ import urllib.request
 from collections.abc import Callable
 
 import grpc
-from bitflips import IDLE_NAMES, used
-from copies import NODES, whole
+from kit.cluster import NO_FAILOVER, NODES, Cluster, channel_of, whole
+from kit.disks import IDLE_NAMES, used
 from kit.node import Publisher, Report, arguments, poll, read_channel
-from test_cluster import NO_FAILOVER, Cluster, channel_of
 
 VICTIM = "n2"
 MESSAGES = 120  # to a channel

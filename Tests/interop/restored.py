@@ -16,8 +16,9 @@ import threading
 from collections.abc import Callable
 
 import grpc
+from kit.cluster import EMBEDDED, NO_FAILOVER, Cluster
 from kit.node import ROOT, Node, Report, Stubs, arguments, bearer, dial, poll
-from test_cluster import EMBEDDED, NO_FAILOVER, Cluster
+from kit.traffic import publish_texts
 
 BASE = 1 << 40
 BLOCK = re.compile(r"^<!-- run: (\w+) -->\n```bash\n(.*?)^```$", re.M | re.S)
@@ -40,18 +41,6 @@ def type_in(text: str, programs: str, home: str, data: str, admin: str) -> subpr
     return subprocess.run(
         ["bash", "-euo", "pipefail", "-c", text], env=environment, capture_output=True, text=True, timeout=60
     )
-
-
-def publish(address: str, token: str | None, channel: str, texts: list[str]) -> list[int | str]:
-    """The sequence of each, or why it was refused."""
-    pb, services = Stubs.channel()
-    with dial(address) as connection:
-        answers = services.ChannelServiceStub(connection).Publish(
-            (pb.PublishRequest(channel=channel, payload=text.encode()) for text in texts),
-            metadata=bearer(token),
-            timeout=20,
-        )
-        return [answer.sequence or answer.refusal.code for answer in answers]
 
 
 class Reader(threading.Thread):
@@ -107,11 +96,11 @@ def alone(a: argparse.Namespace, r: Report) -> None:
         key = node.create_tenant("acme")
         bad = json.loads(node.posthouse("key", "create", "acme", "-o", "json").stdout)
         token, channel = node.token(key), "acme/ops/restored"
-        publish(node.grpc, token, channel, words("m", 10))
+        publish_texts(node.grpc, token, channel, words("m", 10))
         done = typed("backup")
         r.check("the manual's backup", done.returncode == 0, done.stderr)
         seen = {text: [number] for number, text in enumerate(words("m", 10), 1)}
-        publish(node.grpc, token, channel, words("lost", 10))
+        publish_texts(node.grpc, token, channel, words("lost", 10))
         node.posthouse("key", "revoke", bad.get("key_id") or bad["key"]["key_id"], "--yes")
         last = 0
         for life in ("first", "second"):
@@ -127,7 +116,7 @@ def alone(a: argparse.Namespace, r: Report) -> None:
             node.start()
             reader = Reader(node.grpc, token, channel, 21)
             reader.start()
-            new = publish(node.grpc, token, channel, words(life, 5))
+            new = publish_texts(node.grpc, token, channel, words(life, 5))
             r.check(
                 f"{life} restore: numbers that nobody has had",
                 all(isinstance(n, int) and n % BASE < 5 and n > max(last, BASE - 1) for n in new),
@@ -171,9 +160,9 @@ def cluster(a: argparse.Namespace, r: Report) -> None:
         c.json("n1", "tenant", "create", "globex")
         r.check("a grant", c.posthouse("n1", "channel", "grant", channel, "globex").returncode == 0)
         token = account(c, "n1", key, "POST", "/v1/tokens")["token"]
-        publish(c.nodes["n1"]["grpc"], token, channel, words("m", 10))
+        publish_texts(c.nodes["n1"]["grpc"], token, channel, words("m", 10))
         r.check("a backup", c.posthouse("n2", "backup", "create", f"{home}/bk").returncode == 0)
-        publish(c.nodes["n1"]["grpc"], token, channel, words("lost", 10))
+        publish_texts(c.nodes["n1"]["grpc"], token, channel, words("lost", 10))
         kid = bad.get("key_id") or bad["key"]["key_id"]
         ended = [["key", "revoke", kid, "--yes"], ["channel", "revoke", channel, "globex"]]
         r.check("a key and a grant end", all(c.posthouse("n1", *line).returncode == 0 for line in ended))
@@ -191,7 +180,7 @@ def cluster(a: argparse.Namespace, r: Report) -> None:
         r.check("others are", all(isinstance(account(c, n, key), dict) for n in c.nodes))
         grants = c.json("n3", "channel", "show", channel) or c.json("n2", "channel", "show", channel)
         r.check("a grant that was withdrawn after it stays withdrawn", grants["grants"] == [], grants)
-        new = poll(10, lambda: publish(c.nodes["n1"]["grpc"], token, channel, words("n", 20)))
+        new = poll(10, lambda: publish_texts(c.nodes["n1"]["grpc"], token, channel, words("n", 20)))
         r.check("new numbers", all(isinstance(n, int) and n >= BASE for n in new), new)
         got = poll(5, reader.has(words("n", 20)))
         r.check(

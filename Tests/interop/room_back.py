@@ -11,7 +11,7 @@ import sys
 import tempfile
 
 import grpc
-from damage import Admin
+from kit.admin import Admin
 from kit.node import Node, Report, arguments, poll
 
 SHIM = r"""

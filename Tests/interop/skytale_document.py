@@ -11,9 +11,9 @@ import subprocess
 import sys
 import tempfile
 
+from kit.certificates import certificates
+from kit.cluster import EMBEDDED, Cluster
 from kit.node import ROOT, Report, arguments
-from slim_auth import certificates
-from test_cluster import EMBEDDED, Cluster
 
 CHANNEL = "myorg/team/general"
 PAUSE = "# Send and receive"

@@ -8,7 +8,7 @@ import sys
 import threading
 import time
 
-from badclients import field
+from kit.http2 import field
 from kit.node import Node, Report, arguments, poll
 from kit.slim_raw import RawSlim, RawStream, framed, group
 from kit.slim_wire import DISCOVERY_REQUEST, Name, data, number

@@ -7,10 +7,10 @@ into them, whatever its frames claim; the families do not see each other.
 seen to succeed, so most checks FAIL."""
 
 import contextlib
-import subprocess
 import sys
 import time
 
+from kit.certificates import certificates
 from kit.node import Node, Report, SkytaleStream, arguments, mls_application, poll
 from kit.slim_pair import App, NotInstalled, RealNode, Setup, converse, slim_python
 from kit.slim_wire import EVERYBODY, Name, SlimStream, component, settle
@@ -53,21 +53,6 @@ def bad_tokens(report: Report, node: Node, key: str) -> None:
             report.check(f"{version}: connect fails with {what}",
                          "authentication" in ending and time.monotonic() - began < 10,
                          f"{time.monotonic() - began:.1f} s, {ending[:160]}")
-
-
-def certificates(folder: str) -> tuple[str, str, str]:
-    """(authority, certificate, key): an authority of its own signs for 127.0.0.1."""
-    def openssl(*words: str) -> None:
-        subprocess.run(["openssl", *words], check=True, capture_output=True, cwd=folder)
-
-    with open(f"{folder}/san", "w") as file:
-        file.write("subjectAltName=IP:127.0.0.1,DNS:localhost\n")
-    curve = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
-    openssl("req", "-x509", *curve, "-keyout", "ca.key", "-out", "ca.pem", "-subj", "/CN=tests", "-days", "2")
-    openssl("req", *curve, "-keyout", "node.key", "-out", "node.csr", "-subj", "/CN=localhost")
-    openssl("x509", "-req", "-in", "node.csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial",
-            "-out", "node.pem", "-days", "2", "-extfile", "san")
-    return f"{folder}/ca.pem", f"{folder}/node.pem", f"{folder}/node.key"
 
 
 # --- frames --------------------------------------------------------------------------------------

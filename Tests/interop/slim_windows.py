@@ -12,8 +12,8 @@ import sys
 import threading
 import time
 
-from badclients import DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, PING, PREFACE, RST_STREAM, SETTINGS
-from badclients import dial_raw, frame, request_head
+from kit.http2 import DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, PING, PREFACE, RST_STREAM, SETTINGS, dial_raw
+from kit.http2 import frame, request_head
 from kit.node import Node, Report, arguments, poll
 from kit.slim_raw import CANCEL, INITIAL_WINDOW, WINDOW_UPDATE, RawSlim, framed, group
 from kit.slim_wire import DISCOVERY_REQUEST, Name, SlimStream, data, number

@@ -13,11 +13,10 @@ import subprocess
 import sys
 from collections.abc import Iterator
 
-from check_outages import line
-from failover import NAMES, go_on
-from kit.fleet import Fleet
+from kit.failover_traffic import NAMES, go_on
+from kit.fleet import Fleet, line
 from kit.node import Report, arguments, poll
-from stop_stall import await_rest, finish, form, start_producers
+from kit.stalls import await_rest, finish, form, start_producers
 
 NO_SILENT_FAILOVER = "cluster.failover_after=60s"
 CUT_SHORT = "the hand-over of slots is cut short"

@@ -16,24 +16,11 @@ from kit.node import Node, Publisher, Report, Stubs, arguments, dial, poll, read
 
 import grpc
 from grpc_health.v1 import health_pb2, health_pb2_grpc
+from kit.node import Successive
 
 CHANNEL = "acme/takeover/lane"
 ROUNDS = 5
 PRODUCER = 11
-
-
-class Successive(Node):
-    """Nodes on one data directory and one admin socket."""
-
-    def __init__(self, a, data: str, admin: str, extra=(), settings=None, **more):
-        super().__init__(a.bin, data=data, auth="open", keep=a.keep, extra=list(extra), **more)
-        self.settings = {"--admin-socket": admin, **(settings or {})}
-
-    def command(self) -> list[str]:
-        line = super().command()
-        for flag, value in self.settings.items():
-            line[line.index(flag) + 1] = value
-        return line
 
 
 class Loop:

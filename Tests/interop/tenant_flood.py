@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from multiprocessing.sharedctypes import Synchronized
 
 import grpc
-from fulldisk import free_mib, small
+from kit.disks import free_mib, small
 from kit.node import Node, Report, Stubs, arguments, bearer, dial, poll, read_channel
 
 SECONDS = 60

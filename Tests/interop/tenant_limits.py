@@ -7,23 +7,10 @@ import time
 
 import grpc
 from kit.fleet import Fleet
-from kit.node import Node, Report, SkytaleStream, Stubs, arguments, bearer, dial, poll
+from kit.node import Node, Report, SkytaleStream, arguments, dial, poll
 from kit.slim_raw import group
 from kit.slim_wire import Name, SlimStream
-
-
-def publish(node: Node, token: str, channel: str, sizes: list[int], seconds: float = 30) -> list[str]:
-    """The refusal's code for each answer; empty: accepted."""
-    messages, services = Stubs.channel()
-    requests = (messages.PublishRequest(channel=channel, payload=bytes(size)) for size in sizes)
-    codes = []
-    with dial(node.grpc) as link:
-        try:
-            for answer in services.ChannelServiceStub(link).Publish(requests, metadata=bearer(token), timeout=seconds):
-                codes.append(answer.refusal.code)
-        except grpc.RpcError as error:
-            codes.append(error.code().name)
-    return codes
+from kit.traffic import publish_sizes
 
 
 def stored(fleet: Fleet, prefix: str) -> int:
@@ -36,9 +23,9 @@ def quota(report: Report, fleet: Fleet) -> None:
     n1.posthouse("tenant", "quota", org, "--bytes", "1MiB")
     report.check(
         "a large message is refused once the quota is used",
-        poll(20, lambda: publish(n1, token, f"{org}/a/b", [600_000]) == ["quota_exceeded"], 0.3),
+        poll(20, lambda: publish_sizes(n1, token, f"{org}/a/b", [600_000]) == ["quota_exceeded"], 0.3),
     )
-    codes = publish(n1, token, f"{org}/a/b", [10, 600_000, 10])
+    codes = publish_sizes(n1, token, f"{org}/a/b", [10, 600_000, 10])
     report.check("a short one passes, and none overtakes a refused one", codes == ["", "quota_exceeded"], codes)
     streams = [SkytaleStream(n1.grpc, token) for _ in range(6)]
     for number, stream in enumerate(streams):
@@ -47,9 +34,9 @@ def quota(report: Report, fleet: Fleet) -> None:
     poll(10, lambda: stored(fleet, f"{org}/flood/"))
     time.sleep(2)
     report.check("six streams together get one message through", (count := stored(fleet, f"{org}/flood/")) == 1, count)
-    codes = publish(n1, token, f"{org}/a/b", [10], seconds=1)
+    codes = publish_sizes(n1, token, f"{org}/a/b", [10], seconds=1)
     report.check("a new stream waits as well", codes == ["DEADLINE_EXCEEDED"], codes)
-    report.check("another tenant does not", publish(n1, neighbour, "neighbour/a/b", [1 << 20]) == [""])
+    report.check("another tenant does not", publish_sizes(n1, neighbour, "neighbour/a/b", [1 << 20]) == [""])
     n1.posthouse("tenant", "quota", org, "--bytes", "1GiB")
     report.check(
         "with a larger quota all held messages are stored", poll(30, lambda: stored(fleet, f"{org}/flood/") == 12, 0.3)
@@ -62,7 +49,7 @@ def slim(report: Report, node: Node, family: str) -> None:
     org = "slim" + family.lower()
     token = node.token(node.create_tenant(org))
     node.posthouse("tenant", "quota", org, "--bytes", "1")
-    poll(20, lambda: publish(node, token, f"{org}/a/b", [100_000]) == ["quota_exceeded"], 0.3)
+    poll(20, lambda: publish_sizes(node, token, f"{org}/a/b", [100_000]) == ["quota_exceeded"], 0.3)
     with SlimStream(node.grpc, family, token) as sender, SlimStream(node.grpc, family, token) as reader:
         sender.own, reader.own, name = Name.of(f"{org}/a/s", 1), Name.of(f"{org}/a/r", 2), group(f"{org}/a/g", family)
         reader.subscribed(name)

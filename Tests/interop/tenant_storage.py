@@ -11,7 +11,7 @@ from kit.fleet import Fleet
 from kit.node import Node, Report, SkytaleStream, arguments, poll
 from kit.slim_raw import group
 from kit.slim_wire import Name, SlimStream
-from tenant_limits import publish
+from kit.traffic import publish_sizes
 
 REFUSED = ["quota_exceeded"]
 
@@ -50,12 +50,12 @@ def alone(report: Report, node: Node) -> None:
             report.check(f"SLIM {family} counts", poll(10, lambda least=before + 100_000: stored(node, "acme") > least))
     for channel in ("acme/a/short", "acme/a/long"):
         for _ in range(8):
-            assert publish(node, token, channel, [60_000]) in ([""], REFUSED)
+            assert publish_sizes(node, token, channel, [60_000]) in ([""], REFUSED)
     total = poll(10, lambda: (count := stored(node, "acme")) >= 1 << 20 and count)
     node.kill9()
     node.start()
     report.check("after a crash the bytes are measured again", poll(10, lambda: stored(node, "acme") >= total))
-    report.check("and the limit holds", publish(node, token, "acme/a/new", [10]) == REFUSED)
+    report.check("and the limit holds", publish_sizes(node, token, "acme/a/new", [10]) == REFUSED)
     with SlimStream(node.grpc, "B", token) as app:
         app.own = Name.of("acme/a/app", 1)
         app.publish(group("acme/a/group", "B"), bytes(10))
@@ -66,7 +66,7 @@ def alone(report: Report, node: Node) -> None:
         "retention shortens channels that nobody has loaded",
         poll(30, lambda: (kept(node, "acme/a/short"), kept(node, "acme/a/long")) == (2, 4), 0.3),
     )
-    report.check("publishing resumes", poll(10, lambda: publish(node, token, "acme/a/new", [10]) == [""], 0.3))
+    report.check("publishing resumes", poll(10, lambda: publish_sizes(node, token, "acme/a/new", [10]) == [""], 0.3))
     node.posthouse("tenant", "retention", "acme", "--channel", "slim-b:acme/a/group", "--age", "1s")
     before = stored(node, "acme")
     report.check("a SLIM group has a rule of its own", poll(30, lambda: stored(node, "acme") < before - 99_000, 0.3))
@@ -104,7 +104,7 @@ def calls(report: Report, fleet: Fleet) -> None:
     codes = [nodes[number % 3].get("/v1/account", key)[0] for number, key in enumerate(keys * 3)]
     most = 5 + time.monotonic() - began
     report.check("19 keys at three nodes share one rate", 4 <= codes.count(200) <= most and 429 in codes, codes)
-    opens = [publish(nodes[0], token, f"{org}/a/b", [1]) for _ in range(20)]
+    opens = [publish_sizes(nodes[0], token, f"{org}/a/b", [1]) for _ in range(20)]
     report.check("so do stream opens", opens[0] == [""] and ["RESOURCE_EXHAUSTED"] in opens, opens)
     report.check("check says so", f"{org} is over its limit of 1 calls" in finding(nodes[2]), finding(nodes[2]))
 
@@ -119,20 +119,20 @@ def cluster(report: Report, fleet: Fleet) -> None:
     report.check("any node sets a limit", limits["stored_bytes"] == 1_000_000, limits)
     for channel in channels:
         for _ in range(3):
-            assert publish(n1, token, channel, [100_000]) == [""]
+            assert publish_sizes(n1, token, channel, [100_000]) == [""]
     size = listed(n1, org)
     report.check(
         "each node sums all nodes", poll(30, lambda: [stored(n, org) for n in (n1, n2, n3)] == [size] * 3, 0.3)
     )
     report.check("check warns near the limit", f"{org} is near its limit of stored" in finding(n1), finding(n1))
     report.check("and so does a metric", 'posthouse_tenants_near_limit{limit="stored"} 1' in n2.metrics())
-    assert publish(n1, token, channels[0], [100_000]) == [""]
+    assert publish_sizes(n1, token, channels[0], [100_000]) == [""]
     report.check(
         "all nodes refuse at the limit",
-        poll(10, lambda: all(publish(n3, token, channel, [1]) == REFUSED for channel in channels), 0.3),
+        poll(10, lambda: all(publish_sizes(n3, token, channel, [1]) == REFUSED for channel in channels), 0.3),
     )
-    report.check("a guest too", publish(n3, guest, channels[0], [1]) == REFUSED)
-    report.check("but not in its own channels", publish(n3, guest, "guest/a/b", [1]) == [""])
+    report.check("a guest too", publish_sizes(n3, guest, channels[0], [1]) == REFUSED)
+    report.check("but not in its own channels", publish_sizes(n3, guest, "guest/a/b", [1]) == [""])
     stream = SkytaleStream(n1.grpc, token)
     stream.publish(channels[2], b"x")
     report.check("a Skytale stream is closed", poll(10, lambda: "quota_exceeded" in str(stream.error)), stream.error)
@@ -145,10 +145,10 @@ def cluster(report: Report, fleet: Fleet) -> None:
     fleet.expect("the tenant fails over", lambda: fleet.json("n1", "ring", "owner", org)["owner"] != "n2")
     is_exact = poll(30, lambda: stored(n1, org) == stored(n3, org) == size, 0.3)
     report.check("no byte counts twice", is_exact, (stored(n1, org), stored(n3, org), size))
-    report.check("the limit stays", poll(10, lambda: publish(n1, token, channels[1], [1]) == REFUSED, 0.3))
+    report.check("the limit stays", poll(10, lambda: publish_sizes(n1, token, channels[1], [1]) == REFUSED, 0.3))
     fleet.succeeds("n1", "tenant", "retention", org, "--messages", "1")
     report.check("retention reaches all owners", poll(40, lambda: [kept(n1, c) for c in channels] == [1] * 3, 0.3))
-    report.check("and ends the refusals", poll(10, lambda: publish(n1, token, channels[1], [1]) == [""], 0.3))
+    report.check("and ends the refusals", poll(10, lambda: publish_sizes(n1, token, channels[1], [1]) == [""], 0.3))
 
 
 def main() -> int:

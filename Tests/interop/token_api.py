@@ -20,39 +20,10 @@ import urllib.request
 import grpc
 import jwt
 
+from kit.api_calls import KEY_PACKAGE, WELCOME, invite, join, path_of, pending, put_welcome
 from kit.node import ROOT, Node, Report, SkytaleStream, arguments, base64_text, poll
 
-KEY_PACKAGE = b"\x00\x01\x00\x05" + b"\x01" * 280
-WELCOME = b"\x00\x01\x00\x03" + b"\x02" * 900
 CONFIG = "[rate]\nrequests = 1000000\nrequests_burst = 1000000\n"
-
-
-def path_of(channel: str) -> str:
-    return "/v1/channels/" + urllib.parse.quote(channel, safe="")
-
-
-def invite(node: Node, key: str, channel: str, uses: int = 1, seconds: int = 3600) -> str:
-    status, answer = node.call("POST", "/v1/channels/invites",
-                               {"channel": channel, "max_uses": uses, "ttl_seconds": seconds}, key)
-    assert status == 201, (status, answer)
-    return answer["token"]
-
-
-def join(node: Node, key: str, channel: str, token: str, identity: str = "bob"):
-    return node.call("POST", "/v1/channels/join", {
-        "channel": channel, "token": token, "identity": identity,
-        "key_package": base64_text(KEY_PACKAGE + identity.encode())}, key)
-
-
-def pending(node: Node, key: str, channel: str):
-    status, answer = node.get("/v1/channels/pending?channel=" + urllib.parse.quote(channel, safe=""), key)
-    assert status == 200, (status, answer)
-    return answer["requests"]
-
-
-def put_welcome(node: Node, key: str, request: str, welcome: bytes = WELCOME):
-    return node.call("POST", "/v1/channels/welcome",
-                     {"request_id": request, "welcome": base64_text(welcome)}, key)
 
 
 def signing_key(node: Node) -> tuple[str, bytes]:

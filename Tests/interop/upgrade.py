@@ -11,10 +11,9 @@ import subprocess
 import sys
 import tempfile
 
-from copies import NODES, whole
+from kit.cluster import NODES, Cluster, channel_of, checks, whole
 from kit.node import ROOT, Publisher, Report, arguments, poll
-from majority import Producer, faults, go_on
-from test_cluster import Cluster, channel_of, checks
+from kit.traffic import Producer, faults, go_on
 
 RELEASE = "56d3926"
 

@@ -44,8 +44,8 @@ def problems(path: str, text: str) -> list[str]:
         found.append(f"{path}: no newline at the end")
     if text.endswith("\n\n"):
         found.append(f"{path}: blank lines at the end")
-    # The interop driver is a table of cases.
-    if path.endswith("interop/grpc_interop.py"):
+    # This one is a table of cases.
+    if path.endswith("interop/kit/grpc_cases.py"):
         return found
     if CODE.search(path) and not generated and len(lines) > FILE_LINES:
         found.append(f"{path}: {len(lines)} lines, more than {FILE_LINES}")

@@ -10,6 +10,7 @@ from collections.abc import Callable
 
 from agentanycast._generated.agentanycast.v1 import node_service_pb2 as calls
 from google.protobuf.message import Message as Protobuf
+from kit.network import Net
 from kit.node import _die_with_parent, poll
 
 SERVICE = "/agentanycast.v1.NodeService/"
@@ -30,8 +31,9 @@ def method(channel: object, name: str) -> Callable:
 class Daemon:
     """One agentanycastd in a directory of its own. Hears nothing of others but by `settings`."""
 
-    def __init__(self, programs: str, settings: dict[str, str] | None = None) -> None:
+    def __init__(self, programs: str, settings: dict[str, str] | None = None, net: Net | None = None) -> None:
         self.program = pathlib.Path(programs).resolve() / "agentanycastd"
+        self.net = net
         self.folder = tempfile.TemporaryDirectory(prefix="posthouse-any-")
         self.home = self.folder.name
         self.calls = f"unix://{self.home}/d.sock"
@@ -50,7 +52,7 @@ class Daemon:
     def start(self) -> None:
         with open(f"{self.home}/log", "ab") as log:
             self.process = subprocess.Popen(
-                [self.program],
+                self.net.inside(str(self.program)) if self.net else [self.program],
                 stdout=subprocess.PIPE,
                 stderr=log,
                 text=True,

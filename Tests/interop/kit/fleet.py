@@ -3,17 +3,22 @@
 import argparse
 import contextlib
 import json
+import os
 import pathlib
 import random
 import shutil
 import socket
 import subprocess
+import sys
 import tempfile
+import threading
 import uuid
 from collections.abc import Callable
 from typing import Any
 
-from kit.node import Node, Report, poll
+from kit.node import ROOT, Node, Publisher, Report, poll, read_channel
+
+THREE = ("n1", "n2", "n3")
 
 
 def free_port() -> int:
@@ -154,3 +159,55 @@ class Fleet:
             poll(20, lambda n=name: self.json(n, "ring", "show", "--here")["version"] > plan["version"])
             for name in names
         )
+
+
+def skills(node: Node, *words: str) -> str:
+    command = [sys.executable, str(ROOT / "examples/skills.py"), "--registry", node.registry, *words]
+    return subprocess.run(command, capture_output=True, text=True, timeout=30, check=True).stdout
+
+
+class Traffic(threading.Thread):
+    """Gets a token, publishes, reads and looks up a skill at one node after another. Stops at the first error."""
+
+    def __init__(self, f: Fleet, key: str) -> None:
+        super().__init__(daemon=True)
+        self.f, self.key = f, key
+        self.rounds = 0
+        self.error = ""
+        self.over = threading.Event()
+
+    def __enter__(self) -> "Traffic":
+        self.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.over.set()
+        self.join(90)
+        self.f.report.check("agents saw no error meanwhile", self.rounds and not self.error, self.error or self.rounds)
+
+    def run(self) -> None:
+        nodes = [self.f.nodes[name] for name in self.f.running()]
+        try:
+            while not self.over.wait(0.3 if self.rounds else 0):
+                self.round(nodes[self.rounds % len(nodes)], nodes[(self.rounds + 1) % len(nodes)])
+                self.rounds += 1
+        except Exception as error:
+            self.error = repr(error)
+
+    def round(self, node: Node, other: Node) -> None:
+        token, channel, payload = node.token(self.key), f"acme/rooms/r{self.rounds % 50}", os.urandom(16)
+        publisher = Publisher(node.grpc, token)
+        publisher.publish(channel, payload, synced=True)
+        publisher.finish()
+        assert publisher.acked, publisher.refused or publisher.error
+        assert list(read_channel(other.grpc, token, channel))[-1].payload == payload
+        if self.rounds % 10 == 0:
+            skills(node, "register", "agent", "translate")
+            assert "agent" in skills(node, "discover", "translate")
+
+
+def line(f: Fleet, name: str, check: str) -> str:
+    """Result, text and remedy of one line; empty when check has none."""
+    rows = f.json(name, "check")
+    found = [row for row in rows if row["check"] == check] if isinstance(rows, list) else []
+    return "".join(f"{row['result']}: {row['found']} -> {row['do']}" for row in found)

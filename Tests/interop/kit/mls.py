@@ -5,6 +5,7 @@ import pathlib
 import struct
 import subprocess
 
+import mls_rs_uniffi as rs
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
@@ -133,3 +134,7 @@ def commit_and_rest(data: bytes) -> tuple[bytes, bytes]:
         reader.skip(3 + 1)  # parent hash, extensions, signature; the path's nodes
     reader.skip(3)  # signature, confirmation tag, membership tag
     return data[: reader.place], data[reader.place :]
+
+
+def client(name: bytes) -> rs.Client:
+    return rs.Client(name, rs.generate_signature_keypair(rs.CipherSuite.CURVE25519_AES128), rs.client_config_default())

@@ -44,8 +44,11 @@ class Net:
         self.holder.wait()
 
 
-def ip(*words: str) -> None:
-    subprocess.run(["ip", *words], check=True)
+def ip(*words: str, check: bool = True) -> bool:
+    done = subprocess.run(["ip", *words], capture_output=True, text=True)
+    if check and done.returncode != 0:
+        raise RuntimeError(f"ip {' '.join(words)}: {done.stderr.strip()}")
+    return done.returncode == 0
 
 
 class Cable:

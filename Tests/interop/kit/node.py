@@ -539,3 +539,17 @@ def read_channel(address: str, token: str | None, channel: str, *, start: int = 
 
 def base64_text(data: bytes) -> str:
     return base64.b64encode(data).decode()
+
+
+class Successive(Node):
+    """Nodes on one data directory and one admin socket."""
+
+    def __init__(self, a, data: str, admin: str, extra=(), settings=None, **more):
+        super().__init__(a.bin, data=data, auth="open", keep=a.keep, extra=list(extra), **more)
+        self.settings = {"--admin-socket": admin, **(settings or {})}
+
+    def command(self) -> list[str]:
+        line = super().command()
+        for flag, value in self.settings.items():
+            line[line.index(flag) + 1] = value
+        return line

@@ -205,3 +205,21 @@ def run_cases(title: str, a: argparse.Namespace, cases: list[Callable[[Case], No
         # Cases about signals need the main thread.
         list((pool.map if lanes > 1 else map)(run, chosen))
     return report.finish()
+
+
+class Reader(threading.Thread):
+    """Takes the channel's messages until the last one, and knows the longest time between two."""
+
+    def __init__(self, channel: object) -> None:
+        super().__init__(daemon=True)
+        self.channel = channel
+        self.texts: list[str] = []
+        self.longest = 0.0
+
+    def run(self) -> None:
+        last = time.monotonic()
+        for message in self.channel.messages():  # type: ignore[attr-defined]
+            self.longest, last = max(self.longest, time.monotonic() - last), time.monotonic()
+            if message == b"last":
+                return
+            self.texts.append(message.decode())

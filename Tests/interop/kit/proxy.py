@@ -3,14 +3,16 @@
 import contextlib
 import os
 import pathlib
+import re
 import socket
 import subprocess
 import tempfile
 from collections.abc import Iterator
 
-from kit.node import poll
+from kit.node import ROOT, Node, poll
 
 STREAM_MODULE = pathlib.Path("/usr/lib/nginx/modules/ngx_stream_module.so")
+PAGE = ROOT / "docs/proxies.md"
 
 
 @contextlib.contextmanager
@@ -73,3 +75,45 @@ def running(program: str, configuration: str, address: str) -> Iterator[None]:
             except subprocess.TimeoutExpired:
                 process.kill()
                 process.wait()
+
+
+def shown(name: str) -> str:
+    """The code block of the page that has this name in a comment before it."""
+    found = re.search(rf"<!-- {name} -->\n```\w+\n(.*?)```", PAGE.read_text(), re.S)
+    if not found:
+        raise RuntimeError(f"{PAGE} shows no {name}")
+    return found.group(1)
+
+
+class Proxy:
+    """The addresses of one of the two proxies."""
+
+    def __init__(self, name: str, addresses: list[str]) -> None:
+        self.name = name
+        self.tls, self.plain, self.web, self.through = addresses
+
+    def placed(self, text: str, node: Node, certificate: str) -> str:
+        """The same with this test's addresses and files."""
+        for port, address in ((5443, self.tls), (443, self.web), (6443, self.through)):
+            text = re.sub(rf"\b(bind|listen) :?{port}\b", rf"\1 {address}", text)
+        for written, used in (
+            ("127.0.0.1:5001", self.plain),
+            ("127.0.0.1:5000", node.grpc),
+            ("127.0.0.1:8080", node.http),
+            ("127.0.0.1:5444", node.grpc_tls),
+            ("port 8080", f"port {node.http.rsplit(':', 1)[1]}"),
+            ("/etc/posthouse/proxy.pem", certificate),
+        ):
+            text = text.replace(written, used)
+        return text
+
+
+@contextlib.contextmanager
+def started(name: str, node: Node, certificate: str) -> Iterator[Proxy]:
+    with contextlib.ExitStack() as stack:
+        proxy = Proxy(name, [stack.enter_context(reserved_address()) for _ in range(4)])
+        text = (
+            shown("haproxy") if name == "haproxy" else nginx_configuration(shown("nginx stream"), shown("nginx http"))
+        )
+        stack.enter_context(running(name, proxy.placed(text, node, certificate), proxy.plain))
+        yield proxy

@@ -7,8 +7,8 @@ import struct
 import threading
 import time
 
-from badclients import DATA, END_HEADERS, END_STREAM, HEADERS, PING, PREFACE, RST_STREAM, SETTINGS, dial_raw, frame
-from badclients import request_head
+from kit.http2 import DATA, END_HEADERS, END_STREAM, HEADERS, PING, PREFACE, RST_STREAM, SETTINGS, dial_raw, frame
+from kit.http2 import request_head
 from kit.node import poll
 from kit.slim_wire import BASE_POINT, EVERYBODY, MSG, Name, SlimStream, data, link_key, number, parse, path, x25519
 

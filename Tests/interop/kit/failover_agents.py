@@ -3,8 +3,8 @@
 import os
 import pathlib
 
-from cluster_agents import FAMILIES, drawn, slim_channels
 from kit.chat import Chat
+from kit.cluster_talks import FAMILIES, drawn, slim_channels
 from kit.fleet import Fleet
 from kit.node import ROOT, Report, poll
 from kit.skytale_pair import Peer

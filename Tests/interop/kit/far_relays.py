@@ -14,11 +14,11 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from agent_failover import Reader
 from kit.network import Cable, Net
 from kit.node import ROOT, Node, Report, poll
 from kit.p2p_lines import move_out
-from registry import certificates
+from kit.package import Reader
+from kit.registry_client import certificates
 
 # Options of a lone node. The wildcard, inside the far namespace, leaves it to agents to find the host.
 QUIC = ("--quic", "0.0.0.0:5444")
