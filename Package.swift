@@ -284,7 +284,7 @@ let package = Package(
       "ProtoTests",
       [
         "Base", "BaseCrypto", "Codec", "Json", "AdminMessages", "ChannelMessages", "GrpcMessages",
-        "SlimMessages", "TestMessages", "TestKit",
+        "SlimMessages", "TestMessages", "TestKit", "Seeded",
       ],
       excluding: ["differential.py"]),
     suite(
@@ -295,21 +295,21 @@ let package = Package(
       ]),
     suite("McpTests", ["Base", "Json", "Loop", "Http", "Mcp"]),
     suite("QuicTests", ["Base", "Loop", "Quic"]),
-    suite("P2PTests", ["Base", "BaseCrypto", "Loop", "P2P", "P2PHost"]),
-    suite("LinkMailTests", ["Base", "Codec", "Engine", "Link", "LinkMail", "TestKit"]),
-    suite("LinkTests", ["Base", "Link"]),
+    suite("P2PTests", ["Base", "BaseCrypto", "Loop", "P2P", "P2PHost", "Seeded"]),
+    suite("LinkMailTests", ["Base", "Codec", "Engine", "Link", "LinkMail", "TestKit", "Seeded"]),
+    suite("LinkTests", ["Base", "Link", "Seeded"]),
     suite("RingTests", ["Base", "Digest", "Ring", "Seeded"], excluding: ["transcripts"]),
-    suite("MetadataTests", ["Base", "Digest", "Metadata"]),
+    suite("MetadataTests", ["Base", "Digest", "Metadata", "Seeded"]),
     suite("MembershipTests", ["Base", "Digest", "Membership"], excluding: ["transcripts"]),
     suite(
       "StoreTests",
       [
         "Base", "Digest", "DiskFiles", "Report", "Runs", "Store", "Engine", "TestKit", "CRocksCrc",
-        "CRocksReads",
+        "CRocksReads", "Seeded",
       ]),
     suite("EngineTests", ["Base", "Digest", "Codec", "Engine", "TestKit"]),
-    suite("SlimTests", ["Base", "Codec", "Slim"]),
-    suite("TokenTests", ["Base", "Digest", "BaseCrypto", "Codec", "Token", "TestKit"]),
+    suite("SlimTests", ["Base", "Codec", "Slim", "Seeded"]),
+    suite("TokenTests", ["Base", "Digest", "BaseCrypto", "Codec", "Token", "TestKit", "Seeded"]),
     suite(
       "RelayTests",
       [
@@ -318,7 +318,7 @@ let package = Package(
         "Loop", "Tls", "Http3", "Http", "Grpc", "Engine", "Slim", "Token", "HttpApi", "Ring",
         "Membership", "Link", "LinkMail", "Metadata", "Etcd", "Relay", "TestKit",
       ]),
-    suite("RegistryTests", ["Base", "Registry"]),
+    suite("RegistryTests", ["Base", "Registry", "Seeded"]),
     suite(
       "GossipTests",
       [
@@ -401,7 +401,7 @@ let package = Package(
         "Base", "Digest", "Settings", "Store", "Codec", "GrpcMessages", "SlimMessages",
         "TaskMessages", "TestMessages", "Loop", "Http", "Grpc", "Engine", "Token", "Ring",
         "Registry", "Link", "LinkMail", "Membership", "Relay", "BaseCrypto", "MLSCrypto", "MLS",
-        "AgentKit", "P2P", "Tasks", "Json", "Mcp",
+        "AgentKit", "P2P", "Tasks", "Json", "Mcp", "Seeded",
       ]),
   ],
   swiftLanguageModes: [.v6],

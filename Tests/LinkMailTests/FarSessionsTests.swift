@@ -567,33 +567,29 @@ import Testing
   func anything() {
     var (restarts, deliveries, unreachable) = (0, 0, 0)
     for seed in 0..<120 as Range<UInt64> {
-      var state = seed &* 0x9e37_79b9_7f4a_7c15 &+ 1
-      func below(_ n: Int) -> Int {
-        state = state &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
-        return Int((state >> 33) % UInt64(n))
-      }
+      var random = SimRandom(seed: seed)
       let world = FarWorld()
       for _ in 0..<250 {
         let living = world.agents.values.sorted { $0.id.value < $1.id.value }
-        switch below(100) {
+        switch random.below(100) {
         case 0..<4: if living.count < 6 { _ = world.join() }
         case 4..<12:
-          if let agent = living.isEmpty ? nil : living[below(living.count)] {
-            let channel = below(3)
+          if let agent = living.isEmpty ? nil : living[random.below(living.count)] {
+            let channel = random.below(3)
             if agent.since[world.refs[channel].id] == nil { world.subscribe(agent, channel) }
           }
         case 12..<45:
-          if let agent = living.isEmpty ? nil : living[below(living.count)] {
-            world.publish(agent, below(3))
+          if let agent = living.isEmpty ? nil : living[random.below(living.count)] {
+            world.publish(agent, random.below(3))
           }
-        case 45..<86: world.carry(to: below(2), most: 1 + below(6))
+        case 45..<86: world.carry(to: random.below(2), most: 1 + random.below(6))
         case 86..<90: world.cut()
         case 90..<92:
           restarts += 1
           world.restartOwner()
         case 92..<93: world.isCut.toggle()
         case 93..<94: if let agent = living.first { world.leave(agent) }
-        default: world.advance(Int64(below(below(12) == 0 ? 11_000 : 200)))
+        default: world.advance(Int64(random.below(random.below(12) == 0 ? 11_000 : 200)))
         }
         unreachable += living.count { $0.ended?.code == .unavailable }
       }

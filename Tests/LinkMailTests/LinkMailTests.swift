@@ -197,17 +197,13 @@ import Testing
 
   @Test("Damaged bytes never crash, and what is accepted is written as it was read")
   func damaged() {
-    var state: UInt64 = 5
-    func next() -> UInt64 {
-      state = state &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
-      return state >> 33
-    }
+    var random = SimRandom(seed: 5)
     var accepted = 0
     for round in 0..<60_000 {
       var bytes = Array(encoded(Self.frames[round % Self.frames.count])[5...])
-      for _ in 0...(next() % 3) {
-        let at = Int(next() % UInt64(bytes.count))
-        bytes[at] = next() % 2 == 0 ? UInt8(truncatingIfNeeded: next()) : bytes[at] ^ 1
+      for _ in 0...random.below(3) {
+        let at = random.below(bytes.count)
+        bytes[at] = random.oneIn(2) ? random.byte() : bytes[at] ^ 1
       }
       guard let frame = try? decoded(bytes) else { continue }
       accepted += 1

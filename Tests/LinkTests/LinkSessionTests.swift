@@ -1,4 +1,5 @@
 import Base
+import Seeded
 import Testing
 
 @testable import Link
@@ -273,7 +274,7 @@ import Testing
   func anything() {
     var (resets, gaveUp, deliveries) = (0, 0, 0)
     for seed in 0..<400 as Range<UInt64> {
-      var random = Seeded(seed)
+      var random = SimRandom(seed: seed)
       var settings = LinkSession<Int>.Settings()
       settings.queueItems = 64
       var world = LinkWorld(settings)
@@ -284,7 +285,7 @@ import Testing
         case 85..<90: world.cut()
         case 90..<92: world.restart(random.below(2))
         case 92..<94: world.isCut.toggle()
-        default: world.advance(Int64(random.below(random.chance(10) ? 12_000 : 300)))
+        default: world.advance(Int64(random.below(random.oneIn(10) ? 12_000 : 300)))
         }
         world.run(0)
         world.run(1)

@@ -1,4 +1,5 @@
 import Base
+import Seeded
 import Testing
 
 @testable import Metadata
@@ -117,22 +118,18 @@ struct ModelRun {
   var troubles: [String] = []
   /// The model forgets that a delete ends a key's version.
   var plant = false
-  private var state: UInt64
+  private var random: SimRandom
   private var token: UInt64 = 0
   /// Requests not answered yet, in the order they were made.
   private var open: [(token: UInt64, request: MetadataRequest)] = []
   private var watches: [(token: UInt64, range: MetadataRange, from: UInt64, next: Int)] = []
   private var told: [UInt64: [(UInt64, [MetadataChange])]] = [:]
 
-  init(seed: UInt64) { state = seed &* 0x9e37_79b9_7f4a_7c15 &+ 77 }
+  init(seed: UInt64) { random = SimRandom(seed: seed) }
 
-  private mutating func below(_ n: Int) -> Int {
-    state = state &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
-    return Int((state >> 33) % UInt64(n))
-  }
-  private mutating func key() -> [UInt8] { [UInt8(ascii: "a") + UInt8(below(5))] }
+  private mutating func key() -> [UInt8] { [UInt8(ascii: "a") + UInt8(random.below(5))] }
   private mutating func range() -> MetadataRange {
-    switch below(4) {
+    switch random.below(4) {
     case 0: .all
     case 1: MetadataRange(from: key(), to: key())
     case 2: .prefix(key())
@@ -150,12 +147,12 @@ struct ModelRun {
   }
 
   private mutating func step() {
-    switch below(20) {
+    switch random.below(20) {
     case 0...6: ask(.transact(transaction()))
-    case 7: ask(.grant(lease: UInt64(below(5)), seconds: 1 + below(5)))
-    case 8: ask(.revoke(lease: UInt64(1 + below(5))))
+    case 7: ask(.grant(lease: UInt64(random.below(5)), seconds: 1 + random.below(5)))
+    case 8: ask(.revoke(lease: UInt64(1 + random.below(5))))
     case 9:
-      let lease = UInt64(1 + below(5))
+      let lease = UInt64(1 + random.below(5))
       let alive = model.leases[lease]
       ask(.keepAlive(lease: lease))
       guard case .kept(_, let seconds, _)? = bench.answers.last?.answer else { return }
@@ -166,10 +163,10 @@ struct ModelRun {
     case 10: get()
     case 11: watch()
     case 12, 13:
-      bench.now = bench.now + .milliseconds(Int64(below(1_500)))
+      bench.now = bench.now + .milliseconds(Int64(random.below(1_500)))
       bench.step { $0.receiveTick(at: $1, into: &$2) }
-    case 14 where below(3) == 0: crash()
-    case 15 where below(3) == 0: bench.failed()
+    case 14 where random.below(3) == 0: crash()
+    case 15 where random.below(3) == 0: bench.failed()
     default:
       endLeases()
       bench.written()
@@ -187,15 +184,15 @@ struct ModelRun {
 
   private mutating func transaction() -> MetadataTransaction {
     var compares: [MetadataCompare] = []
-    for _ in 0..<below(3) {
-      let relation = MetadataCompare.Relation.allCases[below(4)]
-      let near = model.revision > 3 ? model.revision - UInt64(below(4)) : 0
+    for _ in 0..<random.below(3) {
+      let relation = MetadataCompare.Relation.allCases[random.below(4)]
+      let near = model.revision > 3 ? model.revision - UInt64(random.below(4)) : 0
       let target: MetadataCompare.Target =
-        switch below(4) {
-        case 0: .value([UInt8(below(3))])
+        switch random.below(4) {
+        case 0: .value([UInt8(random.below(3))])
         case 1: .created(near)
         case 2: .modified(near)
-        default: .version(UInt64(below(3)))
+        default: .version(UInt64(random.below(3)))
         }
       compares.append(MetadataCompare(key(), relation, target))
     }
@@ -203,18 +200,20 @@ struct ModelRun {
   }
 
   private mutating func list() -> [MetadataOperation] {
-    (0..<below(4)).map { _ in
-      switch below(5) {
-      case 0: .get(range(), limit: below(3))
+    (0..<random.below(4)).map { _ in
+      switch random.below(5) {
+      case 0: .get(range(), limit: random.below(3))
       case 1: .delete(range())
       default:
-        .put(key: key(), value: [UInt8(below(3))], lease: below(3) == 0 ? UInt64(1 + below(5)) : 0)
+        .put(
+          key: key(), value: [UInt8(random.below(3))],
+          lease: random.below(3) == 0 ? UInt64(1 + random.below(5)) : 0)
       }
     }
   }
 
   private mutating func get() {
-    let (range, limit) = (range(), below(4))
+    let (range, limit) = (range(), random.below(4))
     ask(.get(range, limit: limit))
     guard case .got(let found, let more, let revision)? = bench.answers.last?.answer else { return }
     if model.get(range, limit) != .got(found, more: more) || revision != model.revision {
@@ -224,7 +223,7 @@ struct ModelRun {
 
   private mutating func watch() {
     let range = range()
-    let from = below(3) == 0 ? 0 : UInt64(max(1, Int(model.revision) + 2 - below(8)))
+    let from = random.below(3) == 0 ? 0 : UInt64(max(1, Int(model.revision) + 2 - random.below(8)))
     ask(.watch(range, from: from))
     let refused = bench.answers.contains { answer in
       if answer.token == token, case .failed = answer.answer { true } else { false }
@@ -303,7 +302,7 @@ struct ModelRun {
 
   private mutating func crash() {
     checkWatches()
-    let landing = below(2) == 0
+    let landing = random.below(2) == 0
     let had = bench.pending != nil
     if !bench.crash(landing: landing) {
       troubles.append("does not start")

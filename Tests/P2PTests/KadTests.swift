@@ -1,6 +1,7 @@
 import Base
 import BaseCrypto
 import P2P
+import Seeded
 import Testing
 
 /// Peers of the distributed hash table in one process: what one asks, another answers at once, unless it is gone.
@@ -10,35 +11,23 @@ private struct Network {
   private(set) var silent: Set<PeerID> = []
   private(set) var found: [KadPeer] = []
   private(set) var questions = 0
-  private var random: UInt64
+  private var random: SimRandom
   var now = Instant.zero
 
   /// Each of the servers joins by one that is there already.
   init(servers: Int, seed: UInt64) throws {
-    random = seed
+    random = SimRandom(seed: seed)
     for index in 0..<servers {
-      let key = try #require(Ed25519Key(seed: Secret(bytes(32))))
+      let key = try #require(Ed25519Key(seed: Secret(random.bytes(32))))
       let place = try Multiaddr("/ip4/10.0.\(index / 250).\(index % 250 + 1)/tcp/4001")
       let peer = KadPeer(PeerIdentity(key).id, at: [place])
       var engine = KadEngine(peer.id)
       engine.addresses = peer.addresses
       engines[peer.id] = engine
-      if index > 0 { connect(peer, peers[below(index)]) }
+      if index > 0 { connect(peer, peers[random.below(index)]) }
       peers.append(peer)
     }
   }
-
-  /// SplitMix64.
-  private mutating func next() -> UInt64 {
-    random &+= 0x9E37_79B9_7F4A_7C15
-    var z = (random ^ random >> 30) &* 0xBF58_476D_1CE4_E5B9
-    z = (z ^ z >> 27) &* 0x94D0_49BB_1331_11EB
-    return z ^ z >> 31
-  }
-  private mutating func bytes(_ count: Int) -> [UInt8] {
-    (0..<count).map { _ in UInt8(truncatingIfNeeded: next()) }
-  }
-  mutating func below(_ bound: Int) -> Int { Int(next() % UInt64(bound)) }
 
   private mutating func connect(_ one: KadPeer, _ other: KadPeer) {
     act(one) { $0.receiveServer(other, now: $1, &$2) }
@@ -47,7 +36,7 @@ private struct Network {
 
   mutating func lose(_ share: Double) {
     while Double(silent.count) < share * Double(peers.count) {
-      silent.insert(peers[below(peers.count)].id)
+      silent.insert(peers[random.below(peers.count)].id)
     }
   }
   var living: [KadPeer] { peers.filter { !silent.contains($0.id) } }

@@ -1,5 +1,6 @@
 import Base
 import Codec
+import Seeded
 import Testing
 
 /// Messages of four MLS implementations; long ones are cut behind their clear header.
@@ -138,7 +139,7 @@ struct MLSHeaderTests {
   @Test("An application message in the padded form of newer agents is found behind its eight bytes")
   func padded() throws {
     let app = captures[0].bytes
-    var random = Seeded(5)
+    var random = SimRandom(seed: 5)
     for _ in 0..<100 {
       let mask = UInt32(truncatingIfNeeded: random.next())
       var bytes: [UInt8] = []

@@ -1,6 +1,7 @@
 import Base
 import Codec
 import Foundation
+import Seeded
 import SlimMessages
 import TestMessages
 import Testing
@@ -69,7 +70,7 @@ struct MutationTests {
 
   @Test("Seeded mutations trap nothing, and what the view accepts can be decoded")
   func mutations() throws {
-    var random = Seeded(20_26)
+    var random = SimRandom(seed: 20_26)
     var accepted = 0
     for i in 0..<Self.count {
       let bytes = mutated(Self.seeds[random.below(Self.seeds.count)], &random)

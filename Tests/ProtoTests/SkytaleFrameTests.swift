@@ -1,5 +1,6 @@
 import Base
 import Codec
+import Seeded
 import SlimMessages
 import Testing
 
@@ -101,7 +102,7 @@ enum Way {
 
 /// Every record of every message on the way to the payload put in another order, with overlong tags
 /// and unknown records between them.
-func shuffled(_ bytes: [UInt8], _ random: inout Seeded, _ way: Way = .message) -> [UInt8] {
+func shuffled(_ bytes: [UInt8], _ random: inout SimRandom, _ way: Way = .message) -> [UInt8] {
   var records: [[UInt8]] = []
   bytes.withUnsafeBytes { all in
     var r = WireReader(all)
@@ -147,7 +148,7 @@ struct SkytaleFrameTests {
     "The payload comes last with eight zero bytes, all else is unchanged, in every place and order",
     arguments: Places.names)
   func everyPlace(place: String) throws {
-    var random = Seeded(1)
+    var random = SimRandom(seed: 1)
     let sizes = [1, 7, 8, 9, 100, 119, 120, 127, 128, 1_000, 16_370, 16_384, 70_000]
     for size in sizes {
       for round in 0..<12 {
@@ -230,7 +231,7 @@ struct SkytaleFrameTests {
         == Places.stripped(message))
     let plain = Places.stripped(message).encoded()
     #expect(try #require(try build(plain)).frame.array(5..<plain.count + 5) == plain)
-    var random = Seeded(3)
+    var random = SimRandom(seed: 3)
     for _ in 0..<200 {
       let odd = try #require(try build(shuffled(message.encoded(), &random)))
       #expect(

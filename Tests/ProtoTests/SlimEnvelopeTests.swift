@@ -1,5 +1,6 @@
 import Base
 import Codec
+import Seeded
 import SlimMessages
 import TestMessages
 import Testing
@@ -234,7 +235,7 @@ struct SlimEnvelopeTests {
 
   @Test("Damaged messages never crash, and what passes the decoder of the schema takes too")
   func damaged() throws {
-    var random = Seeded(31)
+    var random = SimRandom(seed: 31)
     var accepted = 0
     let seeds: [(Family, [UInt8])] =
       SlimSamples.commandsB.map {

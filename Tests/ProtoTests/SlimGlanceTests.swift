@@ -1,4 +1,5 @@
 import Base
+import Seeded
 import SlimMessages
 import Testing
 
@@ -57,7 +58,7 @@ import Testing
 
   @Test("What is seen at a glance the whole reading accepts, with the same values")
   func agrees() throws {
-    var random = Seeded(77)
+    var random = SimRandom(seed: 77)
     var seen = 0
     let known = try Self.plain.map { try record($1, $0) }
     for round in 0..<60_000 {

@@ -1,5 +1,6 @@
 import Base
 import Registry
+import Seeded
 import Testing
 
 @Suite("A relay's own agents", .timeLimit(.minutes(10)))
@@ -211,7 +212,7 @@ struct LocalTests {
 
   @Test("Ten thousand random steps agree with a plain model")
   func model() throws {
-    var dice = Dice(7)
+    var dice = SimRandom(seed: 7)
     var rig = RegistryRig()
     var model: [String: (skills: Set<String>, until: Int64)] = [:]
     for _ in 0..<10_000 {

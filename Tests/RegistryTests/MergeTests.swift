@@ -1,11 +1,12 @@
 import Base
 import Registry
+import Seeded
 import Testing
 
 @Suite("Merging records", .timeLimit(.minutes(10)))
 struct MergeTests {
   /// Few values, so that ties of every kind are common.
-  static func record(_ dice: inout Dice, peer: String = "p") -> Record {
+  static func record(_ dice: inout SimRandom, peer: String = "p") -> Record {
     let base = UInt64(RegistryRig.start)
     let stamp = Stamp(
       version: base + UInt64.random(in: 0..<3, using: &dice),
@@ -124,7 +125,7 @@ struct MergeTests {
 
   @Test("Rows come back as they were; any flipped bit is found")
   func rows() throws {
-    var dice = Dice(3)
+    var dice = SimRandom(seed: 3)
     for _ in 0..<200 {
       var record = Self.record(&dice)
       record.isProved = Bool.random(using: &dice)

@@ -1,5 +1,6 @@
 import Base
 import FoundationEssentials
+import Seeded
 import Testing
 
 @testable import Ring
@@ -49,7 +50,7 @@ struct History {
     }
   }
 
-  var random: Random
+  var random: SimRandom
   var ledger: RingLedger
   var troubles: [String] = []
   var sums = Sums()
@@ -57,7 +58,7 @@ struct History {
   private let zones: Int
 
   init(seed: UInt64) {
-    random = Random(seed: seed)
+    random = SimRandom(seed: seed)
     zones = random.within(1...8)
     ledger = RingLedger(current: RingMap(replicas: [1, 2, 3, 3, 3, 5][random.below(6)]))
   }

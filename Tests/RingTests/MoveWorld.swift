@@ -1,4 +1,5 @@
 import Base
+import Seeded
 
 @testable import Ring
 
@@ -21,7 +22,7 @@ struct MoveWorld {
   let a = NodeID(1)
   let b = NodeID(2)
   let plant: MovePlant?
-  var random: Random
+  var random: SimRandom
   var calm = false
   var troubles: [String] = []
   var published: [Int] = []
@@ -63,7 +64,7 @@ struct MoveWorld {
 
   init(seed: UInt64, plant: MovePlant?) {
     self.plant = plant
-    random = Random(seed: seed)
+    random = SimRandom(seed: seed)
     var ledger = RingLedger(current: RingMap(slotBits: 4, replicas: 1))
     do {
       try ledger.stage(RingNode(id: a, name: "a"))

@@ -1,10 +1,11 @@
 import Ring
+import Seeded
 import Testing
 
 @Suite("Values by slot", .timeLimit(.minutes(1))) struct SlotTableTests {
   @Test("behave as a dictionary through insertions, changes and removals")
   func model() {
-    var random = SimpleRandom(state: 7)
+    var random = SimRandom(seed: 7)
     var (table, model) = (SlotTable<[Int]>(), [UInt16: [Int]]())
     for step in 0..<2_000 {
       let slot = random.below(20) == 0 ? UInt16.max : UInt16(random.below(30))

@@ -1,5 +1,6 @@
 import Base
 import Codec
+import Seeded
 import Slim
 import Testing
 
@@ -33,7 +34,7 @@ struct SlimNodesTests {
     var theirs: [[Key: UInt32]]
     /// Plain sets: who has subscribed to what.
     var sets: [[Key: Set<SessionID>]]
-    var random: UInt64
+    var random: SimRandom
 
     init(loops: Int, links: Int, seed: UInt64) {
       routers = (0..<loops).map { SlimRouter(loop: $0, loops: loops) }
@@ -45,42 +46,38 @@ struct SlimNodesTests {
       theirView = [[Key: UInt32]](repeating: [:], count: links)
       theirs = theirView
       sets = [[Key: Set<SessionID>]](repeating: [:], count: loops)
-      random = seed
-    }
-
-    mutating func next(_ bound: Int) -> Int {
-      random = random &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
-      return Int((random >> 33) % UInt64(bound))
+      random = SimRandom(seed: seed)
     }
 
     mutating func someName() -> Key {
-      let id = UInt64(next(3))
-      return Key(family: .slimA, name: SlimNodesTests.name(UInt64(next(4)), id == 0 ? .max : id))
+      let id = UInt64(random.below(3))
+      return Key(
+        family: .slimA, name: SlimNodesTests.name(UInt64(random.below(4)), id == 0 ? .max : id))
     }
 
     mutating func step() {
-      let loop = next(routers.count)
-      switch next(10) {
+      let loop = random.below(routers.count)
+      switch random.below(10) {
       case 0...2:
-        let (key, id) = (someName(), SlimNodesTests.session(next(5), loop: loop))
+        let (key, id) = (someName(), SlimNodesTests.session(random.below(5), loop: loop))
         guard !routers[loop].isSubscribed(id, key.name) else { return }
         _ = routers[loop].receiveSubscribe(id, key.family, key.name, id: 0)
         sets[loop][key, default: []].insert(id)
       case 3...4:
-        let (key, id) = (someName(), SlimNodesTests.session(next(5), loop: loop))
+        let (key, id) = (someName(), SlimNodesTests.session(random.below(5), loop: loop))
         routers[loop].receiveUnsubscribe(id, key.family, key.name, id: 0)
         sets[loop][key]?.remove(id)
       case 5:
-        let id = SlimNodesTests.session(next(5), loop: loop)
+        let id = SlimNodesTests.session(random.below(5), loop: loop)
         routers[loop].receiveClose(id)
         for key in sets[loop].keys { sets[loop][key]?.remove(id) }
       case 6:
-        let (link, key, count) = (next(theirs.count), someName(), UInt32(next(3)))
+        let (link, key, count) = (random.below(theirs.count), someName(), UInt32(random.below(3)))
         theirs[link][key] = count
         say(SlimInterest(family: key.family, name: key.name, count: count), from: link)
       case 7:
-        guard next(5) == 0 else { return endTurn(loop) }
-        let link = next(theirs.count)
+        guard random.below(5) == 0 else { return endTurn(loop) }
+        let link = random.below(theirs.count)
         theirs[link] = [:]
         say(nil, from: link)
         // Counts that are lost with the process that heard them are sent anew.

@@ -1,6 +1,7 @@
 import Base
 import Glibc
 import Report
+import Seeded
 import Testing
 
 @testable import Store
@@ -35,7 +36,7 @@ import Testing
   func otherDisk() throws {
     let scratch = try Scratch()
     let other = try Scratch(in: "/dev/shm")
-    var random = RunTests.Random(state: 5)
+    var random = SimRandom(seed: 5)
     var truth = RunTests.Truth()
     let options = RunTests.options(32 << 10)
     let store = try Store(path: scratch.data, options: options)

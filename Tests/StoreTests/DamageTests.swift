@@ -1,6 +1,7 @@
 import Base
 import Glibc
 import Report
+import Seeded
 import Store
 import Testing
 
@@ -263,11 +264,7 @@ import Testing
   func flips() throws {
     let scratch = try Scratch()
     let image = try DamageTests.image(scratch)
-    var seed: UInt64 = 0x9e37_79b9_7f4a_7c15
-    func random(_ n: Int) -> Int {
-      seed = seed &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
-      return Int((seed >> 33) % UInt64(n))
-    }
+    var random = SimRandom(seed: 1)
     var refused = 0
     var errors = 0
     var right = 0
@@ -283,8 +280,8 @@ import Testing
       try copyTree(image, copy)
       var bytes = try readFile(copy + name)
       if bytes.isEmpty { continue }
-      let at = random(bytes.count)
-      bytes[at] ^= 1 << UInt8(random(8))
+      let at = random.below(bytes.count)
+      bytes[at] ^= 1 << UInt8(random.below(8))
       try writeFile(copy + name, bytes)
       let what = "bit at byte \(at) of \(bytes.count) in \(name)"
       guard let store = try? Store(path: copy, options: small()) else {

@@ -1,6 +1,7 @@
 import Base
 import Glibc
 import Report
+import Seeded
 import Testing
 
 @testable import Store
@@ -25,7 +26,7 @@ import Testing
     directory.release()
   }
 
-  static func truth(_ random: inout RunTests.Random, _ count: Int) -> RunTests.Truth {
+  static func truth(_ random: inout SimRandom, _ count: Int) -> RunTests.Truth {
     var truth = RunTests.Truth()
     for _ in 0..<count { truth.apply(RunTests.set(&random)) }
     return truth
@@ -34,7 +35,7 @@ import Testing
   @Test("It opens whole, goes on in format 2, and stays beside as a backup in format 1")
   func migration() throws {
     let scratch = try Scratch()
-    var random = RunTests.Random(state: 11)
+    var random = SimRandom(seed: 11)
     var truth = OldFormatTests.truth(&random, 600)
     let old = truth
     try OldFormatTests.make(scratch.data, truth)
@@ -74,7 +75,7 @@ import Testing
   @Test("A first start that is killed at any moment leaves a directory that opens whole")
   func killed() throws {
     let scratch = try Scratch()
-    var random = RunTests.Random(state: 12)
+    var random = SimRandom(seed: 12)
     let truth = OldFormatTests.truth(&random, 300)
     try OldFormatTests.make(scratch.data, truth)
     // What a kill between two steps of the first start leaves.

@@ -1,20 +1,13 @@
 import Base
 import Glibc
 import Report
+import Seeded
 import Testing
 
 @testable import Store
 
 /// Rows on their way from the log to runs and RocksDB, against a plain dictionary.
 @Suite("Rows that move", .timeLimit(.minutes(10))) struct RunTests {
-  struct Random {
-    var state: UInt64
-    mutating func below(_ n: Int) -> Int {
-      state = state &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
-      return Int((state >> 33) % UInt64(n))
-    }
-  }
-
   /// What a store should hold.
   struct Truth {
     var tables: [Table: [[UInt8]: [UInt8]]] = [:]
@@ -40,7 +33,7 @@ import Testing
   }
 
   /// Keys as the engine makes them: few channels, slots and producers.
-  static func key(_ table: Table, _ random: inout Random) -> [UInt8] {
+  static func key(_ table: Table, _ random: inout SimRandom) -> [UInt8] {
     let group = bigEndianBytes(UInt64(random.below(3)))
     let number = bigEndianBytes(UInt64(random.below(400)))
     return switch table {
@@ -52,7 +45,7 @@ import Testing
     }
   }
 
-  static func set(_ random: inout Random) -> WriteSet {
+  static func set(_ random: inout SimRandom) -> WriteSet {
     var set = WriteSet()
     for _ in 0...random.below(8) {
       let table = [Table.records, .records, .slots, .state, .tokens][random.below(5)]
@@ -72,7 +65,8 @@ import Testing
   static func min(_ a: [UInt8], _ b: [UInt8]) -> [UInt8] { a.lexicographicallyPrecedes(b) ? a : b }
   static func max(_ a: [UInt8], _ b: [UInt8]) -> [UInt8] { a.lexicographicallyPrecedes(b) ? b : a }
 
-  static func compare(_ store: Store, _ truth: Truth, _ random: inout Random, _ what: String) throws
+  static func compare(_ store: Store, _ truth: Truth, _ random: inout SimRandom, _ what: String)
+    throws
   {
     for table in [Table.records, .slots, .state, .tokens] {
       let all = truth.rows(table, [], nil)
@@ -103,7 +97,7 @@ import Testing
     "Random writes read the same from the log, from runs and after every start", arguments: 1...6)
   func model(seed: Int) throws {
     let scratch = try Scratch()
-    var random = Random(state: UInt64(seed))
+    var random = SimRandom(seed: UInt64(seed))
     var truth = Truth()
     let options = RunTests.options(seed % 2 == 0 ? 32 << 10 : 8 << 10)
     var store = try Store(path: scratch.data, options: options)

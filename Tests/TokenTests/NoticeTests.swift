@@ -1,26 +1,19 @@
 import Base
+import Seeded
 import Testing
 
 @testable import Token
 
 @Suite("Notices", .timeLimit(.minutes(10))) struct NoticeTests {
-  private struct Dice {
-    var state: UInt64
-    mutating func next(_ bound: Int) -> Int {
-      state = state &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
-      return Int((state >> 33) % UInt64(bound))
-    }
-  }
-
-  private static func notice(_ dice: inout Dice) -> Notice {
-    let tenant = TenantID(UInt64(1 + dice.next(6)))
-    switch dice.next(4) {
-    case 0: return .keyEnded(tenant, RecordID(UInt64(dice.next(9))))
+  private static func notice(_ dice: inout SimRandom) -> Notice {
+    let tenant = TenantID(UInt64(1 + dice.below(6)))
+    switch dice.below(4) {
+    case 0: return .keyEnded(tenant, RecordID(UInt64(dice.below(9))))
     case 1:
       return .tenant(
-        tenant, dice.next(2) == 0 ? .suspended : .deleted,
-        created: Instant(nanoseconds: Int64(dice.next(3))))
-    case 2: return .granted(ChannelID(high: 1, low: UInt64(dice.next(9))), tenant, org: "o")
+        tenant, dice.below(2) == 0 ? .suspended : .deleted,
+        created: Instant(nanoseconds: Int64(dice.below(3))))
+    case 2: return .granted(ChannelID(high: 1, low: UInt64(dice.below(9))), tenant, org: "o")
     default: return .slow(tenant)
     }
   }
@@ -36,7 +29,7 @@ import Testing
   /// Reads on until there is no more; some pages get lost, some come twice.
   private static func read(
     _ book: NoticeBook, _ node: NodeID, _ board: inout NoticeBoard, _ host: inout Host,
-    _ dice: inout Dice
+    _ dice: inout SimRandom
   ) throws {
     for _ in 0..<1_000 {
       let place = board.place(node)
@@ -44,9 +37,9 @@ import Testing
         decoding: NoticeQuery(epoch: place.epoch, after: place.last).encoded)
       let page = try NoticePage(
         decoding: book.page(epoch: asked.epoch, after: asked.after).encoded)
-      if dice.next(10) == 0 { continue }
+      if dice.below(10) == 0 { continue }
       if let lines = board.receive(page, from: node) { host.carry(out: lines) }
-      if dice.next(10) == 0, let lines = board.receive(page, from: node) {
+      if dice.below(10) == 0, let lines = board.receive(page, from: node) {
         host.carry(out: lines)
       }
       if board.place(node) == (book.epoch, book.last), !page.more { return }
@@ -57,22 +50,22 @@ import Testing
   @Test("Whatever is said, lost, told twice or begun anew: after a reading all know what stands")
   func converges() throws {
     for seed in 0..<300 {
-      var dice = Dice(state: UInt64(seed))
+      var dice = SimRandom(seed: UInt64(seed))
       var books: [NodeID: NoticeBook] = [:]
       for n in 1...3 { books[NodeID(UInt64(n))] = NoticeBook(epoch: UInt64(1_000 * n)) }
       var board = NoticeBoard(epoch: 5)
       var host = Host()
       for _ in 0..<40 {
-        let node = NodeID(UInt64(1 + dice.next(3)))
-        switch dice.next(12) {
+        let node = NodeID(UInt64(1 + dice.below(3)))
+        switch dice.below(12) {
         case 0:
           // Its process starts again and says what its rows say.
-          let all = (0..<dice.next(8)).map { _ in Self.notice(&dice) }
-          books[node] = NoticeBook(epoch: UInt64(10_000 + dice.next(1_000_000)))
+          let all = (0..<dice.below(8)).map { _ in Self.notice(&dice) }
+          books[node] = NoticeBook(epoch: UInt64(10_000 + dice.below(1_000_000)))
           for one in all { books[node]!.say(one) }
-        case 1: books[node]!.replace((0..<dice.next(8)).map { _ in Self.notice(&dice) })
+        case 1: books[node]!.replace((0..<dice.below(8)).map { _ in Self.notice(&dice) })
         case 2, 3, 4: try Self.read(books[node]!, node, &board, &host, &dice)
-        default: books[node]!.say(Self.notice(&dice), stands: dice.next(3) > 0)
+        default: books[node]!.say(Self.notice(&dice), stands: dice.below(3) > 0)
         }
       }
       for (node, book) in books { try Self.read(book, node, &board, &host, &dice) }
@@ -95,7 +88,7 @@ import Testing
     #expect(book.count == 7_000)
     var board = NoticeBoard(epoch: 2)
     var host = Host()
-    var dice = Dice(state: 1)
+    var dice = SimRandom(seed: 1)
     let node = NodeID(9)
     let first = book.page(epoch: 0, after: 0)
     #expect(first.more && first.lines.count == NoticeBook.pageLines)

@@ -1,4 +1,5 @@
 import Base
+import Seeded
 import Testing
 
 @testable import Token
@@ -38,17 +39,13 @@ import Testing
 
   @Test("Bytes of strangers end nothing")
   func noise() {
-    var seed: UInt64 = 7
-    func next() -> UInt64 {
-      seed = seed &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
-      return seed >> 33
-    }
+    var random = SimRandom(seed: 7)
     for row in TokenRouteTests.rows {
       let good = TokenForward(revision: 1, TokenRequest(.admin(actor: "x"), row.action)).encoded
       for _ in 0..<200 {
         var bytes = good
-        for _ in 0..<(1 + next() % 4) {
-          bytes[Int(next() % UInt64(bytes.count))] = UInt8(truncatingIfNeeded: next())
+        for _ in 0...random.below(4) {
+          bytes[random.below(bytes.count)] = random.byte()
         }
         _ = try? TokenForward(decoding: bytes)
         _ = try? TokenAnswer(decoding: bytes)

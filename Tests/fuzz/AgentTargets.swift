@@ -3,6 +3,7 @@ import Base
 import BaseCrypto
 import MLS
 import MLSCrypto
+import Seeded
 
 /// Everything of MLS that comes from others: messages and the types in them. What is accepted is written again as it came.
 struct AgentWireTarget: FuzzTarget {
@@ -55,7 +56,7 @@ struct AgentWireTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let bytes = Array(input)
     let form =
@@ -81,7 +82,7 @@ struct AgentRowTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let form = forms[origin]
     guard let written = form.again(Secret(Array(input))) else { return false }
@@ -109,7 +110,7 @@ struct AgentSignalTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let (form, bytes) = (forms[origin], Array(input))
     guard let again = form.again(bytes) else { return false }
@@ -137,7 +138,7 @@ struct EnvelopeTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     guard let read = Envelope(decoding: Array(input)) else { return false }
     try check(Envelope(decoding: read.encoded) == read, "an envelope changes when it is written")
@@ -179,7 +180,7 @@ struct AgentGroupTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let bytes = Array(input)
     guard let bob, !corpus.contains(bytes), let message = try? MLSMessage(decoding: bytes) else {

@@ -1,5 +1,6 @@
 import Base
 import Glibc
+import Seeded
 
 /// Runs the inputs of one decoder in this process, which may die of it.
 enum Child {
@@ -61,7 +62,7 @@ enum Child {
     _ seed: UInt64,
     _ number: UInt64, show: Bool = false
   ) throws(Finding) -> Bool {
-    var random = FuzzRandom(seed: seed, decoder: T.name, number: number)
+    var random = SimRandom(seed: seed, decoder: T.name, number: number)
     let origin = random.below(seeds)
     mutator.make(from: origin, &random)
     let input = fence.place(mutator.bytes, atStart: random.oneIn(4))

@@ -2,6 +2,7 @@ import Base
 import Digest
 import Membership
 import Ring
+import Seeded
 
 /// Ring maps and changes of them: what decodes keeps a map's rules and encodes to the same bytes.
 struct RingTarget: FuzzTarget {
@@ -34,7 +35,7 @@ struct RingTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let (bytes, isSealed) = half(of: input, &random) { $0 + bigEndianBytes(crc32c($0)) }
     var accepted = false
@@ -92,7 +93,7 @@ struct MemberPacketTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let (bytes, isSealed) = half(of: input, &random) { $0 + bigEndianBytes(crc32c($0)) }
     guard let packet = MemberPacket(bytes) else {

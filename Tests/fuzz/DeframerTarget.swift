@@ -1,6 +1,7 @@
 import Base
 import Codec
 import Grpc
+import Seeded
 
 /// Streams of gRPC frames: however they are cut, the same messages come out.
 struct DeframerTarget: FuzzTarget {
@@ -30,7 +31,7 @@ struct DeframerTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     var whole = Result()
     var one = Deframer()

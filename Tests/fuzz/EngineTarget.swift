@@ -1,5 +1,6 @@
 import Base
 import Engine
+import Seeded
 
 /// Rows that an engine reads back from the store: state rows of a channel it loads, records for a
 /// cursor, a producer's row. Whatever stands there, the engine answers, and hands out no sequence
@@ -40,7 +41,7 @@ struct EngineTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let ref = EngineTarget.ref
     var engine = NodeEngine(shard: 0, shards: 1, writer: 1)
@@ -73,7 +74,7 @@ struct EngineTarget: FuzzTarget {
     return host.subscribed
   }
 
-  private func publication(_ i: Int, _ random: inout FuzzRandom) -> Publication {
+  private func publication(_ i: Int, _ random: inout SimRandom) -> Publication {
     let isCommit = random.oneIn(3)
     return Publication(
       frame: Bytes([0, 0, 0, 0, 20] + [UInt8](repeating: 5, count: 20)), hasSuffix: true, type: 1,
@@ -108,7 +109,7 @@ private struct EngineHost {
     self.records = records
   }
 
-  mutating func serve(_ engine: inout NodeEngine, _ random: inout FuzzRandom) throws(Finding) {
+  mutating func serve(_ engine: inout NodeEngine, _ random: inout SimRandom) throws(Finding) {
     // Bounded: a store that answers anything may keep an engine asking.
     for _ in 0..<24 {
       engine.endTurn(at: now)
@@ -121,7 +122,7 @@ private struct EngineHost {
   }
 
   private mutating func carryOut(
-    _ effect: Effect, _ engine: inout NodeEngine, _ random: inout FuzzRandom
+    _ effect: Effect, _ engine: inout NodeEngine, _ random: inout SimRandom
   ) throws(Finding) {
     switch effect {
     case .load(let ref): engine.receiveLoaded(ref, rows: rows, at: now)
@@ -155,7 +156,7 @@ private struct EngineHost {
   }
 
   /// A few records, some in their place, some not.
-  private func recordRows(_ from: UInt64, _ random: inout FuzzRandom) -> [Row] {
+  private func recordRows(_ from: UInt64, _ random: inout SimRandom) -> [Row] {
     (0..<random.below(4)).map { _ in
       var value = records[random.below(records.count)]
       if random.oneIn(3) {

@@ -1,3 +1,5 @@
+import Seeded
+
 /// A fault of a decoder: it did what it must not.
 struct Finding: Error {
   var text: String
@@ -17,7 +19,7 @@ protocol FuzzTarget {
   /// Decodes; true when the input was accepted. `origin` is the seed it was made from. The bytes die
   /// with the call.
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool
 }
 
@@ -32,7 +34,7 @@ extension FuzzTarget {
   /// Splits inputs that end in a checksum: half of them are damaged by the disk or the wire, half
   /// have a checksum that fits what nobody wrote. `seal` puts it behind the bytes.
   func half(
-    of input: UnsafeRawBufferPointer, _ random: inout FuzzRandom, sumBytes: Int = 4,
+    of input: UnsafeRawBufferPointer, _ random: inout SimRandom, sumBytes: Int = 4,
     sealed seal: ([UInt8]) -> [UInt8]
   ) -> (bytes: [UInt8], isSealed: Bool) {
     let isSealed = random.oneIn(2)

@@ -1,5 +1,6 @@
 import Base
 import Http
+import Seeded
 
 /// HTTP/1.1 requests: the same bytes in other pieces give the same requests and the same refusal.
 struct Http1Target: FuzzTarget {
@@ -41,7 +42,7 @@ struct Http1Target: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     // Half of the inputs meet small bounds, so that these are hit.
     if random.oneIn(2) {
@@ -122,7 +123,7 @@ struct HttpTextTarget: FuzzTarget {
   init() {}
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let text = String(decoding: input, as: UTF8.self)
     try check(

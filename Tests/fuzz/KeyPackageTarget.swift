@@ -1,5 +1,6 @@
 import Base
 import Codec
+import Seeded
 
 /// Key packages of strangers: every field lies within the bytes, and the head of an MLSMessage changes nothing of it.
 struct KeyPackageTarget: FuzzTarget {
@@ -31,7 +32,7 @@ struct KeyPackageTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let bytes = Array(input)
     guard let read = MLSKeyPackage.read(bytes) else {

@@ -1,3 +1,5 @@
+import Seeded
+
 #if LIBFUZZER
   import Base
   import Glibc
@@ -25,7 +27,7 @@
           let input = UnsafeRawBufferPointer(start: bytes, count: n)
           var seed: UInt64 = 0xcbf2_9ce4_8422_2325
           for byte in input { seed = (seed ^ UInt64(byte)) &* 0x100_0000_01b3 }
-          var random = FuzzRandom(seed)
+          var random = SimRandom(seed: seed)
           do throws(Finding) {
             _ = try guided.run(input, origin: 0, &random)
           } catch {

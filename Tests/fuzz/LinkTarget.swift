@@ -3,6 +3,7 @@ import Codec
 import Engine
 import Link
 import LinkMail
+import Seeded
 
 /// Frames between nodes: what is read is written again as it was.
 struct LinkTarget: FuzzTarget {
@@ -73,7 +74,7 @@ struct LinkTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     guard let frame = try? LinkFrame(input) else { return false }
     let again = writer.encode(frame)

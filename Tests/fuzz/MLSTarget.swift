@@ -1,5 +1,6 @@
 import Base
 import Codec
+import Seeded
 
 /// The clear header of MLS messages.
 struct MLSTarget: FuzzTarget {
@@ -49,7 +50,7 @@ struct MLSTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     guard let header = MLSHeader.read(input) else { return false }
     let group = header.groupID

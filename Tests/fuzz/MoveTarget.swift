@@ -3,6 +3,7 @@ import Digest
 import Engine
 import Relay
 import Ring
+import Seeded
 import Store
 
 /// Messages between source and target of a slot's hand-over, and the rows they keep of it: what
@@ -53,7 +54,7 @@ struct MoveTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let (bytes, isSealed) = half(of: input, &random, sumBytes: 8) { body in
       body + bigEndianBytes(body.withUnsafeBytes { xxh3_128($0).low })

@@ -1,3 +1,5 @@
+import Seeded
+
 /// Changes valid inputs in the ways that break decoders, in one buffer without allocation.
 struct Mutator {
   /// Bytes that an input may grow to.
@@ -19,7 +21,7 @@ struct Mutator {
   var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: base, count: count) }
 
   /// A seed, changed once to a few times; once in 32 as it is.
-  mutating func make(from seed: Int, _ random: inout FuzzRandom) {
+  mutating func make(from seed: Int, _ random: inout SimRandom) {
     load(corpus[seed])
     if random.oneIn(32) { return }
     repeat { change(&random) } while random.below(5) < 2
@@ -32,7 +34,7 @@ struct Mutator {
     count = seed.count
   }
 
-  private mutating func change(_ random: inout FuzzRandom) {
+  private mutating func change(_ random: inout SimRandom) {
     guard count > 0 else { return insertNoise(&random) }
     let at = random.below(count)
     switch random.below(16) {
@@ -62,7 +64,7 @@ struct Mutator {
     base.storeBytes(of: change(old), toByteOffset: at, as: UInt8.self)
   }
 
-  private func putInteger(_ at: Int, _ value: UInt64, _ random: inout FuzzRandom) {
+  private func putInteger(_ at: Int, _ value: UInt64, _ random: inout SimRandom) {
     let size = min(1 << (1 + random.below(3)), count - at)
     let big = random.oneIn(2)
     for i in 0..<size {
@@ -73,7 +75,7 @@ struct Mutator {
   }
 
   /// A length field, or what may be one, becomes a little longer or shorter.
-  private func shiftInteger(_ at: Int, _ random: inout FuzzRandom) {
+  private func shiftInteger(_ at: Int, _ random: inout SimRandom) {
     let size = min(1 << random.below(4), count - at)
     let big = random.oneIn(2)
     var value: UInt64 = 0
@@ -89,7 +91,7 @@ struct Mutator {
     }
   }
 
-  private mutating func putVarint(_ at: Int, _ random: inout FuzzRandom) {
+  private mutating func putVarint(_ at: Int, _ random: inout SimRandom) {
     var value = Self.oddIntegers[random.below(Self.oddIntegers.count)]
     var text: [UInt8] = []
     while value >= 0x80 {
@@ -105,7 +107,7 @@ struct Mutator {
     put(at, text, over: random.oneIn(2))
   }
 
-  private mutating func putWord(_ at: Int, _ random: inout FuzzRandom) {
+  private mutating func putWord(_ at: Int, _ random: inout SimRandom) {
     put(at, words[random.below(words.count)], over: random.oneIn(2))
   }
 
@@ -118,7 +120,7 @@ struct Mutator {
   // MARK: chunks
 
   /// Mostly short.
-  private func chunk(_ random: inout FuzzRandom) -> Int {
+  private func chunk(_ random: inout SimRandom) -> Int {
     switch random.below(8) {
     case 0...4: 1 + random.below(8)
     case 5, 6: 1 + random.below(64)
@@ -139,7 +141,7 @@ struct Mutator {
     count -= n
   }
 
-  private mutating func insertNoise(_ random: inout FuzzRandom) {
+  private mutating func insertNoise(_ random: inout SimRandom) {
     let n = chunk(&random)
     let at = random.below(count + 1)
     guard open(at, n) else { return }
@@ -150,7 +152,7 @@ struct Mutator {
   }
 
   /// A chunk once more behind itself, now and then many times: nesting and long lists.
-  private mutating func repeatChunk(_ at: Int, _ random: inout FuzzRandom) {
+  private mutating func repeatChunk(_ at: Int, _ random: inout SimRandom) {
     let n = min(chunk(&random), count - at)
     let times = random.oneIn(32) ? 1 + random.below(min(300, 8192 / n + 1)) : 1
     for _ in 0..<times {
@@ -159,7 +161,7 @@ struct Mutator {
     }
   }
 
-  private mutating func splice(_ at: Int, _ random: inout FuzzRandom) {
+  private mutating func splice(_ at: Int, _ random: inout SimRandom) {
     let other = corpus[random.below(corpus.count)]
     guard !other.isEmpty else { return }
     let from = random.below(other.count)
@@ -167,7 +169,7 @@ struct Mutator {
     put(at, Array(other[from..<from + n]), over: random.oneIn(2))
   }
 
-  private mutating func concatenate(_ random: inout FuzzRandom) {
+  private mutating func concatenate(_ random: inout SimRandom) {
     let other = corpus[random.below(corpus.count)]
     guard !other.isEmpty, open(count, other.count) else { return }
     other.withUnsafeBytes {
@@ -175,7 +177,7 @@ struct Mutator {
     }
   }
 
-  private func swapChunks(_ at: Int, _ random: inout FuzzRandom) {
+  private func swapChunks(_ at: Int, _ random: inout SimRandom) {
     let other = random.below(count)
     let n = min(chunk(&random), count - max(at, other))
     for i in 0..<n {

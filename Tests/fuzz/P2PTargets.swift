@@ -1,6 +1,7 @@
 import Base
 import BaseCrypto
 import P2P
+import Seeded
 
 /// What peers say of themselves: the first byte says which message follows. What is read is written again as it was.
 struct PeerWordsTarget: FuzzTarget {
@@ -34,7 +35,7 @@ struct PeerWordsTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     guard let kind = input.first else { return false }
     let bytes = Array(input.dropFirst())
@@ -132,7 +133,7 @@ struct YamuxTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let bytes = Array(input)
     let whole = result(bytes) { bytes.count }
@@ -161,7 +162,7 @@ struct PeerTalkTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     var whole = Multistream(offering: ["/b"])
     var rest = Array(input)[...]
@@ -218,7 +219,7 @@ struct PeerRequestTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     guard let kind = input.first else { return false }
     let bytes = Array(input.dropFirst())

@@ -1,4 +1,5 @@
 import Glibc
+import Seeded
 
 // Decoders that are wrong on purpose: a net without them in it has not been tried.
 
@@ -9,7 +10,7 @@ protocol PlantedTarget: FuzzTarget {
 extension PlantedTarget {
   var corpus: [[UInt8]] { [[UInt8](repeating: 7, count: 32)] }
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     if input.count >= 2, input[1] == 0xff { try Self.harm(input) }
     return true

@@ -1,6 +1,7 @@
 import Base
 import Codec
 import GrpcMessages
+import Seeded
 import TestMessages
 
 /// Every generated message, from random messages made after the schema that reflection serves.
@@ -13,7 +14,7 @@ struct ProtobufTarget: FuzzTarget {
 
   init() {
     let schema = SchemaModel()
-    var random = FuzzRandom(2026)
+    var random = SimRandom(seed: 2026)
     var made: [[UInt8]] = []
     for type in allMessages {
       for _ in 0..<ProtobufTarget.seedsPerType {
@@ -27,7 +28,7 @@ struct ProtobufTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     // Now and then as another message than it was made as.
     let own = origin / ProtobufTarget.seedsPerType
@@ -112,7 +113,7 @@ struct SchemaModel {
 
   // MARK: random messages
 
-  func message(_ name: String, depth: Int, _ random: inout FuzzRandom) -> [UInt8] {
+  func message(_ name: String, depth: Int, _ random: inout SimRandom) -> [UInt8] {
     guard let fields = messages[name] else {
       preconditionFailure("no message \(name) in the schema")
     }
@@ -130,7 +131,7 @@ struct SchemaModel {
     return out
   }
 
-  private func record(_ field: Field, _ depth: Int, _ random: inout FuzzRandom) -> [UInt8] {
+  private func record(_ field: Field, _ depth: Int, _ random: inout SimRandom) -> [UInt8] {
     let body: [UInt8]
     switch field.type {
     case 9: body = Array(Self.texts[random.below(Self.texts.count)].utf8)
@@ -157,7 +158,7 @@ struct SchemaModel {
     }
   }
 
-  private func scalar(_ type: UInt32, _ random: inout FuzzRandom) -> [UInt8] {
+  private func scalar(_ type: UInt32, _ random: inout SimRandom) -> [UInt8] {
     switch Self.wireType(type) {
     case 1: return random.bytes(8)
     case 5: return random.bytes(4)

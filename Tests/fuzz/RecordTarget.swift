@@ -1,6 +1,7 @@
 import Base
 import Digest
 import Engine
+import Seeded
 
 /// Archive records, written here after their description in `RecordHeader`: a reader that drifts from it
 /// fails as one that crashes does.
@@ -42,7 +43,7 @@ struct RecordTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let channel = RecordTarget.channel
     let (value, isSealed) = half(of: input, &random) { RecordTarget.sealed($0) }

@@ -1,5 +1,6 @@
 import Base
 import Registry
+import Seeded
 
 /// Rows of the registry, and registrations as they come over the wire.
 struct RegistryTarget: FuzzTarget {
@@ -28,7 +29,7 @@ struct RegistryTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     guard let kind = input.first else { return false }
     let rest = UnsafeRawBufferPointer(rebasing: input[1...])

@@ -1,6 +1,7 @@
 import Base
 import Digest
 import Engine
+import Seeded
 import Store
 import Token
 
@@ -36,7 +37,7 @@ struct StateRowTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     guard let length = input.first else { return false }
     let split = min(1 + Int(length), input.count)
@@ -141,7 +142,7 @@ struct TokenRowTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     guard let length = input.first else { return false }
     let split = min(1 + Int(length), input.count)
@@ -167,7 +168,7 @@ struct HeadMarkTarget: FuzzTarget {
   init() {}
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let bytes = Array(input)
     guard let mark = HeadMark(bytes) else {
@@ -203,7 +204,7 @@ struct TextTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let text = String(decoding: input, as: UTF8.self)
     var accepted = false

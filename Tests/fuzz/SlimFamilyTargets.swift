@@ -1,5 +1,6 @@
 import Base
 import Codec
+import Seeded
 import SlimMessages
 import TestMessages
 
@@ -80,7 +81,7 @@ struct SlimATarget: FuzzTarget {
   let words = slimWords
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     guard let seen = try slimCheck(self, input, .slimA) else { return false }
     try check((try? SlimView(input)) != nil, "the envelope accepts what the view refuses")
@@ -108,7 +109,7 @@ struct SlimBTarget: FuzzTarget {
   let words = slimWords
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     guard let seen = try slimCheck(self, input, .slimB) else { return false }
     guard let before = try? SlimBMessage(decoding: input) else {

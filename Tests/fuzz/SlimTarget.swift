@@ -1,5 +1,6 @@
 import Base
 import Codec
+import Seeded
 import SlimMessages
 
 /// Seeds of the SLIM wire: a payload in each place a relay knows, and messages without one.
@@ -77,7 +78,7 @@ struct SlimTarget: FuzzTarget {
   ]
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     guard let view = try? SlimView(input) else { return false }
     // Messages that pass go to readers with other runtimes: a plain decoder must take them too.
@@ -159,7 +160,7 @@ struct FrameTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let prefix = GrpcFrame.prefix(input, limit: Limits.messageBytes)
     if case .message(let length, _) = prefix {

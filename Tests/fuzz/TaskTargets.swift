@@ -1,6 +1,7 @@
 import Base
 import Codec
 import P2P
+import Seeded
 import TaskMessages
 import Tasks
 
@@ -91,7 +92,7 @@ struct TaskEnvelopeTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     guard let envelope = try? AnycastEnvelope(decoding: input) else { return false }
     inputs += 1
@@ -113,7 +114,7 @@ struct TaskRowTarget: FuzzTarget {
   let corpus = TaskSamples.rows.map { $0.value ?? [] }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     var rows = TaskSamples.rows
     rows[origin].value = Array(input)

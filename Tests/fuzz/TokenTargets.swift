@@ -1,5 +1,6 @@
 import Base
 import Digest
+import Seeded
 import Token
 
 /// Keys and claims that the token targets share.
@@ -39,7 +40,7 @@ struct JWTTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let text = String(decoding: input, as: UTF8.self)
     guard let claims = try? JWT.verify(text, keys: TokenSeeds.keys, wall: TokenSeeds.wall) else {
@@ -76,7 +77,7 @@ struct SignedJWTTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let at = input.firstIndex(of: SignedJWTTarget.cut) ?? input.count
     let payload = Array(input[min(at + 1, input.count)...])
@@ -120,7 +121,7 @@ struct FlatJSONTarget: FuzzTarget {
   init() {}
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     guard let members = FlatJSON.parse(Array(input)) else { return false }
     try check(members.count <= 32, "\(members.count) members")
@@ -164,7 +165,7 @@ struct CredentialTarget: FuzzTarget {
   }
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let text = String(decoding: input, as: UTF8.self)
     var accepted = false

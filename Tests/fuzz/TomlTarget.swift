@@ -1,4 +1,5 @@
 import Base
+import Seeded
 import Settings
 
 /// Configuration files: the reader, and the settings over it.
@@ -26,7 +27,7 @@ struct TomlTarget: FuzzTarget {
   init() {}
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let bytes = Array(input)
     let document: TomlDocument

@@ -1,5 +1,6 @@
 import Json
 import Mcp
+import Seeded
 
 /// JSON of strangers: MCP's messages, calls over ANP.
 struct JsonTarget: FuzzTarget {
@@ -19,7 +20,7 @@ struct JsonTarget: FuzzTarget {
   init() {}
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     guard let value = JsonValue(parsing: Array(input)) else { return false }
     let written = value.bytes
@@ -56,7 +57,7 @@ struct McpTarget: FuzzTarget {
   init() {}
 
   mutating func run(
-    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout FuzzRandom
+    _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let message = Array(input)
     let id = JsonValue(parsing: message)?["id"]

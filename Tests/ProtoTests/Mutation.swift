@@ -1,21 +1,5 @@
 import Base
-
-/// A small seeded generator (splitmix64), so that a failing case can be run again.
-struct Seeded: RandomNumberGenerator {
-  var state: UInt64
-  init(_ seed: UInt64) { state = seed }
-  mutating func next() -> UInt64 {
-    state &+= 0x9e37_79b9_7f4a_7c15
-    var z = state
-    z = (z ^ (z >> 30)) &* 0xbf58_476d_1ce4_e5b9
-    z = (z ^ (z >> 27)) &* 0x94d0_49bb_1331_11eb
-    return z ^ (z >> 31)
-  }
-  mutating func below(_ n: Int) -> Int { Int(next() % UInt64(n)) }
-  mutating func bytes(_ n: Int) -> [UInt8] {
-    (0..<n).map { _ in UInt8(truncatingIfNeeded: next()) }
-  }
-}
+import Seeded
 
 /// Hex with spaces, as it stands in a table.
 func hex(_ text: String) -> [UInt8] {
@@ -26,7 +10,7 @@ func hex(_ text: String) -> [UInt8] {
 }
 
 /// One change of a kind that breaks decoders.
-func mutated(_ original: [UInt8], _ random: inout Seeded) -> [UInt8] {
+func mutated(_ original: [UInt8], _ random: inout SimRandom) -> [UInt8] {
   var bytes = original
   for _ in 0...random.below(3) {
     switch random.below(6) {
