@@ -148,7 +148,7 @@ let package = Package(
     room(
       "TaskMessages", "Proto/Messages/Task", ["Codec", "RegistryMessages", "WellKnownMessages"]),
     room("WellKnownMessages", "Proto/Messages/WellKnown", ["Codec"]),
-    room("Json", "Proto/Json"),
+    room("Json", "Proto/Json", ["Base"]),
     program("protogen", "Proto/protogen", ["Base", "Codec"], cold: true),
 
     // Transport: bytes in, calls out.
@@ -182,8 +182,9 @@ let package = Package(
     room("Engine", "Node/Engine", ["Base", "Digest", "Codec"]),
     room("Slim", "Node/Slim", ["Base", "Codec"]),
     room("LinkMail", "Node/LinkMail", ["Base", "Codec", "Engine", "Link"]),
-    room("Token", "Node/Token", ["Base", "Digest", "Codec"]),
-    room("HttpApi", "Node/HttpApi", ["Base", "Report", "Settings", "Loop", "Http", "Token"]),
+    room("Token", "Node/Token", ["Base", "Digest", "Codec", "Json"]),
+    room(
+      "HttpApi", "Node/HttpApi", ["Base", "Report", "Settings", "Json", "Loop", "Http", "Token"]),
     room("Checks", "Node/Checks", ["Base", "Report", "AdminMessages"], cold: true),
     room(
       "Console", "Node/Console", ["Base", "Json", "AdminMessages", "Ring", "Checks"], cold: true,
@@ -198,7 +199,7 @@ let package = Package(
         "ChannelMessages", "ClusterMessages", "GrpcMessages", "RegistryMessages", "SlimMessages",
         "WellKnownMessages", "Loop", "Tls", "Quic", "Http3", "Http", "Grpc", "Mcp", "P2P",
         "P2PHost", "Engine", "Slim", "Token", "HttpApi", "Registry", "Gossip", "Ring", "Metadata",
-        "Membership", "Link", "LinkMail", "Checks", "Console", "Etcd", "Pipes", "DiskFiles",
+        "Membership", "Link", "LinkMail", "Checks", "Console", "Etcd", "Pipes", "DiskFiles", "Json",
       ]),
     program(
       "posthoused", "Node/posthoused", ["Base", "Report", "Settings", "Relay", "CCommit"],
@@ -309,14 +310,15 @@ let package = Package(
       ]),
     suite("EngineTests", ["Base", "Digest", "Codec", "Engine", "TestKit"]),
     suite("SlimTests", ["Base", "Codec", "Slim", "Seeded"]),
-    suite("TokenTests", ["Base", "Digest", "BaseCrypto", "Codec", "Token", "TestKit", "Seeded"]),
+    suite(
+      "TokenTests", ["Base", "Digest", "BaseCrypto", "Codec", "Json", "Token", "TestKit", "Seeded"]),
     suite(
       "RelayTests",
       [
         "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "AdminMessages",
         "ChannelMessages", "ClusterMessages", "GrpcMessages", "SlimMessages", "TestMessages",
         "Loop", "Tls", "Http3", "Http", "Grpc", "Engine", "Slim", "Token", "HttpApi", "Ring",
-        "Membership", "Link", "LinkMail", "Metadata", "Etcd", "Relay", "TestKit",
+        "Membership", "Link", "LinkMail", "Metadata", "Etcd", "Relay", "TestKit", "Json",
       ]),
     suite("RegistryTests", ["Base", "Registry", "Seeded"]),
     suite(
@@ -328,7 +330,7 @@ let package = Package(
       "AdminTests",
       [
         "Base", "BaseCrypto", "Report", "Settings", "Codec", "AdminMessages", "ChannelMessages",
-        "Checks", "Control", "TestKit",
+        "Json", "Checks", "Control", "TestKit",
       ]),
     suite("ConsoleTests", ["Base", "Json", "AdminMessages", "Ring", "Checks", "Console"]),
     suite("MLSTests", ["Base", "BaseCrypto", "MLSCrypto", "MLS"]),

@@ -1,3 +1,4 @@
+internal import Base
 internal import BaseCrypto
 internal import Json
 internal import P2P
@@ -17,8 +18,7 @@ enum Credential {
       proof["verificationMethod"]?.text?.hasPrefix(issuer + "#") == true,
       let signature = proof["proofValue"]?.text.flatMap(signature)
     else { return false }
-    var message: [UInt8] = []
-    write(.object(members.filter { $0.name != "proof" }), to: &message)
+    let message = sorted(.object(members.filter { $0.name != "proof" })).bytes(quoting)
     return Ed25519.verify(signature: signature, of: message, key: key.data)
   }
 
@@ -29,49 +29,20 @@ enum Credential {
       .compactMap { Base58.decode($0) }.first { $0.count == Ed25519.signatureBytes }
   }
 
-  /// Writes JSON as Go's library does: names sorted by their bytes, and `<`, `>`, `&` and the separators of lines and paragraphs
-  /// escaped.
-  private static func write(_ value: JsonValue, to out: inout [UInt8]) {
-    switch value {
-    case .array(let items):
-      out.append(UInt8(ascii: "["))
-      for (index, item) in items.enumerated() {
-        if index > 0 { out.append(UInt8(ascii: ",")) }
-        write(item, to: &out)
-      }
-      out.append(UInt8(ascii: "]"))
-    case .object(let members):
-      let sorted = members.sorted { $0.name.utf8.lexicographicallyPrecedes($1.name.utf8) }
-      out.append(UInt8(ascii: "{"))
-      for (index, member) in sorted.enumerated() {
-        if index > 0 { out.append(UInt8(ascii: ",")) }
-        write(member.name, to: &out)
-        out.append(UInt8(ascii: ":"))
-        write(member.value, to: &out)
-      }
-      out.append(UInt8(ascii: "}"))
-    case .string(let text): write(text, to: &out)
-    default: out += value.bytes
-    }
+  /// Go's library also escapes `<`, `>`, `&` and the separators of lines and paragraphs.
+  private static let quoting = JsonQuoting(short: ["\n", "\r", "\t", "\u{8}", "\u{c}"]) {
+    "<>&\u{2028}\u{2029}".unicodeScalars.contains($0)
   }
 
-  private static func write(_ text: String, to out: inout [UInt8]) {
-    out.append(UInt8(ascii: "\""))
-    for scalar in text.unicodeScalars {
-      switch scalar {
-      case "\"": out += Array("\\\"".utf8)
-      case "\\": out += Array("\\\\".utf8)
-      case "\n": out += Array("\\n".utf8)
-      case "\r": out += Array("\\r".utf8)
-      case "\t": out += Array("\\t".utf8)
-      case "\u{8}": out += Array("\\b".utf8)
-      case "\u{c}": out += Array("\\f".utf8)
-      case "<", ">", "&", "\u{2028}", "\u{2029}", "\0"..."\u{1f}":
-        let digits = String(scalar.value, radix: 16)
-        out += Array("\\u\(String(repeating: "0", count: 4 - digits.utf8.count))\(digits)".utf8)
-      default: out += Array(String(scalar).utf8)
-      }
+  /// Members as Go's library orders them: by the bytes of their names.
+  private static func sorted(_ value: JsonValue) -> JsonValue {
+    switch value {
+    case .array(let items): .array(items.map(sorted))
+    case .object(let members):
+      .object(
+        members.map { JsonMember($0.name, sorted($0.value)) }
+          .sorted { $0.name.utf8.lexicographicallyPrecedes($1.name.utf8) })
+    default: value
     }
-    out.append(UInt8(ascii: "\""))
   }
 }

@@ -12,13 +12,13 @@ enum AuditLine {
     sequence: UInt64, time: String, _ entry: AuditEntry, previous: String
   ) -> [UInt8] {
     var out = Array("{\"sequence\":\(sequence),\"time\":\"\(time)\",\"actor\":".utf8)
-    JsonText.append(string: entry.actor, to: &out)
+    JsonQuoting.readable.append(entry.actor, to: &out)
     out += Array(",\"action\":".utf8)
-    JsonText.append(string: entry.action, to: &out)
+    JsonQuoting.readable.append(entry.action, to: &out)
     out += Array(",\"subject\":".utf8)
-    JsonText.append(string: entry.subject, to: &out)
+    JsonQuoting.readable.append(entry.subject, to: &out)
     out += Array(",\"outcome\":".utf8)
-    JsonText.append(string: entry.outcome, to: &out)
+    JsonQuoting.readable.append(entry.outcome, to: &out)
     out += Array(",\"previous\":\"\(previous)\"".utf8)
     return out
   }

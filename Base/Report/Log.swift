@@ -1,3 +1,5 @@
+internal import Base
+
 /// How much a line matters. A logger writes lines of its own level and above.
 public enum LogLevel: UInt8, Sendable, Comparable, CaseIterable {
   case debug, info, warn, error
@@ -113,7 +115,7 @@ public struct Log: Sendable {
       line.append(contentsOf: Array("\",\"level\":\"".utf8))
       line.append(contentsOf: level.name.utf8)
       line.append(contentsOf: Array("\",\"message\":".utf8))
-      JsonText.append(string: message, to: &line)
+      JsonQuoting.readable.append(message, to: &line)
       line.append(contentsOf: standing)
       appendFields(fields, to: &line)
       line.append(UInt8(ascii: "}"))
@@ -153,7 +155,7 @@ public struct Log: Sendable {
       switch format {
       case .json:
         line.append(UInt8(ascii: ","))
-        JsonText.append(string: name, to: &line)
+        JsonQuoting.readable.append(name, to: &line)
         line.append(UInt8(ascii: ":"))
         appendJson(value, to: &line)
       case .text:
@@ -167,13 +169,13 @@ public struct Log: Sendable {
 
   private func appendJson(_ value: LogValue, to line: inout [UInt8]) {
     switch value {
-    case .string(let text): JsonText.append(string: text, to: &line)
+    case .string(let text): JsonQuoting.readable.append(text, to: &line)
     case .int(let number): line.append(contentsOf: String(number).utf8)
     case .double(let number):
       // JSON has no NaN and no infinity.
       line.append(contentsOf: (number.isFinite ? "\(number)" : "null").utf8)
     case .bool(let flag): line.append(contentsOf: (flag ? "true" : "false").utf8)
-    case .secret: JsonText.append(string: Secret.mask, to: &line)
+    case .secret: JsonQuoting.readable.append(Secret.mask, to: &line)
     }
   }
 
@@ -184,7 +186,7 @@ public struct Log: Sendable {
       if plain && !text.isEmpty {
         line.append(contentsOf: text.utf8)
       } else {
-        JsonText.append(string: text, to: &line)
+        JsonQuoting.readable.append(text, to: &line)
       }
     case .int(let number): line.append(contentsOf: String(number).utf8)
     case .double(let number): line.append(contentsOf: "\(number)".utf8)

@@ -190,14 +190,10 @@ public struct Overview {
 }
 
 extension JsonValue {
-  fileprivate static func count(_ value: some BinaryInteger) -> Self {
-    .integer(Int64(clamping: value))
-  }
   fileprivate static func rate(_ value: Double) -> Self { .number((value * 10).rounded() / 10) }
   fileprivate static func milliseconds(_ nanoseconds: Int64) -> Self {
     .integer(nanoseconds / 1_000_000)
   }
-  fileprivate static func strings(_ texts: [String]) -> Self { .array(texts.map { .string($0) }) }
   fileprivate static func rows<Row>(
     _ rows: [Row], _ members: (Row) -> [(name: String, value: JsonValue)]
   ) -> Self {

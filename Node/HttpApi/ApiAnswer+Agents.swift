@@ -1,4 +1,5 @@
 import Base
+import Json
 import Token
 
 extension ApiAnswer {
@@ -30,7 +31,7 @@ extension ApiAnswer {
 
   /// An upload of which nothing was stored is an error, too, and says so in the members of one.
   private init(stored: Int, _ refused: [KeyPackageRefusal], _ stock: KeyPackageStock) {
-    var members: [(name: String, value: JsonValue)] = [
+    var members: [JsonMember] = [
       ("stored", .integer(Int64(stored))),
       (
         "refused",

@@ -1,4 +1,5 @@
 import Base
+import Json
 import Report
 import Token
 
@@ -81,7 +82,7 @@ struct ApiAnswer {
     case .joinRefused(let id):
       body = .object([("request_id", .string(id)), ("status", .string("refused"))])
     case .welcome(let id, let joinStatus, let welcome):
-      var members: [(name: String, value: JsonValue)] = [
+      var members: [JsonMember] = [
         ("request_id", .string(id)), ("status", .string(joinStatus.name)),
       ]
       if joinStatus == .completed {
@@ -138,7 +139,7 @@ struct ApiAnswer {
     ])
   }
 
-  private static func key(_ key: KeyView) -> [(name: String, value: JsonValue)] {
+  private static func key(_ key: KeyView) -> [JsonMember] {
     [
       ("id", .string(key.id)), ("label", .string(key.label)),
       ("scopes", .array(key.scopes.names.map { .string($0) })), ("created_at", time(key.created)),
@@ -153,7 +154,7 @@ struct ApiAnswer {
     .array((list ?? []).map { .string($0.description) })
   }
 
-  private static func channel(_ channel: ChannelView) -> [(name: String, value: JsonValue)] {
+  private static func channel(_ channel: ChannelView) -> [JsonMember] {
     [
       ("id", .string(channel.idText)), ("name", .string(channel.name)),
       ("tenant", .string(channel.org)), ("owned", .bool(channel.owned)),
@@ -172,7 +173,7 @@ struct ApiAnswer {
     ])
   }
 
-  private static func invite(_ invite: InviteView) -> [(name: String, value: JsonValue)] {
+  private static func invite(_ invite: InviteView) -> [JsonMember] {
     [
       ("id", .string(invite.id)), ("channel", .string(invite.channel)),
       ("max_uses", .integer(Int64(invite.maxUses))), ("uses", .integer(Int64(invite.uses))),
@@ -210,7 +211,7 @@ struct ApiAnswer {
     ])
   }
 
-  private static func count(_ count: UsageCount) -> [(name: String, value: JsonValue)] {
+  private static func count(_ count: UsageCount) -> [JsonMember] {
     [
       ("messages", .count(count.messages)), ("bytes", .count(count.bytes)),
       ("tokens", .count(count.tokens)),

@@ -1,8 +1,12 @@
 import Base
+import Json
 import Settings
 
 /// The members of a JSON request body, taken by name and type. Refusals name the member.
 struct RequestBody {
+  /// No request is deeper or has more parts.
+  static let bounds = JsonBounds(depth: 16, values: 4_096)
+
   private var members: [String: JsonValue] = [:]
 
   /// An empty body has no members. `known`: those that its route reads. Others are ignored, as the API says, but for one
@@ -14,7 +18,7 @@ struct RequestBody {
     if text.isEmpty { return }
     let value: JsonValue
     do throws(JsonTrouble) {
-      value = try JsonReader.read(text)
+      value = try JsonReader.read(text, within: Self.bounds)
     } catch {
       throw Fault(.badRequest, "the body is not JSON: \(error)")
     }

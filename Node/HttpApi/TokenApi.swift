@@ -1,5 +1,6 @@
 public import Base
 public import Http
+public import Json
 internal import Loop
 public import Token
 

@@ -1,5 +1,6 @@
 public import Base
 internal import Digest
+internal import Json
 
 /// The claims of a JWT of ours.
 public struct TokenClaims: Hashable, Sendable {
@@ -39,13 +40,13 @@ public enum JWT {
     let subject = RecordAddress(tenant: claims.tenant, record: claims.key)
     let issuer = claims.binding == nil ? issuer : boundIssuer
     var payload = Array(#"{"iss":"\#(issuer)","sub":"\#(subject)","org":"#.utf8)
-    payload += FlatJSON.quote(claims.org)
+    payload += JsonValue.string(claims.org).bytes
     if let binding = claims.binding {
       let lists = [binding.publish, binding.read].map {
         $0.map(\.description).joined(separator: " ")
       }
       for (name, text) in zip(["agent", "publish", "read"], [binding.agent] + lists) {
-        payload += Array(#","\#(name)":"#.utf8) + FlatJSON.quote(text)
+        payload += Array(#","\#(name)":"#.utf8) + JsonValue.string(text).bytes
       }
     }
     payload += Array(
@@ -69,7 +70,7 @@ public enum JWT {
 
   private static func sign(_ payload: [UInt8], _ keys: SigningKeySet) -> String {
     let header =
-      Array(#"{"alg":"HS256","typ":"JWT","kid":"#.utf8) + FlatJSON.quote(keys.current)
+      Array(#"{"alg":"HS256","typ":"JWT","kid":"#.utf8) + JsonValue.string(keys.current).bytes
       + Array("}".utf8)
     let input = Text.base64url(header) + "." + Text.base64url(payload)
     return input + "." + Text.base64url(signature(of: input, secret: keys.currentSecret))
@@ -155,7 +156,7 @@ public enum JWT {
       expiresAt: expires, binding: members["iss"] == .string(issuer) ? nil : try binding(members))
   }
 
-  private static func binding(_ members: [String: FlatJSON.Value]) throws(Fault) -> KeyBinding {
+  private static func binding(_ members: JsonValue) throws(Fault) -> KeyBinding {
     func patterns(_ text: String) -> [String] {
       text.utf8.split(separator: 0x20).map { String(decoding: $0, as: UTF8.self) }
     }

@@ -2,18 +2,23 @@
 /// come in.
 public struct JsonBounds: Sendable {
   /// Levels of arrays and objects.
-  public var depth = 32
+  public var depth: Int
   /// Values, each array and object counted with its parts.
-  public var values = 100_000
-  public init() {}
+  public var values: Int
+
+  public init(depth: Int = 32, values: Int = 100_000) {
+    self.depth = depth
+    self.values = values
+  }
 }
 
-/// Why bytes are not the JSON that is taken, and where.
-public struct JsonTrouble: Error, Equatable, CustomStringConvertible {
-  /// The offset of the first byte that does not fit.
-  public var offset: Int
-  public var why: String
-  public var description: String { "byte \(offset + 1): \(why)" }
+/// Where and why bytes are not the JSON that we accept.
+public struct JsonTrouble: Error, CustomStringConvertible {
+  var line: Int
+  /// In characters, from 1.
+  var column: Int
+  var why: String
+  public var description: String { "line \(line), column \(column): \(why)" }
 }
 
 /// Reads one JSON value front to back (RFC 8259). Strict: no duplicate member, no lone surrogate, nothing after the value.
@@ -22,24 +27,56 @@ public struct JsonReader {
   private let bounds: JsonBounds
   private var at = 0
   private var values = 0
+  /// Known better than by the byte at which reading ended.
+  private var why: String?
 
   public static func read(
     _ bytes: [UInt8], within bounds: JsonBounds = JsonBounds()
   ) throws(JsonTrouble) -> JsonValue {
-    var reader = JsonReader(bytes: bytes, bounds: bounds)
-    reader.skipSpace()
-    let value = try reader.value(depth: 0)
-    reader.skipSpace()
-    guard reader.at == bytes.count else { throw reader.trouble("more than one value") }
+    var reader = JsonReader(bytes, within: bounds)
+    guard let value = reader.document() else { throw reader.trouble }
     return value
   }
 
-  private init(bytes: [UInt8], bounds: JsonBounds) {
+  init(_ bytes: [UInt8], within bounds: JsonBounds) {
     self.bytes = bytes
     self.bounds = bounds
   }
 
-  private func trouble(_ why: String) -> JsonTrouble { JsonTrouble(offset: at, why: why) }
+  /// nil when the bytes are not one value.
+  mutating func document() -> JsonValue? {
+    skipSpace()
+    guard let value = value(depth: 0) else { return nil }
+    skipSpace()
+    return at == bytes.count ? value : nil
+  }
+
+  private var trouble: JsonTrouble {
+    let before = bytes.prefix(at)
+    // Bytes that go on with a character begin none.
+    let column = before.reversed().prefix { $0 != 0x0a }.count { $0 & 0xc0 != 0x80 } + 1
+    return JsonTrouble(line: before.count { $0 == 0x0a } + 1, column: column, why: why ?? found)
+  }
+
+  /// Names what stands where reading ended.
+  private var found: String {
+    guard let next else { return "it ends too soon" }
+    let rest = bytes[at...]
+    if next == UInt8(ascii: "'") { return "texts stand between \" and \", not ' and '" }
+    if [0x98, 0x99, 0x9c, 0x9d, 0x9e].contains(where: { rest.starts(with: [0xe2, 0x80, $0]) }) {
+      return "texts stand between straight quotes (\"), not curly ones"
+    }
+    if next == UInt8(ascii: "}") || next == UInt8(ascii: "]"),
+      bytes[..<at].last(where: { $0 > 0x20 }) == UInt8(ascii: ",")
+    {
+      return "there is a comma behind the last entry"
+    }
+    if next == UInt8(ascii: "`") { return "` belongs to the page that this was copied from" }
+    if next == UInt8(ascii: "/") || next == UInt8(ascii: "#") { return "JSON has no comments" }
+    if rest.starts(with: [0xc2, 0xa0]) { return "there is a non-breaking space" }
+    guard next > 0x20, next < 0x7f else { return "an unexpected character" }
+    return "\(Character(Unicode.Scalar(next))) is not expected here"
+  }
 
   private var next: UInt8? { at < bytes.count ? bytes[at] : nil }
 
@@ -53,94 +90,98 @@ public struct JsonReader {
     return true
   }
 
-  private mutating func expect(_ byte: UInt8) throws(JsonTrouble) {
-    if !take(byte) { throw trouble("\(Character(Unicode.Scalar(byte))) is missing") }
-  }
-
-  private mutating func value(depth: Int) throws(JsonTrouble) -> JsonValue {
+  private mutating func value(depth: Int) -> JsonValue? {
     values += 1
-    guard values <= bounds.values else { throw trouble("more than \(bounds.values) values") }
-    guard depth <= bounds.depth else { throw trouble("more than \(bounds.depth) levels") }
+    guard values <= bounds.values, depth <= bounds.depth else {
+      why = "it is deeper, or has more parts, than any request"
+      return nil
+    }
     switch next {
-    case UInt8(ascii: "\"")?: return .string(try string())
-    case UInt8(ascii: "{")?: return try object(depth: depth)
-    case UInt8(ascii: "[")?: return try array(depth: depth)
-    case UInt8(ascii: "t")?: return try word("true", .bool(true))
-    case UInt8(ascii: "f")?: return try word("false", .bool(false))
-    case UInt8(ascii: "n")?: return try word("null", .null)
-    default: return try number()
+    case UInt8(ascii: "\""): return string().map { .string($0) }
+    case UInt8(ascii: "{"): return object(depth: depth)
+    case UInt8(ascii: "["): return array(depth: depth)
+    case UInt8(ascii: "t"): return word("true") ? .bool(true) : nil
+    case UInt8(ascii: "f"): return word("false") ? .bool(false) : nil
+    case UInt8(ascii: "n"): return word("null") ? .null : nil
+    default: return number()
     }
   }
 
-  private mutating func word(
-    _ text: String, _ value: JsonValue
-  ) throws(JsonTrouble) -> JsonValue {
-    guard bytes[at...].starts(with: text.utf8) else { throw trouble("no value begins like this") }
+  private mutating func word(_ text: String) -> Bool {
+    guard bytes[at...].starts(with: text.utf8) else { return false }
     at += text.utf8.count
-    return value
+    return true
   }
 
-  private mutating func object(depth: Int) throws(JsonTrouble) -> JsonValue {
+  private mutating func object(depth: Int) -> JsonValue? {
     at += 1
-    var members: [(name: String, value: JsonValue)] = []
+    var members: [JsonMember] = []
     var names: Set<String> = []
     skipSpace()
     if take(UInt8(ascii: "}")) { return .object([]) }
     repeat {
       skipSpace()
-      guard next == UInt8(ascii: "\"") else { throw trouble("a name is missing") }
-      let name = try string()
-      guard names.insert(name).inserted else { throw trouble("\(name) is there twice") }
+      guard let name = string() else { return nil }
+      guard names.insert(name).inserted else {
+        why = "`\(name)` is there twice"
+        return nil
+      }
       skipSpace()
-      try expect(UInt8(ascii: ":"))
+      guard take(UInt8(ascii: ":")) else { return nil }
       skipSpace()
-      members.append((name, try value(depth: depth + 1)))
+      guard let value = value(depth: depth + 1) else { return nil }
+      members.append((name, value))
       skipSpace()
     } while take(UInt8(ascii: ","))
-    try expect(UInt8(ascii: "}"))
-    return .object(members)
+    return take(UInt8(ascii: "}")) ? .object(members) : nil
   }
 
-  private mutating func array(depth: Int) throws(JsonTrouble) -> JsonValue {
+  private mutating func array(depth: Int) -> JsonValue? {
     at += 1
     var items: [JsonValue] = []
     skipSpace()
     if take(UInt8(ascii: "]")) { return .array([]) }
     repeat {
       skipSpace()
-      items.append(try value(depth: depth + 1))
+      guard let item = value(depth: depth + 1) else { return nil }
+      items.append(item)
       skipSpace()
     } while take(UInt8(ascii: ","))
-    try expect(UInt8(ascii: "]"))
-    return .array(items)
+    return take(UInt8(ascii: "]")) ? .array(items) : nil
   }
 
-  // MARK: numbers
-
   /// An integer when it is written as one and fits, else the nearest number.
-  private mutating func number() throws(JsonTrouble) -> JsonValue {
+  private mutating func number() -> JsonValue? {
     let start = at
     _ = take(UInt8(ascii: "-"))
     let leading = next
-    guard let digits = digits() else { throw trouble("a value is missing") }
-    if leading == UInt8(ascii: "0"), digits > 1 { throw trouble("a number begins with 0") }
-    var isWhole = true
+    guard let digits = digits() else { return nil }
+    if leading == UInt8(ascii: "0"), digits > 1 {
+      return refuse(at: start, "a number begins with 0")
+    }
+    var whole = true
     if take(UInt8(ascii: ".")) {
-      isWhole = false
-      if self.digits() == nil { throw trouble("a digit is missing") }
+      whole = false
+      guard self.digits() != nil else { return nil }
     }
     if let c = next, c | 0x20 == UInt8(ascii: "e") {
-      isWhole = false
+      whole = false
       at += 1
       if next == UInt8(ascii: "+") || next == UInt8(ascii: "-") { at += 1 }
-      if self.digits() == nil { throw trouble("a digit is missing") }
+      guard self.digits() != nil else { return nil }
     }
     // Longer ones say nothing more.
-    guard at - start <= 64 else { throw trouble("a number of more than 64 digits") }
-    let text = String(decoding: bytes[start..<at], as: UTF8.self)
-    if isWhole, let integer = Int64(text) { return .integer(integer) }
-    guard let number = Double(text), number.isFinite else { throw trouble("too large a number") }
-    return .number(number)
+    if at - start <= 64 {
+      let text = String(decoding: bytes[start..<at], as: UTF8.self)
+      if whole, let integer = Int64(text) { return .integer(integer) }
+      if let number = Double(text), number.isFinite { return .number(number) }
+    }
+    return refuse(at: start, "a number is too large or too long")
+  }
+
+  private mutating func refuse(at place: Int, _ reason: String) -> JsonValue? {
+    (at, why) = (place, reason)
+    return nil
   }
 
   /// How many there are; nil for none.
@@ -150,70 +191,62 @@ public struct JsonReader {
     return at > start ? at - start : nil
   }
 
-  // MARK: strings
-
-  private mutating func string() throws(JsonTrouble) -> String {
-    at += 1
+  private mutating func string() -> String? {
+    guard take(UInt8(ascii: "\"")) else { return nil }
     var out: [UInt8] = []
     var start = at
     while let c = next {
       switch c {
       case UInt8(ascii: "\""):
-        let rest = bytes[start..<at]
-        let text =
-          out.isEmpty
-          ? String(validating: rest, as: UTF8.self) : String(validating: out + rest, as: UTF8.self)
-        guard let text else { throw trouble("a text that is not UTF-8") }
+        let text: String?
+        if out.isEmpty {
+          text = String(validating: bytes[start..<at], as: UTF8.self)
+        } else {
+          text = String(validating: out + bytes[start..<at], as: UTF8.self)
+        }
+        if text == nil { why = "a text that is not UTF-8" }
         at += 1
         return text
       case UInt8(ascii: "\\"):
         out += bytes[start..<at]
         at += 1
-        out += Array(String(try escape()).utf8)
+        guard let scalar = escape() else { return nil }
+        out += Array(String(scalar).utf8)
         start = at
-      case 0..<0x20: throw trouble("a control character in a text")
+      case 0..<0x20:
+        why = "a tab, line end or other control character in a text: write \\t, \\n or \\u00.."
+        return nil
       default: at += 1
       }
     }
-    throw trouble("a text has no end")
+    return nil
   }
 
-  private mutating func escape() throws(JsonTrouble) -> Unicode.Scalar {
-    let letter = next
+  private mutating func escape() -> Unicode.Scalar? {
+    guard let c = next else { return nil }
     at += 1
-    switch letter {
-    case UInt8(ascii: "\"")?: return "\""
-    case UInt8(ascii: "\\")?: return "\\"
-    case UInt8(ascii: "/")?: return "/"
-    case UInt8(ascii: "b")?: return "\u{8}"
-    case UInt8(ascii: "f")?: return "\u{c}"
-    case UInt8(ascii: "n")?: return "\n"
-    case UInt8(ascii: "r")?: return "\r"
-    case UInt8(ascii: "t")?: return "\t"
-    case UInt8(ascii: "u")?:
-      let first = try unit()
-      guard (0xd800..<0xdc00).contains(first) else {
-        guard let scalar = Unicode.Scalar(first) else { throw trouble("half a character") }
-        return scalar
-      }
-      guard take(UInt8(ascii: "\\")), take(UInt8(ascii: "u")) else {
-        throw trouble("half a character")
-      }
-      let second = try unit()
-      guard (0xdc00..<0xe000).contains(second),
-        let scalar = Unicode.Scalar(0x10000 + (first - 0xd800) << 10 + (second - 0xdc00))
-      else { throw trouble("half a character") }
-      return scalar
-    default: throw trouble("no such escape")
+    switch c {
+    case UInt8(ascii: "\""), UInt8(ascii: "\\"), UInt8(ascii: "/"): return Unicode.Scalar(c)
+    case UInt8(ascii: "b"): return "\u{8}"
+    case UInt8(ascii: "f"): return "\u{c}"
+    case UInt8(ascii: "n"): return "\n"
+    case UInt8(ascii: "r"): return "\r"
+    case UInt8(ascii: "t"): return "\t"
+    case UInt8(ascii: "u"):
+      guard let first = unit() else { return nil }
+      guard (0xd800..<0xdc00).contains(first) else { return Unicode.Scalar(first) }
+      guard take(UInt8(ascii: "\\")), take(UInt8(ascii: "u")), let second = unit(),
+        (0xdc00..<0xe000).contains(second)
+      else { return nil }
+      return Unicode.Scalar(0x10000 + (first - 0xd800) << 10 + (second - 0xdc00))
+    default: return nil
     }
   }
 
-  private mutating func unit() throws(JsonTrouble) -> UInt32 {
+  private mutating func unit() -> UInt32? {
     var value: UInt32 = 0
     for _ in 0..<4 {
-      guard let c = next, let digit = Character(Unicode.Scalar(c)).hexDigitValue else {
-        throw trouble("an escape has four hexadecimal digits")
-      }
+      guard let c = next, let digit = Character(Unicode.Scalar(c)).hexDigitValue else { return nil }
       at += 1
       value = value << 4 | UInt32(digit)
     }

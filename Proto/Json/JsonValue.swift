@@ -1,12 +1,26 @@
+public import Base
+
+/// A member of a JSON object.
+public typealias JsonMember = (name: String, value: JsonValue)
+
 /// Any value of JSON (RFC 8259). Members keep their order, and whole numbers all their digits.
 public enum JsonValue: Equatable, Sendable {
   case null
   case bool(Bool)
   case integer(Int64)
+  /// For writing all 64 bits; the reader gives `integer` or `number` instead.
+  case unsigned(UInt64)
   case number(Double)
   case string(String)
   case array([JsonValue])
-  case object([(name: String, value: JsonValue)])
+  case object([JsonMember])
+
+  /// A count; those beyond 2^63 do not come up.
+  public static func count(_ value: some BinaryInteger) -> JsonValue {
+    .integer(Int64(clamping: value))
+  }
+
+  public static func strings(_ texts: [String]) -> JsonValue { .array(texts.map { .string($0) }) }
 
   /// Members count in their order, and `1` is not `1.0`.
   public static func == (a: JsonValue, b: JsonValue) -> Bool {
@@ -14,6 +28,7 @@ public enum JsonValue: Equatable, Sendable {
     case (.null, .null): true
     case (.bool(let a), .bool(let b)): a == b
     case (.integer(let a), .integer(let b)): a == b
+    case (.unsigned(let a), .unsigned(let b)): a == b
     case (.number(let a), .number(let b)): a == b
     case (.string(let a), .string(let b)): a == b
     case (.array(let a), .array(let b)): a == b
@@ -25,7 +40,8 @@ public enum JsonValue: Equatable, Sendable {
 
   /// nil when the bytes are not one JSON value within the bounds.
   public init?(parsing bytes: [UInt8], within bounds: JsonBounds = JsonBounds()) {
-    guard let value = try? JsonReader.read(bytes, within: bounds) else { return nil }
+    var reader = JsonReader(bytes, within: bounds)
+    guard let value = reader.document() else { return nil }
     self = value
   }
 
@@ -47,6 +63,7 @@ public enum JsonValue: Equatable, Sendable {
   public var whole: Int64? {
     switch self {
     case .integer(let value): value
+    case .unsigned(let value): Int64(exactly: value)
     case .number(let value): Int64(exactly: value)
     default: nil
     }
@@ -55,50 +72,49 @@ public enum JsonValue: Equatable, Sendable {
   // MARK: writing
 
   /// UTF-8 in one line: control characters are escaped.
-  public var bytes: [UInt8] {
+  public var bytes: [UInt8] { bytes(.standard) }
+
+  /// UTF-8 in one line, or `indented` with a line for each part and two spaces a level.
+  public func bytes(_ quoting: JsonQuoting, indented: Bool = false) -> [UInt8] {
     var out: [UInt8] = []
-    write(to: &out)
+    write(to: &out, quoting, level: indented ? 0 : nil)
     return out
   }
 
-  public func write(to out: inout [UInt8]) {
+  /// `level` nil: in one line.
+  private func write(to out: inout [UInt8], _ quoting: JsonQuoting, level: Int?) {
+    let inner = level.map { $0 + 1 }
     switch self {
-    case .null: out += Array("null".utf8)
-    case .bool(let value): out += Array((value ? "true" : "false").utf8)
-    case .integer(let value): out += Array("\(value)".utf8)
-    case .number(let value): out += Array((value.isFinite ? "\(value)" : "null").utf8)
-    case .string(let value): Self.write(value, to: &out)
-    case .array(let values):
+    case .null: out += "null".utf8
+    case .bool(let value): out += "\(value)".utf8
+    case .integer(let value): out += "\(value)".utf8
+    case .unsigned(let value): out += "\(value)".utf8
+    case .number(let value): out += (value.isFinite ? "\(value)" : "null").utf8
+    case .string(let text): quoting.append(text, to: &out)
+    case .array(let items):
       out.append(UInt8(ascii: "["))
-      for (index, value) in values.enumerated() {
+      for (index, item) in items.enumerated() {
         if index > 0 { out.append(UInt8(ascii: ",")) }
-        value.write(to: &out)
+        Self.beginLine(inner, &out)
+        item.write(to: &out, quoting, level: inner)
       }
+      if !items.isEmpty { Self.beginLine(level, &out) }
       out.append(UInt8(ascii: "]"))
     case .object(let members):
       out.append(UInt8(ascii: "{"))
       for (index, member) in members.enumerated() {
         if index > 0 { out.append(UInt8(ascii: ",")) }
-        Self.write(member.name, to: &out)
-        out.append(UInt8(ascii: ":"))
-        member.value.write(to: &out)
+        Self.beginLine(inner, &out)
+        quoting.append(member.name, to: &out)
+        out += (level == nil ? ":" : ": ").utf8
+        member.value.write(to: &out, quoting, level: inner)
       }
+      if !members.isEmpty { Self.beginLine(level, &out) }
       out.append(UInt8(ascii: "}"))
     }
   }
 
-  private static let hex = Array("0123456789abcdef".utf8)
-
-  private static func write(_ text: String, to out: inout [UInt8]) {
-    out.append(UInt8(ascii: "\""))
-    for byte in text.utf8 {
-      switch byte {
-      case UInt8(ascii: "\""), UInt8(ascii: "\\"): out += [UInt8(ascii: "\\"), byte]
-      case 0..<0x20, 0x7f:
-        out += Array("\\u00".utf8) + [hex[Int(byte >> 4)], hex[Int(byte & 15)]]
-      default: out.append(byte)
-      }
-    }
-    out.append(UInt8(ascii: "\""))
+  private static func beginLine(_ level: Int?, _ out: inout [UInt8]) {
+    if let level { out += [0x0a] + repeatElement(0x20, count: 2 * level) }
   }
 }

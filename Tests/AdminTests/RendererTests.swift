@@ -1,4 +1,5 @@
 import Base
+import Json
 import Testing
 
 @testable import Control

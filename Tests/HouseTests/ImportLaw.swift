@@ -9,7 +9,7 @@ struct ImportLaw {
     ("Base/Base", []),
     ("Proto/Codec", ["Base"]),
     ("Proto/Messages", ["Base", "Codec", "RegistryMessages", "WellKnownMessages"]),
-    ("Proto/Json", []),
+    ("Proto/Json", ["Base"]),
     ("Transport/P2P", ["Base", "Digest", "BaseCrypto", "Codec"]),
     ("Registry/Registry", ["Base", "Digest", "Codec"]),
     ("Federation/Ring", ["Base", "Digest", "Codec"]),
@@ -22,7 +22,7 @@ struct ImportLaw {
     ("Node/Engine", ["Base", "Digest", "Codec"]),
     ("Node/Console", ["Base", "Json", "AdminMessages", "Ring", "Checks"]),
     ("Node/Slim", ["Base", "Codec"]),
-    ("Node/Token", ["Base", "Digest", "Codec"]),
+    ("Node/Token", ["Base", "Digest", "Codec", "Json"]),
     ("Agent/MLS", ["Base", "BaseCrypto", "MLSCrypto"]),
     ("Agent/Tasks", ["Base", "Digest", "Codec", "TaskMessages", "WellKnownMessages", "P2P"]),
   ]

@@ -1,3 +1,4 @@
+import Base
 import Testing
 
 @testable import Json
@@ -19,13 +20,16 @@ import Testing
   @Test(
     "is refused with the place and the reason",
     arguments: [
-      ("", "byte 1: a value is missing"), ("{\"a\":1,}", "byte 8: a name is missing"),
-      ("[1 2]", "byte 4: ] is missing"), ("01", "byte 3: a number begins with 0"),
-      ("{\"a\":1,\"a\":2}", "byte 11: a is there twice"),
-      ("\"\\ud800\"", "byte 8: half a character"),
-      ("\"a\nb\"", "byte 3: a control character in a text"),
-      ("nul", "byte 1: no value begins like this"), ("1 1", "byte 3: more than one value"),
-      ("1e999", "byte 6: too large a number"), ("\"a", "byte 3: a text has no end"),
+      ("", "line 1, column 1: it ends too soon"),
+      ("{\"a\":1,}", "line 1, column 8: there is a comma behind the last entry"),
+      ("[\"é\",\n\"é\" 2]", "line 2, column 5: 2 is not expected here"),
+      ("{\"a\":1,\"a\":2}", "line 1, column 11: `a` is there twice"),
+      ("01", "line 1, column 1: a number begins with 0"),
+      ("\"\\ud800\"", "line 1, column 8: \" is not expected here"),
+      ("nul", "line 1, column 1: n is not expected here"),
+      ("1 1", "line 1, column 3: 1 is not expected here"),
+      ("1e999", "line 1, column 1: a number is too large or too long"),
+      ("\"a", "line 1, column 3: it ends too soon"),
     ])
   func refused(text: String, why: String) {
     let trouble = #expect(throws: JsonTrouble.self) { try JsonReader.read(Array(text.utf8)) }
@@ -35,13 +39,31 @@ import Testing
   @Test("is bounded in depth and number, whatever strangers send")
   func bounds() throws {
     let deep = String(repeating: "[", count: 100_000)
-    #expect(throws: JsonTrouble(offset: 33, why: "more than 32 levels")) {
-      try JsonReader.read(Array(deep.utf8))
-    }
-    var bounds = JsonBounds()
-    bounds.values = 3
+    let trouble = #expect(throws: JsonTrouble.self) { try JsonReader.read(Array(deep.utf8)) }
+    #expect(trouble?.column == 34)
+    let bounds = JsonBounds(values: 3)
     #expect(JsonValue(parsing: Array("[1,2]".utf8), within: bounds) != nil)
     #expect(JsonValue(parsing: Array("[1,2,3]".utf8), within: bounds) == nil)
+  }
+
+  @Test("is indented on request, with the escapes that its reader requires")
+  func forms() {
+    let value = JsonValue.object([
+      ("a", .array([.unsigned(.max), .array([])])), ("b\n", .string("<\u{7f}é😀")),
+      ("c", .object([])),
+    ])
+    let quoting = JsonQuoting { $0 == "<" || $0.value > 0xffff }
+    #expect(
+      String(decoding: value.bytes(quoting, indented: true), as: UTF8.self) == """
+        {
+          "a": [
+            18446744073709551615,
+            []
+          ],
+          "b\\n": "\\u003c\u{7f}é\\ud83d\\ude00",
+          "c": {}
+        }
+        """)
   }
 
   @Test("gives its parts, and whole numbers however they are written")

@@ -1,5 +1,6 @@
 import Base
 import Glibc
+import Json
 import Loop
 import Report
 import Settings

@@ -1,5 +1,6 @@
 import Base
 import FoundationEssentials
+import Json
 import TestKit
 import Testing
 import Token
@@ -264,7 +265,9 @@ import Token
 
   @Test("The reader of JSON takes what RFC 8259 allows, within its bounds")
   func jsonReader() throws {
-    func read(_ text: String) -> JsonValue? { JsonValue(parsing: Array(text.utf8)) }
+    func read(_ text: String) -> JsonValue? {
+      JsonValue(parsing: Array(text.utf8), within: RequestBody.bounds)
+    }
     #expect(
       read(#" [1, -2.5e1 ,true,false,null,"a\n\u00e9\ud83d\ude00/\/",{"b":[{}],"":[]}] "#)
         == .array([
@@ -283,7 +286,7 @@ import Token
       #""\ud800\u0041""#, #""\u00g0""#, "\"\n\"", "\"\u{0}\"", "\u{feff}1", "/*c*/1",
       String(repeating: "1", count: 65),
       String(repeating: "[", count: 18) + String(repeating: "]", count: 18),
-      "[" + String(repeating: "1,", count: JsonReader.maxValues) + "1]",
+      "[" + String(repeating: "1,", count: RequestBody.bounds.values) + "1]",
     ] {
       #expect(read(bad) == nil, "\(bad.prefix(40))")
     }
@@ -376,6 +379,6 @@ import Token
     #expect(members.count == 6)
     #expect(members.first { $0.name == "s" }?.value == .string(text))
     #expect(members.first { $0.name == "i" }?.value == .integer(.min))
-    #expect(JsonValue.count(.max) == .integer(.max))
+    #expect(JsonValue.count(UInt64.max) == .integer(.max))
   }
 }

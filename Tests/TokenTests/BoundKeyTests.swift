@@ -1,5 +1,6 @@
 import Base
 import Digest
+import Json
 import Testing
 
 @testable import Token

@@ -1,5 +1,6 @@
 import Base
 import Digest
+import Json
 import TestKit
 import Testing
 
@@ -54,13 +55,14 @@ import Testing
         == "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk")
     let parts = input.split(separator: ".")
     let header = FlatJSON.parse(try #require(Text.base64urlDecode(String(parts[0]))))
-    #expect(header == ["typ": .string("JWT"), "alg": .string("HS256")])
+    #expect(header == .object([("typ", .string("JWT")), ("alg", .string("HS256"))]))
     let payload = FlatJSON.parse(try #require(Text.base64urlDecode(String(parts[1]))))
     #expect(
-      payload == [
-        "iss": .string("joe"), "exp": .integer(1_300_819_380),
-        "http://example.com/is_root": .boolean(true),
-      ])
+      payload
+        == .object([
+          ("iss", .string("joe")), ("exp", .integer(1_300_819_380)),
+          ("http://example.com/is_root", .bool(true)),
+        ]))
   }
 
   @Test("What is signed is read again")
@@ -162,11 +164,15 @@ import Testing
 
   @Test("The reader of flat JSON takes what RFC 8259 allows, and no more")
   func flatJSON() {
-    func parse(_ text: String) -> [String: FlatJSON.Value]? { FlatJSON.parse(Array(text.utf8)) }
+    func parse(_ text: String) -> [String: JsonValue]? {
+      guard case .object(let members)? = FlatJSON.parse(Array(text.utf8)) else { return nil }
+      return Dictionary(uniqueKeysWithValues: members.map { ($0.name, $0.value) })
+    }
+    #expect(parse("{" + (1...32).map { "\"m\($0)\":1" }.joined(separator: ",") + "}")?.count == 32)
     #expect(parse("{}") == [:])
     #expect(
       parse(" {\t\"a\" : -1 ,\n\"b\":true,\"c\":null,\"d\":false } ")
-        == ["a": .integer(-1), "b": .boolean(true), "c": .null, "d": .boolean(false)])
+        == ["a": .integer(-1), "b": .bool(true), "c": .null, "d": .bool(false)])
     #expect(parse(#"{"a":"x\n\"\\\/\u00e9\ud83d\ude00"}"#) == ["a": .string("x\n\"\\/é😀")])
     #expect(parse(#"{"a":9223372036854775807}"#) == ["a": .integer(.max)])
     #expect(parse(#"{"a":-9223372036854775808}"#) == ["a": .integer(.min)])
@@ -175,7 +181,8 @@ import Testing
       #"{"a":1 "b":2}"#, #"{"a":1,"a":1}"#, #"{"a":01}"#, #"{"a":+1}"#, #"{"a":1.0}"#,
       #"{"a":1e3}"#,
       #"{"a":-}"#, #"{"a":9223372036854775808}"#, #"{"a":-9223372036854775809}"#, #"{"a":tru}"#,
-      #"{"a":TRUE}"#, #"{"a":NaN}"#, #"{"a":[1]}"#, #"{"a":{"b":1}}"#, #"{'a':1}"#, #"{a:1}"#,
+      #"{"a":TRUE}"#, #"{"a":NaN}"#, #"{"a":[]}"#, #"{"a":{}}"#, #"{"a":[1]}"#, #"{"a":{"b":1}}"#,
+      #"{'a':1}"#, #"{a:1}"#,
       #"{"a":"\x"}"#, #"{"a":"\u12"}"#, #"{"a":"\ud800"}"#, #"{"a":"\udc00"}"#,
       #"{"a":"\ud800\u0041"}"#, "{\"a\":\"\n\"}", "{\"a\":\"\u{0}\"}", #"{"a":"b}"#, "\u{feff}{}",
       "{" + (0...32).map { "\"m\($0)\":1" }.joined(separator: ",") + "}",

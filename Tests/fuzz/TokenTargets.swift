@@ -1,5 +1,6 @@
 import Base
 import Digest
+import Json
 import Seeded
 import Token
 
@@ -123,21 +124,12 @@ struct FlatJSONTarget: FuzzTarget {
   mutating func run(
     _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
-    guard let members = FlatJSON.parse(Array(input)) else { return false }
-    try check(members.count <= 32, "\(members.count) members")
-    var out: [UInt8] = [0x7b]
-    for (name, value) in members {
-      if out.count > 1 { out.append(0x2c) }
-      out += FlatJSON.quote(name) + [0x3a]
-      switch value {
-      case .string(let text): out += FlatJSON.quote(text)
-      case .integer(let n): out += Array("\(n)".utf8)
-      case .boolean(let b): out += Array((b ? "true" : "false").utf8)
-      case .null: out += Array("null".utf8)
-      }
+    guard let object = FlatJSON.parse(Array(input)), case .object(let members) = object else {
+      return false
     }
-    out.append(0x7d)
-    try check(FlatJSON.parse(out) == members, "members that change when they are written again")
+    try check(members.count <= 32, "\(members.count) members")
+    try check(
+      FlatJSON.parse(object.bytes) == object, "members that change when they are written again")
     return true
   }
 }

@@ -1,3 +1,4 @@
+internal import Base
 public import Loop
 
 /// A whole request, over any version of HTTP.
@@ -75,16 +76,8 @@ public struct HttpResponse: Sendable {
 
   /// The small JSON body of every refusal: `error` is a sentence, `code` the fault's name.
   public static func refusal(_ status: Int, code: String, _ error: String) -> HttpResponse {
-    var text = "{\"error\":\""
-    for c in error.unicodeScalars {
-      switch c {
-      case "\"": text += "\\\""
-      case "\\": text += "\\\\"
-      case _ where c.value < 0x20: text += " "
-      default: text.unicodeScalars.append(c)
-      }
-    }
-    text += "\",\"code\":\"\(code)\"}"
+    let line = String(decoding: error.utf8.map { max($0, 0x20) }, as: UTF8.self)
+    let text = #"{"error":\#(JsonQuoting.standard.quote(line)),"code":"\#(code)"}"#
     return HttpResponse(
       status: status, headers: [("content-type", "application/json")], body: Array(text.utf8))
   }

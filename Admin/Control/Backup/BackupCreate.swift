@@ -1,6 +1,7 @@
 internal import AdminMessages
 internal import Base
 internal import Glibc
+internal import Json
 internal import Settings
 
 enum BackupCreate: Command {

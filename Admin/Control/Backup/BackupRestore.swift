@@ -1,6 +1,7 @@
 internal import Base
 internal import BaseCrypto
 internal import Glibc
+internal import Json
 internal import Report
 internal import Settings
 internal import Store

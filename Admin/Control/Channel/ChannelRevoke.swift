@@ -1,6 +1,7 @@
 internal import AdminMessages
 internal import Base
 internal import Codec
+internal import Json
 internal import Settings
 
 enum ChannelRevoke: Command {
@@ -34,7 +35,7 @@ enum GrantChange {
         ],
         .object([
           JsonMember("channel", .string(name)), JsonMember("tenant", .string(tenant)),
-          JsonMember("granted", .boolean(granted)),
+          JsonMember("granted", .bool(granted)),
         ]), name: name, notes: notes))
   }
 

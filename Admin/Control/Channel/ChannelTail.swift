@@ -2,6 +2,7 @@ internal import AdminMessages
 internal import Base
 internal import ChannelMessages
 internal import Codec
+internal import Json
 internal import Settings
 
 /// The last messages of a channel, or all from a sequence. Payloads are ciphertext: only their sizes

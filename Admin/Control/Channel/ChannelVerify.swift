@@ -1,5 +1,6 @@
 internal import AdminMessages
 internal import Base
+internal import Json
 internal import Settings
 
 /// Reads everything that is stored and checks it. Ends with 1 when anything is wrong.
@@ -50,7 +51,7 @@ enum ChannelVerify: Command {
       ])
     }
     let json = JsonValue.object([
-      JsonMember("ok", .boolean(findings.isEmpty && missing.nodes.isEmpty)),
+      JsonMember("ok", .bool(findings.isEmpty && missing.nodes.isEmpty)),
       JsonMember("channels", .unsigned(last.channels)),
       JsonMember("records", .unsigned(last.records)),
       JsonMember("messages", .unsigned(last.messages)),

@@ -1,4 +1,5 @@
 internal import AdminMessages
+internal import Json
 internal import Settings
 
 /// How a channel looks in every command.

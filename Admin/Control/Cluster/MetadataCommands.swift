@@ -1,6 +1,7 @@
 import AdminMessages
 import Base
 import Codec
+internal import Json
 import Settings
 
 enum MetadataShow: Command {

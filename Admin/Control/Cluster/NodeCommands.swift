@@ -1,6 +1,7 @@
 internal import AdminMessages
 internal import Base
 internal import Checks
+internal import Json
 internal import Settings
 
 /// How a node of a cluster looks in every command.
@@ -46,8 +47,8 @@ enum NodeView {
       JsonMember("rtt_median_ns", n.rttMedianNs > 0 ? .integer(n.rttMedianNs) : .null),
       JsonMember("sessions", n.hasLoad ? .unsigned(n.sessions) : .null),
       JsonMember("channels", n.hasLoad ? .unsigned(n.channels) : .null),
-      JsonMember("hosts_metadata", .boolean(n.hostsMetadata)),
-      JsonMember("draining", .boolean(n.draining)), JsonMember("forgotten", .boolean(n.forgotten)),
+      JsonMember("hosts_metadata", .bool(n.hostsMetadata)),
+      JsonMember("draining", .bool(n.draining)), JsonMember("forgotten", .bool(n.forgotten)),
       JsonMember("held", .string(n.held)),
     ])
   }

@@ -1,5 +1,6 @@
 internal import AdminMessages
 internal import Base
+internal import Json
 internal import Settings
 
 /// A node goes on without the data that it had: its disk is lost, or only an old copy is left.
@@ -91,7 +92,7 @@ enum NodeReplace: Command {
           Field("Channels known", Shown.list(r.channels)),
         ],
         .object([
-          JsonMember("node", .string(r.node)), JsonMember("done", .boolean(r.done)),
+          JsonMember("node", .string(r.node)), JsonMember("done", .bool(r.done)),
           JsonMember("slots", .unsigned(UInt64(r.slots))),
           JsonMember("inherited", .unsigned(UInt64(r.inherited))),
           JsonMember("held", .string(r.held)),

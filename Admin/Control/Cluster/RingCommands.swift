@@ -1,5 +1,6 @@
 internal import AdminMessages
 internal import Base
+internal import Json
 internal import Settings
 
 enum RingShow: Command {
@@ -34,7 +35,7 @@ enum RingShow: Command {
             JsonMember("slots", .unsigned(UInt64(ring.slots))),
             JsonMember("replicas", .unsigned(UInt64(ring.replicas))),
             JsonMember("moving", .unsigned(UInt64(ring.moving))),
-            JsonMember("staged", .boolean(ring.staged)),
+            JsonMember("staged", .bool(ring.staged)),
             JsonMember("metadata_host", .string(ring.metadataHost)),
             JsonMember("shown_by", .string(ring.shownBy)),
             JsonMember("nodes", .array(ring.nodes.map { RingView.json($0, plan: false) })),
@@ -244,7 +245,7 @@ enum RingHistoryShow: Command {
         json: .object([
           JsonMember("version", .unsigned(v.version)),
           JsonMember("revision", .unsigned(v.revision)),
-          JsonMember("current", .boolean(v.current)),
+          JsonMember("current", .bool(v.current)),
           JsonMember("nodes", .array(v.nodes.map { RingView.json($0, plan: false) })),
         ]), name: "\(v.version)")
     }

@@ -1,4 +1,5 @@
 internal import AdminMessages
+internal import Json
 internal import Settings
 
 /// How the ring looks in every command.
@@ -85,8 +86,8 @@ enum RingView {
 
   static func json(_ p: AdminRingPlan) -> JsonValue {
     .object([
-      JsonMember("version", .unsigned(p.version)), JsonMember("staged", .boolean(p.staged)),
-      JsonMember("applied", .boolean(p.applied)), JsonMember("empty", .boolean(p.empty)),
+      JsonMember("version", .unsigned(p.version)), JsonMember("staged", .bool(p.staged)),
+      JsonMember("applied", .bool(p.applied)), JsonMember("empty", .bool(p.empty)),
       JsonMember("replicas", .unsigned(UInt64(p.replicas))),
       JsonMember("moves", .unsigned(UInt64(p.moves))),
       JsonMember("bytes_to_copy", .unsigned(p.bytes)),

@@ -1,4 +1,5 @@
 internal import Base
+internal import Json
 internal import Settings
 
 enum ContextList: Command {
@@ -18,10 +19,10 @@ enum ContextList: Command {
         ],
         json: .object([
           JsonMember("context", .string(name)),
-          JsonMember("current", .boolean(name == file.current)),
+          JsonMember("current", .bool(name == file.current)),
           JsonMember("admin_socket", .string(entry.socket)),
           JsonMember("address", .string(entry.address)), JsonMember("data", .string(entry.data)),
-          JsonMember("tls", .boolean(entry.isTls)), JsonMember("ca", .string(entry.authority)),
+          JsonMember("tls", .bool(entry.isTls)), JsonMember("ca", .string(entry.authority)),
           JsonMember("token_file", .string(entry.tokenFile)),
         ]), name: name)
     }

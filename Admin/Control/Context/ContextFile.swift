@@ -82,20 +82,7 @@ struct ContextFile: Equatable {
   }
 
   /// A basic string of TOML; what it cannot hold as it is, is escaped.
-  static func quoted(_ text: String) -> String {
-    var out = "\""
-    for scalar in text.unicodeScalars {
-      switch scalar {
-      case "\"": out += "\\\""
-      case "\\": out += "\\\\"
-      case _ where scalar.value < 0x20 || scalar.value == 0x7f:
-        let hex = String(scalar.value, radix: 16)
-        out += "\\u" + String(repeating: "0", count: 4 - hex.count) + hex
-      default: out.unicodeScalars.append(scalar)
-      }
-    }
-    return out + "\""
-  }
+  static func quoted(_ text: String) -> String { JsonQuoting.standard.quote(text) }
 
   func entry(_ name: String) throws(Fault) -> Entry {
     if let entry = entries[name] { return entry }

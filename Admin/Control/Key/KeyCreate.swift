@@ -1,5 +1,6 @@
 internal import AdminMessages
 internal import Base
+internal import Json
 internal import Settings
 
 enum KeyCreate: Command {

@@ -1,4 +1,5 @@
 internal import AdminMessages
+internal import Json
 
 /// How an API key looks in every command. Never the key itself.
 enum KeyView {

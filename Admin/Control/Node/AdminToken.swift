@@ -1,5 +1,6 @@
 internal import AdminMessages
 internal import Base
+internal import Json
 internal import Settings
 
 enum AdminToken: Command {
@@ -35,7 +36,7 @@ enum AdminToken: Command {
         JsonMember("token", .string(made.token)),
         JsonMember("expires", Shown.timeJson(made.expiresUnixNs)),
         JsonMember("id", .string(made.id)), JsonMember("name", .string(request.name)),
-        JsonMember("read_only", .boolean(request.readOnly)),
+        JsonMember("read_only", .bool(request.readOnly)),
       ]), name: made.token, notes: [Note("Keep it: it is shown this once and \(opens).")])
     let once = OnceShown("admin token", made.token, isName: true)
     // An older node cannot revoke it.
@@ -70,7 +71,7 @@ enum AdminTokenList: Command {
       ],
       json: .object([
         JsonMember("id", .string(t.id)), JsonMember("name", .string(t.name)),
-        JsonMember("read_only", .boolean(t.readOnly)), JsonMember("state", .string(state)),
+        JsonMember("read_only", .bool(t.readOnly)), JsonMember("state", .string(state)),
         JsonMember("created", Shown.timeJson(t.createdUnixNs)),
         JsonMember("expires", Shown.timeJson(t.expiresUnixNs)),
         JsonMember("revoked", Shown.timeJson(t.revokedUnixNs)),

@@ -1,4 +1,5 @@
 internal import Base
+internal import Json
 internal import Settings
 
 /// The settings `posthoused` would run with, given the same file, environment and flags.
@@ -39,7 +40,7 @@ enum ConfigShow: Command {
     let value: JsonValue =
       switch setting.value {
       case .integer(let n), .bytes(let n): .integer(n)
-      case .boolean(let flag): .boolean(flag)
+      case .boolean(let flag): .bool(flag)
       case .list(let texts): .strings(texts)
       case .string, .duration: .string(setting.value.text)
       }

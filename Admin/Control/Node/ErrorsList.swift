@@ -1,4 +1,5 @@
 internal import Base
+internal import Json
 internal import Settings
 
 enum ErrorsList: Command {
@@ -23,7 +24,7 @@ enum ErrorsList: Command {
     .object([
       JsonMember("code", .string(code.rawValue)), JsonMember("what", .string(code.what)),
       JsonMember("advice", .string(code.advice)),
-      JsonMember("retriable", .boolean(code.isRetriable)),
+      JsonMember("retriable", .bool(code.isRetriable)),
       JsonMember("grpc", .integer(Int64(code.grpc.rawValue))),
       JsonMember("http", .integer(Int64(code.http))),
       JsonMember("exit", .integer(Int64(ExitCode(code).rawValue))),

@@ -1,5 +1,6 @@
 internal import AdminMessages
 internal import Base
+internal import Json
 internal import Settings
 
 /// Ends a node so that another can go on: its agents are asked to connect anew.

@@ -1,6 +1,7 @@
 internal import AdminMessages
 internal import Base
 internal import Checks
+internal import Json
 internal import Report
 internal import Settings
 
@@ -106,10 +107,10 @@ enum StatusShow: Command {
     .object([
       JsonMember("node", .string(s.nodeName)), JsonMember("version", .string(s.version)),
       JsonMember("started", Shown.timeJson(s.startedUnixNs)),
-      JsonMember("ready", .boolean(s.ready)),
+      JsonMember("ready", .bool(s.ready)),
       JsonMember("not_ready_reasons", .strings(s.notReadyReasons)),
       JsonMember("advice", .string(s.advice)),
-      JsonMember("draining", .boolean(s.draining)), JsonMember("auth", .string(s.auth)),
+      JsonMember("draining", .bool(s.draining)), JsonMember("auth", .string(s.auth)),
       JsonMember("grpc", .string(s.grpcAddress)), JsonMember("http", .string(s.httpAddress)),
       JsonMember("sessions", .unsigned(s.sessions)),
       JsonMember("channels_active", .unsigned(s.channelsActive)),

@@ -1,4 +1,5 @@
 internal import Base
+internal import Json
 internal import Report
 internal import Settings
 

@@ -1,3 +1,6 @@
+internal import Base
+internal import Json
+
 /// Names come from the network. Before they reach a terminal, whatever could steer it is made visible.
 enum Printable {
   /// Control characters (C0, DEL, C1), line and paragraph separators, and the marks that turn the
@@ -24,4 +27,15 @@ enum Printable {
     }
     return out
   }
+}
+
+extension JsonValue {
+  /// Whatever could steer a terminal is escaped as well: nothing is lost, nothing acts.
+  private static let quoting = JsonQuoting(alsoEscapes: Printable.steers)
+
+  /// One line.
+  var compact: String { String(decoding: bytes(Self.quoting), as: UTF8.self) }
+
+  /// Two spaces a level.
+  var pretty: String { String(decoding: bytes(Self.quoting, indented: true), as: UTF8.self) }
 }

@@ -1,4 +1,5 @@
 internal import Base
+internal import Json
 
 /// `-o`.
 public enum OutputForm: String, Sendable, CaseIterable { case table, wide, json, jsonl, name }
@@ -201,7 +202,7 @@ final class Renderer {
             JsonMember("code", .string(fault.code.rawValue)),
             JsonMember("message", .string(fault.description)),
             JsonMember("advice", .string(fault.code.advice)),
-            JsonMember("retriable", .boolean(fault.code.isRetriable)),
+            JsonMember("retriable", .bool(fault.code.isRetriable)),
             JsonMember("exit", .integer(Int64(ExitCode(fault.code).rawValue))),
           ]))
       ])

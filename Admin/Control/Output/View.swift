@@ -1,5 +1,6 @@
 internal import Base
 internal import Checks
+internal import Json
 internal import Settings
 
 /// A column of a table. `isWide`: shown by `-o wide` only.

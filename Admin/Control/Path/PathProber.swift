@@ -24,7 +24,7 @@ struct PathProber {
     if case .apiKey(let key) = plan.credential, api.page?.isFromApi == true {
       var reply = client.fetch(
         "POST", address.at("/v1/tokens"), fields: [("authorization", "Bearer \(key)")])
-      token = Json.JsonValue(parsing: reply.body)?["token"]?.text
+      token = JsonValue(parsing: reply.body)?["token"]?.text
       reply.body = []
       api.tokenExchange = reply
       api.hasToken = token != nil

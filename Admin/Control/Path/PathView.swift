@@ -1,4 +1,5 @@
 internal import Base
+internal import Json
 
 /// The report of `posthouse path`.
 struct PathView {
@@ -20,7 +21,7 @@ struct PathView {
       diagnosis.findings.flatMap { self.notes($0, of: diagnosis, isWide: form == .wide) }
     }
     let json = JsonValue.object([
-      JsonMember("ok", .boolean(exitCode == .done)),
+      JsonMember("ok", .bool(exitCode == .done)),
       JsonMember("addresses", .array(diagnoses.map { self.json($0) })),
     ])
     return .record(diagnoses.flatMap(fields), json, name: "", notes: notes + [verdict])

@@ -1,4 +1,5 @@
 internal import AdminMessages
+internal import Json
 internal import Settings
 
 /// How gossip looks in every command.
@@ -31,7 +32,7 @@ enum GossipView {
   static func json(_ o: AdminGossipOrigin) -> JsonValue {
     .object([
       JsonMember("relay_id", .string(o.relayID)), JsonMember("agents", .unsigned(o.live)),
-      JsonMember("tombstones", .unsigned(o.tombstones)), JsonMember("hidden", .boolean(o.hidden)),
+      JsonMember("tombstones", .unsigned(o.tombstones)), JsonMember("hidden", .bool(o.hidden)),
       JsonMember("heard_ago_ns", .integer(o.heardAgoNs)),
       JsonMember("incarnation", .unsigned(o.incarnation)),
       JsonMember("sequence", .unsigned(o.sequence)), JsonMember("floor", .unsigned(o.floor)),

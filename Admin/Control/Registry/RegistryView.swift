@@ -1,5 +1,6 @@
 internal import AdminMessages
 internal import Base
+internal import Json
 
 /// How an agent looks in every command.
 enum RegistryView {
@@ -50,7 +51,7 @@ enum RegistryView {
       JsonMember("source_relay_id", .string(r.sourceRelayID)),
       JsonMember("registered_at", Shown.timeJson(r.registeredUnixNs)),
       JsonMember("expires_at", Shown.timeJson(r.expiresUnixNs)),
-      JsonMember("proved", .boolean(r.proved)), JsonMember("version", .unsigned(r.version)),
+      JsonMember("proved", .bool(r.proved)), JsonMember("version", .unsigned(r.version)),
       JsonMember("incarnation", .unsigned(r.incarnation)),
       JsonMember("sequence", .unsigned(r.sequence)),
       JsonMember(

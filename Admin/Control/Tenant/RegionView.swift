@@ -1,4 +1,5 @@
 internal import AdminMessages
+internal import Json
 
 /// How a tenant's binding to a region looks in every command. A binding without a region stands for an unbound tenant.
 enum RegionView {

@@ -1,5 +1,6 @@
 internal import AdminMessages
 internal import Base
+internal import Json
 
 /// How a tenant looks in every command.
 enum TenantView {

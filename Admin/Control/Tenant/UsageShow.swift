@@ -1,5 +1,6 @@
 internal import AdminMessages
 internal import Base
+internal import Json
 internal import Settings
 
 /// Shows what tenants have used today, beside what they may.
@@ -55,7 +56,7 @@ enum UsageShow: Command {
         JsonMember("messages_per_day", .unsigned(quota.messagesPerDay)),
         JsonMember("bytes_today", .unsigned(t.bytesToday)),
         JsonMember("bytes_per_day", .unsigned(quota.bytesPerDay)),
-        JsonMember("over_quota", .boolean(isOver)), JsonMember("state", .string(t.state)),
+        JsonMember("over_quota", .bool(isOver)), JsonMember("state", .string(t.state)),
       ]), name: t.tenant)
   }
 

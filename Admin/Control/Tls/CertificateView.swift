@@ -1,5 +1,6 @@
 internal import Base
 internal import BaseCrypto
+internal import Json
 
 /// How a certificate looks in every command.
 enum CertificateView {

@@ -1,5 +1,6 @@
 internal import Base
 internal import BaseCrypto
+internal import Json
 internal import Report
 internal import Settings
 

@@ -1,5 +1,6 @@
 internal import Base
 internal import Checks
+internal import Json
 internal import Settings
 
 /// All that can be asked about the health of a node and its cluster, a line each. Ends with 1 when one of them is bad.

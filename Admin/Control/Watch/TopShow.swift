@@ -1,6 +1,7 @@
 internal import AdminMessages
 internal import Base
 internal import Glibc
+internal import Json
 internal import Report
 internal import Settings
 
@@ -70,7 +71,7 @@ enum TopShow: Command {
         JsonMember("delivered_per_second", .unsigned(UInt64(given.rounded()))),
         JsonMember("disk_free_bytes", .unsigned(s.diskFreeBytes)),
         JsonMember("disk_used_bytes", .unsigned(s.diskUsedBytes)),
-        JsonMember("ready", .boolean(s.ready)), JsonMember("draining", .boolean(s.draining)),
+        JsonMember("ready", .bool(s.ready)), JsonMember("draining", .bool(s.draining)),
       ]), name: state)
   }
 

@@ -122,9 +122,7 @@ extension JSONValue {
 
   /// Reads JSON of strangers; nil: the bytes are none, or too many values.
   static func read(_ bytes: [UInt8]) -> JSONValue? {
-    var bounds = JsonBounds()
-    bounds.depth = Limits.a2aJsonDepth
-    bounds.values = Limits.a2aJsonValues
+    let bounds = JsonBounds(depth: Limits.a2aJsonDepth, values: Limits.a2aJsonValues)
     return JsonValue(parsing: bytes, within: bounds).map { JSONValue($0) }
   }
 
@@ -133,6 +131,7 @@ extension JSONValue {
     case .null: self = .null
     case .bool(let value): self = .bool(value)
     case .integer(let value): self = .number(Double(value))
+    case .unsigned(let value): self = .number(Double(value))
     case .number(let value): self = .number(value)
     case .string(let value): self = .string(value)
     case .array(let values): self = .array(values.map { JSONValue($0) })

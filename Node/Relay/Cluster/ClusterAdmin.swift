@@ -3,6 +3,7 @@ import Base
 import ClusterMessages
 import Codec
 import HttpApi
+import Json
 import Loop
 import Membership
 import Ring

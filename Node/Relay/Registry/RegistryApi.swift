@@ -2,6 +2,7 @@ import Base
 import Gossip
 import Http
 import HttpApi
+import Json
 import Loop
 import Mcp
 import Registry

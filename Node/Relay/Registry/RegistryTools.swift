@@ -1,6 +1,7 @@
 import Base
 import Http
 import HttpApi
+import Json
 import Loop
 import Mcp
 import Registry
