@@ -124,7 +124,7 @@ final class TokenApi: Sendable {
   /// - Throws: `forbidden` for a channel of another tenant.
   func release(_ channel: String) async throws(AgentError) {
     if !hasKey { return }
-    var call = TokenCall("DELETE", "/v1/channels/\(Self.escaped(channel))/creator")
+    var call = TokenCall("DELETE", "/v1/channels/\(Text.urlComponent(channel))/creator")
     call.answerStatus = 404
     let _: JSONValue = try await calls.ask(call)
   }
@@ -157,12 +157,12 @@ final class TokenApi: Sendable {
   }
 
   private func welcomeCall(_ request: String) -> TokenCall {
-    var call = TokenCall("GET", "/v1/channels/welcome/\(Self.escaped(request))")
+    var call = TokenCall("GET", "/v1/channels/welcome/\(Text.urlComponent(request))")
     call.notFoundRemedy = Self.invitationRemedy
     return call
   }
   private func pendingCall(_ channel: String, limit: Int) -> TokenCall {
-    TokenCall("GET", "/v1/channels/pending?channel=\(Self.escaped(channel))&limit=\(limit)")
+    TokenCall("GET", "/v1/channels/pending?channel=\(Text.urlComponent(channel))&limit=\(limit)")
   }
 
   /// Waits for join requests and leases up to `TokenApiLimits.joinBatch` of them. An empty list comes after about
@@ -247,8 +247,8 @@ final class TokenApi: Sendable {
   // MARK: grants
 
   private func grantPath(_ channel: String, _ guest: MemberName) -> String {
-    "/v1/channels/\(Self.escaped(channel))/grants/\(Self.escaped(guest.tenant))/agents/"
-      + Self.escaped(guest.name)
+    "/v1/channels/\(Text.urlComponent(channel))/grants/\(Text.urlComponent(guest.tenant))/agents/"
+      + Text.urlComponent(guest.name)
   }
 
   /// Lets another tenant's agent use the channel; an admin may also answer join requests.
@@ -268,7 +268,8 @@ final class TokenApi: Sendable {
   /// The tenants that have a grant.
   func guestTenants(of channel: String) async throws(AgentError) -> [String] {
     struct Channel: Decodable { var grants: [String] }
-    let found: Channel = try await ask("GET", "/v1/channels/\(Self.escaped(channel))", String?.none)
+    let found: Channel = try await ask(
+      "GET", "/v1/channels/\(Text.urlComponent(channel))", String?.none)
     return found.grants
   }
 
@@ -294,7 +295,9 @@ final class TokenApi: Sendable {
   }
 
   /// The directory calls an agent's name its DID.
-  private func place(_ name: String) -> String { "/v1/agents/\(Self.escaped(name))/key-packages" }
+  private func place(_ name: String) -> String {
+    "/v1/agents/\(Text.urlComponent(name))/key-packages"
+  }
 
   func list(_ name: String, isPublic: Bool) async throws(AgentError) {
     let _: JSONValue = try await ask("POST", "/v1/agents", Listing(did: name, public: isPublic))
@@ -329,19 +332,6 @@ final class TokenApi: Sendable {
     _ method: String, _ path: String, _ body: (some Encodable)?
   ) async throws(AgentError) -> Answer {
     try await calls.ask(TokenCall(method, path, body))
-  }
-
-  /// Percent-encodes a path segment or the value of a query parameter. Dots too: proxies resolve a segment `..`.
-  static func escaped(_ text: String) -> String {
-    let digits = Array("0123456789ABCDEF".utf8)
-    var bytes: [UInt8] = []
-    for byte in text.utf8 {
-      switch Unicode.Scalar(byte) {
-      case "a"..."z", "A"..."Z", "0"..."9", "-", "_": bytes.append(byte)
-      default: bytes += [UInt8(ascii: "%"), digits[Int(byte >> 4)], digits[Int(byte & 15)]]
-      }
-    }
-    return String(decoding: bytes, as: UTF8.self)
   }
 }
 

@@ -1,3 +1,4 @@
+internal import Base
 internal import Http
 internal import Json
 internal import P2P
@@ -17,7 +18,7 @@ enum DidDocument {
     let parts = name.dropFirst("did:web:".count).split(
       separator: ":", omittingEmptySubsequences: false)
     // A part's text leads to no other server or folder.
-    let texts = parts.map { HttpRequest.percentDecode($0) ?? "" }
+    let texts = parts.map { Text.percentDecode($0) ?? "" }
     let isPlain = texts.allSatisfy { text in
       !text.isEmpty && text != "." && text != ".." && !text.contains { "/?#@\\".contains($0) }
     }

@@ -1,4 +1,5 @@
 import Base
+import Http
 import Token
 
 /// Maps a request of the token API (Proto/openapi/token.yaml) to what the token engine is asked. Pure.
@@ -71,7 +72,7 @@ struct ApiRouter {
     guard raw.count >= 3, raw.count <= 8, raw[0].isEmpty, raw[1] == "v1" else { return nil }
     var parts: [String] = []
     for segment in raw.dropFirst(2) {
-      guard let part = PercentText.decode(segment) else {
+      guard let part = Text.percentDecode(segment) else {
         throw Fault(.badRequest, "the path is not percent-encoded UTF-8")
       }
       if part.isEmpty { return nil }
@@ -255,16 +256,13 @@ struct ApiRouter {
 
 /// The parameters of a query: the first of each name, what is unknown is ignored.
 struct ApiQuery {
-  private var parameters: [String: String] = [:]
+  private let parameters: [String: String]
 
   init(_ text: String) throws(Fault) {
-    for part in text.split(separator: "&") {
-      let pair = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-      guard let name = PercentText.decode(pair[0], plusIsBlank: true),
-        let value = PercentText.decode(pair.count == 2 ? pair[1] : "", plusIsBlank: true)
-      else { throw Fault(.badRequest, "the query is not percent-encoded UTF-8") }
-      if parameters[name] == nil { parameters[name] = value }
+    guard let all = HttpRequest.parameters(of: text) else {
+      throw Fault(.badRequest, "the query is not percent-encoded UTF-8")
     }
+    parameters = Dictionary(all.map { ($0.name, $0.value) }) { first, _ in first }
   }
 
   subscript(_ name: String) -> String? { parameters[name] }
@@ -296,26 +294,6 @@ struct ApiQuery {
       throw Fault(.badRequest, "`\(name)` is a day as YYYY-MM-DD, from 1970 on")
     }
     return day
-  }
-}
-
-enum PercentText {
-  /// nil for a broken escape or what is no UTF-8.
-  static func decode(_ text: some StringProtocol, plusIsBlank: Bool = false) -> String? {
-    var out: [UInt8] = []
-    var rest = text.utf8.makeIterator()
-    while let c = rest.next() {
-      switch c {
-      case UInt8(ascii: "+") where plusIsBlank: out.append(0x20)
-      case UInt8(ascii: "%"):
-        guard let high = rest.next(), let low = rest.next(),
-          let byte = Text.hexDecode(String(decoding: [high, low], as: UTF8.self))
-        else { return nil }
-        out += byte
-      default: out.append(c)
-      }
-    }
-    return String(validating: out, as: UTF8.self)
   }
 }
 

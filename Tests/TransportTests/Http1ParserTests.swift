@@ -104,7 +104,7 @@ private func parse(_ text: String, pieces: Int = .max, bounds: Http1Parser.Bound
   }
 
   @Test("percent escapes are decoded or refused") func percent() {
-    #expect(HttpRequest.percentDecode("a%20b%C3%A9") == "a bé")
-    for bad in ["%", "%1", "%zz", "%ff"] { #expect(HttpRequest.percentDecode(bad) == nil) }
+    #expect(Text.percentDecode("a%20b%C3%A9") == "a bé")
+    for bad in ["%", "%1", "%zz", "%ff"] { #expect(Text.percentDecode(bad) == nil) }
   }
 }

@@ -132,7 +132,7 @@ struct HttpTextTarget: FuzzTarget {
     if let seconds = GrpcTextChecks.timeout(input) {
       try check(seconds >= 0, "a timeout before now")
     }
-    guard let decoded = HttpRequest.percentDecode(text) else { return false }
+    guard let decoded = Text.percentDecode(text) else { return false }
     try check(decoded.utf8.count <= text.utf8.count, "decoding made text longer")
     return true
   }

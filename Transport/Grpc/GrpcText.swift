@@ -2,20 +2,9 @@ public import Base
 
 /// Text forms of the gRPC wire: percent-encoded messages, timeouts, status.
 public enum GrpcText {
-  private static let hex = Array("0123456789ABCDEF".utf8)
-
   /// `grpc-message`: printable ASCII but `%` stands for itself, every other byte of UTF-8 is `%XX`.
   public static func percentEncode(_ text: String) -> String {
-    if text.utf8.allSatisfy({ $0 >= 0x20 && $0 <= 0x7e && $0 != 0x25 }) { return text }
-    var out: [UInt8] = []
-    for byte in text.utf8 {
-      if byte >= 0x20, byte <= 0x7e, byte != 0x25 {
-        out.append(byte)
-      } else {
-        out += [0x25, hex[Int(byte >> 4)], hex[Int(byte & 15)]]
-      }
-    }
-    return String(decoding: out, as: UTF8.self)
+    Text.percentEncode(text) { $0 >= 0x20 && $0 <= 0x7e && $0 != 0x25 }
   }
 
   /// As much of a message as `grpc-message` carries: `Limits.grpcMessageBytes` of UTF-8, whole characters, and three dots
@@ -35,31 +24,8 @@ public enum GrpcText {
 
   /// Decodes `%XX`; text that is no valid escape stays as it is.
   public static func percentDecode(_ text: String) -> String {
-    let bytes = Array(text.utf8)
-    guard bytes.contains(0x25) else { return text }
-    var out: [UInt8] = []
-    var i = 0
-    while i < bytes.count {
-      if bytes[i] == 0x25, i + 2 < bytes.count, let high = nibble(bytes[i + 1]),
-        let low = nibble(bytes[i + 2])
-      {
-        out.append(high << 4 | low)
-        i += 3
-      } else {
-        out.append(bytes[i])
-        i += 1
-      }
-    }
-    return String(decoding: out, as: UTF8.self)
-  }
-
-  private static func nibble(_ c: UInt8) -> UInt8? {
-    switch c {
-    case 0x30...0x39: c - 0x30
-    case 0x41...0x46: c - 0x41 + 10
-    case 0x61...0x66: c - 0x61 + 10
-    default: nil
-    }
+    text.utf8.contains(0x25)
+      ? String(decoding: Text.percentDecodeLeniently(text), as: UTF8.self) : text
   }
 
   /// `grpc-timeout`: one to eight digits and a unit of `HMSmun`. nil when it is anything else.

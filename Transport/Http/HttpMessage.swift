@@ -17,40 +17,18 @@ public struct HttpRequest: Sendable {
   /// The first value of a field; `name` in lower case.
   public func header(_ name: String) -> String? { headers.first { $0.name == name }?.value }
 
-  /// Decodes `%XX`; nil for a broken escape, or when the result is not UTF-8.
-  public static func percentDecode(_ text: some StringProtocol) -> String? {
-    var out: [UInt8] = []
-    var rest = text.utf8.makeIterator()
-    while let c = rest.next() {
-      guard c == UInt8(ascii: "%") else {
-        out.append(c)
-        continue
-      }
-      guard let a = rest.next().flatMap(nibble), let b = rest.next().flatMap(nibble) else {
-        return nil
-      }
-      out.append(a << 4 | b)
-    }
-    return String(validating: out, as: UTF8.self)
-  }
-
-  private static func nibble(_ c: UInt8) -> UInt8? {
-    switch c {
-    case 0x30...0x39: c - 0x30
-    case 0x41...0x46: c - 0x41 + 10
-    case 0x61...0x66: c - 0x61 + 10
-    default: nil
-    }
-  }
-
   /// The parameters of the query, decoded (`+` is a blank); nil when one is malformed.
-  public var parameters: [(name: String, value: String)]? {
+  public var parameters: [(name: String, value: String)]? { Self.parameters(of: query) }
+
+  public static func parameters(of query: String) -> [(name: String, value: String)]? {
     var out: [(name: String, value: String)] = []
     for part in query.split(separator: "&") {
       let pair = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-      let texts = pair.map { side in String(side.map { $0 == "+" ? " " : $0 }) }
-      guard let name = HttpRequest.percentDecode(texts[0]),
-        let value = texts.count == 2 ? HttpRequest.percentDecode(texts[1]) : ""
+      let texts = pair.map {
+        String(decoding: $0.utf8.map { $0 == 0x2b ? 0x20 : $0 }, as: UTF8.self)
+      }
+      guard let name = Text.percentDecode(texts[0]),
+        let value = texts.count == 2 ? Text.percentDecode(texts[1]) : ""
       else { return nil }
       out.append((name, value))
     }

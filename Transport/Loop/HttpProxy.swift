@@ -20,7 +20,7 @@ public struct HttpProxy: Sendable, Equatable, CustomStringConvertible {
     // The last `@`, so that a password may hold one without an escape.
     if let at = rest.lastIndex(of: "@") {
       let user = rest[..<at].contains(":") ? rest[..<at] : rest[..<at] + ":"
-      authorization = "Basic " + Self.base64(Self.percentDecode(user))
+      authorization = "Basic " + StandardBase64.encode(Text.percentDecodeLeniently(user))
       rest = rest[at...].dropFirst()
     } else {
       authorization = nil
@@ -40,31 +40,6 @@ public struct HttpProxy: Sendable, Equatable, CustomStringConvertible {
   public func refusal(of target: Endpoint, status: Int) -> String {
     let advice = status == 407 ? " (the proxy requires a valid user and password)" : ""
     return "connecting to \(target) through the proxy \(self): HTTP status \(status)\(advice)"
-  }
-
-  /// A `%` without two hexadecimal digits stands for itself.
-  private static func percentDecode(_ text: Substring) -> [UInt8] {
-    var rest = Array(text.utf8)[...]
-    var bytes: [UInt8] = []
-    while let byte = rest.popFirst() {
-      if byte == UInt8(ascii: "%"), rest.count >= 2,
-        let escaped = Text.hexDecode(String(decoding: rest.prefix(2), as: UTF8.self).lowercased())
-      {
-        bytes += escaped
-        rest = rest.dropFirst(2)
-      } else {
-        bytes.append(byte)
-      }
-    }
-    return bytes
-  }
-
-  /// RFC 4648 section 4.
-  private static func base64(_ bytes: [UInt8]) -> String {
-    let digits = Text.base64url(bytes).map { digit -> Character in
-      digit == "-" ? "+" : digit == "_" ? "/" : digit
-    }
-    return String(digits) + String(repeating: "=", count: (4 - digits.count % 4) % 4)
   }
 }
 

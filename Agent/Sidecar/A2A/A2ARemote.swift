@@ -74,12 +74,13 @@ struct A2ARemote: Equatable {
   }
 
   func ask() -> WebRequest {
-    request(.getTask, "GET", "/tasks/\(Self.escaped(taskID))", .object(["id": .string(taskID)]))
+    request(
+      .getTask, "GET", "/tasks/\(Text.urlComponent(taskID))", .object(["id": .string(taskID)]))
   }
 
   func cancel() -> WebRequest {
     request(
-      .cancelTask, "POST", "/tasks/\(Self.escaped(taskID)):cancel",
+      .cancelTask, "POST", "/tasks/\(Text.urlComponent(taskID)):cancel",
       .object(["id": .string(taskID)]))
   }
 
@@ -111,15 +112,6 @@ struct A2ARemote: Equatable {
     if form == .current { return operation.rawValue }
     if form == .anycast, operation == .send { return "tasks/send" }
     return A2AOperation.earlier.first { $0.value == operation }?.key ?? operation.rawValue
-  }
-
-  private static func escaped(_ id: String) -> String {
-    id.utf8.map { byte in
-      let isPlain =
-        (0x30...0x39).contains(byte) || (0x41...0x5a).contains(byte)
-        || (0x61...0x7a).contains(byte) || byte == 0x2d || byte == 0x5f
-      return isPlain ? String(UnicodeScalar(byte)) : "%" + Text.hex([byte])
-    }.joined()
   }
 
   // MARK: answers

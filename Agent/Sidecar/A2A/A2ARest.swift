@@ -1,4 +1,5 @@
 internal import AgentKit
+internal import Base
 internal import Http
 
 /// A2A over HTTP+JSON: paths and verbs in place of methods (A2A 1.0, section 11). Those of 0.3 begin with `/v1`.
@@ -15,7 +16,7 @@ struct A2ARest {
       var names = path.split(separator: "/", omittingEmptySubsequences: false).dropFirst()
       isEarlier = names.first == "v1"
       if isEarlier { names = names.dropFirst() }
-      let parts = names.compactMap { HttpRequest.percentDecode($0) }
+      let parts = names.compactMap { Text.percentDecode($0) }
       guard parts.count == names.count, let first = parts.first else { return nil }
       switch (first, parts.count) {
       case ("message:send", 1): verbs = ["POST": .send]

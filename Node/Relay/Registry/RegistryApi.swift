@@ -62,7 +62,7 @@ final class RegistryApi: HttpHandler {
   private static func parts(_ path: String) throws(Fault) -> [String] {
     var parts: [String] = []
     for part in path.split(separator: "/") {
-      guard let text = HttpRequest.percentDecode(part) else {
+      guard let text = Text.percentDecode(part) else {
         throw Fault(.badRequest, "the path is not percent-encoded UTF-8")
       }
       parts.append(text)
