@@ -21,8 +21,9 @@ public struct CertificateProof {
       throw .tooMuch("words in its certificate")
     }
     var rest = bytes[...]
-    guard var parts = Self.take(0x30, &rest), rest.isEmpty, let key = Self.take(0x04, &parts),
-      let signature = Self.take(0x04, &parts), parts.isEmpty
+    guard var parts = DerElement(DerElement.sequence, from: &rest)?.content, rest.isEmpty,
+      let key = DerElement(DerElement.octetString, from: &parts)?.content,
+      let signature = DerElement(DerElement.octetString, from: &parts)?.content, parts.isEmpty
     else { throw .malformed("certificate") }
     self.key = try PeerKey(encoded: Array(key))
     self.signature = Array(signature)
@@ -30,7 +31,8 @@ public struct CertificateProof {
 
   /// The extension's value: a sequence of two octet strings, in DER.
   public var bytes: [UInt8] {
-    Self.element(0x30, Self.element(0x04, key.encoded) + Self.element(0x04, signature))
+    let parts = [key.encoded, signature].flatMap { DerElement.encode(DerElement.octetString, $0) }
+    return DerElement.encode(DerElement.sequence, parts)
   }
 
   /// Whether the owner of the key has signed a certificate with this public key.
@@ -40,30 +42,5 @@ public struct CertificateProof {
 
   private static func signed(_ publicKey: [UInt8]) -> [UInt8] {
     Array("libp2p-tls-handshake:".utf8) + publicKey
-  }
-
-  private static func element(_ tag: UInt8, _ content: [UInt8]) -> [UInt8] {
-    let count = content.count
-    let head: [UInt8] =
-      count < 0x80
-      ? [UInt8(count)]
-      : count < 0x100 ? [0x81, UInt8(count)] : [0x82, UInt8(count >> 8), UInt8(count & 0xFF)]
-    return [tag] + head + content
-  }
-
-  private static func take(_ tag: UInt8, _ input: inout ArraySlice<UInt8>) -> ArraySlice<UInt8>? {
-    guard input.popFirst() == tag, let first = input.popFirst() else { return nil }
-    var count = Int(first)
-    if first >= 0x80 {
-      guard first == 0x81 || first == 0x82 else { return nil }
-      count = 0
-      for _ in 0x80..<first {
-        guard let next = input.popFirst() else { return nil }
-        count = count << 8 | Int(next)
-      }
-    }
-    guard input.count >= count else { return nil }
-    defer { input = input.dropFirst(count) }
-    return input.prefix(count)
   }
 }

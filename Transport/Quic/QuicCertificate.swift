@@ -1,3 +1,4 @@
+internal import Base
 internal import CNgtcp2
 internal import Glibc
 
@@ -135,9 +136,10 @@ public struct PeerCertificate {
   private static func checkSignature(
     _ certificate: gnutls_x509_crt_t?, _ der: [UInt8]
   ) throws(QuicFault) {
-    guard let outer = element(of: der[...]), var signed = element(of: outer.content) else {
-      throw QuicFault("the peer's certificate is no X.509")
-    }
+    var rest = der[...]
+    guard var parts = DerElement(DerElement.sequence, from: &rest)?.content,
+      var signed = DerElement(DerElement.sequence, from: &parts)?.whole
+    else { throw QuicFault("the peer's certificate is no X.509") }
     var count = der.count
     var signature = [UInt8](repeating: 0, count: count)
     let algorithm = gnutls_x509_crt_get_signature_algorithm(certificate)
@@ -146,7 +148,7 @@ public struct PeerCertificate {
     }
     try QuicCertificate.check("reading the peer's certificate", algorithm, got)
     try withPublicKey(of: certificate) { key throws(QuicFault) in
-      let code = signed.whole.withUnsafeMutableBufferPointer { data in
+      let code = signed.withUnsafeMutableBufferPointer { data in
         signature.withUnsafeMutableBufferPointer { signature in
           var first = gnutls_datum_t(data: data.baseAddress, size: UInt32(data.count))
           var second = gnutls_datum_t(data: signature.baseAddress, size: UInt32(count))
@@ -156,24 +158,5 @@ public struct PeerCertificate {
       }
       try QuicCertificate.check("the peer's certificate is not signed by its own key", code)
     }
-  }
-
-  /// The first DER element of `bytes`: with and without its head.
-  private static func element(
-    of bytes: ArraySlice<UInt8>
-  ) -> (whole: ArraySlice<UInt8>, content: ArraySlice<UInt8>)? {
-    var rest = bytes.dropFirst()
-    guard let first = rest.popFirst() else { return nil }
-    var count = Int(first)
-    if first >= 0x80 {
-      count = 0
-      for _ in 0..<min(first & 0x7F, 4) {
-        guard let next = rest.popFirst() else { return nil }
-        count = count << 8 | Int(next)
-      }
-    }
-    guard rest.count >= count else { return nil }
-    let content = rest.prefix(count)
-    return (bytes[bytes.startIndex..<content.endIndex], content)
   }
 }
