@@ -87,12 +87,7 @@ extension TaskEngine {
 
   /// Index of the first task in the inbox whose place is at least this.
   func firstInbox(from place: UInt64) -> Int {
-    var (low, high) = (0, inbox.count)
-    while low < high {
-      let middle = (low + high) / 2
-      if inbox[middle].place < place { low = middle + 1 } else { high = middle }
-    }
-    return low
+    inbox.indices.partitionPoint { inbox[$0].place >= place }
   }
 
   // MARK: forgetting

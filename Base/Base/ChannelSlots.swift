@@ -15,12 +15,8 @@ public struct ChannelSlots: Hashable, Sendable {
 
   /// Whether channels in this slot may be used. An id in another slot was made before the set was final.
   public func contains(_ slot: UInt16) -> Bool {
-    var (low, high) = (0, slots.count)
-    while low < high {
-      let middle = (low + high) / 2
-      if slots[middle] < slot { low = middle + 1 } else { high = middle }
-    }
-    return low < slots.count && slots[low] == slot
+    let at = slots.indices.partitionPoint { slots[$0] >= slot }
+    return at < slots.count && slots[at] == slot
   }
 
   /// The id of the channel whose name hashes to `hashed`: only the slot's bits differ. Stored data depends on this function.

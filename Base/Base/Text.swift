@@ -15,6 +15,12 @@ public enum Text {
     return String(decoding: out, as: UTF8.self)
   }
 
+  /// A number that is not negative, with zeros before it up to `width` digits.
+  public static func padded(_ number: some BinaryInteger, _ width: Int) -> String {
+    let digits = String(number)
+    return String(repeating: "0", count: max(0, width - digits.utf8.count)) + digits
+  }
+
   public static func hexDecode(_ text: String) -> [UInt8]? {
     let utf8 = Array(text.utf8)
     guard utf8.count % 2 == 0 else { return nil }

@@ -33,7 +33,7 @@ public struct KeyRanges: Sendable {
   public mutating func add(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) {
     guard compareKeys(from, to) < 0 else { return }
     // Ranges that end where this one begins are met, too.
-    let first = firstIndex { compare(all[$0].to, from) >= 0 }
+    let first = all.indices.partitionPoint { compare(all[$0].to, from) >= 0 }
     var end = first
     var joined = Range(from: [UInt8](from), to: [UInt8](to))
     while end < all.count, compare(all[end].from, to) <= 0 {
@@ -49,17 +49,7 @@ public struct KeyRanges: Sendable {
   }
 
   private func firstEnding(after key: UnsafeRawBufferPointer) -> Int {
-    firstIndex { compare(all[$0].to, key) > 0 }
-  }
-
-  /// The first index for which a condition holds that holds for all behind it, too.
-  private func firstIndex(_ holds: (Int) -> Bool) -> Int {
-    var (low, high) = (0, all.count)
-    while low < high {
-      let middle = (low + high) / 2
-      if holds(middle) { high = middle } else { low = middle + 1 }
-    }
-    return low
+    all.indices.partitionPoint { compare(all[$0].to, key) > 0 }
   }
 
   private func compare(_ a: [UInt8], _ b: UnsafeRawBufferPointer) -> Int {

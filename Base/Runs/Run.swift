@@ -110,12 +110,7 @@ public final class Run: Sendable {
 
   /// The first row at or behind a key; `count`: none.
   public func first(atOrAfter key: [UInt8]) -> Int {
-    var (low, high) = (0, starts.count)
-    while low < high {
-      let middle = (low + high) / 2
-      if self.key(middle).lexicographicallyPrecedes(key) { low = middle + 1 } else { high = middle }
-    }
-    return low
+    starts.indices.partitionPoint { !self.key($0).lexicographicallyPrecedes(key) }
   }
 }
 

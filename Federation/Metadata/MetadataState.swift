@@ -11,17 +11,8 @@ struct MetadataState {
   var lastLease: UInt64 = 0
 
   func index(_ key: [UInt8]) -> (at: Int, found: Bool) {
-    var low = 0
-    var high = entries.count
-    while low < high {
-      let middle = (low + high) / 2
-      if entries[middle].key.lexicographicallyPrecedes(key) {
-        low = middle + 1
-      } else {
-        high = middle
-      }
-    }
-    return (low, low < entries.count && entries[low].key == key)
+    let at = entries.indices.partitionPoint { !entries[$0].key.lexicographicallyPrecedes(key) }
+    return (at, at < entries.count && entries[at].key == key)
   }
 
   subscript(key: [UInt8]) -> MetadataEntry? {

@@ -113,7 +113,7 @@ public struct NodeEngine {
   var heldChannels: [Channel] = []
   var pausedSessions: [Session] = []
 
-  var timers = Timers()
+  var timers = DueHeap<Due>()
   var wakeAt = Instant.distantFuture
   var retentionHand = 0
   var retentionTimer = false

@@ -297,7 +297,7 @@ struct ApiQuery {
   }
 }
 
-/// Days of the proleptic Gregorian calendar, counted from 1970-01-01.
+/// `YYYY-MM-DD` as days since 1970-01-01.
 enum CalendarDay {
   static func read(_ text: String) -> UInt32? {
     let parts = text.split(separator: "-", omittingEmptySubsequences: false)
@@ -305,32 +305,11 @@ enum CalendarDay {
       text.utf8.allSatisfy({ (0x30...0x39).contains($0) || $0 == 0x2d }),
       let year = Int(parts[0]), let month = Int(parts[1]), let day = Int(parts[2]), year >= 1970
     else { return nil }
-    let count = days(year, month, day)
+    let count = CivilDate(year: year, month: month, day: day).daysSince1970
     // A day that does not exist comes back as another.
     guard count >= 0, write(UInt32(count)) == text else { return nil }
     return UInt32(count)
   }
 
-  static func write(_ day: UInt32) -> String {
-    // Counted from 0000-03-01 in eras of 400 years, so that the leap day ends a year.
-    let z = Int(day) + 719_468
-    let era = z / 146_097
-    let ofEra = z - era * 146_097
-    let yearOfEra = (ofEra - ofEra / 1_460 + ofEra / 36_524 - ofEra / 146_096) / 365
-    let ofYear = ofEra - (365 * yearOfEra + yearOfEra / 4 - yearOfEra / 100)
-    let shifted = (5 * ofYear + 2) / 153
-    let dayOfMonth = ofYear - (153 * shifted + 2) / 5 + 1
-    let month = shifted < 10 ? shifted + 3 : shifted - 9
-    let year = yearOfEra + era * 400 + (month <= 2 ? 1 : 0)
-    func two(_ n: Int) -> String { n < 10 ? "0\(n)" : "\(n)" }
-    return "\(year)-\(two(month))-\(two(dayOfMonth))"
-  }
-
-  private static func days(_ year: Int, _ month: Int, _ day: Int) -> Int {
-    let y = month <= 2 ? year - 1 : year
-    let era = y / 400
-    let yearOfEra = y - era * 400
-    let ofYear = (153 * (month > 2 ? month - 3 : month + 9) + 2) / 5 + day - 1
-    return era * 146_097 + yearOfEra * 365 + yearOfEra / 4 - yearOfEra / 100 + ofYear - 719_468
-  }
+  static func write(_ day: UInt32) -> String { CivilDate(daysSince1970: Int(day)).text }
 }

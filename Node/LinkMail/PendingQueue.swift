@@ -23,16 +23,10 @@ struct PendingQueue {
     guard head < items.count else { return nil }
     if items[head].publication.token == token { return head }
     let wanted = token & ~FarSessions.awaited
-    var (low, high) = (head, items.count)
-    while low < high {
-      let middle = (low + high) / 2
-      if items[middle].publication.token & ~FarSessions.awaited < wanted {
-        low = middle + 1
-      } else {
-        high = middle
-      }
+    let at = (head..<items.count).partitionPoint {
+      items[$0].publication.token & ~FarSessions.awaited >= wanted
     }
-    return low < items.count && items[low].publication.token == token ? low : nil
+    return at < items.count && items[at].publication.token == token ? at : nil
   }
 
   func find(_ token: UInt64) -> PendingPublish? { place(token).map { items[$0] } }

@@ -1,3 +1,5 @@
+internal import Base
+
 /// Names in the order of their UTF-8. Appended unsorted while rows are loaded, then settled once.
 struct SortedNames {
   private var names: [String] = []
@@ -22,13 +24,7 @@ struct SortedNames {
   /// The first place whose name is not before `name`.
   func place(of name: String) -> Int {
     precondition(settled, "names are looked up before they are sorted")
-    var low = 0
-    var high = names.count
-    while low < high {
-      let middle = (low + high) / 2
-      if Self.precedes(names[middle], name) { low = middle + 1 } else { high = middle }
-    }
-    return low
+    return names.indices.partitionPoint { !Self.precedes(names[$0], name) }
   }
 
   private func holds(_ name: String, at place: Int) -> Bool {

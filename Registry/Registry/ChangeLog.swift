@@ -1,3 +1,5 @@
+internal import Base
+
 /// The records of one origin in the order of its changes: a peer with an older vector lacks those
 /// behind its sequence.
 ///
@@ -37,11 +39,6 @@ struct ChangeLog: Sendable {
 
   /// The index of the first element after this sequence.
   func index(after sequence: UInt64) -> Int {
-    var (low, high) = (0, elements.count)
-    while low < high {
-      let middle = (low + high) / 2
-      if elements[middle].sequence <= sequence { low = middle + 1 } else { high = middle }
-    }
-    return low
+    elements.indices.partitionPoint { elements[$0].sequence > sequence }
   }
 }

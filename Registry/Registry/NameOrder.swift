@@ -1,3 +1,5 @@
+internal import Base
+
 /// Numbers in the order of the names that they stand for, to page through. A number is found by its name as in a sorted array,
 /// and a page by adding up the lengths of parts: for a million numbers there are about two thousand.
 struct NameOrder: Sendable {
@@ -27,8 +29,8 @@ struct NameOrder: Sendable {
       parts[parts.count - 1].append(member)
       return
     }
-    let part = Self.first(parts.count) { !isBefore(parts[$0][parts[$0].count - 1].number) }
-    let place = Self.first(parts[part].count) { !isBefore(parts[part][$0].number) }
+    let part = parts.indices.partitionPoint { !isBefore(parts[$0][parts[$0].count - 1].number) }
+    let place = parts[part].indices.partitionPoint { !isBefore(parts[part][$0].number) }
     parts[part].insert(member, at: place)
     if parts[part].count > Self.longest {
       let half = parts[part].count / 2
@@ -39,9 +41,9 @@ struct NameOrder: Sendable {
 
   /// `isBefore`: whether the name of a number comes before that of the one that goes.
   mutating func remove(_ number: UInt32, _ isBefore: (UInt32) -> Bool) {
-    let part = Self.first(parts.count) { !isBefore(parts[$0][parts[$0].count - 1].number) }
+    let part = parts.indices.partitionPoint { !isBefore(parts[$0][parts[$0].count - 1].number) }
     precondition(part < parts.count, "a number that goes is in the order")
-    let place = Self.first(parts[part].count) { !isBefore(parts[part][$0].number) }
+    let place = parts[part].indices.partitionPoint { !isBefore(parts[part][$0].number) }
     precondition(parts[part][place].number == number, "a name stands for one number")
     parts[part].remove(at: place)
     count -= 1
@@ -69,15 +71,5 @@ struct NameOrder: Sendable {
         }
       }
     }
-  }
-
-  /// The first index for which `holds` is true, as it is for all that follow; `count` when there is none.
-  private static func first(_ count: Int, _ holds: (Int) -> Bool) -> Int {
-    var (low, high) = (0, count)
-    while low < high {
-      let middle = (low + high) / 2
-      if holds(middle) { high = middle } else { low = middle + 1 }
-    }
-    return low
   }
 }

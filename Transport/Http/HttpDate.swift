@@ -5,22 +5,13 @@ func httpDate(_ wall: Instant) -> String {
   let seconds = wall.nanoseconds / 1_000_000_000
   let days = Int(seconds / 86_400)
   let rest = Int(seconds % 86_400)
-  // Days since 1970-01-01 to a civil date, counting years from March.
-  let z = days + 719_468
-  let era = z / 146_097
-  let dayOfEra = z % 146_097
-  let yearOfEra = (dayOfEra - dayOfEra / 1_460 + dayOfEra / 36_524 - dayOfEra / 146_096) / 365
-  let dayOfYear = dayOfEra - (365 * yearOfEra + yearOfEra / 4 - yearOfEra / 100)
-  let shifted = (5 * dayOfYear + 2) / 153
-  let day = dayOfYear - (153 * shifted + 2) / 5 + 1
-  let month = shifted < 10 ? shifted + 3 : shifted - 9
-  let year = yearOfEra + era * 400 + (month <= 2 ? 1 : 0)
+  let date = CivilDate(daysSince1970: days)
   let names = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"]
   let months = [
     "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
   ]
-  func two(_ n: Int) -> String { n < 10 ? "0\(n)" : "\(n)" }
-  return "\(names[days % 7]), \(two(day)) \(months[month - 1]) \(year) "
+  func two(_ n: Int) -> String { Text.padded(n, 2) }
+  return "\(names[days % 7]), \(two(date.day)) \(months[date.month - 1]) \(date.year) "
     + "\(two(rest / 3_600)):\(two(rest / 60 % 60)):\(two(rest % 60)) GMT"
 }
 

@@ -1,0 +1,10 @@
+/// A piece of work that is due at a time.
+enum Due {
+  case pace(Subscription)
+  case stall(Session)
+  case hold(Channel)
+  case retryWrites
+  case majority
+  case retention
+  case usage
+}
