@@ -122,7 +122,7 @@ let package = Package(
     // Base: the words every room uses.
     room("Base", "Base/Base"),
     adapter("Digest", "Base/Digest", ["Base", "CDigest", "CLibssl"]),
-    adapter("BaseCrypto", "Base/Crypto", ["Base", "Digest", "CLibssl"]),
+    adapter("BaseCrypto", "Base/Crypto", ["Base", "Digest", "DiskFiles", "CLibssl"]),
     adapter("Report", "Base/Report", ["Base", "CSys"]),
     adapter("Settings", "Base/Settings", ["Base", "CToml"], cold: true),
     adapter("DiskFiles", "Base/DiskFiles", ["Base"]),
@@ -396,7 +396,7 @@ let package = Package(
       "httpload", "Tests/httpload",
       ["Base", "Report", "Codec", "ChannelMessages", "Loop", "Tls", "Http", "Grpc", "Http3"]),
     program("taskload", "Tests/taskload", ["Base", "Codec", "TaskMessages", "Loop", "Grpc"]),
-    program("p2ppeer", "Tests/p2ppeer", ["Base", "BaseCrypto", "Loop", "P2P", "P2PHost"]),
+    program("p2ppeer", "Tests/p2ppeer", ["Base", "BaseCrypto", "Codec", "Loop", "P2P", "P2PHost"]),
     program(
       "fuzz", "Tests/fuzz",
       [

@@ -22,8 +22,6 @@ public enum MLSError: Error, Equatable, Sendable {
   case tooFarAhead(UInt32)
   /// Proposals wait for a commit; a member must not send before that (section 12.4).
   case proposalsPending
-  /// A commit of this member waits for the relay's word.
-  case commitPending
   /// This member was removed, or the group was closed.
   case notMember
   /// A pre-shared key that this agent does not have.

@@ -31,8 +31,9 @@ public func listDirectory(_ path: String, dotted: Bool = false) -> [String] {
   return names
 }
 
-/// The whole of a file, nil when it is missing. `limit` in bytes.
-public func readWhole(_ path: String, limit: Int) throws(Fault) -> [UInt8]? {
+/// The whole of a file, nil when it is missing. `limit` in bytes. `isPrivate`: refuses a file that others can read.
+public func readWhole(_ path: String, limit: Int, isPrivate: Bool = false) throws(Fault) -> [UInt8]?
+{
   let fd = open(path, O_RDONLY | O_CLOEXEC)
   guard fd >= 0 else {
     if errno == ENOENT { return nil }
@@ -41,6 +42,9 @@ public func readWhole(_ path: String, limit: Int) throws(Fault) -> [UInt8]? {
   defer { close(fd) }
   var facts = stat()
   guard fstat(fd, &facts) == 0 else { throw systemFault("examine", path) }
+  if isPrivate, facts.st_mode & 0o077 != 0 {
+    throw Fault(.internal, "\(path) can be read by others; run: chmod 600 \(path)")
+  }
   guard facts.st_size <= limit else {
     throw Fault(.damaged, "\(path) has \(facts.st_size) bytes, more than \(limit)")
   }

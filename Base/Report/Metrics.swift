@@ -86,12 +86,6 @@ public final class Metrics: Sendable {
     }
   }
 
-  /// Bounds in nanoseconds from 50 us to 10 s, the range of this node's latencies.
-  public static let latencyBounds: [Int64] = [
-    50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000, 10_000_000, 25_000_000,
-    50_000_000, 100_000_000, 250_000_000, 500_000_000, 1_000_000_000, 2_500_000_000, 10_000_000_000,
-  ]
-
   /// The sum over the banks now.
   public func value(_ id: CounterID) -> Int64 {
     state.withLock { state in state.banks.reduce(0) { $0 &+ $1.read(id.cell) } }

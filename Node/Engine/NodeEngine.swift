@@ -127,7 +127,6 @@ public struct NodeEngine {
     var set: WriteSet
     /// So many operations at the beginning of `set` take back failed writes.
     var undoOperations = 0
-    var doomed = false
   }
   struct UsageCharge {
     var key: UsageTable.Key

@@ -32,7 +32,6 @@ public struct SlimView: Sendable {
   public internal(set) var subscriptionID: UInt64 = 0
 
   public internal(set) var sessionType: UInt32 = 0
-  /// Names: `SlimView.messageTypeName`.
   public internal(set) var sessionMessageType: UInt32 = 0
   public internal(set) var sessionID: UInt32 = 0
   public internal(set) var messageID: UInt32 = 0
@@ -363,18 +362,4 @@ public struct SlimNameView: Sendable {
       }
     }
   }
-}
-
-extension SlimView {
-  /// The name of a session message type of family A, for logs.
-  public static func messageTypeName(_ type: UInt32) -> String {
-    let i = Int(type)
-    return i < messageTypeNames.count ? messageTypeNames[i] : "UNKNOWN_\(type)"
-  }
-  private static let messageTypeNames = [
-    "UNSPECIFIED", "MSG", "MSG_ACK", "RTX_REQUEST", "RTX_REPLY", "DISCOVERY_REQUEST",
-    "DISCOVERY_REPLY", "JOIN_REQUEST", "JOIN_REPLY", "LEAVE_REQUEST", "LEAVE_REPLY", "GROUP_ADD",
-    "GROUP_REMOVE", "GROUP_WELCOME", "GROUP_CLOSE", "GROUP_PROPOSAL", "GROUP_ACK", "GROUP_NACK",
-    "PING",
-  ]
 }

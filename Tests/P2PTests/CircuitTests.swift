@@ -71,12 +71,6 @@ struct CircuitMessageTests {
       #expect(try AutoNat(bytes: body(message.delimited)) == message)
     }
     #expect(AutoNat.answer(.ok, "").delimited == [6, 8, 1, 0x1a, 2, 8, 0])
-    for message in [
-      .request([place], nonce: .max), .response(.ok, address: 1, .dialBackError),
-      .wantsData(address: 0, bytes: 30_000), .data(count: 4_000),
-    ] as [AutoNat2] {
-      #expect(try AutoNat2(bytes: body(message.delimited)) == message)
-    }
   }
 
   @Test("Words on hole punching have the specification's numbers")

@@ -49,8 +49,6 @@ struct SlimViewTests {
     #expect(v.place == .application && v.command == 0)
     #expect(v.payload.map { Array(bytes[$0]) } == [1, 2, 3])
     #expect(v.payloadType.map { Array(bytes[$0]) } == Array("msg".utf8))
-    #expect(SlimView.messageTypeName(11) == "GROUP_ADD" && SlimView.messageTypeName(18) == "PING")
-    #expect(SlimView.messageTypeName(.max) == "UNKNOWN_4294967295")
   }
 
   @Test("Subscription ids, links and acks are told apart")

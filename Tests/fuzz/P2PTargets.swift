@@ -203,7 +203,6 @@ struct PeerRequestTarget: FuzzTarget {
         0, [HopMessage.connect(id).delimited, HopMessage.status(.ok, reservation, limit).delimited])
       + bodies(1, [StopMessage.connect(id, limit).delimited, StopMessage.status(.ok).delimited])
       + bodies(2, [AutoNat.dial(id, place).delimited, AutoNat.answer(.ok, "a").delimited])
-      + bodies(3, [AutoNat2.request(place, nonce: 5).delimited, AutoNat2.data(count: 3).delimited])
       + bodies(4, [HolePunch.connect(place).delimited, HolePunch.sync.delimited])
       + bodies(
         6,
@@ -227,7 +226,6 @@ struct PeerRequestTarget: FuzzTarget {
     case 0: return try again(bytes, { try HopMessage(bytes: $0) }, \.delimited)
     case 1: return try again(bytes, { try StopMessage(bytes: $0) }, \.delimited)
     case 2: return try again(bytes, { try AutoNat(bytes: $0) }, \.delimited)
-    case 3: return try again(bytes, { try AutoNat2(bytes: $0) }, \.delimited)
     case 4: return try again(bytes, { try HolePunch(bytes: $0) }, \.delimited)
     // A longer one is written without some of its peers.
     case 6 where bytes.count < 8 << 10:

@@ -1,4 +1,5 @@
 import Base
+import Codec
 import Loop
 import P2P
 import P2PHost
@@ -128,7 +129,7 @@ final class ControlCall: ConnectionDriver {
   }
 
   /// `number`: of the field that `body` is in.
-  func answer(_ number: UInt64 = 0, _ body: [UInt8] = []) {
+  func answer(_ number: UInt32 = 0, _ body: [UInt8] = []) {
     var out = ByteWriter()
     out.append(field: 1, 0)
     if number > 0 { out.append(field: number, body) }

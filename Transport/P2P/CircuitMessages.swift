@@ -1,4 +1,5 @@
 internal import Base
+internal import Codec
 
 /// The answers of a relay and of the peers behind it, by their numbers (relay/circuit-v2.md of libp2p's specifications).
 public struct CircuitStatus: RawRepresentable, Error, Hashable, Sendable, CustomStringConvertible {

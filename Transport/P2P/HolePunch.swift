@@ -1,4 +1,5 @@
 internal import Base
+internal import Codec
 
 /// One message of two peers that want to replace a circuit by a connection of their own (relay/DCUtR.md of libp2p's
 /// specifications). Both say where they are seen, and then call each other at the same moment.

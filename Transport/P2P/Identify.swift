@@ -1,4 +1,5 @@
 internal import Base
+internal import Codec
 
 /// What a peer says of itself (identify/README.md of libp2p's specifications).
 public struct Identify: Hashable, Sendable {

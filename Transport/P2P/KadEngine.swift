@@ -50,7 +50,6 @@ public struct KadEngine: Sendable {
 
   public var servers: Int { table.count }
   public var keptRecords: Int { records.count }
-  public var openSearches: Int { searches.count }
 
   // MARK: for others
 

@@ -1,4 +1,5 @@
 internal import Base
+internal import Codec
 
 /// A peer as Kademlia's messages name it: an id, and addresses to try. Nothing of it is proved.
 public struct KadPeer: Hashable, Sendable {
@@ -78,7 +79,7 @@ public struct KadMessage: Hashable, Sendable {
     // go-libp2p writes the kind also when it is zero.
     writer.append(field: 1, kind.rawValue)
     if !key.isEmpty { writer.append(field: 2, key) }
-    for (number, peers) in [(9, providers), (8, closer)] as [(UInt64, [KadPeer])] {
+    for (number, peers) in [(9, providers), (8, closer)] as [(UInt32, [KadPeer])] {
       for peer in peers {
         let bytes = peer.bytes
         // The field's number takes one byte, its length at most two.

@@ -1,4 +1,5 @@
 internal import Base
+internal import Codec
 
 /// The message that each side puts into the Noise handshake: its identity, proved for this connection (noise/README.md of
 /// libp2p's specifications).

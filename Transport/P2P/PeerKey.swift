@@ -1,5 +1,6 @@
 internal import Base
 internal import BaseCrypto
+internal import Codec
 
 /// A peer's public key (peer-ids/peer-ids.md of libp2p's specifications).
 public struct PeerKey: Hashable, Sendable {

@@ -1,11 +1,9 @@
-package import Base
 internal import Codec
 
 /// The fields of a small protobuf message, in the order they came in. Callers bound the message.
 package struct ProtoFields {
   package enum Value {
     case number(UInt64)
-    case fixed(UInt64)
     case bytes([UInt8])
   }
   package private(set) var fields: [(number: UInt32, value: Value)] = []
@@ -19,7 +17,6 @@ package struct ProtoFields {
         while case let tag = try reader.nextTag(), tag != 0 {
           switch tag & 7 {
           case WireType.varint: found.append((tag >> 3, .number(try reader.uint64())))
-          case WireType.fixed64: found.append((tag >> 3, .fixed(try reader.fixed64())))
           case WireType.delimited: found.append((tag >> 3, .bytes(try reader.bytes())))
           default: try reader.skip(tag)
           }
@@ -37,11 +34,6 @@ package struct ProtoFields {
     return nil
   }
 
-  package func fixed(_ number: UInt32) -> UInt64? {
-    for case (number, .fixed(let value)) in fields.reversed() { return value }
-    return nil
-  }
-
   package func bytes(_ number: UInt32) -> [UInt8]? {
     for case (number, .bytes(let value)) in fields.reversed() { return value }
     return nil
@@ -52,24 +44,5 @@ package struct ProtoFields {
       guard field.number == number, case .bytes(let value) = field.value else { return nil }
       return value
     }
-  }
-}
-
-extension ByteWriter {
-  /// A field of bytes or text.
-  package mutating func append(field number: UInt64, _ bytes: [UInt8]) {
-    append(varint: number << 3 | UInt64(WireType.delimited))
-    append(counted: bytes)
-  }
-
-  package mutating func append(field number: UInt64, _ value: UInt64) {
-    append(varint: number << 3 | UInt64(WireType.varint))
-    append(varint: value)
-  }
-
-  /// A number of eight bytes.
-  package mutating func append(fixed number: UInt64, _ value: UInt64) {
-    append(varint: number << 3 | UInt64(WireType.fixed64))
-    append(littleEndian: value)
   }
 }

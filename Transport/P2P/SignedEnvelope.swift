@@ -1,4 +1,5 @@
 internal import Base
+internal import Codec
 
 /// A message with the signature of the peer that made it (RFC/0002 of libp2p's specifications). The domain says what
 /// the signature is for: one made for another purpose does not fit.

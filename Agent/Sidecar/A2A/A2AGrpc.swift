@@ -180,20 +180,20 @@ private final class A2AGrpcCall: GrpcHandler {
   private func fail(_ fault: A2AFault, _ call: GrpcCall) {
     let names = fault.names
     let text = form == .current ? fault.text : "\(names.earlier): \(fault.text)"
-    var status = WireBytes()
-    status.put(1, UInt64(names.grpc.rawValue))
-    status.put(2, Array(text.utf8))
+    var status = ByteWriter()
+    status.append(field: 1, UInt64(names.grpc.rawValue))
+    status.append(field: 2, Array(text.utf8))
     if !names.reason.isEmpty {
-      var info = WireBytes()
-      info.put(1, Array(names.reason.utf8))
-      info.put(2, Array(A2AFault.domain.utf8))
-      var any = WireBytes()
-      any.put(1, Array("type.googleapis.com/google.rpc.ErrorInfo".utf8))
-      any.put(2, info.bytes)
-      status.put(3, any.bytes)
+      var info = ByteWriter()
+      info.append(field: 1, Array(names.reason.utf8))
+      info.append(field: 2, Array(A2AFault.domain.utf8))
+      var any = ByteWriter()
+      any.append(field: 1, Array("type.googleapis.com/google.rpc.ErrorInfo".utf8))
+      any.append(field: 2, info.array)
+      status.append(field: 3, any.array)
     }
     call.finish(
       names.grpc, text,
-      metadata: [("grpc-status-details-bin", Data(status.bytes).base64EncodedString())])
+      metadata: [("grpc-status-details-bin", Data(status.array).base64EncodedString())])
   }
 }

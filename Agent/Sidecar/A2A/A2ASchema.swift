@@ -180,7 +180,7 @@ struct A2ASchema: Sendable {
 
   /// The bytes of a message. JSON that is not in the schema is left out.
   func bytes(_ json: JSONValue, as type: String) -> [UInt8] {
-    var out = WireBytes()
+    var out = ByteWriter()
     for field in messages[type] ?? [] {
       guard let value = json[field.name], value != .null else { continue }
       if field.isRepeated {
@@ -190,55 +190,30 @@ struct A2ASchema: Sendable {
         write(value, field, &out)
       }
     }
-    return out.bytes
+    return out.array
   }
 
-  private func write(_ value: JSONValue, _ field: Field, _ out: inout WireBytes) {
+  private func write(_ value: JSONValue, _ field: Field, _ out: inout ByteWriter) {
     switch (field.type, value) {
-    case ("text", .string(let text)): out.put(field.number, Array(text.utf8))
-    case ("int", .number(let number)): out.put(field.number, UInt64(max(number, 0)))
-    case ("bool", .bool(let isTrue)): if isTrue { out.put(field.number, 1) }
+    case ("text", .string(let text)): out.append(field: field.number, Array(text.utf8))
+    case ("int", .number(let number)): out.append(field: field.number, UInt64(max(number, 0)))
+    case ("bool", .bool(let isTrue)): if isTrue { out.append(field: field.number, 1) }
     case ("bytes", .string(let text)):
-      out.put(field.number, Data(base64Encoded: text).map(Array.init) ?? [])
-    case ("Value", _): out.put(field.number, value.proto.encoded())
+      out.append(field: field.number, Data(base64Encoded: text).map(Array.init) ?? [])
+    case ("Value", _): out.append(field: field.number, value.proto.encoded())
     case ("Struct", _):
       if case .structValue(let fields)? = value.proto.kind {
-        out.put(field.number, fields.encoded())
+        out.append(field: field.number, fields.encoded())
       }
     case ("Timestamp", .string(let text)):
       let at = Instant(iso8601: text)?.nanoseconds ?? 0
       let time = ProtoTimestamp(
         seconds: at / 1_000_000_000, nanos: Int32(at % 1_000_000_000))
-      out.put(field.number, time.encoded())
+      out.append(field: field.number, time.encoded())
     case (let type, .string(let name)) where enums[type] != nil:
-      out.put(field.number, UInt64(enums[type]?.firstIndex(of: name) ?? 0))
-    case (let type, .object): out.put(field.number, bytes(value, as: type))
+      out.append(field: field.number, UInt64(enums[type]?.firstIndex(of: name) ?? 0))
+    case (let type, .object): out.append(field: field.number, bytes(value, as: type))
     default: break
     }
-  }
-}
-
-/// Grows by the fields of a protobuf message.
-struct WireBytes {
-  private(set) var bytes: [UInt8] = []
-
-  mutating func put(_ field: UInt32, _ value: UInt64) {
-    varint(UInt64(field) << 3)
-    varint(value)
-  }
-
-  mutating func put(_ field: UInt32, _ value: [UInt8]) {
-    varint(UInt64(field) << 3 | 2)
-    varint(UInt64(value.count))
-    bytes += value
-  }
-
-  private mutating func varint(_ value: UInt64) {
-    var rest = value
-    while rest >= 0x80 {
-      bytes.append(UInt8(truncatingIfNeeded: rest) | 0x80)
-      rest >>= 7
-    }
-    bytes.append(UInt8(rest))
   }
 }
