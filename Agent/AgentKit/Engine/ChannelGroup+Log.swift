@@ -184,15 +184,18 @@ extension ChannelGroup {
         isVerified: false, enforcesRoles: then.enforcesRoles)
   }
 
+  /// Whether this epoch is the first after a loss. Its commit may compete with a lost one, which other members have applied.
+  private var mayHaveForked: Bool { position.epochAtLoss > 0 && epoch == position.epochAtLoss + 1 }
+
   /// Anybody who may publish can send garbage, so a message counts as a loss only where something shows that a member sent it.
   private func unreadable(_ message: MLSMessage, _ error: MLSError) -> LogEvent? {
     switch error {
     case .invalid(.ownMessage): return receiveFromOwnLeaf(message)
     case .tooFarAhead: return .loss(.unreadable(at: cursor))
     case .wrongEpoch(let other, _) where other > epoch && position.hasGap: return .ending(.outdated)
-    case .wrongEpoch(let other, _) where other > epoch && badCommits.hasDoubtful:
+    case .wrongEpoch(let other, _) where other > epoch && (badCommits.hasDoubtful || mayHaveForked):
       return .loss(.unreadable(at: cursor))
-    case .notAuthentic where position.hasGap: return .loss(.unreadable(at: cursor))
+    case .notAuthentic where position.hasGap || mayHaveForked: return .loss(.unreadable(at: cursor))
     default: return nil
     }
   }
@@ -233,6 +236,9 @@ extension ChannelGroup {
     // Only a commit in the clear shows that a new group stands behind it.
     guard let committer = message?.committer else { return nil }
     if ended == 0, committer.leaf == 0 { return .ending(.replaced) }
+    // A later generation has no commits for the epochs before it, so a stale member's is accepted there. Only a restore's gap
+    // leaves a fork as the likelier cause.
+    guard position.generation ?? 0 == 0 || position.missed > Limits.lossStride / 2 else { return nil }
     return ended < position.epochAtLoss ? .ending(.rewound) : nil
   }
 
