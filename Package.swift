@@ -168,6 +168,8 @@ let package = Package(
 
     // Federation: who owns what, who is there, what relays tell each other. Pure but for Etcd; hosted by the relay.
     room("Ring", "Federation/Ring", ["Base", "Digest"]),
+    room("Ownership", "Federation/Ownership", ["Base", "Ring"]),
+    room("Replication", "Federation/Replication", ["Base", "Ring"]),
     room("Metadata", "Federation/Metadata", ["Base", "Digest"]),
     room(
       "Etcd", "Federation/Etcd",
@@ -198,7 +200,8 @@ let package = Package(
         "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "AdminMessages",
         "ChannelMessages", "ClusterMessages", "GrpcMessages", "RegistryMessages", "SlimMessages",
         "WellKnownMessages", "Loop", "Tls", "Quic", "Http3", "Http", "Grpc", "Mcp", "P2P",
-        "P2PHost", "Engine", "Slim", "Token", "HttpApi", "Registry", "Gossip", "Ring", "Metadata",
+        "P2PHost", "Engine", "Slim", "Token", "HttpApi", "Registry", "Gossip", "Ring", "Ownership",
+        "Replication", "Metadata",
         "Membership", "Link", "LinkMail", "Checks", "Console", "Etcd", "Pipes", "DiskFiles", "Json",
       ]),
     program(
@@ -299,7 +302,9 @@ let package = Package(
     suite("P2PTests", ["Base", "BaseCrypto", "Loop", "P2P", "P2PHost", "Seeded"]),
     suite("LinkMailTests", ["Base", "Codec", "Engine", "Link", "LinkMail", "TestKit", "Seeded"]),
     suite("LinkTests", ["Base", "Link", "Seeded"]),
-    suite("RingTests", ["Base", "Digest", "Ring", "Seeded"], excluding: ["transcripts"]),
+    suite(
+      "RingTests", ["Base", "Digest", "Ring", "Ownership", "Seeded"], excluding: ["transcripts"]),
+    suite("ReplicationTests", ["Base", "Ring", "Replication", "Seeded"]),
     suite("MetadataTests", ["Base", "Digest", "Metadata", "Seeded"]),
     suite("MembershipTests", ["Base", "Digest", "Membership"], excluding: ["transcripts"]),
     suite(
@@ -318,6 +323,7 @@ let package = Package(
         "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "AdminMessages",
         "ChannelMessages", "ClusterMessages", "GrpcMessages", "SlimMessages", "TestMessages",
         "Loop", "Tls", "Http3", "Http", "Grpc", "Engine", "Slim", "Token", "HttpApi", "Ring",
+        "Ownership", "Replication",
         "Membership", "Link", "LinkMail", "Metadata", "Etcd", "Relay", "TestKit", "Json",
       ]),
     suite("RegistryTests", ["Base", "Registry", "Seeded"]),
@@ -374,7 +380,8 @@ let package = Package(
       [
         "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "AdminMessages",
         "ChannelMessages", "ClusterMessages", "EtcdMessages", "RegistryMessages", "SlimMessages",
-        "Loop", "Http", "Grpc", "Engine", "Token", "Ring", "Metadata", "Checks", "Relay",
+        "Loop", "Http", "Grpc", "Engine", "Token", "Ring", "Ownership", "Replication", "Metadata",
+        "Checks", "Relay",
         "TestKit", "machine",
       ]),
     program(
@@ -402,6 +409,7 @@ let package = Package(
       [
         "Base", "Digest", "Settings", "Store", "Codec", "GrpcMessages", "SlimMessages",
         "TaskMessages", "TestMessages", "Loop", "Http", "Grpc", "Engine", "Token", "Ring",
+        "Ownership",
         "Registry", "Link", "LinkMail", "Membership", "Relay", "BaseCrypto", "MLSCrypto", "MLS",
         "AgentKit", "P2P", "Tasks", "Json", "Mcp", "Seeded",
       ]),
@@ -410,3 +418,16 @@ let package = Package(
   cLanguageStandard: .gnu11,
   cxxLanguageStandard: .cxx17
 )
+
+// `ops/dev/suites --alone`: SwiftPM links all suites into one program, so one suite is quick only in a package without the
+// others.
+if let name = Context.environment["POSTHOUSE_SUITE"] {
+  var needed = [name]
+  for index in sequence(first: 0, next: { $0 + 1 < needed.count ? $0 + 1 : nil }) {
+    for case .byNameItem(let other, _) in package.targets.first(where: { $0.name == needed[index] }
+    )?.dependencies ?? []
+    where !needed.contains(other) { needed.append(other) }
+  }
+  package.targets.removeAll { !needed.contains($0.name) }
+  package.products = []
+}

@@ -10,6 +10,7 @@ struct Submission: Sendable {
   var synced: Bool
   var reclaims: Bool
   var usesReserve = false
+  var isObserved = true
   var chain: WriteChain?
   var done: @Sendable (CommitResult) -> Void
 
@@ -81,7 +82,7 @@ final class Committer: @unchecked Sendable {
   private let syncStop = Lock(false)
   private let threads = Lock<[WorkerThread]>([])
   let figures: Lock<Figures>
-  /// Gets the write sets of each entry once reads see them, before anybody is answered. On the commit thread.
+  /// Gets the write sets of each entry once it is in the log, before its sync. On the commit thread.
   let observer = Lock<WriteObserver?>(nil)
 
   init(
@@ -268,8 +269,8 @@ final class Committer: @unchecked Sendable {
     var bytes = 0
     var operations = 0
     var isSynced = false
-    /// For each set, whether its author asked for the sync.
-    var wantsSync: [Bool] = []
+    /// The sets for the observer.
+    var observed = CommittedEntry(position: 0, sets: [], wantsSync: [])
     /// There is no room, but for what frees some.
     var reclaims = false
 
@@ -277,7 +278,10 @@ final class Committer: @unchecked Sendable {
       isSynced = isSynced || submission.synced
       guard !submission.set.isEmpty else { return }
       sets.append(submission.set)
-      wantsSync.append(submission.synced)
+      if submission.isObserved {
+        observed.sets.append(submission.set)
+        observed.wantsSync.append(submission.synced)
+      }
       bytes += submission.set.bytes.count
       operations += submission.set.operations
     }
@@ -301,20 +305,19 @@ final class Committer: @unchecked Sendable {
       let isOutage = StorageTrouble(error.detail).isOutage
       return .failure(isOutage ? beginOutage(error.detail) : fail(error.detail))
     }
+    // Followers write and sync the entry while this node syncs it.
+    if !entry.observed.sets.isEmpty, let observer = observer.withLock({ $0 }) {
+      var observed = entry.observed
+      observed.position = log.point.sequence
+      observer.receive(observed)
+    }
     if entry.isSynced {
       do throws(Fault) { try log.sync() } catch { return .failure(fail(error.detail)) }
     }
     if log.wantsWriting, !entry.isSynced {
       if options.syncEveryMilliseconds > 0 { syncWake.raise() } else { log.beginWriting() }
     }
-    if let place {
-      log.show(entry: place)
-      if let observer = observer.withLock({ $0 }) {
-        observer.receive(
-          CommittedEntry(
-            position: log.point.sequence, sets: entry.sets, wantsSync: entry.wantsSync))
-      }
-    }
+    if let place { log.show(entry: place) }
     // Deleted rows give back their room once the deletion is settled.
     if entry.reclaims {
       log.seal()

@@ -30,6 +30,18 @@ extension Store {
     }
   }
 
+  /// The value under a key if the log still has it in memory. Never blocks on the disk.
+  public func recent(_ table: Table, key: [UInt8]) -> [UInt8]? {
+    for segment in log.unsettled.segments {
+      switch segment.look(table, key) {
+      case .value(let value): return value
+      case .deleted: return nil
+      case .nothing: break
+      }
+    }
+    return nil
+  }
+
   /// The value of a row in a run.
   private func packedValue(_ table: Table, _ key: [UInt8]) throws(Fault) -> [UInt8]? {
     var value: [UInt8]?

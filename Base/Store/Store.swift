@@ -86,17 +86,17 @@ public final class Store: Sendable {
   /// before their followers do.
   public func submit(
     _ set: WriteSet, synced: Bool, reclaims: Bool = false, usesReserve: Bool = false,
-    chain: WriteChain? = nil,
+    isObserved: Bool = true, chain: WriteChain? = nil,
     on done: @escaping @Sendable (CommitResult) -> Void
   ) {
     committer.submit(
       Submission(
-        set: set, synced: synced, reclaims: reclaims, usesReserve: usesReserve, chain: chain,
-        done: done))
+        set: set, synced: synced, reclaims: reclaims, usesReserve: usesReserve,
+        isObserved: isObserved, chain: chain, done: done))
   }
 
-  /// Has `observer` called with the write sets of each entry of the log, in order: once reads see them, and before their
-  /// authors are answered. On the commit thread: it must not block. nil: nobody.
+  /// Has `observer` called with the write sets of each entry of the log, in order, but for those submitted with `isObserved`
+  /// false. The call comes before the entry is synced, seen by reads, or answered. On the commit thread: it must not block.
   public func observe(_ observer: (@Sendable (CommittedEntry) -> Void)?) {
     committer.observer.withLock { $0 = observer.map(WriteObserver.init) }
   }

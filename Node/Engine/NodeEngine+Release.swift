@@ -2,7 +2,8 @@ public import Base
 
 /// A channel's part of a write that is in this node's log and waits for a majority of the slot's copies.
 struct UnreleasedPart {
-  var ticket: UInt64
+  /// The position of its write in the node's log.
+  var position: UInt64
   var since: Instant
   var part: Part
 }
@@ -22,7 +23,7 @@ extension NodeEngine {
     var total = (messages: 0, bytes: 0)
     for part in write.parts {
       if !unreleased.isEmpty, let last = unreleased[part.channel.slot]?.last {
-        enqueue(part, ticket: last.ticket, at: now)
+        enqueue(part, position: last.position, at: now)
       } else {
         release(part, &total, at: now)
       }
@@ -30,34 +31,37 @@ extension NodeEngine {
     countAccepted(total)
   }
 
-  /// Takes the result of a write that other nodes must have, too.
-  /// - Returns: the slots whose parts wait for `receiveCopied` with this ticket.
-  public mutating func receiveWrittenLocally(ticket: UInt64, at now: Now) -> [UInt16] {
+  /// Takes the result of a write that other nodes must have too. Its parts wait until their slots' watermarks reach `position`,
+  /// which may have happened while this node synced.
+  public mutating func receiveWrittenLocally(ticket: UInt64, position: UInt64, at now: Now) {
     if settings.faults.contains(.answerBeforeMajority) {
-      receiveWritten(ticket: ticket, at: now)
-      return []
+      return receiveWritten(ticket: ticket, at: now)
     }
-    guard let write = takeWritten(ticket, at: now) else { return [] }
-    var slots: [UInt16] = []
+    guard let write = takeWritten(ticket, at: now) else { return }
+    var total = (messages: 0, bytes: 0)
     for part in write.parts {
-      let slot = part.channel.slot
-      if unreleased[slot]?.last?.ticket != ticket { slots.append(slot) }
-      enqueue(part, ticket: ticket, at: now)
+      if position <= watermarks[Int(part.channel.slot)] {
+        assert(
+          unreleased[part.channel.slot] == nil,
+          "a part overtakes others of slot \(part.channel.slot)")
+        release(part, &total, at: now)
+      } else {
+        enqueue(part, position: position, at: now)
+      }
     }
-    return slots
+    countAccepted(total)
   }
 
-  /// Releases the parts of these slots up to a write that a majority of their copies has.
-  public mutating func receiveCopied(_ slots: [UInt16], through ticket: UInt64, at now: Now) {
+  /// Releases a slot's parts up to a position of the node's log that a quorum of its replicas has.
+  public mutating func receiveWatermark(_ position: UInt64, of slot: UInt16, at now: Now) {
+    watermarks[Int(slot)] = max(watermarks[Int(slot)], position)
+    guard var queue = unreleased.removeValue(forKey: slot) else { return }
     var total = (messages: 0, bytes: 0)
-    for slot in slots {
-      guard var queue = unreleased.removeValue(forKey: slot) else { continue }
-      while !queue.isEmpty, queue[0].ticket <= ticket {
-        if !overdueSlots.isEmpty { overdueSlots.remove(slot) }
-        release(queue.removeFirst().part, &total, at: now)
-      }
-      if !queue.isEmpty { unreleased[slot] = queue }
+    while !queue.isEmpty, queue[0].position <= position {
+      if !overdueSlots.isEmpty { overdueSlots.remove(slot) }
+      release(queue.removeFirst().part, &total, at: now)
     }
+    if !queue.isEmpty { unreleased[slot] = queue }
     countAccepted(total)
     rollBackIfDue(at: now)
   }
@@ -74,9 +78,9 @@ extension NodeEngine {
     return inFlight.removeFirst()
   }
 
-  private mutating func enqueue(_ part: Part, ticket: UInt64, at now: Now) {
+  private mutating func enqueue(_ part: Part, position: UInt64, at now: Now) {
     unreleased[part.channel.slot, default: Ring()]
-      .append(UnreleasedPart(ticket: ticket, since: now.monotonic, part: part))
+      .append(UnreleasedPart(position: position, since: now.monotonic, part: part))
     watchMajorities(at: now)
   }
 

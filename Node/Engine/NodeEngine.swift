@@ -52,7 +52,7 @@ public struct ChannelState: Sendable, Equatable {
 /// `effects` in order. A publish goes: right, retry?, commit order, sequence, gathered; at `endTurn` into
 /// a record and a write; at `receiveWritten` answered, kept in the tail and delivered. Nothing is
 /// delivered or acknowledged before its write is confirmed, in a cluster by a majority of the
-/// slot's copies (`receiveCopied`).
+/// slot's copies (`receiveWatermark`).
 public struct NodeEngine {
   public let shard: Int
   public let shards: Int
@@ -90,6 +90,8 @@ public struct NodeEngine {
   var inFlight = Ring<WriteInFlight>()
   /// Parts that wait for copies, oldest first, by slot. No queue is empty.
   var unreleased: [UInt16: Ring<UnreleasedPart>] = [:]
+  /// The position of the node's log up to which each slot is committed. Every part in `unreleased` lies above it.
+  var watermarks = [UInt64](repeating: 0, count: 1 << Limits.slotBits)
   /// Slots that have waited for copies longer than the hold time, and take no publishes.
   var overdueSlots: Set<UInt16> = []
   /// Slots that another node has taken, until they are released.

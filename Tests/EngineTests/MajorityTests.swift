@@ -15,7 +15,7 @@ struct MajorityTests {
   }
 
   private func copied(_ ref: ChannelRef, _ ticket: UInt64) {
-    rig.turn { $0.receiveCopied([ref.id.slot], through: ticket, at: $1) }
+    rig.turn { $0.receiveWatermark(ticket, of: ref.id.slot, at: $1) }
   }
 
   @Test("A slot that waits holds up no other, and no reader or retry sees its message")

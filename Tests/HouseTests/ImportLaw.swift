@@ -13,6 +13,8 @@ struct ImportLaw {
     ("Transport/P2P", ["Base", "Digest", "BaseCrypto", "Codec"]),
     ("Registry/Registry", ["Base", "Digest", "Codec"]),
     ("Federation/Ring", ["Base", "Digest", "Codec"]),
+    ("Federation/Ownership", ["Base", "Ring"]),
+    ("Federation/Replication", ["Base", "Ring"]),
     ("Federation/Metadata", ["Base", "Digest"]),
     ("Federation/Membership", ["Base", "Digest", "Codec"]),
     (

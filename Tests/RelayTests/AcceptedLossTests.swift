@@ -29,7 +29,7 @@ import Testing
 
   @Test("can follow from another witness's doubt, which this witness does not repeat")
   func otherWitness() throws {
-    let cluster = try MovingCluster()
+    let cluster = try TestCluster.moving()
     let (witness, held) = (cluster.nodes[0].cluster!, cluster.nodes[1].cluster!)
     let bytes = try #require(
       held.loop.call { () -> [UInt8] in

@@ -7,7 +7,7 @@ import Token
 @Suite("Bound keys in a mixed cluster", .timeLimit(.minutes(10))) struct ClusterBindingTests {
   @Test("No bound key is issued while a node does not enforce them")
   func olderNode() throws {
-    let cluster = try TokenCluster(2, lackedMethods: [ClusterTokens.boundKeysMethod])
+    let cluster = try TestCluster.withTokens(2, lackedMethods: [ClusterTokens.boundKeysMethod])
     defer { cluster.end() }
     let key = try cluster.tenant(0, "acme")
     let bound = TokenAction.createBoundKey(

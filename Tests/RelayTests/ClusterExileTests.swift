@@ -83,7 +83,7 @@ struct ClusterExileTests {
     func isRefused(_ node: NodeHost) throws {
       let (sequence, why) = try publish(name, at: node)
       #expect(sequence == 0 && why.contains("posthouse node join n3"), "\(sequence) \(why)")
-      #expect(node.readiness.reasons.contains { $0.contains("posthouse node join n3") })
+      #expect(node.context.readiness.reasons.contains { $0.contains("posthouse node join n3") })
     }
     func comesBack() throws {
       // All its slots take longer than the test needs.

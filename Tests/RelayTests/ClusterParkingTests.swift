@@ -12,13 +12,13 @@ import Token
 struct ClusterParkingTests {
   /// A channel whose tenant is at the first node, and a guest tenant at the second.
   private struct Scene {
-    let cluster: TokenCluster
+    let cluster: TestCluster
     let org: String
     let owner: String
     let guest: String
     var channel: String { "\(org)/team/room" }
 
-    init(_ cluster: TokenCluster) throws {
+    init(_ cluster: TestCluster) throws {
       self.cluster = cluster
       org = cluster.org(at: 0, "own")
       owner = try cluster.tenant(0, org)
@@ -40,7 +40,7 @@ struct ClusterParkingTests {
     {
       let before = cluster.on(0) { $0.authority.parkedCount }
       let answer = Lock<Result<TokenReply, Fault>?>(nil)
-      let node = cluster.nodes.last!
+      let node = cluster.living.last!
       node.authority.submit(TokenRequest(.bearer(key, peer: "p"), action), from: node.loops[1]) {
         result in
         answer.withLock { $0 = result }
@@ -57,7 +57,7 @@ struct ClusterParkingTests {
     "A forwarded call is woken by its event, a revocation at another node, a slot's move and a drain"
   )
   func parks() throws {
-    let cluster = try TokenCluster()
+    let cluster = try TestCluster.withTokens()
     defer { cluster.end() }
     let scene = try Scene(cluster)
     let waiting = TokenAction.awaitPending(channel: scene.channel, limit: 9, seconds: 30)
@@ -91,7 +91,7 @@ struct ClusterParkingTests {
 
   @Test("A tenant's node that knows neither claims, waits nor batches is asked the old way")
   func older() throws {
-    let cluster = try TokenCluster(
+    let cluster = try TestCluster.withTokens(
       2,
       lackedActions: { action in
         if case .putWelcomes = action { true } else { action.fallback != nil }

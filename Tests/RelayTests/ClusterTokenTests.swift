@@ -6,6 +6,8 @@ import Digest
 import FoundationEssentials
 import Grpc
 import Loop
+import Ownership
+import Replication
 import Report
 import Ring
 import Settings
@@ -20,7 +22,7 @@ import Token
 struct ClusterTokenTests {
   @Test("Whichever nodes are asked: an account, its key, a JWT, a stream; lists hold all tenants")
   func anywhere() throws {
-    let cluster = try TokenCluster()
+    let cluster = try TestCluster.withTokens()
     defer { cluster.end() }
     var orgs: [String] = []
     for place in 0..<3 {
@@ -76,7 +78,7 @@ struct ClusterTokenTests {
 
   @Test("Invites and joins of tenants on different nodes; a grant that is taken back ends streams")
   func joins() throws {
-    let cluster = try TokenCluster()
+    let cluster = try TestCluster.withTokens()
     defer { cluster.end() }
     let (owner, joiner) = (cluster.org(at: 0, "own"), cluster.org(at: 1, "join"))
     let ownerKey = try cluster.tenant(2, owner)
@@ -134,7 +136,7 @@ struct ClusterTokenTests {
 
   @Test("After a failover keys are good, lists are whole, and a grant can be taken back")
   func failedOver() throws {
-    let cluster = try TokenCluster(failoverAfter: "3s")
+    let cluster = try TestCluster.withTokens(failoverAfter: "3s")
     defer { cluster.end() }
     let (owner, guest) = (cluster.org(at: 2, "own"), cluster.org(at: 1, "guest"))
     let ownerKey = try cluster.tenant(0, owner)
@@ -147,8 +149,8 @@ struct ClusterTokenTests {
     let host = cluster.nodes[0].cluster!
     try awaitThat {
       host.loop.call {
-        host.copyKeeper!.copies.values.allSatisfy { $0.isVouched(in: $0.epoch) }
-          && host.copyKeeper!.copies.count > 2_700
+        host.slotHost.follower.read(\.replicas).values.allSatisfy { $0.isMarked(in: $0.epoch) }
+          && host.slotHost.follower.read(\.replicas).count > 2_700
       } == true
     }
     cluster.stop(2)
@@ -166,7 +168,7 @@ struct ClusterTokenTests {
 
   @Test("Key packages are taken at any node, each of them once, also by another tenant's agent")
   func keyPackages() throws {
-    let cluster = try TokenCluster()
+    let cluster = try TestCluster.withTokens()
     defer { cluster.end() }
     let (org, guest) = (cluster.org(at: 2, "agents"), cluster.org(at: 1, "guest"))
     let (key, other) = (try cluster.tenant(0, org), try cluster.tenant(0, guest))
@@ -198,7 +200,7 @@ struct ClusterTokenTests {
     "A key revoked on one node, a tenant suspended on another: their streams end everywhere",
     arguments: [[], ["ReadBook", "TellBook"]])
   func revoked(lackedMethods: [String]) throws {
-    let cluster = try TokenCluster(lackedMethods: lackedMethods)
+    let cluster = try TestCluster.withTokens(lackedMethods: lackedMethods)
     defer { cluster.end() }
     for place in 0..<3 {
       let org = cluster.org(at: place, "rev")
@@ -229,7 +231,7 @@ struct ClusterTokenTests {
 
   @Test("Accounts that move: nothing seems taken back on the way; what comes nowhere ends")
   func moving() throws {
-    let cluster = try TokenCluster()
+    let cluster = try TestCluster.withTokens()
     defer { cluster.end() }
     let (owner, guest) = (cluster.org(at: 0, "own"), cluster.org(at: 1, "guest"))
     let ownerKey = try cluster.tenant(0, owner)
@@ -288,7 +290,7 @@ struct ClusterTokenTests {
 
   @Test("Without its node a tenant's calls are 503 with a clear text; the others' go on")
   func down() throws {
-    let cluster = try TokenCluster()
+    let cluster = try TestCluster.withTokens()
     defer { cluster.end() }
     let (away, here) = (cluster.org(at: 2, "down"), cluster.org(at: 1, "here"))
     let (awayKey, hereKey) = (try cluster.tenant(0, away), try cluster.tenant(0, here))
@@ -314,18 +316,18 @@ struct ClusterTokenTests {
     #expect(throws: GrpcError.self) { try stream.next(timeout: .seconds(4)) }
     stream.halfClose()
     #expect(try stream.next(timeout: .seconds(5)) == nil)
-    try cluster.start(3)
+    try cluster.start(again: 2)
     try awaitThat { cluster.fault(0, awayKey, .account(org: nil)) == nil }
   }
 
   @Test("Signing keys change under load, and no token is refused by any node")
   func rotation() throws {
-    let cluster = try TokenCluster()
+    let cluster = try TestCluster.withTokens()
     defer { cluster.end() }
     let key = try cluster.tenant(0, cluster.org(at: 1, "rot"))
-    let before = cluster.nodes[0].signing.value.current.kid
+    let before = cluster.nodes[0].context.signing.value.current.kid
     let done = Lock<Result<String, Fault>?>(nil)
-    cluster.nodes[2].rotateSigningKey { result in done.withLock { $0 = result } }
+    cluster.nodes[2].authority.rotateSigningKey { result in done.withLock { $0 = result } }
     var tokens: [String] = []
     let end = Timestamp.now() + .seconds(20)
     while Timestamp.now() < end {
@@ -336,9 +338,11 @@ struct ClusterTokenTests {
     }
     let kid = try #require(done.withLock { $0 }).get()
     #expect(kid != before)
-    try cluster.settle()
-    for node in cluster.nodes {
-      #expect(node.signing.value.current.kid == kid && node.signing.value.previous?.kid == before)
+    try cluster.agreeOnKeys()
+    for node in cluster.living {
+      #expect(
+        node.context.signing.value.current.kid == kid
+          && node.context.signing.value.previous?.kid == before)
     }
     for place in 0..<3 { #expect(cluster.fault(place, tokens[0], .authenticate) == nil) }
   }

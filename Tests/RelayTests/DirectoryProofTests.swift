@@ -138,6 +138,6 @@ struct DirectoryProofTests {
     try FileManager.default.removeItem(atPath: data)
     try FileManager.default.moveItem(atPath: data + ".lost", toPath: data)
     nodes.append(try cluster.start(3, cluster: place))
-    try awaitThat { nodes[2].readiness.isHeld }
+    try awaitThat { nodes[2].context.readiness.isHeld }
   }
 }

@@ -120,7 +120,7 @@ struct DoorTests {
         ).text(.apiKey),
       "Bearer " + JWT.sign(claims, with: other),
       // A token of a key that is not there, and one that is long over.
-      "Bearer " + JWT.sign(claims, with: node.host.signing.value.set),
+      "Bearer " + JWT.sign(claims, with: node.host.context.signing.value.set),
     ]
     for credential in credentials {
       try passes(try node.client(credential))
@@ -187,7 +187,7 @@ struct DoorTests {
     }
     #expect(try answer("Bearer " + node.token(key)))
     #expect(try answer("Bearer " + key))
-    let admin = AdminCredential.make(expires: .max / 2_000_000_000, node.host.signing.value)
+    let admin = AdminCredential.make(expires: .max / 2_000_000_000, node.host.context.signing.value)
     #expect(try answer("Bearer " + admin))
     for bad in [nil, "Bearer " + key + "a", "Bearer pha_aaaa", "Basic " + key, "Bearer x.y.z"] {
       #expect(try !answer(bad))

@@ -194,7 +194,7 @@ struct GroupCallTests {
 
   @Test("Welcomes, GroupInfo, void commits and who waits move with the slot")
   func moves() throws {
-    let cluster = try MovingCluster(2)
+    let cluster = try TestCluster.moving(2)
     let name = cluster.channel(at: 0, "group")
     func caller(_ place: Int) throws -> Caller {
       return Caller(try cluster.nodes[place].agent(), name)
@@ -214,7 +214,7 @@ struct GroupCallTests {
 
   @Test("A slot with Welcomes stays, and is served, until its target is new enough to take them")
   func olderTarget() throws {
-    let cluster = try MovingCluster(2)
+    let cluster = try TestCluster.moving(2)
     let (group, plain) = (cluster.channel(at: 0, "group"), cluster.channel(at: 0, "plain"))
     let caller = Caller(try cluster.nodes[0].agent(), group)
     #expect(try caller.commit(0, 1, welcome: [7]).sequence == 1)

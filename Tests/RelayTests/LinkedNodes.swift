@@ -3,6 +3,7 @@ import ChannelMessages
 import Codec
 import Engine
 import Grpc
+import Http
 import Link
 import LinkMail
 import Loop
@@ -12,15 +13,14 @@ import SlimMessages
 import Testing
 import Tls
 
-@testable import BaseCrypto
 @testable import Relay
 @testable import Ring
 
-/// Real nodes of one cluster in this process: certificates of one authority, links over loopback, and a map by hand.
+/// Single nodes whose links a test wires by hand, with a map by hand: no membership and no metadata, unlike in `TestCluster`.
 final class LinkedNodes {
   typealias LinkSettings = LinkSession<LinkMail>.Settings
-  private let folder: TestFolder
-  private let authority: ClusterAuthority
+  /// For its folder and certificates.
+  private let cluster: TestCluster
   let settings: LinkSettings
   private let older: Int?
   private let environment: [String: String]
@@ -33,13 +33,12 @@ final class LinkedNodes {
     _ count: Int, loops: Int = 2, settings: LinkSettings = LinkHost.linkSettings, older: Int? = nil,
     replays: Bool = true
   ) throws {
-    folder = try TestFolder()
+    cluster = try TestCluster()
     self.settings = settings
     self.older = older
     var environment = ["POSTHOUSE_LOOPS": "\(loops)"]
     if !replays { environment["POSTHOUSE_SLIM_REPLAY"] = "0" }
     self.environment = environment
-    authority = try ClusterAuthority.make(cluster: "test", at: wallClock())
     map = RingMap(replicas: 1)
     map.nodes = (1...count).map {
       RingNode(id: NodeID(UInt64($0)), name: "n\($0)", state: .serving)
@@ -50,21 +49,6 @@ final class LinkedNodes {
   }
   deinit { for node in nodes where !node.isStopped { node.stop() } }
 
-  func certificates(_ id: NodeID, _ name: String, by other: ClusterAuthority? = nil) throws
-    -> ClusterTlsContext.Files
-  {
-    let signer = other ?? authority
-    let made = try signer.issue(node: id, name: name, at: wallClock())
-    let own = try TestFolder()
-    kept.append(own)
-    let files = ClusterTlsContext.Files(directory: own.path)
-    try PrivateFile.write(files.authority, authority.own.certificatePem)
-    try PrivateFile.write(files.certificate, made.certificatePem)
-    try PrivateFile.write(files.key, made.keyPem)
-    return files
-  }
-  private var kept: [TestFolder] = []
-
   private func make(_ index: Int, incarnation: UInt64) throws -> LinkedNode {
     let id = NodeID(UInt64(index + 1))
     var settings = settings
@@ -73,8 +57,8 @@ final class LinkedNodes {
       settings.versions = last...last
     }
     return try LinkedNode(
-      id: id, data: "\(folder.path)/n\(index + 1)", environment: environment,
-      tls: ClusterTlsContext(try certificates(id, "n\(index + 1)")), incarnation: incarnation,
+      id: id, data: cluster.data(index), environment: environment,
+      tls: ClusterTlsContext(try cluster.certify(id.value)), incarnation: incarnation,
       settings: settings)
   }
 
@@ -146,8 +130,8 @@ final class LinkedNode {
       environment: environment)
     host = try NodeHost(settings: settings, log: .silent)
     links = LinkHost(
-      node: host, own: id, incarnation: incarnation, tls: tls, settings: linkSettings)
-    server = GrpcServer(loops: [host.loops[0]], settings: LinkHost.httpSettings)
+      plane: host.plane, own: id, incarnation: incarnation, tls: tls, settings: linkSettings)
+    server = GrpcServer(loops: [host.loops[0]], settings: .betweenNodes)
     links.register(on: server)
     endpoint = try server.listen(
       .tcp(host: "127.0.0.1", port: 0), tls: { tls.makeServerWire() }
@@ -242,7 +226,12 @@ final class TestReader {
   let call: GrpcBlockingStream
   private(set) var sequences: [UInt64] = []
   private(set) var texts: [String] = []
-  init(_ node: LinkedNode, _ channel: String, from: UInt64 = 1, follow: Bool = true) throws {
+  convenience init(_ node: LinkedNode, _ channel: String, from: UInt64 = 1, follow: Bool = true)
+    throws
+  {
+    try self.init(node.host, channel, from: from, follow: follow)
+  }
+  init(_ node: NodeHost, _ channel: String, from: UInt64 = 1, follow: Bool = true) throws {
     client = try node.agent()
     var request = ReadRequest()
     request.channel = channel
@@ -252,7 +241,7 @@ final class TestReader {
   }
   /// False at the end of the stream.
   @discardableResult func next() throws -> Bool {
-    guard let message = try call.next(ReadResponse.self, timeout: .seconds(20)) else {
+    guard let message = try call.next(ReadResponse.self, timeout: .seconds(30)) else {
       return false
     }
     sequences.append(message.sequence)

@@ -45,7 +45,7 @@ import Testing
     "Chains prove the rows of trimmed runs, and a copy with another chain is reported, not used")
   func chains() throws {
     // A node that has read the runs lately would repair the file from its cache, and ask nobody.
-    let cluster = try MovingCluster(
+    let cluster = try TestCluster.moving(
       3, ["--set", "cluster.scrub_interval=100ms"], copies: true,
       seams: NodeSeams(blockCacheBytes: 0))
     let name = cluster.channel(at: 0, "repaired")
@@ -104,7 +104,7 @@ import Testing
       try stores[1].write(set, synced: false)
     }
     func says(_ text: String) -> Bool {
-      cluster.nodes[1].troubles.all.contains { $0.found.contains(text) }
+      cluster.nodes[1].context.troubles.all.contains { $0.found.contains(text) }
     }
     try toggleFork()
     let file = URL(filePath: cluster.data(1) + "/runs/00000001.run")

@@ -1,6 +1,8 @@
 import Base
 import Engine
 import Loop
+import Ownership
+import Replication
 import Report
 import Store
 import Testing
@@ -48,7 +50,7 @@ import Testing
     try store.write(set, synced: false)
     let left = try SlotMoveRow.all(in: store)
     #expect(left.intents.isEmpty && left.copies.isEmpty)
-    #expect(try CopyKeeper.copies(in: store).mapValues(\.state) == [1: .whole, 2: .partial])
+    #expect(try ReplicaRows.all(in: store).mapValues(\.state) == [1: .consistent, 2: .partial])
     let ranks = try RestoredRows(store: store).all().mapValues(\.backup.rank)
     #expect(ranks.count == 16 && ranks[0]?.incarnation == 9)
     #expect([0, 1, 2].map { ranks[$0]?.epoch } == [3, 2, 0])
@@ -56,7 +58,7 @@ import Testing
 
   @Test("A map is not announced while the loss of its slots cannot be recorded")
   func unreadableLossMark() throws {
-    let cluster = try MovingCluster(2)
+    let cluster = try TestCluster.moving(2)
     let (node, slot) = (cluster.nodes[0], cluster.slot(cluster.channel(at: 1, "gone")))
     func mark(_ value: [UInt8]) throws {
       var set = WriteSet()

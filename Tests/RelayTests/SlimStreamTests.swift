@@ -232,7 +232,7 @@ struct SlimStreamTests {
 
   @Test("A grant that is used is remembered, however many others are asked for")
   func remembersGrants() {
-    var rights = SlimRights(StreamGate.anyone)
+    var rights = SlimRights(Principal.anyone)
     func channel(_ n: Int) -> ChannelID { ChannelID(family: .skytale, name: "org/a/\(n)") }
     rights.learn(channel(0), granted: true, version: 1, at: .zero)
     for n in 1...3 * Limits.slimGrantsPerSession {

@@ -2,6 +2,8 @@ import Base
 import Digest
 import Engine
 import Loop
+import Ownership
+import Replication
 import Report
 import Ring
 import Store
@@ -13,21 +15,25 @@ import Token
 /// Real nodes that keep copies of each other's slots.
 @Suite("Copies of slots on real nodes", .timeLimit(.minutes(10)), .serialized)
 struct SlotCopyTests {
-  private func copies(_ node: NodeHost) -> SlotCopies { node.cluster!.copies! }
+  private func copies(_ node: NodeHost) -> LeaderHost { node.slots!.leader! }
 
   /// Asks the loop, as `facts` may be older than the last move or failed call. A follower that does not answer still counts
   /// as whole and as caught up.
-  private func hasSentAll(_ copies: SlotCopies) -> Bool {
-    copies.loop.call {
-      copies.followers.allSatisfy {
-        $0.trouble.isEmpty && $0.request == nil && $0.sender.waitingBytes == 0
-          && $0.sender.wholeCount == $0.sender.wantedCount
-      }
-    } == true
+  private func hasSentAll(_ copies: LeaderHost) -> Bool {
+    let answer = Handoff<Bool>()
+    copies.update { leader in
+      answer.put(
+        leader.followers.allSatisfy {
+          $0.health.trouble.isEmpty && $0.isCaughtUp
+            && $0.sender.inSyncCount == $0.sender.wantedCount
+        })
+    }
+    if case .element(let isSent) = answer.take() { return isSent }
+    return false
   }
 
   /// Waits until every node that lives has the others' slots as these have them, and compares all rows.
-  private func compare(_ cluster: MovingCluster) throws {
+  private func compare(_ cluster: TestCluster) throws {
     let map = cluster.map
     let places = cluster.nodes.indices.filter { !cluster.isStopped($0) }
     let wanted = places.reduce(0) { sum, place in
@@ -39,7 +45,7 @@ struct SlotCopyTests {
     var last = ""
     try cluster.until("all copies are whole: \(last)") {
       last = "\(places.map { copies(cluster.nodes[$0]).facts.value })"
-      return places.reduce(0) { $0 + copies(cluster.nodes[$1]).facts.value.whole } == wanted
+      return places.reduce(0) { $0 + copies(cluster.nodes[$1]).facts.value.inSync } == wanted
         && places.allSatisfy { hasSentAll(copies(cluster.nodes[$0])) }
     }
     var rows = 0
@@ -60,7 +66,7 @@ struct SlotCopyTests {
   }
 
   private func ask(
-    _ cluster: MovingCluster, _ place: Int, _ action: TokenAction,
+    _ cluster: TestCluster, _ place: Int, _ action: TokenAction,
     _ caller: TokenCaller = .admin(actor: "test")
   ) throws -> TokenReply {
     let answer = Handoff<Result<TokenReply, Fault>>()
@@ -73,8 +79,7 @@ struct SlotCopyTests {
   }
 
   /// A tenant of that node, and its key.
-  private func tenant(_ cluster: MovingCluster, at place: Int) throws -> (org: String, key: String)
-  {
+  private func tenant(_ cluster: TestCluster, at place: Int) throws -> (org: String, key: String) {
     let org = (0...).lazy.map { "org\($0)" }.first {
       cluster.place(of: TenantID(org: $0).slot) == place
     }!
@@ -85,7 +90,7 @@ struct SlotCopyTests {
 
   @Test("are the same rows as their owners', also after a follower was away")
   func same() throws {
-    let cluster = try MovingCluster(copies: true)
+    let cluster = try TestCluster.moving(copies: true)
     let channels = (0..<3).map { cluster.channel(at: $0, "copied\($0)-") }
     _ = try tenant(cluster, at: 1)
     func publish() throws {
@@ -122,7 +127,7 @@ struct SlotCopyTests {
 
   @Test("let a slot move without a gap while the third node is away")
   func movedWithTwo() throws {
-    let cluster = try MovingCluster(copies: true)
+    let cluster = try TestCluster.moving(copies: true)
     let channel = cluster.channel(at: 0, "moved")
     let publisher = try MovingPublisher(cluster.nodes[0], channel, "it")
     cluster.stop(2)
@@ -139,16 +144,18 @@ struct SlotCopyTests {
 
   @Test("are still waited for when a failover leaves a node only slots with one follower")
   func stillAwaited() throws {
-    let cluster = try MovingCluster(copies: true)
-    let copies = try #require(cluster.nodes[0].cluster?.copies)
+    let cluster = try TestCluster.moving(copies: true)
+    let copies = try #require(cluster.nodes[0].slots?.leader)
     #expect(eventually { copies.mostFollowers.value == 2 })
-    copies.noteFollowers(most: 1, ownsRestored: false)
-    #expect(cluster.nodes[0].awaitedCopies === copies)
+    var plan = ReplicaLeader.Plan()
+    plan.followerCounts[0] = 1
+    copies.receive(plan)
+    #expect(cluster.nodes[0].context.awaitedCopies === copies)
   }
 
   @Test("must have a revocation before its repetition is answered")
   func repeated() throws {
-    let cluster = try MovingCluster(copies: true)
+    let cluster = try TestCluster.moving(copies: true)
     let (org, _) = try tenant(cluster, at: 0)
     guard case .keys(let keys) = try ask(cluster, 0, .listKeys(org: org)) else {
       throw Fault(.internal)
@@ -174,7 +181,7 @@ struct SlotCopyTests {
 
   @Test("end the streams of a revoked key at an heir that has not read the notice")
   func untold() throws {
-    let cluster = try MovingCluster(2, copies: true)
+    let cluster = try TestCluster.moving(2, copies: true)
     let (org, _) = try tenant(cluster, at: 1)
     guard case .keys(let keys) = try ask(cluster, 0, .listKeys(org: org)) else {
       throw Fault(.internal)
@@ -194,7 +201,7 @@ struct SlotCopyTests {
 
   @Test("serve when their owner is given up: messages, keys and new publishes")
   func lost() throws {
-    let cluster = try MovingCluster(copies: true)
+    let cluster = try TestCluster.moving(copies: true)
     let channel = cluster.channel(at: 1, "kept")
     let (org, key) = try tenant(cluster, at: 1)
     let publisher = try MovingPublisher(cluster.nodes[2], channel, "it")
@@ -212,14 +219,14 @@ struct SlotCopyTests {
         }
       }
     }
-    let reader = try MovingReader(cluster.nodes[2], channel, follow: false)
+    let reader = try TestReader(cluster.nodes[2], channel, follow: false)
     try reader.read(.max)
     #expect(reader.sequences == places)
     let next = try MovingPublisher(cluster.nodes[2], channel, "next")
     try cluster.until("it is published to again") { next.count >= 8 }
     let after = next.finish()
     #expect(after.refusals.isEmpty && after.places.allSatisfy { $0 >= Limits.lossStride })
-    let whole = try MovingReader(cluster.nodes[0], channel, follow: false)
+    let whole = try TestReader(cluster.nodes[0], channel, follow: false)
     try whole.read(.max)
     #expect(whole.sequences == places + after.places)
     // The key works at the node that has the copy, and at the other.
@@ -232,23 +239,23 @@ struct SlotCopyTests {
 
   @Test("are kept when they are taken up, whoever sent them, unless something is missing")
   func settled() throws {
-    let cluster = try MovingCluster(2, copies: true)
+    let cluster = try TestCluster.moving(2, copies: true)
     let channel = cluster.channel(at: 1, "kept")
     let publisher = try MovingPublisher(cluster.nodes[0], channel, "it")
     try cluster.until("it is published to") { publisher.count >= 8 }
     _ = publisher.finish()
     try compare(cluster)
     let slot = cluster.slot(channel)
-    let keeper = try #require(cluster.nodes[0].cluster?.copyKeeper)
-    let known = try #require(cluster.nodes[0].cluster?.loop.call { keeper.copies[slot] })
-    #expect(known?.state == .whole && known?.owner == NodeID(2))
+    let keeper = try #require(cluster.nodes[0].slots?.opener)
+    let known = cluster.nodes[0].slots!.follower.read { $0.replicas[slot] }
+    #expect(known?.state == .consistent && known?.owner == NodeID(2))
     for (state, isErased) in [
-      (CopyKeeper.State.whole, false), (.ahead, false), (.partial, true),
+      (Replica.State.consistent, false), (.ahead, false), (.partial, true),
     ] {
       // The copy of an owner before the last one is still the best there may be.
-      let copy = CopyKeeper.Copy(owner: NodeID(9), epoch: 0, state: state)
+      let copy = Replica(owner: NodeID(9), epoch: 0, state: state)
       var set = WriteSet()
-      let found = try keeper.settle([slot: copy], cluster.map, into: &set)
+      let found = try keeper.adopt([slot: copy], cluster.map, into: &set)
       #expect(found.erased == (isErased ? [slot] : []) && found.lost == [slot] && found.base > 0)
     }
   }

@@ -2,6 +2,7 @@ import Base
 import Digest
 import Engine
 import Loop
+import Ownership
 import Ring
 import Testing
 import Token
@@ -12,7 +13,7 @@ import Token
 struct SlotGateTests {
   @Test("What is held of a slot that is held once more goes on waiting, and is answered")
   func heldTwice() throws {
-    let cluster = try MovingCluster(2)
+    let cluster = try TestCluster.moving(2)
     let node = cluster.nodes[1]
     let channel = cluster.channel(at: 1, "held")
     let slot = cluster.slot(channel)
@@ -48,7 +49,7 @@ struct SlotGateTests {
 
   @Test("Held publishes of a stream that the engine has ended reach no channel")
   func endedWhileHeld() throws {
-    let cluster = try MovingCluster(2)
+    let cluster = try TestCluster.moving(2)
     let node = cluster.nodes[1]
     let channel = cluster.channel(at: 1, "ended")
     let id = ChannelID(family: .skytale, name: channel)
@@ -74,7 +75,7 @@ struct SlotGateTests {
   @Test(
     "A node that serves nothing does not begin to when a hand-over goes on, until it is told to")
   func withheld() throws {
-    let cluster = try MovingCluster(2)
+    let cluster = try TestCluster.moving(2)
     let node = cluster.nodes[1]
     let own = NodeID(2)
     let gate = try #require(node.cluster?.moves?.gate)

@@ -33,36 +33,36 @@ struct SlotLossTests {
 
   @Test("A loss goes with its slot to another node, also when nothing else is in the slot")
   func moves() throws {
-    let cluster = try MovingCluster()
+    let cluster = try TestCluster.moving()
     let used = cluster.channel(at: 0, "used")
     let (slot, other) = (cluster.slot(used), cluster.slot(cluster.channel(at: 0, "empty")))
     let empty = (0...).lazy.map { "acme/t/empty\($0)" }.first { cluster.slot($0) == other }!
     #expect(try publish(cluster.nodes[0], used, ["a", "b"]) == [1, 2])
-    try cluster.nodes[0].receiveLoss(of: [slot, other], why: .accepted)
+    try cluster.nodes[0].plane.receiveLoss(of: [slot, other], why: .accepted)
     #expect(try publish(cluster.nodes[2], used, ["c"]) == [base])
     let wanted = [(slot: slot, to: 1), (slot: other, to: 1)]
     try cluster.ask(wanted)
     try cluster.moved(wanted)
     #expect(try publish(cluster.nodes[2], used, ["d"]) == [base + 1])
     #expect(try publish(cluster.nodes[0], empty, ["e"]) == [base])
-    let reader = try MovingReader(cluster.nodes[2], used, follow: false)
+    let reader = try TestReader(cluster.nodes[2], used, follow: false)
     try reader.read(.max)
     #expect(reader.sequences == [1, 2, base, base + 1] && reader.texts == ["a", "b", "c", "d"])
     #expect(try SlotLossRows(store: cluster.nodes[0].store).loss(of: slot) == nil)
     // Every node knows how far that went: the next loss goes on behind it.
     try cluster.until("all know it") {
-      cluster.nodes.allSatisfy { $0.highestBase.value == base }
+      cluster.nodes.allSatisfy { $0.context.highestBase.value == base }
     }
-    try cluster.nodes[2].receiveLoss(of: [9], why: .accepted)
+    try cluster.nodes[2].plane.receiveLoss(of: [9], why: .accepted)
     #expect(try SlotLossRows(store: cluster.nodes[2].store).loss(of: 9)?.base == base * 2)
     // Channels that are in use go on behind it without a word.
-    try cluster.nodes[1].receiveLoss(of: [slot], why: .accepted)
+    try cluster.nodes[1].plane.receiveLoss(of: [slot], why: .accepted)
     #expect(try publish(cluster.nodes[0], used, ["f"])[0] % base == 0)
   }
 
   @Test("Slots of a node that an operator gave up go on elsewhere behind all that it had")
   func ownerGone() throws {
-    let cluster = try MovingCluster()
+    let cluster = try TestCluster.moving()
     let channel = cluster.channel(at: 1, "gone")
     #expect(try publish(cluster.nodes[0], channel, ["a", "b"]) == [1, 2])
     cluster.stop(1)
@@ -74,7 +74,7 @@ struct SlotLossTests {
   }
 
   /// As a backup that somebody copied by hand.
-  private func mark(_ cluster: MovingCluster, _ place: Int, _ taken: Instant) throws {
+  private func mark(_ cluster: TestCluster, _ place: Int, _ taken: Instant) throws {
     try BackupMark(taken: taken).write(in: cluster.data(place))
   }
 
@@ -82,10 +82,10 @@ struct SlotLossTests {
     "Who is put back hears from the others what ended; put back all at once, they say since when it is not known"
   )
   func revocations() throws {
-    let cluster = try MovingCluster()
+    let cluster = try TestCluster.moving()
     let taken = Timestamp.now()
     func known(_ place: Int) -> Restoration.Revocations? {
-      cluster.nodes[place].restoration.value?.revocations
+      cluster.nodes[place].context.restoration.value?.revocations
     }
     #expect(known(1) == nil)
     cluster.stop(1)
@@ -100,7 +100,7 @@ struct SlotLossTests {
     for place in 0..<3 { try cluster.start(again: place) }
     for place in 0..<3 {
       #expect(known(place) == .missing)
-      let restoration = try #require(cluster.nodes[place].restoration.value)
+      let restoration = try #require(cluster.nodes[place].context.restoration.value)
       #expect(restoration.repeatSince(at: Timestamp.now()) == taken)
       #expect(restoration.repeatSince(at: Timestamp.now() + .seconds(31 * 86_400)) == nil)
       #expect(try BackupMark(in: cluster.data(place)) == nil)
@@ -117,19 +117,19 @@ struct SlotLossTests {
   @Test(
     "A node that is restored with another one doubts revocations, although a third has answered")
   func revocationsOfTwo() throws {
-    let cluster = try MovingCluster()
+    let cluster = try TestCluster.moving()
     let taken = Timestamp.now()
     for place in 1...2 { cluster.stop(place) }
     for place in 1...2 { try mark(cluster, place, taken) }
     for place in 1...2 { try cluster.start(again: place) }
     try cluster.until("one asks to repeat revocations") {
-      cluster.nodes.contains { $0.restoration.value?.revocations == .missing }
+      cluster.nodes.contains { $0.context.restoration.value?.revocations == .missing }
     }
   }
 
   @Test("A host of the metadata that is put back serves no slot that has left it since")
   func oldMap() throws {
-    let cluster = try MovingCluster()
+    let cluster = try TestCluster.moving()
     let channel = cluster.channel(at: 0, "left")
     let slot = cluster.slot(channel)
     #expect(try publish(cluster.nodes[1], channel, ["a"]) == [1])

@@ -10,7 +10,7 @@ extension SlotMoveTests {
   @Test(
     "A slot that comes to a node by a map it skipped is served there, whatever it had copied of it")
   func skipped() throws {
-    let cluster = try MovingCluster()
+    let cluster = try TestCluster.moving()
     let channel = try filled(cluster, at: 1, 500)
     cluster.slow(1)
     let slot = cluster.slot(channel)
@@ -28,7 +28,7 @@ extension SlotMoveTests {
 
   @Test("A node that does not answer keeps no empty slot from going to another")
   func dead() throws {
-    let cluster = try MovingCluster()
+    let cluster = try TestCluster.moving()
     let used = cluster.slot(try filled(cluster, at: 1, 3))
     let empty = (0..<UInt16(cluster.map.slotCount)).filter {
       cluster.place(of: $0) == 1 && $0 != used

@@ -6,6 +6,7 @@ import Digest
 import Engine
 import Grpc
 import Loop
+import Ownership
 import Report
 import Ring
 import Store
@@ -20,19 +21,19 @@ import Token
 struct SlotMoveTests {
   /// Channels that agents of every node publish to and read.
   private struct Load {
-    let cluster: MovingCluster
+    let cluster: TestCluster
     let channels: [String]
     var publishers: [String: [MovingPublisher]] = [:]
-    var readers: [String: [MovingReader]] = [:]
+    var readers: [String: [TestReader]] = [:]
 
-    init(_ cluster: MovingCluster, _ channels: [String], readers: Bool = true) throws {
+    init(_ cluster: TestCluster, _ channels: [String], readers: Bool = true) throws {
       self.cluster = cluster
       self.channels = channels
       for channel in channels {
         for (place, node) in cluster.nodes.enumerated() {
           publishers[channel, default: []].append(
             try MovingPublisher(node, channel, "from \(place)"))
-          if readers { self.readers[channel, default: []].append(try MovingReader(node, channel)) }
+          if readers { self.readers[channel, default: []].append(try TestReader(node, channel)) }
         }
       }
     }
@@ -63,7 +64,7 @@ struct SlotMoveTests {
             acknowledged[place] = "\(publisher.name) \(number)"
           }
         }
-        let whole = try MovingReader(cluster.living[0], channel, follow: false)
+        let whole = try TestReader(cluster.living[0], channel, follow: false)
         try whole.read(.max)
         let count = whole.sequences.count
         #expect(count >= acknowledged.count && count > 0, "\(channel)")
@@ -87,7 +88,7 @@ struct SlotMoveTests {
     "Slots go round all nodes while everybody publishes and reads: nothing is lost, doubled, or out of order"
   )
   func round() throws {
-    let cluster = try MovingCluster()
+    let cluster = try TestCluster.moving()
     let channels = (0..<3).flatMap { place in
       ["a", "b"].map { cluster.channel(at: place, "\($0)\(place)-") }
     }
@@ -112,7 +113,7 @@ struct SlotMoveTests {
   @Test(
     "Skytale agents on all nodes hear each other in order while their channel's slot goes round")
   func skytale() throws {
-    let cluster = try MovingCluster()
+    let cluster = try TestCluster.moving()
     let channel = cluster.channel(at: 0, "agents")
     let slot = cluster.slot(channel)
     let agents = try cluster.nodes.map { TestAgent(try $0.agent()) }
@@ -146,7 +147,7 @@ struct SlotMoveTests {
     "Members of a SLIM group on all nodes get each message once and in order while its slot goes round",
     arguments: [Family.slimA, .slimB])
   func slim(family: Family) throws {
-    let cluster = try MovingCluster()
+    let cluster = try TestCluster.moving()
     let group =
       family == .slimA
       ? SlimName(c0: 1, c1: 2, c2: 70) : SlimName(c0: 1, c1: 2, c2: 3, idHigh: 70, idLow: 77)
@@ -181,7 +182,7 @@ struct SlotMoveTests {
 
   /// A channel at a node, with so many messages of 8 KiB.
   func filled(
-    _ cluster: MovingCluster, at place: Int, _ count: Int, bytes: Int = 8 << 10
+    _ cluster: TestCluster, at place: Int, _ count: Int, bytes: Int = 8 << 10
   ) throws -> String {
     let channel = cluster.channel(at: place, "filled")
     let client = try cluster.nodes[place].agent()
@@ -218,7 +219,7 @@ struct SlotMoveTests {
     "What retention drops before and during a move is gone at the new owner, and retries of it are known there"
   )
   func retention() throws {
-    let cluster = try MovingCluster(3, ["--set", "retention.messages=60"])
+    let cluster = try TestCluster.moving(3, ["--set", "retention.messages=60"])
     let channel = cluster.channel(at: 1, "short")
     let slot = cluster.slot(channel)
     for n in 1...5 as ClosedRange<UInt64> {
@@ -227,7 +228,7 @@ struct SlotMoveTests {
     }
     let publishers = try cluster.nodes.map { try MovingPublisher($0, channel, "live") }
     func first() throws -> UInt64 {
-      let reader = try MovingReader(cluster.nodes[0], channel, follow: false)
+      let reader = try TestReader(cluster.nodes[0], channel, follow: false)
       try reader.read(1)
       return reader.sequences.first ?? 0
     }
@@ -248,7 +249,7 @@ struct SlotMoveTests {
     for node in cluster.nodes {
       let again = try publish(node, channel, producer: 78, number: 5)
       #expect(again.sequence == 5 && again.duplicate)
-      let reader = try MovingReader(node, channel, follow: false)
+      let reader = try TestReader(node, channel, follow: false)
       try reader.read(.max)
       let from = last + 1 - UInt64(reader.sequences.count)
       #expect(reader.sequences == Array(from...last))
@@ -262,9 +263,9 @@ struct SlotMoveTests {
   }
 
   /// All of it is there, by any node; a retry of its first and last message is known.
-  private func expect(_ cluster: MovingCluster, _ channel: String, has count: Int) throws {
+  private func expect(_ cluster: TestCluster, _ channel: String, has count: Int) throws {
     for node in cluster.living {
-      let reader = try MovingReader(node, channel, follow: false)
+      let reader = try TestReader(node, channel, follow: false)
       try reader.read(.max)
       #expect(reader.sequences == (0..<count).map { UInt64($0 + 1) })
       #expect(
@@ -288,7 +289,7 @@ struct SlotMoveTests {
     "A node that ends while a slot leaves it, or comes to it, goes on with that when it is back",
     arguments: [1, 2])
   func ended(who: Int) throws {
-    let cluster = try MovingCluster()
+    let cluster = try TestCluster.moving()
     let channel = try filled(cluster, at: 1, 500)
     cluster.slow(1)
     let slot = cluster.slot(channel)
@@ -313,7 +314,7 @@ struct SlotMoveTests {
 
   @Test("Few records of many bytes go while the slot is served, not under its seal")
   func largeRecords() throws {
-    let cluster = try MovingCluster()
+    let cluster = try TestCluster.moving()
     let channel = try filled(cluster, at: 1, 50, bytes: 256 << 10)
     cluster.slow(1)
     let slot = cluster.slot(channel)
@@ -328,7 +329,7 @@ struct SlotMoveTests {
   @Test(
     "A move that is taken back leaves the slot where it was, and nothing of it at the other node")
   func reverted() throws {
-    let cluster = try MovingCluster()
+    let cluster = try TestCluster.moving()
     let channel = try filled(cluster, at: 1, 500)
     cluster.slow(1)
     let slot = cluster.slot(channel)
@@ -348,7 +349,7 @@ struct SlotMoveTests {
 
   @Test("Both ended when the source had written its last word: back again, they hand over")
   func resumed() throws {
-    let cluster = try MovingCluster()
+    let cluster = try TestCluster.moving()
     let channel = try filled(cluster, at: 1, 40)
     let slot = cluster.slot(channel)
     cluster.stop(2)
@@ -370,7 +371,7 @@ struct SlotMoveTests {
 
   /// Writes the rows that both have on their disks when the source is about to ask the map: the
   /// target all of the slot, with the mark that it is complete; the source its intent.
-  private func writeLastWords(_ cluster: MovingCluster, _ id: SlotMoveID) throws {
+  private func writeLastWords(_ cluster: TestCluster, _ id: SlotMoveID) throws {
     let source = try Store(path: cluster.data(1))
     let target = try Store(path: cluster.data(2))
     defer {
@@ -405,7 +406,7 @@ struct SlotMoveTests {
     "A slot's tenants go with it: every node answers for them, also while they move and after a restart"
   )
   func tenants() throws {
-    let cluster = try MovingCluster()
+    let cluster = try TestCluster.moving()
     let org = (0...).lazy.map { "org\($0)" }.first {
       cluster.place(of: TenantID(org: $0).slot) == 1
     }!
@@ -463,7 +464,7 @@ struct SlotMoveTests {
   }
 
   private func ask(
-    _ cluster: MovingCluster, _ place: Int, _ action: TokenAction,
+    _ cluster: TestCluster, _ place: Int, _ action: TokenAction,
     _ caller: TokenCaller = .admin(actor: "test")
   ) -> Result<TokenReply, Fault> {
     let answer = Handoff<Result<TokenReply, Fault>>()
@@ -478,7 +479,7 @@ struct SlotMoveTests {
   @Test(
     "A slot whose last owner is gone before it sent all begins empty at its new one, and is served")
   func lost() throws {
-    let cluster = try MovingCluster()
+    let cluster = try TestCluster.moving()
     let channel = try filled(cluster, at: 1, 500)
     cluster.slow(1)
     let slot = cluster.slot(channel)
@@ -512,7 +513,7 @@ struct SlotMoveTests {
     try cluster.start(again: 2)
     try cluster.settle()
     for node in cluster.living {
-      let reader = try MovingReader(node, channel, follow: false)
+      let reader = try TestReader(node, channel, follow: false)
       try reader.read(.max)
       #expect(reader.sequences == places)
     }
@@ -569,7 +570,7 @@ struct SlotMoveTests {
   @Test(
     "Pages that are damaged, of another slot, out of their turn, or of another node are refused")
   func refused() throws {
-    let cluster = try MovingCluster()
+    let cluster = try TestCluster.moving()
     let channel = try filled(cluster, at: 1, 3)
     let slot = cluster.slot(channel)
     func ask(_ from: Int, _ bytes: [UInt8]) -> FaultCode? {

@@ -1,6 +1,8 @@
 import Base
 import Engine
 import Loop
+import Ownership
+import Replication
 import Ring
 import Testing
 
@@ -10,16 +12,16 @@ import Testing
 struct SwitchoverTests {
   @Test("Its channels go on at a follower without a gap, and no silent owner is waited for")
   func stop() throws {
-    let cluster = try MovingCluster(
+    let cluster = try TestCluster.moving(
       3, ["--set", "cluster.failover_after=60s"], copies: true, seams: NodeSeams(slotBits: 4))
     let channel = (0...).lazy.map { "acme/t/s\($0)" }.first {
       cluster.slot($0) < 16 && cluster.place(of: cluster.slot($0)) == 1
     }!
     let publisher = try MovingPublisher(cluster.nodes[2], channel, "p")
-    let copies = cluster.nodes[1].cluster!.copies!
+    let copies = cluster.nodes[1].slots!.leader!
     try cluster.until("the replicas are in sync") {
       let facts = copies.facts.value
-      return publisher.count > 0 && facts.followers.count == 2 && facts.whole == facts.wanted
+      return publisher.count > 0 && facts.followers.count == 2 && facts.inSync == facts.wanted
     }
     cluster.stop(1, handingOver: true)
     #expect(cluster.map.load(of: NodeID(2)).owned == 0)
@@ -27,9 +29,9 @@ struct SwitchoverTests {
     try cluster.until("the channel goes on") { publisher.count > before + 8 }
     let (places, refusals, open, _) = publisher.finish()
     #expect(places == Array(1...UInt64(places.count)) && refusals.isEmpty && open == 0)
-    let reader = try MovingReader(cluster.nodes[0], channel, follow: false)
+    let reader = try TestReader(cluster.nodes[0], channel, follow: false)
     try reader.read(places.count)
     #expect(reader.texts == places.indices.map { "p \($0)" })
-    #expect(cluster.nodes.allSatisfy { $0.cluster!.failover!.taken.value == 0 })
+    #expect(cluster.nodes.allSatisfy { $0.slots!.opener.failedOver.value == 0 })
   }
 }

@@ -170,7 +170,7 @@ struct TakeoverTests {
     try line.send(words)
     // Closed, or reset.
     #expect((try? line.receive(within: .seconds(5))) == nil)
-    #expect(!node.host.readiness.isDraining)
+    #expect(!node.host.context.readiness.isDraining)
   }
 
   @Test("What does not fit is refused before the node lets go of anything")
@@ -196,8 +196,8 @@ struct TakeoverTests {
     }
     let nobody = #expect(throws: Fault.self) { try takeOver(settings(other.path)) }
     #expect(nobody?.code == .unreachable)
-    #expect(!node.host.readiness.isDraining)
-    #expect(node.host.readiness.reasons.isEmpty)
+    #expect(!node.host.context.readiness.isDraining)
+    #expect(node.host.context.readiness.reasons.isEmpty)
   }
 
   @Test(

@@ -1,5 +1,6 @@
 import Base
 import FoundationEssentials
+import Ownership
 import Testing
 
 @testable import Ring
@@ -13,7 +14,8 @@ private let worlds =
 struct HandOverTests {
   @Test("Undisturbed: copied while live, sealed for a moment, opened, nothing lost")
   func undisturbed() {
-    var world = MoveWorld(seed: 1, plant: nil)
+    // The seed decides how long the log is at the start: 2,927 messages here.
+    var world = MoveWorld(seed: 2, plant: nil)
     world.calm = true
     world.run(milliseconds: 5_000)
     #expect(world.troubles == [])

@@ -219,20 +219,3 @@ struct History {
     for (node, count) in copies { sums.leastCopied += max(0, count - (had[node] ?? 0)) }
   }
 }
-
-/// Seeded (splitmix64).
-struct Random {
-  private var state: UInt64
-  init(seed: UInt64) { state = seed &* 0xd134_2543_de82_ef95 &+ 1 }
-  mutating func next() -> UInt64 {
-    state &+= 0x9e37_79b9_7f4a_7c15
-    var z = state
-    z = (z ^ (z >> 30)) &* 0xbf58_476d_1ce4_e5b9
-    z = (z ^ (z >> 27)) &* 0x94d0_49bb_1331_11eb
-    return z ^ (z >> 31)
-  }
-  mutating func below(_ n: Int) -> Int { n <= 1 ? 0 : Int(next() % UInt64(n)) }
-  mutating func within(_ range: ClosedRange<Int>) -> Int {
-    range.lowerBound + below(range.count)
-  }
-}

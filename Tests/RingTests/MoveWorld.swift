@@ -1,4 +1,5 @@
 import Base
+import Ownership
 import Seeded
 
 @testable import Ring

@@ -113,11 +113,11 @@ public final class EngineRig {
     carryOut()
   }
 
-  /// Makes the first held write on this node only, and returns its ticket for `receiveCopied`.
+  /// Makes the first held write on this node only, and returns its position for `receiveWatermark`.
   public func writeLocally() -> UInt64 {
     let w = heldWrites.removeFirst()
     disk.apply(w.set, synced: w.synced)
-    turn { _ = $0.receiveWrittenLocally(ticket: w.ticket, at: $1) }
+    turn { $0.receiveWrittenLocally(ticket: w.ticket, position: w.ticket, at: $1) }
     return w.ticket
   }
 

@@ -15,19 +15,24 @@ final class SimCopies {
   func receive(_ set: WriteSet, ticket: UInt64, _ engine: inout NodeEngine, at now: Now) {
     let world = node.world
     guard world.config.copyDelay > 0 else { return engine.receiveWritten(ticket: ticket, at: now) }
+    var slots: Set<UInt16> = []
     set.forEach { op, table, key, _ in
+      if table == .state, key.count >= 3 {
+        slots.insert((UInt16(key[1]) << 8 | UInt16(key[2])) >> (16 - Limits.slotBits))
+      }
       guard op == 1, table == .records, let record = RecordKey.parse([UInt8](key)) else { return }
       uncopied[record.channel.slot, default: []].append((ticket, record.channel, record.first))
     }
     let shard = engine.shard
-    for slot in engine.receiveWrittenLocally(ticket: ticket, at: now) {
+    engine.receiveWrittenLocally(ticket: ticket, position: ticket, at: now)
+    for slot in slots.sorted() {
       let isOutage = !world.quiet && world.random.oneIn(2_000)
       let delay = world.random.within(1_000...(isOutage ? 3_000_000_000 : world.config.copyDelay))
       let due = max(copiedAt[slot] ?? 0, world.clock.nanoseconds + Int64(delay))
       copiedAt[slot] = due
       world.clock.at(due) { [weak self, weak node] in
         self?.uncopied[slot]?.removeAll { $0.ticket <= ticket }
-        node?.input(shard) { $0.receiveCopied([slot], through: ticket, at: $1) }
+        node?.input(shard) { $0.receiveWatermark(ticket, of: slot, at: $1) }
       }
     }
   }

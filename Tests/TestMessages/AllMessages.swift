@@ -228,6 +228,7 @@ public let allMessages: [any ProtoMessage.Type] = [
   ClusterProveResponse.self,
   ClusterPushRequest.self,
   ClusterPushResponse.self,
+  ClusterRecovery.self,
   ClusterRelay.self,
   ClusterReopenRequest.self,
   ClusterRepairRequest.self,

@@ -1,6 +1,7 @@
 import Base
 import Digest
 import Engine
+import Ownership
 import Relay
 import Ring
 import Seeded

@@ -80,7 +80,8 @@ final class ChannelLedger {
   /// Takes the next message of a read.
   func record(_ response: ReadResponse, due: UInt64) {
     let isJump =
-      mayJump && response.sequence > due && response.sequence % Limits.lossStride == 0
+      (mayJump || world.unverifiedStarts > 0) && response.sequence > due
+      && response.sequence % Limits.lossStride == 0
       && response.lostFrom != 0
     guard response.sequence == due || isJump else {
       fail("a reader got \(response.sequence) in place of \(due)")

@@ -3,6 +3,8 @@ import Base
 import ClusterMessages
 import Codec
 import Grpc
+import Ownership
+import Replication
 import Ring
 import TestKit
 import machine
@@ -31,12 +33,13 @@ final class Episodes {
   }
 
   func runOne() {
-    switch world.onlyRestores ? 10 : world.random.below(13) {
+    switch world.onlyRestores ? 10 : world.random.below(15) {
     case 0...1 where !world.isPair: world.random.oneIn(4) ? rebootedFollower() : singleFault()
     case 2 where !world.isPair: world.random.oneIn(3) ? lostTarget() : lostDisk()
     case 3...4 where world.isSynced: blackout()
     case 9 where !world.isPair: PlannedStops(world: world).runOne()
     case 10...11: Restores(self, in: world).runOne()
+    case 13...14 where !world.isPair: Snapshots(episodes: self, world: world).runOne()
     case 12 where world.nodes.count > 3: removal()
     default: overlappingFaults()
     }
@@ -63,6 +66,13 @@ final class Episodes {
     let channel = world.random.pick(world.channels)
     let (kind, victim) = (world.random.pick(Kind.ofOwners), world.owner(of: channel.slot))
     let entry = world.random.pick(world.nodes.filter { $0 !== victim })
+    let unverified = world.unverifiedStarts
+    defer {
+      world.awaitCalm()
+      if world.unverifiedStarts > unverified {
+        world.fail("\(kind) \(victim.name) alone reports a possible loss")
+      }
+    }
     announce("\(kind) \(victim.name) alone")
     together([
       { self.strike(kind, victim, for: self.duration(upTo: 5_000)) },
@@ -79,7 +89,7 @@ final class Episodes {
     let pair = world.nodes.filter { followers.contains($0.id) }
     announce("\(pair[0].name) loses power as a follower")
     poll(.seconds(1), every: Interval(nanoseconds: 100_000)) {
-      pair[0].host?.cluster?.copyKeeper?.isBusy(with: owner.id) == true
+      pair[0].host?.slots?.follower.read { $0.isBusy(with: owner.id) } == true
     }
     strike(.powerOff, pair[0], for: duration(upTo: 1_000))
     world.awaitCalm()
@@ -162,7 +172,7 @@ final class Episodes {
     var found: NodeID?
     poll(.seconds(5), every: Interval(nanoseconds: 700_000)) {
       for host in world.clusterHosts {
-        if takesFailovers, !host.copyKeeper!.opening.isEmpty { found = host.own }
+        if takesFailovers, host.moves!.states.isOpeningAny { found = host.own }
         for channel in world.channels {
           guard let leaving = host.moves!.sources[channel.slot], leaving.machine.phase == phase
           else { continue }

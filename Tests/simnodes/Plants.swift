@@ -2,6 +2,8 @@ import Base
 import ClusterMessages
 import Codec
 import Engine
+import Ownership
+import Replication
 import Ring
 import Store
 import machine
@@ -46,6 +48,7 @@ enum Plant: String, CaseIterable {
   case newerReplicaOverwritten = "newer-replica-overwritten"
   case replicasComparedByBase = "replicas-compared-by-base"
   case checkHidesDecision = "check-hides-decision"
+  case ownerTrustsItsDisk = "owner-trusts-its-disk"
   // The map, and notices.
   case staleMap = "stale-map"
   case mapWithoutCompare = "map-without-compare"
@@ -89,7 +92,7 @@ private final class PlantedCalls: @unchecked Sendable {
     _ method: String, _ from: NodeID, _ bytes: [UInt8], _ handler: Handler, _ reply: @escaping Reply
   ) {
     switch (method, plant) {
-    case (SlotCopies.method, _):
+    case (ClusterCalls.streamed, _):
       guard let request = try? ClusterCopyRequest(decoding: bytes) else { break }
       return copy(request, from, handler, reply)
     case ("Vote", _):
@@ -101,6 +104,9 @@ private final class PlantedCalls: @unchecked Sendable {
       guard var call = try? SlotMoveCall(bytes) else { break }
       edit(&call)
       return handler(from, call.encoded, reply)
+    case ("Copies", .ownerTrustsItsDisk)
+    where (try? ClusterCopiesRequest(decoding: bytes))?.recovers == true:
+      return reply(.success(ClusterCopiesResponse().encoded()))
     case ("Copies", _): return handler(from, bytes, editing(reply) { self.edit(review: &$0) })
     case ("Admin", .checkHidesDecision): node.host?.troubles.end("rollback")
     case ("Push", .staleMap) where node.number == 2: node.host?.cluster?.isKeeping = true

@@ -5,6 +5,8 @@ import Codec
 import Digest
 import Engine
 import Grpc
+import Ownership
+import Replication
 import Ring
 import Store
 import TestKit
@@ -26,7 +28,7 @@ final class Restores {
   func runOne() {
     world.awaitCalm()
     world.outcome.restores += 1
-    highestBase = world.nodes.map { $0.host!.highestBase.value }.max()!
+    highestBase = world.nodes.map { $0.host!.context.highestBase.value }.max()!
     for channel in world.channels { channel.mayJump = true }
     let count = world.random.pick([1, 1, 2, world.nodes.count, world.nodes.count])
     if count == 1, world.isPair ? world.isManualPair : world.random.oneIn(2) {
@@ -109,7 +111,7 @@ final class Restores {
     publish(to: channel, at: owner)
     if !keepsBackup {
       // Only the sequences of the restored owner's base may be dropped.
-      let end = owner.host!.highestBase.value + Limits.lossStride
+      let end = owner.host!.context.highestBase.value + Limits.lossStride
       for one in own { one.rolledBack.append(one.rolledBack.removeLast().lowerBound..<end) }
     }
     for node in absent { node.start() }
@@ -123,7 +125,7 @@ final class Restores {
     }
     decide(on: owner, keepsBackup ? .backup : .replicas)
     world.expect("the review ends") {
-      owner.host?.cluster?.review?.stages.keys.contains {
+      owner.host?.slots?.review.stages.keys.contains {
         world.newestMap.owner(of: $0) == owner.id
       }
         == false
@@ -171,7 +173,7 @@ final class Restores {
   /// The channel's last sequence on a node that is up; 0 unless the node owns the slot or has a usable copy.
   private func head(of channel: ChannelLedger, on node: SimulatedNode) -> UInt64 {
     guard let host = node.host, let cluster = host.cluster else { return 0 }
-    let copy = cluster.copyKeeper!.copies[channel.slot]
+    let copy = host.slots!.follower.read { $0.replicas[channel.slot] }
     let isOwner =
       cluster.byMap(channel.slot) == node.id && cluster.moves!.targets[channel.slot] == nil
     guard isOwner || copy?.state ?? .partial != .partial else { return 0 }

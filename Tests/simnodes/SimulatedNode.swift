@@ -57,7 +57,8 @@ final class SimulatedNode: @unchecked Sendable {
     let seeds = world.nodes.filter { $0 !== self }.map(\.clusterAddress)
     let settings =
       [
-        "loops=2", "loop_block=1", "disk.min_free=1MiB", "cluster.scrub_interval=0s",
+        "loops=\(world.seed % 8 == 7 ? 4 : 2)", "loop_block=1", "disk.min_free=1MiB",
+        "cluster.scrub_interval=0s",
         "cluster.detours=\(world.hasDetours)", "registry.ttl=10s",
         "archive.durability=\(world.isSynced ? "synced" : "written")",
       ] + (world.isPair ? [] : ["cluster.metadata=etcd://\(SimulatedEtcd.endpoint)"])
@@ -78,7 +79,11 @@ final class SimulatedNode: @unchecked Sendable {
     endSignal = Signal()
     spawn(on: number) { [self, endSignal] in
       let writer = LogWriter { [self] in
-        world.note(name, String(decoding: $0.dropLast(), as: UTF8.self))
+        let line = String(decoding: $0.dropLast(), as: UTF8.self)
+        if line.split(whereSeparator: { !$0.isLetter }).contains("unverified") {
+          world.unverifiedStarts += 1
+        }
+        world.note(name, line)
       }
       var seams = NodeSeams(slotBits: World.slotBits, logSegmentBytes: 128 << 10)
       world.plant?.apply(to: &seams, of: self, in: world)
@@ -154,4 +159,9 @@ final class SimulatedNode: @unchecked Sendable {
       }
     } catch { world.fail("\(error)") }
   }
+}
+
+extension ClusterHost {
+  var slotHost: SlotHost! { slots as? SlotHost }
+  var moves: SlotMoves? { slotHost.moves }
 }

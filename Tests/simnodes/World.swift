@@ -2,6 +2,8 @@ import Base
 import Digest
 import FoundationEssentials
 import Glibc
+import Ownership
+import Replication
 import Report
 import Ring
 import Store
@@ -38,6 +40,8 @@ final class World: @unchecked Sendable {
   var rollbacks: [Range<Instant>] = []
   /// `posthouse check` has asked for the revocations since a backup to be repeated.
   var wasToldToRepeatRevocations = false
+  /// Counts the owners that have gone on at a new base, as they had crashed and could not hear all followers.
+  var unverifiedStarts = 0
   private(set) var keys: KeyOperator!
   /// The longest time that a publisher has waited for an answer.
   var longestAnswer = Interval(nanoseconds: 0)
@@ -211,20 +215,22 @@ final class World: @unchecked Sendable {
     if let node = nodes.first(where: { $0.host == nil }) { return "\(node.name) does not serve" }
     if !newestMap.movingSlots.isEmpty { return "slots \(newestMap.movingSlots) are to move" }
     for host in clusterHosts {
-      let (map, copies) = (host.map.value, host.copies!.facts.value)
+      let (map, copies) = (host.map.value, host.slotHost.leader.facts.value)
       let owned = map.load(of: host.own).owned
       if host.usesEtcd == isPair || host.proof.phase != .proved {
         return "\(host.name) is not proved"
       }
       if map.revision != newestMap.revision || owned == 0 { return "\(host.name) has another map" }
-      if host.review!.stages.keys.contains(where: { map.owner(of: $0) == host.own }) {
-        return "\(host.name) reviews restored slots"
+      if (0..<UInt16(map.slotCount)).contains(where: {
+        map.owner(of: $0) == host.own && host.slotHost.isPinned($0)
+      }) {
+        return "\(host.name) compares slots with their replicas"
       }
       if !host.moves!.sources.isEmpty || !host.moves!.targets.isEmpty {
         return "\(host.name) has moves under way"
       }
-      if copies.whole != (isPair ? 1 : 2) * owned {
-        return "\(host.name) has \(copies.whole) copies of \(owned) slots"
+      if copies.inSync != (isPair ? 1 : 2) * owned {
+        return "\(host.name) has \(copies.inSync) copies of \(owned) slots"
       }
     }
     return nil
@@ -235,6 +241,7 @@ final class World: @unchecked Sendable {
     var since = elapsed
     let isCalm = poll(.seconds(90)) {
       if unrest != nil { since = elapsed }
+      resolveCrashReviews()
       return elapsed > since + .milliseconds(Limits.copyTickMilliseconds + 100)
     }
     if !isCalm { fail("the cluster does not come to rest: \(unrest ?? "")") }

@@ -15,11 +15,11 @@ import Token
 /// `posthouse.v1.AdminService`: what operators may do. Every call has been found to come from the admin
 /// socket, from loopback or with an admin credential before it gets here.
 final class AdminCalls: @unchecked Sendable {
-  unowned let node: NodeHost
+  unowned let node: any OperatedNode
   /// The caller's name in the audit log.
   let actor: String
 
-  init(node: NodeHost, actor: String = Operator().actor) {
+  init(node: any OperatedNode, actor: String = Operator().actor) {
     self.node = node
     self.actor = actor
   }
@@ -217,7 +217,7 @@ final class AdminCalls: @unchecked Sendable {
     node.store.read { store in
       let limit = request.channelLimit
       let found = Result { () throws(Fault) in
-        let copies = try CopyKeeper.slots(in: store)
+        let copies = try SlotRows.replicaSlots(in: store)
         return try inventory.channels(
           prefix: request.prefix, after: request.after, limit: limit
         ) { isOwn($0) && !copies.contains($0) }
@@ -240,7 +240,7 @@ final class AdminCalls: @unchecked Sendable {
       return
     }
     let inventory = inventory
-    let shard = node.shard(of: id)
+    let shard = node.plane.shard(of: id)
     let owner = node.cluster?.name ?? ""
     node.store.read { _ in
       let found = Result { () throws(Fault) in
@@ -279,7 +279,7 @@ final class AdminCalls: @unchecked Sendable {
       return
     }
     let inventory = inventory
-    let shard = node.shard(of: id)
+    let shard = node.plane.shard(of: id)
     let (node, actor) = (node, actor)
     let erase: @Sendable () -> Void = {
       node.store.read { _ in
@@ -373,12 +373,12 @@ final class AdminCalls: @unchecked Sendable {
     _ home: EventLoop, _ reply: @escaping @Sendable (AdminNodeStatus) -> Void
   ) {
     let node = node
-    node.gatherFacts { facts in
+    node.plane.gatherFacts { facts in
       var out = AdminNodeStatus()
       out.nodeName = node.settings.nodeName
       out.version = PosthouseVersion.text
       out.commit = PosthouseVersion.commit
-      out.startedUnixNs = node.startedWall.nanoseconds
+      out.startedUnixNs = node.context.startedWall.nanoseconds
       out.loops = UInt32(node.shardCount)
       out.sessions = UInt64(facts.sessions)
       out.channelsActive = UInt64(facts.channels)
@@ -402,7 +402,7 @@ final class AdminCalls: @unchecked Sendable {
       out.draining = node.readiness.isDraining
       out.formatVersion = UInt32(Store.format)
       out.revocationsSinceUnixNs =
-        node.restoration.value?.repeatSince(at: Timestamp.now())?.nanoseconds ?? 0
+        node.context.restoration.value?.repeatSince(at: Timestamp.now())?.nanoseconds ?? 0
       let answer = out
       home.post { reply(answer) }
     }

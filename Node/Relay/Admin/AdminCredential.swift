@@ -130,7 +130,7 @@ struct Operator: Sendable {
   var actor: String { token?.actor ?? "operator" }
 }
 
-extension NodeHost {
+extension AdminTokens {
   /// The operator behind a call over TCP: with an admin credential; without any, from loopback, if the settings trust it
   /// (`admin_loopback`). A wrong credential is refused wherever it comes from: whoever sends one means to be known by it, and a
   /// proxy on this machine that adds one must not be taken for the operator.
@@ -139,13 +139,13 @@ extension NodeHost {
     _ authorization: String?, _ peer: PeerAddress, needsCredential: Bool = false, at now: Now
   ) -> Operator? {
     if let authorization {
-      if let token = bearer(authorization).flatMap({ adminTokens.accept($0, at: now.wall) }) {
+      if let token = bearer(authorization).flatMap({ accept($0, at: now.wall) }) {
         return Operator(token: token)
       }
-    } else if peer.isLocal, settings.trustsLoopback, !needsCredential {
+    } else if peer.isLocal, node.settings.trustsLoopback, !needsCredential {
       return Operator()
     }
-    refusals.note(
+    node.refusals.note(
       "operator", from: peer.text,
       authorization == nil ? "no admin credential" : "a wrong or expired admin credential",
       at: now.monotonic)
@@ -161,7 +161,7 @@ extension NodeHost {
 
   /// The rule of `isOperator`, in words for people.
   var operatorRule: String {
-    settings.trustsLoopback
+    node.settings.trustsLoopback
       ? "operators' calls want the admin socket, an admin credential (posthouse admin token), or none from "
         + "loopback; a wrong one is refused"
       : "operators' calls want the admin socket or an admin credential (posthouse admin token)"
@@ -177,7 +177,7 @@ extension NodeHost {
     case .bearer(_, let from), .redacted(let from): peer = from
     default: return
     }
-    refusals.note(
-      "request", from: peer, "\(fault.code.rawValue): \(fault)", at: loops[0].now.monotonic)
+    node.refusals.note(
+      "request", from: peer, "\(fault.code.rawValue): \(fault)", at: node.loops[0].now.monotonic)
   }
 }

@@ -9,7 +9,7 @@ import Ring
 
 /// Binds `posthouse.v1.AdminService` to a server.
 struct AdminRoutes {
-  unowned let node: NodeHost
+  unowned let node: any OperatedNode
   let gate: StreamGate
 
   /// The methods that a read-only token may call.
@@ -57,18 +57,19 @@ struct AdminRoutes {
       server, AdminService.rotateSigningKey, AdminRotateSigningKeyRequest.self,
       AdminRotateSigningKeyResponse.self
     ) { caller, request, home, reply in
-      node.rotateSigningKey(sparing: request.spareLiveTokens, actor: caller.actor) { result in
+      node.authority.rotateSigningKey(sparing: request.spareLiveTokens, actor: caller.actor) {
+        result in
         home.post { reply(result.map { AdminRotateSigningKeyResponse(kid: $0) }) }
       }
     }
     audited(
       server, AdminService.drainNode, AdminDrainNodeRequest.self, AdminDrainNodeResponse.self
-    ) { [gate] caller, request, home, reply in
+    ) { caller, request, home, reply in
       let drain: @Sendable () -> Void = {
         reply(Result { () throws(Fault) in try calls(caller).drain(request) })
       }
       // Only a node that the ring has drained waits for the cluster's loop.
-      guard let cluster = gate.node.cluster, cluster.map.value.node(cluster.own)?.state == .draining
+      guard let cluster = node.cluster, cluster.map.value.node(cluster.own)?.state == .draining
       else { return drain() }
       cluster.loop.post {
         let objection = cluster.etcd.objectionToStop
@@ -115,7 +116,7 @@ struct AdminRoutes {
   }
 
   private func registerRegistry(on server: GrpcServer) {
-    let admin = RegistryAdmin(node: node)
+    let admin = RegistryAdmin(node.registryHost)
     unary(
       server, AdminService.listRegistrations, AdminListRegistrationsRequest.self,
       AdminListRegistrationsResponse.self
@@ -156,7 +157,7 @@ struct AdminRoutes {
     for method in RingAdmin.forwarded {
       guarded(server, method) { caller in
         UnaryCall { call, bytes, reply in
-          RingAdmin.ask(node, method, bytes, call.loop) { result in
+          RingAdmin.ask(node.cluster, method, bytes, call.loop) { result in
             if case .success = result, !Self.reading.contains(method.path) {
               node.audit.record(
                 AuditEntry(
@@ -169,7 +170,7 @@ struct AdminRoutes {
       }
     }
     unary(server, AdminService.getRing, AdminGetRingRequest.self, AdminRing.self) {
-      RingAdmin.ring(node, $0, $1, $2)
+      RingAdmin.ring(node.cluster, $0, $1, $2)
     }
     unary(
       server, AdminService.listNodes, AdminListNodesRequest.self, AdminListNodesResponse.self
@@ -189,7 +190,8 @@ struct AdminRoutes {
       let caller = gate.identifyOperator(call)
       if let caller, onlyReads || caller.token?.isReadOnly != true { return make(caller) }
       let fault = Fault(
-        .forbidden, caller == nil ? gate.node.operatorRule : "the admin token is read-only")
+        .forbidden,
+        caller == nil ? gate.authority.adminTokens.operatorRule : "the admin token is read-only")
       call.refuse(fault.code.grpc, "\(fault.code.rawValue): \(fault)")
       return nil
     }

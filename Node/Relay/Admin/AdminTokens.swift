@@ -19,7 +19,8 @@ final class AdminTokens: @unchecked Sendable {
   private static let method = "AdminTokens"
   private static let rows = Array("admin-token/".utf8)
 
-  private unowned let node: NodeHost
+  private unowned let authority: Authority
+  var node: NodeContext { authority.node }
   private let list = Guarded(AdminTokenList())
   /// False: a revocation may be missing, so no token is accepted.
   private var isIntact = true
@@ -28,8 +29,8 @@ final class AdminTokens: @unchecked Sendable {
   private var asking: Set<NodeID> = []
   private var ticks = 0
 
-  init(node: NodeHost) {
-    self.node = node
+  init(_ authority: Authority) {
+    self.authority = authority
     var stored: [AdminTokenInfo] = []
     do throws(Fault) {
       try unsafe node.store.scan(.meta, from: Self.rows, to: Store.after(prefix: Self.rows)) {
@@ -154,7 +155,7 @@ final class AdminTokens: @unchecked Sendable {
   // MARK: other nodes
 
   private var peers: [NodeID] {
-    guard let cluster = node.cluster else { return [] }
+    guard let cluster = authority.host else { return [] }
     return cluster.standing.value.nodes.filter { !$0.value.forgotten && $0.key != cluster.own }
       .sorted { $0.value.name < $1.value.name }.map(\.key)
   }
@@ -165,15 +166,15 @@ final class AdminTokens: @unchecked Sendable {
     _ done: @escaping @Sendable ([AdminMissingNode]) -> Void
   ) {
     let peers = peers
-    guard let cluster = node.cluster, !peers.isEmpty else { return home.post { done([]) } }
+    guard let cluster = authority.host, !peers.isEmpty else { return home.post { done([]) } }
     let request =
       bigEndianBytes(UInt64(0)) + AdminListAdminTokensResponse(tokens: [entry]).encoded()
     let missing = Guarded<[AdminMissingNode]>([])
     let left = CountDown(peers.count) { done(missing.value) }
     for peer in peers {
-      cluster.calls.call(peer, Self.method, request, timeout: .seconds(2), on: home) { [node] in
+      cluster.calls.call(peer, Self.method, request, timeout: .seconds(2), on: home) {
         if case .failure(let fault) = $0 {
-          missing.change { $0.append(AdminForward(node: node).missing(peer, fault)) }
+          missing.change { $0.append(AdminMissingNode(peer, in: cluster, fault)) }
         }
         left.step()
       }
@@ -200,7 +201,7 @@ final class AdminTokens: @unchecked Sendable {
 
   /// Once a second, on loop 0.
   func tick() {
-    let loop = node.loops[0]
+    let loop = authority.loop
     ticks += 1
     if ticks % 60 == 0 { expire(at: loop.now.wall) }
     let peers = peers
@@ -208,7 +209,7 @@ final class AdminTokens: @unchecked Sendable {
     where (!compared.contains(peer) || place == ticks % peers.count) && asking.insert(peer).inserted
     {
       let request = bigEndianBytes(list.value.digest)
-      node.cluster?.calls.call(peer, Self.method, request, timeout: .seconds(2), on: loop) {
+      authority.host?.calls.call(peer, Self.method, request, timeout: .seconds(2), on: loop) {
         [weak self] result in self?.receive(result, from: peer, at: loop.now.wall)
       }
     }
@@ -244,5 +245,21 @@ extension AdminTokenInfo {
       id: token.id, name: token.name, readOnly: token.isReadOnly,
       createdUnixNs: created.nanoseconds, expiresUnixNs: token.expires * 1_000_000_000,
       ancestors: token.ancestors)
+  }
+}
+
+extension AdminMissingNode {
+  /// Names a node that gave no answer.
+  init(_ id: NodeID, in cluster: ClusterHost?, _ fault: Fault) {
+    let why =
+      switch fault.code {
+      case .unimplemented: "it runs an older version"
+      case .unreachable: "it does not answer"
+      case .deadlineExceeded: "it does not answer in time"
+      default: "\(fault)"
+      }
+    self.init(
+      name: cluster?.shownName(of: id) ?? "\(id)", nodeID: "\(id)", why: why,
+      code: fault.code.rawValue)
   }
 }

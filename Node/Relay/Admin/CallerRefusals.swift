@@ -52,20 +52,13 @@ final class CallerRefusals: Sendable {
   }
 }
 
-extension NodeHost {
-  /// The transport refuses by itself what is too large or breaks its protocol: the log says it as of any other refusal.
-  var turnedAway: TurnedAway {
-    let refusals = refusals
-    return { what, peer, why, now in refusals.note(what, from: peer.text, why, at: now) }
-  }
-}
-
-extension Shard {
-  /// The engine found no right. The session may be another loop's: then only the channel is known here.
-  func noteRefusal(_ id: SessionID, _ channel: ChannelRef, _ why: String) {
-    let session = sessions.find(id)
-    node.refusals.note(
-      "name", from: session?.call.peer.text ?? "-", org: session?.principal.org ?? "",
-      name: channel.name, why, at: loop.now.monotonic)
+extension PeerAddress {
+  /// `text` without the port.
+  var host: String {
+    guard let colon = text.lastIndex(of: ":") else { return text }
+    var host = text[..<colon]
+    if host.hasPrefix("["), host.hasSuffix("]") { host = host.dropFirst().dropLast() }
+    // IPv4 as IPv6 sees it.
+    return host.hasPrefix("::ffff:") ? String(host.dropFirst(7)) : String(host)
   }
 }

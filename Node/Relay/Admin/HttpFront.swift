@@ -9,18 +9,20 @@ import Token
 
 /// Serves probes, metrics and the console, beside the token API, on the HTTP listener.
 final class HttpFront: HttpHandler, @unchecked Sendable {
-  private unowned let node: NodeHost
+  private unowned let node: any OperatedNode
   private let api: TokenApi
   /// The value of `Alt-Svc` (RFC 7838), which tells clients of HTTP/3.
   private let alternative: String?
 
-  init(node: NodeHost, quicPort: UInt16?) {
+  init(node: any OperatedNode, quicPort: UInt16?) {
     alternative = quicPort.map { "h3=\":\($0)\"; ma=3600" }
     self.node = node
     api = TokenApi(
       submit: { [unowned node] request, reply in
         node.authority.submit(request) { result in
-          if case .failure(let fault) = result { node.noteRefusal(request.caller, fault) }
+          if case .failure(let fault) = result {
+            node.adminTokens.noteRefusal(request.caller, fault)
+          }
           reply(result)
         }
       },
@@ -65,17 +67,17 @@ final class HttpFront: HttpHandler, @unchecked Sendable {
   }
 }
 
-extension NodeHost {
+extension OperatedNode {
   /// Answers an operator's scrape; on any loop.
   func answerMetrics(_ request: HttpRequest, _ responder: HttpResponder) {
     let home = responder.loop
-    guard isOperator(request.header("authorization"), request.peer, at: home.now) else {
-      let fault = Fault(.forbidden, operatorRule)
+    guard adminTokens.isOperator(request.header("authorization"), request.peer, at: home.now) else {
+      let fault = Fault(.forbidden, adminTokens.operatorRule)
       return responder.respond(.refusal(fault.code.http, code: fault.code.rawValue, "\(fault)"))
     }
-    gatherFacts { [self] facts in
+    plane.gatherFacts { [self] facts in
       let isSealed = shards[0].isSealed
-      if !isSealed { lastFacts.value = facts }
+      if !isSealed { plane.lastFacts.value = facts }
       home.post { [self] in
         if isSealed {
           let fault = Fault(.draining)

@@ -31,7 +31,8 @@ extension AdminCalls {
           switch answer {
           case .success(let bytes):
             out.reports += (try? AdminGetReportsResponse(decoding: bytes).reports) ?? []
-          case .failure(let fault): out.missing.append(forward.missing(id, fault))
+          case .failure(let fault):
+            out.missing.append(AdminMissingNode(id, in: node.cluster, fault))
           }
         }
         reply(.success(out))
@@ -60,11 +61,11 @@ extension AdminCalls {
       out.name = node.cluster?.name ?? node.settings.nodeName
       out.status = status
       out.troubles = node.troubles.all
-      out.limitUses = node.limitUses.prefix(NodeLimits.reportedLimitUses).map {
+      out.limitUses = node.authority.limitUses.prefix(NodeLimits.reportedLimitUses).map {
         AdminLimitUse(tenant: $0.org, limit: $0.limit.rawValue, used: $0.used, most: $0.most)
       }
       out.lastBackupUnixNs = (node.store.lastBackup ?? 0) * 1_000_000
-      out.dataSinceUnixNs = node.dataAge.since.nanoseconds
+      out.dataSinceUnixNs = node.context.dataAge.since.nanoseconds
       out.certificates = node.certificates.map { one in
         AdminCertificateReport(
           use: node.cluster?.settings.isOfCluster(one.path) == true ? "cluster.cert_dir" : "",
@@ -77,7 +78,7 @@ extension AdminCalls {
         return home.post { reply(done) }
       }
       out.nodeID = cluster.own.description
-      out.replication = cluster.copies?.report.value
+      out.replication = node.replicationReport
       let (facts, now) = (links.facts, links.now)
       let begun = out
       cluster.loop.post {

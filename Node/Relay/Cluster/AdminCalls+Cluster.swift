@@ -60,7 +60,7 @@ extension AdminCalls {
         do throws(Fault) {
           pages.append(try AdminListChannelsResponse(request: try answer.get()))
         } catch {
-          missing.append(forward.missing(id, error))
+          missing.append(AdminMissingNode(id, in: self.node.cluster, error))
           fault = fault ?? error
         }
       }
@@ -77,7 +77,6 @@ extension AdminCalls {
     _ reply: @escaping @Sendable (Result<[UInt8], Fault>) -> Void
   ) {
     let node = node
-    let forward = forward
     node.loops[0].post {
       let request = TokenRequest(.admin(actor: "operator"), action)
       node.authority.cluster!.listReached(request) { result, silent in
@@ -88,7 +87,7 @@ extension AdminCalls {
           var out = AdminListTenantsResponse()
           out.tenants = views.map(self.tenant)
           out.next = next
-          out.missing = silent.map { forward.missing($0, Fault(.unreachable)) }
+          out.missing = silent.map { AdminMissingNode($0, in: node.cluster, Fault(.unreachable)) }
           return .success(out.encoded())
         }
         home.post { reply(answer) }
@@ -115,14 +114,6 @@ extension AdminCalls {
           return ChannelPages.fit(page)
         })
     }
-  }
-}
-
-extension ClusterHost {
-  /// Nodes that have channels, by the last map. From any thread.
-  var owners: [NodeID] {
-    let map = map.value
-    return map.nodes.map(\.id).filter { map.load(of: $0).owned > 0 }
   }
 }
 

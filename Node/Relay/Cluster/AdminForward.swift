@@ -8,7 +8,7 @@ import Ring
 /// Operators' calls about what other nodes have: whichever node is asked, the owner answers. A call takes one hop, as
 /// long as `Limits.clusterCallMilliseconds`, and `Limits.clusterCallBytes` each way.
 struct AdminForward: Sendable {
-  unowned let node: NodeHost
+  unowned let node: any OperatedNode
   /// The caller's name in the audit log of the node that answers.
   var actor = ""
   private static let method = "Admin"
@@ -99,20 +99,6 @@ struct AdminForward: Sendable {
             ?? .failure(Fault(.internal, "an answer that cannot be read"))
         })
     }
-  }
-
-  /// Names a node that gave no answer.
-  func missing(_ id: NodeID, _ fault: Fault) -> AdminMissingNode {
-    let why =
-      switch fault.code {
-      case .unimplemented: "it runs an older version"
-      case .unreachable: "it does not answer"
-      case .deadlineExceeded: "it does not answer in time"
-      default: "\(fault)"
-      }
-    return AdminMissingNode(
-      name: node.cluster?.standing.value.nodes[id]?.name ?? "\(id)", nodeID: "\(id)", why: why,
-      code: fault.code.rawValue)
   }
 
   // MARK: answering

@@ -13,7 +13,7 @@ import Settings
 enum ClusterAdmin {
   /// `reply` on `home`.
   static func nodes(
-    _ node: NodeHost, _ home: EventLoop,
+    _ node: any OperatedNode, _ home: EventLoop,
     _ reply: @escaping @Sendable (Result<AdminListNodesResponse, Fault>) -> Void
   ) {
     guard let cluster = node.cluster else { return reply(.failure(RingAdmin.noCluster)) }
@@ -73,7 +73,7 @@ enum ClusterAdmin {
 
   /// Founds the cluster on a node that waits for one; `reply` on `home`.
   static func initialize(
-    _ node: NodeHost, _ home: EventLoop,
+    _ node: any OperatedNode, _ home: EventLoop,
     _ reply: @escaping @Sendable (Result<AdminInitClusterResponse, Fault>) -> Void
   ) {
     guard let cluster = node.cluster else { return reply(.failure(RingAdmin.noCluster)) }
@@ -99,10 +99,10 @@ enum ClusterAdmin {
   // MARK: for clients that choose the nearest
 
   /// `GET /v1/relays`: the nodes that serve agents, as JSON. A node of its own lists itself.
-  static func relays(_ node: NodeHost, _ done: @escaping @Sendable ([UInt8]) -> Void) {
+  static func relays(_ node: any OperatedNode, _ done: @escaping @Sendable ([UInt8]) -> Void) {
     guard let cluster = node.cluster else {
-      let addresses = node.publicAddresses.value
-      node.gatherFacts { facts in
+      let addresses = node.context.publicAddresses.value
+      node.plane.gatherFacts { facts in
         var relay = ClusterRelay()
         relay.name = node.settings.nodeName
         relay.grpc = addresses.grpc

@@ -11,7 +11,7 @@ import Tls
 final class ClusterCalls: @unchecked Sendable {
   static let prefix = "/posthouse.cluster.v1.Cluster/"
   /// The method whose calls follow each other so closely that they share a `CallStream`, and that stream's path.
-  static let streamed = SlotCopies.method
+  static let streamed = "Copy"
   static let streamPath = prefix + streamed + "Stream"
   /// Answers a call, from any thread, once.
   typealias Reply = @Sendable (Result<[UInt8], Fault>) -> Void
@@ -185,5 +185,18 @@ private final class ReplyHolder: @unchecked Sendable {
     let reply = reply
     self.reply = nil
     reply?(result)
+  }
+}
+
+extension Http2Settings {
+  /// For streams between nodes: a peer that is gone is missed within seconds.
+  static var betweenNodes: Http2Settings {
+    var settings = Http2Settings()
+    settings.streamWindowBytes = Limits.linkWindowBytes
+    settings.connectionWindowBytes = Limits.linkWindowBytes * 2
+    settings.keepalive = .milliseconds(Limits.linkSilenceMilliseconds / 4)
+    settings.keepaliveTimeout = .milliseconds(Limits.linkSilenceMilliseconds)
+    settings.stallTimeout = .milliseconds(Limits.linkSilenceMilliseconds)
+    return settings
   }
 }

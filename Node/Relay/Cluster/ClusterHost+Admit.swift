@@ -182,12 +182,11 @@ extension ClusterHost {
   ) {
     // Slots that this disk does not have may be on the right one.
     guard proof.phase == .proved else { return done([]) }
-    if let vacancy { return vacancy(slots, done) }
     let node = node
-    node.gatherFacts { facts in
+    plane.gatherFacts { facts in
       guard facts.sessions == 0, facts.channels == 0, facts.tenants == 0 else { return done([]) }
       node.store.read { store in
-        guard let heads = try? store.slotHeads(below: 1 << node.seams.slotBits),
+        guard let heads = try? store.slotHeads(below: 1 << node.slotBits),
           let lost = try? SlotLossRows(store: store).bases()
         else { return done([]) }
         let used = Set(heads.map(\.slot)).union(lost.keys)

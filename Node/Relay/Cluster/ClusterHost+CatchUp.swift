@@ -93,4 +93,35 @@ extension ClusterHost {
     if isSealed { return done(.failure(Fault(.draining))) }
     loop.schedule(after: .milliseconds(5)) { [self] in waitForKept(revision, done) }
   }
+
+  /// Serves the restored slots. `taken`: a base of other nodes that the slots' own must pass first.
+  func serveRestored(above taken: UInt64?) {
+    if isSealed { return }
+    do throws(Fault) {
+      if let taken {
+        try node.note(highest: taken)
+        // Copies that an owner has claimed get that owner's base.
+        let slots = SlotLossRows.everySlot.filter { slot in
+          byMap(slot) == own || self.slots?.isUnclaimedAfterRestore(slot) == true
+        }
+        try plane.receiveLoss(of: slots, why: .restored)
+      }
+    } catch {
+      node.log.error("cannot record the loss of the restored slots", ["why": .of(error)])
+      loop.schedule(after: .seconds(1)) { [self] in serveRestored(above: taken) }
+      return
+    }
+    node.readiness.setRestored(nil)
+    if !exile.isOn, proof.phase == .proved {
+      gate.restore(owning: { [self] in byMap($0) == own })
+    }
+  }
+
+  /// Whether the data directory may lack what this node has heard since `time`: it is empty or doubted, or has replaced a lost
+  /// one and has no data from before.
+  func mayHaveLostData(since time: Instant) -> Bool {
+    if dataDirectory.isNew || proof.phase == .held || proof.isRenewed { return true }
+    let firstUse = node.dataAge.since
+    return dataDirectory.losses > 0 && (firstUse == .zero || firstUse > time)
+  }
 }

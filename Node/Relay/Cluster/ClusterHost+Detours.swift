@@ -38,7 +38,7 @@ extension ClusterHost {
       node.log.info("a detour has ended", ["peer": .of(name)])
     }
     calls.setDetour(id, address, oldWayWorks: works)
-    if let copies { copies.loop.post { copies.calls.setDetour(id, address, oldWayWorks: works) } }
+    slots?.updateCalls { $0.setDetour(id, address, oldWayWorks: works) }
     if !proof.isAside { linkPeers() }
     etcd.apply()
     refreshStanding()

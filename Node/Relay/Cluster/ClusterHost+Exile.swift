@@ -83,7 +83,7 @@ extension ClusterHost {
     exile.begin()
     hasJoined = false
     sayForgotten(who)
-    moves?.gate.withhold(why: forgottenText)
+    gate.withhold(why: forgottenText)
     var set = WriteSet()
     set.put(.meta, key: ClusterRows.forgottenKey, value: [])
     write(set, "that it was forgotten")
@@ -104,9 +104,9 @@ extension ClusterHost {
     set.delete(.meta, key: ClusterRows.forgottenKey)
     write(set, "that it was taken in again")
     let map = map.value
-    tellCopies(map)
+    slots?.updateReplicationTargets()
     if proof.phase == .proved {
-      moves?.gate.restore(owning: { map.owner(of: $0) == self.own })
+      gate.restore(owning: { map.owner(of: $0) == self.own })
     }
     node.readiness.setForgotten(nil)
     node.log.info("this node was taken in again", ["slots_here": .of(map.load(of: own).owned)])

@@ -80,7 +80,7 @@ extension ClusterHost {
     let isOther = keeper != nil && state.founding != 0 && state.founding != founding
     if isOther {
       // The others would take all that this node's revocation log lacks for withdrawn.
-      node.loops[0].post { [node] in node.authority.cluster?.isSaying = false }
+      node.loops[0].post { [self] in accounts?.closeBook() }
       // Tenants and messages of the cluster here must not appear in the other one.
       guard (try? rows.isUnused()) == true else {
         let caller = state.relays.first { NodeID($0.nodeID) != own && !$0.forgotten }
@@ -100,7 +100,7 @@ extension ClusterHost {
         "node \(name) founded a cluster while it is one of another: start it anew, and it joins that"
       node.readiness.setHeld(
         Readiness.Held(why: why, forCallers: why, advice: "systemctl restart posthoused"))
-      moves?.gate.withhold(why: why)
+      gate.withhold(why: why)
       node.log.error(why)
       do throws(Fault) {
         try rows.leaveAtNextStart()
@@ -191,7 +191,7 @@ extension ClusterHost {
   private func takeKeysBack(
     from others: [NodeID], replacing: Bool, _ done: @escaping @Sendable (_ isTaken: Bool) -> Void
   ) {
-    guard let tokens = node.authority.cluster else { return done(true) }
+    guard let tokens = accounts else { return done(true) }
     let loop = loop
     node.loops[0].post {
       tokens.takeKeysBack(from: others, replacing: replacing) { isTaken in
@@ -216,9 +216,8 @@ extension ClusterHost {
     let keys = SigningKeys(current: .make(now: Timestamp.now()))
     try keys.save(path: node.settings.data + "/" + SigningKeys.fileName)
     node.signing.value = keys
-    let authority: Authority = node.authority
-    node.loops[0].post { [node] in authority.rotateSigningKey(node.signing.value.set) }
-    authority.cluster?.hasKeys.value = false
+    node.loops[0].post { [node, plane] in plane.accounts.rotateSigningKey(node.signing.value.set) }
+    accounts?.hasKeys.value = false
     try rows.dropCluster()
   }
 

@@ -2,6 +2,7 @@ import Base
 import ClusterMessages
 import Codec
 import Membership
+import Replication
 import Ring
 
 /// Where slots go on whose owner gives them up.
@@ -39,7 +40,7 @@ extension ClusterHost {
 /// Compares what nodes have of slots. On the cluster's loop.
 private final class CopyGathering: @unchecked Sendable {
   private var left: Int
-  private var found: [UInt16: [(rank: CopyRank, node: NodeID)]] = [:]
+  private var found: [UInt16: [(rank: ReplicaRank, node: NodeID)]] = [:]
   private var used: Set<UInt16> = []
   var silent = ""
   private let done: (Result<Heirs, Fault>) -> Void
@@ -52,7 +53,7 @@ private final class CopyGathering: @unchecked Sendable {
     for one in holdings {
       let slot = UInt16(clamping: one.slot)
       found[slot, default: []].append(
-        (CopyRank(epoch: one.epoch, incarnation: one.incarnation, position: one.position), node))
+        (ReplicaRank(epoch: one.epoch, incarnation: one.incarnation, position: one.position), node))
       if !one.empty { used.insert(slot) }
     }
     left -= 1

@@ -63,23 +63,34 @@ extension ClusterHost {
     } catch {
       return keepMapLater(error)
     }
-    let before = self.map.value
-    let demoted =
-      copyKeeper?.demoted(takenSlots(by: map, since: before), from: before, by: map) ?? [:]
-    for (slot, copy) in demoted {
-      set.put(.meta, key: CopyKeeper.key(slot), value: CopyKeeper.value(copy))
-    }
+    let stored = slots?.prepare(for: map, into: &set)
     node.store.submit(set, synced: true) { [self] result in
       loop.post { [self] in
         if case .failure(let fault) = result { return keepMapLater(fault) }
         isKeeping = false
-        if let loss { node.passLoss(of: loss.slots, .ownerGone, base: loss.base) }
-        copyKeeper?.put(demoted)
+        if let loss { plane.passLoss(of: loss.slots, .ownerGone, base: loss.base) }
+        stored?()
         announce(map)
         if newest.revision > map.revision { keepMap() }
         comeBack()
       }
     }
+  }
+
+  /// Slots that a map gives to this node since an operator gave their last owner up: they begin without what that one had.
+  /// Their loss is kept together with the map. Throws when it cannot be: the slots would then reuse sequences.
+  private func inheritLoss(
+    _ map: RingMap, into set: inout WriteSet
+  ) throws(Fault) -> (slots: [UInt16], base: UInt64)? {
+    let before = self.map.value
+    guard before.version > 0, before.slotCount == map.slotCount else { return nil }
+    let slots = (0..<UInt16(clamping: map.slotCount)).filter { slot in
+      let last = before.owner(of: slot)
+      return map.owner(of: slot) == own && last != own && last != .none
+        && map.node(last).map { $0.state == .gone } ?? true
+    }
+    if slots.isEmpty { return nil }
+    return (slots, try node.putLoss(of: slots, .ownerGone, into: &set))
   }
 
   private func keepMapLater(_ fault: Fault) {
@@ -88,28 +99,11 @@ extension ClusterHost {
     if !isSealed { loop.schedule(after: .seconds(1)) { [unowned self] in keepMap() } }
   }
 
-  /// Returns the slots that this node loses without handing them over. A backup knows nothing of the hand-overs that followed it.
-  private func takenSlots(by map: RingMap, since before: RingMap) -> [UInt16] {
-    let taken = map.slots(takenFrom: own, since: before)
-    guard let restored = review?.stages.keys, !restored.isEmpty else { return taken }
-    let left = restored.filter { before.owner(of: $0) == own && map.owner(of: $0) != own }
-    return Set(taken).union(left).sorted()
-  }
-
   /// Has this node go by the map from here on.
   func announce(_ map: RingMap) {
     let before = self.map.value
     self.map.value = map
-    // First: the loops must not serve a slot whose copy is not taken up yet, and rows that are deleted by this map are still
-    // its followers'.
-    tellCopies(map)
-    copyKeeper?.takeOver(map)
-    moves?.depose(takenSlots(by: map, since: before), by: map)
-    node.abandonWrites(
-      in: (0..<UInt16(clamping: map.slotCount)).filter {
-        before.owner(of: $0) == own && map.owner(of: $0) != own
-          && moves?.deposed.contains($0) != true
-      })
+    slots?.apply(map, since: before)
     if map.version != before.version || before.revision == 0 {
       let share = map.load(of: own)
       node.log.info(
@@ -192,60 +186,17 @@ extension ClusterHost {
     }
     for (id, address) in wanted where linked[id] != address {
       calls.setAddress(id, address)
-      if let copies { copies.loop.post { copies.calls.setAddress(id, address) } }
+      slots?.updateCalls { $0.setAddress(id, address) }
       let name = relays[id]?.name ?? ""
       if !proof.isAside { link(id, name, address) }
     }
     for id in linked.keys where wanted[id] == nil {
       calls.remove(id)
-      if let copies { copies.loop.post { copies.calls.remove(id) } }
+      slots?.updateCalls { $0.remove(id) }
       if let links { node.loops[0].post { links.removePeer(id) } }
     }
     linked = wanted
     tellDetours()
-  }
-
-  /// Says which slots of this node the others are to follow.
-  func tellCopies(_ map: RingMap, again: Bool = false) {
-    guard let copies, !isSealed else { return }
-    let serves = settings.copies && proof.phase == .proved && !exile.isOn && !proof.isAside
-    if (map.revision, serves) == copiesTold, !again { return }
-    copiesTold = (map.revision, serves)
-    var wanted = SlotCopies.Wanted()
-    var (ownsRestored, mayFailOver) = (false, settings.majority)
-    if serves, map.version > 0 {
-      let resumed = moves?.sources.compactMapValues { $0.isResumed ? $0.id.target : nil } ?? [:]
-      for slot in 0..<UInt16(clamping: map.slotCount) where map.owner(of: slot) == own {
-        let followers = map.followerSlice(of: slot)
-        wanted.followerCounts[slot] = followers.count
-        // A copy that an earlier run sealed must stay as it is, and so must one that is not compared with the backup.
-        var spared: Set<NodeID> = resumed[slot].map { [$0] } ?? []
-        if let stage = review?.stages[slot] {
-          ownsRestored = true
-          switch stage {
-          case .comparing, .verifying, .yielding:
-            wanted.held.insert(slot)
-            continue
-          case .awaiting(let nodes):
-            // A failover would rank the cleared follower above the awaited one.
-            mayFailOver = false
-            spared = nodes
-          case .undecided(_, let nodes):
-            wanted.undecided.insert(slot)
-            spared = nodes
-          }
-        }
-        for follower in followers where !spared.contains(follower) {
-          wanted.slots[follower, default: [:]][slot] = map.epoch(of: slot)
-        }
-      }
-    }
-    wanted.layout = mayFailOver ? map.version : 0
-    if !wanted.followerCounts.isEmpty {
-      copies.noteFollowers(
-        most: wanted.followerCounts.values.max() ?? 0, ownsRestored: ownsRestored)
-    }
-    copies.receive(wanted)
   }
 
   private func link(_ id: NodeID, _ name: String, _ address: HostPort) {

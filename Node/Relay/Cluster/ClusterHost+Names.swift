@@ -15,12 +15,12 @@ extension ClusterHost {
   func names(
     in slots: Set<UInt16>, _ done: @escaping @Sendable (ClusterNamesResponse) -> Void
   ) {
-    let node = node
+    let (node, plane) = (node, plane)
     node.store.read { store in
       let found = FoundNames(slots, node.regions.value)
       found.look(into: store)
       let left = CountDown(node.shardCount) { done(found.response) }
-      for shard in node.shards {
+      for shard in plane.shards {
         shard.loop.post {
           for name in shard.far?.channelNames ?? [] { found.add(channel: name) }
           shard.sessions.forEach { found.add(org: $0.principal.org) }

@@ -208,19 +208,18 @@ extension ClusterHost {
     node.readiness.setHeld(nil)
     if wasHeld {
       node.log.info("the data directory is the one the cluster knows: serving")
-      node.loops[0].post { [node] in node.authority.cluster?.openBook() }
+      node.loops[0].post { [self] in accounts?.openBook() }
     }
-    tellCopies(map.value)
-    moves?.lookForSources()
+    slots?.beginServing()
     etcd.apply()
     // Loops go by the map and hand-overs before any thread that waits for `isIn` goes on.
     let isIn: @Sendable () -> Void = { [standing] in standing.change { $0.isIn = true } }
     // A node put back from a backup first asks what ended since, and then lets the loops serve
     // itself.
-    guard let gate = moves?.gate, !exile.isOn else { return isIn() }
+    if exile.isOn { return isIn() }
     let map = map.value
     node.loops[0].post { [self] in
-      if node.authority.cluster?.isWithheld == true { return isIn() }
+      if accounts?.isWithheld == true { return isIn() }
       if wasHeld { gate.restore(owning: { map.owner(of: $0) == self.own }) }
       gate.begin(isIn)
     }
@@ -240,7 +239,7 @@ extension ClusterHost {
         Readiness.Held(why: text, forCallers: short, advice: why.advice(node: name)))
       relays[own] = shown()
       node.log.error("none of this node's slots are served", ["why": .of(text)])
-      moves?.gate.withhold(why: short)
+      gate.withhold(why: short)
     }
     if map.value.version > 0 { standing.change { $0.isIn = true } }
   }
@@ -272,7 +271,7 @@ extension ClusterHost {
       ["slots": .of(slots.count), "loss": .of(Int(clamping: losses))])
     do throws(Fault) {
       // A restore has done so for all slots.
-      if !isRestored { try node.receiveLoss(of: slots, why: .accepted) }
+      if !isRestored { try plane.receiveLoss(of: slots, why: .accepted) }
     } catch {
       proof.isAsking = false
       return node.log.error("the loss cannot be kept", ["why": .of(error)])

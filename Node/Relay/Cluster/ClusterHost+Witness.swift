@@ -41,7 +41,7 @@ extension ClusterHost {
       // The answer has the directory as known before this request: a node that starts elsewhere
       // asks there, too.
       answer.known = known[from]
-      if relay.answersAlone { copyKeeper?.abstain(for: from) }
+      if relay.answersAlone { slots?.abstain(for: from) }
       answer.doubt = examine(directory, relay, of: from, asks: request.asks)
       if answer.doubt != .unspecified { answer.known = known[from] }
     }
@@ -87,8 +87,7 @@ extension ClusterHost {
     known[id] = record
     if isNews {
       keepKnown([id], synced: true)
-      copies?.receiveRestart(of: id)
-      review?.receiveRestart(of: id)
+      slots?.receiveRestart(of: id)
     }
     noteAddress(Member(id: id, address: relay.address, incarnation: relay.incarnation))
     return .unspecified

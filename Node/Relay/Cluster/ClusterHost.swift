@@ -11,21 +11,48 @@ import Settings
 import Store
 import Tls
 
-/// The links, which hear of other nodes and of maps. Everything on loop 0.
-protocol ClusterPeers: AnyObject, Sendable {
-  /// Links this node with another; called again when that one's address changes.
-  func setPeer(_ id: NodeID, name: String, endpoint: Endpoint)
-  /// The node will not come back.
-  func removePeer(_ id: NodeID)
-  /// A newer map has come; it is on disk here.
-  func receive(map: RingMap)
+/// The part of a node that holds slots: their replicas, hand-overs and failovers. On the cluster's loop.
+protocol SlotHolder: AnyObject, Sendable {
+  /// Adds what must be stored together with a newer map. Returns the work to do once it is stored.
+  func prepare(for map: RingMap, into set: inout WriteSet) -> @Sendable () -> Void
+  /// The node goes by this map now; its loops have not heard of it yet.
+  func apply(_ map: RingMap, since before: RingMap)
+  /// The node has begun to serve its slots again, or ceased to.
+  func updateReplicationTargets()
+  /// The data directory is proved to be this node's.
+  func beginServing()
+  func everySecond(_ count: Int)
+  /// Repeats a change of addresses on the calls that replication makes, on their loop.
+  func updateCalls(_ change: @escaping @Sendable (ClusterCalls) -> Void)
+  /// The node acknowledges writes without a quorum, so its slots must not fail over.
+  func abstain(for id: NodeID)
+  func receiveRestart(of id: NodeID)
+  /// Whether the slot's replica here is from a backup, and no owner has claimed it.
+  func isUnclaimedAfterRestore(_ slot: UInt16) -> Bool
+  func describe(in load: inout ClusterLoad)
+  func stop()
+}
+
+/// What the cluster's host needs of the accounts. On loop 0, unless a member says otherwise.
+protocol ClusterAccounts: AnyObject, Sendable {
+  /// Whether the signing keys here are the cluster's. From any thread.
+  var hasKeys: Guarded<Bool> { get }
+  /// The node is restored from a backup, and waits for another's word.
+  var isWithheld: Bool { get }
+  /// Opens the revocation log to other nodes, or closes it.
+  func openBook()
+  func closeBook()
+  func takeKeysBack(
+    from others: [NodeID], replacing: Bool, _ done: @escaping @Sendable (_ isTaken: Bool) -> Void)
+  func doubtRevocations()
 }
 
 /// This node as one of several: its identity, its calls to the others, the map, and the nodes that
 /// are there. Rarely busy: it runs on a loop of its own. Calls of other nodes come in on loop 0.
 /// Figures for other threads are behind locks.
 final class ClusterHost: @unchecked Sendable {
-  unowned let node: NodeHost
+  let node: NodeContext
+  let plane: DataPlaneHost
   let settings: NodeSettings.Cluster
   let own: NodeID
   let name: String
@@ -37,23 +64,16 @@ final class ClusterHost: @unchecked Sendable {
   let calls: ClusterCalls
   /// The last map this node has, on disk too; version 0: none yet. From any thread.
   let map: Guarded<RingMap>
-  /// Before `open`; its methods are called on loop 0.
-  var links: (any ClusterPeers)?
+  /// Set once, in `init`; its methods are called on loop 0.
+  private(set) var links: LinkHost!
+  var gate: SlotGate { SlotGate(links: links) }
+  /// Set once, before `open`.
+  var slots: (any SlotHolder)?
+  weak var accounts: (any ClusterAccounts)?
   /// Called on the cluster's loop with each newer map, once it is on disk here. Before `open`.
   var observers: [@Sendable (RingMap) -> Void] = []
-  /// Slots that leave this node, and that come to it. Set once, before `open`.
-  var moves: SlotMoves?
-  /// Copies of this node's slots on others, and of others' here. Set once, before `open`.
-  var copies: SlotCopies?
-  var copyKeeper: CopyKeeper?
-  var failover: Failover?
-  var review: RestoreReviewHost?
   /// nil: `cluster.detours` is off. Set once, before `open`.
   var detours: Detours?
-  /// What the copies were last told: the map's revision, and whether this node serves.
-  var copiesTold: (revision: UInt64, serves: Bool) = (0, false)
-  /// Which of these slots of this node have never held anything. `done` from any thread.
-  var vacancy: (@Sendable ([UInt16], @escaping @Sendable ([UInt16]) -> Void) -> Void)?
 
   // MARK: on the cluster's loop
 
@@ -131,8 +151,11 @@ final class ClusterHost: @unchecked Sendable {
   }
 
   /// Checks the certificate and the directory, and counts the start. The store is open.
-  init(node: NodeHost, settings: NodeSettings.Cluster, index: Int) throws(Fault) {
-    self.node = node
+  init(
+    plane: DataPlaneHost, settings: NodeSettings.Cluster, index: Int, tap: ClusterCalls.Tap?
+  ) throws(Fault) {
+    self.plane = plane
+    node = plane.node
     self.settings = settings
     let refusals = RefusalLog(node.log)
     do {
@@ -163,14 +186,16 @@ final class ClusterHost: @unchecked Sendable {
     } catch {
       throw Fault(.unavailable, "\(error)")
     }
-    calls = ClusterCalls(own: own, tls: tls, loop: loop, tap: node.seams.tap)
-    newest = RingMap(slotBits: node.seams.slotBits)
+    calls = ClusterCalls(own: own, tls: tls, loop: loop, tap: tap)
+    newest = RingMap(slotBits: node.slotBits)
     map = Guarded(newest)
     advertised = settings.advertise ?? settings.listen
     try recall()
     etcd = try EtcdHost(cluster: self)
     serveCalls()
     serveKnown()
+    links = LinkHost(plane: plane, own: own, incarnation: incarnation, tls: tls)
+    plane.links = links
   }
 
   /// Reads what an earlier run kept.
@@ -211,7 +236,7 @@ final class ClusterHost: @unchecked Sendable {
     let last = relays[own].flatMap { HostPort($0.address) }
     relays[own] = shown()
     tellPeers()
-    moves?.gate.suspend()
+    gate.suspend()
     // Requests for other nodes' slots need not wait for the proof.
     if newest.version > 0, let links {
       let kept = newest
@@ -239,7 +264,7 @@ final class ClusterHost: @unchecked Sendable {
     start.isOpen = true
     if exile.isOn {
       sayForgotten("by an earlier run of it")
-      moves?.gate.withhold(why: forgottenText)
+      gate.withhold(why: forgottenText)
     }
     if newest.version > 0 {
       node.log.info(
@@ -293,8 +318,7 @@ final class ClusterHost: @unchecked Sendable {
     etcd.everySecond()
     showInTurn()
     admitLearners()
-    tellCopies(map.value)
-    copyKeeper?.everySecond(syncs)
+    slots?.everySecond(syncs)
     if syncs % Limits.clusterKnownSeconds == 0 { keepProgress() }
     refreshStanding()
     // Syncs are spread, so that not all nodes call in the same moment.
@@ -328,14 +352,11 @@ final class ClusterHost: @unchecked Sendable {
   }
 
   private func refreshLoad() {
-    node.gatherFacts { [self] facts in
+    plane.gatherFacts { [self] facts in
       let draining = node.readiness.isDraining
       let free = UInt64(clamping: node.store.diskFree())
-      let copies = copies?.facts.value
       loop.post { [self] in
-        load.copiesWanted = UInt64(copies?.wanted ?? 0)
-        load.copiesWhole = UInt64(copies?.whole ?? 0)
-        load.copiesBehindBytes = UInt64(copies?.waitingBytes ?? 0)
+        slots?.describe(in: &load)
         load.sessions = UInt64(facts.sessions)
         load.channels = UInt64(facts.channels)
         load.published = UInt64(facts.counts.published)
@@ -379,7 +400,7 @@ final class ClusterHost: @unchecked Sendable {
     guard !isSealed else { return }
     keepProgress(atOnce: true)
     isSealed = true
-    moves?.stop()
+    slots?.stop()
     leave()
     etcd.stop()
   }
@@ -393,6 +414,32 @@ final class ClusterHost: @unchecked Sendable {
     }
     loop.join()
   }
+
+  /// Has `posthouse check` ask for the revocations to be repeated: a slot has gone back to accounts that may lack some, and the
+  /// other nodes' word was applied before that. From any thread.
+  func doubtRevocations() { node.loops[0].post { [self] in accounts?.doubtRevocations() } }
+
+  /// The node is there, and nobody doubts its data directory.
+  func servesWell(_ id: NodeID) -> Bool {
+    if id == own { return proof.phase == .proved }
+    guard membership?.member(id)?.state == .alive, relays[id]?.held.isEmpty != false else {
+      return false
+    }
+    // A process that runs elsewhere with the node's identity is not the node.
+    guard let found = proof.doubted[id], loop.now.monotonic - found.at < .seconds(5) else {
+      return true
+    }
+    return found.address != linked[id]?.description
+  }
+
+  /// Nodes that have channels, by the last map. From any thread.
+  var owners: [NodeID] {
+    let map = map.value
+    return map.nodes.map(\.id).filter { map.load(of: $0).owned > 0 }
+  }
+
+  /// Returns a node's name, or its id. From any thread.
+  func shownName(of id: NodeID) -> String { standing.value.nodes[id]?.name ?? "\(id)" }
 }
 
 /// Logs a trouble once, and again when it has lasted for a while.

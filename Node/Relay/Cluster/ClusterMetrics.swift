@@ -1,5 +1,6 @@
 import Base
 import Membership
+import Replication
 import Report
 import Ring
 import Tls
@@ -46,11 +47,10 @@ extension NodeHost {
       "posthouse_cluster_clock_difference_seconds",
       "Most that another node's clock surely differs from this one's"
     ) { Double(standing.value.clockDifference.nanoseconds) / 1e9 }
-    if let moves = host.moves { registerMoveMetrics(moves.facts) }
-    if let copies = host.copies, let keeper = host.copyKeeper {
-      registerCopyMetrics(copies.facts, keeper.count)
-    }
-    if let taken = host.failover?.taken {
+    if let slots {
+      registerMoveMetrics(slots.moves.facts)
+      registerCopyMetrics(slots.leader.facts, slots.follower)
+      let taken = slots.opener.failedOver
       metrics.counter(
         "posthouse_slots_failed_over_total", "Slots that this node took from a silent owner"
       ) { Double(taken.value) }
@@ -67,12 +67,12 @@ extension NodeHost {
 
 extension NodeHost {
   /// Copies of this node's slots elsewhere, and of others' here.
-  private func registerCopyMetrics(_ facts: Guarded<CopiesFacts>, _ kept: Guarded<Int>) {
+  private func registerCopyMetrics(_ facts: Guarded<ReplicationFacts>, _ follower: FollowerHost) {
     metrics.gauge(
       "posthouse_copies_wanted", "Copies that other nodes are to have of this node's slots"
     ) { Double(facts.value.wanted) }
     metrics.gauge("posthouse_copies_whole", "Copies of this node's slots that are whole") {
-      Double(facts.value.whole)
+      Double(facts.value.inSync)
     }
     metrics.gauge(
       "posthouse_copies_waiting_bytes", "Bytes written here that wait to be sent to followers"
@@ -81,7 +81,7 @@ extension NodeHost {
       "posthouse_copies_slots_waiting", "Slots in which requests wait for a majority of the copies"
     ) { Double(facts.value.slotsWaiting) }
     metrics.gauge("posthouse_copies_kept", "Copies of other nodes' slots on this node") {
-      Double(kept.value)
+      Double(follower.read(\.replicas.count))
     }
     metrics.counter("posthouse_copies_sent_bytes_total", "Bytes sent to followers") {
       Double(facts.value.bytesSent)

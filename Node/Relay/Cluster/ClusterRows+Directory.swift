@@ -67,3 +67,8 @@ extension ClusterRows {
     set.put(.meta, key: knownPrefix + bigEndianBytes(node.value), value: known.encoded())
   }
 }
+
+extension ClusterDataDirectory {
+  /// The id of a directory from before directories had ids.
+  static let unnamed: UInt64 = 1
+}

@@ -170,3 +170,17 @@ struct ClusterRows {
     return true
   }
 }
+
+/// Slots in two bytes each, the high one first.
+enum SlotList {
+  static func write(_ slots: [UInt16]) -> [UInt8] { slots.flatMap { bigEndianBytes($0) } }
+
+  static func read(_ bytes: [UInt8]) throws(Fault) -> [UInt16] {
+    guard bytes.count % 2 == 0, bytes.count <= 2 << Limits.ringSlotBits.upperBound else {
+      throw Fault(.badRequest, "a list of slots of \(bytes.count) bytes")
+    }
+    return stride(from: 0, to: bytes.count, by: 2).map {
+      UInt16(bigEndianBytes: bytes[$0..<$0 + 2])
+    }
+  }
+}

@@ -94,8 +94,8 @@ extension ClusterTokens {
   // MARK: a new key
 
   /// Has the cluster sign with a new key; `reply` gets its kid once it signs. `sparing`: as in
-  /// `NodeHost.rotateSigningKey`.
-  func rotate(sparing: Bool, _ reply: @escaping NodeHost.RotationReply) {
+  /// `Authority.rotateSigningKey`.
+  func rotate(sparing: Bool, _ reply: @escaping Authority.RotationReply) {
     let keyHost = keyHost
     guard keyHost == host.own else {
       if keyHost == .none {
@@ -123,13 +123,13 @@ extension ClusterTokens {
       return
     }
     takeKeysBack(from: usesEtcd ? others : []) { [self] _ in
-      node.spareTokens(sparing) { [self] fault in
+      authority.spareTokens(sparing) { [self] fault in
         if let fault { reply(.failure(fault)) } else { announce(reply) }
       }
     }
   }
 
-  private func announce(_ reply: @escaping NodeHost.RotationReply) {
+  private func announce(_ reply: @escaping Authority.RotationReply) {
     let keys = node.signing.value
     let announced = keys.founding().announcing(.make(now: loop.now.wall))
     if announced.edition != keys.edition, !adopt(announced) {

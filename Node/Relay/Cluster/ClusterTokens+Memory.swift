@@ -134,7 +134,7 @@ extension ClusterTokens {
       }
     }
     loop.schedule(after: .seconds(86_400)) { [weak self] in
-      guard let self, !node.shards[0].isSealed else { return }
+      guard let self, !plane.isSealed else { return }
       dropEnded()
     }
   }

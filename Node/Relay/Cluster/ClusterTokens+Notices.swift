@@ -5,12 +5,6 @@ import Ring
 import Store
 import Token
 
-/// A grant, as its row is named.
-struct GrantKey: Hashable, Sendable {
-  var channel: ChannelID
-  var tenant: TenantID
-}
-
 /// A call (`TellBook`) that carries new lines of the book to a node.
 struct Telling {
   /// More lines were written meanwhile: the node is called again.
@@ -230,7 +224,7 @@ extension ClusterTokens {
     case .tenant(let tenant, let state, let created):
       if line.stands, state != .active { authority.end(tenant) } else { authority.letBack(tenant) }
       guard line.stands else { return }
-      if state == .active { node.eachShard { $0.ended.recreated[tenant] = created } }
+      if state == .active { plane.eachShard { $0.ended.recreated[tenant] = created } }
       authority.submitHere(
         TokenRequest(
           .admin(actor: "cluster"),

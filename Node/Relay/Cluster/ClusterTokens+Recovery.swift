@@ -103,7 +103,7 @@ extension ClusterTokens {
   func withholdUntilAsked() {
     guard isRestored else { return }
     isWithheld = true
-    host.moves?.gate.withhold(why: "this node is put back from a backup")
+    host.gate.withhold(why: "this node is put back from a backup")
   }
 
   /// Waits until the others were asked what they know since the backup, if there was one. This node has a map. Not on a loop.
@@ -302,39 +302,5 @@ extension ClusterTokens {
       if answer.lines.count == NoticeBook.pageLines { answer.next = unsafe [UInt8](key) }
       return answer.next == nil
     }
-  }
-}
-
-extension ClusterHost {
-  /// Serves the restored slots. `taken`: a base of other nodes that the slots' own must pass first.
-  fileprivate func serveRestored(above taken: UInt64?) {
-    if isSealed { return }
-    do throws(Fault) {
-      if let taken {
-        try node.note(highest: taken)
-        // Copies that an owner has claimed get that owner's base.
-        let slots = SlotLossRows.everySlot.filter { slot in
-          byMap(slot) == own
-            || review?.stages[slot] != nil && copyKeeper?.copies[slot]?.run ?? 0 == 0
-        }
-        try node.receiveLoss(of: slots, why: .restored)
-      }
-    } catch {
-      node.log.error("cannot record the loss of the restored slots", ["why": .of(error)])
-      loop.schedule(after: .seconds(1)) { [self] in serveRestored(above: taken) }
-      return
-    }
-    node.readiness.setRestored(nil)
-    if !exile.isOn, proof.phase == .proved {
-      moves?.gate.restore(owning: { [self] in byMap($0) == own })
-    }
-  }
-
-  /// Whether the data directory may lack what this node has heard since `time`: it is empty or doubted, or has replaced a lost
-  /// one and has no data from before.
-  fileprivate func mayHaveLostData(since time: Instant) -> Bool {
-    if dataDirectory.isNew || proof.phase == .held || proof.isRenewed { return true }
-    let firstUse = node.dataAge.since
-    return dataDirectory.losses > 0 && (firstUse == .zero || firstUse > time)
   }
 }

@@ -1,5 +1,6 @@
 import Base
 import Loop
+import Ownership
 import Ring
 import Store
 import Token
@@ -15,7 +16,7 @@ typealias HeldTokens = SlotHold<TokenAsk>
 
 // A slot's accounts go with it. While it is handed over, what asks for them waits; then it is decided here, or asked of
 // the new owner. On loop 0.
-extension ClusterTokens {
+extension ClusterTokens: SlotAccounts {
   /// Holds a request while those about the tenant wait. With too many the request is refused.
   func hold(
     _ tenant: TenantID, _ refuse: @escaping (Fault) -> Void, _ work: @escaping () -> Void
@@ -48,8 +49,12 @@ extension ClusterTokens {
     }
   }
 
+  func releaseAccounts(_ slot: UInt16, heldBefore serial: UInt64) {
+    if held[slot]?.serial ?? 0 < serial { releaseAccounts(slot) }
+  }
+
   /// Submits the held requests again: the slot stays, or has gone.
-  func releaseAccounts(_ slot: UInt16) {
+  private func releaseAccounts(_ slot: UInt16) {
     links.home.routes.release(slot, for: .accounts)
     for one in held.removeValue(forKey: slot)?.items ?? [] { one.work() }
   }
@@ -69,5 +74,16 @@ extension ClusterTokens {
     if rows.isEmpty { return }
     authority.receiveDeparted([slot])
     authority.receiveArrived(rows)
+  }
+
+  /// Parts with the accounts of slots that others have by now.
+  func keepAccounts(owning: (UInt16) -> Bool) {
+    var departed: Set<UInt16> = []
+    // Slots without accounts have nothing to part with.
+    _ = authority.notices { tenant in
+      if !owning(tenant.slot) { departed.insert(tenant.slot) }
+      return false
+    }
+    if !departed.isEmpty { authority.receiveDeparted(departed) }
   }
 }

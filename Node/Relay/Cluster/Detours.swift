@@ -151,7 +151,7 @@ final class Detours: @unchecked Sendable {
   private func client(of id: NodeID, at address: HostPort) -> GrpcClient {
     GrpcClient(
       loop: loop, endpoint: .tcp(host: address.host, port: address.port),
-      tls: { [tls] _ in tls.makeClientWire(expecting: id) }, settings: LinkHost.httpSettings)
+      tls: { [tls] _ in tls.makeClientWire(expecting: id) }, settings: Http2Settings.betweenNodes)
   }
 
   // MARK: streams

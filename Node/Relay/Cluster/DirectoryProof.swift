@@ -8,9 +8,6 @@ import ClusterMessages
 typealias DirectoryDoubt = ClusterProveResponseDoubt
 
 extension ClusterDataDirectory {
-  /// The id of a directory from before directories had ids.
-  static let unnamed: UInt64 = 1
-
   /// An operator accepted a loss, and no directory has come since: the next one is the node's.
   static func awaited(losses: UInt64) -> ClusterDataDirectory {
     ClusterDataDirectory(losses: losses)

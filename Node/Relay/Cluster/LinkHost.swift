@@ -12,7 +12,7 @@ import Tls
 
 /// The links to all other nodes, on loop 0: mail of this node's shards goes out over them, and what comes in is handed to
 /// the shards at the end of the turn. Public methods that say so may be called from any thread.
-final class LinkHost: ClusterPeers, @unchecked Sendable {
+final class LinkHost: @unchecked Sendable {
   static let path = "/posthouse.cluster.v1.Cluster/Link"
   /// The ids of proxies have this number, plus the index of the link, in place of a loop.
   static let firstLoop = SessionID.firstLinkLoop
@@ -26,8 +26,9 @@ final class LinkHost: ClusterPeers, @unchecked Sendable {
     case congested(Bool)
   }
 
-  /// The node ends its loops before it goes, and all of this runs there.
-  @safe unowned(unsafe) let node: NodeHost
+  let node: NodeContext
+  /// The node ends its loops before this goes, and all of this runs there.
+  @safe unowned(unsafe) let plane: DataPlaneHost
   let own: NodeID
   let incarnation: UInt64
   let settings: LinkSession<LinkMail>.Settings
@@ -66,10 +67,11 @@ final class LinkHost: ClusterPeers, @unchecked Sendable {
   /// Attaches itself to the node's shards. Not from a loop; before the node serves. `incarnation`: larger than that of
   /// any earlier process of this node.
   init(
-    node: NodeHost, own: NodeID, incarnation: UInt64, tls: ClusterTlsContext,
+    plane: DataPlaneHost, own: NodeID, incarnation: UInt64, tls: ClusterTlsContext,
     settings: LinkSession<LinkMail>.Settings = LinkHost.linkSettings
   ) {
-    self.node = node
+    self.plane = plane
+    node = plane.node
     self.own = own
     self.incarnation = incarnation
     self.tls = tls
@@ -82,7 +84,7 @@ final class LinkHost: ClusterPeers, @unchecked Sendable {
     links = [home]
     byNode[own] = home
     slim = LinkSlim(self)
-    for shard in node.shards {
+    for shard in plane.shards {
       let writer = Random.uint64()
       _ = shard.loop.call { shard.far = ShardFar(shard, self, writer: writer) }
     }
@@ -92,17 +94,6 @@ final class LinkHost: ClusterPeers, @unchecked Sendable {
   static var linkSettings: LinkSession<LinkMail>.Settings {
     var settings = LinkSession<LinkMail>.Settings()
     settings.versions = LinkFrame.versions
-    return settings
-  }
-
-  /// For the server that `register` is given, and for calls: a peer that is gone is missed within seconds.
-  static var httpSettings: Http2Settings {
-    var settings = Http2Settings()
-    settings.streamWindowBytes = Limits.linkWindowBytes
-    settings.connectionWindowBytes = Limits.linkWindowBytes * 2
-    settings.keepalive = .milliseconds(Limits.linkSilenceMilliseconds / 4)
-    settings.keepaliveTimeout = .milliseconds(Limits.linkSilenceMilliseconds)
-    settings.stallTimeout = .milliseconds(Limits.linkSilenceMilliseconds)
     return settings
   }
 
@@ -169,7 +160,7 @@ final class LinkHost: ClusterPeers, @unchecked Sendable {
   var now: Instant { loop.now.monotonic }
 
   /// Loop 0's sessions that use other nodes' channels.
-  var home: ShardFar { node.shards[0].far! }
+  var home: ShardFar { plane.shards[0].far! }
   /// Where requests go that this loop hears of. On loop 0.
   var routes: SlotRoutes { home.routes }
 
@@ -178,7 +169,7 @@ final class LinkHost: ClusterPeers, @unchecked Sendable {
     loop.post { [self] in
       if routes.revision >= next.revision, routes.map != nil { return }
       home.receive(next)
-      for shard in node.shards.dropFirst() { shard.loop.post { shard.far?.receive(next) } }
+      for shard in plane.shards.dropFirst() { shard.loop.post { shard.far?.receive(next) } }
     }
   }
 
@@ -350,7 +341,7 @@ final class LinkHost: ClusterPeers, @unchecked Sendable {
       link.client
       ?? GrpcClient(
         loop: loop, endpoint: endpoint, tls: { _ in tls.makeClientWire(expecting: peer) },
-        settings: Self.httpSettings)
+        settings: .betweenNodes)
     link.client = client
     let stream = LinkStream(self, link)
     link.stream = stream
@@ -511,7 +502,7 @@ final class LinkHost: ClusterPeers, @unchecked Sendable {
 
   private func handOut(_ home: Shard) {
     hasInput = false
-    for shard in node.shards {
+    for shard in plane.shards {
       let (mail, inputs) = (inbox[shard.index], farInbox[shard.index])
       if mail.isEmpty, inputs.isEmpty { continue }
       inbox[shard.index] = []

@@ -10,10 +10,11 @@ import Slim
 /// of them, and carries messages both ways, each once to a node, whoever there is to get it.
 final class LinkSlim: @unchecked Sendable {
   @safe private unowned(unsafe) let links: LinkHost
-  private var node: NodeHost { links.node }
+  private var node: NodeContext { links.node }
+  private var plane: DataPlaneHost { links.plane }
   private var loop: EventLoop { links.loop }
   /// Loop 0's: it has heard of all loops.
-  private var hub: SlimHub { links.node.shards[0].slim }
+  private var hub: SlimHub { links.plane.shards[0].slim }
   /// By the index of their link.
   private var peers: [Peer?] = []
   /// The loops that wait until the other nodes have heard of this turn's changes, with tokens of
@@ -160,7 +161,7 @@ final class LinkSlim: @unchecked Sendable {
   }
 
   private func eachOther(_ body: @escaping @Sendable (Shard) -> Void) {
-    for shard in node.shards where shard.index != 0 { shard.loop.post { body(shard) } }
+    for shard in plane.shards where shard.index != 0 { shard.loop.post { body(shard) } }
   }
 
   // MARK: confirmations
@@ -194,7 +195,7 @@ final class LinkSlim: @unchecked Sendable {
       if waiter.loop == 0 {
         hub.receiveSynced(waiter.token)
       } else {
-        let (shard, token) = (node.shards[waiter.loop], waiter.token)
+        let (shard, token) = (plane.shards[waiter.loop], waiter.token)
         shard.loop.post { shard.slim.receiveSynced(token) }
       }
     }
@@ -294,7 +295,7 @@ final class LinkSlim: @unchecked Sendable {
   }
 
   private func release(_ peer: Peer, _ loop: Int) {
-    let (shard, bytes, link) = (node.shards[loop], peer.taken[loop], peer.link.index)
+    let (shard, bytes, link) = (plane.shards[loop], peer.taken[loop], peer.link.index)
     peer.taken[loop] = 0
     // On this loop too: a turn may be ending, and who is resumed may send at once.
     shard.loop.post { shard.slim.receiveTaken(bytes, over: link) }
@@ -337,7 +338,7 @@ final class LinkSlim: @unchecked Sendable {
   }
 
   private func hand(_ peer: Peer, to loop: Int) {
-    let (messages, shard, home) = (peer.arrived[loop], node.shards[loop], self.loop)
+    let (messages, shard, home) = (peer.arrived[loop], plane.shards[loop], self.loop)
     peer.arrived[loop] = []
     peer.onTheWay[loop] &+= messages.reduce(0) { $0 &+ $1.frame.count }
     judge(peer)
@@ -388,7 +389,7 @@ final class LinkSlim: @unchecked Sendable {
     _ session: SessionID, _ family: Family, _ name: SlimName, from peer: Peer
   ) {
     let channel = SlimChannel.ref(family, name, by: links.home.shard.regions)
-    let (shard, links, index) = (node.shard(of: channel.id), links, peer.link.index)
+    let (shard, links, index) = (plane.shard(of: channel.id), links, peer.link.index)
     shard.loop.post {
       shard.slim.whenOwn(channel) {
         shard.slim.whenReplayable(channel) {
@@ -402,7 +403,7 @@ final class LinkSlim: @unchecked Sendable {
 
   private func receiveReplayable(_ session: SessionID, _ channel: ChannelRef) {
     guard session.loop < node.shardCount else { return }
-    let shard = node.shards[session.loop]
+    let shard = plane.shards[session.loop]
     shard.loop.post { shard.slim.receiveReplayable(session, channel) }
   }
 }

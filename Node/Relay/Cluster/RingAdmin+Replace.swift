@@ -113,18 +113,3 @@ extension RingAdmin {
     }
   }
 }
-
-extension ClusterHost {
-  /// The node is there, and nobody doubts its data directory.
-  func servesWell(_ id: NodeID) -> Bool {
-    if id == own { return proof.phase == .proved }
-    guard membership?.member(id)?.state == .alive, relays[id]?.held.isEmpty != false else {
-      return false
-    }
-    // A process that runs elsewhere with the node's identity is not the node.
-    guard let found = proof.doubted[id], loop.now.monotonic - found.at < .seconds(5) else {
-      return true
-    }
-    return found.address != linked[id]?.description
-  }
-}

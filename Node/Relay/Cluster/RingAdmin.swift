@@ -26,10 +26,10 @@ struct RingAdmin {
 
   /// Passes the call to the host of the metadata; `reply` on `home`.
   static func ask(
-    _ node: NodeHost, _ method: MethodDescriptor, _ request: [UInt8], _ home: EventLoop,
+    _ cluster: ClusterHost?, _ method: MethodDescriptor, _ request: [UInt8], _ home: EventLoop,
     _ reply: @escaping @Sendable (Result<[UInt8], Fault>) -> Void
   ) {
-    guard let cluster = node.cluster else { return reply(.failure(noCluster)) }
+    guard let cluster else { return reply(.failure(noCluster)) }
     let body = ClusterOperatorRequest(method: method.path, request: request).encoded()
     cluster.loop.post {
       let asked = cluster.usesEtcd ? cluster.own : cluster.host
@@ -63,10 +63,10 @@ struct RingAdmin {
 
   /// The ring as the host of the metadata has it, or as this node does when that does not answer.
   static func ring(
-    _ node: NodeHost, _ request: AdminGetRingRequest, _ home: EventLoop,
+    _ cluster: ClusterHost?, _ request: AdminGetRingRequest, _ home: EventLoop,
     _ reply: @escaping @Sendable (Result<AdminRing, Fault>) -> Void
   ) {
-    guard let cluster = node.cluster else { return reply(.failure(noCluster)) }
+    guard let cluster else { return reply(.failure(noCluster)) }
     let here: @Sendable () -> Void = {
       let map = cluster.map.value
       let standing = cluster.standing.value
@@ -80,7 +80,7 @@ struct RingAdmin {
         })
     }
     if request.here { return here() }
-    ask(node, AdminService.getRing, request.encoded(), home) { result in
+    ask(cluster, AdminService.getRing, request.encoded(), home) { result in
       guard case .success(let bytes) = result, let ring = try? AdminRing(decoding: bytes),
         request.name.isEmpty || !ring.slotList.isEmpty
       else {

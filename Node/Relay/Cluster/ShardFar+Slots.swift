@@ -2,6 +2,7 @@ import Base
 import Engine
 import LinkMail
 import Loop
+import Ownership
 import Ring
 
 // Requests of this loop's sessions for a slot that is being handed over.

@@ -2,6 +2,7 @@ import Base
 import Engine
 import LinkMail
 import Loop
+import Ownership
 import Ring
 import Store
 import Token
@@ -52,12 +53,26 @@ struct SlotSealing {
   var done: @Sendable () -> Void
 }
 
+/// The accounts in slots, which change their owner together with the channels. On loop 0.
+protocol SlotAccounts: AnyObject, Sendable {
+  func holdAccounts(_ slot: UInt16, serial: UInt64, _ done: @escaping @Sendable () -> Void)
+  func releaseAccounts(_ slot: UInt16, heldBefore serial: UInt64)
+  func partAccounts(_ slot: UInt16, _ over: SlotOverride, areAny: Bool)
+  func dropAccounts(_ slot: UInt16)
+  func takeAccounts(_ slot: UInt16, _ rows: [Row])
+  func keepAccounts(owning: (UInt16) -> Bool)
+  func sayDeposed(_ slots: Set<UInt16>)
+}
+
 /// Seals, opens and releases slots over all loops. Its methods may be called from any thread; per slot in order.
 struct SlotGate: Sendable {
-  let node: NodeHost
   let links: LinkHost
+  private var node: NodeContext { links.node }
+  private var plane: DataPlaneHost { links.plane }
 
-  private func shard(of slot: UInt16) -> Shard { node.shards[Int(slot) % node.shardCount] }
+  init(links: LinkHost) { self.links = links }
+
+  private func shard(of slot: UInt16) -> Shard { plane.shards[Int(slot) % node.shardCount] }
 
   /// Sets the owner by which the loops go until further word, whatever the map says. `done` from
   /// any thread, once they all do.
@@ -66,7 +81,7 @@ struct SlotGate: Sendable {
   ) {
     let over = SlotOverride(owner: owner, until: until)
     let left = CountDown(node.shardCount, done)
-    for shard in node.shards {
+    for shard in plane.shards {
       shard.loop.post {
         shard.far?.set(over, of: slot)
         left.step()
@@ -76,24 +91,24 @@ struct SlotGate: Sendable {
 
   /// The same of many slots, as long as nobody says otherwise.
   func set(_ owner: NodeID, of slots: [UInt16]) {
-    for shard in node.shards {
+    for shard in plane.shards {
       shard.loop.post { shard.far?.set(SlotOverride(owner: owner, until: 0), of: slots) }
     }
   }
 
   /// The loops go by the map again.
   func clear(_ slots: [UInt16]) {
-    for shard in node.shards { shard.loop.post { shard.far?.set(nil, of: slots) } }
+    for shard in plane.shards { shard.loop.post { shard.far?.set(nil, of: slots) } }
   }
 
   /// The loops go by the map again.
   func clear(_ slot: UInt16) {
-    for shard in node.shards { shard.loop.post { shard.far?.set(nil, of: slot) } }
+    for shard in plane.shards { shard.loop.post { shard.far?.set(nil, of: slot) } }
   }
 
   /// Records of the slot are stamped with this epoch from now on.
   func setEpoch(_ epoch: UInt64, of slots: [UInt16]) {
-    for shard in node.shards {
+    for shard in plane.shards {
       let own = slots.filter { Int($0) % node.shardCount == shard.index }
       if own.isEmpty { continue }
       shard.loop.post {
@@ -115,9 +130,9 @@ struct SlotGate: Sendable {
   func depose(
     _ slot: UInt16, _ heir: SlotOverride, serial: UInt64, _ both: @escaping @Sendable () -> Void
   ) {
-    let (node, left) = (node, CountDown(2, both))
+    let left = CountDown(2, both)
     holdAccounts(slot, serial: serial) {
-      node.authority.cluster?.partAccounts(slot, heir, areAny: true)
+      plane.slotAccounts?.partAccounts(slot, heir, areAny: true)
       left.step()
     }
     holdChannels(slot, serial: serial, heir: heir) { left.step() }
@@ -125,16 +140,14 @@ struct SlotGate: Sendable {
 
   /// Takes back this node's notices about the tenants of slots that another node has taken.
   func withdrawNotices(of slots: Set<UInt16>) {
-    let node = node
-    links.loop.post { node.authority.cluster?.sayDeposed(slots) }
+    links.loop.post { plane.slotAccounts?.sayDeposed(slots) }
   }
 
   /// `done` on loop 0.
   private func holdAccounts(_ slot: UInt16, serial: UInt64, _ done: @escaping @Sendable () -> Void)
   {
-    let node = node
     links.loop.post {
-      guard let tokens = node.authority.cluster else { return done() }
+      guard let tokens = plane.slotAccounts else { return done() }
       tokens.holdAccounts(slot, serial: serial, done)
     }
   }
@@ -143,17 +156,16 @@ struct SlotGate: Sendable {
     _ slot: UInt16, serial: UInt64, heir: SlotOverride?, _ done: @escaping @Sendable () -> Void
   ) {
     let home = shard(of: slot)
-    let (node, links) = (node, links)
     // A map that names the heir is on its way to the loops: no publish may follow it past earlier ones that wait here.
     if heir != nil {
-      for shard in node.shards { shard.loop.post { shard.far?.hold(slot, serial: serial) } }
+      for shard in plane.shards { shard.loop.post { shard.far?.hold(slot, serial: serial) } }
     }
     home.loop.post {
       home.sealing[slot] = SlotSealing(
         serial: serial, missing: node.shardCount + 1, heir: heir, done: done)
       let heard: @Sendable (Shard) -> Void = { $0.receiveHeld(slot, serial: serial) }
       links.loop.post { links.hold(slot, serial: serial, telling: home.index, heard) }
-      for shard in node.shards {
+      for shard in plane.shards {
         shard.loop.post {
           if heir == nil { shard.far?.hold(slot, serial: serial) }
           // Behind what it sent before.
@@ -167,16 +179,14 @@ struct SlotGate: Sendable {
   /// come later, and may reach a loop first.
   func open(_ slot: UInt16, serial: UInt64) {
     let home = shard(of: slot)
-    let (node, links) = (node, links)
     home.loop.post {
       home.sealing[slot] = nil
       home.engine.unsealSlot(slot)
       links.loop.post {
         if links.heldMail[slot]?.serial ?? 0 < serial { links.release(slot) }
-        guard let tokens = node.authority.cluster else { return }
-        if tokens.held[slot]?.serial ?? 0 < serial { tokens.releaseAccounts(slot) }
+        plane.slotAccounts?.releaseAccounts(slot, heldBefore: serial)
       }
-      for shard in node.shards {
+      for shard in plane.shards {
         shard.loop.post {
           if shard.far?.held[slot]?.serial ?? 0 < serial { shard.far?.release(slot) }
         }
@@ -188,9 +198,8 @@ struct SlotGate: Sendable {
   /// there. The slot is sealed.
   func handOver(_ slot: UInt16, to owner: NodeID, revision: UInt64, hasAccounts: Bool) {
     let home = shard(of: slot)
-    let node = node
     links.loop.post {
-      node.authority.cluster?.partAccounts(
+      plane.slotAccounts?.partAccounts(
         slot, SlotOverride(owner: owner, until: revision), areAny: hasAccounts)
     }
     home.loop.post {
@@ -203,10 +212,9 @@ struct SlotGate: Sendable {
   /// meanwhile serve nobody either.
   func withhold(why: String) {
     let fault = Fault(.unavailable, why)
-    let (node, links) = (node, links)
     links.loop.post {
       links.home.routes.isWithheld = true
-      for shard in node.shards {
+      for shard in plane.shards {
         inTurn(shard) {
           shard.far?.routes.isWithheld = true
           shard.endSessions(fault) { _ in true }
@@ -224,11 +232,10 @@ struct SlotGate: Sendable {
   func begin(_ done: @escaping @Sendable () -> Void) { setWithheld(false, done) }
 
   private func setWithheld(_ isWithheld: Bool, _ done: @escaping @Sendable () -> Void) {
-    let (node, links) = (node, links)
     let left = CountDown(node.shardCount, done)
     links.loop.post {
       links.home.routes.isWithheld = isWithheld
-      for shard in node.shards {
+      for shard in plane.shards {
         inTurn(shard) {
           shard.far?.routes.isWithheld = isWithheld
           shard.far?.followOwners()
@@ -241,17 +248,10 @@ struct SlotGate: Sendable {
   /// Lets the loops go by maps and hand-overs again. Accounts of slots that others have by now are
   /// theirs.
   func restore(owning: @escaping @Sendable (UInt16) -> Bool) {
-    let (node, links) = (node, links)
     links.loop.post {
       links.home.routes.isWithheld = false
-      var departed: Set<UInt16> = []
-      // Slots without accounts have nothing to part with.
-      _ = node.authority.notices { tenant in
-        if !owning(tenant.slot) { departed.insert(tenant.slot) }
-        return false
-      }
-      if !departed.isEmpty { node.authority.receiveDeparted(departed) }
-      for shard in node.shards {
+      plane.slotAccounts?.keepAccounts(owning: owning)
+      for shard in plane.shards {
         inTurn(shard) {
           shard.far?.routes.isWithheld = false
           shard.far?.followOwners()
@@ -267,15 +267,13 @@ struct SlotGate: Sendable {
 
   /// Forgets the accounts that an earlier run read and that are not this node's yet.
   func dropAccounts(_ slot: UInt16) {
-    let node = node
-    links.loop.post { node.authority.cluster?.dropAccounts(slot) }
+    links.loop.post { plane.slotAccounts?.dropAccounts(slot) }
   }
 
   /// The slot's tenants are here. `done` from loop 0, before anybody asks for them.
   func takeAccounts(_ slot: UInt16, _ rows: [Row], _ done: @escaping @Sendable () -> Void) {
-    let node = node
     links.loop.post {
-      node.authority.cluster?.takeAccounts(slot, rows)
+      plane.slotAccounts?.takeAccounts(slot, rows)
       done()
     }
   }
@@ -291,24 +289,6 @@ struct SlotGate: Sendable {
       home.runEffects()
       set(links.own, of: slot, until: revision, done)
     }
-  }
-}
-
-/// Calls once when all have stepped. From any thread.
-final class CountDown: Sendable {
-  private let left: Guarded<Int>
-  private let done: @Sendable () -> Void
-  init(_ count: Int, _ done: @escaping @Sendable () -> Void) {
-    left = Guarded(count)
-    self.done = done
-  }
-  func step() {
-    var isLast = false
-    left.change {
-      $0 -= 1
-      isLast = $0 == 0
-    }
-    if isLast { done() }
   }
 }
 

@@ -15,6 +15,8 @@ enum SlotLossReason: String, Sendable {
   case tornTail = "torn tail"
   /// An operator gave the slot's last owner up.
   case ownerGone = "owner gone"
+  /// The owner started after a crash, and could not prove from its followers that its disk has every acknowledged message.
+  case unverified
   /// The slot came by the map, and what it had did not come with it.
   case notCopied = "not copied"
 }
@@ -77,74 +79,5 @@ struct SlotLossRows {
     for slot in slots { set.put(.state, key: SlotLossRow.key(slot), value: row) }
     Self.put(highest: base, into: &set)
     return base
-  }
-}
-
-extension NodeHost {
-  /// Messages of these slots may be lost with a disk: this is kept, and their channels go on at the next multiple of
-  /// `Limits.lossStride`, so that no sequence ever means two messages; readers hear of it. Before the slots are served. Waits
-  /// for the disk: on no loop but the cluster's.
-  func receiveLoss(of slots: [UInt16], why: SlotLossReason) throws(Fault) {
-    if slots.isEmpty { return }
-    var set = WriteSet()
-    let base = try putLoss(of: slots, why, into: &set)
-    try store.write(set, synced: true)
-    passLoss(of: slots, why, base: base)
-  }
-
-  /// Puts the loss with what else is to be written.
-  /// - Returns: where the slots' channels go on; for `passLoss`, once it is written.
-  func putLoss(
-    of slots: [UInt16], _ why: SlotLossReason, into set: inout WriteSet
-  ) throws(Fault) -> UInt64 {
-    let base = try SlotLossRows(store: store).put(slots, why, at: Timestamp.now(), into: &set)
-    highestBase.change { $0 = max($0, base) }
-    return base
-  }
-
-  /// The highest base that another node knows of. Waits for the disk.
-  /// - Returns: the highest that was known here.
-  @discardableResult
-  func note(highest: UInt64) throws(Fault) -> UInt64 {
-    let known = highestBase.value
-    if highest <= known { return known }
-    guard highest < Limits.maxSequence else { throw Fault(.badRequest, "base \(highest)") }
-    var set = WriteSet()
-    SlotLossRows.put(highest: highest, into: &set)
-    try store.write(set, synced: true)
-    highestBase.change { $0 = max($0, highest) }
-    return known
-  }
-
-  /// The rows are written: tells the engines.
-  func passLoss(of slots: [UInt16], _ why: SlotLossReason, base: UInt64) {
-    log.warn(
-      "messages of some slots may be lost: their channels go on behind all that they had",
-      ["slots": .of(slots.count), "why": .of(why.rawValue), "from_sequence": .of(base)])
-    for shard in shards {
-      let own = slots.filter { Int($0) % shardCount == shard.index }
-      if own.isEmpty { continue }
-      shard.loop.post {
-        for slot in own { shard.engine.receiveLoss(slot: slot, base: base) }
-      }
-    }
-  }
-}
-
-extension ClusterHost {
-  /// Slots that a map gives to this node since an operator gave their last owner up: they begin without what that one had.
-  /// Their loss is kept together with the map. Throws when it cannot be: the slots would then reuse sequences.
-  func inheritLoss(
-    _ map: RingMap, into set: inout WriteSet
-  ) throws(Fault) -> (slots: [UInt16], base: UInt64)? {
-    let before = self.map.value
-    guard before.version > 0, before.slotCount == map.slotCount else { return nil }
-    let slots = (0..<UInt16(clamping: map.slotCount)).filter { slot in
-      let last = before.owner(of: slot)
-      return map.owner(of: slot) == own && last != own && last != .none
-        && map.node(last).map { $0.state == .gone } ?? true
-    }
-    if slots.isEmpty { return nil }
-    return (slots, try node.putLoss(of: slots, .ownerGone, into: &set))
   }
 }

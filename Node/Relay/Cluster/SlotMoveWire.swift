@@ -1,6 +1,7 @@
 package import Base
 import Digest
-package import Ring
+package import Ownership
+import Ring
 package import Store
 
 /// A message between source and target of a slot's hand-over, each the request of one call.

@@ -1,6 +1,7 @@
 import Base
 import Engine
 import Loop
+import Ownership
 import Ring
 import Store
 
@@ -162,6 +163,23 @@ extension SlotMoves {
       return end(leaving)
     }
     push(page, leaving) { [self] in self.sendAll(pages.dropFirst(), leaving, done) }
+  }
+
+  /// Answers with the bytes kept in slots of this node, as eight bytes. Before the node listens for others.
+  func serveWeights() {
+    let node = node
+    cluster.calls.serve("Weigh") { _, request, reply in
+      node.store.read { store in
+        reply(
+          Result { () throws(Fault) in
+            var sum: UInt64 = 0
+            for slot in try SlotList.read(request) where Int(slot) < 1 << Limits.slotBits {
+              sum &+= try SlotRows.bytes(slot, in: store)
+            }
+            return bigEndianBytes(sum)
+          })
+      }
+    }
   }
 }
 

@@ -3,6 +3,8 @@ import ClusterMessages
 import Engine
 import LinkMail
 import Loop
+import Ownership
+import Replication
 import Report
 import Ring
 import Settings
@@ -90,7 +92,7 @@ extension SlotMoves {
 
   func beginSource(_ id: SlotMoveID, mayPromote: Bool = true) {
     let isPromotion = mayPromote && canPromote(id)
-    isChanging.insert(id.slot)
+    states.begin(.changing, id.slot)
     // From here on the loops go by what the hand-over says, not by the map.
     gate.set(own, of: id.slot) { [self] in
       self.node.store.read { [self] store in
@@ -110,7 +112,7 @@ extension SlotMoves {
       loop.schedule(after: .seconds(1)) { [self] in end(beginning: id.slot) }
       return
     }
-    isChanging.remove(id.slot)
+    states.end(id.slot)
     waiting.beginning[id.slot] = nil
     var effects: [SlotSourceEffect] = []
     let leaving = SlotLeaving(
@@ -125,7 +127,7 @@ extension SlotMoves {
   }
 
   private func end(beginning slot: UInt16) {
-    isChanging.remove(slot)
+    states.end(slot)
     waiting.beginning[slot] = nil
     freed(slot)
   }
@@ -178,7 +180,9 @@ extension SlotMoves {
       leaving.isQuiet = false
       leaving.jobs.removeAll()
       count { $0.opens += 1 }
-      if leaving.isPromotion { cluster.copies?.unseal(leaving.id) }
+      if leaving.isPromotion {
+        host.leader.update { [id = leaving.id] in $0.unseal(id.slot, on: id.target) }
+      }
       gate.open(slot, serial: nextSerial())
     case .writeIntent(let intent): write(intent, leaving)
     case .clearIntent:
@@ -190,7 +194,7 @@ extension SlotMoves {
     case .cancelled:
       leaving.isEnded = true
       sources[slot] = nil
-      if leaving.isResumed { cluster.tellCopies(map, again: true) }
+      if leaving.isResumed { host.updateReplicationTargets(again: true) }
       gate.clear(slot)
       waiting.noteProgress(to: leaving.id.target, at: now)
       freed(slot)
@@ -371,10 +375,18 @@ extension SlotMoves {
     leaving.isEnded = true
     var set = WriteSet()
     set.delete(.meta, key: SlotMoveRow.intentKey(slot))
-    let isKept =
-      !leaving.wasTaken
-      && cluster.copyKeeper?.keep(leaving.id, layout: leaving.layout, map, into: &set) == true
     let isOwn = map.owner(of: slot) == own
+    // Until the new owner's followers have caught up, these rows may be the only second replica.
+    let isKept =
+      !leaving.wasTaken && !isOwn && cluster.settings.copies && !map.followerSlice(of: slot).isEmpty
+    if isKept {
+      let isAlone = cluster.relays[leaving.id.target]?.answersAlone != false
+      let replica = Replica(
+        handedTo: leaving.id.target, in: leaving.id.epoch, layout: isAlone ? 0 : leaving.layout,
+        losses: cluster.dataDirectory.losses)
+      ReplicaRows.put(replica, of: slot, into: &set)
+      host.follower.set([slot: replica])
+    }
     erase(leaving.wasTaken || isKept || isOwn ? [] : SlotRows.all(slot), set) { [self] result in
       if case .failure(let fault) = result {
         node.log.warn(

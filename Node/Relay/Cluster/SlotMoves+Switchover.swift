@@ -1,5 +1,6 @@
 import Base
 import Loop
+import Ownership
 import Ring
 
 // A switchover seals slots as a move does, so the two must not have the same slot at once.
@@ -17,13 +18,14 @@ extension SlotMoves {
       gate.clear(slot)
     }
     let idle = slots.filter { isIdle($0) && map.owner(of: $0) == own }
-    reserved.formUnion(idle)
+    for slot in idle { states.begin(.reserved, slot) }
     return idle
   }
 
   /// Unseals those of the slots that are still reserved, and lets them move again.
   func release(_ slots: [UInt16]) {
-    for slot in slots where reserved.remove(slot) != nil {
+    for slot in slots where states[slot] == .reserved {
+      states.end(slot)
       gate.open(slot, serial: nextSerial())
       freed(slot)
     }
@@ -32,29 +34,5 @@ extension SlotMoves {
   /// Whether the slot is served while its pages go to a node that does not follow it.
   func isCopyingPages(_ slot: UInt16) -> Bool {
     sources[slot].map { !$0.isPromotion && !$0.isEnded && $0.machine.serves } ?? false
-  }
-}
-
-extension SlotCopies {
-  /// Reports the followers that leave a request unanswered. From any thread; `done` on `home`.
-  func silentFollowers(on home: EventLoop, _ done: @escaping @Sendable (Set<NodeID>) -> Void) {
-    loop.post { [self] in
-      let silent = followers.filter {
-        FollowerHealth.isSilent(at: now, called: $0.isCalling ? $0.pace.lastCall : nil)
-      }
-      let ids = Set(silent.map(\.id))
-      home.post { done(ids) }
-    }
-  }
-
-  /// Gives all in-sync replicas of these slots the same rank. From any thread.
-  func renewRanks(of slots: [UInt16]) {
-    loop.post { [self] in
-      drain()
-      for one in followers {
-        one.sender.renewRanks(of: slots)
-        goOn(one)
-      }
-    }
   }
 }

@@ -1,6 +1,8 @@
 import Base
 import Engine
 import Loop
+import Ownership
+import Replication
 import Report
 import Ring
 import Store
@@ -100,7 +102,7 @@ extension SlotMoves {
       return refuse(reply, "no such hand-over is known here")
     }
     if case .handed = message, map.epoch(of: slot) > call.id.epoch, targets[slot] == nil,
-      !isChanging.contains(slot)
+      states[slot] == nil
     {
       // The slot was opened and the copy's note deleted, or the slot was handed on already.
       tell(call.id.source, SlotMoveCall(id: call.id, run: 0, .message(.opened)))
@@ -136,18 +138,18 @@ extension SlotMoves {
     }
     // An empty slot needs no room to come, and would refuse every message here.
     if node.store.writeTrouble()?.code == .diskFull { return }
-    isChanging.insert(slot)
+    states.begin(.changing, slot)
     let copy = SlotMoveRow.Copy(id: id, run: run, have: 0, complete: nil)
     var set = WriteSet()
     set.put(.meta, key: SlotMoveRow.copyKey(slot), value: SlotMoveRow.value(copy))
-    let before = cluster.copyKeeper?.giveUp(slot, into: &set)
+    let before = host.follower.giveUp(slot, into: &set)
     set.delete(.meta, key: RestoredRows.key(slot))
     gate.set(id.source, of: slot) { [self, set] in
       self.loop.post { [self] in
-        self.whenIdle(before) { [self] in
+        self.host.follower.whenIdle(with: before?.owner ?? .none) { [self] in
           self.erase(SlotRows.copied(slot), set) { [self] result in
-            isChanging.remove(slot)
-            if case .success = result { cluster.review?.receiveReplaced([slot]) }
+            states.end(slot)
+            if case .success = result { host.receiveReplicated([slot], replacingBackup: [slot]) }
             guard case .success = result, SlotMoveID(map, slot: slot) == id, sources[slot] == nil
             else { return gate.clear(slot) }
             take(copy)
@@ -155,10 +157,6 @@ extension SlotMoves {
         }
       }
     }
-  }
-
-  private func whenIdle(_ copy: CopyKeeper.Copy?, _ done: @escaping () -> Void) {
-    if let keeper = cluster.copyKeeper { keeper.whenIdle(copy, done) } else { done() }
   }
 
   private func receiveLog(
@@ -290,7 +288,7 @@ extension SlotMoves {
   }
 
   private func open(_ coming: SlotComing, _ epoch: UInt64) {
-    isChanging.insert(coming.slot)
+    states.begin(.changing, coming.slot)
     serve(coming.slot, epoch: epoch) { [self] in self.opened(coming) }
   }
 
@@ -333,7 +331,7 @@ extension SlotMoves {
     var set = WriteSet()
     set.delete(.meta, key: SlotMoveRow.copyKey(slot))
     write(set, synced: false) { [self] _ in
-      isChanging.remove(slot)
+      states.end(slot)
       coming.isEnded = true
       targets[slot] = nil
       count { $0.came += 1 }
@@ -361,7 +359,7 @@ extension SlotMoves {
   /// to it.
   private func openAnew(_ coming: SlotComing) {
     coming.isEnded = true
-    isChanging.insert(coming.slot)
+    states.begin(.changing, coming.slot)
     erase(coming, map.epoch(of: coming.slot))
   }
 
@@ -393,7 +391,7 @@ extension SlotMoves {
   private func discard(_ coming: SlotComing) {
     let slot = coming.slot
     if map.owner(of: slot) == own { return openAnew(coming) }
-    isChanging.insert(slot)
+    states.begin(.changing, slot)
     if coming.isWriting {
       // Rows that come to the disk behind the deletion would stay there.
       loop.schedule(after: .milliseconds(5)) { [self] in self.discard(coming) }
@@ -402,7 +400,7 @@ extension SlotMoves {
     var set = WriteSet()
     set.delete(.meta, key: SlotMoveRow.copyKey(slot))
     erase(SlotRows.copied(slot), set) { [self] result in
-      isChanging.remove(slot)
+      states.end(slot)
       if case .failure = result {
         loop.schedule(after: .seconds(1)) { [self] in
           if self.targets[slot] === coming { self.discard(coming) }

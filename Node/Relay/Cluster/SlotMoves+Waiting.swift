@@ -1,5 +1,7 @@
 import Base
 import Loop
+import Ownership
+import Replication
 import Ring
 import Store
 
@@ -137,7 +139,7 @@ struct SlotsWaiting {
 extension SlotMoves {
   /// The move of the slot that the map asks for, unless it is under way or could overwrite a replica that is newer than a backup.
   private func wanted(_ slot: UInt16) -> SlotMoveID? {
-    guard isIdle(slot), cluster.review?.stages[slot] == nil, let id = SlotMoveID(map, slot: slot),
+    guard isIdle(slot), !host.isPinned(slot), let id = SlotMoveID(map, slot: slot),
       id.source == own
     else { return nil }
     return id
@@ -210,10 +212,10 @@ extension SlotMoves {
     // Slots that nobody has looked into may be in use: empty ones wait for them.
     if waiting.unseen.isEmpty {
       var taken = placesTaken()
-      let followers = cluster.copies?.facts.value.followers
+      let followers = host.leader.facts.value.followers
       for target in waiting.targets {
         // Only promotions wait for a steady target; pages also go to a slow one.
-        if followers?[target]?.isAway == true,
+        if followers[target]?.isAway == true,
           waiting.nextEmpty(to: target).flatMap(wanted).map(canPromote) == true
         {
           waiting.noteAway(target, at: now)

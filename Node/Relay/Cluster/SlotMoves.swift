@@ -2,6 +2,8 @@ import Base
 import BaseCrypto
 import Engine
 import Loop
+import Ownership
+import Replication
 import Report
 import Ring
 import Store
@@ -15,8 +17,9 @@ final class SlotMoves: @unchecked Sendable {
   static let method = "SlotMove"
 
   /// The node holds its cluster, and that this.
-  @safe unowned(unsafe) let node: NodeHost
+  @safe unowned(unsafe) let node: NodeContext
   @safe unowned(unsafe) let cluster: ClusterHost
+  unowned let host: SlotHost
   let gate: SlotGate
   let links: LinkHost
   var lane = ReadLane<@Sendable (Store) -> Void>()
@@ -31,12 +34,7 @@ final class SlotMoves: @unchecked Sendable {
   var sources: [UInt16: SlotLeaving] = [:]
   var targets: [UInt16: SlotComing] = [:]
   var earlyOffers = SlotTable<(id: SlotMoveID, run: UInt64)>()
-  /// Slots whose source or target is being made, or unmade, on the disk.
-  var isChanging: Set<UInt16> = []
-  /// Slots that were taken from this node, and that its loops have not let go of yet.
-  private(set) var deposed: Set<UInt16> = []
-  /// Slots of this node that a switchover has sealed. None of them has a source.
-  var reserved: Set<UInt16> = []
+  var states = SlotStates()
   /// The last map, on disk here.
   private(set) var map: RingMap
   /// True once a map came; the first may be the one that an earlier run kept.
@@ -61,15 +59,15 @@ final class SlotMoves: @unchecked Sendable {
   let facts = Guarded(SlotMovesFacts())
 
   /// Before the node listens for others.
-  init(cluster: ClusterHost, links: LinkHost) {
-    self.cluster = cluster
+  init(host: SlotHost) {
+    (self.host, cluster) = (host, host.cluster)
     node = cluster.node
-    map = RingMap(slotBits: cluster.node.seams.slotBits)
+    map = RingMap(slotBits: cluster.node.slotBits)
     epochs = [UInt64](repeating: 0, count: map.slotCount)
     own = cluster.own
     loop = cluster.loop
-    gate = SlotGate(node: cluster.node, links: links)
-    self.links = links
+    gate = cluster.gate
+    links = cluster.links
     run = Random.uint64() | 1
     cluster.calls.serve(SlotMoves.method) { [self] from, request, reply in
 
@@ -106,19 +104,17 @@ final class SlotMoves: @unchecked Sendable {
 
   /// Whether no hand-over and no other change of the slot's rows is under way here.
   func isIdle(_ slot: UInt16) -> Bool {
-    sources[slot] == nil && targets[slot] == nil && !isChanging.contains(slot)
-      && !deposed.contains(slot) && !reserved.contains(slot)
+    sources[slot] == nil && targets[slot] == nil && states.isIdle(slot)
   }
 
   /// Has the loops let go of slots that `next` takes from this node without a hand-over. Before they hear of that map.
   func depose(_ slots: [UInt16], by next: RingMap) {
     if slots.isEmpty { return }
-    if cluster.failover?.isPlanned(own) != true {
+    if !host.election.isPlanned(own) {
       node.log.warn("other nodes have taken slots of this one", ["slots": .of(slots.count)])
     }
-    deposed.formUnion(slots)
-    reserved.subtract(slots)
-    cluster.copies?.abandon(slots)
+    states.fence(slots)
+    host.leader.update { $0.abandon(slots) }
     gate.withdrawNotices(of: Set(slots))
     for slot in slots {
       noteEpoch(nil, of: slot)
@@ -126,12 +122,12 @@ final class SlotMoves: @unchecked Sendable {
       let over = SlotOverride(owner: next.owner(of: slot), until: next.revision)
       gate.depose(slot, over, serial: nextSerial()) { [self] in
         loop.post { [self] in
-          deposed.remove(slot)
+          states.release(fenced: slot)
           if map.owner(of: slot) == own {
-            cluster.copyKeeper?.takeOver(map)
+            host.opener.takeOver(map)
           } else {
             // Writes that were in flight have begun to wait since.
-            cluster.copies?.abandon([slot])
+            host.leader.update { $0.abandon([slot]) }
           }
         }
       }
@@ -165,7 +161,7 @@ final class SlotMoves: @unchecked Sendable {
     var changed: [UInt64: [UInt16]] = [:]
     for slot in 0..<UInt16(clamping: map.slotCount) where map.owner(of: slot) == own {
       // A slot that comes gets its epoch when it is opened.
-      if targets[slot] != nil || cluster.copyKeeper?.opening.contains(slot) == true { continue }
+      if targets[slot] != nil || states.isOpening(slot) { continue }
       let epoch = map.epoch(of: slot)
       if epochs[Int(slot)] != epoch {
         epochs[Int(slot)] = epoch

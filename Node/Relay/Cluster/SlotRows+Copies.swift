@@ -209,4 +209,14 @@ extension SlotRows {
       for key in late { set.delete(.state, key: key) }
     }
   }
+
+  /// In table `meta`: the row about a replica here has this, and the slot.
+  static let replicaPrefix = Array("cc".utf8)
+
+  /// Slots of which a data directory has copies. Blocks on the disk.
+  static func replicaSlots(in store: Store) throws(Fault) -> Set<UInt16> {
+    Set(
+      try store.rows(.meta, prefix: replicaPrefix).filter { $0.key.count == 4 }
+        .map { UInt16(bigEndianBytes: $0.key[2...]) })
+  }
 }

@@ -1,6 +1,7 @@
 package import Base
 import Engine
-package import Ring
+package import Ownership
+import Ring
 package import Store
 import Token
 
@@ -305,5 +306,16 @@ package enum SlotMoveRow {
     return SlotMoveID(
       slot: slot, attempt: try r.bigEndian(), epoch: try r.bigEndian(),
       source: NodeID(try r.bigEndian()), target: NodeID(try r.bigEndian()))
+  }
+}
+
+extension UsageReport {
+  /// nil: not a usage row.
+  init?(row key: [UInt8], _ value: [UInt8]) {
+    guard key.count == 21, key[0] == UsageRow.kind, value.count == 24 else { return nil }
+    self.init(
+      tenant: TenantID(UInt64(bigEndianBytes: key[1..<9])),
+      day: UInt32(bigEndianBytes: key[9..<13]), writer: UInt64(bigEndianBytes: key[13..<21]),
+      messages: UInt64(bigEndianBytes: value[0..<8]), bytes: UInt64(bigEndianBytes: value[8..<16]))
   }
 }

@@ -4,28 +4,6 @@ import Loop
 import Ring
 import Store
 
-// The owners of the slots that a plan moves say how much is in them: that is what it would copy.
-extension SlotMoves {
-  static let weighMethod = "Weigh"
-
-  /// Answers with the bytes kept in slots of this node, as eight bytes. Before the node listens for others.
-  func serveWeights() {
-    let node = node
-    cluster.calls.serve(SlotMoves.weighMethod) { _, request, reply in
-      node.store.read { store in
-        reply(
-          Result { () throws(Fault) in
-            var sum: UInt64 = 0
-            for slot in try SlotList.read(request) where Int(slot) < 1 << Limits.slotBits {
-              sum &+= try SlotRows.bytes(slot, in: store)
-            }
-            return bigEndianBytes(sum)
-          })
-      }
-    }
-  }
-}
-
 extension ClusterHost {
   /// Bytes that the plan's hand-overs copy, and the nodes that did not say how much theirs are. On the cluster's loop.
   func weigh(_ plan: RingPlan, _ done: @escaping (UInt64, [NodeID]) -> Void) {
@@ -34,7 +12,7 @@ extension ClusterHost {
     let gathering = WeightGathering(left: bySource.count, done)
     for (source, moves) in bySource {
       let slots = SlotList.write(moves.map(\.slot))
-      calls.ask(source, SlotMoves.weighMethod, slots, timeout: .seconds(2)) { result in
+      calls.ask(source, "Weigh", slots, timeout: .seconds(2)) { result in
         guard case .success(let bytes) = result, bytes.count == 8 else {
           return gathering.receive(nil, from: source)
         }

@@ -11,10 +11,11 @@ import Token
 /// its slot, which decides; any node answers any call, by asking that one. A credential goes to its
 /// own tenant's node and no further: another tenant's node gets the facts on the caller that it
 /// needs (`ProvenCaller`) in its place. Everything on loop 0.
-final class ClusterTokens: @unchecked Sendable {
+final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
   typealias Reply = Authority.Reply
   unowned let authority: Authority
-  let node: NodeHost
+  let node: NodeContext
+  let plane: DataPlaneHost
   let host: ClusterHost
   let loop: EventLoop
 
@@ -92,7 +93,7 @@ final class ClusterTokens: @unchecked Sendable {
 
   init(_ authority: Authority, _ host: ClusterHost) {
     self.authority = authority
-    node = authority.node
+    (node, plane) = (authority.node, authority.plane)
     self.host = host
     loop = authority.loop
     board = NoticeBoard(epoch: Random.uint64())
@@ -138,6 +139,8 @@ final class ClusterTokens: @unchecked Sendable {
     }
   }
 
+  func closeBook() { isSaying = false }
+
   // MARK: who has what
 
   var map: RingMap { host.map.value }
@@ -148,7 +151,7 @@ final class ClusterTokens: @unchecked Sendable {
     let map = map
     return others.filter { map.load(of: $0).owned > 0 } + [host.own]
   }
-  var links: LinkHost { node.links! }
+  var links: LinkHost { host.links }
   func owner(_ tenant: TenantID) -> NodeID { links.home.routes.owner(of: tenant.slot) }
   func owns(_ tenant: TenantID) -> Bool { owner(tenant) == host.own }
   private func route(_ tenant: TenantID) -> SlotRoute {
@@ -166,7 +169,7 @@ final class ClusterTokens: @unchecked Sendable {
   // MARK: time
 
   private func tick() {
-    if node.shards[0].isSealed { return }
+    if plane.isSealed { return }
     for peer in others { readBook(of: peer) }
     compareGrants()
     askUnheard()
@@ -470,12 +473,6 @@ extension TokenAction {
     default: 0
     }
   }
-}
-
-/// A closure that is called on the loop it was made on.
-final class OnLoop<Value>: @unchecked Sendable {
-  let done: (Value) -> Void
-  init(_ done: @escaping (Value) -> Void) { self.done = done }
 }
 
 /// Waits for every node's part of a list. On loop 0 only.

@@ -10,10 +10,10 @@ import Ring
 /// Archives that this node reads because an operator asked another one: that one asks on until the run is done. On loop 0.
 final class VerifyRuns: @unchecked Sendable {
   static let method = "Verify"
-  unowned let node: NodeHost
+  unowned let node: any OperatedNode
   private var runs: [UInt64: Run] = [:]
 
-  init(_ node: NodeHost) { self.node = node }
+  init(_ node: any OperatedNode) { self.node = node }
 
   /// One reading of the archive, filled by the thread for long work.
   private struct Run: Sendable {
@@ -116,7 +116,7 @@ extension AdminCalls {
 
 /// Asks several nodes to read their archives, and makes one progress of theirs. On loop 0.
 private final class VerifyEverywhere: @unchecked Sendable {
-  private let node: NodeHost
+  private let node: any OperatedNode
   private let cluster: ClusterHost
   /// One channel's owner alone: its fault is the answer.
   private let isOne: Bool
@@ -130,7 +130,7 @@ private final class VerifyEverywhere: @unchecked Sendable {
   private var loop: EventLoop { node.loops[0] }
 
   init(
-    _ node: NodeHost, _ cluster: ClusterHost, isOne: Bool,
+    _ node: any OperatedNode, _ cluster: ClusterHost, isOne: Bool,
     _ send: @escaping @Sendable (AdminVerifyProgress) -> Bool,
     _ done: @escaping @Sendable (Fault?) -> Void
   ) {
@@ -197,7 +197,7 @@ private final class VerifyEverywhere: @unchecked Sendable {
     if let why {
       let forward = AdminForward(node: node)
       fault = fault ?? forward.explain(why, of: id)
-      missing.append(forward.missing(id, why))
+      missing.append(AdminMissingNode(id, in: node.cluster, why))
     }
     left -= 1
     if left > 0 { return }

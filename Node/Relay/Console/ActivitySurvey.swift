@@ -19,7 +19,7 @@ final class ActivitySurvey: @unchecked Sendable {
     var readers = Ranking<Reader>()
   }
 
-  private unowned let node: NodeHost
+  private unowned let node: any OperatedNode
   private var waiting: [@Sendable (AdminActivity) -> Void] = []
   private var began: Instant?
   private var latest = AdminActivity()
@@ -27,7 +27,7 @@ final class ActivitySurvey: @unchecked Sendable {
   private var tenantsDue = Instant.zero
   private var home: EventLoop { node.loops[0] }
 
-  init(node: NodeHost) { self.node = node }
+  init(node: any OperatedNode) { self.node = node }
 
   /// Replies on loop 0. Rates are averages since the survey before, if that one is recent.
   func activity(_ reply: @escaping @Sendable (AdminActivity) -> Void) {

@@ -19,7 +19,7 @@ final class ConsoleHost: @unchecked Sendable {
   }
 
   let survey: ActivitySurvey
-  private unowned let node: NodeHost
+  private unowned let node: any OperatedNode
   private let loop: EventLoop
   private var journal: Journal
   private var latest: (bytes: [UInt8], at: Instant)?
@@ -35,7 +35,7 @@ final class ConsoleHost: @unchecked Sendable {
   private var tenants = Health.Tenants.notAsked
 
   /// Call before the cluster opens.
-  init(node: NodeHost) {
+  init(node: any OperatedNode) {
     self.node = node
     survey = ActivitySurvey(node: node)
     loop = node.cluster?.loop ?? node.loops[0]
@@ -44,7 +44,7 @@ final class ConsoleHost: @unchecked Sendable {
     cluster.observers.append { [unowned self] map in
       noteMembers()
       journal.receive(map, at: loop.now.wall) {
-        self.node.cluster?.failover?.isPlanned($0) == true
+        self.node.isSwitchedOver($0)
       }
     }
     loop.post { [unowned self] in watchMembers() }
@@ -120,7 +120,7 @@ final class ConsoleHost: @unchecked Sendable {
     (awaited, deadline) = ([], nil)
     AdminCalls(node: node).report(withActivity: true, loop) { [self] own in
       ClusterAdmin.nodes(node, loop) { [self] members in
-        RingAdmin.ring(node, AdminGetRingRequest(here: true), loop) { [self] ring in
+        RingAdmin.ring(node.cluster, AdminGetRingRequest(here: true), loop) { [self] ring in
           answer(own, try? members.get(), try? ring.get())
         }
       }
@@ -140,7 +140,7 @@ final class ConsoleHost: @unchecked Sendable {
     for id in others {
       switch reports[id] {
       case .success(let found): health.reports += found
-      case .failure(let fault): health.missing.append(AdminForward(node: node).missing(id, fault))
+      case .failure(let fault): health.missing.append(AdminMissingNode(id, in: node.cluster, fault))
       case nil: break
       }
     }

@@ -11,11 +11,18 @@ import Token
 
 /// The token engine's host: accounts, keys, invites and joins of this node, on loop 0. Requests come
 /// from the HTTP API, the admin service and streams that open on any loop.
-final class Authority: @unchecked Sendable {
+final class Authority: AccountGate, @unchecked Sendable {
   typealias Reply = (Result<TokenReply, Fault>) -> Void
   /// The actor of changes that a restored node makes again.
   static let restorer = TokenEngine.restorer
-  unowned let node: NodeHost
+  let node: NodeContext
+  let plane: DataPlaneHost
+  /// Each is set once, before the node listens.
+  private(set) var adminTokens: AdminTokens!
+  /// nil: the directory of a cluster's node is opened without its cluster.
+  var eraser: TenantEraser?
+  /// nil: only the admin socket is served.
+  var limitKeeper: LimitKeeper?
   let loop: EventLoop
   private var engine: TokenEngine
   private var effects: [TokenEffect] = []
@@ -39,10 +46,11 @@ final class Authority: @unchecked Sendable {
   /// Tenants that published since the start.
   private var active: Set<TenantID> = []
 
-  init(node: NodeHost, loop: EventLoop, keys: SigningKeySet) throws(Fault) {
-    self.node = node
-    self.loop = loop
-    self.keys = keys
+  init(plane: DataPlaneHost) throws(Fault) {
+    self.plane = plane
+    node = plane.node
+    loop = node.loops[0]
+    keys = node.signing.value.set
     var rows: [Row] = []
     try unsafe node.store.scan(.tokens, from: [], to: [0xff, 0xff]) { key, value in
       unsafe rows.append(Row(key: [UInt8](key), value: [UInt8](value)))
@@ -54,6 +62,8 @@ final class Authority: @unchecked Sendable {
     if engine.damagedRows > 0 {
       node.log.error("damaged token rows are not used", ["rows": .of(engine.damagedRows)])
     }
+    adminTokens = AdminTokens(self)
+    plane.accounts = self
   }
 
   /// A JWT for somebody who has no tenant, on a node that takes every stream.
@@ -65,6 +75,13 @@ final class Authority: @unchecked Sendable {
       expiresAt: Instant(nanoseconds: expires * 1_000_000_000), .channels)
   }
 
+  var host: ClusterHost? { cluster?.host }
+
+  /// This node's tenants that are near a limit or have reached it. On loop 0.
+  var limitUses: [LimitUse] {
+    engine.limitUses(at: loop.now) { limitKeeper?.stored($0) ?? 0 }
+  }
+
   /// Tenants that are not deleted.
   var tenantCount: Int { engine.tenantCount }
 
@@ -72,6 +89,9 @@ final class Authority: @unchecked Sendable {
   func enter(_ host: ClusterHost) throws(Fault) {
     let cluster = ClusterTokens(self, host)
     self.cluster = cluster
+    (plane.slotAccounts, host.accounts) = (cluster, cluster)
+    adminTokens.serve(on: host)
+    ChannelEraser.serve(for: self, on: host)
     try cluster.begin()
   }
 
@@ -93,9 +113,9 @@ final class Authority: @unchecked Sendable {
       // Counts of the last second still stand with the shards.
       collectUsage { [self] in run(request, reply) }
     case .deleteTenant:
-      run(request) { [node] result in
+      run(request) { [eraser] result in
         guard case .success(.tenant(let view)) = result, case .pending = view.erasure,
-          let eraser = node.eraser
+          let eraser
         else { return reply(result) }
         eraser.begin(view) { reply(.success(.tenant($0))) }
       }
@@ -130,7 +150,7 @@ final class Authority: @unchecked Sendable {
   private func receiveDone(_ action: TokenAction, _ reply: TokenReply) {
     switch action {
     case .createTenant, .recreateTenant, .resumeTenant, .suspendTenant, .deleteTenant: break
-    case .changeLimits: node.limitKeeper?.review()
+    case .changeLimits: limitKeeper?.review()
     default: return
     }
     switch reply {
@@ -144,11 +164,11 @@ final class Authority: @unchecked Sendable {
   }
 
   /// A tenant that is back may open streams again.
-  func letBack(_ tenant: TenantID) { node.eachShard { $0.ended.tenants.remove(tenant) } }
+  func letBack(_ tenant: TenantID) { plane.eachShard { $0.ended.tenants.remove(tenant) } }
 
   func end(_ tenant: TenantID) {
     refuseParked(Fault(.tenantSuspended)) { $0.tenant == tenant }
-    node.eachShard { shard in
+    plane.eachShard { shard in
       shard.ended.tenants.insert(tenant)
       shard.endSessions(Fault(.tenantSuspended)) { $0.tenant == tenant && !$0.anonymous }
     }
@@ -156,7 +176,7 @@ final class Authority: @unchecked Sendable {
 
   func end(_ key: RecordID) {
     refuseParked(Fault(.keyRevoked)) { $0.key == key }
-    node.eachShard { shard in
+    plane.eachShard { shard in
       shard.ended.keys.insert(key)
       shard.endSessions(Fault(.keyRevoked)) { $0.key == key }
     }
@@ -213,6 +233,9 @@ final class Authority: @unchecked Sendable {
     engine.receiveTick(at: loop.now, into: &effects)
     runEffects()
     collectUsage { [self] in spreadQuotas() }
+    adminTokens.tick()
+    eraser?.tick()
+    limitKeeper?.tick()
   }
 
   // MARK: effects
@@ -291,7 +314,7 @@ final class Authority: @unchecked Sendable {
 
   /// Gives the replies once a majority of each slot's copies has all writes so far, or else a fault that begins with `doubt`.
   private func hold(
-    _ replies: [UInt64: Result<TokenReply, Fault>], _ slots: [UInt16], _ copies: SlotCopies,
+    _ replies: [UInt64: Result<TokenReply, Fault>], _ slots: [UInt16], _ copies: any QuorumWaiter,
     doubt: String
   ) {
     let tokens = replies.keys.sorted()
@@ -313,12 +336,12 @@ final class Authority: @unchecked Sendable {
 
   /// Tells the shards that a grant's row was written, or deleted.
   func changeGrant(_ channel: ChannelID, _ tenant: TenantID, granted: Bool) {
-    let shard = node.shards[Int(channel.slot) % node.shardCount]
+    let shard = plane.shards[Int(channel.slot) % node.shardCount]
     shard.loop.post {
       shard.engine.receiveGrant(channel, tenant: tenant, granted: granted, at: shard.loop.now)
       shard.runEffects()
     }
-    node.eachShard { $0.slim.receiveGrant(channel, tenant, granted: granted) }
+    plane.eachShard { $0.slim.receiveGrant(channel, tenant, granted: granted) }
   }
 
   // MARK: deleted tenants
@@ -340,15 +363,15 @@ final class Authority: @unchecked Sendable {
   func rotateSigningKey(_ keys: SigningKeySet) {
     self.keys = keys
     engine.receiveSigningKeys(keys)
-    node.eachShard { $0.signingKeys = keys }
+    plane.eachShard { $0.signingKeys = keys }
   }
 
   // MARK: usage
 
   /// Brings in what the shards counted since the last time, then calls `done` on this loop.
   private func collectUsage(_ done: @escaping () -> Void) {
-    let gathering = UsageGathering(shards: node.shards.count, done)
-    for shard in node.shards {
+    let gathering = UsageGathering(shards: plane.shards.count, done)
+    for shard in plane.shards {
       shard.loop.post { [self] in
         let counts = shard.usageMeter.take(from: shard.engine, at: shard.loop.now)
         loop.post { [self] in
@@ -374,11 +397,11 @@ final class Authority: @unchecked Sendable {
   /// For heavy traffic, of which a second is far more than many quotas.
   func checkQuotasEarly() {
     let now = loop.now.monotonic
-    guard now - quotasCheckedAt >= NodeLimits.quotaCheckPause, !node.shards[0].isSealed else {
+    guard now - quotasCheckedAt >= NodeLimits.quotaCheckPause, !plane.isSealed else {
       return
     }
     quotasCheckedAt = now
-    node.limitKeeper?.review()
+    limitKeeper?.review()
     collectUsage { [self] in
       spreadQuotas()
       cluster?.sendReports()
@@ -398,12 +421,12 @@ final class Authority: @unchecked Sendable {
     guard all != slowSpread else { return }
     slowSpread = all
     node.throttle.change { $0.keep(all) }
-    node.eachShard { $0.slowTenants = all }
+    plane.eachShard { $0.slowTenants = all }
   }
 
   /// Another node says that its tenant is over its quota: the loops hear of it before the next check.
   func slowDown(_ tenant: TenantID) {
-    if slowSpread.insert(tenant).inserted { node.eachShard { $0.slowTenants.insert(tenant) } }
+    if slowSpread.insert(tenant).inserted { plane.eachShard { $0.slowTenants.insert(tenant) } }
   }
 
   // MARK: slots
@@ -453,16 +476,6 @@ final class Authority: @unchecked Sendable {
   func isChanging(_ slot: UInt16) -> Bool {
     unconfirmed[slot] != nil || engine.isChanging { $0.slot == slot }
   }
-}
-
-/// The usage that one shard counted for a tenant since it was last asked, and (`total`) since its
-/// start.
-struct UsageDelta: Sendable {
-  var tenant: TenantID
-  var day: UInt32
-  var messages: UInt64
-  var bytes: UInt64
-  var total: UsageReport
 }
 
 /// Waits for every shard's counts. On loop 0 only.

@@ -10,30 +10,6 @@ import Settings
 import Store
 import Synchronization
 
-/// How a node ends.
-struct DrainOrder: Sendable {
-  enum Reason: Sendable {
-    /// No other node takes over: streams end with UNAVAILABLE.
-    case ending
-    /// An operator, or a supervisor that keeps the sockets, will have another node serve: streams end with
-    /// OK, upon which SLIM apps connect anew.
-    case moving
-    /// As `moving`, and the successor has the sockets already, the admin socket's path too.
-    case successor
-  }
-  var reason: Reason
-  /// The time for calls under way.
-  var grace: Interval
-  /// The reason, for the log.
-  var why: String
-
-  init(_ reason: Reason, grace: Interval, why: String) {
-    self.reason = reason
-    self.grace = grace
-    self.why = why
-  }
-}
-
 extension NodeHost {
   /// Has whoever runs this node drain it. False: it drains already.
   func requestDrain(_ order: DrainOrder) -> Bool {
@@ -99,7 +75,7 @@ extension NodeHost {
 
   /// The node serves as ever meanwhile.
   private func handOverSlots(within limit: Interval, while goOn: () -> Bool) {
-    guard let cluster, let switchover = cluster.failover?.switchover else { return }
+    guard let cluster, let switchover = slots?.switchover else { return }
     let before = cluster.map.value.load(of: cluster.own).owned
     cluster.loop.post { switchover.beginStop(within: limit) }
     waitUntil(limit) {
@@ -145,7 +121,7 @@ extension NodeHost {
     if order.reason == .successor { listeners.adminListener?.leavePath() }
     for server in webServers { server.drain() }
     for server in servers { server.drain(sparingLasting: true) }
-    eachShard { $0.retireSessions(finally: false) }
+    plane.eachShard { $0.retireSessions(finally: false) }
     waitUntil(order.grace) { servers.allSatisfy { $0.callsUnderWay() == 0 } }
     // Calls that are left have no end of their own: watches, reflection, and calls whose time is
     // over.
@@ -176,7 +152,7 @@ extension NodeHost {
     // Circuits end when their peers find the other node at once.
     peerRelay?.close()
     awaitPause()
-    eachShard { $0.retireSessions(finally: true) }
+    plane.eachShard { $0.retireSessions(finally: true) }
     for server in servers { server.drain() }
     waitUntil(.milliseconds(NodeLimits.partingMilliseconds)) {
       servers.allSatisfy { $0.openConnections(butLasting: false) == 0 }
@@ -224,9 +200,10 @@ extension NodeHost {
 
   /// Sends the last writes to the nodes that follow this one's slots, if they answer soon.
   private func finishCopies() {
-    guard let copies = cluster?.copies else { return }
-    waitUntil(.seconds(1)) { copies.isCaughtUp }
-    copies.stop()
+    guard let slots else { return }
+    waitUntil(.seconds(1)) { slots.leader.isCaughtUp }
+    slots.leader.stop()
+    _ = slots.cluster.loop.call { slots.recovery.noteStop() }
   }
 
   /// Polls; false when the time is over first.
@@ -239,9 +216,4 @@ extension NodeHost {
     }
     return true
   }
-}
-
-/// Does nothing for a while. Never on a loop.
-func pauseThread(_ interval: Interval) {
-  _ = Handoff<Bool>().take(timeout: interval)
 }

@@ -65,12 +65,12 @@ extension NodeHost {
     } catch {
       throw Fault(.unavailable, "\(error)")
     }
-    publicAddresses.value = addresses
+    context.publicAddresses.value = addresses
     if serving == .all { store.noteServing() }
   }
 
   private func listenAdmin() throws {
-    let server = GrpcServer(loops: loops, turnedAway: turnedAway)
+    let server = GrpcServer(loops: loops, turnedAway: context.turnedAway)
     register(on: server, trusted: true)
     if inheritance.admin == nil, let missing = Folder.missing(above: settings.adminSocket) {
       throw Fault(
@@ -92,7 +92,7 @@ extension NodeHost {
   /// open. Agents that lost their connections to the node before are accepted on the sockets it left, and SLIM apps get
   /// their links; all else waits in order until `listenAgents`. Whatever takes time is done now.
   func prepareEarly() -> @Sendable () -> Void {
-    let server = GrpcServer(loops: loops, turnedAway: turnedAway)
+    let server = GrpcServer(loops: loops, turnedAway: context.turnedAway)
     let gate = register(on: server, trusted: false)
     let keys = Guarded<SigningKeySet?>(nil)
     server.holdCalls(
@@ -104,8 +104,8 @@ extension NodeHost {
       do {
         // Before anything that touches the disk.
         try listenAgents(server) { inheritance.sockets[$0] != nil }
-        try loadSigningKeys()
-        keys.value = signing.value.set
+        try context.loadSigningKeys()
+        keys.value = context.signing.value.set
       } catch {
         log.warn("nothing is accepted before the store is open", ["why": .of("\(error)")])
       }
@@ -119,7 +119,7 @@ extension NodeHost {
       early.serveHeld()
       return
     }
-    let server = GrpcServer(loops: loops, turnedAway: turnedAway)
+    let server = GrpcServer(loops: loops, turnedAway: context.turnedAway)
     register(on: server, trusted: false)
     listeners.agents = server
     try listenAgents(server) { _ in true }
@@ -149,7 +149,7 @@ extension NodeHost {
     let server = HttpServer(
       loops: [loops[0]],
       grpcAnswer: "this is the HTTP API (setting http); gRPC is served at \(place) (setting grpc)",
-      turnedAway: turnedAway
+      turnedAway: context.turnedAway
     ) { _ in front }
     if let place = settings.http {
       addresses.http = try listen("http", place) { server.listen($0) }
@@ -167,7 +167,7 @@ extension NodeHost {
   /// Serves gRPC and the HTTP API on one UDP socket, over all loops.
   private func listenQuic(_ socket: ListenSocket, _ agents: GrpcServer, _ front: HttpFront) throws {
     let handler = ForwardingHandler(to: front, on: loops[0])
-    let web = HttpServer(loops: loops, turnedAway: turnedAway) { _ in handler }
+    let web = HttpServer(loops: loops, turnedAway: context.turnedAway) { _ in handler }
     let quic = try QuicFront(
       socket, tlsFiles(), nodeName: settings.nodeName, grpc: agents, web: web)
     listeners.quic = quic
@@ -179,7 +179,7 @@ extension NodeHost {
   }
 
   private func listenRegistry(_ host: RegistryHost) throws {
-    let server = GrpcServer(loops: [host.loop], turnedAway: turnedAway)
+    let server = GrpcServer(loops: [host.loop], turnedAway: context.turnedAway)
     RegistryRoutes(host: host).register(on: server)
     health.register(on: server)
     let services = [
@@ -187,14 +187,15 @@ extension NodeHost {
       ReflectionService.serviceName, ReflectionAlphaService.serviceName,
     ]
     for service in services { health.set(service, .serving) }
-    let gate = StreamGate(node: self, trusted: false)
+    let gate = StreamGate(
+      node: context, findAuthority: { [unowned self] in authority }, trusted: false)
     ReflectionServer(services: services).register(on: server) { gate.admitReflection($0, $1) }
     if let place = settings.registryAddress {
       addresses.registry = try listen("registry.listen", place) { server.listen($0) }
     }
     if let place = settings.registryApi {
-      let api = RegistryApi(host)
-      let web = HttpServer(loops: [host.loop], turnedAway: turnedAway) { _ in api }
+      let api = RegistryApi(host) { [unowned self] in answerMetrics($0, $1) }
+      let web = HttpServer(loops: [host.loop], turnedAway: context.turnedAway) { _ in api }
       addresses.registryApi = try listen("registry.api", place) { web.listen($0) }
       listeners.registryApi = web
     }
@@ -234,9 +235,9 @@ extension NodeHost {
   /// Listens for other nodes, all of them on loop 0.
   private func listenCluster(_ host: ClusterHost) throws {
     // Parked calls of the token API hold their streams, and must leave room for the other calls.
-    var http = LinkHost.httpSettings
+    var http = Http2Settings.betweenNodes
     http.maximumStreams = Limits.clusterCalls
-    let server = GrpcServer(loops: [loops[0]], settings: http, turnedAway: turnedAway)
+    let server = GrpcServer(loops: [loops[0]], settings: http, turnedAway: context.turnedAway)
     host.calls.register(on: server, home: loops[0])
     links?.register(on: server)
     EtcdTunnel.register(on: server, offer: host.etcd.offer)
@@ -308,7 +309,8 @@ extension NodeHost {
 
   @discardableResult
   private func register(on server: GrpcServer, trusted: Bool) -> StreamGate {
-    let gate = StreamGate(node: self, trusted: trusted)
+    let gate = StreamGate(
+      node: context, findAuthority: { [unowned self] in authority }, trusted: trusted)
     let limits = GrpcLimits(messageBytes: Limits.messageBytes)
     server.register(DataPlaneService.openChannel, limits: limits) { call in
       gate.open(call) {

@@ -2,6 +2,7 @@ import Base
 import BaseCrypto
 import Report
 import Store
+import Token
 
 extension NodeHost {
   /// Registers the figures of `/metrics`; the shards' part is gathered right before each scrape.
@@ -13,7 +14,7 @@ extension NodeHost {
     registerLimitMetrics()
     if let host = registryHost { registerRegistryMetrics(host) }
     if let cluster { registerClusterMetrics(cluster) }
-    if let peerRelay { registerPeerMetrics(peerRelay) }
+    peerRelay?.register(in: metrics)
     metrics.gauge("posthouse_ready", "1 when /readyz says yes") { [readiness] in
       readiness.reasons.isEmpty ? 1 : 0
     }
@@ -44,7 +45,7 @@ extension NodeHost {
   }
 
   private func registerShardMetrics() {
-    let facts = lastFacts
+    let facts = plane.lastFacts
     func counter(_ name: String, _ help: String, _ read: @escaping @Sendable (ShardCounters) -> Int)
     {
       metrics.counter(name, help) { Double(read(facts.value.counts)) }
@@ -131,6 +132,23 @@ extension NodeHost {
     }
     metrics.counter("posthouse_store_refused_total", "Write sets refused") {
       Double(store.figures().refusedSets)
+    }
+  }
+
+  private func registerLimitMetrics() {
+    let facts = plane.lastFacts
+    for limit in LimitUse.Limit.allCases {
+      func gauge(_ name: String, _ help: String, isReached: Bool) {
+        metrics.gauge(name, help, ["limit": limit.rawValue]) {
+          Double(facts.value.limitUses.count { $0.limit == limit && $0.isReached == isReached })
+        }
+      }
+      gauge(
+        "posthouse_tenants_near_limit", "Tenants of this node between 80% and 100% of a limit",
+        isReached: false)
+      gauge(
+        "posthouse_tenants_over_limit", "Tenants of this node that have reached a limit",
+        isReached: true)
     }
   }
 }

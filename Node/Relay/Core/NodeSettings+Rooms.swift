@@ -10,7 +10,7 @@ extension NodeSettings {
   var storeOptions: StoreOptions {
     var options = StoreOptions()
     options.acceptTornTail = acceptTornTail
-    options.looksBeforeSleep = NodeHost.looksBeforeSleep
+    options.looksBeforeSleep = NodeContext.looksBeforeSleep
     options.minFreeBytes = Int(clamping: diskMinFreeBytes)
     return options
   }

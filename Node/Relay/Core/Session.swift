@@ -227,3 +227,9 @@ class Session {
   /// Reading is about to go on: the place for what was read before.
   func takeHeld() {}
 }
+
+extension Principal {
+  /// A stream with no credential under `--auth open`, or an operator's: every channel is theirs.
+  static let anyone = Principal(
+    tenant: .none, org: "", key: RecordID(0), anonymous: true)
+}

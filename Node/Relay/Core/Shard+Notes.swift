@@ -1,5 +1,7 @@
 import Base
 import Engine
+import Grpc
+import Loop
 import Report
 
 // Counts and log lines of the shard.
@@ -57,5 +59,22 @@ extension Shard {
       counts.dropped &+= 1
       node.log.warn("subscriber disconnected", ["channel": .of(channel.name)])
     }
+  }
+
+  /// The engine found no right. The session may be another loop's: then only the channel is known here.
+  func noteRefusal(_ id: SessionID, _ channel: ChannelRef, _ why: String) {
+    let session = sessions.find(id)
+    node.refusals.note(
+      "name", from: session?.call.peer.text ?? "-", org: session?.principal.org ?? "",
+      name: channel.name, why, at: loop.now.monotonic)
+  }
+
+  /// Moves the engine's growth into the node's ledger.
+  @inline(__always) func reportGrowth() {
+    if engine.growth.isEmpty { return }
+    node.storage.change { ledger in
+      for (org, bytes) in engine.growth { ledger.add(bytes, to: org) }
+    }
+    engine.growth.removeAll(keepingCapacity: true)
   }
 }

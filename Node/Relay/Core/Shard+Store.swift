@@ -9,7 +9,7 @@ import Store
 extension Shard {
   func write(_ ticket: UInt64, _ set: WriteSet, synced: Bool) {
     writesUnderWay += 1
-    if synced, writesUnderWay == 1, NodeHost.looksBeforeSleep,
+    if synced, writesUnderWay == 1, NodeContext.looksBeforeSleep,
       set.operations <= Limits.singlePublishOperations
     {
       loop.expectSoon()
@@ -28,17 +28,10 @@ extension Shard {
   }
 
   private func receiveWritten(_ ticket: UInt64, at position: UInt64) {
-    guard let copies = node.awaitedCopies else {
+    guard node.awaitedCopies != nil else {
       return engine.receiveWritten(ticket: ticket, at: loop.now)
     }
-    let slots = engine.receiveWrittenLocally(ticket: ticket, at: loop.now)
-    if slots.isEmpty { return }
-    copies.release(slots, at: position) { [self] copied in
-      loop.post { [self] in
-        engine.receiveCopied(copied, through: ticket, at: loop.now)
-        runEffects()
-      }
-    }
+    engine.receiveWrittenLocally(ticket: ticket, position: position, at: loop.now)
   }
 
   /// Loads a channel once a majority has its slot: the disk may hold messages of an earlier run that no other node got.

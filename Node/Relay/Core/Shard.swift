@@ -14,8 +14,9 @@ final class Shard: @unchecked Sendable {
   let loop: EventLoop
   /// The level of publishes that name none.
   let durability: Engine.Durability
-  /// The node holds its shards and stops their loops before it goes.
-  @safe unowned(unsafe) let node: NodeHost
+  let node: NodeContext
+  /// It holds the shards, and their loops stop before it goes.
+  @safe unowned(unsafe) let plane: DataPlaneHost
   var engine: NodeEngine
   var sessions: SessionTable
   var counts: ShardCounters
@@ -69,15 +70,14 @@ final class Shard: @unchecked Sendable {
   var signingKeys: SigningKeySet
   var usageMeter = UsageMeter()
 
-  init(
-    index: Int, loop: EventLoop, node: NodeHost, engine: NodeEngine, signingKeys: SigningKeySet
-  ) {
-    self.index = index
+  init(loop: EventLoop, plane: DataPlaneHost, engine: NodeEngine) {
+    index = loop.index
     self.loop = loop
-    self.node = node
+    self.plane = plane
+    node = plane.node
     durability = node.settings.engineDurability
     self.engine = engine
-    self.signingKeys = signingKeys
+    signingKeys = node.signing.value.set
     regions = node.regions.value
     let rate = node.settings.streamRate
     streamBudget = StreamBudget(perSecond: rate.perSecond, burst: rate.burst)
@@ -349,7 +349,7 @@ final class Shard: @unchecked Sendable {
     let messages = slimOutbox[to]
     slimOutbox[to] = []
     if !messages.isEmpty { slimOutbox[to].reserveCapacity(min(messages.count, 256)) }
-    let other = node.shards[to]
+    let other = plane.shards[to]
     let sender = index
     other.loop.post { other.receive(mail, messages, from: sender) }
   }
@@ -456,7 +456,7 @@ final class Shard: @unchecked Sendable {
 
   private func askForQuotaCheck() {
     checkedBytes = counts.publishedBytes
-    node.loops[0].post { [self] in node.authority.checkQuotasEarly() }
+    node.loops[0].post { [self] in plane.accounts.checkQuotasEarly() }
   }
 
   func endSessions(_ fault: Fault, where matches: (Principal) -> Bool) {

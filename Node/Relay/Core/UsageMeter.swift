@@ -36,3 +36,13 @@ struct UsageMeter {
   /// The engine counts this tenant from zero again.
   mutating func reset(_ tenant: TenantID) { taken[tenant]? = (0, 0, 0) }
 }
+
+/// The usage that one shard counted for a tenant since it was last asked, and (`total`) since its
+/// start.
+struct UsageDelta: Sendable {
+  var tenant: TenantID
+  var day: UInt32
+  var messages: UInt64
+  var bytes: UInt64
+  var total: UsageReport
+}

@@ -126,10 +126,9 @@ final class PeerRelay: @unchecked Sendable {
   }
 }
 
-extension NodeHost {
-  /// Figures of the relay for libp2p peers.
-  func registerPeerMetrics(_ relay: PeerRelay) {
-    let facts = relay.facts
+extension PeerRelay {
+  func register(in metrics: Metrics) {
+    let facts = facts
     func gauge(
       _ name: String, _ help: String, _ read: @escaping @Sendable (PeerRelay.Facts) -> Int
     ) {

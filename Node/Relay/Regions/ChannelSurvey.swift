@@ -15,7 +15,8 @@ import Token
 final class ChannelSurvey: Sendable {
   static let method = "Survey"
 
-  private let node: NodeHost
+  private let plane: DataPlaneHost
+  private var node: NodeContext { plane.node }
   private let org: String
   private let revision: UInt64
   private let prefixes: [String]
@@ -24,9 +25,9 @@ final class ChannelSurvey: Sendable {
   private let reply: ClusterCalls.Reply
 
   private init(
-    _ node: NodeHost, _ request: ClusterSurveyRequest, _ reply: @escaping ClusterCalls.Reply
+    _ plane: DataPlaneHost, _ request: ClusterSurveyRequest, _ reply: @escaping ClusterCalls.Reply
   ) {
-    self.node = node
+    self.plane = plane
     self.reply = reply
     org = request.tenant
     revision = request.revision
@@ -43,14 +44,14 @@ final class ChannelSurvey: Sendable {
           return reply(.failure(Fault(.unavailable, "it does not serve by its data directory")))
         }
         if request.revision > 0 { host.wantMap(after: request.revision - 1) }
-        ChannelSurvey(host.node, request, reply).begin()
+        ChannelSurvey(host.plane, request, reply).begin()
       }
     }
   }
 
   private func begin() {
     let left = CountDown(node.shardCount) { [self] in lookIntoShards() }
-    for shard in node.shards {
+    for shard in plane.shards {
       shard.loop.post { [self] in
         waitForMap(
           shard, until: shard.loop.now.monotonic + .seconds(Limits.regionSurveySeconds), left)
@@ -60,7 +61,7 @@ final class ChannelSurvey: Sendable {
 
   /// Steps a turn after the loop has the map: by then the loop has sent on all that it admitted by an earlier map.
   private func waitForMap(_ shard: Shard, until end: Instant, _ left: CountDown) {
-    let isWriting = shard.index == 0 && node.authority.isChanging(TenantID(org: org).slot)
+    let isWriting = shard.index == 0 && plane.accounts.isChanging(TenantID(org: org).slot)
     let isReady = shard.far?.routes.revision ?? 0 >= revision && !isWriting
     if !isReady, shard.loop.now.monotonic > end {
       isLate.value = true
@@ -78,7 +79,7 @@ final class ChannelSurvey: Sendable {
         reply(Result { () throws(Fault) in try look(into: store).encoded() })
       }
     }
-    for shard in node.shards {
+    for shard in plane.shards {
       shard.loop.post { [self] in
         for channel in shard.engine.loadedChannels + (shard.far?.channels ?? []) {
           add(channel.id, channel.name)

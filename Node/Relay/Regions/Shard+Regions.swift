@@ -12,7 +12,7 @@ extension Shard {
     slim.renewChannelIDs()
     guard index == 0 else { return }
     node.regions.value = next
-    node.authority.receive(next)
+    plane.accounts.receive(next)
   }
 
   /// False: the channel's id names a slot that its tenant may not use, so nothing may be stored or read under that id.

@@ -50,7 +50,7 @@ final class TenantBinder: @unchecked Sendable {
     // A tenant can be unbound when it is deleted, and when its region's nodes are away.
     if request.region.isEmpty, keeper.now.ledger.current.regions[org] != nil { return change() }
     let lookUp = TokenRequest(.admin(actor: "operator"), .account(org: org))
-    host.node.authority.submit(lookUp, from: host.loop) { [self] result in
+    host.plane.accounts.submit(lookUp, from: host.loop) { [self] result in
       switch result {
       case .success where request.isNew:
         done(.failure(Fault(.conflict, "there is a tenant \(org) already")))

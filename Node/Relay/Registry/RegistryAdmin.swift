@@ -8,14 +8,17 @@ import Settings
 
 /// Answers operators' calls about the registry, on the loop that asks.
 struct RegistryAdmin {
-  unowned let node: NodeHost
+  /// nil: the registry is off.
+  private let host: RegistryHost?
+
+  init(_ host: RegistryHost?) { self.host = host }
 
   /// Runs `work` on the registry's loop.
   func ask<Response: Sendable>(
     _ home: EventLoop, _ reply: @escaping @Sendable (Result<Response, Fault>) -> Void,
     _ work: @escaping @Sendable (RegistryHost) throws(Fault) -> Response
   ) {
-    guard let host = node.registryHost else {
+    guard let host else {
       reply(.failure(Fault(.unimplemented, "the registry is off: registry.listen = off")))
       return
     }
@@ -138,7 +141,7 @@ struct RegistryAdmin {
     -> AdminPurgeOriginResponse
   {
     let count = try host.registry.purge(origin, at: host.loop.now)
-    node.audit.record(
+    host.node.audit.record(
       .init(actor: actor, action: "registry.purge", subject: origin, outcome: "done"))
     return AdminPurgeOriginResponse(purged: UInt64(count))
   }

@@ -12,14 +12,16 @@ import Settings
 /// AgentAnycast's REST interface of a relay (setting `registry.api`), which its tools read: agents in the order of their
 /// peer_ids, their skills, and how the relay is. It changes nothing, and lives on the registry's loop.
 final class RegistryApi: HttpHandler {
-  private unowned let node: NodeHost
+  private let answerMetrics: @Sendable (HttpRequest, HttpResponder) -> Void
   private let host: RegistryHost
   private let tools: McpHttp
 
-  init(_ host: RegistryHost) {
+  init(
+    _ host: RegistryHost, answerMetrics: @escaping @Sendable (HttpRequest, HttpResponder) -> Void
+  ) {
     self.host = host
     tools = RegistryTools(host: host).serve()
-    node = host.node
+    self.answerMetrics = answerMetrics
   }
 
   func receive(_ request: HttpRequest, _ responder: HttpResponder) {
@@ -43,7 +45,7 @@ final class RegistryApi: HttpHandler {
         guard Self.isTrusted(request) else {
           throw Fault(.forbidden, "without a credential, ask by a numeric address or as localhost")
         }
-        return node.answerMetrics(request, responder)
+        return answerMetrics(request, responder)
       }
       let body = try answer(path, request)
       responder.respond(
@@ -144,14 +146,14 @@ final class RegistryApi: HttpHandler {
   private func health(_ request: HttpRequest) -> JsonValue {
     let wall = host.loop.now.wall
     let isHealthy =
-      node.readiness.reasons.isEmpty
+      host.node.readiness.reasons.isEmpty
       && host.gossip.peers.allSatisfy { $0.isGone || $0.failing == 0 }
     return .object(
       [
         ("status", .string(isHealthy ? "healthy" : "degraded")),
         ("version", .string(PosthouseVersion.text)),
-        ("peer_id", .string(node.peerName)),
-        ("uptime_seconds", .integer((wall - node.startedWall).wholeSeconds)),
+        ("peer_id", .string(host.peerName)),
+        ("uptime_seconds", .integer((wall - host.node.startedWall).wholeSeconds)),
         ("registry", registryFigures),
       ] + federationFigures(details: isOperator(request)) + [
         (
@@ -159,7 +161,7 @@ final class RegistryApi: HttpHandler {
           .object([
             (
               "connected_peers",
-              .integer(Int64(node.peerRelay?.facts.value.connections ?? 0))
+              .integer(Int64(host.peerRelay?.facts.value.connections ?? 0))
             )
           ])
         )
@@ -199,8 +201,11 @@ final class RegistryApi: HttpHandler {
   /// A caller without a credential is not told off here, as it is where operators' calls are refused.
   private func isOperator(_ request: HttpRequest) -> Bool {
     let credential = request.header("authorization")
-    if credential == nil, !request.peer.isLocal || !node.settings.trustsLoopback { return false }
-    return Self.isTrusted(request) && node.isOperator(credential, request.peer, at: host.loop.now)
+    if credential == nil, !request.peer.isLocal || !host.node.settings.trustsLoopback {
+      return false
+    }
+    return Self.isTrusted(request)
+      && host.authority.adminTokens.isOperator(credential, request.peer, at: host.loop.now)
   }
 
   /// A web page can have its own site's name lead to this machine, and read what is served here. So a call without a credential

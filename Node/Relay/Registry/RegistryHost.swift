@@ -15,7 +15,12 @@ import Tls
 /// The registry and its gossip on a loop of their own: calls in, answers out, rows to the store, calls to
 /// other relays. Everything but `init` and `start` runs on that loop.
 final class RegistryHost: @unchecked Sendable {
-  unowned let node: NodeHost
+  let node: NodeContext
+  let authority: Authority
+  /// nil: `p2p.listen` is off. Set once, before `start`.
+  var peerRelay: PeerRelay?
+  /// The relay's name among AgentAnycast's peers: its peer id, or, when it relays for none, its relay id.
+  var peerName: String { peerRelay.map { "\($0.id)" } ?? settings.relayID }
   let loop: EventLoop
   let settings: NodeSettings.Registry
   var registry: Registry
@@ -56,8 +61,9 @@ final class RegistryHost: @unchecked Sendable {
   }
 
   /// Empty: `start` reads the store's rows.
-  init(node: NodeHost, index: Int) throws(Fault) {
-    self.node = node
+  init(authority: Authority, index: Int) throws(Fault) {
+    self.authority = authority
+    node = authority.node
     var settings = node.settings.registry
     settings.relayID = try node.relayName()
     self.settings = settings
@@ -328,15 +334,4 @@ extension Gossip {
 private final class AnswerHolder: @unchecked Sendable {
   let answers: [(Fault?) -> Void]
   init(_ answers: [(Fault?) -> Void]) { self.answers = answers }
-}
-
-extension PeerAddress {
-  /// `text` without the port.
-  var host: String {
-    guard let colon = text.lastIndex(of: ":") else { return text }
-    var host = text[..<colon]
-    if host.hasPrefix("["), host.hasSuffix("]") { host = host.dropFirst().dropLast() }
-    // IPv4 as IPv6 sees it.
-    return host.hasPrefix("::ffff:") ? String(host.dropFirst(7)) : String(host)
-  }
 }

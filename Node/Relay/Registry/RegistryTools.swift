@@ -72,9 +72,9 @@ struct RegistryTools {
   }
 
   private var about: McpResult {
-    let peers = host.node.peerRelay?.facts.value
+    let peers = host.peerRelay?.facts.value
     let info = JsonValue.object([
-      ("peer_id", .string(host.node.peerName)),
+      ("peer_id", .string(host.peerName)),
       ("listen_addresses", .array((peers?.addresses ?? []).map { .string($0) })),
       ("connected_peers", .integer(Int64(peers?.connections ?? 0))),
       (
@@ -87,12 +87,5 @@ struct RegistryTools {
 
   private static func text(_ head: String, _ list: JsonValue) -> McpResult {
     .text("\(head)\n\n" + String(decoding: list.bytes, as: UTF8.self))
-  }
-}
-
-extension NodeHost {
-  /// The relay's name among AgentAnycast's peers: its peer id, or, when it relays for none, its relay id.
-  var peerName: String {
-    peerRelay.map { "\($0.id)" } ?? registryHost?.settings.relayID ?? settings.registry.relayID
   }
 }

@@ -4,7 +4,7 @@ import Settings
 import Store
 import Tls
 
-extension NodeHost {
+extension NodeContext {
   /// In table `meta`: what this relay is called when nothing in its settings says it.
   private static let relayNameKey = Array("cn".utf8)
 

@@ -41,7 +41,7 @@ final class TenantRegistryHost: @unchecked Sendable {
     let request = TokenRequest(
       .bearer(text, peer: TokenApi.host(call.peer.text)), .prove(polling: true))
     let (back, isOpen) = (OnLoop(done), host.node.settings.auth == .open)
-    host.node.authority.submit(request, from: host.loop) { result in
+    host.authority.submit(request, from: host.loop) { result in
       switch result {
       case .success(.proven(let caller)) where caller.scopes.contains(.channels):
         back.done(.success(Registrant(org: caller.principal.org, agent: caller.binding?.agent)))

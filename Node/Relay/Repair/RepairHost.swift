@@ -12,7 +12,7 @@ final class RepairHost: @unchecked Sendable {
     var done: @Sendable (Fault?) -> Void
   }
 
-  private unowned let node: NodeHost
+  private unowned let node: NodeContext
   private unowned let cluster: ClusterHost
   private let thread: RepairThread
   private let scrub: Scrub
@@ -110,5 +110,20 @@ final class RepairHost: @unchecked Sendable {
     for (ticket, waiter) in waiters.withLock({ $0.all }) where waiter.file == file {
       release(ticket, fault)
     }
+  }
+}
+
+extension RepairHost: FileRepairer {
+  func repair(
+    _ file: String, repairs: Int, failed: Fault?, _ retry: @escaping @Sendable (Fault?) -> Void,
+    or giveUp: (Fault?) -> Void
+  ) {
+    guard Store.isRunFile(file) else {
+      report.receiveDamagedTable(file)
+      return giveUp(nil)
+    }
+    if let failed, Store.damagedFile(failed) == file { return giveUp(failed) }
+    guard repairs < RepairLimits.repairsPerRead else { return giveUp(Self.underRepair(file)) }
+    afterRepair(of: file, retry)
   }
 }

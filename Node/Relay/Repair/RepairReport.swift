@@ -18,10 +18,10 @@ final class RepairReport: @unchecked Sendable {
     var scrubs = 0
   }
 
-  private unowned let node: NodeHost
+  private unowned let node: NodeContext
   private let state = Guarded(State())
 
-  init(_ node: NodeHost) {
+  init(_ node: NodeContext) {
     self.node = node
     let (metrics, state) = (node.metrics, state)
     metrics.counter("posthouse_repair_runs_total", "Damaged runs replaced from other nodes' copies")

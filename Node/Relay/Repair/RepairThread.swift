@@ -64,7 +64,4 @@ extension ClusterHost {
     guard map.version > 0, Int(slot) < map.slotCount else { return [] }
     return [map.owner(of: slot)] + map.placement(of: slot).followers
   }
-
-  /// Returns a node's name, or its id. From any thread.
-  func shownName(of id: NodeID) -> String { standing.value.nodes[id]?.name ?? "\(id)" }
 }

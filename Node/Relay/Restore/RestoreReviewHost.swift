@@ -3,6 +3,7 @@ import Base
 import ClusterMessages
 import Codec
 import Loop
+import Replication
 import Report
 import Ring
 import Settings
@@ -11,7 +12,8 @@ import Store
 /// Runs the `RestoreReview` of this node: asks the other nodes, persists their answers, and changes the map.
 /// On the cluster's loop.
 final class RestoreReviewHost: @unchecked Sendable {
-  @safe unowned(unsafe) let cluster: ClusterHost
+  private unowned let host: SlotHost
+  private unowned let cluster: ClusterHost
   private let loop: EventLoop
   private var review: RestoreReview
   /// The stages that are persisted. Replication, moves and the deletion of copies go by these.
@@ -29,8 +31,8 @@ final class RestoreReviewHost: @unchecked Sendable {
   private var whenWritten: [(Fault?) -> Void] = []
 
   /// Before the node listens for others.
-  init(cluster: ClusterHost) throws(Fault) {
-    self.cluster = cluster
+  init(host: SlotHost) throws(Fault) {
+    (self.host, cluster) = (host, host.cluster)
     loop = cluster.loop
     review = RestoreReview(
       own: cluster.own, slots: try RestoredRows(store: cluster.node.store).all(),
@@ -38,18 +40,24 @@ final class RestoreReviewHost: @unchecked Sendable {
       canHold: cluster.settings.copies)
     stages = review.stages
     cluster.observers.append { [self] _ in advance() }
-    serve("Resolve") { [self] (request: AdminResolveRestoreRequest, _, reply) in
+    host.serve("Resolve") { [self] (request: AdminResolveRestoreRequest, _, reply) in
       resolve(request.keep, reply)
     }
-    serve("Reviewed") { [self] (request: ClusterYieldRequest, _, reply) in
+    host.serve("Reviewed") { [self] (request: ClusterYieldRequest, _, reply) in
       do throws(Fault) { try node.note(highest: request.highest) } catch {
         return reply(.failure(error))
       }
       // The last owner has compared all replicas, and its own rows must not count as newer.
-      review.forget(request.slots.map { UInt16(clamping: $0.slot) })
-      replyOnceWritten([], reply)
+      let slots = request.slots.map { UInt16(clamping: $0.slot) }
+      review.forget(slots)
+      host.recovery.forget(slots)
+      let preserved = request.slots.filter(\.preserves).map { UInt16(clamping: $0.slot) }
+      let ranks = host.follower.read { follower in
+        preserved.map { ($0, follower.replicas[$0]?.rank ?? .none) }
+      }
+      adopt(ranks, unheard: [], newer: [:]) { reply($0.map { .failure($0) } ?? .success([])) }
     }
-    serve("Yield") { (request: ClusterYieldRequest, owner, reply) in
+    host.serve("Yield") { [self] (request: ClusterYieldRequest, owner, reply) in
       guard let keeper = cluster.keeper else {
         return reply(.failure(Fault(.unavailable, "\(cluster.name) does not host the metadata")))
       }
@@ -58,22 +66,7 @@ final class RestoreReviewHost: @unchecked Sendable {
     }
   }
 
-  private func serve<Request: ProtoMessage>(
-    _ method: String,
-    _ handler: @escaping @Sendable (Request, NodeID, @escaping ClusterCalls.Reply) -> Void
-  ) {
-    cluster.calls.serve(method) { [self] from, bytes, reply in
-      loop.post { [self] in
-        if cluster.isSealed { return reply(.failure(Fault(.draining))) }
-        guard let request = try? Request(decoding: bytes) else {
-          return reply(.failure(Fault(.badRequest, "a \(method) request that cannot be read")))
-        }
-        handler(request, from, reply)
-      }
-    }
-  }
-
-  private var node: NodeHost { cluster.node }
+  private var node: NodeContext { cluster.node }
   private var now: Instant { loop.now.monotonic }
   private func names(_ nodes: some Sequence<NodeID>) -> [String] {
     nodes.map { cluster.relays[$0]?.name ?? $0.description }.sorted()
@@ -88,6 +81,54 @@ final class RestoreReviewHost: @unchecked Sendable {
     for slot in slots { stages[slot] = nil }
     // A write of the review that is under way may put the rows back.
     if isWriting { isStale = true }
+  }
+
+  /// Whether slots wait for an operator that went on after a crash.
+  var isUndecidedAfterCrash: Bool {
+    stages.contains { $1.needsDecision && review.slots[$0]?.isAfterCrash == true }
+  }
+
+  /// What keeps an owned slot from being replicated as the map says.
+  func restriction(of slot: UInt16, in map: RingMap) -> ReplicaLeader.Plan.Restriction? {
+    stages[slot]?.restriction(
+      followers: map.followerSlice(of: slot), isAfterCrash: review.slots[slot]?.isAfterCrash == true
+    )
+  }
+
+  /// Begins the review of slots after a crash, and calls `done` once that is persisted. `slots`: with the ranks of their rows
+  /// here. `newer`: the ranks on the node that they yield to.
+  func adopt(
+    _ slots: [(UInt16, ReplicaRank)], unheard: Set<NodeID>, newer: [NodeID: [UInt16: ReplicaRank]],
+    _ done: @escaping @Sendable (Fault?) -> Void
+  ) {
+    node.store.read { [self] store in
+      let found = Result { () throws(Fault) in
+        (
+          bases: try SlotLossRows(store: store).bases(),
+          digests: try RestoredRows(store: store).digests(of: slots.map(\.0))
+        )
+      }
+      loop.post { [self] in
+        guard case .success((let bases, let digests)) = found else { return done(found.fault) }
+        let heard = Set(cluster.map.value.nodes.map(\.id)).subtracting(unheard).subtracting(
+          newer.keys)
+        for (slot, rank) in slots {
+          let base = bases[slot] ?? 0
+          var state = RestoredSlot(
+            backup: SlotVersion(base: base, rank: rank, digest: digests[slot]), isAfterCrash: true)
+          state.newer = newer.mapValues {
+            ReviewedReplica(
+              version: SlotVersion(base: base, rank: $0[slot] ?? .none, digest: nil),
+              takesOver: true)
+          }
+          (state.cleared, state.awaited, state.isYielding) = (heard, unheard, !newer.isEmpty)
+          review.adopt(slot, state)
+          stages[slot] = stages[slot] ?? .comparing
+        }
+        whenWritten.append(done)
+        advance()
+      }
+    }
   }
 
   func receiveRestart(of peer: NodeID) { review.receiveRestart(of: peer) }
@@ -130,8 +171,7 @@ final class RestoreReviewHost: @unchecked Sendable {
       if isStale, fault == nil { advance() }
     }
     node.store.submit(set, synced: true, usesReserve: true) { [loop] result in
-      let fault: Fault? = if case .failure(let fault) = result { fault } else { nil }
-      loop.post { written.call(fault) }
+      loop.post { written.call(result.fault) }
     }
   }
 
@@ -146,8 +186,8 @@ final class RestoreReviewHost: @unchecked Sendable {
     if next != stages {
       let ended = stages.keys.filter { next[$0] == nil }
       stages = next
-      cluster.tellCopies(map, again: true)
-      if ended.contains(where: { map.move(of: $0) != nil }) { cluster.moves?.lookForSources() }
+      host.updateReplicationTargets(again: true)
+      if ended.contains(where: { map.move(of: $0) != nil }) { host.moves.lookForSources() }
     }
     let own = stages.filter { map.version > 0 && map.owner(of: $0.key) == cluster.own }
     report(Array(own.values))
@@ -184,7 +224,7 @@ final class RestoreReviewHost: @unchecked Sendable {
     let request = ClusterCopiesRequest(slots: SlotList.write(slots), reviews: true).encoded()
     cluster.calls.ask(peer, "Copies", request, timeout: .milliseconds(Limits.copyCallMilliseconds))
     { [self] result in
-      if !result.isUnanswered { review.receiveWord(at: now) }
+      if result.fault?.isSilence != true { review.receiveWord(at: now) }
       var answer = (try? result.get()).flatMap { try? ClusterCopiesResponse(decoding: $0) }
       // A version without replication has no replicas.
       if case .failure(let fault) = result, fault.code == .unimplemented { answer = .init() }
@@ -219,9 +259,9 @@ final class RestoreReviewHost: @unchecked Sendable {
   /// Reads the digests of held slots. The read follows the hold through the replication loop, so it sees every
   /// acknowledged write.
   private func verify(_ slots: [UInt16]) {
-    guard !slots.isEmpty, !isVerifying, let copies = cluster.copies else { return }
+    guard !slots.isEmpty, !isVerifying else { return }
     isVerifying = true
-    copies.loop.post { [self] in
+    host.leader.update { [self] _ in
       node.store.read { [self] store in
         let digests = try? RestoredRows(store: store).digests(of: slots)
         loop.post { [self] in
@@ -239,21 +279,23 @@ final class RestoreReviewHost: @unchecked Sendable {
     var byHeir: [NodeID: [ClusterYieldedSlot]] = [:]
     for case (let slot, .yielding(let heir)) in own {
       byHeir[heir, default: []].append(
-        ClusterYieldedSlot(slot: UInt32(slot), epoch: map.epoch(of: slot), heir: heir.value))
+        ClusterYieldedSlot(
+          slot: UInt32(slot), epoch: map.epoch(of: slot), heir: heir.value,
+          preserves: review.slots[slot]?.awaited.isEmpty == false))
     }
     guard let (heir, slots) = byHeir.randomElement() else { return }
     isYielding = true
     // A single replica may lack acknowledged revocations, and it replaces the rows to which they were applied again.
     if slots.contains(where: { review.slots[UInt16($0.slot)]?.newer.count == 1 }) {
-      node.doubtRevocations()
+      cluster.doubtRevocations()
     }
     let request = ClusterYieldRequest(
       slots: slots.sorted { $0.slot < $1.slot }, highest: node.highestBase.value
     ).encoded()
     cluster.calls.ask(heir, "Reviewed", request, timeout: cluster.patience) { [self] result in
       if case .failure(let fault) = result, fault.code != .unimplemented { return endYield(fault) }
-      let keeper = cluster.usesEtcd ? cluster.own : cluster.host
-      cluster.calls.ask(keeper, "Yield", request, timeout: cluster.patience) { [self] result in
+      cluster.calls.ask(host.keeperNode, "Yield", request, timeout: cluster.patience) {
+        [self] result in
         if case .failure(let fault) = result { return endYield(fault) }
         node.log.warn(
           "restored slots go to a node with newer replicas",
@@ -284,7 +326,7 @@ final class RestoreReviewHost: @unchecked Sendable {
     case .backup: review.keepBackup()
     case .replicas where answer.unheard.isEmpty:
       review.keepReplicas()
-      if !slots.isEmpty { node.doubtRevocations() }
+      if !slots.isEmpty { cluster.doubtRevocations() }
     case .replicas:
       let text =
         "\(answer.unheard.joined(separator: ", ")) may have the newest replicas: start it, or run "
@@ -299,14 +341,25 @@ final class RestoreReviewHost: @unchecked Sendable {
   }
 
   private func report(_ own: [RestoreReview.Stage]) {
-    let check = "rollback"
-    guard let found = RollbackFinding(own, of: cluster.name, yieldFault, names: { names($0) })
+    let (check, isAfterCrash) = (
+      "rollback", review.owned.allSatisfy { review.slots[$0]?.isAfterCrash == true }
+    )
+    guard
+      let found = RollbackFinding(
+        own, of: cluster.name, isAfterCrash: isAfterCrash, yieldFault, names: { names($0) })
     else { return node.troubles.end(check) }
     node.troubles.say(check, isWarning: found.isWarning, found.text, cure: found.cure)
     if found.needsDecision, cluster.silence.isNews(check, at: now) {
       node.log.error(
-        "another node has newer copies of slots than this one, which was put back from a backup",
+        RollbackFinding.logLine,
         ["found": .of(found.text), "do": .of(found.cure)])
     }
   }
+}
+
+/// Work of one loop that passes through another thread.
+private final class HeldWork<Value>: @unchecked Sendable {
+  private let work: (Value) -> Void
+  init(_ work: @escaping (Value) -> Void) { self.work = work }
+  func call(_ value: Value) { work(value) }
 }

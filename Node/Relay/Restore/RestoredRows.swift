@@ -3,6 +3,8 @@ import ClusterMessages
 import Codec
 import Digest
 import Engine
+import Ownership
+import Replication
 import Ring
 import Store
 import Token
@@ -35,11 +37,11 @@ struct RestoredRows {
     guard let identity = try cluster.identity(), let map = try cluster.map() else { return }
     let slots = (0..<map.slotCount).map { UInt16($0) }
     let (earlier, bases) = (try all(), try SlotLossRows(store: store).bases())
-    let (copies, digests) = (try CopyKeeper.copies(in: store), try digests(of: slots))
+    let (copies, digests) = (try ReplicaRows.all(in: store), try digests(of: slots))
     let incarnation = try cluster.incarnationOfLastRun(of: identity.node)
     var ranks = copies.filter { $0.value.state != .partial }.mapValues(\.rank)
     for slot in slots where map.owner(of: slot) == identity.node && copies[slot] == nil {
-      ranks[slot] = CopyRank(
+      ranks[slot] = ReplicaRank(
         epoch: map.epoch(of: slot), incarnation: incarnation,
         position: store.recoveredSequence)
     }
@@ -55,16 +57,17 @@ struct RestoredRows {
   }
 
   private static let nothing = SlotVersion(
-    base: 0, rank: CopyRank(epoch: 0, incarnation: 0, position: 0), digest: SlotVersion.emptyDigest)
+    base: 0, rank: ReplicaRank(epoch: 0, incarnation: 0, position: 0),
+    digest: SlotVersion.emptyDigest)
 
   /// Turns the hand-overs of the backup into copies: their other side has gone on since, and would never end them.
   private func abandonMoves(
-    of own: NodeID, by map: RingMap, _ ranks: inout [UInt16: CopyRank], into set: inout WriteSet
+    of own: NodeID, by map: RingMap, _ ranks: inout [UInt16: ReplicaRank], into set: inout WriteSet
   ) throws(Fault) {
     func keep(_ move: SlotMoveID, isWhole: Bool) {
-      let copy = CopyKeeper.Copy(
-        owner: map.owner(of: move.slot), epoch: move.epoch, state: isWhole ? .whole : .partial)
-      set.put(.meta, key: CopyKeeper.key(move.slot), value: CopyKeeper.value(copy))
+      let copy = Replica(
+        owner: map.owner(of: move.slot), epoch: move.epoch, state: isWhole ? .consistent : .partial)
+      ReplicaRows.put(copy, of: move.slot, into: &set)
       ranks[move.slot] = isWhole ? copy.rank : nil
     }
     let (intents, arrivals) = try SlotMoveRow.all(in: store)
@@ -112,7 +115,7 @@ struct RestoredRows {
 extension RestoredSlot {
   fileprivate init?(_ row: ClusterRestoredSlot) {
     guard let backup = row.backup else { return nil }
-    self.init(backup: ReviewedReplica(backup).version)
+    self.init(backup: ReviewedReplica(backup).version, isAfterCrash: row.afterCrash)
     cleared = Set(row.cleared.map { NodeID($0) })
     awaited = Set(row.awaited.map { NodeID($0) })
     for one in row.newer { newer[NodeID(one.node)] = one.replica.map(ReviewedReplica.init) }
@@ -127,16 +130,15 @@ extension ClusterRestoredSlot {
       cleared: state.cleared.sorted().map(\.value), awaited: state.awaited.sorted().map(\.value),
       newer: state.newer.sorted { $0.key < $1.key }.map {
         ClusterNewerReplica(node: $0.key.value, replica: ClusterCopyHolding($0.value))
-      }, yielding: state.isYielding)
+      }, yielding: state.isYielding, afterCrash: state.isAfterCrash)
   }
 }
 
 extension ReviewedReplica {
   init(_ one: ClusterCopyHolding) {
-    let rank = CopyRank(epoch: one.epoch, incarnation: one.incarnation, position: one.position)
     self.init(
       version: SlotVersion(
-        base: one.base, rank: rank, digest: one.empty ? SlotVersion.emptyDigest : one.digest),
+        base: one.base, rank: one.rank, digest: one.empty ? SlotVersion.emptyDigest : one.digest),
       takesOver: one.takesOver)
   }
 }

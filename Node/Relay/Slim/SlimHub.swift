@@ -300,7 +300,7 @@ final class SlimHub {
     guard let (_, name) = SlimChannel.parse(channel.name) else { return }
     attached[channel.id] = Attached(channel, name, at: now.monotonic)
     shard.engine.receiveSubscribe(
-      SlimHub.session, kind: .router, principal: StreamGate.anyone, channel: channel, start: .live,
+      SlimHub.session, kind: .router, principal: Principal.anyone, channel: channel, start: .live,
       follow: true, limit: 0, token: 0, at: now)
   }
 

@@ -52,7 +52,7 @@ final class GuestWatch: @unchecked Sendable {
     let request = TokenRequest(
       .admin(actor: "stream"), .checkGuests(channel: channel, tenant, agents: agents))
     let (back, loop) = (OnLoop(done), shard.loop)
-    shard.node.authority.submit(request, from: loop) { result in
+    shard.plane.accounts.submit(request, from: loop) { result in
       let admitted = result.map { reply -> Set<[UInt8]> in
         guard case .guests(let names) = reply else { return [] }
         return Set(names.map { Array($0.utf8) })
@@ -96,4 +96,10 @@ final class GuestWatch: @unchecked Sendable {
       }
     }
   }
+}
+
+/// A grant, as its row is named.
+struct GrantKey: Hashable, Sendable {
+  var channel: ChannelID
+  var tenant: TenantID
 }

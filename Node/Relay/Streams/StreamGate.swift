@@ -9,13 +9,12 @@ import Token
 
 /// Decides whether a stream opens, and for whom.
 struct StreamGate {
-  unowned let node: NodeHost
+  unowned let node: NodeContext
+  /// A hot restart opens streams before the store is open, and so before there are accounts.
+  let findAuthority: @Sendable () -> Authority
+  var authority: Authority { findAuthority() }
   /// True on the admin socket: whoever can open it is the operator.
   let trusted: Bool
-
-  /// A stream with no credential under `--auth open`, or an operator's: every channel is theirs.
-  static let anyone = Principal(
-    tenant: .none, org: "", key: RecordID(0), anonymous: true)
 
   /// The caller that opens a stream, as far as the request tells.
   private enum Opener {
@@ -88,17 +87,18 @@ struct StreamGate {
     return OpeningStream(call, nodeName: node.settings.nodeName)
   }
 
-  /// Operators: the admin socket, or what `NodeHost.identifyOperator` says.
+  /// Operators: the admin socket, or what `AdminTokens.identifyOperator` says.
   func identifyOperator(_ call: GrpcCall) -> Operator? {
     if trusted { return Operator() }
-    return node.identifyOperator(call.metadata("authorization"), call.peer, at: call.loop.now)
+    return authority.adminTokens.identifyOperator(
+      call.metadata("authorization"), call.peer, at: call.loop.now)
   }
 
   /// The audit log's name for a stream that is no tenant's; nil: a stranger under `--auth open`.
   private func actor(of call: GrpcCall) -> String? {
     if trusted { return Operator().actor }
     let text = call.metadata("authorization").flatMap { bearer($0) }
-    return text.flatMap { node.adminTokens.accept($0, at: call.loop.now.wall) }?.actor
+    return text.flatMap { authority.adminTokens.accept($0, at: call.loop.now.wall) }?.actor
   }
 
   private func note(_ call: GrpcCall, org: String = "", _ fault: Fault) {
@@ -112,7 +112,7 @@ struct StreamGate {
     _ call: GrpcCall, needing needed: Scopes = .channels,
     _ make: (SessionID, Shard, Principal) -> S
   ) -> (any GrpcHandler)? {
-    let shard = node.shards[call.loop.index]
+    let shard = authority.plane.shards[call.loop.index]
     if node.readiness.isMoving {
       // The call crossed our GOAWAY: the client makes it again, on a new connection.
       call.refuseUnprocessed()
@@ -127,7 +127,7 @@ struct StreamGate {
       call.refuse(error.code.grpc, "\(error.code.rawValue): \(error)")
       return nil
     }
-    var principal = Self.anyone
+    var principal = Principal.anyone
     if case .tenant(let known, _, _) = opener { principal = known }
     let session = make(shard.sessions.nextID(), shard, principal)
     if case .anyone = opener { session.auditedAs = actor(of: call) }
@@ -151,7 +151,7 @@ struct StreamGate {
   private func confirm(_ session: Session, _ issued: Instant, _ shard: Shard) {
     session.pause(by: Session.checkPause)
     let id = session.id
-    node.authority.submit(
+    authority.submit(
       TokenRequest(.admin(actor: "stream"), .checkPrincipal(session.principal)), from: shard.loop
     ) { result in
       guard let session = shard.sessions.find(id) else { return }
@@ -162,12 +162,12 @@ struct StreamGate {
         let isRecent =
           age <= .seconds(Int64(Limits.jwtSeconds) + node.settings.clockAllowance)
           && issued >= shard.ended.recreated[session.principal.tenant] ?? .zero
-        if fault.code == .unavailable, node.cluster != nil, isOpen || isRecent {
+        if fault.code == .unavailable, authority.host != nil, isOpen || isRecent {
           session.resume(by: Session.checkPause)
         } else if fault.code == .unauthorized, isOpen {
           // Its signature is ours, its key is unknown.
           session.bound = nil
-          session.become(Self.anyone)
+          session.become(Principal.anyone)
           session.resume(by: Session.checkPause)
         } else {
           refuse(session, fault)
@@ -183,7 +183,7 @@ struct StreamGate {
     session.pause(by: Session.checkPause)
     let id = session.id
     let peer = TokenApi.host(session.call.peer.text)
-    node.authority.submit(
+    authority.submit(
       TokenRequest(.bearer(text, peer: peer), .prove(polling: false)), from: shard.loop
     ) { result in
       guard let session = shard.sessions.find(id) else { return }
@@ -221,7 +221,7 @@ struct StreamGate {
     if trusted { return done(nil) }
     let back = OnLoop(done)
     let (loop, peer) = (call.loop, TokenApi.host(call.peer.text))
-    node.authority.submit(TokenRequest(.bearer(text, peer: peer), .authenticate), from: loop) {
+    authority.submit(TokenRequest(.bearer(text, peer: peer), .authenticate), from: loop) {
       [self] result in
       guard case .failure(let fault) = result else { return back.done(nil) }
       // While the tenant's node is away its signature must do.

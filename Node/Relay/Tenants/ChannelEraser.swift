@@ -22,7 +22,8 @@ final class ChannelEraser: Sendable {
     var written: Instant
   }
 
-  private let node: NodeHost
+  private let authority: Authority
+  private var node: NodeContext { authority.node }
   private let request: ClusterEraseRequest
   private let tenant: TenantID
   private let page = Guarded(ClusterEraseResponse())
@@ -32,29 +33,29 @@ final class ChannelEraser: Sendable {
   private let done: @Sendable (Result<ClusterEraseResponse, Fault>) -> Void
 
   init(
-    _ node: NodeHost, _ request: ClusterEraseRequest,
+    _ authority: Authority, _ request: ClusterEraseRequest,
     _ done: @escaping @Sendable (Result<ClusterEraseResponse, Fault>) -> Void
   ) {
-    (self.node, self.request, self.done) = (node, request, done)
+    (self.authority, self.request, self.done) = (authority, request, done)
     tenant = TenantID(org: request.tenant)
   }
 
   /// Before the node listens for others.
-  static func serve(on host: ClusterHost) {
-    host.calls.serve(method) { [unowned host] from, bytes, reply in
+  static func serve(for authority: Authority, on host: ClusterHost) {
+    host.calls.serve(method) { [unowned authority] from, bytes, reply in
       guard let request = try? ClusterEraseRequest(decoding: bytes), isOrgName(request.tenant)
       else { return reply(.failure(Fault(.badRequest, "an erasure requires a tenant's name"))) }
-      guard host.node.authority.cluster?.owner(TenantID(org: request.tenant)) == from else {
+      guard authority.cluster?.owner(TenantID(org: request.tenant)) == from else {
         return reply(.failure(Fault(.unavailable, "the caller does not own the tenant's slot")))
       }
-      ChannelEraser(host.node, request) { reply($0.map { $0.encoded() }) }.begin()
+      ChannelEraser(authority, request) { reply($0.map { $0.encoded() }) }.begin()
     }
   }
 
   func begin() {
     // An empty or old disk may lack channels that come back.
     if let why = node.readiness.withheld { return done(.failure(Fault(.unavailable, why))) }
-    guard node.shards[0].ended.tenants.contains(tenant) else {
+    guard authority.plane.shards[0].ended.tenants.contains(tenant) else {
       return done(.failure(Fault(.unavailable, "the deletion has not reached the node")))
     }
     page.value = ClusterEraseResponse(
@@ -64,7 +65,7 @@ final class ChannelEraser: Sendable {
         let channels = try read(from: store)
         let left = CountDown(channels.count + 1) { [self] in finish() }
         for channel in channels {
-          let shard = node.shard(of: channel.id)
+          let shard = authority.plane.shard(of: channel.id)
           shard.loop.post { [self] in erase(channel, at: shard, left) }
         }
         left.step()
@@ -75,7 +76,7 @@ final class ChannelEraser: Sendable {
     }
   }
 
-  private var revision: UInt64 { node.cluster?.map.value.revision ?? 0 }
+  private var revision: UInt64 { authority.host?.map.value.revision ?? 0 }
 
   /// Blocks on the disk.
   private func read(from store: Store) throws(Fault) -> [Stored] {
@@ -105,7 +106,7 @@ final class ChannelEraser: Sendable {
     if isNewer { hasNewer.value = true }
     if let routes = shard.far?.routes, routes.route(of: stored.id.slot, for: .sessions) != .here {
       // During a hand-over or a failover, no node may count the channel as its own.
-      let (slot, map) = (stored.id.slot, node.cluster?.map.value)
+      let (slot, map) = (stored.id.slot, authority.host?.map.value)
       if routes.owns(slot) || map?.owner(of: slot) == routes.own || map?.move(of: slot) != nil {
         failure.value = Fault(.unavailable, "a channel moves to another node")
       }
@@ -137,7 +138,7 @@ final class ChannelEraser: Sendable {
     let left = CountDown(node.shardCount) { [self] in
       node.loops[0].post { [self] in deleteUsage() }
     }
-    node.eachShard { [tenant] shard in
+    authority.plane.eachShard { [tenant] shard in
       shard.engine.forgetUsage(of: tenant)
       shard.usageMeter.reset(tenant)
       left.step()
@@ -145,7 +146,7 @@ final class ChannelEraser: Sendable {
   }
 
   private func deleteUsage() {
-    if let cluster = node.authority.cluster {
+    if let cluster = authority.cluster {
       cluster.reports = cluster.reports.filter { $0.key.tenant != tenant }
     }
     var set = WriteSet()

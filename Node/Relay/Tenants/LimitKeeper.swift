@@ -18,7 +18,8 @@ final class LimitKeeper: @unchecked Sendable {
   private static let pageEntries = 16_384
   private static let pageBytes = 1 << 20
 
-  private unowned let node: NodeHost
+  private unowned let authority: Authority
+  private var node: NodeContext { authority.node }
   private let loop: EventLoop
   private let own: NodeID
   private let scanner: StorageScanner
@@ -30,13 +31,13 @@ final class LimitKeeper: @unchecked Sendable {
   private var retaining: [OrgHash: TenantLimits] = [:]
 
   /// Before the node listens for others.
-  init(node: NodeHost) {
-    self.node = node
-    loop = node.loops[0]
-    own = node.cluster?.own ?? .none
-    scanner = StorageScanner(node: node)
+  init(_ authority: Authority) {
+    self.authority = authority
+    loop = authority.loop
+    own = authority.host?.own ?? .none
+    scanner = StorageScanner(authority)
     board = LimitBoard(own: own, run: Random.uint64())
-    node.cluster?.calls.serve(Self.method) { [unowned self] _, bytes, reply in
+    authority.host?.calls.serve(Self.method) { [unowned self] _, bytes, reply in
       guard let request = try? ClusterLimitsRequest(decoding: bytes) else {
         return reply(.failure(Fault(.badRequest)))
       }
@@ -51,11 +52,11 @@ final class LimitKeeper: @unchecked Sendable {
     board.limits(componentHash(org), at: owner(TenantID(org: org)))
   }
 
-  private func owner(_ tenant: TenantID) -> NodeID { node.authority.cluster?.owner(tenant) ?? own }
+  private func owner(_ tenant: TenantID) -> NodeID { authority.cluster?.owner(tenant) ?? own }
 
   /// Once a second.
   func tick() {
-    if let cluster = node.cluster {
+    if let cluster = authority.host {
       let (owners, map) = (cluster.owners, cluster.map.value)
       let slots = Dictionary(uniqueKeysWithValues: owners.map { ($0, map.load(of: $0).owned) })
       board.receive(slots: slots, at: loop.now.monotonic)
@@ -67,10 +68,10 @@ final class LimitKeeper: @unchecked Sendable {
 
   /// Decides by the latest figures of this node. Also between ticks: under heavy traffic, and after a change of limits.
   func review() {
-    let revision = node.authority.accounts.limitsRevision
+    let revision = authority.accounts.limitsRevision
     if revision != limitsRevision {
       limitsRevision = revision
-      let tenants = node.authority.accounts.limitedTenants
+      let tenants = authority.accounts.limitedTenants
       reportPaused(tenants.filter(\.limits.isRetentionPaused).map(\.org))
       let limited = tenants.map { org, limits in
         (componentHash(org), LimitBoard.Limited(TenantID(org: org), limits))
@@ -81,12 +82,12 @@ final class LimitKeeper: @unchecked Sendable {
     let next = board.decide(at: loop.now.monotonic, owner: owner)
     if next.full != full {
       full = next.full
-      node.eachShard { [full] in $0.engine.receiveFull(full) }
+      authority.plane.eachShard { [full] in $0.engine.receiveFull(full) }
     }
     if next.retaining != retaining {
       retaining = next.retaining
       let rules = retaining.mapValues { OrgRetention($0) }
-      node.eachShard { $0.engine.receiveRetention(rules) }
+      authority.plane.eachShard { $0.engine.receiveRetention(rules) }
       scanner.receive(rules)
     }
   }
@@ -115,7 +116,7 @@ final class LimitKeeper: @unchecked Sendable {
   // MARK: between nodes
 
   private func read(_ peer: NodeID) {
-    guard let cluster = node.cluster, reading.insert(peer).inserted else { return }
+    guard let cluster = authority.host, reading.insert(peer).inserted else { return }
     let known = board.tables(of: peer)
     let request = ClusterLimitsRequest(
       run: known.run, limitsAfter: known.limits.revision, storedAfter: known.stored.revision)
@@ -125,7 +126,7 @@ final class LimitKeeper: @unchecked Sendable {
       // The next tick asks again. An older node has no limits, and its bytes are not counted.
       guard let bytes = try? result.get(), let page = try? ClusterLimitsResponse(decoding: bytes),
         board.tables(of: peer).run == request.run,
-        board.tables(of: peer).stored.revision == request.storedAfter, !node.shards[0].isSealed
+        board.tables(of: peer).stored.revision == request.storedAfter, !authority.plane.isSealed
       else { return }
       take(page, from: peer)
       if page.more { read(peer) } else if !page.limits.isEmpty || !page.stored.isEmpty { review() }
@@ -140,7 +141,7 @@ final class LimitKeeper: @unchecked Sendable {
           key: $0.orgHash, revision: $0.revision, value: .init(TenantID($0.tenant), limits))
       },
       stored: page.stored.map { .init(key: $0.orgHash, revision: $0.revision, value: $0.bytes) },
-      run: page.run, from: peer, slots: node.cluster?.map.value.load(of: peer).owned ?? 0,
+      run: page.run, from: peer, slots: authority.host?.map.value.load(of: peer).owned ?? 0,
       at: loop.now.monotonic)
   }
 
@@ -173,29 +174,5 @@ extension OrgRetention {
       Retention(age: .seconds(Int64(rule.ageSeconds)), bytes: rule.bytes, messages: rule.messages)
     }
     self.init(all: retention(limits.retention), channels: limits.channels.mapValues(retention))
-  }
-}
-
-extension NodeHost {
-  /// This node's tenants that are near a limit or have reached it. On loop 0.
-  var limitUses: [LimitUse] {
-    authority.accounts.limitUses(at: loops[0].now) { limitKeeper?.stored($0) ?? 0 }
-  }
-
-  func registerLimitMetrics() {
-    let facts = lastFacts
-    for limit in LimitUse.Limit.allCases {
-      func gauge(_ name: String, _ help: String, isReached: Bool) {
-        metrics.gauge(name, help, ["limit": limit.rawValue]) {
-          Double(facts.value.limitUses.count { $0.limit == limit && $0.isReached == isReached })
-        }
-      }
-      gauge(
-        "posthouse_tenants_near_limit", "Tenants of this node between 80% and 100% of a limit",
-        isReached: false)
-      gauge(
-        "posthouse_tenants_over_limit", "Tenants of this node that have reached a limit",
-        isReached: true)
-    }
   }
 }

@@ -20,7 +20,8 @@ final class StorageScanner: @unchecked Sendable {
     var due: [(id: ChannelID, name: String)] = []
   }
 
-  private unowned let node: NodeHost
+  private unowned let authority: Authority
+  private var node: NodeContext { authority.node }
   private let loop: EventLoop
   private let nodeRetention: Retention
   private var rules: [OrgHash: OrgRetention] = [:]
@@ -31,16 +32,16 @@ final class StorageScanner: @unchecked Sendable {
   /// The name row up to which retention has been offered channels.
   private var cursor: [UInt8] = []
 
-  init(node: NodeHost) {
-    self.node = node
-    loop = node.loops[0]
-    nodeRetention = node.settings.engineSettings.retention
+  init(_ authority: Authority) {
+    self.authority = authority
+    loop = authority.loop
+    nodeRetention = authority.node.settings.engineSettings.retention
   }
 
   func receive(_ rules: [OrgHash: OrgRetention]) { (self.rules, scanned) = (rules, nil) }
 
   func tick() {
-    let routes = node.links?.routes
+    let routes = authority.plane.links?.routes
     // Not by the map's revision: a slot that fails over is opened some time after the map.
     let owned = (0..<UInt16(routes?.map?.slotCount ?? 0)).filter { routes!.owns($0) }
     let isUrgent = scanned != owned
@@ -99,16 +100,16 @@ final class StorageScanner: @unchecked Sendable {
 
   private func finish(_ result: Result<Scan, Fault>, _ duration: Interval) {
     (isScanning, last) = (false, (loop.now.monotonic, duration))
-    if node.shards[0].isSealed { return }
+    if authority.plane.isSealed { return }
     switch result {
     case .failure(let fault):
       node.log.warn("cannot measure the bytes that tenants store", ["why": .of(fault)])
     case .success(let scan):
       let isCut = scan.due.count == Self.loads
       cursor = isCut ? StateKind.prefix(StateKind.name, scan.due[Self.loads - 1].id) : []
-      node.limitKeeper?.review()
+      authority.limitKeeper?.review()
       for (id, name) in scan.due {
-        let shard = node.shard(of: id)
+        let shard = authority.plane.shard(of: id)
         shard.loop.post { shard.applyRetention(to: name, id) }
       }
     }
@@ -122,14 +123,5 @@ extension Shard {
     else { return }
     engine.receiveRetention(channel, at: loop.now)
     runEffects()
-  }
-
-  /// Moves the engine's growth into the node's ledger.
-  @inline(__always) func reportGrowth() {
-    if engine.growth.isEmpty { return }
-    node.storage.change { ledger in
-      for (org, bytes) in engine.growth { ledger.add(bytes, to: org) }
-    }
-    engine.growth.removeAll(keepingCapacity: true)
   }
 }

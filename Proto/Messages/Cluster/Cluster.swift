@@ -1676,6 +1676,9 @@ public struct ClusterCopyRequest: ProtoMessage {
   public var synced: Bool = false
   /// `incarnation`, field 5. Of the owner: later runs have larger ones.
   public var incarnation: UInt64 = 0
+  /// `after`, field 6. The request that was in flight when this one left, and must be applied
+  /// first; 0: none.
+  public var after: UInt64 = 0
 
   public static var fullName: String { "posthouse.cluster.v1.CopyRequest" }
 
@@ -1685,13 +1688,15 @@ public struct ClusterCopyRequest: ProtoMessage {
     number: UInt64 = 0,
     steps: [ClusterCopyStep] = [],
     synced: Bool = false,
-    incarnation: UInt64 = 0
+    incarnation: UInt64 = 0,
+    after: UInt64 = 0
   ) {
     self.run = run
     self.number = number
     self.steps = steps
     self.synced = synced
     self.incarnation = incarnation
+    self.after = after
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1705,6 +1710,7 @@ public struct ClusterCopyRequest: ProtoMessage {
         steps.append(value)
       case 32: synced = try r.bool()
       case 40: incarnation = try r.uint64()
+      case 48: after = try r.uint64()
       default: try r.skip(tag)
       }
     }
@@ -1717,6 +1723,7 @@ public struct ClusterCopyRequest: ProtoMessage {
     for value in steps { n &+= 1 &+ WireSize.message(value) }
     if synced { n &+= 1 &+ WireSize.bool(synced) }
     if incarnation != 0 { n &+= 1 &+ WireSize.uint64(incarnation) }
+    if after != 0 { n &+= 1 &+ WireSize.uint64(after) }
     return n
   }
 
@@ -1740,6 +1747,10 @@ public struct ClusterCopyRequest: ProtoMessage {
     if incarnation != 0 {
       w.tag(40)
       w.uint64(incarnation)
+    }
+    if after != 0 {
+      w.tag(48)
+      w.uint64(after)
     }
   }
 }
@@ -1889,6 +1900,8 @@ public struct ClusterCopyResponse: ProtoMessage {
   public var passedOver: [UInt8] = []
   /// `declines_slots`, field 4. It is stopping or its disk is full: no slot is to be handed to it.
   public var declinesSlots: Bool = false
+  /// `window`, field 5. Requests that it accepts at a time on a stream; 0: one.
+  public var window: UInt32 = 0
 
   public static var fullName: String { "posthouse.cluster.v1.CopyResponse" }
 
@@ -1897,12 +1910,14 @@ public struct ClusterCopyResponse: ProtoMessage {
     run: UInt64 = 0,
     holdings: [ClusterCopyHolding] = [],
     passedOver: [UInt8] = [],
-    declinesSlots: Bool = false
+    declinesSlots: Bool = false,
+    window: UInt32 = 0
   ) {
     self.run = run
     self.holdings = holdings
     self.passedOver = passedOver
     self.declinesSlots = declinesSlots
+    self.window = window
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1915,6 +1930,7 @@ public struct ClusterCopyResponse: ProtoMessage {
         holdings.append(value)
       case 26: passedOver = try r.bytes()
       case 32: declinesSlots = try r.bool()
+      case 40: window = try r.uint32()
       default: try r.skip(tag)
       }
     }
@@ -1926,6 +1942,7 @@ public struct ClusterCopyResponse: ProtoMessage {
     for value in holdings { n &+= 1 &+ WireSize.message(value) }
     if !passedOver.isEmpty { n &+= 1 &+ WireSize.bytes(passedOver) }
     if declinesSlots { n &+= 1 &+ WireSize.bool(declinesSlots) }
+    if window != 0 { n &+= 1 &+ WireSize.uint32(window) }
     return n
   }
 
@@ -1945,6 +1962,10 @@ public struct ClusterCopyResponse: ProtoMessage {
     if declinesSlots {
       w.tag(32)
       w.bool(declinesSlots)
+    }
+    if window != 0 {
+      w.tag(40)
+      w.uint32(window)
     }
   }
 }
@@ -1980,6 +2001,9 @@ public struct ClusterCopyHolding: ProtoMessage {
   public var digest: UInt64?
   /// `takes_over`, field 15. In a review: the copy may take the slot without an operator.
   public var takesOver: Bool = false
+  /// `forgotten`, field 16. In a recovery: the follower's disk was replaced since its last in-sync
+  /// mark.
+  public var forgotten: Bool = false
 
   public static var fullName: String { "posthouse.cluster.v1.CopyHolding" }
 
@@ -1998,7 +2022,8 @@ public struct ClusterCopyHolding: ProtoMessage {
     base: UInt64 = 0,
     vouched: Bool = false,
     digest: UInt64? = nil,
-    takesOver: Bool = false
+    takesOver: Bool = false,
+    forgotten: Bool = false
   ) {
     self.slot = slot
     self.later = later
@@ -2014,6 +2039,7 @@ public struct ClusterCopyHolding: ProtoMessage {
     self.vouched = vouched
     self.digest = digest
     self.takesOver = takesOver
+    self.forgotten = forgotten
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2033,6 +2059,7 @@ public struct ClusterCopyHolding: ProtoMessage {
       case 104: vouched = try r.bool()
       case 113: digest = try r.fixed64()
       case 120: takesOver = try r.bool()
+      case 128: forgotten = try r.bool()
       default: try r.skip(tag)
       }
     }
@@ -2054,6 +2081,7 @@ public struct ClusterCopyHolding: ProtoMessage {
     if vouched { n &+= 1 &+ WireSize.bool(vouched) }
     if let value = digest { n &+= 1 &+ WireSize.fixed64(value) }
     if takesOver { n &+= 1 &+ WireSize.bool(takesOver) }
+    if forgotten { n &+= 2 &+ WireSize.bool(forgotten) }
     return n
   }
 
@@ -2113,6 +2141,10 @@ public struct ClusterCopyHolding: ProtoMessage {
     if takesOver {
       w.tag(120)
       w.bool(takesOver)
+    }
+    if forgotten {
+      w.tag(128)
+      w.bool(forgotten)
     }
   }
 }
@@ -2513,16 +2545,20 @@ public struct ClusterCopiesRequest: ProtoMessage {
   public var slots: [UInt8] = []
   /// `reviews`, field 2. The caller owns the slots from a backup; `later` means: ask again.
   public var reviews: Bool = false
+  /// `recovers`, field 3. The caller owns the slots and has started; `later` as above.
+  public var recovers: Bool = false
 
   public static var fullName: String { "posthouse.cluster.v1.CopiesRequest" }
 
   public init() {}
   public init(
     slots: [UInt8] = [],
-    reviews: Bool = false
+    reviews: Bool = false,
+    recovers: Bool = false
   ) {
     self.slots = slots
     self.reviews = reviews
+    self.recovers = recovers
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2530,6 +2566,7 @@ public struct ClusterCopiesRequest: ProtoMessage {
       switch tag {
       case 10: slots = try r.bytes()
       case 16: reviews = try r.bool()
+      case 24: recovers = try r.bool()
       default: try r.skip(tag)
       }
     }
@@ -2539,6 +2576,7 @@ public struct ClusterCopiesRequest: ProtoMessage {
     var n = 0
     if !slots.isEmpty { n &+= 1 &+ WireSize.bytes(slots) }
     if reviews { n &+= 1 &+ WireSize.bool(reviews) }
+    if recovers { n &+= 1 &+ WireSize.bool(recovers) }
     return n
   }
 
@@ -2551,6 +2589,10 @@ public struct ClusterCopiesRequest: ProtoMessage {
       w.tag(16)
       w.bool(reviews)
     }
+    if recovers {
+      w.tag(24)
+      w.bool(recovers)
+    }
   }
 }
 
@@ -2560,16 +2602,20 @@ public struct ClusterCopiesResponse: ProtoMessage {
   public var holdings: [ClusterCopyHolding] = []
   /// `reviews`, field 2. False: the node's version reports neither bases nor digests.
   public var reviews: Bool = false
+  /// `highest`, field 3. In a recovery: the highest base that the node knows.
+  public var highest: UInt64 = 0
 
   public static var fullName: String { "posthouse.cluster.v1.CopiesResponse" }
 
   public init() {}
   public init(
     holdings: [ClusterCopyHolding] = [],
-    reviews: Bool = false
+    reviews: Bool = false,
+    highest: UInt64 = 0
   ) {
     self.holdings = holdings
     self.reviews = reviews
+    self.highest = highest
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2580,6 +2626,7 @@ public struct ClusterCopiesResponse: ProtoMessage {
         try r.merge(into: &value)
         holdings.append(value)
       case 16: reviews = try r.bool()
+      case 24: highest = try r.uint64()
       default: try r.skip(tag)
       }
     }
@@ -2589,6 +2636,7 @@ public struct ClusterCopiesResponse: ProtoMessage {
     var n = 0
     for value in holdings { n &+= 1 &+ WireSize.message(value) }
     if reviews { n &+= 1 &+ WireSize.bool(reviews) }
+    if highest != 0 { n &+= 1 &+ WireSize.uint64(highest) }
     return n
   }
 
@@ -2600,6 +2648,60 @@ public struct ClusterCopiesResponse: ProtoMessage {
     if reviews {
       w.tag(16)
       w.bool(reviews)
+    }
+    if highest != 0 {
+      w.tag(24)
+      w.uint64(highest)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.Recovery`. The row of a node's recovery after its start.
+public struct ClusterRecovery: ProtoMessage {
+  /// `uncompared`, field 1. Slots with the ranks of their rows on this node.
+  public var uncompared: [ClusterCopyHolding] = []
+  /// `clean`, field 2. The run has stopped in good order.
+  public var clean: Bool = false
+
+  public static var fullName: String { "posthouse.cluster.v1.Recovery" }
+
+  public init() {}
+  public init(
+    uncompared: [ClusterCopyHolding] = [],
+    clean: Bool = false
+  ) {
+    self.uncompared = uncompared
+    self.clean = clean
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      switch tag {
+      case 10:
+        var value = ClusterCopyHolding()
+        try r.merge(into: &value)
+        uncompared.append(value)
+      case 16: clean = try r.bool()
+      default: try r.skip(tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in uncompared { n &+= 1 &+ WireSize.message(value) }
+    if clean { n &+= 1 &+ WireSize.bool(clean) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in uncompared {
+      w.tag(10)
+      w.message(value)
+    }
+    if clean {
+      w.tag(16)
+      w.bool(clean)
     }
   }
 }
@@ -2664,6 +2766,8 @@ public struct ClusterYieldedSlot: ProtoMessage {
   public var epoch: UInt64 = 0
   /// `heir`, field 3.
   public var heir: UInt64 = 0
+  /// `preserves`, field 4. A follower has not answered: the new owner reviews the slot in turn.
+  public var preserves: Bool = false
 
   public static var fullName: String { "posthouse.cluster.v1.YieldedSlot" }
 
@@ -2671,11 +2775,13 @@ public struct ClusterYieldedSlot: ProtoMessage {
   public init(
     slot: UInt32 = 0,
     epoch: UInt64 = 0,
-    heir: UInt64 = 0
+    heir: UInt64 = 0,
+    preserves: Bool = false
   ) {
     self.slot = slot
     self.epoch = epoch
     self.heir = heir
+    self.preserves = preserves
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2684,6 +2790,7 @@ public struct ClusterYieldedSlot: ProtoMessage {
       case 8: slot = try r.uint32()
       case 16: epoch = try r.uint64()
       case 25: heir = try r.fixed64()
+      case 32: preserves = try r.bool()
       default: try r.skip(tag)
       }
     }
@@ -2694,6 +2801,7 @@ public struct ClusterYieldedSlot: ProtoMessage {
     if slot != 0 { n &+= 1 &+ WireSize.uint32(slot) }
     if epoch != 0 { n &+= 1 &+ WireSize.uint64(epoch) }
     if heir != 0 { n &+= 1 &+ WireSize.fixed64(heir) }
+    if preserves { n &+= 1 &+ WireSize.bool(preserves) }
     return n
   }
 
@@ -2709,6 +2817,10 @@ public struct ClusterYieldedSlot: ProtoMessage {
     if heir != 0 {
       w.tag(25)
       w.fixed64(heir)
+    }
+    if preserves {
+      w.tag(32)
+      w.bool(preserves)
     }
   }
 }
@@ -2726,6 +2838,9 @@ public struct ClusterRestoredSlot: ProtoMessage {
   public var newer: [ClusterNewerReplica] = []
   /// `yielding`, field 5.
   public var yielding: Bool = false
+  /// `after_crash`, field 6. The rows are no backup, but those of a start that did not hear all
+  /// followers.
+  public var afterCrash: Bool = false
 
   public static var fullName: String { "posthouse.cluster.v1.RestoredSlot" }
 
@@ -2735,13 +2850,15 @@ public struct ClusterRestoredSlot: ProtoMessage {
     cleared: [UInt64] = [],
     awaited: [UInt64] = [],
     newer: [ClusterNewerReplica] = [],
-    yielding: Bool = false
+    yielding: Bool = false,
+    afterCrash: Bool = false
   ) {
     self.backup = backup
     self.cleared = cleared
     self.awaited = awaited
     self.newer = newer
     self.yielding = yielding
+    self.afterCrash = afterCrash
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2766,6 +2883,7 @@ public struct ClusterRestoredSlot: ProtoMessage {
         try r.merge(into: &value)
         newer.append(value)
       case 40: yielding = try r.bool()
+      case 48: afterCrash = try r.bool()
       default: try r.skip(tag)
       }
     }
@@ -2782,6 +2900,7 @@ public struct ClusterRestoredSlot: ProtoMessage {
     }
     for value in newer { n &+= 1 &+ WireSize.message(value) }
     if yielding { n &+= 1 &+ WireSize.bool(yielding) }
+    if afterCrash { n &+= 1 &+ WireSize.bool(afterCrash) }
     return n
   }
 
@@ -2807,6 +2926,10 @@ public struct ClusterRestoredSlot: ProtoMessage {
     if yielding {
       w.tag(40)
       w.bool(yielding)
+    }
+    if afterCrash {
+      w.tag(48)
+      w.bool(afterCrash)
     }
   }
 }

@@ -1,0 +1,132 @@
+public import Base
+public import Ring
+
+/// A follower's report on its replica of a slot whose owner is silent.
+public struct FailoverVote: Hashable, Sendable {
+  public var slot: UInt16
+  /// The slot's epoch in the follower's map.
+  public var epoch: UInt64
+  /// The replica's last whole state; all zero without a replica.
+  public var rank: ReplicaRank
+  /// The replica lacks rows, and could not be served.
+  public var isPartial: Bool
+  /// `ReplicaStanding.layout`.
+  public var layout: UInt64
+  public init(slot: UInt16, epoch: UInt64, rank: ReplicaRank, isPartial: Bool, layout: UInt64) {
+    self.slot = slot
+    self.epoch = epoch
+    self.rank = rank
+    self.isPartial = isPartial
+    self.layout = layout
+  }
+}
+
+/// Counts the votes on the slots of one owner, and names a new owner for each slot that provably loses no acknowledged change.
+///
+/// A marked replica has every change that was answered before the mark. Later answers rest on quorums of the present
+/// followers, and each such quorum has a voter in it. So the replica of the highest rank has all answered changes.
+public struct FailoverBallot: Sendable {
+  public let owner: NodeID
+  /// The slots to decide, ascending.
+  public let slots: [UInt16]
+  private let ledger: RingLedger
+  private var votes: [UInt16: [NodeID: FailoverVote]] = [:]
+  /// Voters whose disks are full, or nearly so. They win only where no other replica has the highest rank.
+  public var lackingSpace: Set<NodeID> = []
+
+  /// `among`: nil is every slot of the owner. Slots with fewer than three replicas have no quorum, and are left out.
+  public init(owner: NodeID, among: Set<UInt16>? = nil, in ledger: RingLedger) {
+    self.owner = owner
+    self.ledger = ledger
+    let map = ledger.current
+    slots = (0..<map.slotCount).map { UInt16($0) }.filter {
+      map.owner(of: $0) == owner && among?.contains($0) != false
+        && map.followerSlice(of: $0).count > 1
+    }
+    for slot in slots { votes[slot] = [:] }
+  }
+
+  /// The map by which the votes are counted.
+  public var map: RingMap { ledger.current }
+
+  /// The followers of the slots, ascending.
+  public var voters: [NodeID] { Set(slots.flatMap { map.followerSlice(of: $0) }).sorted() }
+
+  /// Takes a node's votes. Votes on other slots, on other epochs, and of nodes that do not follow the slot count for nothing.
+  public mutating func receive(_ some: [FailoverVote], from node: NodeID) {
+    for vote in some where votes[vote.slot] != nil && vote.epoch == map.epoch(of: vote.slot) {
+      if map.followerSlice(of: vote.slot).contains(node) { votes[vote.slot]![node] = vote }
+    }
+  }
+
+  /// The new owner of each decided slot. Of equal replicas those on disks with free space win, then the slot's target, then the
+  /// node that inherits least.
+  public var winners: [UInt16: NodeID] {
+    var winners: [UInt16: NodeID] = [:]
+    var shares: [NodeID: Int] = [:]
+    for slot in slots {
+      var best = candidates(for: slot)
+      if !best.allSatisfy(lackingSpace.contains) { best.removeAll(where: lackingSpace.contains) }
+      let target = map.move(of: slot)?.target.owner
+      let least = best.min { (shares[$0] ?? 0, $0) < (shares[$1] ?? 0, $1) }
+      guard let winner = best.first(where: { $0 == target }) ?? least else { continue }
+      winners[slot] = winner
+      shares[winner, default: 0] += 1
+    }
+    return winners
+  }
+
+  /// Sorts the decided slots for a switchover. `outranked`: the winner would lack space while another voter has some.
+  /// `requiresSpace`: slots whose voters all lack space are left out.
+  public func switchover(requiresSpace: Bool) -> (ready: [UInt16], outranked: [UInt16]) {
+    var (ready, outranked): ([UInt16], [UInt16]) = ([], [])
+    for (slot, winner) in winners.sorted(by: { $0.key < $1.key }) {
+      if !lackingSpace.contains(winner) {
+        ready.append(slot)
+      } else if votes[slot]?.keys.allSatisfy(lackingSpace.contains) == false {
+        outranked.append(slot)
+      } else if !requiresSpace {
+        ready.append(slot)
+      }
+    }
+    return (ready, outranked)
+  }
+
+  private func candidates(for slot: UInt16) -> [NodeID] {
+    let (cast, followers) = (votes[slot] ?? [:], map.followerSlice(of: slot).count)
+    guard cast.count > followers - ReplicaVote.needed(of: followers),
+      cast.values.contains(where: isMarked)
+    else { return [] }
+    let top = cast.values.map(\.rank).max()
+    return cast.filter { $0.value.rank == top && !$0.value.isPartial }.map(\.key)
+  }
+
+  /// Whether the owner marked in sync the replica in this epoch, and the slot has had the same followers ever since.
+  private func isMarked(_ vote: FailoverVote) -> Bool {
+    guard vote.rank.epoch == vote.epoch, (1...map.version).contains(vote.layout) else {
+      return false
+    }
+    let since = ledger.history.filter { $0.version >= vote.layout }
+    guard UInt64(since.count) == map.version - vote.layout else { return false }
+    let slot = vote.slot
+    return since.allSatisfy {
+      $0.epoch(of: slot) != vote.epoch
+        || Set($0.followerSlice(of: slot)) == Set(map.followerSlice(of: slot))
+    }
+  }
+}
+
+extension RingLedger {
+  /// Gives the ballot's slots to their new owners, as far as the voters' promises still bind. The old owner follows each slot,
+  /// and a move leads the slot back to its planned place.
+  /// - Returns: the number of slots.
+  @discardableResult
+  public mutating func failOver(by ballot: FailoverBallot) -> Int {
+    guard current.version == ballot.map.version else { return 0 }
+    let winners = ballot.winners.filter {
+      current.epoch(of: $0.key) == ballot.map.epoch(of: $0.key)
+    }
+    pass(winners, raisingEpochBy: RingMap.failoverEpochs)
+    return winners.count
+  }
+}

@@ -1,0 +1,145 @@
+public import Base
+
+/// An owner's requests to one follower: which are in flight, and when the next may go.
+public struct FollowerLink: Sendable {
+  struct Call {
+    var request: ReplicaRequest
+    var sentAt = Instant.zero
+    /// An answer that has overtaken that of an earlier request.
+    var answer: ReplicaAnswer?
+  }
+
+  public let id: NodeID
+  public internal(set) var sender: ReplicaSender
+  public internal(set) var health = FollowerHealth()
+  var pace = FollowerPace()
+  /// The follower's version has no replication.
+  public internal(set) var isOld = false
+  /// The requests without an answer, oldest first. Each is sent until it is answered, always the same.
+  private var calls: [Call] = []
+  /// The first `inFlight` of `calls` are sent in the current attempt. At most `window`.
+  private var inFlight = 0
+  /// The requests that the follower accepts at a time; 1 until it says otherwise, as it may be of an older version.
+  private var window = 1
+  /// Results of requests that were sent in an earlier attempt count for nothing.
+  private(set) var attempt: UInt64
+  /// The end of the pause after a failed attempt.
+  private var retryAt: Instant?
+  /// Ticks since the follower's last word. Counts no time in which this node was stalled.
+  var silentTicks = 0
+  /// The slots whose hand-overs wait until the follower has their seal.
+  var seals: Set<UInt16> = []
+
+  init(_ id: NodeID, sender: ReplicaSender, attempt: UInt64) {
+    (self.id, self.sender, self.attempt) = (id, sender, attempt)
+  }
+
+  // MARK: facts
+
+  /// The start of the oldest call without an answer, or of the one that has just failed.
+  private var calledAt: Instant? { inFlight > 0 || retryAt != nil ? calls.first?.sentAt : nil }
+  var isCalling: Bool { calledAt != nil }
+  /// Whether the follower has confirmed all changes that were handed in.
+  public var isCaughtUp: Bool { calls.isEmpty && sender.waitingBytes == 0 }
+
+  public func isAway(at now: Instant) -> Bool {
+    health.isAway(at: now, called: calledAt, hasRequest: !calls.isEmpty)
+  }
+  public func isSilent(at now: Instant) -> Bool {
+    FollowerHealth.isSilent(at: now, called: calledAt)
+  }
+  public func isStalled(at now: Instant) -> Bool { health.isStalled(at: now, called: calledAt) }
+
+  /// Estimates the nanoseconds that the next answer takes.
+  func delay(at now: Instant) -> Int64 {
+    health.trouble.isEmpty ? pace.delay(at: now, called: calledAt) : .max
+  }
+
+  public func vote(on slot: UInt16) -> ReplicaVote {
+    if isOld { return .exempt }
+    let vote = sender.vote(on: slot)
+    return vote == .learner && !health.trouble.isEmpty ? .missing : vote
+  }
+
+  // MARK: requests
+
+  /// Returns the next request to send, or lowers `wake` to the time at which there may be one. `last`: the header of the
+  /// owner's last new request.
+  mutating func next(at now: Instant, after last: inout ReplicaRequest.Header, wake: inout Instant)
+    -> ReplicaRequest?
+  {
+    func isDue(_ time: Instant) -> Bool {
+      if now < time { wake = min(wake, time) }
+      return now >= time
+    }
+    guard isDue(retryAt ?? .zero), inFlight < window else { return nil }
+    retryAt = nil
+    if inFlight == calls.count {
+      if inFlight > 0 {
+        guard sender.mayPipeline, isDue(pace.pipelineDue(bytes: sender.waitingBytes)) else {
+          return nil
+        }
+      } else if sender.hasFewChanges, !isDue(pace.batchDue) {
+        return nil
+      }
+      let isProbed = health.trouble.isEmpty && sender.wantedCount > 0
+      let probeDue =
+        isProbed ? pace.lastCall + .milliseconds(Limits.copyProbeMilliseconds) : .distantFuture
+      pace.isNeeded = false
+      guard var request = sender.next(at: now, evenEmpty: probeDue <= now) else {
+        if inFlight == 0 { wake = min(wake, probeDue, sender.nextClaim) }
+        return nil
+      }
+      // Numbers rise over all followers, so that they never go back for one that is dropped and added again.
+      last.number += 1
+      request.header = last
+      calls.append(Call(request: request))
+    }
+    calls[inFlight].request.header.after =
+      inFlight > 0 ? calls[inFlight - 1].request.header.number : 0
+    calls[inFlight].sentAt = now
+    pace.noteCall(at: now)
+    inFlight += 1
+    return calls[inFlight - 1].request
+  }
+
+  /// Takes the answer to a request of the current attempt. The sender gets answers in the order of their requests.
+  mutating func receive(
+    _ answer: ReplicaAnswer, to number: UInt64, at now: Instant, into reads: inout [ReplicaRead]
+  ) {
+    guard let at = calls[..<inFlight].firstIndex(where: { $0.request.header.number == number })
+    else { preconditionFailure("request \(number) to \(id) is not in flight") }
+    calls[at].answer = answer
+    while let answer = calls.first?.answer {
+      let sentAt = calls.removeFirst().sentAt
+      inFlight -= 1
+      (isOld, window) = (false, min(max(answer.window, 1), Limits.replicaWindow))
+      health.noteAnswer(toCallAt: sentAt, at: now)
+      health.declinesSlots = answer.declinesSlots
+      pace.noteAnswer(after: now - sentAt)
+      sender.receiveTaken(
+        run: answer.run, answer.holdings, passedOver: answer.passedOver, at: now, into: &reads)
+    }
+  }
+
+  /// Ends the attempt. Returns whether the follower would refuse the request however often it came; all replicas are then
+  /// claimed anew after a pause.
+  mutating func receive(_ fault: Fault, nextAttempt: UInt64, at now: Instant) -> Bool {
+    // A follower that was rolled back to an older version refuses pipelined requests as bad ones.
+    let lasting: [FaultCode] =
+      [.unimplemented, .tooLarge, .forbidden, .conflict] + (inFlight > 1 ? [] : [.badRequest])
+    (attempt, inFlight, window) = (nextAttempt, 0, 1)
+    for at in calls.indices { calls[at].answer = nil }
+    guard lasting.contains(fault.code) else {
+      health.noteTrouble("\(fault)", at: now)
+      retryAt = now + .milliseconds(Limits.copyRetryMilliseconds)
+      return false
+    }
+    isOld = fault.code == .unimplemented
+    health.noteTrouble(
+      isOld ? "it is of a version that keeps no copies: upgrade it" : "\(fault)", at: now)
+    calls = []
+    sender.receiveRefused(until: now + .seconds(Limits.copyRefusedSeconds))
+    return true
+  }
+}

@@ -1,0 +1,47 @@
+public import Base
+public import Ring
+
+extension ReplicaLeader.Plan {
+  /// What keeps a slot from being replicated as the map says.
+  public enum Restriction: Sendable {
+    /// The slot commits nothing.
+    case held
+    /// The replica on this node is sealed by an earlier run, and must stay as it is.
+    case sealed(on: NodeID)
+    /// The replicas on these nodes may be newer than this disk. They stay as they are, and the slot needs a quorum without them.
+    case preserving(Set<NodeID>)
+    /// The slot commits alone, and all its replicas stay as they are. These nodes are not even claimed.
+    case undecided(awaited: Set<NodeID>)
+  }
+
+  /// Plans the replication of the slots that `own` has by the map.
+  public init(
+    _ map: RingMap, own: NodeID, waitsForQuorum: Bool, restriction: (UInt16) -> Restriction?
+  ) {
+    self.init()
+    layout = waitsForQuorum ? map.version : 0
+    for slot in 0..<UInt16(clamping: map.slotCount)
+    where map.version > 0 && map.owner(of: slot) == own {
+      let followers = map.followerSlice(of: slot)
+      followerCounts[slot] = followers.count
+      var spared: Set<NodeID> = []
+      switch restriction(slot) {
+      case nil: break
+      case .held:
+        held.insert(slot)
+        continue
+      case .sealed(let node): spared = [node]
+      case .preserving(let nodes):
+        // A failover would rank the other followers above these.
+        unmarked.insert(slot)
+        spared = nodes
+      case .undecided(let nodes):
+        undecided.insert(slot)
+        spared = nodes
+      }
+      for follower in followers where !spared.contains(follower) {
+        slots[follower, default: [:]][slot] = map.epoch(of: slot)
+      }
+    }
+  }
+}

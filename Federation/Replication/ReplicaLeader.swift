@@ -1,0 +1,347 @@
+public import Base
+public import Ring
+
+/// A node as the owner of slots. It decides what each follower is sent and when, and up to which position of the node's log a
+/// slot is committed.
+///
+/// The host hands in every write of the log in order, calls `advance` after a batch of inputs and at `wake`, and carries out
+/// `effects`.
+public struct ReplicaLeader: Sendable {
+  /// The replication that a map asks of this node.
+  public struct Plan: Sendable {
+    /// The slots that each node is to follow, with their ownership epochs.
+    public var slots: [NodeID: SlotTable<UInt64>] = [:]
+    /// The number of followers of each slot that this node owns and serves. Followers that `slots` leaves out count too.
+    public var followerCounts = SlotTable<Int>()
+    /// The map's version; 0: this node waits for no quorum.
+    public var layout: UInt64 = 0
+    /// Slots that commit nothing. No node follows them.
+    public var held: Set<UInt16> = []
+    /// Slots whose replicas are left as they are, and not waited for.
+    public var undecided: Set<UInt16> = []
+    /// Slots that must not fail over, as a replica that is left out may be the newest.
+    public var unmarked: Set<UInt16> = []
+    public init() {}
+  }
+
+  /// Names a request for its result.
+  public struct CallID: Hashable, Sendable {
+    public let follower: NodeID
+    let attempt: UInt64
+    let number: UInt64
+  }
+
+  public enum Effect: Sendable {
+    /// Send the request. Its result goes to `receiveAnswer` or `receiveFault`.
+    case send(ReplicaRequest, CallID)
+    /// Read the disk for a follower, after every write that was handed in is visible.
+    case read(ReplicaRead, for: NodeID)
+    /// A quorum has all changes of each slot up to its position.
+    case committed([SlotWatermark])
+    /// The wait of `confirm` has ended; false: one of its slots has another owner.
+    case confirmed(waiter: UInt64, Bool)
+    /// The follower has the slot's seal on its disk.
+    case sealed(UInt16)
+    /// The follower refuses replication for a new reason.
+    case refused(by: NodeID, String)
+  }
+
+  public var effects: [Effect] = []
+  /// The time at which `advance` has more to do.
+  public private(set) var wake = Instant.distantFuture
+  public private(set) var followers: [FollowerLink] = []
+  public private(set) var plan = Plan()
+  /// The position of the log up to which the senders have all changes. It never goes back.
+  public private(set) var position: UInt64 = 0
+  /// While the disk hangs the followers hear nothing, so that the slots fail over.
+  public var isDiskHung = false
+  /// False: every slot that is not held commits alone (`cluster.majority`).
+  public let waitsForQuorum: Bool
+
+  private let blankSender: ReplicaSender
+  /// The indexes in `followers` of each slot's followers.
+  private var listeners = SlotTable<[Int]>()
+  private var waits = CommitWaits()
+  /// Whether an input may have moved a quorum since the last `advance`.
+  private var hasNews = false
+  private var lastHeader: ReplicaRequest.Header
+  private var lastAttempt: UInt64 = 0
+  /// Memory for the votes on one slot.
+  private var votes: [ReplicaVote] = []
+
+  /// `run` names this process, and `incarnation` orders it behind the node's earlier ones.
+  public init(
+    run: UInt64, incarnation: UInt64, waitsForQuorum: Bool, sender: ReplicaSender = ReplicaSender()
+  ) {
+    lastHeader = ReplicaRequest.Header(run: run, incarnation: incarnation, number: 0)
+    (self.waitsForQuorum, blankSender) = (waitsForQuorum, sender)
+  }
+
+  /// Counts the slots in which writes or requests wait for a quorum.
+  public var waitingSlotCount: Int { waits.slotCount }
+
+  public func followers(of slot: UInt16) -> [FollowerLink] {
+    (listeners[slot] ?? []).map { followers[$0] }
+  }
+
+  // MARK: the map
+
+  /// Takes a plan, before any write that follows from its map.
+  public mutating func receive(_ next: Plan) {
+    let redecided = plan.undecided.symmetricDifference(next.undecided)
+    plan = next
+    followers.removeAll { next.slots[$0.id] == nil && $0.sender.wantedCount == 0 && !$0.isCalling }
+    for id in next.slots.keys.sorted() where index(of: id) == nil {
+      lastAttempt += 1
+      followers.append(FollowerLink(id, sender: blankSender, attempt: lastAttempt))
+    }
+    for at in followers.indices {
+      followers[at].sender.position = position
+      followers[at].sender.receiveWanted(next.slots[followers[at].id] ?? [:])
+      followers[at].sender.compareAgain(redecided)
+    }
+    indexListeners()
+    waits.receiveOwned { next.followerCounts[$0] != nil }
+    hasNews = true
+  }
+
+  private mutating func indexListeners() {
+    listeners = SlotTable()
+    for (at, follower) in followers.enumerated() {
+      for slot in follower.sender.wantedSlots {
+        if listeners[slot] == nil { listeners[slot] = [at] } else { listeners[slot]!.append(at) }
+      }
+    }
+  }
+
+  private func index(of id: NodeID) -> Int? { followers.firstIndex { $0.id == id } }
+
+  /// Ends the waits in slots that have another owner.
+  public mutating func abandon(_ slots: [UInt16]) {
+    for waiter in waits.abandon(slots) { effects.append(.confirmed(waiter: waiter, false)) }
+  }
+
+  // MARK: the log
+
+  /// Begins the write that ends at this position, or notes that the log has come so far without a change of any slot.
+  public mutating func receivePosition(_ next: UInt64) {
+    guard next > position else { return }
+    position = next
+    for at in followers.indices { followers[at].sender.position = next }
+    // Without a quorum to wait for, no answer will come that commits the write.
+    hasNews = true
+  }
+
+  /// Announces operations of the current write on a slot. `isAwaited`: the slot's shard waits for their watermark.
+  public mutating func beginChanges(of slot: UInt16, isAwaited: Bool, at now: Instant) {
+    if isAwaited {
+      waits.addWrite(to: slot, at: position, isOwned: plan.followerCounts[slot] != nil)
+    }
+    guard let all = listeners[slot] else { return }
+    if all.count == 2 {
+      let quicker = all[
+        followers[all[0]].delay(at: now) <= followers[all[1]].delay(at: now) ? 0 : 1]
+      followers[quicker].pace.isNeeded = true
+      if followers[quicker].sender.isInSync(slot) { return }
+    }
+    for at in all { followers[at].pace.isNeeded = true }
+  }
+
+  /// Takes an operation of the current write, after `beginChanges`.
+  public mutating func receiveChange(
+    of slot: UInt16, _ operation: UnsafeRawBufferPointer, isSynced: Bool
+  ) {
+    guard let all = listeners[slot] else { return }
+    for at in all {
+      unsafe followers[at].sender.receiveChange(of: slot, operation, isSynced: isSynced)
+    }
+  }
+
+  /// Takes note that the host has dropped the writes up to a position: every replica is compared anew.
+  public mutating func receiveGap(through end: UInt64) {
+    receivePosition(end)
+    for at in followers.indices { followers[at].sender.overflow() }
+    for slot in plan.followerCounts.keys { waits.addWrite(to: slot, at: end, isOwned: true) }
+  }
+
+  /// Waits until a quorum of each slot has a position of the log; position 0 asks for a quorum of in-sync replicas. Slots that
+  /// this node does not serve are left out, unless it serves none of them.
+  public mutating func confirm(_ slots: [UInt16], at asked: UInt64, waiter: UInt64) {
+    let served = slots.filter { plan.followerCounts[$0] != nil }
+    if served.isEmpty { return effects.append(.confirmed(waiter: waiter, slots.isEmpty)) }
+    receivePosition(asked)
+    waits.add(waiter, for: served, position: asked)
+    hasNews = true
+  }
+
+  public mutating func cancel(waiter: UInt64) { waits.remove(waiter) }
+
+  // MARK: followers' results
+
+  public mutating func receiveAnswer(_ answer: ReplicaAnswer, to call: CallID, at now: Instant) {
+    guard let at = index(of: call.follower), followers[at].attempt == call.attempt else { return }
+    var reads: [ReplicaRead] = []
+    followers[at].silentTicks = 0
+    followers[at].receive(answer, to: call.number, at: now, into: &reads)
+    for read in reads { effects.append(.read(read, for: call.follower)) }
+    for slot in followers[at].seals where followers[at].sender.isSealed(slot) {
+      followers[at].seals.remove(slot)
+      effects.append(.sealed(slot))
+    }
+    hasNews = true
+  }
+
+  public mutating func receiveFault(_ fault: Fault, of call: CallID, at now: Instant) {
+    guard let at = index(of: call.follower), followers[at].attempt == call.attempt else { return }
+    if !fault.isSilence { followers[at].silentTicks = 0 }
+    let before = followers[at].health.trouble
+    lastAttempt += 1
+    hasNews = true
+    if followers[at].receive(fault, nextAttempt: lastAttempt, at: now) {
+      let trouble = followers[at].health.trouble
+      if trouble != before { effects.append(.refused(by: call.follower, trouble)) }
+    } else if followers[at].sender.wantedCount == 0 {
+      // The node follows nothing any more, and may be gone.
+      followers.remove(at: at)
+      indexListeners()
+    }
+  }
+
+  // MARK: the disk's results
+
+  /// Answers a `read` of a follower.
+  public mutating func receiveRead(
+    _ result: ReplicaReadResult, ticket: UInt64, for id: NodeID, at now: Instant
+  ) {
+    guard let at = index(of: id) else { return }
+    var reads: [ReplicaRead] = []
+    switch result {
+    case .starts(let starts, let holdings):
+      let starts = guarding(starts, of: holdings, on: id)
+      followers[at].sender.receiveStarts(starts, ticket: ticket, at: now, into: &reads)
+    case .log(let rows, let through, let isNear):
+      followers[at].sender.receiveLog(
+        rows, through: through, isNear: isNear, ticket: ticket, into: &reads)
+    case .state(let parts, let log):
+      followers[at].sender.receiveState(parts, log: log, ticket: ticket, into: &reads)
+    case .failed: followers[at].sender.receiveUnread(ticket: ticket, at: now, into: &reads)
+    }
+    for read in reads { effects.append(.read(read, for: id)) }
+    hasNews = true
+  }
+
+  /// Keeps replicas from being replaced that an operator has to decide on. Two replicas that differ from this disk are not
+  /// replaced at once either: one of them may be all there is.
+  private func guarding(
+    _ found: [UInt16: ReplicaStart], of holdings: [ReplicaHolding], on id: NodeID
+  )
+    -> [UInt16: ReplicaStart]
+  {
+    var starts = found
+    for slot in starts.keys where plan.undecided.contains(slot) { starts[slot] = .newer }
+    for holding in holdings where starts[holding.slot] == .anew && holding.last > 0 {
+      let isOtherReplaced = followers.contains {
+        $0.id != id && $0.health.trouble.isEmpty && $0.sender.isReplacing(holding.slot)
+      }
+      if isOtherReplaced { starts[holding.slot] = .later }
+    }
+    return starts
+  }
+
+  // MARK: hand-overs
+
+  /// The vote of a hand-over's target; `missing` while the target does not answer, or has only just come back.
+  public func vote(of target: NodeID, on slot: UInt16, at now: Instant) -> ReplicaVote? {
+    index(of: target).map {
+      followers[$0].health.isSteady(at: now) || followers[$0].isOld
+        ? followers[$0].vote(on: slot) : .missing
+    }
+  }
+
+  /// Seals the target's replica if it is in sync; `sealed` follows. The slot must be quiet.
+  public mutating func seal(_ slot: UInt16, on target: NodeID) {
+    if let at = index(of: target), followers[at].sender.seal(slot) {
+      followers[at].seals.insert(slot)
+    }
+  }
+
+  /// Lets the target follow the slot again.
+  public mutating func unseal(_ slot: UInt16, on target: NodeID) {
+    guard let at = index(of: target) else { return }
+    followers[at].seals.remove(slot)
+    followers[at].sender.unseal(slot)
+  }
+
+  /// Gives all in-sync replicas of these slots the same rank.
+  public mutating func renewRanks(of slots: [UInt16]) {
+    for at in followers.indices { followers[at].sender.renewRanks(of: slots) }
+  }
+
+  // MARK: outputs
+
+  /// Sends what is due, and reports what quorums have reached.
+  public mutating func advance(at now: Instant) {
+    if hasNews {
+      hasNews = false
+      var waits = exchange(&waits, with: CommitWaits())
+      let (watermarks, waiters) = waits.release { committed($0) }
+      self.waits = waits
+      if !watermarks.isEmpty { effects.append(.committed(watermarks)) }
+      for waiter in waiters { effects.append(.confirmed(waiter: waiter, true)) }
+    }
+    wake = .distantFuture
+    if isDiskHung { return }
+    for at in followers.indices {
+      while let request = followers[at].next(at: now, after: &lastHeader, wake: &wake) {
+        let call = CallID(
+          follower: followers[at].id, attempt: followers[at].attempt, number: request.header.number)
+        effects.append(.send(request, call))
+      }
+    }
+  }
+
+  /// Returns the position that a quorum of the slot has. Without a quorum, the slot's replicas catch up before others.
+  private mutating func committed(_ slot: UInt16) -> UInt64? {
+    guard let count = plan.followerCounts[slot], plan.held.isEmpty || !plan.held.contains(slot)
+    else { return nil }
+    if !waitsForQuorum { return position }
+    let following = listeners[slot] ?? []
+    votes.removeAll(keepingCapacity: true)
+    for at in 0..<count {
+      votes.append(at < following.count ? followers[following[at]].vote(on: slot) : .missing)
+    }
+    if let reached = ReplicaVote.quorum(of: votes) { return min(reached, position) }
+    for at in following { followers[at].sender.hurry(slot) }
+    return nil
+  }
+
+  /// Renews the in-sync marks; every write that was acknowledged by an earlier plan must have been handed in. Called every
+  /// `Limits.copyTickMilliseconds`.
+  /// - Returns: the slots whose quorum has been silent for the hold time, again after each further one. Another node may
+  ///   serve them.
+  public mutating func receiveTick() -> Set<UInt16> {
+    // A follower without replication is not waited for, so acknowledgements may rest on this node alone.
+    let layout = followers.contains(where: \.isOld) ? 0 : plan.layout
+    for at in followers.indices {
+      followers[at].sender.receiveLayout(layout, except: plan.unmarked)
+      followers[at].silentTicks =
+        followers[at].sender.wantedCount > 0 ? followers[at].silentTicks + 1 : 0
+    }
+    let timeout = Limits.publishHoldSeconds * 1_000 / Int(Limits.copyTickMilliseconds)
+    guard followers.contains(where: { $0.silentTicks > 0 && $0.silentTicks % timeout == 0 }) else {
+      return []
+    }
+    return Set(
+      plan.followerCounts.keys.filter { slot in
+        let votes = followers(of: slot).map { one -> ReplicaVote in
+          one.isOld ? .exempt : one.silentTicks < timeout ? .has(0) : .missing
+        }
+        return ReplicaVote.quorum(of: votes) == nil
+      })
+  }
+}
+
+extension Fault {
+  /// Whether a call has ended without a word from the node.
+  public var isSilence: Bool { code == .unreachable || code == .deadlineExceeded }
+}

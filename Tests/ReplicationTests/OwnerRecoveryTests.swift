@@ -1,0 +1,105 @@
+import Base
+import Testing
+
+@testable import Replication
+@testable import Ring
+
+@Suite("An owner that starts does not trust its own disk") struct OwnerRecoveryTests {
+  private static let a = NodeID(1)
+  private static let b = NodeID(2)
+  private static let c = NodeID(3)
+  private let a = NodeID(1)
+  private let b = NodeID(2)
+  private let c = NodeID(3)
+  private var map = RingMap.simple(owner: a, followers: [b, c], slots: 1)
+  private var recovery = recovery(isClean: false)
+
+  /// The owner's disk has position 10.
+  private static func recovery(isClean: Bool, mayFailOver: Bool = true) -> OwnerRecovery {
+    OwnerRecovery(
+      own: a, ranks: [0: rank(10)], isClean: isClean, waitsForQuorum: true, mayFailOver: mayFailOver
+    )
+  }
+  private static func rank(_ position: UInt64, run: UInt64 = 7) -> ReplicaRank {
+    ReplicaRank(epoch: 1, incarnation: run, position: position)
+  }
+
+  private mutating func hear(
+    _ node: NodeID, _ position: UInt64, run: UInt64 = 7, isPartial: Bool = false,
+    hasForgotten: Bool = false
+  ) {
+    _ = recovery.questions(in: map, at: .zero)
+    let testimony = ReplicaTestimony(
+      rank: Self.rank(position, run: run), isPartial: isPartial, hasForgotten: hasForgotten)
+    recovery.receive([0: testimony], from: node, by: map, at: .zero)
+  }
+
+  private func verdict(after seconds: Int64 = 0) -> OwnerRecovery.Verdict? {
+    recovery.verdicts(in: map, at: .zero + .seconds(seconds)).keys.first
+  }
+
+  @Test("It goes on once both followers have nothing newer, and never without any answer")
+  mutating func verified() {
+    _ = recovery.questions(in: map, at: .zero)
+    #expect(verdict(after: 1_000) == nil)
+    hear(b, 10)
+    #expect(verdict() == nil && recovery.questions(in: map, at: .zero) == [c: [0]])
+    hear(c, 99, run: 6)
+    #expect(verdict() == .verified)
+  }
+
+  @Test("A newer replica wins by a failover, or without one when that finds no winner")
+  mutating func newer() {
+    hear(b, 10)
+    hear(c, 11)
+    #expect(verdict() == .failOver)
+    for _ in 0..<4 { recovery.receiveUnelected([0]) }
+    #expect(verdict() == .yield(to: c, unheard: []))
+  }
+
+  @Test("With a follower down it goes on at a new base, and preserves that replica")
+  mutating func followerDown() {
+    hear(b, 10)
+    #expect(verdict(after: 4) == nil)
+    #expect(verdict(after: 5) == .proceed(unheard: [c], mayHaveLost: true))
+    hear(b, 11)
+    #expect(verdict(after: 5) == .yield(to: b, unheard: [c]))
+  }
+
+  @Test("A follower on a new disk, or a newer replica that cannot be served, proves nothing")
+  mutating func unproven() {
+    hear(b, 10)
+    hear(c, 0, hasForgotten: true)
+    #expect(verdict() == .proceed(unheard: [], mayHaveLost: true))
+    hear(c, 11, isPartial: true)
+    #expect(verdict() == .proceed(unheard: [], mayHaveLost: true))
+  }
+
+  @Test("After a clean stop one follower suffices, unless it has seen a later run")
+  mutating func clean() {
+    recovery = Self.recovery(isClean: true)
+    hear(b, 10)
+    #expect(verdict() == .verified)
+    hear(b, 1, run: 8)
+    #expect(verdict() == nil)
+    hear(c, 1, run: 8)
+    #expect(verdict() == .failOver)
+  }
+
+  @Test("Of two replicas the owner waits only a moment, and keeps its sequences")
+  mutating func pair() {
+    map = RingMap.simple(owner: a, followers: [b], slots: 1)
+    _ = recovery.questions(in: map, at: .zero)
+    #expect(verdict() == nil)
+    #expect(verdict(after: 1) == .proceed(unheard: [b], mayHaveLost: false))
+    hear(b, 11)
+    #expect(verdict() == .yield(to: b, unheard: []))
+  }
+
+  @Test("Answers from before another ownership count for nothing") mutating func otherEpoch() {
+    hear(b, 10)
+    hear(c, 10)
+    map.epochs[0] = 5
+    #expect(recovery.questions(in: map, at: .zero) == [b: [0], c: [0]] && verdict() == nil)
+  }
+}
