@@ -238,7 +238,9 @@ extension ChannelGroup {
     if ended == 0, committer.leaf == 0 { return .ending(.replaced) }
     // A later generation has no commits for the epochs before it, so a stale member's is accepted there. Only a restore's gap
     // leaves a fork as the likelier cause.
-    guard position.generation ?? 0 == 0 || position.missed > Limits.lossStride / 2 else { return nil }
+    guard position.generation ?? 0 == 0 || position.missed > Limits.lossStride / 2 else {
+      return nil
+    }
     return ended < position.epochAtLoss ? .ending(.rewound) : nil
   }
 
