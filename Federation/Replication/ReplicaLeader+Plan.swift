@@ -2,7 +2,7 @@ public import Base
 public import Ring
 
 extension ReplicaLeader.Plan {
-  /// What keeps a slot from being replicated as the map says.
+  /// A reason why a slot is not replicated as the map says.
   public enum Restriction: Sendable {
     /// The slot commits nothing.
     case held

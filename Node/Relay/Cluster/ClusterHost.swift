@@ -33,7 +33,7 @@ protocol SlotHolder: AnyObject, Sendable {
   func stop()
 }
 
-/// What the cluster's host needs of the accounts. On loop 0, unless a member says otherwise.
+/// The accounts, as the cluster's host uses them. On loop 0, unless a member says otherwise.
 protocol ClusterAccounts: AnyObject, Sendable {
   /// Whether the signing keys here are the cluster's. From any thread.
   var hasKeys: Guarded<Bool> { get }

@@ -10,7 +10,7 @@ import Slim
 import Store
 import Token
 
-/// What shards and sessions need of the accounts. On loop 0, unless a member says otherwise.
+/// The accounts, as shards and sessions use them. On loop 0, unless a member says otherwise.
 protocol AccountGate: AnyObject, Sendable {
   /// From any loop; the reply comes on `home`.
   func submit(

@@ -26,7 +26,7 @@ public struct NodeAddresses: Sendable {
   public var admin = ""
 }
 
-/// What all parts of a node share: settings, log, loops, store, and values that any thread may read. Variables are set while
+/// The shared state of a node: settings, log, loops, store, and values that any thread may read. Variables are set while
 /// the node opens, before another thread reads them.
 final class NodeContext: @unchecked Sendable {
   let settings: NodeSettings

@@ -15,7 +15,7 @@ final class Shard: @unchecked Sendable {
   /// The level of publishes that name none.
   let durability: Engine.Durability
   let node: NodeContext
-  /// It holds the shards, and their loops stop before it goes.
+  /// The data plane holds the shards, and outlives their loops.
   @safe unowned(unsafe) let plane: DataPlaneHost
   var engine: NodeEngine
   var sessions: SessionTable

@@ -121,7 +121,7 @@ struct ReplicaBatch: Sendable {
     if store.delete([range], into: &set) { wantsFlush = true }
   }
 
-  /// Of two usage counts by one author the larger one is newer.
+  /// The larger of two usage counts by one author is the newer.
   private mutating func isOutdated(_ row: Row) throws(Fault) -> Bool {
     let old = mayBlock ? try store.get(.tokens, key: row.key) : store.recent(.tokens, key: row.key)
     if old == nil, !mayBlock { isGivenUp = true }

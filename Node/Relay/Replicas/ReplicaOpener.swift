@@ -12,7 +12,7 @@ import Store
 /// A replica that its owner sealed lacks nothing, and one that won a failover lacks no acknowledged change. When an operator gave
 /// the owner up, no such proof exists, so the channels go on at a new base.
 final class ReplicaOpener: @unchecked Sendable {
-  /// What this node makes of replicas of slots that are its own by the map.
+  /// The result of turning replicas into slots of this node.
   struct Adoption {
     /// Slots that have rows, and were not handed over.
     var used: Set<UInt16>

@@ -88,7 +88,7 @@ final class RestoreReviewHost: @unchecked Sendable {
     stages.contains { $1.needsDecision && review.slots[$0]?.isAfterCrash == true }
   }
 
-  /// What keeps an owned slot from being replicated as the map says.
+  /// The review's restriction on the replication of an owned slot.
   func restriction(of slot: UInt16, in map: RingMap) -> ReplicaLeader.Plan.Restriction? {
     stages[slot]?.restriction(
       followers: map.followerSlice(of: slot), isAfterCrash: review.slots[slot]?.isAfterCrash == true
