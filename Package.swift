@@ -195,17 +195,74 @@ let package = Package(
         "page/views.js", "page/charts.js",
       ]),
     room(
-      "Relay", "Node/Relay",
+      "SlotStore", "Node/SlotStore",
+      [
+        "Base", "Digest", "BaseCrypto", "Store", "Codec", "ClusterMessages", "Ring", "Ownership",
+        "Engine", "Token",
+      ]),
+    room(
+      "NodeCore", "Node/NodeCore",
       [
         "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "AdminMessages",
-        "ChannelMessages", "ClusterMessages", "GrpcMessages", "RegistryMessages", "SlimMessages",
-        "WellKnownMessages", "Loop", "Tls", "Quic", "Http3", "Http", "Grpc", "Mcp", "P2P",
-        "P2PHost", "Engine", "Slim", "Token", "HttpApi", "Registry", "Gossip", "Ring", "Ownership",
-        "Replication", "Metadata",
-        "Membership", "Link", "LinkMail", "Checks", "Console", "Etcd", "Pipes", "DiskFiles", "Json",
+        "Loop", "Http", "Ring", "Engine", "Token", "SlotStore",
+      ]),
+    room(
+      "PeerRpc", "Node/PeerRpc",
+      [
+        "ClusterMessages", "Tls", "Http", "Grpc", "Link", "NodeCore",
+      ]),
+    room(
+      "DataPlane", "Node/DataPlane",
+      [
+        "Digest", "BaseCrypto", "ChannelMessages", "Tls", "Http", "Grpc", "Ownership", "Link",
+        "Engine", "Slim", "LinkMail", "Token", "SlotStore", "NodeCore", "PeerRpc",
+      ]),
+    room(
+      "ControlPlane", "Node/ControlPlane",
+      [
+        "Digest", "BaseCrypto", "DiskFiles", "AdminMessages", "ClusterMessages", "Tls", "Http",
+        "Grpc", "Pipes", "Replication", "Metadata", "Etcd", "Membership", "Engine", "Token",
+        "SlotStore", "NodeCore", "PeerRpc", "DataPlane",
+      ]),
+    room(
+      "Accounts", "Node/Accounts",
+      [
+        "Digest", "BaseCrypto", "AdminMessages", "ClusterMessages", "Grpc", "Ownership", "Engine",
+        "Token", "HttpApi", "SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane",
+      ]),
+    room(
+      "RegistryHost", "Node/RegistryHost",
+      [
+        "Digest", "BaseCrypto", "AdminMessages", "RegistryMessages", "WellKnownMessages", "Json",
+        "Tls", "Http", "Grpc", "Mcp", "P2P", "P2PHost", "Registry", "Gossip", "Token", "HttpApi",
+        "SlotStore", "NodeCore", "PeerRpc", "ControlPlane", "Accounts",
+      ]),
+    room(
+      "ReplicationHost", "Node/ReplicationHost",
+      [
+        "Digest", "BaseCrypto", "AdminMessages", "ClusterMessages", "Ownership", "Replication",
+        "Etcd", "Engine", "LinkMail", "Token", "SlotStore", "NodeCore", "PeerRpc", "DataPlane",
+        "ControlPlane",
+      ]),
+    room(
+      "Operations", "Node/Operations",
+      [
+        "Digest", "BaseCrypto", "AdminMessages", "ClusterMessages", "Json", "Http", "Grpc",
+        "Membership", "Engine", "Token", "HttpApi", "Checks", "Console", "SlotStore", "NodeCore",
+        "PeerRpc", "DataPlane", "ControlPlane", "Accounts", "RegistryHost",
+      ]),
+    room(
+      "Relay", "Node/Relay",
+      [
+        "Base", "BaseCrypto", "Report", "Settings", "AdminMessages", "ChannelMessages",
+        "GrpcMessages", "RegistryMessages", "SlimMessages", "Tls", "Http", "Grpc", "Quic", "Http3",
+        "Registry", "Replication", "Membership", "Engine", "Token", "SlotStore", "NodeCore",
+        "PeerRpc", "DataPlane", "ControlPlane", "Accounts", "RegistryHost", "ReplicationHost",
+        "Operations",
       ]),
     program(
-      "posthoused", "Node/posthoused", ["Base", "Report", "Settings", "Relay", "CCommit"],
+      "posthoused", "Node/posthoused",
+      ["Base", "Report", "Settings", "NodeCore", "Relay", "CCommit"],
       cold: true),
 
     // Admin: what operators type.
@@ -214,8 +271,9 @@ let package = Package(
       [
         "Base", "BaseCrypto", "Report", "Settings", "Codec", "AdminMessages", "ChannelMessages",
         "GrpcMessages", "SlimMessages", "Loop", "Tls", "Grpc", "Http", "Json", "Store", "Checks",
+        "Pipes",
       ], cold: true),
-    program("posthouse", "Admin/posthouse", ["Base", "Control", "Relay", "CCommit"], cold: true),
+    program("posthouse", "Admin/posthouse", ["Control", "CCommit"], cold: true),
 
     // Agent: the side that encrypts. No room of the relay can reach it.
     .systemLibrary(
@@ -255,7 +313,10 @@ let package = Package(
       ["Base", "Digest", "Codec", "TaskMessages", "WellKnownMessages", "P2P"]),
     room(
       "AgentTesting", "Agent/AgentTesting",
-      ["Base", "Report", "Settings", "AdminMessages", "Loop", "Grpc", "Relay", "AgentKit"],
+      [
+        "Base", "Report", "Settings", "AdminMessages", "Loop", "Grpc", "NodeCore", "Relay",
+        "AgentKit",
+      ],
       cold: true),
 
     // `swift build` takes one product at a time, and would leave a core idle at the end of each.
@@ -323,8 +384,9 @@ let package = Package(
         "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "AdminMessages",
         "ChannelMessages", "ClusterMessages", "GrpcMessages", "SlimMessages", "TestMessages",
         "Loop", "Tls", "Http3", "Http", "Grpc", "Engine", "Slim", "Token", "HttpApi", "Ring",
-        "Ownership", "Replication",
-        "Membership", "Link", "LinkMail", "Metadata", "Etcd", "Relay", "TestKit", "Json",
+        "Ownership", "Replication", "Membership", "Link", "LinkMail", "Metadata", "Etcd",
+        "SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane", "Accounts",
+        "ReplicationHost", "Operations", "Relay", "TestKit", "Json",
       ]),
     suite("RegistryTests", ["Base", "Registry", "Seeded"]),
     suite(
@@ -381,8 +443,8 @@ let package = Package(
         "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "AdminMessages",
         "ChannelMessages", "ClusterMessages", "EtcdMessages", "RegistryMessages", "SlimMessages",
         "Loop", "Http", "Grpc", "Engine", "Token", "Ring", "Ownership", "Replication", "Metadata",
-        "Checks", "Relay",
-        "TestKit", "machine",
+        "Checks", "SlotStore", "NodeCore", "PeerRpc", "ControlPlane", "Accounts", "ReplicationHost",
+        "Operations", "Relay", "TestKit", "machine",
       ]),
     program(
       "bench", "Tests/bench", ["Base", "Report", "TestKit"], cold: true,
@@ -410,7 +472,7 @@ let package = Package(
         "Base", "Digest", "Settings", "Store", "Codec", "GrpcMessages", "SlimMessages",
         "TaskMessages", "TestMessages", "Loop", "Http", "Grpc", "Engine", "Token", "Ring",
         "Ownership",
-        "Registry", "Link", "LinkMail", "Membership", "Relay", "BaseCrypto", "MLSCrypto", "MLS",
+        "Registry", "Link", "LinkMail", "Membership", "SlotStore", "BaseCrypto", "MLSCrypto", "MLS",
         "AgentKit", "P2P", "Tasks", "Json", "Mcp", "Seeded",
       ]),
   ],

@@ -12,9 +12,11 @@ lint:
     - Proto/schema/posthouse/slimb # SLIM, family B
   ignore_only:
     # Published names: renaming a message changes the code that others generated. RPCs share a message where they answer alike.
-    RPC_REQUEST_RESPONSE_UNIQUE: [Proto/schema/posthouse/v1/admin.proto]
-    RPC_REQUEST_STANDARD_NAME: [Proto/schema/posthouse/v1/admin.proto]
-    RPC_RESPONSE_STANDARD_NAME: [Proto/schema/posthouse/v1/admin.proto]
+    RPC_REQUEST_RESPONSE_UNIQUE: [Proto/schema/posthouse/v1/admin.proto, Proto/schema/posthouse/cluster]
+    RPC_REQUEST_STANDARD_NAME: [Proto/schema/posthouse/v1/admin.proto, Proto/schema/posthouse/cluster]
+    RPC_RESPONSE_STANDARD_NAME: [Proto/schema/posthouse/v1/admin.proto, Proto/schema/posthouse/cluster]
+    # The service's name is in the path of every call between nodes.
+    SERVICE_SUFFIX: [Proto/schema/posthouse/cluster]
     # MLS_KIND_NONE says something: a message that is not MLS.
     ENUM_ZERO_VALUE_SUFFIX: [Proto/schema/posthouse/v1/channel.proto]
 breaking:

@@ -5,12 +5,11 @@ internal import Settings
 public enum ControlProgram {
   /// `arguments` without the program's name.
   public static func run(
-    arguments: [String], environment: [String: String], terminal: any Terminal,
-    offline: @escaping OfflineOpener
+    arguments: [String], environment: [String: String], terminal: any Terminal
   ) -> ExitCode {
     run(
       arguments: arguments, environment: environment, terminal: terminal,
-      openers: .standard(offline: offline))
+      openers: .standard)
   }
 
   static func run(

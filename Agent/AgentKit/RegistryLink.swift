@@ -195,7 +195,7 @@ package actor RegistryLink {
     }
   }
 
-  /// `Node/Relay/Registry/PeerProofs.swift` says what is signed. Each time is later than the one before.
+  /// `Node/RegistryHost/PeerProofs.swift` says what is signed. Each time is later than the one before.
   private func prove(_ path: String, _ request: [UInt8]) throws(AgentError) -> String {
     lastTime = max(lastTime + 1, Int64(Date().timeIntervalSince1970 * 1_000_000) * 1_000)
     let digest = Text.hex(ChannelEngine.suite.hash(request))

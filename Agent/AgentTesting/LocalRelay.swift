@@ -4,6 +4,7 @@ internal import Base
 internal import FoundationEssentials
 internal import Grpc
 internal import Loop
+internal import NodeCore
 internal import Relay
 internal import Report
 internal import Settings

@@ -278,6 +278,8 @@ public enum NodeStart: Sendable {
   /// `--check`: say whether it could run like this, exit 0 or 2.
   case check(NodeSettings, Settings)
   case run(NodeSettings, Settings)
+  /// `--offline`: serve the admin socket of this data directory, and nothing else.
+  case offline(String)
 
   /// The file read when `--config` and `POSTHOUSE_CONFIG` name none and it exists.
   public static let standardConfig = "/etc/posthouse/posthouse.toml"
@@ -292,6 +294,7 @@ public enum NodeStart: Sendable {
     case .run(let run): parsed = run
     }
     if parsed.has("--version") { return .version }
+    if let directory = parsed.value("--offline") { return .offline(directory) }
     let settings = try load(parsed, environment: environment, standardConfig: standardConfig)
     var node = try NodeSettings(settings)
     node.takesOver = parsed.has("--takeover")
@@ -362,6 +365,10 @@ public enum NodeStart: Sendable {
         "--takeover", "Take the listening sockets of the node that runs on these settings."),
       CommandOption(
         "--check", "Read the settings and the certificates they name, say what is wrong, and end."),
+      CommandOption(
+        "--offline", value: "DIR",
+        "Serve only the admin socket of a stopped node until standard input closes; `posthouse` runs this."
+      ),
       CommandOption("--version", "Print the version."),
     ], commands: [],
     ending:

@@ -39,7 +39,8 @@ public struct Election: Sendable {
 
   public enum Outcome: Sendable {
     case polled(FailoverBallot)
-    case failedOver(count: Int)
+    /// `missedVoter`: a follower has not voted, so another round may decide more slots.
+    case failedOver(count: Int, missedVoter: Bool = false)
     case failed(Fault)
   }
 
@@ -63,6 +64,7 @@ public struct Election: Sendable {
     var ballot: FailoverBallot?
     var losses: [NodeID: UInt64] = [:]
     var unanswered = 0
+    var missedVoter = false
   }
 
   public var effects: [Effect] = []
@@ -138,13 +140,14 @@ public struct Election: Sendable {
         round: id, ballot, promises: phase == .promising, isPlanned: rounds[id]!.cause != .silence))
   }
 
-  /// Takes a voter's answer. Answers to a poll that come after its count never pass for promises.
+  /// Takes a voter's answer; no votes: it is silent, or abstains. Answers to a poll that come after its count never pass for promises.
   public mutating func receiveVotes(
     _ votes: [FailoverVote], arePromises: Bool, from voter: NodeID, lacksSpace: Bool,
     round id: UInt64, at now: Instant
   ) {
     guard rounds[id]?.phase == (arePromises ? .promising : .polling) else { return }
     rounds[id]!.ballot!.receive(votes, from: voter)
+    if votes.isEmpty { rounds[id]!.missedVoter = true }
     if lacksSpace { rounds[id]!.ballot!.lackingSpace.insert(voter) }
     rounds[id]!.unanswered -= 1
     let ballot = rounds[id]!.ballot!
@@ -174,7 +177,8 @@ public struct Election: Sendable {
   ) {
     precondition(rounds[id]?.phase == .committing, "round \(id) does not commit")
     switch result {
-    case .success(let count): end(id, .failedOver(count: count), at: now)
+    case .success(let count):
+      end(id, .failedOver(count: count, missedVoter: rounds[id]!.missedVoter), at: now)
     case .failure(let fault): end(id, .failed(fault), at: now)
     }
   }

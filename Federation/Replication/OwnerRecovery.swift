@@ -46,9 +46,9 @@ public struct OwnerRecovery: Sendable {
   /// The time of the first question about each slot, and of the first answer.
   private var askedAt: [UInt16: Instant] = [:]
   private var answeredAt: [UInt16: Instant] = [:]
-  /// The number of failovers that have left each slot with this node.
+  /// The number of failovers in which all followers have voted, and that have left each slot with this node.
   private var elections: [UInt16: Int] = [:]
-  /// A voter may miss one failover. A slot that wins none of so many has no in-sync marks, and yields without that proof.
+  /// An in-sync mark may be on its way. A slot that wins none of so many has no in-sync marks, and yields without that proof.
   private static let mostElections = 4
 
   public init(
@@ -57,6 +57,31 @@ public struct OwnerRecovery: Sendable {
   ) {
     (self.own, self.ranks, self.isClean) = (own, ranks, isClean)
     (self.waitsForQuorum, self.mayFailOver) = (waitsForQuorum, mayFailOver)
+  }
+
+  /// Ranks this node's rows of every slot at its start. `uncompared`: the ranks that the last run has left. `lastRun`: that run's
+  /// incarnation and last position. `arrived`: the epochs of hand-overs to this node that are complete.
+  public static func ranksAtStart(
+    of own: NodeID, in map: RingMap, replicas: (UInt16) -> Replica?,
+    uncompared: [UInt16: ReplicaRank],
+    lastRun: (incarnation: UInt64, position: UInt64), arrived: [(slot: UInt16, epoch: UInt64)]
+  ) -> [UInt16: ReplicaRank] {
+    // A hand-over that is complete has all of its epoch, and so has what its source keeps.
+    func handedOver(in epoch: UInt64) -> ReplicaRank {
+      ReplicaRank(epoch: epoch + 1, incarnation: 0, position: 0)
+    }
+    var ranks: [UInt16: ReplicaRank] = [:]
+    for slot in 0..<UInt16(clamping: map.slotCount) {
+      if let replica = replicas(slot) {
+        ranks[slot] = replica.state == .sealed ? handedOver(in: replica.epoch) : replica.rank
+      } else {
+        let written = ReplicaRank(
+          epoch: map.epoch(of: slot), incarnation: lastRun.incarnation, position: lastRun.position)
+        ranks[slot] = map.owner(of: slot) == own ? uncompared[slot] ?? written : ReplicaRank.none
+      }
+    }
+    for (slot, epoch) in arrived { ranks[slot] = max(ranks[slot] ?? .none, handedOver(in: epoch)) }
+    return ranks
   }
 
   /// The slots that this node owns and has yet to compare, ascending.
@@ -89,7 +114,7 @@ public struct OwnerRecovery: Sendable {
     }
   }
 
-  /// Takes note of slots whose failover has ended. Those that stay with this node have found no winner.
+  /// Takes note of slots whose failover has ended with the votes of all followers. Those that stay with this node have found no winner.
   public mutating func receiveUnelected(_ slots: [UInt16]) {
     for slot in slots { elections[slot, default: 0] += 1 }
   }
@@ -140,7 +165,10 @@ public struct OwnerRecovery: Sendable {
       return mayHaveLost || !awaited.isEmpty
         ? .proceed(unheard: awaited, mayHaveLost: mayHaveLost) : .verified
     }
-    if isProven, mayFailOver, elections[slot] ?? 0 < Self.mostElections { return .failOver }
+    let isLate = now - (answeredAt[slot] ?? now) >= .seconds(Limits.recoveryFailoverSeconds)
+    if isProven, mayFailOver, !isLate, elections[slot] ?? 0 < Self.mostElections {
+      return .failOver
+    }
     return .yield(to: best.key, unheard: awaited)
   }
 }
@@ -151,6 +179,8 @@ extension Limits {
   public static let recoveryMilliseconds: Int64 = 5_000
   /// Milliseconds for which such an owner waits for followers that its acknowledgements do not rest on.
   public static let recoveryAloneMilliseconds: Int64 = 250
+  /// Seconds for which such an owner repeats a failover that a voter misses. Then the slot yields, at a new base.
+  public static let recoveryFailoverSeconds: Int64 = 30
   /// Seconds in touch with the metadata after which a node takes its map for current: it owns no further slot from an earlier
   /// run.
   public static let recoverySeconds = 30

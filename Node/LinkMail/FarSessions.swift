@@ -111,7 +111,7 @@ public struct FarSessions {
     use.cursor = nil
     if !use.waits {
       let number = introduce(ref, to: use.owner, &effects)
-      effects.append(.mail(use.owner, .unsubscribe(far.id, channel: number)))
+      effects.append(.mail(use.owner, .request(far.id, channel: number, .unsubscribe)))
     }
   }
 
@@ -288,7 +288,7 @@ public struct FarSessions {
       use.number = introduce(use.ref, to: use.owner, &effects)
       (use.introducedIn, use.introducedTo) = (introductionRound, use.owner)
     }
-    effects.append(.mail(use.owner, .publish(far.id, channel: use.number, publication)))
+    effects.append(.mail(use.owner, .request(far.id, channel: use.number, .publish(publication))))
   }
 
   /// Asks for the cursor as it stands: behind what came, for what is left of its limit.
@@ -308,12 +308,9 @@ public struct FarSessions {
     let number = introduce(use.ref, to: use.owner, &effects)
     let start = cursor.last.map { Start.sequence(min($0, Limits.maxSequence) + 1) } ?? cursor.start
     let limit = cursor.limit == 0 ? 0 : cursor.limit - cursor.count
-    effects.append(
-      .mail(
-        use.owner,
-        .subscribe(
-          far.id, channel: number, start: start, follow: cursor.follow, limit: limit,
-          token: cursor.asked)))
+    let wanted = SubscribeRequest(
+      start: start, follow: cursor.follow, limit: limit, token: cursor.asked)
+    effects.append(.mail(use.owner, .request(far.id, channel: number, .subscribe(wanted))))
   }
 
   // MARK: from owners
@@ -581,7 +578,7 @@ public struct FarSessions {
       guard use.owner != owner || use.waits else { continue }
       if use.owner != owner, !use.waits, use.cursor != nil, far.opened.contains(use.owner) {
         let number = introduce(ref, to: use.owner, &effects)
-        effects.append(.mail(use.owner, .unsubscribe(far.id, channel: number)))
+        effects.append(.mail(use.owner, .request(far.id, channel: number, .unsubscribe)))
       }
       let last = use.owner
       use.owner = owner

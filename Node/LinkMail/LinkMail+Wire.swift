@@ -21,17 +21,17 @@ extension LinkMail {
       w.append(bigEndian: number)
       w.append(family.rawValue)
       w.append(text: name)
-    case .publish(let session, let channel, let p):
+    case .request(let session, let channel, .publish(let p)):
       w.append(p.request == nil ? 3 : 24, session, channel)
       w.append(p)
       if let request = p.request { w.append(request) }
-    case .subscribe(let session, let channel, let start, let follow, let limit, let token):
+    case .request(let session, let channel, .subscribe(let wanted)):
       w.append(4, session, channel)
-      w.append(start)
-      w.append(UInt8(follow ? 1 : 0))
-      w.append(bigEndian: limit)
-      w.append(bigEndian: token)
-    case .unsubscribe(let session, let channel): w.append(5, session, channel)
+      w.append(wanted.start)
+      w.append(UInt8(wanted.follow ? 1 : 0))
+      w.append(bigEndian: wanted.limit)
+      w.append(bigEndian: wanted.token)
+    case .request(let session, let channel, .unsubscribe): w.append(5, session, channel)
     case .credit(let session, let bytes):
       w.append(6, session)
       w.append(bigEndian: bytes)
@@ -129,12 +129,15 @@ extension LinkMail {
     case 1: self = try LinkMail.opened(&r)
     case 2:
       self = .channel(try r.bigEndian(), try r.family(), name: try r.text(Limits.channelNameBytes))
-    case 3: self = .publish(try r.session(), channel: try r.bigEndian(), try r.publication())
+    case 3:
+      self = .request(try r.session(), channel: try r.bigEndian(), .publish(try r.publication()))
     case 4:
-      self = .subscribe(
-        try r.session(), channel: try r.bigEndian(), start: try r.start(), follow: try r.mark(),
-        limit: try r.bigEndian(), token: try r.bigEndian())
-    case 5: self = .unsubscribe(try r.session(), channel: try r.bigEndian())
+      self = try .request(
+        r.session(), channel: r.bigEndian(),
+        .subscribe(
+          SubscribeRequest(
+            start: r.start(), follow: r.mark(), limit: r.bigEndian(), token: r.bigEndian())))
+    case 5: self = .request(try r.session(), channel: try r.bigEndian(), .unsubscribe)
     case 6: self = .credit(try r.session(), bytes: try r.bigEndian())
     case 7: self = .closed(try r.session())
     case 8:
@@ -182,7 +185,7 @@ extension LinkMail {
       let (id, channel) = (try r.session(), try r.bigEndian(UInt32.self))
       var publication = try r.publication()
       publication.request = try r.request()
-      self = .publish(id, channel: channel, publication)
+      self = .request(id, channel: channel, .publish(publication))
     default: throw .malformed
     }
   }

@@ -10,10 +10,7 @@ public enum LinkMail: Sendable {
   /// A session that will use channels there.
   case opened(SessionID, Principal, SessionKind)
   case channel(UInt32, Family, name: String)
-  case publish(SessionID, channel: UInt32, Publication)
-  case subscribe(
-    SessionID, channel: UInt32, start: Start, follow: Bool, limit: UInt64, token: UInt64)
-  case unsubscribe(SessionID, channel: UInt32)
+  case request(SessionID, channel: UInt32, SessionRequest)
   case credit(SessionID, bytes: UInt64)
   case closed(SessionID)
   // To the node that has the sessions.

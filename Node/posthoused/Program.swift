@@ -1,5 +1,6 @@
 import Base
 import FoundationEssentials
+import NodeCore
 import Relay
 import Report
 import Settings
@@ -21,6 +22,21 @@ import Settings
     case .version: say("posthoused \(PosthouseVersion.full)")
     case .check(let node, let settings): check(node, settings)
     case .run(let node, let settings): serve(node, settings)
+    case .offline(let directory): serveOffline(directory)
+    }
+  }
+
+  /// Prints one line: `READY`, or a fault's code and detail.
+  private static func serveOffline(_ directory: String) {
+    leaveMemoryOutOfCoreDumps()
+    do {
+      let node = try OfflineNode(data: directory)
+      say("READY")
+      while readLine() != nil {}
+      node.close()
+    } catch {
+      say("\(error.code.rawValue) \(error.detail.split(separator: "\n").joined(separator: " "))")
+      endProcess(1)
     }
   }
 

@@ -110,17 +110,32 @@ struct Emitter {
     out.doc(comment(path, or: "`\(proto)`."))
     try out.block("public enum \(name)") { out throws(GenerationError) in
       out.line("public static let serviceName = \"\(proto)\"")
+      // Nodes call each other through one generic function, which takes the messages' types from the method.
+      let isTyped = name == "ClusterService"
+      if isTyped {
+        out.line("public struct Method<Request: ProtoMessage, Response: ProtoMessage>: Sendable {")
+        out.line("  public let name: String")
+        out.line("  public init(_ name: String) { self.name = name }")
+        out.line("}")
+      }
       for (i, m) in s.methods.enumerated() {
         let (input, output) = (try names.name(m.input), try names.name(m.output))
         let signature =
           (m.clientStreaming ? "stream " : "") + input + " -> "
           + (m.serverStreaming ? "stream " : "") + output
         out.doc(comment(path + [2, Int32(i)], or: "`\(signature)`."))
+        if isTyped {
+          out.line(
+            "public static let \(Casing.lower(m.name)) = Method<\(input), \(output)>(\"\(m.name)\")"
+          )
+          continue
+        }
         out.line("public static let \(Casing.lower(m.name)) = MethodDescriptor(")
         out.line("  path: \"/\(proto)/\(m.name)\",")
         out.line(
           "  clientStreaming: \(m.clientStreaming), serverStreaming: \(m.serverStreaming))")
       }
+      if isTyped { return }
       out.line("public static let methods: [MethodDescriptor] = [")
       for m in s.methods { out.line("  \(Casing.lower(m.name)),") }
       out.line("]")

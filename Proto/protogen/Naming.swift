@@ -41,7 +41,8 @@ let namingRules: [String: NamingRule] = [
     renamed: ["Durability": "ChannelDurability"]),
   "posthouse/v1/admin.proto": NamingRule(module: .admin, prefix: "Admin", output: "Admin.swift"),
   "posthouse/cluster/v1/cluster.proto": NamingRule(
-    module: .cluster, prefix: "Cluster", output: "Cluster.swift"),
+    module: .cluster, prefix: "Cluster", output: "Cluster.swift",
+    renamed: ["Cluster": "ClusterService"]),
   "etcdserverpb/rpc.proto": NamingRule(module: .etcd, prefix: "Etcd", output: "Etcd.swift"),
   "posthouse/cluster/v1/repair.proto": NamingRule(
     module: .cluster, prefix: "Cluster", output: "Repair.swift"),

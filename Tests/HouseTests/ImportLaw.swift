@@ -41,9 +41,26 @@ struct ImportLaw {
   /// Cold edges that may use FoundationEssentials (JSON, dates, files); the whole of Foundation, never.
   /// Crypto reads and writes the signing-key file, once at start and at a rotation.
   static let coldEdges: Set<String> = [
-    "Base/Crypto", "Base/Settings", "Node/Relay", "Node/posthoused", "Admin/Control",
+    "Base/Crypto", "Base/Settings", "Node/NodeCore", "Node/ControlPlane", "Node/Relay",
+    "Node/posthoused", "Admin/Control",
     "Admin/posthouse", "Agent/AgentKit", "Agent/agentanycastd", "Agent/Sidecar",
     "Agent/AgentABI", "Agent/AgentTesting",
+  ]
+
+  /// The hosts of a node, bottom first, each with the hosts that it may import.
+  static let hosts: [(name: String, may: Set<String>)] = [
+    ("SlotStore", []),
+    ("NodeCore", ["SlotStore"]),
+    ("PeerRpc", ["NodeCore"]),
+    ("DataPlane", ["SlotStore", "NodeCore", "PeerRpc"]),
+    ("ControlPlane", ["SlotStore", "NodeCore", "PeerRpc", "DataPlane"]),
+    ("Accounts", ["SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane"]),
+    ("ReplicationHost", ["SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane"]),
+    ("RegistryHost", ["SlotStore", "NodeCore", "PeerRpc", "ControlPlane", "Accounts"]),
+    (
+      "Operations",
+      ["SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane", "Accounts", "RegistryHost"]
+    ),
   ]
 
   static let relaySide = ["Base", "Proto", "Transport", "Registry", "Federation", "Node"]
@@ -73,6 +90,32 @@ struct ImportLaw {
     }
   }
 
+  @Test("A node's hosts import only the hosts below them, and stay small", arguments: hosts.indices)
+  func hostTargets(index: Int) throws {
+    let (name, may) = Self.hosts[index]
+    let forbidden = Set(Self.hosts.map(\.name) + ["Relay"]).subtracting(may)
+    var lines = 0
+    for file in Repository.files(under: "Node/" + name, suffix: ".swift") {
+      let text = try Repository.text(file)
+      lines += text.utf8.count { $0 == UInt8(ascii: "\n") }
+      #expect(forbidden.isDisjoint(with: Repository.imports(of: text)), "\(file)")
+    }
+    #expect((1...8_000).contains(lines), "\(name) has \(lines) lines")
+  }
+
+  @Test("The command line links no host of a node")
+  func commandLine() throws {
+    let needs = Dictionary(
+      uniqueKeysWithValues: try Repository.targets().map { ($0.name, $0.needs) })
+    var open = try #require(needs["posthouse"])
+    var reached: Set<String> = []
+    while let next = open.popLast() {
+      if reached.insert(next).inserted { open += needs[next] ?? [] }
+    }
+    #expect(
+      reached.contains("Grpc") && reached.isDisjoint(with: Self.hosts.map(\.name) + ["Relay"]))
+  }
+
   @Test("Only adapters import C modules and the C library")
   func cModules() throws {
     for room in Self.rooms where !Self.adapters.contains(room) {
@@ -84,7 +127,8 @@ struct ImportLaw {
             && (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains(letters[1])
           #expect(!isC, "\(file) imports \(module)")
           let isHost =
-            room == "Node/Relay" || room == "Admin/Control" || room.hasPrefix("Node/posthoused")
+            room == "Node/ControlPlane" || room == "Admin/Control"
+            || room.hasPrefix("Node/posthoused")
             || room.hasPrefix("Admin/posthouse") || room == "Proto/protogen"
             || room == "Agent/agentanycastd"
           #expect(module != "Glibc" || isHost, "\(file) imports Glibc")

@@ -148,8 +148,9 @@ import Testing
       switch mail {
       case .opened: return "opened"
       case .channel: return "channel"
-      case .subscribe(_, _, .replay, _, _, _): return "subscribe"
-      case .publish(_, _, let p): return "publish \(EngineRig.text(p.frame)) \(p.producerSequence)"
+      case .request(_, _, .subscribe(let wanted)) where wanted.start == .replay: return "subscribe"
+      case .request(_, _, .publish(let p)):
+        return "publish \(EngineRig.text(p.frame)) \(p.producerSequence)"
       default: return "?"
       }
     }
@@ -182,7 +183,7 @@ import Testing
         guard case .mail(_, let mail) = effect else { return nil }
         switch mail {
         case .channel: return "channel"
-        case .publish(_, _, let p): return EngineRig.text(p.frame)
+        case .request(_, _, .publish(let p)): return EngineRig.text(p.frame)
         default: return nil
         }
       }
@@ -214,7 +215,7 @@ import Testing
         into: &made)
     }
     let tokens = made.compactMap { effect -> UInt64? in
-      if case .mail(_, .publish(_, _, let p)) = effect { p.token } else { nil }
+      if case .mail(_, .request(_, _, .publish(let p))) = effect { p.token } else { nil }
     }
     #expect(tokens.map { $0 & FarSessions.awaited == 0 } == [false, false, false, true, false])
     made = []
@@ -257,11 +258,12 @@ import Testing
       switch effect {
       case .mail(_, .opened(let id, _, _)): "opened \(id.value)"
       case .mail(_, .channel(let number, _, let name)): "\(name) is \(number)"
-      case .mail(_, .publish(let id, let channel, let p)):
+      case .mail(_, .request(let id, let channel, .publish(let p))):
         "publish \(id.value) \(channel) \(p.producerSequence)"
-      case .mail(_, .subscribe(let id, let channel, let start, _, let limit, let token)):
-        "subscribe \(id.value) \(channel) \(start) \(limit) as \(token)"
-      case .mail(_, .unsubscribe(let id, let channel)): "unsubscribe \(id.value) \(channel)"
+      case .mail(_, .request(let id, let channel, .subscribe(let wanted))):
+        "subscribe \(id.value) \(channel) \(wanted.start) \(wanted.limit) as \(wanted.token)"
+      case .mail(_, .request(let id, let channel, .unsubscribe)):
+        "unsubscribe \(id.value) \(channel)"
       case .mail(_, .closed(let id)): "closed \(id.value)"
       case .mail(_, .credit(let id, _)): "credit \(id.value)"
       case .deliver(let ids, _, let delivery, _): "deliver \(delivery.sequence) \(ids.map(\.value))"

@@ -185,18 +185,18 @@ final class FarWorld {
     case .channel(let number, _, let name):
       guard let ref = refs.first(where: { $0.name == name }) else { return }
       near.introduce(number, ref, by: Self.home)
-    case .publish(let id, let channel, let publication):
+    case .request(let id, let channel, .publish(let publication)):
       use(id, channel) { engine, proxy, origin, ref, now in
         engine.receivePublish(
           proxy, kind: origin.kind, principal: origin.principal, channel: ref, publication, at: now)
       }
-    case .subscribe(let id, let channel, let start, let follow, let limit, let token):
+    case .request(let id, let channel, .subscribe(let wanted)):
       use(id, channel) { engine, proxy, origin, ref, now in
         engine.receiveSubscribe(
-          proxy, kind: origin.kind, principal: origin.principal, channel: ref, start: start,
-          follow: follow, limit: limit, token: token, at: now)
+          proxy, kind: origin.kind, principal: origin.principal, channel: ref, start: wanted.start,
+          follow: wanted.follow, limit: wanted.limit, token: wanted.token, at: now)
       }
-    case .unsubscribe(let id, let channel):
+    case .request(let id, let channel, .unsubscribe):
       use(id, channel) { engine, proxy, _, ref, now in
         engine.receiveUnsubscribe(proxy, channel: ref, at: now)
       }

@@ -153,7 +153,7 @@ import Testing
     var out = ""
     dump(frame, to: &out)
     switch frame {
-    case .mail(_, .publish(_, _, let publication)): out += "\(publication.frame.array())"
+    case .mail(_, .request(_, _, .publish(let publication))): out += "\(publication.frame.array())"
     case .mail(_, .deliver(_, _, let delivery)): out += "\(delivery.frame.array())"
     case .mail(_, .live(let message)): out += "\(message.frame.array())"
     default: break

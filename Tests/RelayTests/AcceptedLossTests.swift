@@ -4,6 +4,8 @@ import Codec
 import Loop
 import Testing
 
+@testable import ControlPlane
+@testable import NodeCore
 @testable import Relay
 @testable import Ring
 
@@ -31,21 +33,19 @@ import Testing
   func otherWitness() throws {
     let cluster = try TestCluster.moving()
     let (witness, held) = (cluster.nodes[0].cluster!, cluster.nodes[1].cluster!)
-    let bytes = try #require(
-      held.loop.call { () -> [UInt8] in
+    let request = try #require(
+      held.loop.call { () -> ClusterProveRequest in
         var request = ClusterProveRequest()
         (request.relay, request.directory, request.asks) = (
-          held.shown(), held.shownDirectory(), true
+          held.roster.shown(), held.proof.shownDirectory(), true
         )
         request.relay?.held = DirectoryDoubt.old.word
-        return request.encoded()
+        return request
       })
     let answered = Guarded<DirectoryDoubt?>(nil)
     let noted = witness.loop.call { () -> Bool in
-      witness.serveProof(bytes, from: held.own) { result in
-        answered.value = (try? ClusterProveResponse(decoding: result.get()))?.doubt
-      }
-      return witness.proof.doubted[held.own]?.doubt == .old
+      answered.value = try? witness.witness.answer(request, from: held.own).doubt
+      return witness.witness.doubted[held.own]?.doubt == .old
     }
     #expect(noted == true && answered.value == .unspecified)
   }

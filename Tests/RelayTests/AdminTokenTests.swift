@@ -3,7 +3,7 @@ import Base
 import BaseCrypto
 import Testing
 
-@testable import Relay
+@testable import Accounts
 
 @Suite("Named, read-only and revoked admin tokens", .timeLimit(.minutes(10)))
 struct AdminTokenTests {

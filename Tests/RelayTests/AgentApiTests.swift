@@ -9,7 +9,10 @@ import TestKit
 import Testing
 import Token
 
+@testable import Accounts
 @testable import HttpApi
+@testable import NodeCore
+@testable import Operations
 @testable import Relay
 
 /// Agents and key packages as clients see them: over HTTP, at a running node.

@@ -6,6 +6,7 @@ import Loop
 import Settings
 import Testing
 
+@testable import NodeCore
 @testable import Relay
 
 /// The HTTP version of this target's agents: 2, or 3 when `POSTHOUSE_TEST_HTTP3` is set.

@@ -7,7 +7,8 @@ import Testing
 import Tls
 
 @testable import BaseCrypto
-@testable import Relay
+@testable import NodeCore
+@testable import PeerRpc
 
 @Suite("Calls between nodes that share a stream", .timeLimit(.minutes(5)))
 struct CallStreamTests {
@@ -63,7 +64,8 @@ struct CallStreamTests {
       answer: [UInt8]?, code: FaultCode?
     ) {
       let ended = Handoff<Result<[UInt8], Fault>>()
-      caller.call(NodeID(2), ClusterCalls.streamed, request, timeout: timeout, on: loop) {
+      caller.call(NodeID(2), BinaryCall(ClusterCalls.streamed), request, timeout: timeout, on: loop)
+      {
         ended.put($0)
       }
       switch ended.take() {

@@ -2,12 +2,12 @@ import Base
 import Testing
 import Token
 
-@testable import Relay
+@testable import Accounts
 
 @Suite("Bound keys in a mixed cluster", .timeLimit(.minutes(10))) struct ClusterBindingTests {
   @Test("No bound key is issued while a node does not enforce them")
   func olderNode() throws {
-    let cluster = try TestCluster.withTokens(2, lackedMethods: [ClusterTokens.boundKeysMethod])
+    let cluster = try TestCluster.withTokens(2, lackedMethods: ["BoundKeys"])
     defer { cluster.end() }
     let key = try cluster.tenant(0, "acme")
     let bound = TokenAction.createBoundKey(

@@ -11,6 +11,10 @@ import Ring
 import Settings
 import Testing
 
+@testable import ControlPlane
+@testable import NodeCore
+@testable import Operations
+@testable import PeerRpc
 @testable import Relay
 
 @Suite(
@@ -151,7 +155,7 @@ struct ClusterExileTests {
   @Test(
     "What a member says of an exile counts with the second sync that nobody answers, and not late")
   func word() {
-    var exile = Exile()
+    var exile = ExileState()
     #expect(exile.receiveUnanswered() == nil)
     exile.receiveWord("n2", sentAfter: exile.timesTaken)
     #expect(exile.receiveUnanswered() == nil)
@@ -219,18 +223,18 @@ struct ClusterExileTests {
       message: .gossip, updates: [MemberUpdate(member, by: from.own)])
     let isDone = Lock(false)
     from.calls.call(
-      node.cluster!.own, "Packet", packet.encoded, timeout: .seconds(5), on: other.loops[0]
+      node.cluster!.own, .packet, packet.encoded, timeout: .seconds(5), on: other.loops[0]
     ) { _ in isDone.withLock { $0 = true } }
     try awaitThat { isDone.withLock { $0 } }
   }
 
   private func seen(_ id: NodeID, by node: NodeHost) -> Member? {
     let cluster = node.cluster!
-    return cluster.loop.call { cluster.membership?.member(id) } ?? nil
+    return cluster.loop.call { cluster.members.membership?.member(id) } ?? nil
   }
 
   private func place(of id: NodeID, at node: NodeHost) -> String? {
     let cluster = node.cluster!
-    return cluster.loop.call { cluster.linked[id]?.description } ?? nil
+    return cluster.loop.call { cluster.roster.linked[id]?.description } ?? nil
   }
 }

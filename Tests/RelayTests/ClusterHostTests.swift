@@ -14,7 +14,12 @@ import Settings
 import Store
 import Testing
 
+@testable import ControlPlane
+@testable import NodeCore
+@testable import Operations
+@testable import PeerRpc
 @testable import Relay
+@testable import ReplicationHost
 
 /// Asks a node's admin service.
 func ask<Response: ProtoMessage>(
@@ -321,12 +326,12 @@ struct ClusterHostTests {
     let slow = Lock<[Result<[UInt8], Fault>]>([])
     let fast = Lock<[Result<[UInt8], Fault>]>([])
     for _ in 0..<20 {
-      calls.call(NodeID(2), "Packet", [], timeout: .seconds(1), on: loop) { result in
+      calls.call(NodeID(2), .packet, [], timeout: .seconds(1), on: loop) { result in
         slow.withLock { $0.append(result) }
       }
     }
     for _ in 0..<20 {
-      calls.call(NodeID(3), "Packet", [], timeout: .seconds(1), on: loop) { result in
+      calls.call(NodeID(3), .packet, [], timeout: .seconds(1), on: loop) { result in
         fast.withLock { $0.append(result) }
       }
     }
@@ -354,7 +359,7 @@ struct ClusterHostTests {
     func outcome(_ method: String, _ request: [UInt8]) throws -> Fault? {
       let answer = Lock<Result<[UInt8], Fault>?>(nil)
       nodes[0].cluster!.calls.call(
-        NodeID(2), method, request, timeout: .seconds(10), on: loop
+        NodeID(2), BinaryCall(method), request, timeout: .seconds(10), on: loop
       ) { result in answer.withLock { $0 = result } }
       try awaitThat { answer.withLock { $0 != nil } }
       if case .failure(let fault) = answer.withLock({ $0 }) { return fault }

@@ -8,7 +8,7 @@ import Settings
 import TestKit
 import Testing
 
-@testable import Relay
+@testable import DataPlane
 
 /// Messages cross between real nodes: here the last one owns every channel.
 @Suite("Links between nodes", .timeLimit(.minutes(10)), .serialized)

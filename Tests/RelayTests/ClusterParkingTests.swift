@@ -6,6 +6,8 @@ import TestKit
 import Testing
 import Token
 
+@testable import Accounts
+@testable import Operations
 @testable import Relay
 
 @Suite("Claims and parked calls in a cluster", .timeLimit(.minutes(10)), .serialized)

@@ -12,7 +12,8 @@ import Settings
 import Slim
 import Testing
 
-@testable import Relay
+@testable import DataPlane
+@testable import NodeCore
 
 /// SLIM apps whose ends are on different nodes, both families, over real links.
 @Suite("SLIM between nodes", .timeLimit(.minutes(10)), .serialized)

@@ -16,7 +16,12 @@ import TestKit
 import Testing
 import Token
 
+@testable import Accounts
+@testable import ControlPlane
+@testable import NodeCore
+@testable import Operations
 @testable import Relay
+@testable import ReplicationHost
 
 @Suite("Tokens in a cluster", .timeLimit(.minutes(10)), .serialized)
 struct ClusterTokenTests {
@@ -268,13 +273,13 @@ struct ClusterTokenTests {
     let rows = depart(0)
     #expect(!rows.isEmpty)
     cluster.on(1) { $0.authority.receiveArrived(rows) }
-    #expect(cluster.on(1) { $0.authority.knows(tenant) && $0.board.own.stands(grant) })
-    #expect(cluster.on(0) { !$0.authority.knows(tenant) && $0.board.own.stands(grant) })
-    try awaitThat(10) { cluster.on(0) { !$0.board.own.stands(grant) } }
+    #expect(cluster.on(1) { $0.authority.knows(tenant) && $0.revocations.board.own.stands(grant) })
+    #expect(cluster.on(0) { !$0.authority.knows(tenant) && $0.revocations.board.own.stands(grant) })
+    try awaitThat(10) { cluster.on(0) { !$0.revocations.board.own.stands(grant) } }
     // Notices travel in the order of the calls that follow them.
     for place in 0..<3 { _ = try cluster.bearer(place, guestKey, .account(org: nil)) }
     for (place, reader) in readers.enumerated() {
-      #expect(cluster.on(place) { $0.board.stands(grant) })
+      #expect(cluster.on(place) { $0.revocations.board.stands(grant) })
       #expect(try cluster.nodes[place].store.get(.state, key: row) != nil, "at node \(place)")
       let error = #expect(throws: GrpcError.self) { try reader.1.next(timeout: .milliseconds(100)) }
       #expect(error?.status == .deadlineExceeded)

@@ -7,8 +7,12 @@ import Grpc
 import Report
 import Testing
 
+@testable import ControlPlane
+@testable import NodeCore
+@testable import Operations
 @testable import Relay
 @testable import Ring
+@testable import SlotStore
 
 @Suite("Data directories that prove whose they are", .timeLimit(.minutes(10)), .serialized)
 struct DirectoryProofTests {

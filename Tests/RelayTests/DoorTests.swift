@@ -13,6 +13,10 @@ import SlimMessages
 import Testing
 import Token
 
+@testable import Accounts
+@testable import DataPlane
+@testable import NodeCore
+@testable import Operations
 @testable import Relay
 
 /// Whom a node lets in, on every wire, and what it tells the others.

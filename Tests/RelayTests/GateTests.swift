@@ -3,8 +3,10 @@ import BaseCrypto
 import Report
 import Testing
 
+@testable import Accounts
+@testable import DataPlane
 @testable import HttpApi
-@testable import Relay
+@testable import NodeCore
 
 @Suite("What opens a stream", .timeLimit(.minutes(10)))
 struct GateTests {

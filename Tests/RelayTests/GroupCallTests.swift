@@ -10,7 +10,9 @@ import Ring
 import TestKit
 import Testing
 
+@testable import DataPlane
 @testable import Relay
+@testable import ReplicationHost
 
 /// `ChannelService`'s calls about a channel's MLS group, on one node and over several.
 @Suite("Welcomes, GroupInfo and repairs over the wire", .timeLimit(.minutes(10)), .serialized)

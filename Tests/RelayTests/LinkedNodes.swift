@@ -13,6 +13,10 @@ import SlimMessages
 import Testing
 import Tls
 
+@testable import DataPlane
+@testable import NodeCore
+@testable import Operations
+@testable import PeerRpc
 @testable import Relay
 @testable import Ring
 

@@ -9,6 +9,7 @@ import Report
 import Settings
 import Testing
 
+@testable import NodeCore
 @testable import Relay
 
 /// Real nodes in this process, on Unix sockets and loopback ports of their own.

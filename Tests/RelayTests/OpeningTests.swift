@@ -15,6 +15,8 @@ import SlimMessages
 import Testing
 import Token
 
+@testable import DataPlane
+@testable import NodeCore
 @testable import Relay
 
 /// A node that follows another on the same sockets, before its database is open. Only TCP is accepted that early, for SLIM

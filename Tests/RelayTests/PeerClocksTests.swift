@@ -4,7 +4,8 @@ import Codec
 import Ring
 import Testing
 
-@testable import Relay
+@testable import ControlPlane
+@testable import Operations
 
 @Suite("Clocks and lists of other nodes")
 struct PeerClocksTests {

@@ -7,7 +7,11 @@ import FoundationEssentials
 import Store
 import Testing
 
+@testable import NodeCore
+@testable import Operations
 @testable import Relay
+@testable import ReplicationHost
+@testable import SlotStore
 
 @Suite("Repair from copies", .timeLimit(.minutes(10))) struct RepairTests {
   private func at(_ seconds: Int64) -> Instant { Instant.zero + .seconds(seconds) }
@@ -104,7 +108,7 @@ import Testing
       try stores[1].write(set, synced: false)
     }
     func says(_ text: String) -> Bool {
-      cluster.nodes[1].context.troubles.all.contains { $0.found.contains(text) }
+      cluster.nodes[1].context.problems.all.contains { $0.found.contains(text) }
     }
     try toggleFork()
     let file = URL(filePath: cluster.data(1) + "/runs/00000001.run")

@@ -7,8 +7,10 @@ import Report
 import Store
 import Testing
 
-@testable import Relay
+@testable import Operations
+@testable import ReplicationHost
 @testable import Ring
+@testable import SlotStore
 
 @Suite("Rows of a restore", .timeLimit(.minutes(5))) struct RestoredRowsTests {
   private let own = NodeID(1)

@@ -4,7 +4,7 @@ import Loop
 import Metadata
 import Testing
 
-@testable import Relay
+@testable import ControlPlane
 
 /// A store in memory that several keepers share. Its watches deliver nothing, so keepers are stale.
 private final class SharedStore: MetadataStore {

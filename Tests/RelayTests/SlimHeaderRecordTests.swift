@@ -2,7 +2,7 @@ import Base
 import Codec
 import Testing
 
-@testable import Relay
+@testable import DataPlane
 
 @Suite("The header of a message on its way")
 struct SlimHeaderRecordTests {

@@ -5,7 +5,8 @@ import Ring
 import Slim
 import Testing
 
-@testable import Relay
+@testable import DataPlane
+@testable import NodeCore
 
 @Suite("Requests for the replay of SLIM groups") struct SlimReplayRequestTests {
   private typealias Contact = SlimReplayRequests.Contact

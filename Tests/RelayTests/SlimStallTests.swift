@@ -7,6 +7,8 @@ import Report
 import Settings
 import Testing
 
+@testable import DataPlane
+@testable import NodeCore
 @testable import Relay
 
 @Suite("A stalled loop with a SLIM subscriber", .timeLimit(.minutes(2)))

@@ -9,6 +9,7 @@ import Settings
 import SlimMessages
 import Testing
 
+@testable import DataPlane
 @testable import Relay
 
 /// SLIM apps of family A, as raw messages over the gRPC client, and a real node in this process.

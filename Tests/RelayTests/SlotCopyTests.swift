@@ -10,7 +10,13 @@ import Store
 import Testing
 import Token
 
+@testable import Accounts
+@testable import DataPlane
+@testable import NodeCore
+@testable import Operations
 @testable import Relay
+@testable import ReplicationHost
+@testable import SlotStore
 
 /// Real nodes that keep copies of each other's slots.
 @Suite("Copies of slots on real nodes", .timeLimit(.minutes(10)), .serialized)
@@ -180,7 +186,7 @@ struct SlotCopyTests {
   }
 
   @Test("end the streams of a revoked key at an heir that has not read the notice")
-  func untold() throws {
+  func unacknowledged() throws {
     let cluster = try TestCluster.moving(2, copies: true)
     let (org, _) = try tenant(cluster, at: 1)
     guard case .keys(let keys) = try ask(cluster, 0, .listKeys(org: org)) else {
@@ -192,9 +198,9 @@ struct SlotCopyTests {
     let (heir, slot) = (cluster.nodes[0], TenantID(org: org).slot)
     let rows = try SlotRows.accounts(slot).flatMap { try heir.store.rows(in: $0, limitBytes: .max) }
     _ = heir.loops[0].call {
-      _ = heir.authority.cluster?.board.forget(NodeID(2))
+      _ = heir.authority.cluster?.revocations.forget(NodeID(2))
       heir.shards[0].ended.keys = []
-      heir.authority.cluster?.takeAccounts(slot, rows)
+      heir.authority.cluster?.holds.takeAccounts(slot, rows)
     }
     #expect(heir.loops[0].call { heir.shards[0].ended.keys.count } == 1)
   }

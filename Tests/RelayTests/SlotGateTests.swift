@@ -7,7 +7,12 @@ import Ring
 import Testing
 import Token
 
+@testable import Accounts
+@testable import ControlPlane
+@testable import DataPlane
+@testable import NodeCore
 @testable import Relay
+@testable import ReplicationHost
 
 @Suite("What loops go by while slots are handed over", .timeLimit(.minutes(10)), .serialized)
 struct SlotGateTests {

@@ -11,7 +11,12 @@ import Ring
 import Store
 import Testing
 
+@testable import Accounts
+@testable import DataPlane
+@testable import NodeCore
+@testable import Operations
 @testable import Relay
+@testable import SlotStore
 
 /// Slots whose messages are lost, on real nodes.
 @Suite("Losses of slots", .timeLimit(.minutes(10)), .serialized)
@@ -94,7 +99,9 @@ struct SlotLossTests {
     #expect(known(1) == .known)
     // The others keep no word back from it, nor it from them.
     let tokens = try #require(cluster.nodes[1].authority.cluster)
-    try cluster.until("all are heard") { tokens.loop.call { tokens.unheard.isEmpty } ?? false }
+    try cluster.until("all are heard") {
+      tokens.loop.call { tokens.recovery.unheard.isEmpty } ?? false
+    }
     for place in 0..<3 { cluster.stop(place) }
     for place in 0..<3 { try mark(cluster, place, taken) }
     for place in 0..<3 { try cluster.start(again: place) }

@@ -4,7 +4,9 @@ import Ring
 import Store
 import Testing
 
-@testable import Relay
+@testable import Operations
+@testable import ReplicationHost
+@testable import SlotStore
 
 extension SlotMoveTests {
   @Test(

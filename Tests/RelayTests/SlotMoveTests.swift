@@ -13,8 +13,16 @@ import Store
 import Testing
 import Token
 
+@testable import Accounts
+@testable import ControlPlane
+@testable import DataPlane
+@testable import NodeCore
+@testable import Operations
+@testable import PeerRpc
 @testable import Relay
+@testable import ReplicationHost
 @testable import Ring
+@testable import SlotStore
 
 /// Slots on their way between real nodes, under agents that publish and read through all of them.
 @Suite("Slots move between nodes", .timeLimit(.minutes(10)), .serialized)
@@ -577,7 +585,7 @@ struct SlotMoveTests {
       let answer = Handoff<FaultCode?>()
       let source = cluster.nodes[from].cluster!
       source.calls.call(
-        NodeID(3), SlotMoves.method, bytes, timeout: .seconds(5), on: cluster.nodes[from].loops[1]
+        NodeID(3), .slotMove, bytes, timeout: .seconds(5), on: cluster.nodes[from].loops[1]
       ) { result in
         if case .failure(let fault) = result { answer.put(fault.code) } else { answer.put(nil) }
       }

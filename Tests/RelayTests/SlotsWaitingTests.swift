@@ -2,7 +2,7 @@ import Base
 import Ring
 import Testing
 
-@testable import Relay
+@testable import ReplicationHost
 
 @Suite("Which slots leave when", .timeLimit(.minutes(10)))
 struct SlotsWaitingTests {
@@ -149,7 +149,7 @@ struct SlotsWaitingTests {
     #expect(leave(&waiting, to: other, &taken, after: patience + 1) == [])
     #expect(leave(&waiting, to: other, &taken, after: patience + 2) == Array(200..<210))
     // The next ones that go there, with nothing before them, are waited for again.
-    waiting.keepProgress(to: [other])
+    waiting.persistProgress(to: [other])
     taken = [:]
     fill(&waiting, [(.empty, 210..<220)], to: other)
     #expect(leave(&waiting, to: other, &taken, after: 60) == [])

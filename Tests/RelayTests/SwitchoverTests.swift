@@ -6,7 +6,9 @@ import Replication
 import Ring
 import Testing
 
+@testable import NodeCore
 @testable import Relay
+@testable import ReplicationHost
 
 @Suite("A node that stops hands its slots over", .timeLimit(.minutes(5)))
 struct SwitchoverTests {

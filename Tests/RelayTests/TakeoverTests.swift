@@ -10,6 +10,7 @@ import Settings
 import Store
 import Testing
 
+@testable import NodeCore
 @testable import Relay
 
 /// Real nodes in this process, one after another on one data directory and the same sockets.

@@ -7,7 +7,10 @@ import Loop
 import Report
 import Testing
 
+@testable import ControlPlane
+@testable import NodeCore
 @testable import Relay
+@testable import ReplicationHost
 @testable import Ring
 
 /// Slots that a test moves one by one.
@@ -101,7 +104,7 @@ extension TestCluster {
     try result.get()
     if !waits { return }
     try until("the map is on disk") {
-      cluster.loop.call { cluster.map.value.revision >= cluster.newest.revision } ?? true
+      cluster.loop.call { cluster.map.value.revision >= cluster.maps.newest.revision } ?? true
     }
   }
 

@@ -12,6 +12,11 @@ import TestKit
 import Testing
 import Token
 
+@testable import Accounts
+@testable import ControlPlane
+@testable import NodeCore
+@testable import Operations
+@testable import PeerRpc
 @testable import Relay
 
 /// Tenants, keys and the streams of their agents.

@@ -7,7 +7,11 @@ import Ring
 import Settings
 import Tls
 
+@testable import ControlPlane
+@testable import DataPlane
+@testable import NodeCore
 @testable import Relay
+@testable import ReplicationHost
 
 /// Real nodes of one cluster in this process. Node `n1` has the id 1 and the place 0 in `nodes`.
 final class TestCluster: @unchecked Sendable {

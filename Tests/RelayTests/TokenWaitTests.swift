@@ -2,7 +2,7 @@ import Base
 import Testing
 import Token
 
-@testable import Relay
+@testable import Accounts
 
 @Suite("Requests about tenants of other nodes") struct TokenWaitTests {
   @Test("Asks as many nodes as it takes, and waits for none of them after ten seconds")

@@ -57,6 +57,39 @@ import Testing
     #expect(verdict() == .yield(to: c, unheard: []))
   }
 
+  @Test("A failover that a voter misses is repeated for 30 s")
+  mutating func missedVoter() {
+    hear(b, 10)
+    hear(c, 11)
+    #expect(verdict(after: 29) == .failOver)
+    #expect(verdict(after: 30) == .yield(to: c, unheard: []))
+  }
+
+  @Test(
+    "Rows rank as the last run wrote them, unless that run had not compared them or they were handed over"
+  )
+  func ranksAtStart() {
+    func rank(
+      of node: NodeID, _ replica: Replica? = nil, uncompared: [UInt16: ReplicaRank] = [:],
+      arrived: [(UInt16, UInt64)] = []
+    ) -> ReplicaRank? {
+      OwnerRecovery.ranksAtStart(
+        of: node, in: map, replicas: { _ in replica }, uncompared: uncompared, lastRun: (8, 20),
+        arrived: arrived)[0]
+    }
+    let handedOver = ReplicaRank(epoch: 2, incarnation: 0, position: 0)
+    #expect(rank(of: a) == Self.rank(20, run: 8))
+    #expect(rank(of: a, uncompared: [0: Self.rank(10)]) == Self.rank(10))
+    #expect(rank(of: b) == ReplicaRank.none)
+    #expect(
+      rank(of: b, Replica(owner: a, epoch: 1, state: .consistent, incarnation: 7, position: 9))
+        == Self.rank(9))
+    #expect(
+      rank(of: b, Replica(owner: a, epoch: 1, state: .sealed, incarnation: 7, position: 9))
+        == handedOver)
+    #expect(rank(of: b, arrived: [(0, 1)]) == handedOver)
+  }
+
   @Test("With a follower down it goes on at a new base, and preserves that replica")
   mutating func followerDown() {
     hear(b, 10)

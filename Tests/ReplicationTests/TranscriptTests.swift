@@ -179,5 +179,21 @@ private struct Replicas {
     replaced.losses[c] = 1
     #expect(decision.apply(to: &replaced) == 0)
     #expect(decision.apply(to: &metadata) == 1 && metadata.ledger.current.owner(of: 0) == c)
+
+    // A round without a winner says whether another one may find any.
+    let unmarked = FailoverVote(slot: 0, epoch: 1, rank: .none, isPartial: false, layout: 0)
+    for votes in [[], [unmarked]] {
+      let round = election.begin(.request, of: [0], owner: a)
+      election.receiveMetadata(.success(replaced), round: round, at: now)
+      election.receiveVotes(
+        [unmarked], arePromises: true, from: b, lacksSpace: false, round: round, at: now)
+      election.receiveVotes(
+        votes, arePromises: true, from: c, lacksSpace: false, round: round, at: now)
+      election.receiveCommit(.success(0), round: round, at: now)
+      guard case .end(_, _, .failedOver(0, let missedVoter))? = election.effects.last else {
+        throw Fault(.internal, "no end")
+      }
+      #expect(missedVoter == votes.isEmpty)
+    }
   }
 }

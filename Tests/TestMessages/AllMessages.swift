@@ -206,6 +206,7 @@ public let allMessages: [any ProtoMessage.Type] = [
   ClusterCopyResponse.self,
   ClusterCopyStep.self,
   ClusterDataDirectory.self,
+  ClusterEmpty.self,
   ClusterEraseRequest.self,
   ClusterEraseResponse.self,
   ClusterEtcd.self,

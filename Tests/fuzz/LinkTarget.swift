@@ -32,15 +32,18 @@ struct LinkTarget: FuzzTarget {
       .opened(
         session, Principal(tenant: TenantID(1), org: "acme", key: RecordID(2)), .skytale),
       .channel(1, .skytale, name: "acme/ns/service"),
-      .publish(session, channel: 1, Publication(frame: frame, hasSuffix: true, type: 1)),
-      .publish(session, channel: 1, GroupRequest.publication(.groupInfo, token: 1)),
-      .publish(
+      .request(session, channel: 1, .publish(Publication(frame: frame, hasSuffix: true, type: 1))),
+      .request(session, channel: 1, .publish(GroupRequest.publication(.groupInfo, token: 1))),
+      .request(
         session, channel: 1,
-        Publication(
-          frame: frame, hasSuffix: true, type: 1, mls: .commit, epoch: 1,
-          request: GroupRequest(.bundle(LinkTarget.bundle)))),
-      .subscribe(session, channel: 1, start: .last(9), follow: true, limit: 0, token: 1),
-      .unsubscribe(session, channel: 1), .credit(session, bytes: 9), .closed(session),
+        .publish(
+          Publication(
+            frame: frame, hasSuffix: true, type: 1, mls: .commit, epoch: 1,
+            request: GroupRequest(.bundle(LinkTarget.bundle))))),
+      .request(
+        session, channel: 1,
+        .subscribe(SubscribeRequest(start: .last(9), follow: true, limit: 0, token: 1))),
+      .request(session, channel: 1, .unsubscribe), .credit(session, bytes: 9), .closed(session),
       .deliver([session, session], channel: 1, delivery),
       .event(session, .answer(1, token: 1, mls: .commit, .accepted(sequence: 1, duplicate: true))),
       .event(

@@ -2,10 +2,11 @@ import Base
 import Digest
 import Engine
 import Ownership
-import Relay
 import Ring
 import Seeded
 import Store
+
+@testable import SlotStore
 
 /// Messages between source and target of a slot's hand-over, and the rows they keep of it: what
 /// decodes names only keys of its slot, encodes to the same bytes, and the machines can take it.

@@ -9,7 +9,9 @@ import Ring
 import TestKit
 import machine
 
+@testable import ControlPlane
 @testable import Relay
+@testable import ReplicationHost
 
 /// Brings faults about, and ends each of them. At most one disk is lost at a time, and only in a cluster at rest; all other
 /// faults may overlap.

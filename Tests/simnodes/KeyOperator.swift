@@ -8,6 +8,7 @@ import Loop
 import TestKit
 import Token
 
+@testable import Accounts
 @testable import Relay
 
 /// Makes and revokes a tenant's keys through any node. An acknowledged key stays; an acknowledged revocation stays, and ends the

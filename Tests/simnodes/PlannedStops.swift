@@ -3,7 +3,8 @@ import Ring
 import TestKit
 import machine
 
-@testable import Relay
+@testable import ControlPlane
+@testable import NodeCore
 
 /// Episodes in which an owner hands its slots over by itself.
 struct PlannedStops {

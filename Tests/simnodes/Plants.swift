@@ -8,7 +8,13 @@ import Ring
 import Store
 import machine
 
+@testable import ControlPlane
+@testable import NodeCore
+@testable import Operations
+@testable import PeerRpc
 @testable import Relay
+@testable import ReplicationHost
+@testable import SlotStore
 
 /// Bugs that the simulator must find. Most are planted where a node takes another's call: the node then acts as it would with
 /// that bug in its code.
@@ -100,7 +106,7 @@ private final class PlantedCalls: @unchecked Sendable {
       if plant == .promiseSkipped { request.promises = false }
       let asked = request
       return handler(from, request.encoded(), editing(reply) { self.edit(&$0, to: asked) })
-    case (SlotMoves.method, _):
+    case (BinaryCall.slotMove.name, _):
       guard var call = try? SlotMoveCall(bytes) else { break }
       edit(&call)
       return handler(from, call.encoded, reply)
@@ -108,8 +114,8 @@ private final class PlantedCalls: @unchecked Sendable {
     where (try? ClusterCopiesRequest(decoding: bytes))?.recovers == true:
       return reply(.success(ClusterCopiesResponse().encoded()))
     case ("Copies", _): return handler(from, bytes, editing(reply) { self.edit(review: &$0) })
-    case ("Admin", .checkHidesDecision): node.host?.troubles.end("rollback")
-    case ("Push", .staleMap) where node.number == 2: node.host?.cluster?.isKeeping = true
+    case ("Admin", .checkHidesDecision): node.host?.problems.end("rollback")
+    case ("Push", .staleMap) where node.number == 2: node.host?.cluster?.maps.stall()
     case ("TellBook", .revocationNotTold), ("ReadBook", .revocationNotTold):
       return reply(.failure(Fault(.unavailable)))
     default: break

@@ -11,7 +11,11 @@ import Ring
 import Store
 import TestKit
 
+@testable import ControlPlane
+@testable import NodeCore
+@testable import Operations
 @testable import Relay
+@testable import ReplicationHost
 
 /// Episodes in which nodes are restored from backups. A restore may drop only messages that no node's disk has any more, and an
 /// operator's decision only those of the side that it gives up.

@@ -7,7 +7,11 @@ import Settings
 import Store
 import machine
 
+@testable import ControlPlane
+@testable import NodeCore
+@testable import Operations
 @testable import Relay
+@testable import ReplicationHost
 
 /// A machine that runs the product's `NodeHost`.
 final class SimulatedNode: @unchecked Sendable {
@@ -53,7 +57,7 @@ final class SimulatedNode: @unchecked Sendable {
   }
 
   private var arguments: [String] {
-    let isFounder = number == 1 && starts == 1
+    let isFirstNode = number == 1 && starts == 1
     let seeds = world.nodes.filter { $0 !== self }.map(\.clusterAddress)
     let settings =
       [
@@ -69,7 +73,7 @@ final class SimulatedNode: @unchecked Sendable {
       "--admin-socket", "/tmp/\(name).sock", "--cluster",
       clusterAddress, "--cert-dir", "\(world.home)/certs-\(name)", "--zone", name,
     ] + settings.flatMap { ["--set", $0] }
-      + (isFounder
+      + (isFirstNode
         ? ["--set", "cluster.found_after=0s"] : ["--seeds", seeds.joined(separator: ",")])
   }
 

@@ -7,7 +7,8 @@ import Ring
 import TestKit
 import machine
 
-@testable import Relay
+@testable import ControlPlane
+@testable import ReplicationHost
 
 /// Episodes in which an owner comes back without its last writes, and nothing in its directory says so.
 struct Snapshots {

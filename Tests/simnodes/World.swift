@@ -11,7 +11,12 @@ import TestKit
 import Token
 import machine
 
+@testable import ControlPlane
+@testable import NodeCore
+@testable import Operations
 @testable import Relay
+@testable import ReplicationHost
+@testable import SlotStore
 
 /// One run: two to five nodes and an etcd, agents and an operator, a few episodes of faults, and the checks.
 final class World: @unchecked Sendable {

@@ -73,7 +73,8 @@ struct CompletionNames {
       throw Fault(.usage)
     }
     // Opening a stopped node's database would lock it and might migrate its format.
-    let openers = LinkOpeners.standard { _ throws(Fault) in throw Fault(.unreachable) }
+    var openers = LinkOpeners.standard
+    openers.offline = { _ throws(Fault) in throw Fault(.unreachable) }
     return try NodeFinder(environment: environment, openers: openers)
       .link(try NodeTarget.find(parsed, environment))
   }

@@ -2,6 +2,24 @@
 
 public import Codec
 
+/// `posthouse.cluster.v1.Empty`.
+public struct ClusterEmpty: ProtoMessage {
+
+  public static var fullName: String { "posthouse.cluster.v1.Empty" }
+
+  public init() {}
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let tag = try r.nextTag(), tag != 0 {
+      try r.skip(tag)
+    }
+  }
+
+  public var encodedSize: Int { 0 }
+
+  public func encode(into w: inout WireWriter) {}
+}
+
 /// `posthouse.cluster.v1.Relay`. A node as it shows itself.
 public struct ClusterRelay: ProtoMessage {
   /// `node_id`, field 1.
@@ -2489,6 +2507,8 @@ public struct ClusterSwitchoverResponse: ProtoMessage {
   public var outranked: [UInt8] = []
   /// `revision`, field 3. Of the map after the commit.
   public var revision: UInt64 = 0
+  /// `missed_voter`, field 4. Of a commit: a follower has not voted.
+  public var missedVoter: Bool = false
 
   public static var fullName: String { "posthouse.cluster.v1.SwitchoverResponse" }
 
@@ -2496,11 +2516,13 @@ public struct ClusterSwitchoverResponse: ProtoMessage {
   public init(
     slots: [UInt8] = [],
     outranked: [UInt8] = [],
-    revision: UInt64 = 0
+    revision: UInt64 = 0,
+    missedVoter: Bool = false
   ) {
     self.slots = slots
     self.outranked = outranked
     self.revision = revision
+    self.missedVoter = missedVoter
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2509,6 +2531,7 @@ public struct ClusterSwitchoverResponse: ProtoMessage {
       case 10: slots = try r.bytes()
       case 18: outranked = try r.bytes()
       case 24: revision = try r.uint64()
+      case 32: missedVoter = try r.bool()
       default: try r.skip(tag)
       }
     }
@@ -2519,6 +2542,7 @@ public struct ClusterSwitchoverResponse: ProtoMessage {
     if !slots.isEmpty { n &+= 1 &+ WireSize.bytes(slots) }
     if !outranked.isEmpty { n &+= 1 &+ WireSize.bytes(outranked) }
     if revision != 0 { n &+= 1 &+ WireSize.uint64(revision) }
+    if missedVoter { n &+= 1 &+ WireSize.bool(missedVoter) }
     return n
   }
 
@@ -2534,6 +2558,10 @@ public struct ClusterSwitchoverResponse: ProtoMessage {
     if revision != 0 {
       w.tag(24)
       w.uint64(revision)
+    }
+    if missedVoter {
+      w.tag(32)
+      w.bool(missedVoter)
     }
   }
 }
@@ -3966,4 +3994,103 @@ public struct ClusterStoredEntry: ProtoMessage {
       w.uint64(bytes)
     }
   }
+}
+
+/// `posthouse.cluster.v1.Cluster`. The calls whose messages are protobuf. Those with a binary
+/// encoding of their own share this path, and are listed in Node/PeerRpc/BinaryCall.swift. With
+/// etcd, every node or the coordinator takes the part of the metadata's host.
+public enum ClusterService {
+  public static let serviceName = "posthouse.cluster.v1.Cluster"
+  public struct Method<Request: ProtoMessage, Response: ProtoMessage>: Sendable {
+    public let name: String
+    public init(_ name: String) { self.name = name }
+  }
+  /// `ClusterSyncRequest -> ClusterSyncResponse`. Every node, each second, to the metadata's host
+  /// or a seed: shows the node, and asks for news or for a place in the map.
+  public static let sync = Method<ClusterSyncRequest, ClusterSyncResponse>("Sync")
+  /// `ClusterPushRequest -> ClusterPushResponse`. The metadata's host to every node: a change of
+  /// the map or the nodes.
+  public static let push = Method<ClusterPushRequest, ClusterPushResponse>("Push")
+  /// `ClusterEmpty -> ClusterState`. A restored node to every node: the newest map and nodes.
+  public static let known = Method<ClusterEmpty, ClusterState>("Known")
+  /// `ClusterProveRequest -> ClusterProveResponse`. Every node to its witnesses: the data directory
+  /// that it runs on.
+  public static let prove = Method<ClusterProveRequest, ClusterProveResponse>("Prove")
+  /// `ClusterVacantRequest -> ClusterVacantResponse`. The metadata's host to an owner: which slots
+  /// have never held anything.
+  public static let vacant = Method<ClusterVacantRequest, ClusterVacantResponse>("Vacant")
+  /// `ClusterNamesRequest -> ClusterNamesResponse`. The metadata's host to every node: names of
+  /// channels and tenants in slots that are to be given up.
+  public static let names = Method<ClusterNamesRequest, ClusterNamesResponse>("Names")
+  /// `ClusterMoveRequest -> ClusterMoveResponse`. An owner to the metadata's host: finishes,
+  /// retries or cancels hand-overs.
+  public static let move = Method<ClusterMoveRequest, ClusterMoveResponse>("Move")
+  /// `ClusterCopyRequest -> ClusterCopyResponse`. An owner to a follower without `CopyStream`: what
+  /// its replicas lack, then every change.
+  public static let copy = Method<ClusterCopyRequest, ClusterCopyResponse>("Copy")
+  /// `stream ClusterCopyRequest -> stream ClusterCopyResponse`. The same on one stream, with
+  /// answers in the order of their requests.
+  public static let copyStream = Method<ClusterCopyRequest, ClusterCopyResponse>("CopyStream")
+  /// `ClusterCopiesRequest -> ClusterCopiesResponse`. The metadata's host, or an owner that has
+  /// started, to every node: its replicas of these slots.
+  public static let copies = Method<ClusterCopiesRequest, ClusterCopiesResponse>("Copies")
+  /// `ClusterCopiedRequest -> ClusterCopiedResponse`. A node with surplus replicas to their owner:
+  /// which of them may be deleted.
+  public static let copied = Method<ClusterCopiedRequest, ClusterCopiedResponse>("Copied")
+  /// `ClusterVoteRequest -> ClusterVoteResponse`. The leader of a failover to the slots' followers:
+  /// votes and promises.
+  public static let vote = Method<ClusterVoteRequest, ClusterVoteResponse>("Vote")
+  /// `ClusterReopenRequest -> ClusterEmpty`. A follower that has promised to the metadata's host:
+  /// ends the promises.
+  public static let reopen = Method<ClusterReopenRequest, ClusterEmpty>("Reopen")
+  /// `ClusterSwitchoverRequest -> ClusterSwitchoverResponse`. An owner to the metadata's host:
+  /// polls or commits a failover of its own slots.
+  public static let switchover = Method<ClusterSwitchoverRequest, ClusterSwitchoverResponse>("Switchover")
+  /// `ClusterYieldRequest -> ClusterEmpty`. A restored owner to a node with newer replicas, before
+  /// it yields slots to that node.
+  public static let reviewed = Method<ClusterYieldRequest, ClusterEmpty>("Reviewed")
+  /// `ClusterYieldRequest -> ClusterEmpty`. A restored owner to the metadata's host: gives slots to
+  /// nodes with newer replicas.
+  public static let yield = Method<ClusterYieldRequest, ClusterEmpty>("Yield")
+  /// `ClusterRepairRequest -> ClusterRepairResponse`. A node to the other nodes of a slot: the rows
+  /// of a damaged run.
+  public static let repair = Method<ClusterRepairRequest, ClusterRepairResponse>("Repair")
+  /// `ClusterChainsRequest -> ClusterChainsResponse`. A node to the other nodes of a slot: whether
+  /// the channels' chains agree.
+  public static let chains = Method<ClusterChainsRequest, ClusterChainsResponse>("Chains")
+  /// `ClusterSurveyRequest -> ClusterSurveyResponse`. A node that binds a tenant to a region, to
+  /// every node: the slots in which the tenant has channels.
+  public static let survey = Method<ClusterSurveyRequest, ClusterSurveyResponse>("Survey")
+  /// `ClusterOperatorRequest -> ClusterOperatorResponse`. Any node to the metadata's host: an
+  /// operator's command about the ring and the nodes.
+  public static let `operator` = Method<ClusterOperatorRequest, ClusterOperatorResponse>("Operator")
+  /// `ClusterOperatorRequest -> ClusterOperatorResponse`. Any node to a channel's owner, or to
+  /// every node: an operator's command about channels, or for a report.
+  public static let admin = Method<ClusterOperatorRequest, ClusterOperatorResponse>("Admin")
+  /// `ClusterVerifyRequest -> ClusterVerifyResponse`. Any node to a channel's owner, or to every
+  /// node: reads the archive there.
+  public static let verify = Method<ClusterVerifyRequest, ClusterVerifyResponse>("Verify")
+  /// `ClusterBookPlace -> ClusterBookPage`. Every node, each second, to every node: reads on in its
+  /// revocation log.
+  public static let readBook = Method<ClusterBookPlace, ClusterBookPage>("ReadBook")
+  /// `ClusterBookPage -> ClusterBookPlace`. A tenant's owner to every node: new entries of its
+  /// revocation log.
+  public static let tellBook = Method<ClusterBookPage, ClusterBookPlace>("TellBook")
+  /// `ClusterEmpty -> ClusterEmpty`. A tenant's owner to every node: succeeds where keys' bindings
+  /// are enforced.
+  public static let boundKeys = Method<ClusterEmpty, ClusterEmpty>("BoundKeys")
+  /// `ClusterEmpty -> ClusterEmpty`. The metadata's host to every node: the signing keys have
+  /// changed.
+  public static let keysChanged = Method<ClusterEmpty, ClusterEmpty>("KeysChanged")
+  /// `ClusterEraseRequest -> ClusterEraseResponse`. A deleted tenant's owner to every node: erases
+  /// a page of its channels.
+  public static let erase = Method<ClusterEraseRequest, ClusterEraseResponse>("Erase")
+  /// `ClusterLimitsRequest -> ClusterLimitsResponse`. Every node, each second, to every owner: its
+  /// tenants' limits, and the bytes that it stores for each tenant.
+  public static let limits = Method<ClusterLimitsRequest, ClusterLimitsResponse>("Limits")
+  /// `ClusterEtcdReport -> ClusterEtcdReport`. Every node to nodes with a member of etcd, and to
+  /// others in turn: the members and their health.
+  public static let etcd = Method<ClusterEtcdReport, ClusterEtcdReport>("Etcd")
+  /// `ClusterEmpty -> ClusterEmpty`. Every node to every node: finds the way to it.
+  public static let ping = Method<ClusterEmpty, ClusterEmpty>("Ping")
 }

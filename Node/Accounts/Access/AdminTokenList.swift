@@ -1,0 +1,89 @@
+import AdminMessages
+import Digest
+import NodeCore
+
+/// Bounds of admin tokens.
+enum AdminTokenLimits {
+  /// Bytes of a name, which is part of the token and of its audit entries; a longer one is refused.
+  static let nameBytes = 64
+  /// The life of a read-only token, ten years as for API keys; more is cut.
+  static let readOnlySeconds: Int64 = 315_360_000
+  /// Tokens between one and the admin socket, as each adds its id; a token with so many makes no other.
+  static let ancestors = 8
+  /// Tokens on the list, which must fit into one call between nodes. Further tokens work but are not listed, and are revoked
+  /// by their text. Revocations have as much space again, and are refused beyond.
+  static let listed = 8_192
+  /// How long an expired token stays on the list: longer than the clocks of nodes may differ.
+  static let afterExpiry = Interval.seconds(2 * Limits.clusterClockSeconds)
+}
+
+/// The admin tokens that a node knows of. Entries are only added or revoked, so lists merge in any order.
+struct AdminTokenList: Sendable {
+  private(set) var entries: [String: AdminTokenInfo] = [:]
+  /// Equal for lists with the same tokens and revocations.
+  private(set) var digest: UInt64 = 0
+
+  /// Takes entries in; returns those that were news. A revocation is never undone.
+  mutating func merge(_ offered: [AdminTokenInfo], at wall: Instant) -> [AdminTokenInfo] {
+    var news: [AdminTokenInfo] = []
+    for entry in offered where !Self.isStale(entry, wall) {
+      let isRevocation = entry.revokedUnixNs != 0
+      if let old = entries[entry.id] {
+        guard isRevocation, old.revokedUnixNs == 0 else { continue }
+        digest ^= Self.digest(old)
+      } else if entries.count >= AdminTokenLimits.listed * (isRevocation ? 2 : 1) {
+        continue
+      }
+      entries[entry.id] = entry
+      digest ^= Self.digest(entry)
+      news.append(entry)
+    }
+    return news
+  }
+
+  /// Forgets tokens that expired a while ago; returns their ids.
+  mutating func expire(at wall: Instant) -> [String] {
+    let stale = entries.values.filter { Self.isStale($0, wall) }
+    for entry in stale {
+      entries[entry.id] = nil
+      digest ^= Self.digest(entry)
+    }
+    return stale.map(\.id)
+  }
+
+  /// When the token or one of its ancestors was revoked; nil: none was.
+  func revocation(_ id: String, ancestors: [String]) -> Int64? {
+    (ancestors + [id]).compactMap { entries[$0]?.revokedUnixNs }.first { $0 != 0 }
+  }
+
+  /// The unexpired tokens, oldest first, each revoked if an ancestor is.
+  func shown(at wall: Instant) -> [AdminTokenInfo] {
+    entries.values.filter { $0.expiresUnixNs > wall.nanoseconds }.map { entry in
+      var entry = entry
+      entry.revokedUnixNs = revocation(entry.id, ancestors: entry.ancestors) ?? 0
+      return entry
+    }.sorted { ($0.createdUnixNs, $0.id) < ($1.createdUnixNs, $1.id) }
+  }
+
+  /// The token with this id, or the only valid one with this name.
+  func find(_ text: String, at wall: Instant) throws(Fault) -> AdminTokenInfo {
+    if let entry = entries[text] { return entry }
+    let named = shown(at: wall).filter { !text.isEmpty && $0.name == text }
+    let valid = named.filter { $0.revokedUnixNs == 0 }
+    if valid.count > 1 {
+      throw Fault(.conflict, "\(valid.count) admin tokens have this name: give the id of one")
+    }
+    guard let entry = valid.first ?? named.last else {
+      throw Fault(.notFound, "no admin token with this id or name is listed: give the token itself")
+    }
+    return entry
+  }
+
+  private static func isStale(_ entry: AdminTokenInfo, _ wall: Instant) -> Bool {
+    entry.expiresUnixNs < wall.nanoseconds - AdminTokenLimits.afterExpiry.nanoseconds
+  }
+
+  private static func digest(_ entry: AdminTokenInfo) -> UInt64 {
+    xxh64(Array(entry.id.utf8) + [entry.revokedUnixNs == 0 ? 0 : 1])
+  }
+}

@@ -1,0 +1,243 @@
+package import DataPlane
+package import Grpc
+import HttpApi
+package import NodeCore
+package import Token
+
+/// Decides whether a stream opens, and for whom.
+package struct StreamGate {
+  package unowned let node: NodeContext
+  /// A hot restart opens streams before the store is open, and so before there are accounts.
+  package let findAuthority: @Sendable () -> Authority
+  package var authority: Authority { findAuthority() }
+  /// True on the admin socket: whoever can open it is the operator.
+  package let trusted: Bool
+
+  /// The caller that opens a stream, as far as the request tells.
+  private enum Opener {
+    case anyone
+    /// By a JWT, which was made then.
+    case tenant(Principal, issued: Instant, KeyBinding?)
+    /// By an API key: the authority knows whose it is.
+    case key(String)
+  }
+
+  /// Under `--auth open` nobody is turned away for a credential that this node does not know, or that has expired.
+  var isOpen: Bool { node.settings.auth == .open }
+
+  private func opener(
+    _ call: GrpcCall, _ shard: Shard, _ needed: Scopes
+  ) throws(Fault) -> Opener {
+    if node.readiness.isDraining { throw Fault(.draining) }
+    if let why = node.readiness.withheld { throw Fault(.unavailable, why) }
+    if trusted { return .anyone }
+    guard let header = call.metadata("authorization") else {
+      if isOpen { return .anyone }
+      throw Fault(.unauthorized)
+    }
+    let claims: TokenClaims
+    do throws(Fault) {
+      claims = try verify(header, shard.signingKeys, call)
+    } catch {
+      guard isOpen else { throw error }
+      if let text = bearer(header), Credential(.apiKey, text) != nil { return .key(text) }
+      return .anyone
+    }
+    let principal = Principal(tenant: claims.tenant, org: claims.org, key: claims.key)
+    if let fault = shard.ended.fault(principal) { throw fault }
+    try StreamGate.check(claims.scopes, needed)
+    guard shard.streamBudget.take(principal.key, at: shard.loop.now.monotonic) else {
+      throw Fault(.rateLimited, "this key opens streams too fast")
+    }
+    return .tenant(
+      principal, issued: Instant(nanoseconds: claims.issuedAt * 1_000_000_000), claims.binding)
+  }
+
+  private static func check(_ scopes: Scopes, _ needed: Scopes) throws(Fault) {
+    guard let missing = needed.subtracting(scopes).names.first else { return }
+    throw Fault(.forbidden, "the token lacks the scope `\(missing)`")
+  }
+
+  private func verify(
+    _ header: String, _ keys: SigningKeySet, _ call: GrpcCall
+  ) throws(Fault) -> TokenClaims {
+    guard let text = bearer(header) else {
+      throw Fault(.unauthorized, "authorization must be `Bearer ` and a JWT")
+    }
+    return try JWT.verify(
+      text, keys: keys, wall: call.loop.now.wall, allowance: node.settings.clockAllowance)
+  }
+
+  /// While the node's store opens: looks at what can be looked at without it (`keys` nil: not even at a signature).
+  /// All of it is asked again, with what only the store knows, before anything of the stream but its Link is taken.
+  package func openEarly(_ call: GrpcCall, keys: SigningKeySet?) -> OpeningStream? {
+    do throws(Fault) {
+      if !isOpen {
+        guard let header = call.metadata("authorization") else { throw Fault(.unauthorized) }
+        if let keys { _ = try verify(header, keys, call) }
+      }
+    } catch {
+      note(call, error)
+      call.refuse(error.code.grpc, "\(error.code.rawValue): \(error)")
+      return nil
+    }
+    return OpeningStream(call, nodeName: node.settings.nodeName)
+  }
+
+  /// Operators: the admin socket, or what `AdminTokens.identifyOperator` says.
+  package func identifyOperator(_ call: GrpcCall) -> Operator? {
+    if trusted { return Operator() }
+    return authority.adminTokens.identifyOperator(
+      call.metadata("authorization"), call.peer, at: call.loop.now)
+  }
+
+  /// The audit log's name for a stream that is no tenant's; nil: a stranger under `--auth open`.
+  private func actor(of call: GrpcCall) -> String? {
+    if trusted { return Operator().actor }
+    let text = call.metadata("authorization").flatMap { bearer($0) }
+    return text.flatMap { authority.adminTokens.accept($0, at: call.loop.now.wall) }?.actor
+  }
+
+  private func note(_ call: GrpcCall, org: String = "", _ fault: Fault) {
+    node.refusals.note(
+      "stream", from: call.peer.text, org: org, "\(fault.code.rawValue): \(fault)",
+      at: call.loop.now.monotonic)
+  }
+
+  /// Opens a session of the given kind, or refuses the call. `needing`: the scopes of whoever calls.
+  package func open<S: Session & GrpcHandler>(
+    _ call: GrpcCall, needing needed: Scopes = .channels,
+    _ make: (SessionID, Shard, Principal) -> S
+  ) -> (any GrpcHandler)? {
+    let shard = authority.plane.shards[call.loop.index]
+    if node.readiness.isMoving {
+      // The call crossed our GOAWAY: the client makes it again, on a new connection.
+      call.refuseUnprocessed()
+      return nil
+    }
+    let opener: Opener
+    do {
+      opener = try self.opener(call, shard, needed)
+    } catch {
+      shard.counts.streamsRefused &+= 1
+      if error.code != .draining { note(call, error) }
+      call.refuse(error.code.grpc, "\(error.code.rawValue): \(error)")
+      return nil
+    }
+    var principal = Principal.anyone
+    if case .tenant(let known, _, _) = opener { principal = known }
+    let session = make(shard.sessions.nextID(), shard, principal)
+    if case .anyone = opener { session.auditedAs = actor(of: call) }
+    call.forgetMetadata()
+    shard.sessions.insert(session)
+    shard.counts.streamsOpened &+= 1
+    if call.userData is OpeningStream { session.pause(by: Session.openingPause) }
+    switch opener {
+    case .anyone: break
+    case .tenant(_, let issued, let binding):
+      session.bound = binding.map { BoundAccess($0) }
+      confirm(session, issued, shard)
+    case .key(let text): identify(session, text, shard, needed)
+    }
+    return session
+  }
+
+  /// A JWT in date may belong to a key that has ended: nothing is read until the authority has said. When the tenant's
+  /// node does not answer, one that was made a short while ago is good enough, as its key lived then; an older one
+  /// is not. Whoever got in that way goes as soon as that node says that the key has ended.
+  private func confirm(_ session: Session, _ issued: Instant, _ shard: Shard) {
+    session.pause(by: Session.checkPause)
+    let id = session.id
+    authority.submit(
+      TokenRequest(.admin(actor: "stream"), .checkPrincipal(session.principal)), from: shard.loop
+    ) { result in
+      guard let session = shard.sessions.find(id) else { return }
+      switch result {
+      case .success: session.resume(by: Session.checkPause)
+      case .failure(let fault):
+        let age = shard.loop.now.wall - issued
+        let isRecent =
+          age <= .seconds(Int64(Limits.jwtSeconds) + node.settings.clockAllowance)
+          && issued >= shard.ended.recreated[session.principal.tenant] ?? .zero
+        if fault.code == .unavailable, authority.host != nil, isOpen || isRecent {
+          session.resume(by: Session.checkPause)
+        } else if fault.code == .unauthorized, isOpen {
+          // Its signature is ours, its key is unknown.
+          session.bound = nil
+          session.become(Principal.anyone)
+          session.resume(by: Session.checkPause)
+        } else {
+          refuse(session, fault)
+        }
+      }
+    }
+  }
+
+  /// An API key under `--auth open`: one that is known counts for its tenant, as its JWT would.
+  private func identify(
+    _ session: Session, _ text: String, _ shard: Shard, _ needed: Scopes
+  ) {
+    session.pause(by: Session.checkPause)
+    let id = session.id
+    let peer = TokenApi.host(session.call.peer.text)
+    authority.submit(
+      TokenRequest(.bearer(text, peer: peer), .prove(polling: false)), from: shard.loop
+    ) { result in
+      guard let session = shard.sessions.find(id) else { return }
+      do throws(Fault) {
+        switch result {
+        case .success(.proven(let caller)):
+          if let fault = shard.ended.fault(caller.principal) { throw fault }
+          try StreamGate.check(caller.scopes, needed)
+          session.bound = caller.binding.map { BoundAccess($0) }
+          session.become(caller.principal)
+        case .failure(let fault) where fault.code != .unauthorized && fault.code != .unavailable:
+          throw fault
+        case .success, .failure: break
+        }
+        session.resume(by: Session.checkPause)
+      } catch {
+        refuse(session, error)
+      }
+    }
+  }
+
+  private func refuse(_ session: Session, _ fault: Fault) {
+    note(session.call, org: session.principal.org, fault)
+    session.end(fault)
+  }
+
+  // MARK: reflection
+
+  /// Reflection answers operators, and agents by whatever lets them open a stream or use the token API.
+  package func admitReflection(_ call: GrpcCall, _ done: @escaping (Fault?) -> Void) {
+    let header = call.metadata("authorization")
+    guard let text = header.flatMap({ bearer($0) }), !text.hasPrefix(AdminCredential.prefix) else {
+      return done(isOpen || identifyOperator(call) != nil ? nil : Self.noReflection)
+    }
+    if trusted { return done(nil) }
+    let back = OnLoop(done)
+    let (loop, peer) = (call.loop, TokenApi.host(call.peer.text))
+    authority.submit(TokenRequest(.bearer(text, peer: peer), .authenticate), from: loop) {
+      [self] result in
+      guard case .failure(let fault) = result else { return back.done(nil) }
+      // While the tenant's node is down its signature must do.
+      let isSigned =
+        fault.code == .unavailable
+        && (try? JWT.verify(
+          text, keys: node.signing.value.set, wall: loop.now.wall,
+          allowance: node.settings.clockAllowance)) != nil
+      if isSigned || isOpen && fault.code == .unauthorized { return back.done(nil) }
+      node.refusals.note(
+        "reflection", from: peer, "\(fault.code.rawValue): \(fault)", at: loop.now.monotonic)
+      back.done(Self.noReflection)
+    }
+  }
+
+  private static let noReflection = Fault(
+    .forbidden,
+    "reflection answers operators, and agents that show a valid token or API key")
+
+  package init(node: NodeContext, findAuthority: @escaping @Sendable () -> Authority, trusted: Bool)
+  { (self.node, self.findAuthority, self.trusted) = (node, findAuthority, trusted) }
+}

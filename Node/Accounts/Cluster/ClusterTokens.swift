@@ -1,0 +1,432 @@
+import BaseCrypto
+import ClusterMessages
+import ControlPlane
+import DataPlane
+import Digest
+package import NodeCore
+import PeerRpc
+package import Token
+
+/// The token API of a node that is one of several. A tenant's accounts are on the node that owns
+/// its slot, which decides; any node answers any call, by asking that one. A credential goes to its
+/// own tenant's node and no further: another tenant's node gets the facts on the caller that it
+/// needs (`ProvenCaller`) in its place. Everything on loop 0.
+package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
+  typealias Reply = Authority.Reply
+  unowned let authority: Authority
+  let node: NodeContext
+  let plane: DataPlaneHost
+  let host: ClusterHost
+  let loop: EventLoop
+
+  /// Calls that are parked at other nodes.
+  let parked = ForwardedWaits()
+
+  /// Each part is set once, in `init`.
+  private(set) var revocations: RevocationLogHost!
+  private(set) var grantRows: GrantReplicas!
+  private(set) var history: RevocationHistory!
+  package private(set) var recovery: RevocationRecovery!
+  private(set) var holds: AccountHolds!
+  private(set) var usage: UsageReporter!
+  package private(set) var signing: SigningKeyHost!
+
+  init(_ authority: Authority, _ host: ClusterHost) {
+    self.authority = authority
+    (node, plane) = (authority.node, authority.plane)
+    self.host = host
+    loop = authority.loop
+    (revocations, grantRows) = (RevocationLogHost(self), GrantReplicas(self))
+    (history, recovery) = (RevocationHistory(self), RevocationRecovery(self))
+    (holds, usage, signing) = (AccountHolds(self), UsageReporter(self), SigningKeyHost(self))
+    hasKeys.value = node.signing.value.edition > 0
+  }
+
+  /// Before the node listens for others.
+  func begin() throws(Fault) {
+    try grantRows.readGrants()
+    try usage.readUsage()
+    try history.recallRevoked()
+    serve(.ended) { $0.recovery.serveRevoked($2, from: $1, $3) }
+    serve(.token) { $0.serveToken($2, $3) }
+    for wire in RevocationWire.allCases {
+      serve(wire.readMethod) { $0.revocations.serveLog($2, wire, from: $1, $3) }
+      serve(wire.pushMethod) { $0.revocations.receivePush($2, wire, from: $1, $3) }
+    }
+    serve(.usage) { $0.usage.serveUsage($2, $3) }
+    serve(.keys) { $0.signing.serveKeys($2, from: $1, $3) }
+    serve(BinaryCall(ClusterService.boundKeys)) { _, _, _, reply in reply(.success([])) }
+    serve(BinaryCall(ClusterService.keysChanged)) { tokens, from, _, reply in
+      reply(.success([]))
+      tokens.signing.fetchKeys(announcedBy: from)
+    }
+    serve(.rotateKey) { tokens, _, words, reply in
+      tokens.signing.rotate(sparing: words == [1]) { result in reply(result.map { Array($0.utf8) })
+      }
+    }
+    let loop = loop
+    host.observers.append { [unowned self] map in
+      loop.post { [self] in revocations.receive(map) }
+    }
+    loop.post { [self] in tick() }
+  }
+
+  /// A node that has bootstrapped by mistake gets calls from nodes of another cluster. It refuses them, as they would take its
+  /// signing keys and its empty revocation log for their cluster's.
+  private func serve(
+    _ method: BinaryCall,
+    _ answer:
+      @escaping @Sendable (ClusterTokens, NodeID, [UInt8], @escaping ClusterCalls.Reply) -> Void
+  ) {
+    host.calls.serve(method) { [unowned self] from, request, reply in
+      if map.version == 0 || map.node(from) != nil { return answer(self, from, request, reply) }
+      host.loop.post { [self] in
+        guard host.bootstrap.isStranger(from) else {
+          return loop.post { [self] in answer(self, from, request, reply) }
+        }
+        reply(.failure(Fault(.unavailable, "node \(host.name) is of another cluster")))
+      }
+    }
+  }
+
+  // MARK: for the cluster's host
+
+  package var hasKeys: Guarded<Bool> { signing.hasKeys }
+  package var isWithheld: Bool { recovery.isWithheld }
+  package func openLog() { revocations.openLog() }
+  package func closeLog() { revocations.closeLog() }
+  package func doubtRevocations() { recovery.doubtRevocations() }
+  package func takeKeysBack(
+    from others: [NodeID], replacing: Bool, _ done: @escaping @Sendable (Bool) -> Void
+  ) {
+    signing.takeKeysBack(from: others, replacing: replacing, done)
+  }
+
+  // MARK: who has what
+
+  var map: RingMap { host.map.value }
+  /// The nodes of the map but this one.
+  var others: [NodeID] { map.nodes.map(\.id).filter { $0 != host.own } }
+  /// This node, and the others that own slots.
+  private var owners: [NodeID] {
+    let map = map
+    return others.filter { map.load(of: $0).owned > 0 } + [host.own]
+  }
+  var links: LinkHost { host.links }
+  func owner(_ tenant: TenantID) -> NodeID { links.home.routes.owner(of: tenant.slot) }
+  func owns(_ tenant: TenantID) -> Bool { owner(tenant) == host.own }
+  private func route(_ tenant: TenantID) -> SlotRoute {
+    links.home.routes.route(of: tenant.slot, for: .accounts)
+  }
+
+  // MARK: time
+
+  private func tick() {
+    if plane.isSealed { return }
+    for peer in others { revocations.readLog(of: peer) }
+    grantRows.compareGrants()
+    recovery.askUnheard()
+    recovery.spreadHighestBase()
+    usage.sendReports()
+    signing.tickKeys()
+    // A node that has lost its slots may be stalled, and never answer.
+    parked.release { tenant, peer in owner(tenant) != peer }
+    // Without the signing keys nobody can be served.
+    let wait = hasKeys.value ? Interval.seconds(1) : Interval.milliseconds(100)
+    loop.schedule(after: wait) { [self] in tick() }
+  }
+
+  // MARK: requests
+
+  /// Has a request decided where that is done; the reply comes on loop 0. However many nodes it takes, none of them
+  /// is waited for longer than `Limits.publishHoldSeconds` after this.
+  func submit(_ request: TokenRequest, _ reply: @escaping Reply) {
+    loop.assertCurrent()
+    let wait = TokenWait(from: loop.now.monotonic)
+    switch request.subject {
+    case .local: authority.submitHere(request, reply)
+    case .everyNode: askAll(request, wait, reply)
+    case .tenant(let tenant):
+      if case .grant(let channel, let org) = request.action,
+        owner(TenantID(org: org)) != owner(tenant)
+      {
+        grantElsewhere(channel, org, request, of: tenant, wait, reply)
+      } else if case .grantAgent = request.action {
+        grantAgent(request, of: tenant, wait, reply)
+      } else if case .createBoundKey = request.action {
+        requireBoundKeys(for: request, wait) { [self] fault in
+          if let fault { reply(.failure(fault)) } else { ask(request, of: tenant, wait, reply) }
+        }
+      } else {
+        ask(request, of: tenant, wait, reply)
+      }
+    }
+  }
+
+  /// An operator grants a channel to a tenant of another node: that one says whether there is such a tenant.
+  private func grantElsewhere(
+    _ channel: String, _ org: String, _ request: TokenRequest, of tenant: TenantID,
+    _ wait: TokenWait, _ reply: @escaping Reply
+  ) {
+    guard case .admin = request.caller else { return ask(request, of: tenant, wait, reply) }
+    let account = TokenRequest(request.caller, .account(org: org))
+    ask(account, of: TenantID(org: org), wait) { [self] found in
+      if case .failure(let fault) = found { return reply(.failure(fault)) }
+      let grant = TokenRequest(request.caller, .grantKnown(channel: channel, org: org))
+      ask(grant, of: tenant, wait, reply)
+    }
+  }
+
+  /// The guest's node says whether there is such a tenant. The channel's node checks the caller before it says so.
+  private func grantAgent(
+    _ request: TokenRequest, of tenant: TenantID, _ wait: TokenWait, _ reply: @escaping Reply
+  ) {
+    guard case .grantAgent(let channel, let org, let agent, let isAdmin, _) = request.action else {
+      preconditionFailure("not a grant for an agent")
+    }
+    let lookup = TokenRequest(.admin(actor: "cluster"), .account(org: org))
+    send(lookup, of: TenantID(org: org), wait) { [self] found in
+      if case .failure(let fault) = found, fault.code != .notFound { return reply(.failure(fault)) }
+      let action = TokenAction.grantAgent(
+        channel: channel, org: org, agent: agent, isAdmin: isAdmin,
+        isKnown: (try? found.get()) != nil)
+      ask(TokenRequest(request.caller, action), of: tenant, wait, reply)
+    }
+  }
+
+  private func ask(
+    _ request: TokenRequest, of tenant: TenantID, _ wait: TokenWait, _ reply: @escaping Reply
+  ) {
+    guard let home = request.home, owner(home) != owner(tenant) else {
+      return send(request, of: tenant, wait, reply)
+    }
+    prove(request, home, wait) { [self] result in
+      switch result {
+      case .success(let proven):
+        send(TokenRequest(.proven(proven), request.action), of: tenant, wait, reply)
+      case .failure(let fault): reply(.failure(fault))
+      }
+    }
+  }
+
+  /// Asks the node of the credential's own tenant who the caller is; that node counts the call.
+  func prove(
+    _ request: TokenRequest, _ home: TenantID, _ wait: TokenWait,
+    _ done: @escaping (Result<ProvenCaller, Fault>) -> Void
+  ) {
+    let proof = TokenRequest(request.caller, .prove(polling: request.action.isPoll))
+    send(proof, of: home, wait) { result in
+      switch result {
+      case .success(.proven(let proven)): done(.success(proven))
+      case .success: done(.failure(Fault(.internal, "an answer of the wrong shape")))
+      case .failure(let fault): done(.failure(fault))
+      }
+    }
+  }
+
+  func send(
+    _ request: TokenRequest, of tenant: TenantID, _ wait: TokenWait, again: Bool = false,
+    _ reply: @escaping Reply
+  ) {
+    let to: NodeID
+    switch route(tenant) {
+    case .here: return decide(request, reply)
+    case .held:
+      if let withheld { return reply(.failure(withheld)) }
+      return holds.hold(tenant, { reply(.failure($0)) }) { [self] in
+        send(request, of: tenant, wait, again: again, reply)
+      }
+    case .nobody:
+      return reply(.failure(withheld ?? Fault(.unavailable, "no node has this tenant yet")))
+    case .node(let owner): to = owner
+    }
+    let (asked, done) = parked.track(request, of: tenant, at: to, reply)
+    call(to, asked, wait) { [self] answer in
+      guard let reply = done() else { return }
+      switch answer {
+      case .success(.done(let result)): reply(result)
+      case .success(.notOwner):
+        if again {
+          return reply(.failure(Fault(.unavailable, "the tenant moves to another node")))
+        }
+        // One of the two maps is older: the newer one comes within a moment.
+        loop.schedule(after: .milliseconds(300)) { [self] in
+          send(request, of: tenant, wait, again: true, reply)
+        }
+      case .failure(let fault):
+        // An older node refuses a kind of request that it does not know.
+        if fault.code == .badRequest, sendOlder(request, of: tenant, wait, reply) { return }
+        reply(.failure(refusal(of: request, by: to, fault) ?? unreachable(to, fault)))
+      }
+    }
+  }
+
+  /// Why nothing that is here is decided; nil: it is.
+  private var withheld: Fault? { node.readiness.withheld.map { Fault(.unavailable, $0) } }
+
+  private func unreachable(_ peer: NodeID, _ fault: Fault? = nil) -> Fault {
+    let name = map.node(peer)?.name ?? "\(peer)"
+    // The peer says itself why it decides nothing.
+    if let fault, fault.code == .unavailable, !fault.detail.isEmpty { return fault }
+    return Fault(.unavailable, "node \(name), which has this tenant, does not answer")
+  }
+
+  /// Asks another node once. A failure: it did not answer.
+  private func call(
+    _ peer: NodeID, _ request: TokenRequest, _ wait: TokenWait,
+    _ done: @escaping (Result<TokenAnswer, Fault>) -> Void
+  ) {
+    guard let timeout = wait.timeout(request.action, at: loop.now.monotonic) else {
+      return done(.failure(Fault(.deadlineExceeded)))
+    }
+    let bytes = TokenForward(revision: map.revision, request, readsDetails: true).encoded
+    let back = OnLoop(done)
+    host.calls.call(peer, .token, bytes, timeout: timeout, on: loop) { result in
+      switch result {
+      case .failure(let fault): back.done(.failure(fault))
+      case .success(let bytes):
+        guard let answer = try? TokenAnswer(decoding: bytes) else {
+          return back.done(.failure(Fault(.internal, "an answer that cannot be read")))
+        }
+        back.done(.success(answer))
+      }
+    }
+  }
+
+  // MARK: lists
+
+  /// Every node answers for its tenants. An operator gets all or nothing; an agent's list lacks what tenants granted
+  /// to it whose node does not answer.
+  private func askAll(_ request: TokenRequest, _ wait: TokenWait, _ reply: @escaping Reply) {
+    if let home = request.home {
+      prove(request, home, wait) { [self] result in
+        switch result {
+        case .success(let proven):
+          let request = TokenRequest(.proven(proven), request.action)
+          list(request, needed: [owner(home)], wait, reply)
+        case .failure(let fault): reply(.failure(fault))
+        }
+      }
+    } else {
+      list(request, needed: Set(owners), wait, reply)
+    }
+  }
+
+  /// An operator's list without the nodes that do not answer, which are named. On loop 0.
+  package func listReached(
+    _ request: TokenRequest,
+    _ reply: @escaping (Result<TokenReply, Fault>, _ silent: [NodeID]) -> Void
+  ) {
+    list(request, needed: [], TokenWait(from: loop.now.monotonic), reply)
+  }
+
+  private func list(
+    _ request: TokenRequest, needed: Set<NodeID>, _ wait: TokenWait, _ reply: @escaping Reply
+  ) {
+    list(request, needed: needed, wait) { result, _ in reply(result) }
+  }
+
+  private func list(
+    _ request: TokenRequest, needed: Set<NodeID>, _ wait: TokenWait,
+    _ reply: @escaping (Result<TokenReply, Fault>, _ silent: [NodeID]) -> Void
+  ) {
+    typealias Part = (peer: NodeID, result: Result<TokenReply, Fault>?, missing: Fault?)
+    gather(owners) { (peer, end: @escaping @Sendable (Part) -> Void) in
+      let isNeeded = needed.contains(peer)
+      guard peer != host.own else {
+        if let withheld { return end((peer, nil, isNeeded ? withheld : nil)) }
+        return decide(request) { [self] in end((peer, $0.map(ownOnly), nil)) }
+      }
+      call(peer, request, wait) { [self] answer in
+        if case .success(.done(let result)) = answer { return end((peer, result, nil)) }
+        end((peer, nil, isNeeded ? unreachable(peer, answer.fault) : nil))
+      }
+    } then: { (parts: [Part]) in
+      let silent = parts.filter { $0.result == nil }.map(\.peer)
+      if let fault = parts.lazy.compactMap({ $0.result?.fault ?? $0.missing }).first {
+        return reply(.failure(fault), silent)
+      }
+      let merged = TokenLists.merge(
+        parts.compactMap { try? $0.result?.get() }, limit: request.action.limit)
+      reply(
+        merged.map { .success($0) }
+          ?? .failure(Fault(.internal, "the nodes' lists do not go together")), silent)
+    }
+  }
+
+  /// A tenant that has moved away may have left rows behind.
+  private func ownOnly(_ reply: TokenReply) -> TokenReply {
+    switch reply {
+    case .tenants(let list, let next): .tenants(list.filter { owns($0.id) }, next: next)
+    case .channels(let list, let next):
+      .channels(list.filter { owns(TenantID(org: $0.org)) }, next: next)
+    default: reply
+    }
+  }
+
+  // MARK: what other nodes ask
+
+  private func serveToken(_ bytes: [UInt8], _ reply: @escaping ClusterCalls.Reply) {
+    guard let forward = try? TokenForward(decoding: bytes) else {
+      return reply(.failure(Fault(.badRequest, "a request that cannot be read")))
+    }
+    let request = forward.request
+    // An empty or old disk knows nothing of good keys: the caller hears that nobody can say.
+    if let withheld { return reply(.failure(withheld)) }
+    func answer(_ result: Result<TokenReply, Fault>) {
+      reply(.success(TokenAnswer.done(result).encoded(withDetails: forward.readsDetails)))
+    }
+    switch request.subject {
+    case .everyNode:
+      // The list would lack the tenants here.
+      if links.home.routes.isWithheld {
+        return reply(.failure(Fault(.unavailable, "\(host.name) begins to serve")))
+      }
+      decide(request) { [self] in answer($0.map(ownOnly)) }
+    case .tenant(let tenant):
+      switch route(tenant) {
+      case .here: decide(request, answer)
+      case .held:
+        holds.hold(tenant, { answer(.failure($0)) }) { [self] in serveToken(bytes, reply) }
+      case .node, .nobody:
+        reply(.success(TokenAnswer.notOwner(revision: map.revision).encoded))
+      }
+    case .local: answer(.failure(Fault(.unauthorized)))
+    }
+  }
+
+  /// Decides here. When the reply comes, the other nodes have read the notices that follow from it,
+  /// or could not be reached.
+  private func decide(_ request: TokenRequest, _ reply: @escaping Reply) {
+    guard request.action.isLogged else { return authority.submitHere(request, reply) }
+    let before = revocations.board.own.last
+    authority.submitHere(request) { [self] result in
+      if case .success = result, revocations.board.own.last > before {
+        revocations.whenAcknowledged { reply(result) }
+      } else {
+        reply(result)
+      }
+    }
+  }
+}
+
+extension TokenAction {
+  /// True for actions that may change the notices to other nodes.
+  fileprivate var isLogged: Bool {
+    switch self {
+    case .createTenant, .suspendTenant, .resumeTenant, .deleteTenant, .grant, .grantKnown,
+      .dropGrantee, .revokeKey, .endChannel, .revokeGrant, .join, .recreateTenant, .grantAgent,
+      .revokeAgent, .refuseJoin:
+      true
+    default: false
+    }
+  }
+
+  /// Rows asked for; 0: the most.
+  fileprivate var limit: Int {
+    switch self {
+    case .listTenants(_, let limit), .listChannels(_, _, let limit): limit
+    default: 0
+    }
+  }
+}

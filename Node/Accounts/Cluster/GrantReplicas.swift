@@ -1,0 +1,85 @@
+import DataPlane
+import NodeCore
+import SlotStore
+import Token
+
+/// Keeps a row for every grant of the cluster in this node's store, where shards and streams look it up.
+final class GrantReplicas: AccountsPart, @unchecked Sendable {
+  /// Rows of grants in the store here: of this node's tenants, and copies of the others'.
+  private var grants: Set<GrantKey> = []
+  /// For each write of a grant row that is under way, oldest first, the work that waits for it.
+  private var grantWrites: [[() -> Void]] = []
+  /// The revision of the map for which the copies were last compared.
+  private var compared: UInt64 = 0
+
+  /// Takes note of a row that the accounts have written or deleted.
+  func note(_ key: GrantKey, granted: Bool) {
+    if granted { grants.insert(key) } else { grants.remove(key) }
+  }
+
+  /// Reads the grants in the store from before this start. All of them, or none: a right that is
+  /// not known cannot be taken back.
+  func readGrants() throws(Fault) {
+    let (first, end) = ([GrantRow.kind], [GrantRow.kind + 1])
+    try unsafe node.store.scan(.state, from: first, to: end) { key, _ in
+      if let grant = unsafe GrantKey(row: [UInt8](key)) { grants.insert(grant) }
+      return true
+    }
+  }
+
+  /// The channel's shard and the streams of this node look grants up in rows here, whoever's the channel is.
+  func keep(_ key: GrantKey, _ org: String, granted: Bool) {
+    let row = GrantRow.key(channel: key.channel, tenant: key.tenant)
+    var set = WriteSet()
+    if granted {
+      guard grants.insert(key).inserted else { return }
+      set.put(.state, key: row, value: Array(org.utf8))
+    } else {
+      guard grants.remove(key) != nil else { return }
+      set.delete(.state, key: row)
+      // Loaded channels hear of the end at once, even if the disk is slow.
+      authority.changeGrant(key.channel, key.tenant, granted: false)
+    }
+    grantWrites.append([])
+    // A disk below `disk.min_free` must not keep a grant alive.
+    node.store.submit(set, synced: false, reclaims: !granted) { [self] result in
+      loop.post { [self] in
+        if case .failure(let fault) = result {
+          node.log.error("cannot persist a grant of another node's channel", ["why": .of(fault)])
+        }
+        authority.changeGrant(key.channel, key.tenant, granted: granted)
+        for waiting in grantWrites.removeFirst() { waiting() }
+      }
+    }
+  }
+
+  /// Calls `done` after the grant writes under way: a channel that is loaded earlier still reads the old row.
+  func afterGrantWrites(_ done: @escaping () -> Void) {
+    if grantWrites.isEmpty { done() } else { grantWrites[grantWrites.count - 1].append(done) }
+  }
+
+  /// Ends copies of grants that no node's log has any more, once every log is read.
+  func compareGrants() {
+    let revision = map.revision
+    guard tokens.revocations.isLogOpen, compared != revision,
+      others.allSatisfy({
+        tokens.revocations.board.isWhole($0) || tokens.revocations.fenced.contains($0)
+      })
+    else { return }
+    compared = revision
+    for key in grants where !tokens.revocations.board.stands(.grant(key.channel, key.tenant)) {
+      tokens.history.remember(NoticeLine(.granted(key.channel, key.tenant, org: ""), stands: false))
+      keep(key, "", granted: false)
+    }
+    tokens.history.compareRevoked()
+  }
+}
+
+extension GrantKey {
+  /// nil: not a grant row's key.
+  init?(row key: [UInt8]) {
+    guard key.count == 25, key[0] == GrantRow.kind else { return nil }
+    self.init(
+      channel: SlotRows.channel(key), tenant: TenantID(UInt64(bigEndianBytes: key[17..<25])))
+  }
+}

@@ -1,0 +1,83 @@
+import ClusterMessages
+import NodeCore
+import PeerRpc
+import Token
+
+/// The calls in which nodes read each other's revocation logs, with their encodings.
+enum RevocationWire: CaseIterable {
+  /// Messages of `cluster.proto`.
+  case messages
+  /// The calls of the first release, for a node that lacks the others.
+  case released
+
+  var readMethod: BinaryCall { self == .messages ? BinaryCall(ClusterService.readBook) : .notices }
+  var pushMethod: BinaryCall { self == .messages ? BinaryCall(ClusterService.tellBook) : .told }
+
+  func encode(_ query: NoticeQuery) -> [UInt8] {
+    if self == .released { return query.encoded }
+    return ClusterBookPlace(epoch: query.epoch, after: query.after).encoded()
+  }
+
+  func encode(_ page: NoticePage) -> [UInt8] {
+    if self == .released { return page.encoded }
+    return ClusterBookPage(
+      epoch: page.epoch, after: page.from, through: page.to,
+      notices: page.lines.map { ClusterNotice(line: $0) }, more: page.more
+    ).encoded()
+  }
+
+  /// nil: the bytes are malformed.
+  func query(_ bytes: [UInt8]) -> NoticeQuery? {
+    if self == .released { return try? NoticeQuery(decoding: bytes) }
+    return (try? ClusterBookPlace(decoding: bytes)).map {
+      NoticeQuery(epoch: $0.epoch, after: $0.after)
+    }
+  }
+
+  /// nil: the bytes are malformed.
+  func page(_ bytes: [UInt8]) -> NoticePage? {
+    if self == .released { return try? NoticePage(decoding: bytes) }
+    guard let read = try? ClusterBookPage(decoding: bytes) else { return nil }
+    let page = NoticePage(
+      epoch: read.epoch, from: read.after, to: read.through, lines: read.notices.compactMap(\.line),
+      more: read.more)
+    return page.isWellFormed ? page : nil
+  }
+}
+
+extension ClusterNotice {
+  fileprivate init(line: NoticeLine) {
+    self.init(withdrawn: !line.stands)
+    switch line.notice {
+    case .keyEnded(let id, let ended):
+      (kind, tenant, key) = (.keyEnded, id.value, ended.value)
+    case .tenant(let id, let state, let created):
+      (tenant, createdUnixNs) = (id.value, created.nanoseconds)
+      switch state {
+      case .active: kind = .tenantActive
+      case .suspended: kind = .tenantSuspended
+      case .deleted: kind = .tenantDeleted
+      }
+    case .granted(let channel, let id, let name):
+      (kind, tenant, org) = (.granted, id.value, name)
+      (channelHigh, channelLow) = (channel.high, channel.low)
+    case .slow(let id): (kind, tenant) = (.slow, id.value)
+    }
+  }
+
+  /// nil: the kind is of a later version.
+  fileprivate var line: NoticeLine? {
+    let (id, created) = (TenantID(tenant), Instant(nanoseconds: createdUnixNs))
+    let notice: Notice? =
+      switch kind {
+      case .keyEnded: .keyEnded(id, RecordID(key))
+      case .tenantActive: .tenant(id, .active, created: created)
+      case .tenantSuspended: .tenant(id, .suspended, created: created)
+      case .tenantDeleted: .tenant(id, .deleted, created: created)
+      case .granted: .granted(ChannelID(high: channelHigh, low: channelLow), id, org: org)
+      case .slow: .slow(id)
+      default: nil
+      }
+    return notice.map { NoticeLine($0, stands: !withdrawn) }
+  }
+}

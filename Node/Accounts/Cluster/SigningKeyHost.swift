@@ -1,0 +1,232 @@
+import BaseCrypto
+import ClusterMessages
+import ControlPlane
+import NodeCore
+import PeerRpc
+import Token
+
+/// One set of signing keys for the cluster. The host of the metadata has it, the others fetch it and keep a copy in
+/// their own file, so that they verify whoever is down. A new key is first known to all and signs then.
+/// With etcd the coordinator takes the host's part. The keys are never stored in etcd, and as the coordinator changes, the
+/// highest edition on any node counts.
+package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
+  /// Whether the keys here are the cluster's. From any thread.
+  let hasKeys = Guarded(false)
+  /// The edition of the signing keys that each node has.
+  private var editions: [NodeID: UInt64] = [:]
+  private var announcedAt = Instant.zero
+  private var rotations: [@Sendable (Result<String, Fault>) -> Void] = []
+  private var isFetchingKeys = false
+  private var mustFetchKeysAgain = false
+
+  /// The time that a new key waits for nodes to fetch it. A node that is down longer gets the key
+  /// when it is back; until then it refuses what the new key signs.
+  private static let timeout = Interval.seconds(10)
+
+  private var keyHost: NodeID { host.standing.value.host }
+
+  private var usesEtcd: Bool { host.standing.value.usesEtcd }
+
+  private var path: String { node.settings.data + "/" + SigningKeys.fileName }
+
+  func tickKeys() {
+    let keys = node.signing.value
+    guard keyHost == host.own else {
+      announcedAt = .zero
+      answer(
+        .failure(Fault(.unavailable, "the coordinator has changed; the next one ends the rotation"))
+      )
+      return fetchKeys()
+    }
+    if keys.next == nil { fetchKeys() }
+    if keys.edition == 0 {
+      adopt(keys.founding())
+      return
+    }
+    hasKeys.value = true
+    guard keys.next != nil else { return }
+    if announcedAt == .zero { announcedAt = loop.now.monotonic }
+    let late = others.filter { editions[$0] ?? 0 != keys.edition }
+    if !late.isEmpty, loop.now.monotonic - announcedAt < Self.timeout { return }
+    if !late.isEmpty {
+      node.log.warn(
+        "a new signing key is used though not all nodes have it", ["without": .of(late.count)])
+    }
+    activate(keys)
+  }
+
+  private func activate(_ keys: SigningKeys) {
+    announcedAt = .zero
+    let next = keys.activating()
+    guard adopt(next) else { return answer(.failure(Fault(.internal, "the key file"))) }
+    node.log.info("a new key signs tokens", ["kid": .of(next.current.kid)])
+    answer(.success(next.current.kid))
+    announceKeys()
+  }
+
+  private func answer(_ result: Result<String, Fault>) {
+    let waiting = rotations
+    rotations = []
+    for reply in waiting { reply(result) }
+  }
+
+  private func announceKeys() {
+    for peer in others {
+      host.calls.call(
+        peer, ClusterService.keysChanged, ClusterEmpty(), timeout: .seconds(1), on: loop
+      ) { _ in }
+    }
+  }
+
+  /// Writes the keys to disk, and then uses them.
+  @discardableResult
+  func adopt(_ keys: SigningKeys) -> Bool {
+    do throws(Fault) {
+      try keys.save(path: path)
+    } catch {
+      node.log.error("cannot persist the signing keys", ["why": .of(error)])
+      return false
+    }
+    node.signing.value = keys
+    authority.rotateSigningKey(keys.set)
+    hasKeys.value = true
+    return true
+  }
+
+  /// This node knows the map. Waits until it has the cluster's keys, or for a while. Not on a loop.
+  package func waitForKeys(_ goOn: () -> Bool) {
+    loop.post { [self] in tokens.revocations.openLog() }
+    let end = Timestamp.monotonic() + Self.timeout
+    while !hasKeys.value, Timestamp.monotonic() < end, goOn() { pauseThread(.milliseconds(10)) }
+    if !hasKeys.value {
+      node.log.error("cannot fetch the cluster's signing keys: tokens of other nodes are refused")
+    }
+  }
+
+  // MARK: a new key
+
+  /// Has the cluster sign with a new key; `reply` gets its kid once it signs. `sparing`: as in
+  /// `Authority.rotateSigningKey`.
+  func rotate(sparing: Bool, _ reply: @escaping Authority.RotationReply) {
+    let keyHost = keyHost
+    guard keyHost == host.own else {
+      if keyHost == .none {
+        let why =
+          usesEtcd
+          ? "etcd names no coordinator now: a new key waits" : "nobody hosts the signing keys yet"
+        return reply(.failure(Fault(.unavailable, why)))
+      }
+      let timeout = Interval.seconds(15)
+      let words: [UInt8] = sparing ? [1] : []
+      host.calls.call(keyHost, .rotateKey, words, timeout: timeout, on: loop) { [self] result in
+        fetchKeys()
+        reply(
+          result.map { String(decoding: $0, as: UTF8.self) }.mapError { fault in
+            guard fault.code == .unreachable || fault.code == .deadlineExceeded else {
+              return fault
+            }
+            let name = map.node(keyHost)?.name ?? "\(keyHost)"
+            return Fault(
+              .unavailable,
+              "\(name), which hosts the signing keys, does not answer: tokens are made and good all the same, "
+                + "a new key waits")
+          })
+      }
+      return
+    }
+    takeKeysBack(from: usesEtcd ? others : []) { [self] _ in
+      authority.spareTokens(sparing) { [self] fault in
+        if let fault { reply(.failure(fault)) } else { announce(reply) }
+      }
+    }
+  }
+
+  private func announce(_ reply: @escaping Authority.RotationReply) {
+    let keys = node.signing.value
+    let announced = keys.founding().announcing(.make(now: loop.now.wall))
+    if announced.edition != keys.edition, !adopt(announced) {
+      return reply(.failure(Fault(.internal, "the key file cannot be written")))
+    }
+    rotations.append(reply)
+    announceKeys()
+    tickKeys()
+  }
+
+  // MARK: copies
+
+  /// Answers a node that says which keys it has, by edition and kid.
+  func serveKeys(_ bytes: [UInt8], from peer: NodeID, _ reply: @escaping ClusterCalls.Reply) {
+    let keys = node.signing.value
+    // The host itself may have lost the keys with its disk.
+    guard usesEtcd || keyHost == host.own || keyHost == peer, keys.edition > 0 else {
+      return reply(.failure(Fault(.unavailable, "this node does not host the signing keys")))
+    }
+    let isSame = bytes == Self.mark(of: keys)
+    if isSame { editions[peer] = keys.edition }
+    reply(.success(isSame ? [] : keys.encoded))
+    if isSame, keys.next != nil { tickKeys() }
+  }
+
+  /// Takes the newest keys that other nodes have, when this node is to host them and has none, or
+  /// older ones. `replacing`: the keys here are another cluster's, so their edition does not count. `done` on loop 0.
+  func takeKeysBack(
+    from others: [NodeID], replacing: Bool = false,
+    _ done: @escaping @Sendable (_ isTaken: Bool) -> Void
+  ) {
+    let isTaken = Guarded(false)
+    let left = CountDown(others.count + 1) { done(isTaken.value) }
+    for peer in others {
+      host.calls.call(peer, .keys, [], timeout: .seconds(1), on: loop) { [self] result in
+        if case .success(let bytes) = result, let keys = SigningKeys(decoding: bytes),
+          keys.edition > node.signing.value.edition || (replacing && !isTaken.value), adopt(keys)
+        {
+          isTaken.value = true
+        }
+        left.step()
+      }
+    }
+    left.step()
+  }
+
+  private static func mark(of keys: SigningKeys) -> [UInt8] {
+    bigEndianBytes(keys.edition) + Array(keys.current.kid.utf8)
+  }
+
+  /// Fetches the host's keys. With etcd, a node without another coordinator asks any node.
+  func fetchKeys(announcedBy sender: NodeID? = nil) {
+    let isAlone = keyHost == .none || keyHost == host.own || !hasKeys.value
+    let from = usesEtcd ? sender ?? (isAlone ? others.randomElement() : nil) ?? keyHost : keyHost
+    guard from != .none, from != host.own else { return }
+    if isFetchingKeys {
+      // They may have changed behind the answer that is on its way.
+      mustFetchKeysAgain = true
+      return
+    }
+    isFetchingKeys = true
+    let own = node.signing.value
+    host.calls.call(from, .keys, Self.mark(of: own), timeout: .seconds(2), on: loop) {
+      [self] result in
+      isFetchingKeys = false
+      defer {
+        if mustFetchKeysAgain, !isFetchingKeys {
+          mustFetchKeysAgain = false
+          fetchKeys()
+        }
+      }
+      guard case .success(let bytes) = result else { return }
+      if bytes.isEmpty {
+        hasKeys.value = true
+        return
+      }
+      guard let keys = SigningKeys(decoding: bytes) else {
+        node.log.error("cannot read another node's signing keys", ["from": .of("\(from)")])
+        return
+      }
+      // Between two sets of one edition the coordinator's counts.
+      let least = node.signing.value.edition + (from == keyHost ? 0 : 1)
+      if usesEtcd, keys.edition < least { return }
+      // The fetch says at once that this node has the keys: a new key waits for that.
+      if adopt(keys) { fetchKeys(announcedBy: from) }
+    }
+  }
+}

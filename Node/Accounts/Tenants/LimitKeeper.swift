@@ -1,0 +1,172 @@
+import BaseCrypto
+import ClusterMessages
+import ControlPlane
+import DataPlane
+import Digest
+import Engine
+package import NodeCore
+import PeerRpc
+package import Token
+
+/// Applies tenants' limits of stored bytes and their retention to this node's channels. Once a second it publishes this node's
+/// tables on the `LimitBoard`, reads those of the other owners, and hands the board's decision to the shards. On loop 0.
+package final class LimitKeeper: @unchecked Sendable {
+  /// Entries of each table in one answer, and the bytes of limits after which it ends: far below `Limits.clusterCallBytes`.
+  private static let pageEntries = 16_384
+  private static let pageBytes = 1 << 20
+
+  private unowned let authority: Authority
+  private var node: NodeContext { authority.node }
+  private let loop: EventLoop
+  private let own: NodeID
+  private let scanner: StorageScanner
+  private var board: LimitBoard
+  private var limitsRevision: UInt64?
+  private var reading: Set<NodeID> = []
+  /// What the shards were told last.
+  private var full: Set<OrgHash> = []
+  private var retaining: [OrgHash: TenantLimits] = [:]
+
+  /// Before the node listens for others.
+  package init(_ authority: Authority) {
+    self.authority = authority
+    loop = authority.loop
+    own = authority.host?.own ?? .none
+    scanner = StorageScanner(authority)
+    board = LimitBoard(own: own, run: Random.uint64())
+    authority.host?.calls.serve(ClusterService.limits) { [unowned self] request, _, reply in
+      reply(.success(page(request)))
+    }
+  }
+
+  package func stored(_ org: String) -> UInt64 { board.stored(componentHash(org)) }
+
+  /// As the tenant's node last said them.
+  package func limits(_ org: String) -> TenantLimits {
+    board.limits(componentHash(org), at: owner(TenantID(org: org)))
+  }
+
+  private func owner(_ tenant: TenantID) -> NodeID { authority.cluster?.owner(tenant) ?? own }
+
+  /// Once a second.
+  func tick() {
+    if let cluster = authority.host {
+      let (owners, map) = (cluster.owners, cluster.map.value)
+      let slots = Dictionary(uniqueKeysWithValues: owners.map { ($0, map.load(of: $0).owned) })
+      board.receive(slots: slots, at: loop.now.monotonic)
+      for peer in owners where peer != own { read(peer) }
+    }
+    review()
+    scanner.tick()
+  }
+
+  /// Decides by the latest figures of this node. Also between ticks: under heavy traffic, and after a change of limits.
+  func review() {
+    let revision = authority.accounts.limitsRevision
+    if revision != limitsRevision {
+      limitsRevision = revision
+      let tenants = authority.accounts.limitedTenants
+      reportPaused(tenants.filter(\.limits.isRetentionPaused).map(\.org))
+      let limited = tenants.map { org, limits in
+        (componentHash(org), LimitBoard.Limited(TenantID(org: org), limits))
+      }
+      board.setOwn(limits: Dictionary(limited) { first, _ in first })
+    }
+    board.setOwn(stored: node.storage.value.stored)
+    let next = board.decide(at: loop.now.monotonic, owner: owner)
+    if next.full != full {
+      full = next.full
+      authority.plane.eachShard { [full] in $0.engine.receiveFull(full) }
+    }
+    if next.retaining != retaining {
+      retaining = next.retaining
+      let rules = retaining.mapValues { OrgRetention($0) }
+      authority.plane.eachShard { $0.engine.receiveRetention(rules) }
+      scanner.receive(rules)
+    }
+  }
+
+  // MARK: after a restore
+
+  /// Before the first start on a backup. Its rules may be shorter than the latest, and would drop messages on all nodes.
+  package static func pauseRetention(in store: Store) throws(Fault) {
+    var set = WriteSet()
+    for row in try store.rows(.tokens, from: TokenRows.tenants.from, to: TokenRows.tenants.to) {
+      guard let paused = TokenRows.afterRestore(row) else { continue }
+      set.put(.tokens, key: paused.key, value: paused.value)
+    }
+    if !set.isEmpty { try store.write(set, synced: true) }
+  }
+
+  private func reportPaused(_ orgs: [String]) {
+    guard let first = orgs.min() else { return node.problems.end("retention") }
+    let more = orgs.count > 1 ? " and \(orgs.count - 1) more" : ""
+    node.problems.say(
+      "retention", isWarning: true,
+      "the retention of tenant \(first)\(more) is from a backup, and is paused",
+      cure: "review the rules, then: posthouse tenant retention \(first) --resume")
+  }
+
+  // MARK: between nodes
+
+  private func read(_ peer: NodeID) {
+    guard let cluster = authority.host, reading.insert(peer).inserted else { return }
+    let known = board.tables(of: peer)
+    let request = ClusterLimitsRequest(
+      run: known.run, limitsAfter: known.limits.revision, storedAfter: known.stored.revision)
+    cluster.calls.call(peer, ClusterService.limits, request, timeout: .seconds(2), on: loop) {
+      [self] result in
+      reading.remove(peer)
+      // The next tick asks again. An older node has no limits, and its bytes are not counted.
+      guard let page = try? result.get(),
+        board.tables(of: peer).run == request.run,
+        board.tables(of: peer).stored.revision == request.storedAfter, !authority.plane.isSealed
+      else { return }
+      take(page, from: peer)
+      if page.more { read(peer) } else if !page.limits.isEmpty || !page.stored.isEmpty { review() }
+    }
+  }
+
+  private func take(_ page: ClusterLimitsResponse, from peer: NodeID) {
+    board.receive(
+      limits: page.limits.map {
+        let limits = (try? TenantLimits(decoding: $0.limits)) ?? .unlimited
+        return .init(
+          key: $0.orgHash, revision: $0.revision, value: .init(TenantID($0.tenant), limits))
+      },
+      stored: page.stored.map { .init(key: $0.orgHash, revision: $0.revision, value: $0.bytes) },
+      run: page.run, from: peer, slots: authority.host?.map.value.load(of: peer).owned ?? 0,
+      at: loop.now.monotonic)
+  }
+
+  private func page(_ request: ClusterLimitsRequest) -> ClusterLimitsResponse {
+    let tables = board.tables(of: own)
+    let isSameRun = request.run == tables.run
+    let limits = tables.limits.changes(after: isSameRun ? request.limitsAfter : 0)
+    let stored = tables.stored.changes(after: isSameRun ? request.storedAfter : 0)
+    var page = ClusterLimitsResponse(run: tables.run)
+    var bytes = 0
+    for entry in limits.prefix(Self.pageEntries) where bytes < Self.pageBytes {
+      let encoded = entry.value.limits.encoded
+      bytes += encoded.count
+      page.limits.append(
+        ClusterLimitsEntry(
+          orgHash: entry.key, revision: entry.revision, tenant: entry.value.tenant.value,
+          limits: encoded))
+    }
+    page.stored = stored.prefix(Self.pageEntries).map {
+      ClusterStoredEntry(orgHash: $0.key, revision: $0.revision, bytes: $0.value)
+    }
+    page.more = page.limits.count < limits.count || page.stored.count < stored.count
+    return page
+  }
+}
+
+extension OrgRetention {
+  fileprivate init(_ limits: TenantLimits) {
+    func retention(_ rule: RetentionRule) -> Retention {
+      Retention(age: .seconds(Int64(rule.ageSeconds)), bytes: rule.bytes, messages: rule.messages)
+    }
+    self.init(all: retention(limits.retention), channels: limits.channels.mapValues(retention))
+  }
+}

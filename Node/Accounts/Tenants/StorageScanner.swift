@@ -1,0 +1,126 @@
+import ControlPlane
+import DataPlane
+import Engine
+import NodeCore
+import SlotStore
+
+/// Scans the heads of the channels that this node owns: their sums correct the `StorageLedger`, and channels that retention may
+/// shorten are loaded, since an engine sweeps only those in memory. On loop 0.
+final class StorageScanner: @unchecked Sendable {
+  /// The least pause between two scans, in time and in multiples of the last scan's duration: when only channels have changed,
+  /// and when slots or retention have.
+  private static let routine = (least: Interval.seconds(Int64(Limits.retentionSeconds)), times: 100)
+  private static let urgent = (least: Interval.milliseconds(500), times: 20)
+  /// Channels that one scan loads for retention; the next scan goes on behind them.
+  private static let loads = 1_000
+
+  private struct Scan {
+    var stored: [OrgHash: Int64] = [:]
+    var due: [(id: ChannelID, name: String)] = []
+  }
+
+  private unowned let authority: Authority
+  private var node: NodeContext { authority.node }
+  private let loop: EventLoop
+  private let nodeRetention: Retention
+  private var rules: [OrgHash: OrgRetention] = [:]
+  /// The slots that the last scan took for this node's; nil: the next scan is urgent.
+  private var scanned: [UInt16]?
+  private var isScanning = false
+  private var last: (end: Instant, duration: Interval)?
+  /// The name row up to which retention has been offered channels.
+  private var cursor: [UInt8] = []
+
+  init(_ authority: Authority) {
+    self.authority = authority
+    loop = authority.loop
+    nodeRetention = authority.node.settings.engineSettings.retention
+  }
+
+  func receive(_ rules: [OrgHash: OrgRetention]) { (self.rules, scanned) = (rules, nil) }
+
+  func tick() {
+    let routes = authority.plane.links?.routes
+    // Not by the map's revision: a slot that fails over is opened some time after the map.
+    let owned = (0..<UInt16(routes?.map?.slotCount ?? 0)).filter { routes!.owns($0) }
+    let isUrgent = scanned != owned
+    guard !isScanning,
+      isUrgent || node.storage.value.hasChanged || !rules.isEmpty || !nodeRetention.isUnlimited
+    else { return }
+    if let last {
+      let (least, times) = isUrgent ? Self.urgent : Self.routine
+      let pause = max(least, Interval(nanoseconds: last.duration.nanoseconds * Int64(times)))
+      if loop.now.monotonic < last.end + pause { return }
+    }
+    (isScanning, scanned) = (true, owned)
+    node.store.upkeep { [self, storage = node.storage, rules, cursor] store in
+      let began = Timestamp.monotonic()
+      storage.change { $0.beginScan() }
+      let result = Result { () throws(Fault) in try scan(store, routes, rules, after: cursor) }
+      storage.change { $0.endScan(try? result.get().stored) }
+      let duration = Timestamp.monotonic() - began
+      loop.post { [self] in finish(result, duration) }
+    }
+  }
+
+  /// Blocks on the disk.
+  private func scan(
+    _ store: Store, _ routes: SlotRoutes?, _ rules: [OrgHash: OrgRetention], after cursor: [UInt8]
+  ) throws(Fault) -> Scan {
+    var sizes: [ChannelID: (bytes: UInt64, messages: UInt64)] = [:]
+    try unsafe store.scan(.state, from: [StateKind.head], to: [StateKind.head + 1], bulk: true) {
+      key, value in
+      let (key, value) = unsafe ([UInt8](key), [UInt8](value))
+      guard key.count == 17, let head = try? HeadRow(decoding: value) else { return true }
+      let id = SlotRows.channel(key)
+      if head.bytesKept > 0, routes?.owns(id.slot) != false {
+        sizes[id] = (head.bytesKept, head.last + 1 - head.oldest)
+      }
+      return true
+    }
+    var found = Scan()
+    if sizes.isEmpty { return found }
+    try unsafe store.scan(.state, from: [StateKind.name], to: [StateKind.name + 1], bulk: true) {
+      key, value in
+      guard let (id, name, family) = unsafe ChannelInventory.name(key, value), let size = sizes[id]
+      else { return true }
+      let org = ChannelRef.orgHash(of: name, family)
+      found.stored[org, default: 0] &+= Int64(size.bytes)
+      let kept = rules[org]?.of(name, within: nodeRetention) ?? nodeRetention
+      if found.due.count < Self.loads, kept.mayDrop(bytes: size.bytes, messages: size.messages),
+        cursor.lexicographicallyPrecedes(StateKind.prefix(StateKind.name, id))
+      {
+        found.due.append((id, name))
+      }
+      return true
+    }
+    return found
+  }
+
+  private func finish(_ result: Result<Scan, Fault>, _ duration: Interval) {
+    (isScanning, last) = (false, (loop.now.monotonic, duration))
+    if authority.plane.isSealed { return }
+    switch result {
+    case .failure(let fault):
+      node.log.warn("cannot measure the bytes that tenants store", ["why": .of(fault)])
+    case .success(let scan):
+      let isCut = scan.due.count == Self.loads
+      cursor = isCut ? StateKind.prefix(StateKind.name, scan.due[Self.loads - 1].id) : []
+      authority.limitKeeper?.review()
+      for (id, name) in scan.due {
+        let shard = authority.plane.shard(of: id)
+        shard.loop.post { shard.applyRetention(to: name, id) }
+      }
+    }
+  }
+}
+
+extension Shard {
+  fileprivate func applyRetention(to name: String, _ id: ChannelID) {
+    guard !isSealed, far.map({ $0.routes.route(of: id.slot, for: .sessions) == .here }) != false,
+      let channel = channel(named: name), channel.id == id
+    else { return }
+    engine.receiveRetention(channel, at: loop.now)
+    runEffects()
+  }
+}

@@ -1,0 +1,212 @@
+import ClusterMessages
+import DataPlane
+package import NodeCore
+import PeerRpc
+import SlotStore
+
+/// Takes newer maps, persists each, and then passes it on to the rest of this node.
+///
+/// A restored node fetches the newest map of the other nodes before it serves: by its own it would claim slots that others own.
+package final class MapReceiver: ClusterPart, @unchecked Sendable {
+  /// The newest map seen, maybe not on disk yet.
+  package private(set) var newest: RingMap
+  private(set) var isPersisting = false
+
+  override init(_ cluster: ClusterHost) {
+    newest = cluster.map.value
+    super.init(cluster)
+  }
+
+  /// Persists no further map. For the simulator's planted bug.
+  func stall() { isPersisting = true }
+
+  /// Goes by this map without persisting or announcing it. Before the node serves.
+  func reset(to first: RingMap) { (newest, map.value) = (first, first) }
+
+  /// Takes news of the cluster from a node that may send them. False: the change does not fit the
+  /// map here, the whole map is needed.
+  @discardableResult
+  func receive(_ state: ClusterState, from sender: NodeID) -> Bool {
+    var isWhole = true
+    roster.receive(state)
+    if !state.map.isEmpty {
+      do throws(RingCodecError) {
+        receive(try RingMap(state.map))
+      } catch {
+        node.log.error(
+          "cannot read a map of the ring", ["from": .of(sender), "why": .of("\(error)")])
+      }
+    } else if !state.change.isEmpty {
+      do throws(RingCodecError) {
+        receive(try newest.applying(state.change))
+      } catch {
+        isWhole = false
+      }
+    }
+    return isWhole
+  }
+
+  /// A map: the newer of two wins.
+  func receive(_ map: RingMap) {
+    loop.assertCurrent()
+    guard map.revision > newest.revision, map.slotBits == newest.slotBits else { return }
+    newest = map
+    persistMap()
+  }
+
+  /// Writes the newest map, then tells of it. Maps that come meanwhile are written together.
+  private func persistMap() {
+    if isPersisting || isSealed { return }
+    isPersisting = true
+    let map = newest
+    var set = WriteSet()
+    set.put(.meta, key: ClusterRows.mapKey, value: map.encoded)
+    let loss: (slots: [UInt16], base: UInt64)?
+    do throws(Fault) {
+      loss = try inheritLoss(map, into: &set)
+    } catch {
+      return persistMapLater(error)
+    }
+    let stored = cluster.slots?.prepare(for: map, into: &set)
+    node.store.submit(set, synced: true) { [self] result in
+      loop.post { [self] in
+        if case .failure(let fault) = result { return persistMapLater(fault) }
+        isPersisting = false
+        if let loss { plane.passLoss(of: loss.slots, .ownerGone, base: loss.base) }
+        stored?()
+        announce(map)
+        if newest.revision > map.revision { persistMap() }
+        exile.comeBack()
+      }
+    }
+  }
+
+  /// Slots that a map gives to this node since an operator gave their last owner up: they begin without what that one had.
+  /// Their loss is kept together with the map. Throws when it cannot be: the slots would then reuse sequences.
+  private func inheritLoss(
+    _ map: RingMap, into set: inout WriteSet
+  ) throws(Fault) -> (slots: [UInt16], base: UInt64)? {
+    let before = self.map.value
+    guard before.version > 0, before.slotCount == map.slotCount else { return nil }
+    let slots = (0..<UInt16(clamping: map.slotCount)).filter { slot in
+      let last = before.owner(of: slot)
+      return map.owner(of: slot) == own && last != own && last != .none
+        && map.node(last).map { $0.state == .gone } ?? true
+    }
+    if slots.isEmpty { return nil }
+    return (slots, try node.putLoss(of: slots, .ownerGone, into: &set))
+  }
+
+  private func persistMapLater(_ fault: Fault) {
+    isPersisting = false
+    node.log.error("cannot persist the map", ["why": .of(fault)])
+    if !isSealed { loop.schedule(after: .seconds(1)) { [unowned self] in persistMap() } }
+  }
+
+  /// Has this node go by the map from here on.
+  func announce(_ map: RingMap) {
+    let before = self.map.value
+    self.map.value = map
+    cluster.slots?.apply(map, since: before)
+    if map.version != before.version || before.revision == 0 {
+      let share = map.load(of: own)
+      node.log.info(
+        "the map of the ring has changed",
+        [
+          "version": .of(map.version), "nodes": .of(map.nodes.count),
+          "slots_here": .of(share.owned), "moving": .of(map.movingSlots.count),
+        ])
+    }
+    if let links = cluster.links { node.loops[0].post { links.receive(map: map) } }
+    for observer in cluster.observers { observer(map) }
+    members.beginMembership()
+    if proof.phase == .asking {
+      proof.proveAndServe()
+    } else {
+      standing.change { $0.isIn = true }
+    }
+  }
+
+  /// Before the node listens for others.
+  func serveCalls() {
+    calls.serve(ClusterService.known) { [unowned self] _, _, reply in
+      loop.post { [self] in
+        var state = ClusterState(
+          host: roster.host.value, directory: roster.directory, relays: roster.withoutLoads,
+          etcd: etcd.record)
+        if newest.version > 0 { state.map = newest.encoded }
+        reply(.success(state))
+      }
+    }
+  }
+
+  /// Asks a node what it knows, and goes by that where it is newer. From any thread; `done` on the cluster's loop, once it is
+  /// on disk here. `unimplemented`: an older version.
+  package func catchUp(_ peer: NodeID, _ done: @escaping @Sendable (Result<Void, Fault>) -> Void) {
+    loop.post { [self] in
+      calls.ask(peer, ClusterService.known, ClusterEmpty(), timeout: .seconds(2)) { [self] result in
+        switch result {
+        case .failure(let fault): done(.failure(fault))
+        case .success(let state): adopt(state, done)
+        }
+      }
+    }
+  }
+
+  /// A node goes by a newer map than there is at its host, which is here: this disk was put back from before that.
+  func catchUp(
+    with relay: ClusterRelay, _ reply: @escaping ClusterCalls.Answer<ClusterSyncResponse>
+  ) {
+    let peer = NodeID(relay.nodeID)
+    if let address = HostPort(relay.address), address.isNumeric { calls.setAddress(peer, address) }
+    catchUp(peer) { [name] _ in
+      reply(
+        .failure(Fault(.unavailable, "\(name) was put back from a backup, and takes the newer map"))
+      )
+    }
+  }
+
+  private func adopt(
+    _ state: ClusterState, _ done: @escaping @Sendable (Result<Void, Fault>) -> Void
+  ) {
+    etcd.adopt(state.etcd)
+    guard !state.map.isEmpty, let map = try? RingMap(state.map), map.revision > newest.revision
+    else { return waitForPersisted(newest.revision, done) }
+    node.log.info(
+      "another node has a newer map",
+      ["revision": .of(map.revision), "instead_of": .of(newest.revision)])
+    guard let keeper = cluster.keeper, hostsMetadata else {
+      receive(map)
+      return waitForPersisted(map.revision, done)
+    }
+    keeper.change({ draft in
+      // The staged change was for another map.
+      if draft.ledger.receive(map) { draft.ledger.discard() }
+      for relay in state.relays where relay.nodeID != 0 && NodeID(relay.nodeID) != self.own {
+        let known = draft.relays[NodeID(relay.nodeID)]
+        if relay.forgotten || relay.incarnation >= known?.incarnation ?? 0 {
+          draft.relays[NodeID(relay.nodeID)] = relay
+        }
+      }
+    }) { [self] result in
+      if case .failure(let fault) = result { return done(.failure(fault)) }
+      waitForPersisted(map.revision, done)
+    }
+  }
+
+  /// Until this node goes by a map of that revision or a newer one.
+  private func waitForPersisted(
+    _ revision: UInt64, _ done: @escaping @Sendable (Result<Void, Fault>) -> Void
+  ) {
+    if map.value.revision >= revision { return done(.success(())) }
+    if isSealed { return done(.failure(Fault(.draining))) }
+    loop.schedule(after: .milliseconds(5)) { [self] in waitForPersisted(revision, done) }
+  }
+
+  /// Asks for a newer map, of which somebody knows. From any thread.
+  package func wantMap(after revision: UInt64) {
+    loop.post { [self] in
+      if newest.revision <= revision { cluster.syncer.askForNews() }
+    }
+  }
+}

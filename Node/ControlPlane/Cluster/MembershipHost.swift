@@ -1,0 +1,155 @@
+import BaseCrypto
+import ClusterMessages
+import Membership
+import NodeCore
+import PeerRpc
+import SlotStore
+
+/// Membership finds which nodes are there and how far away: packets are calls whose answer nobody
+/// waits for. Nothing here decides who owns what.
+package final class MembershipHost: ClusterPart, @unchecked Sendable {
+  private(set) var membership: MembershipEngine?
+  private var memberTimer = TimerID.none
+  package private(set) var clocks = PeerClocks()
+
+  func beginMembership() {
+    guard membership == nil, !isSealed, !proof.isAside else { return }
+    var effects: [MembershipEffect] = []
+    let others = roster.relays.filter { $0.key != own && !$0.value.forgotten }
+    let seeds = roster.linked.filter { others[$0.key] != nil }.values.map(\.description).sorted()
+    let profile: MembershipProfile =
+      switch settings.profile {
+      case .local: .local
+      case .lan: .lan
+      case .wan: .wan
+      }
+    membership = MembershipEngine(
+      me: Member(
+        id: own, address: roster.advertised.description,
+        incarnation: max(cluster.incarnation, exile.state.incarnation)),
+      profile: profile, seeds: seeds, random: Random.uint64(), at: loop.now.monotonic,
+      into: &effects)
+    carry(out: effects)
+  }
+
+  /// Before the node listens for others.
+  func serveCalls() {
+    calls.serve(.packet) { [unowned self] from, bytes, reply in
+      loop.post { [self] in
+        if isSealed { return reply(.failure(Fault(.draining))) }
+        receivePacket(bytes, from: from)
+        reply(.success(ClusterPacketResponse(unixNs: Timestamp.now().nanoseconds).encoded()))
+      }
+    }
+  }
+
+  /// Ends membership without a word to the others.
+  func abandon() {
+    loop.cancel(memberTimer)
+    membership = nil
+  }
+
+  private func receivePacket(_ bytes: [UInt8], from sender: NodeID) {
+    guard let packet = MemberPacket(bytes), packet.sender.id == sender, !isSealed else { return }
+    roster.noteAddress(packet.sender)
+    var effects: [MembershipEffect] = []
+    membership?.receive(packet, at: loop.now.monotonic, into: &effects)
+    carry(out: effects)
+  }
+
+  private func memberTick() {
+    var effects: [MembershipEffect] = []
+    membership?.receiveTick(at: loop.now.monotonic, into: &effects)
+    carry(out: effects)
+  }
+
+  /// An operator's word that a node will not come back.
+  func forgetMember(_ id: NodeID) {
+    var effects: [MembershipEffect] = []
+    _ = membership?.forget(id, at: loop.now.monotonic, into: &effects)
+    carry(out: effects)
+  }
+
+  /// Says good-bye to the others, so that they need not find out by themselves.
+  func leave() {
+    var effects: [MembershipEffect] = []
+    membership?.leave(at: loop.now.monotonic, into: &effects)
+    for case .send(let address, let packet) in effects { send(packet, to: address) }
+    loop.cancel(memberTimer)
+  }
+
+  private func carry(out effects: [MembershipEffect]) {
+    loop.assertCurrent()
+    for effect in effects {
+      switch effect {
+      case .send(let address, let packet): send(packet, to: address)
+      case .changed(let member): receiveChanged(member)
+      case .refuted(let incarnation): keep(incarnation)
+      case .twin(let other):
+        if cluster.silence.isNews("twin", at: loop.now.monotonic) {
+          node.log.error(
+            "another node has this node's id: one of them runs on a copy of the other's data or certificate",
+            ["id": .of(other.id), "address": .of(other.address)])
+        }
+      case .forgotten:
+        exile.receiveForgotten()
+      case .left: break
+      case .wake(let at):
+        loop.cancel(memberTimer)
+        let wait = max(0, (at - loop.now.monotonic).nanoseconds)
+        memberTimer = loop.schedule(after: Interval(nanoseconds: wait)) { [unowned self] in
+          if !isSealed { memberTick() }
+        }
+      }
+    }
+  }
+
+  private func send(_ packet: MemberPacket, to address: String) {
+    // A member goes by its name also where somebody gave another address for it.
+    let id =
+      roster.linked.first { $0.value.description == address }?.key
+      ?? membership?.members.first { $0.address == address }?.id
+    // A node that is not in the list yet gets word by others.
+    guard let id, roster.linked[id] != nil else { return }
+    let times = exile.state.timesTaken
+    let asked = loop.now.monotonic
+    calls.ask(id, .packet, packet.encoded, timeout: .seconds(2)) { [self] result in
+      if case .success(let bytes) = result { noteClock(bytes, of: id, asked: asked) }
+      guard case .failure(let fault) = result, fault.code == .forbidden, !isSealed else { return }
+      // The list of the node that refuses may be behind: the host of the metadata is asked, and
+      // only without its answer the refusal counts.
+      exile.receiveRefusal("\(roster.name(of: id)): \(fault)", sentAfter: times)
+    }
+  }
+
+  /// An older node does not send its clock.
+  private func noteClock(_ answer: [UInt8], of peer: NodeID, asked: Instant) {
+    guard let said = try? ClusterPacketResponse(decoding: answer), said.unixNs > 0 else { return }
+    clocks.receive(Instant(nanoseconds: said.unixNs), from: peer, asked: asked, at: loop.now)
+  }
+
+  private func receiveChanged(_ member: Member) {
+    let name = roster.relays[member.id]?.name ?? "\(member.id)"
+    switch member.state {
+    case .suspect: node.log.info("a node is suspected", ["peer": .of(name)])
+    case .dead: node.log.warn("a node does not answer", ["peer": .of(name)])
+    case .alive: node.log.info("a node is up", ["peer": .of(name)])
+    case .left: node.log.info("a node has left", ["peer": .of(name)])
+    case .forgotten: node.log.info("a node was forgotten", ["peer": .of(name)])
+    }
+    cluster.refreshStanding()
+  }
+
+  func keep(_ incarnation: UInt64) {
+    let identity = ClusterRows.Identity(
+      node: own, incarnation: incarnation, cluster: cluster.clusterName)
+    let rows = rows
+    node.store.upkeep { [node] _ in
+      do throws(Fault) {
+        try rows.keep(identity)
+      } catch {
+        node.log.warn("cannot persist the incarnation", ["why": .of(error)])
+      }
+    }
+  }
+}

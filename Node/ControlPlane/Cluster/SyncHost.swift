@@ -1,0 +1,271 @@
+import ClusterMessages
+import Membership
+import NodeCore
+import PeerRpc
+import SlotStore
+
+/// How a node comes into the cluster, and stays up to date: it asks a seed, hears who hosts the metadata, and asks that
+/// from then on, once a second. Changes are pushed besides. With etcd every node can answer; nodes ask the coordinator,
+/// which so knows all loads, or each other in turn.
+package final class SyncHost: ClusterPart, @unchecked Sendable {
+  typealias Reply = ClusterCalls.Answer<ClusterSyncResponse>
+
+  /// Syncs in a row that the host of the metadata did not answer.
+  private var unanswered = 0
+  /// The host of the metadata that a seed named, so that calls know its address.
+  private var introduced = NodeID.none
+  private var isSyncing = false
+  package private(set) var hasJoined = false
+  private var hasTriedDuty = false
+
+  func setJoined(_ hasJoined: Bool) { self.hasJoined = hasJoined }
+  func receiveNewHost() { unanswered = 0 }
+
+  func askForNews() {
+    if usesEtcd { etcd.refresh() } else if cluster.keeper == nil { sync() }
+  }
+
+  /// Asks for news, the first time for a place in the map.
+  func sync() {
+    loop.assertCurrent()
+    if isSyncing || isSealed { return }
+    if maps.newest.version == 0, !checkUnused() { return }
+    var request = ClusterSyncRequest()
+    request.relay = roster.shown()
+    request.joins = !hasJoined
+    request.revision = maps.newest.revision
+    request.directory = roster.directory
+    request.founding = roster.founding
+    request.knowsRegions = true
+    let hasHost =
+      roster.host != .none && roster.host != own
+      && (roster.linked[roster.host] != nil || introduced == roster.host)
+    let asked =
+      usesEtcd && (!hasHost || unanswered > 0) ? cluster.peerInTurn : hasHost ? roster.host : nil
+    // With etcd each node shows the ring itself, with the loads: in a small cluster they are cheap to keep fresh.
+    request.withLoads =
+      asked == roster.host && (cluster.seconds % 5 == 1 || (usesEtcd && roster.relays.count <= 16))
+    isSyncing = true
+    exile.noteAsked()
+    let seeds = settings.seeds.filter { $0 != roster.advertised && $0 != settings.listen }
+    // All nodes may have other addresses than the last time: then a seed says where the host is.
+    let isLost = unanswered >= 2 && cluster.seconds % 2 == 0 && !seeds.isEmpty
+    if let asked, !isLost {
+      calls.ask(asked, ClusterService.sync, request, timeout: cluster.callTimeout) {
+        [self] result in
+        isSyncing = false
+        if case .success = result { unanswered = 0 } else { unanswered += 1 }
+        receiveSync(result, by: asked)
+      }
+      return
+    }
+    guard !seeds.isEmpty else {
+      isSyncing = false
+      return
+    }
+    let seed = seeds[cluster.seconds % seeds.count]
+    calls.ask(at: seed, ClusterService.sync, request, timeout: cluster.callTimeout) {
+      [self] result, node in
+      isSyncing = false
+      // A seed may be this node under another address.
+      if node == own { return }
+      receiveSync(result, by: node ?? .none, seed: seed)
+    }
+  }
+
+  /// A directory with messages of its own cannot join: they would be in slots of others.
+  private func checkUnused() -> Bool {
+    if hasTriedDuty { return true }
+    do throws(Fault) {
+      if try rows.isUnused() {
+        hasTriedDuty = true
+        return true
+      }
+      throw Fault(
+        .conflict,
+        "\(node.settings.data) has messages or tenants already, and a cluster has its own: join with an empty "
+          + "directory, or found the cluster on this one (no seeds)")
+    } catch {
+      standing.change { $0.fault = error }
+      return false
+    }
+  }
+
+  private func receiveSync(
+    _ result: Result<ClusterSyncResponse, Fault>, by sender: NodeID, seed: HostPort? = nil
+  ) {
+    if isSealed { return }
+    var fault: Fault
+    switch result {
+    case .success(let answer):
+      guard let state = answer.state else {
+        fault = Fault(.internal, "an answer that cannot be read")
+        break
+      }
+      // The sender has not heard of the move or recovery yet.
+      if state.etcd?.generation ?? 0 < etcd.record?.generation ?? 0 { return }
+      if let seed, NodeID(state.host) == own {
+        // The disk with the metadata is gone: the others have what was agreed on.
+        return bootstrap.hearOfCluster(
+          sender, at: seed.description, revision: 1, founding: state.founding)
+      }
+      if seed != nil, NodeID(state.host) != sender {
+        return redirect(state)
+      }
+      if seed != nil { introduce(state, sender, seed) }
+      // A host that was restored from a backup counts its list of nodes on from there.
+      if !state.relays.isEmpty, state.directory < roster.directory, state.etcd == nil {
+        roster.rewind()
+      }
+      receiveNews(state, from: sender)
+      hasJoined = true
+      exile.receiveAccepted()
+      calls.leaveStrangers()
+      cluster.silence.forget("sync")
+      node.readiness.setWaiting(nil)
+      return
+    case .failure(let refusal): fault = refusal
+    }
+    if !usesEtcd || etcd.outage != nil { standing.change { $0.syncFailures += 1 } }
+    if fault.code != .forbidden { exile.receiveUnanswered() }
+    reportWaiting(fault, seed)
+    // A seed knows the node that hosts the metadata by now.
+    if maps.newest.version == 0 { roster.setHost(.none) }
+  }
+
+  /// Takes a state from `Sync` or `Push`. With etcd the lease names `host`, and the sender does not.
+  @discardableResult
+  private func receiveNews(_ state: ClusterState, from sender: NodeID) -> Bool {
+    var news = state
+    if usesEtcd { news.host = 0 }
+    defer { etcd.adopt(state.etcd) }
+    return maps.receive(news, from: sender)
+  }
+
+  /// The seed is the host itself: it can be called by its name from now on.
+  private func introduce(_ state: ClusterState, _ sender: NodeID, _ seed: HostPort?) {
+    guard roster.linked[sender] == nil,
+      let relay = state.relays.first(where: { $0.nodeID == sender.value }),
+      let address = HostPort(relay.address)
+    else { return }
+    calls.setAddress(sender, address)
+  }
+
+  /// The seed named the host of the metadata.
+  private func redirect(_ state: ClusterState) {
+    guard let relay = state.relays.first(where: { $0.nodeID == state.host }),
+      let address = HostPort(relay.address), address.isNumeric, NodeID(state.host) != own
+    else { return }
+    (introduced, unanswered) = (NodeID(state.host), 0)
+    roster.introduce(relay, at: address)
+    sync()
+  }
+
+  private func reportWaiting(_ fault: Fault, _ seed: HostPort?) {
+    let asked = seed?.description ?? roster.relays[roster.host]?.name ?? "\(roster.host)"
+    if fault.code == .forbidden, maps.newest.version > 0 {
+      exile.withdraw("\(asked): \(fault)")
+    } else if maps.newest.version == 0 {
+      node.readiness.setWaiting("not in the cluster yet: \(asked): \(fault)")
+      guard cluster.silence.isNews("join \(asked)", at: loop.now.monotonic) else { return }
+      node.log.warn(
+        "not in the cluster yet; trying on",
+        ["asked": .of(asked), "why": .of("\(fault.code.rawValue): \(fault)")])
+    } else if !usesEtcd, cluster.silence.isNews("sync", at: loop.now.monotonic) {
+      node.log.warn(
+        "the host of the metadata does not answer; serving by the last map",
+        ["host": .of(asked), "why": .of("\(fault.code.rawValue): \(fault)")])
+    }
+  }
+
+  // MARK: the calls
+
+  /// Before the node listens for others.
+  func serveCalls() {
+    cluster.serve(ClusterService.sync) { [unowned self] in serveSync($0, from: $1, $2) }
+    cluster.serve(ClusterService.push) { [unowned self] request, from, reply throws(Fault) in
+      guard let state = request.state,
+        usesEtcd ? state.etcd?.id == etcd.record?.id : from == roster.host
+      else { throw Fault(.forbidden, "only the host of the metadata pushes") }
+      standing.change { $0.mapPushes += 1 }
+      if !receiveNews(state, from: from) || usesEtcd { askForNews() }
+      reply(.success(ClusterPushResponse()))
+    }
+  }
+
+  private func serveSync(
+    _ request: ClusterSyncRequest, from: NodeID, _ reply: @escaping Reply
+  ) {
+    guard let relay = request.relay,
+      relay.nodeID == from.value, request.encodedSize <= Limits.clusterRelayBytes
+    else { return reply(.failure(Fault(.badRequest, "a node that names itself otherwise"))) }
+    bootstrap.hearOfCluster(
+      from, at: relay.address, revision: request.revision, founding: request.founding)
+    if request.founding != 0, roster.founding != 0, request.founding != roster.founding,
+      request.revision > 0
+    {
+      return reply(
+        .failure(
+          Fault(
+            .unavailable,
+            "\(name) and the caller are of two clusters with the name \(cluster.clusterName)")))
+    }
+    if usesEtcd, cluster.keeper?.now.relays[from]?.forgotten == true,
+      request.directory > cluster.keeper?.directory ?? 0
+    {
+      return reply(
+        .failure(Fault(.unavailable, "\(name) has an older list of nodes than the caller")))
+    }
+    // The caller must not take this node's exile for its own.
+    if usesEtcd, exile.isOn { return reply(.failure(Fault(.unavailable, exile.forgottenText))) }
+    // New nodes go to the coordinator, so that each join is planned after the one before.
+    let isForCoordinator =
+      usesEtcd && roster.relays[from] == nil && roster.linked[roster.host] != nil
+    guard let keeper = cluster.keeper, !isForCoordinator else {
+      if let known = roster.relays[from], known.forgotten {
+        return reply(.failure(Exile.forgotten(known)))
+      }
+      guard roster.host != .none, roster.host != own, var known = roster.relays[roster.host] else {
+        return reply(
+          .failure(Fault(.unavailable, "\(name) is in no cluster itself yet")))
+      }
+      if let seen = roster.seenMembers[roster.host] { known.address = seen.address }
+      var state = ClusterState()
+      state.host = roster.host.value
+      state.relays = [known]
+      return reply(.success(ClusterSyncResponse(state: state)))
+    }
+    if hostsMetadata, request.revision > keeper.now.ledger.current.revision {
+      return maps.catchUp(with: relay, reply)
+    }
+    var bare = relay
+    bare.load = nil
+    bare.losses = max(relay.losses, keeper.now.relays[from]?.losses ?? 0)
+    if let known = keeper.now.relays[from], !request.joins || known.forgotten {
+      if known.forgotten {
+        return reply(.failure(Exile.forgotten(known)))
+      }
+      roster.receiveLoad(of: relay)
+      if known.encoded() == bare.encoded() { return answer(request, reply) }
+    }
+    if let outage = etcd.outage {
+      roster.receiveLoad(of: relay)
+      return reply(.failure(outage))
+    }
+    cluster.admission.enqueue(PendingJoin(relay: bare, request: request, reply: reply))
+  }
+
+  private func answer(_ request: ClusterSyncRequest, _ reply: Reply) {
+    guard let keeper = cluster.keeper else { return reply(.failure(Fault(.unavailable))) }
+    var state = ClusterState(etcd: etcd.record)
+    state.host = own.value
+    state.founding = roster.founding
+    let map = keeper.now.ledger.current
+    if map.revision > request.revision { state.map = map.encoded }
+    state.directory = roster.directory
+    if request.directory != roster.directory || request.withLoads {
+      state.relays = roster.sorted
+    }
+    reply(.success(ClusterSyncResponse(state: state)))
+  }
+}

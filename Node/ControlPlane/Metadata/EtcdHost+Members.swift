@@ -1,0 +1,81 @@
+import BaseCrypto
+import ClusterMessages
+import Etcd
+import Metadata
+import NodeCore
+
+// The coordinator tends an etcd that the nodes run. etcd's own member list is the truth and the record its published copy, so a
+// coordinator can die between any two steps.
+extension EtcdHost {
+  /// Compacts, then publishes the member list or takes the roster's next step.
+  func tend() {
+    guard cluster.roster.host == cluster.own, isFit, outage == nil, !isTending, !cluster.isSealed,
+      let record, !record.external, let access, let keeper = cluster.keeper
+    else { return }
+    if keeper.head >= compactedAt + 2 * Limits.etcdKeptRevisions {
+      compactedAt = keeper.head
+      access.store.ask(.compact(keeper.head - Limits.etcdKeptRevisions)) { _ in }
+    }
+    isTending = true
+    // MemberList is not linearizable; the read brings the member that answers it up to date.
+    keeper.refresh { [self] fault in
+      if fault != nil { return endRound() }
+      access.client.listMembers { [self] listed in
+        guard let listed, !listed.isEmpty else { return endRound() }
+        let members = listed.values.sorted { $0.nonce < $1.nonce }
+        if members != record.members { return publish(members, after: record, keeper) }
+        let hasLearner = members.contains { !$0.votes }
+        if roster.next == nil, !hasLearner { return endRound() }
+        // Steps are taken on fresh reports only.
+        let asked = cluster.roster.linked.keys.filter { id in
+          members.contains { $0.node == id.value } || (!hasLearner && reports[id] != nil)
+        }
+        ask(asked) { [self] in
+          guard self.record == record, cluster.roster.host == cluster.own, let step = roster.next
+          else {
+            return endRound(again: hasLearner)
+          }
+          take(step, listed)
+        }
+      }
+    }
+  }
+
+  private func endRound(again: Bool = false) {
+    guard again else { return isTending = false }
+    loop.schedule(after: .milliseconds(100)) { [self] in
+      isTending = false
+      tend()
+    }
+  }
+
+  private func publish(
+    _ members: [ClusterEtcdMember], after seen: ClusterEtcd, _ keeper: RingKeeper
+  ) {
+    keeper.change({ draft throws(Fault) in
+      guard draft.etcd == seen else { throw Fault(.conflict) }
+      draft.etcd?.members = members
+      draft.etcd?.revision += 1
+    }) { [self] _ in endRound(again: true) }
+  }
+
+  private func take(_ step: EtcdRoster.Step, _ listed: [UInt64: ClusterEtcdMember]) {
+    guard let client = access?.client else { return endRound() }
+    func id(_ member: ClusterEtcdMember) -> UInt64 { listed.first { $0.value == member }?.key ?? 0 }
+    func done(_ change: String, _ node: UInt64) -> (Bool) -> Void {
+      { [self] succeeded in
+        if succeeded {
+          log.info(
+            "etcd's members have changed", ["peer": .of(name(NodeID(node))), "change": .of(change)])
+        }
+        endRound(again: succeeded)
+      }
+    }
+    switch step {
+    case .add(let node):
+      client.addLearner(ClusterEtcdMember(node: node, nonce: Random.uint64()), done("learns", node))
+    case .promote(let member): client.promote(id(member), done("votes", member.node))
+    case .remove(let member): client.remove(id(member), done("removed", member.node))
+    }
+  }
+}

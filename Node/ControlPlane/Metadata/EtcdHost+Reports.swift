@@ -1,0 +1,128 @@
+package import AdminMessages
+import ClusterMessages
+import Etcd
+package import NodeCore
+import PeerRpc
+
+// Nodes exchange reports directly, so that the record, the members' health and newer maps spread while etcd is down.
+extension EtcdHost {
+  var ownReport: ClusterEtcdReport {
+    ClusterEtcdReport(
+      etcd: record, mode: settings.mode.rawValue, canRun: canRunMember,
+      health: health,
+      mapRevision: cluster.maps.newest.revision)
+  }
+
+  /// The health of this node's member. With an external etcd, `follows` says that this node reads it.
+  private var health: ClusterEtcdReportHealth {
+    if record?.external == true, outage == nil, cluster.roster.host != .none { return .follows }
+    return hasLostMember ? .lost : process?.health ?? .unspecified
+  }
+
+  var roster: EtcdRoster {
+    var nodes: [UInt64: EtcdRoster.Node] = [:]
+    for (id, relay) in cluster.roster.relays where !relay.forgotten {
+      let report = id == cluster.own ? ownReport : reports[id]
+      nodes[id.value] = EtcdRoster.Node(
+        zone: relay.zone, report: report,
+        isDrained: cluster.maps.newest.node(id)?.state == .draining)
+    }
+    return EtcdRoster(members: record?.members ?? [], nodes: nodes)
+  }
+
+  /// The reason why this node must not be stopped yet; nil: there is none.
+  package var objectionToStop: Fault? {
+    guard outage == nil, roster.needsVote(of: cluster.own.value) else { return nil }
+    return Fault(
+      .conflict,
+      "\(cluster.name) is drained, but etcd still needs its vote: try again when posthouse metadata show no longer lists "
+        + "it. SIGTERM stops it regardless")
+  }
+
+  /// Spares etcd an election when this node, which is about to stop, runs its leader. Calls `done` in time, and maybe again.
+  package func resign(_ done: @escaping @Sendable () -> Void) {
+    let followers = Set(reports.filter { $0.value.health == .follows }.keys.map(\.value))
+    guard let process, process.health == .leads, outage == nil, !followers.isEmpty else {
+      return done()
+    }
+    loop.schedule(after: .milliseconds(NodeLimits.resignMilliseconds), done)
+    process.moveLeader(toOneOf: followers, done)
+  }
+
+  func name(_ id: NodeID) -> String { cluster.roster.name(of: id) }
+
+  func serveReports() {
+    cluster.serve(ClusterService.etcd) { [unowned self] report, from, reply in
+      guard report.encodedSize <= Limits.clusterRelayBytes else {
+        return reply(.failure(Fault(.badRequest, "a malformed report")))
+      }
+      if cluster.roster.relays[from]?.forgotten != true { adopt(report.etcd) }
+      // The coordinator waits for a learner's first answer.
+      if process?.health == .unspecified { process?.examine() }
+      reply(.success(ownReport))
+    }
+  }
+
+  /// Exchanges reports with the members' nodes, and with one further node in turn.
+  func exchangeReports() {
+    var nodes = Set((record?.members ?? []).map { NodeID($0.node) })
+    if let next = cluster.peerInTurn { nodes.insert(next) }
+    ask(nodes.filter { cluster.roster.linked[$0] != nil }) { [self] in
+      guard outage != nil else { return }
+      let ahead = reports.first {
+        $0.value.etcd?.id == record?.id && $0.value.mapRevision > cluster.maps.newest.revision
+      }
+      if let ahead { cluster.maps.catchUp(ahead.key) { _ in } }
+    }
+  }
+
+  /// Exchanges reports with these nodes. A node that is silent, or too old for etcd, has no entry in `reports` afterwards.
+  func ask(_ nodes: some Collection<NodeID>, _ done: @escaping @Sendable () -> Void) {
+    let left = CountDown(nodes.count + 1, done)
+    let request = ownReport
+    for id in nodes {
+      cluster.calls.ask(id, ClusterService.etcd, request, timeout: .seconds(2)) { [self] result in
+        let report = try? result.get()
+        reports[id] = report
+        adopt(report?.etcd)
+        left.step()
+      }
+    }
+    left.step()
+  }
+
+  /// The metadata's state for operators, as this node sees it.
+  package var status: AdminMetadataStatus {
+    var out = AdminMetadataStatus(store: "embedded", mode: settings.mode.rawValue)
+    if cluster.roster.host != .none { out.coordinator = name(cluster.roster.host) }
+    guard let record else {
+      let isMissing = settings.mode == .auto && EtcdProcess.program(settings) == nil
+      out.trouble = isMissing ? "\(cluster.name) has no program \(settings.program)" : obstacle
+      return out
+    }
+    out.store = record.external ? "external" : "etcd"
+    out.generation = record.generation
+    out.alarms = alarms
+    if record.external, settings.endpoints.isEmpty {
+      out.trouble = "cluster.metadata of \(cluster.name) does not name the cluster's etcd"
+    } else if let outage {
+      let isSilent = outage.detail == RingKeeper.silence.detail
+      out.trouble = isSilent ? "etcd does not answer" : "\(outage)"
+      if isSilent, record.external, let access { out.trouble += " (\(access.client.lastFailure))" }
+    }
+    let roster = roster
+    out.members = record.members.map { member in
+      let state =
+        switch roster.health(of: member) {
+        case .lost: "lost"
+        case .fails: "failing"
+        case _ where !member.votes: "learner"
+        case .leads: "leader"
+        case .follows: "follower"
+        default: "away"
+        }
+      return AdminMetadataMember(node: name(NodeID(member.node)), state: state)
+    }.sorted { $0.node < $1.node }
+    return out
+  }
+}

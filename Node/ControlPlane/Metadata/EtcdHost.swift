@@ -1,0 +1,309 @@
+import BaseCrypto
+import ClusterMessages
+import Etcd
+package import NodeCore
+import SlotStore
+package import Tls
+
+/// This node's part in the cluster's etcd: the connection, the tunnel, and the member if it runs one. Everything follows from
+/// `record`. Belongs to the cluster's loop.
+package final class EtcdHost: @unchecked Sendable {
+  /// The connection to one etcd.
+  struct Access {
+    let id: UInt64
+    let client: EtcdClient
+    let store: EtcdStore
+  }
+
+  unowned let cluster: ClusterHost
+  let settings: NodeSettings.MetadataStorage
+  /// For an external etcd.
+  package let tls: TlsClientContext?
+  package let offer = Guarded(EtcdTunnel.Offer())
+  /// The newest record of the etcd that holds the metadata, on disk too; nil: the metadata is embedded.
+  private(set) var record: ClusterEtcd?
+  private(set) var access: Access?
+  private(set) var process: EtcdProcess?
+  private var lease: CoordinatorLease?
+  private var folder: EtcdFolder?
+  private var tunnel: EtcdTunnel?
+  /// This node is a voter by the record, and has no data of that member.
+  private(set) var hasLostMember = false
+  /// After a member has failed here, the node takes no new one before this time.
+  private var restsUntil = Instant.zero
+  private var isProbing = false
+  /// The reason why the last read of etcd failed; nil: etcd answers.
+  package private(set) var outage: Fault?
+  /// The alarms that an external etcd reported last.
+  private(set) var alarms: [String] = []
+  private var isReadingAlarms = false
+
+  /// The last report of each node that answers.
+  var reports: [NodeID: ClusterEtcdReport] = [:]
+  var isTending = false
+  /// The revision at which this node compacted last.
+  var compactedAt: UInt64 = 0
+  var move: MetadataMove?
+  /// The reason why the last automatic move failed, and the time of the next try.
+  var obstacle = ""
+  var nextMove = Instant.zero
+
+  var loop: EventLoop { cluster.loop }
+  var log: Log { cluster.node.log }
+
+  init(cluster: ClusterHost) throws(Fault) {
+    self.cluster = cluster
+    settings = cluster.settings.metadata
+    tls = try Self.tls(settings)
+    if cluster.maps.newest.version > 0 { record = try cluster.rows.etcd() }
+    serveReports()
+  }
+
+  package static func tls(_ settings: NodeSettings.MetadataStorage) throws(Fault)
+    -> TlsClientContext?
+  {
+    guard settings.mode == .external, !settings.authority.isEmpty else { return nil }
+    let identity =
+      settings.key.isEmpty ? nil : TlsFiles(certificate: settings.certificate, key: settings.key)
+    do {
+      return try TlsClientContext(
+        TlsTrust(authority: settings.authority, identity: identity), protocols: [.h2])
+    } catch {
+      throw Fault(.badCertificate, "cluster.etcd_ca, etcd_cert or etcd_key: \(error)")
+    }
+  }
+
+  /// The node serves by its own data directory, and has the cluster's signing keys.
+  var isFit: Bool {
+    cluster.proof.phase == .proved && !cluster.exile.isOn && cluster.node.signing.value.edition > 0
+  }
+
+  var canRunMember: Bool {
+    settings.mode == .auto && isFit && loop.now.monotonic >= restsUntil
+      && EtcdProcess.program(settings) != nil
+  }
+
+  // MARK: the record
+
+  /// Goes by `news` if it is of this cluster and newer than the record here.
+  func adopt(_ news: ClusterEtcd?) {
+    guard let news, news.isNewer(than: record), !cluster.isSealed, cluster.maps.newest.version > 0,
+      cluster.roster.founding == 0 || news.founding == cluster.roster.founding
+    else { return }
+    if news.id != record?.id {
+      log.info("the metadata is in etcd", ["generation": .of(news.generation)])
+      cluster.roster.setHost(.none)
+    }
+    record = news
+    cluster.roster.persistState()
+    do throws(Fault) {
+      try cluster.rows.keep(news)
+    } catch {
+      log.error("cannot persist the members of etcd", ["why": .of(error)])
+    }
+    apply()
+  }
+
+  /// Drops the record of a cluster that this node gives up before it has connected.
+  func dropRecord() { record = nil }
+
+  /// Makes connection, tunnel and member match the record.
+  func apply() {
+    guard let record, cluster.bootstrap.isOpen, !cluster.isSealed else { return }
+    do {
+      if move == nil, folder?.isInPlace == false { dropFolder() }
+      if !record.external || folder != nil {
+        let folder = try openFolder()
+        try openTunnel(record, folder)
+        runMember(record, folder)
+      }
+    } catch {
+      if cluster.silence.isNews("etcd folder", at: loop.now.monotonic) {
+        log.error("the sockets for etcd cannot be made", ["why": .of("\(error)")])
+      }
+    }
+    if let access, access.id == record.id { return aim(access.client, at: record) }
+    let (old, next) = (access, connect(to: record))
+    (access, outage, compactedAt) = (next, nil, 0)
+    noteAlarms([])
+    lease = CoordinatorLease(store: next.store, own: cluster.own, loop: loop) { [unowned self] in
+      noteCoordinator()
+    }
+    cluster.metadata.shareMetadata(in: next.store, id: record.id)
+    old?.client.close()
+    probe()
+  }
+
+  /// Gives up a folder that was deleted, and all that uses it. The member then counts as lost, and is replaced.
+  private func dropFolder() {
+    log.warn("the folder of etcd was deleted; creating it again")
+    offer.value = EtcdTunnel.Offer()
+    if record?.external == false { access?.client.setEndpoints([]) }
+    process?.stop()
+    tunnel?.stop()
+    (process, tunnel, folder) = (nil, nil, nil)
+  }
+
+  func openFolder() throws(Fault) -> EtcdFolder {
+    if let folder { return folder }
+    let made = try EtcdFolder(data: cluster.node.settings.data)
+    folder = made
+    return made
+  }
+
+  func connect(to etcd: ClusterEtcd) -> Access {
+    var wire: (@Sendable (String) -> Wire?)?
+    if etcd.external, let tls { wire = { tls.makeWire(serverName: $0) } }
+    let client = EtcdClient(loop: loop, tls: wire)
+    aim(client, at: etcd)
+    let prefix = "/posthouse/\(cluster.clusterName)/\(Text.hex(bigEndianBytes(etcd.id)))/"
+    return Access(id: etcd.id, client: client, store: EtcdStore(client, prefix: prefix))
+  }
+
+  private func aim(_ client: EtcdClient, at etcd: ClusterEtcd) {
+    if etcd.external {
+      return client.setEndpoints(settings.endpoints.map { .tcp(host: $0.host, port: $0.port) })
+    }
+    guard let folder else { return }
+    let voters = etcd.members.filter(\.votes)
+    client.setEndpoints(
+      voters.map { folder.socket($0.clientSocket) },
+      nearest: voters.first { $0.node == cluster.own.value }.map { folder.socket($0.clientSocket) })
+  }
+
+  private func openTunnel(_ record: ClusterEtcd, _ folder: EtcdFolder) throws(SocketError) {
+    var wanted: [String: EtcdTunnel.Target] = [:]
+    var offered = EtcdTunnel.Offer(
+      barred: Set(cluster.roster.relays.filter(\.value.forgotten).keys))
+    for member in record.members {
+      let id = NodeID(member.node)
+      // A forgotten node's vote may be needed for its own removal.
+      offered.barred.remove(id)
+      let address =
+        cluster.roster.dialAddress(of: id)
+        ?? cluster.roster.relays[id].flatMap { HostPort($0.address) }
+      for socket in [member.peerSocket, member.clientSocket] {
+        if id == cluster.own {
+          offered.sockets[socket] = folder.socket(socket)
+        } else if let address {
+          wanted[socket] = EtcdTunnel.Target(node: id, address: address)
+        }
+      }
+    }
+    offer.value = offered
+    if tunnel == nil {
+      tunnel = try EtcdTunnel(folder: folder, tls: cluster.tls, index: loop.index + 3)
+    }
+    try tunnel?.open(wanted)
+  }
+
+  /// Starts or stops this node's member. A member runs only on a data directory that the cluster does not doubt.
+  private func runMember(_ record: ClusterEtcd, _ folder: EtcdFolder) {
+    let member = record.members.first { $0.node == cluster.own.value }
+    let data = member.map {
+      EtcdFolder.dataName(
+        generation: record.generation, directory: cluster.proof.dataDirectory.id, nonce: $0.nonce)
+    }
+    let isProved = cluster.proof.phase == .proved
+    // etcd goes on for a while with deleted files, and would vote by a log that no restart finds.
+    let isDeleted = process.map { member?.votes == true && folder.hasLostLog($0.data) } ?? false
+    if let running = process, running.data != data || !isProved || isDeleted {
+      // A damaged voter gets a fresh start at once; a learner that fails has had one.
+      if running.health == .fails,
+        !running.etcd.members.contains(where: {
+          $0.nonce == running.member.nonce && $0.votes
+        })
+      {
+        restsUntil = loop.now.monotonic + .minutes(1)
+      }
+      running.stop()
+      process = nil
+    }
+    process?.etcd = record
+    hasLostMember = false
+    guard isProved, process == nil else { return }
+    folder.removeData(through: record.generation, except: data)
+    guard let member, let data else { return }
+    hasLostMember = member.votes && folder.hasLostLog(data)
+    if hasLostMember { return }
+    process =
+      move?.handOver(member) ?? EtcdProcess(member, of: record, in: folder, on: cluster)
+  }
+
+  // MARK: time
+
+  func everySecond() {
+    if record == nil, settings.mode == .embedded { return }
+    apply()
+    if cluster.proof.isAside { return }
+    process?.examine()
+    probe()
+    readAlarms()
+    exchangeReports()
+    moveIfDue()
+  }
+
+  private func probe() {
+    noteCoordinator()
+    lease?.tick(isCandidate: isFit && outage == nil)
+    refresh()
+    tend()
+  }
+
+  /// Reads etcd, which finds outages and repairs a watch that has gone silent.
+  func refresh() {
+    guard let access, let keeper = cluster.keeper, !isProbing else { return }
+    isProbing = true
+    keeper.refresh { [self] fault in
+      isProbing = false
+      guard access.id == record?.id, !cluster.isSealed else { return }
+      if let fault, outage == nil {
+        log.warn(
+          "etcd does not answer; serving by the last map",
+          ["why": .of(fault), "last_error": .of(access.client.lastFailure)])
+      } else if fault == nil, outage != nil {
+        log.info("etcd answers again")
+      }
+      outage = fault
+      cluster.standing.change { $0.isEtcdDown = fault != nil }
+    }
+  }
+
+  /// An etcd with an alarm answers reads, so `refresh` does not notice that it refuses writes.
+  private func readAlarms() {
+    guard let access, record?.external == true, outage == nil, !isReadingAlarms else { return }
+    isReadingAlarms = true
+    access.client.alarms { [self] found in
+      isReadingAlarms = false
+      if let found, access.id == record?.id, !cluster.isSealed { noteAlarms(found) }
+    }
+  }
+
+  private func noteAlarms(_ found: [String]) {
+    if found == alarms { return }
+    alarms = found
+    cluster.standing.change { $0.etcdAlarms = found.count }
+    if found.isEmpty { return log.info("etcd has no alarm any more") }
+    log.error(
+      "etcd has an alarm and refuses writes", ["alarms": .of(found.joined(separator: ", "))])
+  }
+
+  private func noteCoordinator() {
+    guard let holder = lease?.holder, holder != cluster.roster.host, !cluster.isSealed else {
+      return
+    }
+    cluster.roster.setHost(holder)
+    cluster.syncer.receiveNewHost()
+    cluster.refreshStanding()
+    tend()
+  }
+
+  func stop() {
+    offer.value = EtcdTunnel.Offer()
+    move?.finish(Fault(.draining))
+    access?.client.close()
+    process?.stop()
+    tunnel?.stop()
+    (process, tunnel) = (nil, nil)
+  }
+}

@@ -1,0 +1,147 @@
+import ClusterMessages
+import Etcd
+import FoundationEssentials
+import NodeCore
+import Pipes
+
+/// Runs one member of etcd as a child process, and starts it again when it exits. Belongs to the cluster's loop.
+final class EtcdProcess: @unchecked Sendable {
+  let member: ClusterEtcdMember
+  /// The name of the member's data in the folder.
+  let data: String
+  /// The etcd that the member belongs to; a first start joins its members.
+  var etcd: ClusterEtcd
+  private let folder: EtcdFolder
+  private let settings: NodeSettings.Cluster
+  private let loop: EventLoop
+  private let log: Log
+  private let probe: EtcdClient
+  private var child: ChildProgram?
+  private var isStopped = false
+  private var isProbing = false
+  private var role = ClusterEtcdReportHealth.unspecified
+  /// Exits since the member last answered.
+  private var exits = 0
+  /// The way the process ended last, with its last error.
+  private(set) var lastExit = ""
+
+  var health: ClusterEtcdReportHealth { exits >= Limits.etcdFailedStarts ? .fails : role }
+
+  /// Starts the process.
+  init(
+    _ member: ClusterEtcdMember, of etcd: ClusterEtcd, in folder: EtcdFolder, on host: ClusterHost
+  ) {
+    self.member = member
+    self.etcd = etcd
+    self.folder = folder
+    data = EtcdFolder.dataName(
+      generation: etcd.generation, directory: host.proof.dataDirectory.id, nonce: member.nonce)
+    settings = host.settings
+    loop = host.loop
+    log = host.node.log
+    probe = EtcdClient(loop: loop)
+    probe.setEndpoints([folder.socket(member.clientSocket)])
+    start()
+  }
+
+  /// The absolute path of the etcd program; nil when it is not installed.
+  static func program(_ settings: NodeSettings.MetadataStorage) -> String? {
+    ChildProgram.path(of: settings.program).map {
+      $0.hasPrefix("/") ? $0 : FileManager.default.currentDirectoryPath + "/" + $0
+    }
+  }
+
+  private var arguments: [String] {
+    // A follower campaigns after one to two time-outs; etcd wants at least five heartbeats in one.
+    let election = settings.profile == .wan ? 1_500 : 400
+    let peers = etcd.members.map { "\($0.name)=\($0.peerUrl)" }.joined(separator: ",")
+    return [
+      "--name=\(member.name)", "--data-dir=\(data)",
+      "--listen-peer-urls=\(member.peerUrl)", "--initial-advertise-peer-urls=\(member.peerUrl)",
+      "--listen-client-urls=\(member.clientUrl)", "--advertise-client-urls=\(member.clientUrl)",
+      "--initial-cluster=\(peers)", "--initial-cluster-token=\(etcd.id)",
+      "--initial-cluster-state=\(etcd.members.count == 1 ? "new" : "existing")",
+      "--election-timeout=\(election)", "--heartbeat-interval=\(election / 5)", "--pre-vote=true",
+      // `EtcdRoster` protects the majority. etcd's own check refuses a learner while any voter is down.
+      "--strict-reconfig-check=false",
+      // Entries hold whole maps, and etcd keeps all since the last snapshot in memory.
+      "--snapshot-count=500", "--max-snapshots=2", "--max-wals=2",
+      "--enable-grpc-gateway=false", "--logger=zap", "--log-level=error", "--log-outputs=stderr",
+    ]
+  }
+
+  private func start() {
+    if isStopped { return }
+    guard let program = Self.program(settings.metadata) else {
+      return receiveExit("there is no program \(settings.metadata.program)")
+    }
+    // etcd does not bind where a socket of its last run is left.
+    folder.remove(member.peerSocket)
+    folder.remove(member.clientSocket)
+    // etcd would obey ETCD_* and send its peers' traffic to HTTP_PROXY, so it gets an environment of its own.
+    var command = ["/usr/bin/env", "-i", "-C", folder.path, "GOMAXPROCS=2", "GOTRACEBACK=none"]
+    #if arch(arm64)
+      command.append("ETCD_UNSUPPORTED_ARCH=arm64")
+    #endif
+    let complaint = Guarded("")
+    let events = ChildProgram.Events(
+      line: { _ in },
+      complaint: { line in
+        if !line.isEmpty {
+          complaint.value = ": " + String(decoding: line.prefix(400), as: UTF8.self)
+        }
+      },
+      end: { [self] how in loop.post { [self] in receiveExit(how + complaint.value) } })
+    do throws(Fault) {
+      child = try ChildProgram(
+        command + [program] + arguments, longest: 1 << 20, diesAtOnce: true, events)
+    } catch {
+      receiveExit("\(error)")
+    }
+  }
+
+  private func receiveExit(_ how: String) {
+    if isStopped { return }
+    child?.abort(milliseconds: 0)
+    (child, role, lastExit) = (nil, .unspecified, how)
+    exits += 1
+    log.warn("this node's member of etcd has exited; starting it again", ["why": .of(how)])
+    loop.schedule(after: .milliseconds(100 << Int64(min(exits, 7)))) { [self] in
+      // A voter without its log must not start empty: it is replaced.
+      let votes = etcd.members.contains { $0.nonce == member.nonce && $0.votes }
+      if votes, !folder.hasLog(data) { role = .lost } else { start() }
+    }
+  }
+
+  /// Asks the member for its role, which `health` then reports.
+  func examine() {
+    if isProbing || child == nil { return }
+    isProbing = true
+    probe.health { [self] found in
+      isProbing = false
+      guard child != nil else { return }
+      role = found
+      if found != .unspecified { exits = 0 }
+    }
+  }
+
+  /// Passes this member's role as the leader to the voter on one of these nodes.
+  func moveLeader(toOneOf nodes: Set<UInt64>, _ done: @escaping () -> Void) {
+    probe.listMembers { [self] members in
+      let voters = (members ?? [:]).filter { $0.value.votes && nodes.contains($0.value.node) }
+      guard let id = voters.keys.min(), !isStopped else { return done() }
+      probe.moveLeader(to: id) { _ in done() }
+    }
+  }
+
+  /// Kills the process and waits for its end, so that a successor finds its files unlocked. etcd syncs before it answers; on
+  /// SIGTERM a leader would spend seconds on a hand-over through tunnels that are closed by then.
+  func stop() {
+    isStopped = true
+    probe.close()
+    child?.abort(milliseconds: 1_000)
+    child = nil
+    folder.remove(member.peerSocket)
+    folder.remove(member.clientSocket)
+  }
+}

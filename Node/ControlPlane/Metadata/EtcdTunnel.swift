@@ -1,0 +1,100 @@
+import Etcd
+package import Grpc
+import Http
+package import NodeCore
+import PeerRpc
+import Tls
+
+/// Makes the sockets of other nodes' etcd members appear in this node's folder. Each connection to one becomes a gRPC stream to
+/// that node's cluster port. Has a loop of its own, so that planning a ring delays no heartbeat.
+package final class EtcdTunnel: @unchecked Sendable {
+  private static let method = ClusterCalls.prefix + "EtcdTunnel"
+  private static let socketField = "posthouse-socket"
+  /// A stream that is not accepted in this time has its TCP connection made anew.
+  private static let timeout = Interval.seconds(3)
+
+  struct Target: Hashable, Sendable {
+    var node: NodeID
+    var address: HostPort
+  }
+
+  /// The sockets of this node's member, and the nodes that may not use them.
+  package struct Offer: Sendable {
+    var sockets: [String: Endpoint] = [:]
+    var barred: Set<NodeID> = []
+  }
+
+  private let loop: EventLoop
+  private let folder: EtcdFolder
+  private let tls: ClusterTlsContext
+  /// By socket name; on the cluster's loop.
+  private var listeners: [String: (target: Target, listener: Listener)] = [:]
+  /// On the tunnel's loop.
+  private var clients: [Target: GrpcClient] = [:]
+
+  init(folder: EtcdFolder, tls: ClusterTlsContext, index: Int) throws(SocketError) {
+    self.folder = folder
+    self.tls = tls
+    loop = try EventLoop.start(index: index, name: "etcd")
+  }
+
+  /// Listens on exactly these sockets. On the cluster's loop.
+  func open(_ wanted: [String: Target]) throws(SocketError) {
+    for (name, old) in listeners where wanted[name] != old.target || !folder.has(name) {
+      listeners[name] = nil
+      old.listener.close()
+      folder.remove(name)
+      let target = old.target
+      loop.post { [self] in clients.removeValue(forKey: target)?.close() }
+    }
+    for (name, target) in wanted where listeners[name] == nil {
+      let listener = try Listener(
+        folder.socket(name), loops: [loop], maximumConnections: Limits.etcdTunnelConnections
+      ) { [self] _, _ in (connect(to: name, at: target), nil) }
+      // A listener closes later, when the path may be its successor's.
+      listener.leavePath()
+      listeners[name] = (target, listener)
+    }
+  }
+
+  private func connect(to socket: String, at target: Target) -> TunnelEnd {
+    let client =
+      clients[target]
+      ?? GrpcClient(
+        loop: loop, endpoint: .tcp(host: target.address.host, port: target.address.port),
+        tls: { [tls] _ in tls.makeClientWire(expecting: target.node) })
+    clients[target] = client
+    let end = TunnelEnd(mostBytes: Limits.etcdTunnelBytes)
+    let call = client.call(Self.method, metadata: [(Self.socketField, socket)], end)
+    end.attach(call) { call.halfClose() }
+    loop.schedule(after: Self.timeout) { if !call.isOver, !end.isAccepted { client.close() } }
+    return end
+  }
+
+  /// On the cluster's loop.
+  func stop() {
+    try? open([:])
+    loop.stop()
+    loop.join()
+  }
+
+  /// Serves other nodes' tunnels: connects each stream to the socket that it names.
+  package static func register(on server: GrpcServer, offer: Guarded<Offer>) {
+    server.register(method) { call in
+      let offer = offer.value
+      guard let from = call.peerNode?.node, !offer.barred.contains(from) else {
+        call.refuse(.permissionDenied, "only nodes of the cluster reach its etcd")
+        return nil
+      }
+      let end = TunnelEnd(mostBytes: Limits.etcdTunnelBytes)
+      guard let socket = offer.sockets[call.metadata(socketField) ?? ""],
+        (try? Connection.dial(socket, on: call.loop, wire: nil, driver: end)) != nil
+      else {
+        call.refuse(.unavailable, "no such member of etcd runs here")
+        return nil
+      }
+      end.attach(call) { call.finish(.ok) }
+      return end
+    }
+  }
+}

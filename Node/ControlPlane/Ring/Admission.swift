@@ -1,0 +1,249 @@
+package import ClusterMessages
+import Etcd
+package import NodeCore
+import PeerRpc
+
+/// Makes the changes of the map that nodes ask of a keeper: joins, and the ends of hand-overs.
+package final class Admission: ClusterPart, @unchecked Sendable {
+  /// Joins wait for each other: each changes the plan of the next.
+  private var joins: [PendingJoin] = []
+  private var isJoining = false
+
+  /// One after the other: where nothing was ever stored in a slot it changes its owner at once, and for that its owner is
+  /// asked first.
+  func enqueue(_ join: PendingJoin) {
+    loop.assertCurrent()
+    joins.append(join)
+    advanceJoins()
+  }
+
+  private func advanceJoins() {
+    guard !isJoining, !joins.isEmpty, let keeper = cluster.keeper else { return }
+    isJoining = true
+    let join = joins.removeFirst()
+    vacancies(for: join.relay) { [self] vacant in
+      let relay = join.relay
+      let movesToEtcd = settings.metadata.mode == .auto && !usesEtcd
+      let asked = loop.now.monotonic
+      keeper.change({ [self] draft throws(Fault) in
+        if join.request?.knowsRegions == false, !draft.ledger.current.regions.isEmpty {
+          throw Fault(.conflict, "the cluster has bound tenants to regions: upgrade this node")
+        }
+        let isNew = draft.relays[NodeID(relay.nodeID)] == nil
+        try Self.admit(relay, stillVacant(vacant, since: asked), &draft)
+        let count = draft.relays.values.filter { !$0.forgotten }.count
+        if movesToEtcd, isNew, count == Limits.etcdMembers { draft.wantsEtcd = true }
+      }) { [self] result in
+        isJoining = false
+        switch result {
+        case .success(let draft): receiveAdmitted(join, draft)
+        case .failure(let fault):
+          node.log.warn(
+            "a node may not join", ["peer": .of(relay.name), "why": .of(fault)])
+          join.reply(.failure(fault))
+        }
+        advanceJoins()
+      }
+    }
+  }
+
+  private func receiveAdmitted(_ join: PendingJoin, _ draft: RingKeeper.Draft) {
+    let id = NodeID(join.relay.nodeID)
+    if draft.ledger.current.node(id) == nil {
+      node.log.warn(
+        "a node has joined and waits for a share of the ring: something else is staged (posthouse ring plan)",
+        ["peer": .of(join.relay.name)])
+    }
+    var state = ClusterState(etcd: etcd.record)
+    state.host = own.value
+    state.directory = roster.directory
+    state.founding = roster.founding
+    let map = draft.ledger.current
+    if map.revision != join.request?.revision { state.map = map.encoded }
+    state.relays = roster.sorted
+    join.reply(.success(ClusterSyncResponse(state: state)))
+  }
+
+  /// The node into the directory, and into the map when it is new or tells other facts than before.
+  private static func admit(
+    _ relay: ClusterRelay, _ vacant: Set<UInt16>, _ draft: inout RingKeeper.Draft
+  ) throws(Fault) {
+    let id = NodeID(relay.nodeID)
+    let known = draft.relays[id]
+    if known?.forgotten == true {
+      throw Fault(.forbidden, "an operator had this node forgotten")
+    }
+    if known == nil, draft.relays.count >= Limits.clusterRelays {
+      throw Fault(.conflict, "the cluster remembers \(Limits.clusterRelays) nodes already")
+    }
+    for (other, shown) in draft.relays
+    where other != id && shown.name == relay.name && !shown.forgotten {
+      throw Fault(
+        .conflict,
+        "the name \(relay.name) is that of node \(other): to take its place the certificate wants its id (posthouse tls "
+          + "issue --node-id \(other)), else another name")
+    }
+    draft.relays[id] = relay
+    draft.relays[id]?.losses = max(relay.losses, known?.losses ?? 0)
+    guard let node = wanted(relay, in: draft.ledger) else { return }
+    if let trouble = node.trouble { throw Fault(.badRequest, trouble) }
+    let isFree = draft.ledger.staged == nil
+    try asFault { () throws(RingError) in
+      try draft.ledger.stage(node)
+      if !isFree { return }
+      let version = draft.ledger.current.version
+      try draft.ledger.apply(version: version)
+    }
+    if isFree { try finish(vacant, &draft.ledger) }
+  }
+
+  /// The node as it should stand in the ring; nil: it does already.
+  private static func wanted(_ relay: ClusterRelay, in ledger: RingLedger) -> RingNode? {
+    let id = NodeID(relay.nodeID)
+    guard var known = ledger.wanted.first(where: { $0.id == id }) else {
+      return RingNode(
+        id: id, name: relay.name, weight: Int(relay.weight), zone: relay.zone, region: relay.region)
+    }
+    let before = known
+    // The weight is the operators' once the node is in.
+    known.name = relay.name
+    known.zone = relay.zone
+    known.region = relay.region
+    // Forgotten, taken in again, and still named in some move.
+    if known.state == .gone { known.state = .serving }
+    return known == before ? nil : known
+  }
+
+  /// Slots with nothing in them need no hand-over.
+  static func finish(_ vacant: Set<UInt16>, _ ledger: inout RingLedger) throws(Fault) {
+    let map = ledger.current
+    let tries = map.movingSlots.filter(vacant.contains).compactMap { slot in
+      map.move(of: slot).map { (slot: slot, attempt: $0.attempt) }
+    }
+    if tries.isEmpty { return }
+    let next = try asFault { () throws(RingError) in try map.finishing(tries) }
+    ledger.receive(next)
+  }
+
+  // MARK: vacancy
+
+  /// Drops a report of vacant slots that a conflict in etcd has delayed: the slots are then handed over like used ones.
+  func stillVacant(_ slots: Set<UInt16>, since reported: Instant) -> Set<UInt16> {
+    usesEtcd && loop.now.monotonic - reported > .seconds(1) ? [] : slots
+  }
+
+  /// The slots that would move for this node, and have never held anything.
+  private func vacancies(
+    for relay: ClusterRelay, _ done: @escaping (Set<UInt16>) -> Void
+  ) {
+    guard let keeper = cluster.keeper, let node = Self.wanted(relay, in: keeper.now.ledger),
+      keeper.now.ledger.staged == nil, keeper.now.ledger.current.version > 0
+    else { return done([]) }
+    var ledger = keeper.now.ledger
+    guard (try? ledger.stage(node)) != nil, let plan = try? ledger.plan() else { return done([]) }
+    // The read waits out an election, which would else lie between the owners' answers and the change.
+    keeper.refresh { [self] fault in
+      fault == nil ? cluster.inquiry.vacancies(of: plan, done) : done([])
+    }
+  }
+
+  // MARK: hand-overs
+
+  /// Before the node listens for others.
+  func serveCalls() {
+    cluster.serve(ClusterService.move) { [unowned self] in serveMove($0, from: $1, $2) }
+  }
+
+  /// A slot's owner, and nobody else, says how its hand-over went.
+  private func serveMove(
+    _ request: ClusterMoveRequest, from: NodeID,
+    _ reply: @escaping ClusterCalls.Answer<ClusterMoveResponse>
+  ) {
+    guard let keeper = cluster.keeper else {
+      return reply(.failure(Fault(.unavailable, "\(name) does not host the metadata")))
+    }
+    func answer(_ map: RingMap) { reply(.success(ClusterMoveResponse(map: map.encoded))) }
+    if request.tries.isEmpty {
+      return keeper.refresh { fault in
+        if let fault { reply(.failure(fault)) } else { answer(keeper.now.ledger.current) }
+      }
+    }
+    let step = request.step
+    let tries = request.tries.map { (slot: UInt16(clamping: $0.slot), attempt: $0.attempt) }
+    keeper.change({ draft throws(Fault) in
+      var map = draft.ledger.current
+      for (slot, attempt) in tries {
+        guard Int(slot) < map.slotCount, map.move(of: slot)?.attempt == attempt else {
+          throw Fault(RingError.noSuchMove)
+        }
+        if map.owner(of: slot) != from {
+          throw Fault(.forbidden, "slot \(slot) is not that node's")
+        }
+      }
+      try asFault { () throws(RingError) in
+        switch step {
+        case .finish: map = try map.finishing(tries)
+        case .retry: for one in tries { map = try map.retrying(one.slot, attempt: one.attempt) }
+        case .cancel:
+          for one in tries { map = try map.cancelling(one.slot, attempt: one.attempt) }
+        default: throw .noSuchMove
+        }
+      }
+      draft.ledger.receive(map)
+    }) { result in
+      switch result {
+      case .success(let draft): answer(draft.ledger.current)
+      case .failure(let fault): reply(.failure(fault))
+      }
+    }
+  }
+
+  /// Asks the map to hand over slots of this node, or to begin their moves anew; with no tries: for the map as it is at
+  /// its host now. From any thread; `done` on `home`, with a map at least as new as the change. `conflict`: the map
+  /// asks for no such move any more.
+  package func move(
+    _ step: ClusterMoveRequestStep, _ tries: [(slot: UInt16, attempt: UInt64)],
+    on home: EventLoop, _ done: @escaping @Sendable (Result<RingMap, Fault>) -> Void
+  ) {
+    var request = ClusterMoveRequest()
+    request.step = step
+    request.tries = tries.map { ClusterSlotTry(slot: UInt32($0.slot), attempt: $0.attempt) }
+    loop.post { [self, request] in
+      calls.ask(
+        usesEtcd ? own : roster.host, ClusterService.move, request,
+        timeout: .milliseconds(Limits.clusterCallMilliseconds)
+      ) { [self] result in
+        let answer = result.flatMap { body -> Result<RingMap, Fault> in
+          guard let map = try? RingMap(body.map) else {
+            return .failure(Fault(.internal, "a map that cannot be read"))
+          }
+          return .success(map)
+        }
+        if case .success(let map) = answer { maps.receive(map) }
+        home.post { done(answer) }
+      }
+    }
+  }
+
+  /// Shows this node in its own list: the host of the metadata has nobody else to tell where it is.
+  func showSelf() {
+    guard let keeper = cluster.keeper, !isSealed, joins.isEmpty, !isJoining else { return }
+    var me = roster.shown()
+    me.load = nil
+    if keeper.now.relays[own]?.encoded() == me.encoded() { return }
+    enqueue(
+      PendingJoin(relay: me, request: nil) { [self] result in
+        // Without a map there is nothing to serve by.
+        guard case .failure(let fault) = result, maps.newest.version == 0 else { return }
+        standing.change { $0.fault = fault }
+      })
+  }
+}
+
+/// A node that wants to be in, or shows itself anew.
+struct PendingJoin: Sendable {
+  /// Without its load.
+  var relay: ClusterRelay
+  var request: ClusterSyncRequest?
+  var reply: ClusterCalls.Answer<ClusterSyncResponse>
+}

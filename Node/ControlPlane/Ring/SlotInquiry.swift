@@ -1,0 +1,218 @@
+import ClusterMessages
+import DataPlane
+import Digest
+import Engine
+import Membership
+import NodeCore
+import PeerRpc
+import Replication
+import SlotStore
+import Token
+
+/// Asks the nodes what they have of slots, before the ring changes; and answers such questions.
+final class SlotInquiry: ClusterPart, @unchecked Sendable {
+  /// Before the node listens for others.
+  func serveCalls() {
+    cluster.serve(ClusterService.names) { [unowned self] request, _, reply throws(Fault) in
+      names(in: Set(try SlotList.read(request.slots))) { reply(.success($0)) }
+    }
+    cluster.serve(ClusterService.vacant) { [unowned self] request, _, reply throws(Fault) in
+      vacant(try SlotList.read(request.slots)) {
+        reply(.success(ClusterVacantResponse(slots: SlotList.write($0))))
+      }
+    }
+  }
+
+  /// Asks the nodes that stay what they have of slots whose owner will not come back. `done` with the node that has the best copy
+  /// of each; of equals the one that inherits least. A fault: a node that is there does not answer, and may have the best one.
+  func successors(
+    of slots: [UInt16], among nodes: [RingNode],
+    _ done: @escaping (Result<Successors, Fault>) -> Void
+  ) {
+    let asked = slots.isEmpty ? [] : nodes.filter { $0.state != .gone }.map(\.id)
+    let request = ClusterCopiesRequest(slots: SlotList.write(slots))
+    gather(asked) { id, end in
+      calls.ask(id, ClusterService.copies, request, timeout: cluster.callTimeout) { end((id, $0)) }
+    } then: { [self] (answers: [(NodeID, Result<ClusterCopiesResponse, Fault>)]) in
+      // A version without replication has no replicas.
+      for case (let id, .failure(let fault)) in answers
+      where fault.code != .unimplemented && members.membership?.member(id)?.state == .alive {
+        return done(
+          .failure(
+            Fault(.unavailable, "\(roster.name(of: id)) does not report its replicas: try again")))
+      }
+      done(.success(Successors(answers.map { ($0, (try? $1.get())?.holdings ?? []) })))
+    }
+  }
+
+  /// Names that this node knows in these slots. `done` from any thread.
+  private func names(
+    in slots: Set<UInt16>, _ done: @escaping @Sendable (ClusterNamesResponse) -> Void
+  ) {
+    let (node, plane) = (node, plane)
+    node.store.read { store in
+      let found = FoundNames(slots, node.regions.value)
+      found.look(into: store)
+      let left = CountDown(node.shardCount) { done(found.response) }
+      for shard in plane.shards {
+        shard.loop.post {
+          for name in shard.far?.channelNames ?? [] { found.add(channel: name) }
+          shard.sessions.forEach { found.add(org: $0.principal.org) }
+          left.step()
+        }
+      }
+    }
+  }
+
+  /// Names that any node knows, and the nodes that did not say. `done` on the cluster's loop.
+  func gatherNames(
+    in slots: [UInt16], _ done: @escaping (ClusterNamesResponse, _ silent: [NodeID]) -> Void
+  ) {
+    let request = ClusterNamesRequest(slots: SlotList.write(slots))
+    gather(roster.linked.keys.sorted() + [own]) { id, end in
+      calls.ask(id, ClusterService.names, request, timeout: .seconds(2)) {
+        end((id, try? $0.get()))
+      }
+    } then: { (answers: [(NodeID, ClusterNamesResponse?)]) in
+      let found = answers.compactMap(\.1)
+      let names = ClusterNamesResponse(
+        channels: Set(found.flatMap(\.channels)).sorted(),
+        tenants: Set(found.flatMap(\.tenants)).sorted())
+      done(names, answers.filter { $1 == nil }.map(\.0))
+    }
+  }
+
+  /// Bytes that the plan's hand-overs copy, and the nodes that did not say how much theirs are. On the cluster's loop.
+  func weigh(_ plan: RingPlan, _ done: @escaping (UInt64, [NodeID]) -> Void) {
+    gather(Dictionary(grouping: plan.moves, by: \.from)) { source, end in
+      calls.ask(source.key, .weigh, SlotList.write(source.value.map(\.slot)), timeout: .seconds(2))
+      { [id = source.key] in
+        end((id, (try? $0.get()).flatMap { $0.count == 8 ? UInt64(bigEndianBytes: $0) : nil }))
+      }
+    } then: { (answers: [(NodeID, UInt64?)]) in
+      done(answers.reduce(0) { $0 &+ ($1.1 ?? 0) }, answers.filter { $1 == nil }.map(\.0).sorted())
+    }
+  }
+
+  /// Asks the owners of the slots that the plan moves which are vacant; an owner that does not
+  /// answer soon has no vacant ones.
+  func vacancies(of plan: RingPlan, _ done: @escaping (Set<UInt16>) -> Void) {
+    // Deadlines count from the start of a turn, and planning has used up part of this one.
+    loop.schedule(after: .milliseconds(1)) { [self] in askOwners(of: plan, done) }
+  }
+
+  private func askOwners(of plan: RingPlan, _ done: @escaping (Set<UInt16>) -> Void) {
+    gather(Dictionary(grouping: plan.moves, by: \.from)) { source, end in
+      let asked = source.value.map(\.slot)
+      calls.ask(
+        source.key, ClusterService.vacant, ClusterVacantRequest(slots: SlotList.write(asked)),
+        timeout: .seconds(1)
+      ) {
+        end(Set(asked).intersection((try? SlotList.read($0.get().slots)) ?? []))
+      }
+    } then: { (vacant: [Set<UInt16>]) in
+      done(Set(vacant.joined()))
+    }
+  }
+
+  /// Which of this node's slots have never held anything. While any agent is connected here, or any channel is in
+  /// memory, none: it might be about to.
+  private func vacant(
+    _ slots: [UInt16], _ done: @escaping @Sendable ([UInt16]) -> Void
+  ) {
+    // Slots that this disk does not have may be on the right one.
+    guard proof.phase == .proved else { return done([]) }
+    let node = node
+    plane.gatherFacts { facts in
+      guard facts.sessions == 0, facts.channels == 0, facts.tenants == 0 else { return done([]) }
+      node.store.read { store in
+        guard let heads = try? store.slotHeads(below: 1 << node.slotBits),
+          let lost = try? SlotLossRows(store: store).bases()
+        else { return done([]) }
+        let used = Set(heads.map(\.slot)).union(lost.keys)
+        done(slots.filter { !used.contains($0) })
+      }
+    }
+  }
+}
+
+/// Where slots go on whose owner gives them up.
+struct Successors: Sendable {
+  /// The node that has the best copy of each slot of which there is any.
+  var nodes: [UInt16: NodeID] = [:]
+  /// Slots in which nothing was stored, by every whole copy of them.
+  var empty: Set<UInt16> = []
+}
+
+/// Names in some slots, from several threads.
+private final class FoundNames: Sendable {
+  private struct Names {
+    var channels: Set<String> = []
+    var orgs: Set<String> = []
+  }
+  private let slots: Set<UInt16>
+  private let regions: RingRegions
+  private let names = Guarded(Names())
+  init(_ slots: Set<UInt16>, _ regions: RingRegions) {
+    self.slots = slots
+    self.regions = regions
+  }
+
+  func add(channel name: String) {
+    guard let (id, name, _) = ChannelInventory.identity(name, by: regions) else { return }
+    if slots.contains(id.slot) {
+      names.change { if $0.channels.count < Limits.lostNames { $0.channels.insert(name) } }
+    }
+    // A SLIM name is kept as hashes: whose it is nobody can say.
+    if let org = ChannelName(name)?.org { add(org: org) }
+  }
+
+  func add(org: String) {
+    guard !org.isEmpty, slots.contains(TenantID(org: org).slot) else { return }
+    names.change { if $0.orgs.count < Limits.lostNames { $0.orgs.insert(org) } }
+  }
+
+  func look(into store: Store) {
+    let channels = [StateKind.name]
+    try? unsafe store.scan(.state, from: channels, to: [StateKind.name + 1]) { key, value in
+      if let (_, name, _) = unsafe ChannelInventory.name(key, value) { add(channel: name) }
+      return true
+    }
+    let grants = [GrantRow.kind]
+    try? unsafe store.scan(.state, from: grants, to: [GrantRow.kind + 1]) { _, value in
+      add(org: unsafe String(decoding: value, as: UTF8.self))
+      return true
+    }
+  }
+
+  var response: ClusterNamesResponse {
+    let found = names.value
+    return ClusterNamesResponse(channels: found.channels.sorted(), tenants: found.orgs.sorted())
+  }
+}
+
+extension Successors {
+  /// Gives each slot to the node with the replica of the highest rank; of equals to the one that gets least.
+  fileprivate init(_ reports: [(node: NodeID, holdings: [ClusterCopyHolding])]) {
+    var found: [UInt16: [(rank: ReplicaRank, node: NodeID)]] = [:]
+    for (node, holdings) in reports {
+      for one in holdings {
+        let rank = ReplicaRank(
+          epoch: one.epoch, incarnation: one.incarnation, position: one.position)
+        found[UInt16(clamping: one.slot), default: []].append((rank, node))
+      }
+    }
+    empty = Set(found.keys).subtracting(
+      reports.flatMap(\.holdings).filter { !$0.empty }.map { UInt16(clamping: $0.slot) })
+    var shares: [NodeID: Int] = [:]
+    for (slot, list) in found.sorted(by: { $0.key < $1.key }) {
+      let top = list.map(\.rank).max()
+      let best = list.filter { $0.rank == top || empty.contains(slot) }.map(\.node)
+      guard let heir = best.min(by: { (shares[$0] ?? 0, $0) < (shares[$1] ?? 0, $1) }) else {
+        continue
+      }
+      nodes[slot] = heir
+      shares[heir, default: 0] += 1
+    }
+  }
+}

@@ -1,0 +1,142 @@
+import BaseCrypto
+import Digest
+package import Engine
+package import NodeCore
+import Slim
+package import SlotStore
+package import Token
+
+/// The accounts, as shards and sessions use them. On loop 0, unless a member says otherwise.
+package protocol AccountGate: AnyObject, Sendable {
+  /// From any loop; the reply comes on `home`.
+  func submit(
+    _ request: TokenRequest, from home: EventLoop,
+    _ reply: @escaping @Sendable (Result<TokenReply, Fault>) -> Void)
+  func checkQuotasEarly()
+  func receive(_ regions: RingRegions)
+  func rotateSigningKey(_ keys: SigningKeySet)
+  func isChanging(_ slot: UInt16) -> Bool
+  var tenantCount: Int { get }
+  var limitUses: [LimitUse] { get }
+}
+
+/// The node's shards, one on each loop, and its links to other nodes. Variables are set while the node opens.
+package final class DataPlaneHost: @unchecked Sendable {
+  package let node: NodeContext
+  package private(set) var shards: [Shard] = []
+  /// nil: the node is in no cluster.
+  package var links: LinkHost?
+  package weak var accounts: (any AccountGate)!
+  package weak var slotAccounts: (any SlotAccounts)?
+  /// The shards' figures as of the last scrape.
+  package let lastFacts = Guarded(Facts())
+
+  package struct Facts: Sendable {
+    package var counts = ShardCounters()
+    package var slim = SlimCounters()
+    package var slimNames = 0
+    package var sessions = 0
+    package var channels = 0
+    package var tenants = 0
+    package var limitUses: [LimitUse] = []
+  }
+
+  package init(_ node: NodeContext) { self.node = node }
+
+  /// Makes the shards from what the store has.
+  package func open(faults: EngineFaults) throws(Fault) {
+    let heads = try node.store.slotHeads(below: 1 << node.slotBits)
+    let losses = SlotLossRows(store: node.store)
+    let bases = try losses.bases()
+    node.highestBase.value = try losses.highest()
+    // A node of a cluster refuses a damaged map when it joins; operators can still look at the directory.
+    node.regions.value = (try? ClusterRows(store: node.store).map())?.regions ?? RingRegions()
+    var settings = node.settings.engineSettings
+    settings.faults = faults
+    shards = node.loops.map { loop in
+      let engine = NodeEngine(
+        shard: loop.index, shards: node.shardCount, writer: Random.uint64(), settings: settings,
+        slotHeads: heads.filter { Int($0.slot) % node.shardCount == loop.index },
+        bases: bases.filter { Int($0.key) % node.shardCount == loop.index })
+      return Shard(loop: loop, plane: self, engine: engine)
+    }
+  }
+
+  /// Has each shard work at the end of its loop's turns. `followsAnother`: SLIM apps are about to return from a predecessor.
+  package func start(refusing ended: RevokedPrincipals, followsAnother: Bool) {
+    for shard in shards {
+      shard.ended = ended
+      shard.loop.post {
+        shard.loop.onTurnEnd = { shard.turnEnds() }
+        if followsAnother { shard.slim.expectReturns() }
+      }
+    }
+  }
+
+  /// The node takes no more writes. On loop 0.
+  package var isSealed: Bool { shards[0].isSealed }
+
+  package func shard(of channel: ChannelID) -> Shard { shards[Int(channel.slot) % node.shardCount] }
+
+  /// Runs `work` on every shard's loop.
+  package func eachShard(_ work: @escaping @Sendable (Shard) -> Void) {
+    for shard in shards { shard.loop.post { work(shard) } }
+  }
+
+  /// Asks every shard; `done` runs on loop 0.
+  package func gatherFacts(_ done: @escaping @Sendable (Facts) -> Void) {
+    let sum = Guarded(Facts())
+    let left = CountDown(shards.count) { [self] in
+      node.loops[0].post { [self] in
+        var facts = sum.value
+        facts.tenants = accounts.tenantCount
+        facts.limitUses = accounts.limitUses
+        links?.refreshFacts()
+        done(facts)
+      }
+    }
+    eachShard { shard in
+      sum.change {
+        $0.counts = $0.counts + shard.counts
+        $0.slim = $0.slim + shard.slim.counts
+        $0.slimNames += shard.slim.router.names
+        $0.sessions += shard.sessions.count
+        $0.channels += shard.engine.counters.loadedChannels
+      }
+      left.step()
+    }
+  }
+
+  /// Messages of these slots may be lost with a disk: this is kept, and their channels go on at the next multiple of
+  /// `Limits.lossStride`, so that no sequence ever means two messages; readers hear of it. Before the slots are served. Waits
+  /// for the disk: on no loop but the cluster's.
+  package func receiveLoss(of slots: [UInt16], why: SlotLossReason) throws(Fault) {
+    if slots.isEmpty { return }
+    var set = WriteSet()
+    let base = try node.putLoss(of: slots, why, into: &set)
+    try node.store.write(set, synced: true)
+    passLoss(of: slots, why, base: base)
+  }
+
+  /// The rows are written: tells the engines.
+  package func passLoss(of slots: [UInt16], _ why: SlotLossReason, base: UInt64) {
+    node.log.warn(
+      "messages of some slots may be lost: their channels continue at a new base",
+      ["slots": .of(slots.count), "why": .of(why.rawValue), "from_sequence": .of(base)])
+    for shard in shards {
+      let own = slots.filter { Int($0) % node.shardCount == shard.index }
+      if own.isEmpty { continue }
+      shard.loop.post {
+        for slot in own { shard.engine.receiveLoss(slot: slot, base: base) }
+      }
+    }
+  }
+}
+
+extension NodeContext {
+  func makeChannel(_ name: ChannelName, by regions: RingRegions) -> ChannelRef {
+    ChannelRef(
+      id: regions.id(of: name), family: .skytale, name: name.description, org: name.org,
+      tenant: TenantID(org: name.org), archived: settings.archiveEnabled)
+  }
+}

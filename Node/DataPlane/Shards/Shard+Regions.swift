@@ -1,0 +1,29 @@
+import Engine
+import NodeCore
+
+// A loop gives channels their ids by the bindings of the last map that it has.
+extension Shard {
+  /// Takes the bindings of a newer map. Loop 0 passes them on to the token engine and to operators' calls.
+  func receive(_ next: RingRegions) {
+    guard next != regions else { return }
+    regions = next
+    forgetChannelNames()
+    slim.renewChannelIDs()
+    guard index == 0 else { return }
+    node.regions.value = next
+    plane.accounts.receive(next)
+  }
+
+  /// False: the channel's id names a slot that its tenant may not use, so nothing may be stored or read under that id.
+  @inline(__always) func admits(_ channel: ChannelRef) -> Bool {
+    regions.isEmpty || regions.slots(of: channel)?.contains(channel.id.slot) ?? true
+  }
+}
+
+extension RingRegions {
+  /// The slots of the channel's tenant; nil: the whole ring.
+  fileprivate func slots(of channel: ChannelRef) -> ChannelSlots? {
+    if channel.family == .skytale { return slots(of: channel.tenant) }
+    return slots(ofComponent: SlimChannel.orgHash(ofText: channel.name))
+  }
+}

@@ -1,0 +1,98 @@
+import Engine
+import NodeCore
+import SlotStore
+
+// The engine's reads and writes of the store. The store answers on a thread of its own; the loop
+// goes on with the answer.
+extension Shard {
+  func write(_ ticket: UInt64, _ set: WriteSet, synced: Bool) {
+    writesUnderWay += 1
+    if synced, writesUnderWay == 1, NodeContext.looksBeforeSleep,
+      set.operations <= Limits.singlePublishOperations
+    {
+      loop.expectSoon()
+    }
+    node.store.submit(set, synced: synced, chain: chain) { [self] result in
+      loop.post { [self] in
+        writesUnderWay -= 1
+        if writesUnderWay == 0 { chain.mend() }
+        switch result {
+        case .success(let position): receiveWritten(ticket, at: position)
+        case .failure(let fault): engine.receiveWriteFailed(ticket: ticket, fault, at: loop.now)
+        }
+        runEffects()
+      }
+    }
+  }
+
+  private func receiveWritten(_ ticket: UInt64, at position: UInt64) {
+    guard node.awaitedCopies != nil else {
+      return engine.receiveWritten(ticket: ticket, at: loop.now)
+    }
+    engine.receiveWrittenLocally(ticket: ticket, position: position, at: loop.now)
+  }
+
+  /// Loads a channel once a quorum has its slot: the disk may hold messages of an earlier run that no other node got.
+  func load(_ channel: ChannelRef) {
+    guard channel.archived, !engine.isSealed(channel.id.slot), let copies = node.awaitedCopies
+    else { return load(channel, unless: nil) }
+    copies.confirm([channel.id.slot], at: 0) { [self] fault in load(channel, unless: fault) }
+  }
+
+  private func load(_ channel: ChannelRef, unless fault: Fault?) {
+    node.readRepairing { (store) throws(Fault) in
+      if let fault { throw fault }
+      return try store.stateRows(of: channel.id)
+    } then: { [self] _, rows in
+      loop.post { [self] in
+        // The engine may end a session: its publishes go first.
+        sendJoined()
+        switch rows {
+        case .success(let rows): engine.receiveLoaded(channel, rows: rows, at: loop.now)
+        case .failure(let fault): engine.receiveLoadFailed(channel, fault, at: loop.now)
+        }
+        runEffects()
+      }
+    }
+  }
+
+  func read(_ ticket: UInt64, _ channel: ChannelRef, from: UInt64, limitBytes: Int) {
+    node.readRepairing { (store) throws(Fault) in
+      try store.records(of: channel.id, from: from, limitBytes: limitBytes)
+    } then: { [self] store, rows in
+      loop.post { [self] in
+        // The engine may end a session: its publishes go first.
+        sendJoined()
+        switch rows {
+        case .success(let rows): engine.receiveRecords(ticket: ticket, rows: rows, at: loop.now)
+        case .failure(let fault):
+          engine.receiveReadFailed(ticket: ticket, fault, at: loop.now)
+          node.log.error("archive read failed", ["channel": .of(channel.name), "why": .of(fault)])
+        }
+        runEffects()
+      }
+      // While the loop hands out these records, the next ones are read.
+      if case .success(let rows) = rows, let last = rows.last,
+        rows.reduce(0, { $0 + $1.value.count }) >= limitBytes / 2
+      {
+        store.readAhead(of: channel.id, behind: last.key, bytes: limitBytes)
+      }
+    }
+  }
+
+  func seek(_ ticket: UInt64, key: [UInt8], prefix: Int) {
+    node.readRepairing { (store) throws(Fault) in
+      try store.lastRow(.state, atOrBefore: key, prefix: prefix)
+    } then: { [self] _, row in
+      loop.post { [self] in
+        // The engine may end a session: its publishes go first.
+        sendJoined()
+        switch row {
+        case .success(let row): engine.receiveRow(ticket: ticket, row: row, at: loop.now)
+        case .failure(let fault): engine.receiveReadFailed(ticket: ticket, fault, at: loop.now)
+        }
+        runEffects()
+      }
+    }
+  }
+}

@@ -1,0 +1,65 @@
+import Engine
+import Grpc
+import NodeCore
+package import Token
+
+/// The rights of one stream whose key is bound to an agent. They are checked at the node that the stream came to, before
+/// anything goes to a channel's owner, which knows only the tenant.
+package final class BoundAccess {
+  let binding: KeyBinding
+  let slim: SlimBinding
+  /// Channels of other tenants whose grants admit the agent. `GuestWatch` ends the stream when one no longer does.
+  var admitted: Set<ChannelID> = []
+  /// The channel of the held message, when its grant was just found not to admit the agent. Holds for that message only.
+  fileprivate var refused: ChannelID?
+
+  package init(_ binding: KeyBinding) {
+    self.binding = binding
+    slim = SlimBinding(binding)
+  }
+
+  /// The right that a publish requires. A member that only reads still has to update its own keys.
+  static func right(toPublish payload: UnsafeRawBufferPointer) -> KeyBinding.Right {
+    guard let header = unsafe MLSHeader.read(payload) else { return .publish }
+    // A commit of epoch 0 would begin a new group.
+    return header.isKeyUpdate && header.epoch > 0 ? .any : .publish
+  }
+}
+
+extension Session {
+  /// Checks a message against the binding of the stream's key, if it has one. Throws `forbidden`.
+  /// - Returns: false: the message is held until the channel's tenant has said whether its grant is for this agent.
+  final func authorize(
+    _ right: KeyBinding.Right, _ channel: ChannelRef, for message: UnsafeRawBufferPointer
+  ) throws(Fault) -> Bool {
+    guard let bound else { return true }
+    if channel.family != .skytale {
+      guard let name = SlimChannel.parse(channel.name)?.name, bound.slim.allows(right, name) else {
+        throw noted(bound.binding.refusal(right, channel.name))
+      }
+      return true
+    }
+    guard bound.binding.allows(right, channel.name) else {
+      throw noted(bound.binding.refusal(right, channel.name))
+    }
+    if channel.org == principal.org || bound.admitted.contains(channel.id) { return true }
+    if bound.refused.take() == channel.id {
+      throw noted(
+        Fault(.forbidden, "\(channel.name) is not granted to agent \(bound.binding.agent)"))
+    }
+    held = unsafe Bytes(message)
+    pause(by: Session.grantPause)
+    shard.guests.ask(for: self, channel.name, channel.id) { [self] isAdmitted in
+      if !isAdmitted { bound.refused = channel.id }
+      resume(by: Session.grantPause)
+    }
+    return false
+  }
+
+  private func noted(_ fault: Fault) -> Fault {
+    shard.counts.withoutRight &+= 1
+    shard.node.refusals.note(
+      "name", from: call.peer.text, org: principal.org, "\(fault)", at: shard.loop.now.monotonic)
+    return fault
+  }
+}

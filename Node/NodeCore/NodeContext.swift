@@ -1,0 +1,199 @@
+package import BaseCrypto
+import Digest
+package import Engine
+import FoundationEssentials
+package import Http
+package import SlotStore
+package import Token
+
+/// Where a node listens; empty: it does not.
+public struct NodeAddresses: Sendable {
+  public var grpc = ""
+  public var http = ""
+  public var grpcTls = ""
+  public var httpTls = ""
+  public var quic = ""
+  public var registry = ""
+  public var registryApi = ""
+  public var federation = ""
+  public var cluster = ""
+  public var p2p = ""
+  public var admin = ""
+
+  package init() {}
+}
+
+/// The shared state of a node: settings, log, loops, store, and values that any thread may read. Variables are set while
+/// the node opens, before another thread reads them.
+package final class NodeContext: @unchecked Sendable {
+  package let settings: NodeSettings
+  package let log: Log
+  /// The ring has only the first `1 << slotBits` slots.
+  package let slotBits: Int
+  /// One for each shard.
+  package let loops: [EventLoop]
+  package let shardCount: Int
+  /// Open before anything but links is served.
+  package private(set) var store: Store!
+  package private(set) var audit: AuditLog!
+  package private(set) var signing: Guarded<SigningKeys>!
+  /// nil: the node is in no cluster.
+  package var quorum: (any QuorumWaiter)?
+  package var repair: (any FileRepairer)?
+  package let refusals: CallerRefusals
+  package let startedWall = Instant(nanoseconds: Timestamp.now().nanoseconds)
+  /// Where the node listens, once it does.
+  package let publicAddresses = Guarded(NodeAddresses())
+  package let readiness = Readiness()
+  /// nil: the data never was a backup, or only the admin socket is served.
+  package let restoration = Guarded<Restoration?>(nil)
+  /// The highest base behind which channels went on after the loss of a disk, here or on another
+  /// node; 0: there was none.
+  package let highestBase = Guarded<UInt64>(0)
+  /// The bindings of tenants to regions, by loop 0's map: they decide the ids of these tenants' channels.
+  package let regions = Guarded(RingRegions())
+  package let problems = Problems()
+  package let throttle = Guarded(QuotaThrottle())
+  package let dataAge = DataAge()
+  package let storage = Guarded(StorageLedger())
+  package let metrics = Metrics()
+
+  /// Threads look for work that is about to come before they sleep: not where each has to wait for the only processor.
+  package static let looksBeforeSleep =
+    ProcessInfo.processInfo.activeProcessorCount > 1 && !hasOneProcessorsTime
+
+  /// A container may have no more than one processor's time (cgroup v2: quota and period, or "max").
+  private static var hasOneProcessorsTime: Bool {
+    let text = try? String(contentsOfFile: "/sys/fs/cgroup/cpu.max", encoding: .utf8)
+    let words = (text ?? "").split(whereSeparator: \.isWhitespace).compactMap { Int($0) }
+    return words.count == 2 && words[0] <= words[1]
+  }
+
+  /// Starts the loops.
+  package init(settings: NodeSettings, log: Log, slotBits: Int) throws(Fault) {
+    (self.settings, self.log, self.slotBits) = (settings, log, slotBits)
+    refusals = CallerRefusals(log)
+    shardCount =
+      settings.loops > 0
+      ? settings.loops
+      : min(max(1, ProcessInfo.processInfo.activeProcessorCount), Limits.loops)
+    do {
+      loops = try (0..<shardCount).map { try EventLoop.start(index: $0) }
+    } catch {
+      throw Fault(.unavailable, "\(error)")
+    }
+  }
+
+  /// Opens the store, the signing keys and the audit log.
+  package func open(_ options: StoreOptions) throws(Fault) {
+    store = try Store(path: settings.data, options: options)
+    for note in store.openingNotes { log.warn("store: \(note)") }
+    if signing == nil { try loadSigningKeys() }
+    audit = try AuditLog(path: settings.data + "/audit.log") { sha256($0) }
+  }
+
+  /// Once.
+  package func loadSigningKeys() throws(Fault) {
+    signing = Guarded(
+      try SigningKeys.loadOrCreate(
+        path: settings.data + "/" + SigningKeys.fileName, now: startedWall))
+  }
+
+  /// The replicas that writes of this node wait for; nil: writes wait for none. From any thread.
+  package var awaitedCopies: (any QuorumWaiter)? { quorum?.isAwaited.value == true ? quorum : nil }
+
+  /// The transport refuses by itself what is too large or breaks its protocol: the log says it as of any other refusal.
+  package var turnedAway: TurnedAway {
+    let refusals = refusals
+    return { what, peer, why, now in refusals.note(what, from: peer.text, why, at: now) }
+  }
+
+  /// Runs `work` and then `done` on a reader thread. Work that meets a damaged run waits for the repair and runs again.
+  /// - Parameter failed: the fault of the last repair, which may have replaced the wanted run all the same.
+  package func readRepairing<Found>(
+    repairs: Int = 0, failed: Fault? = nil,
+    _ work: @escaping @Sendable (Store) throws(Fault) -> Found,
+    then done: @escaping @Sendable (Store, Result<Found, Fault>) -> Void
+  ) {
+    store.read { [self] store in
+      let result = Result { () throws(Fault) in try work(store) }
+      guard case .failure(let fault) = result, fault.code == .damaged, let repair,
+        let file = Store.damagedFile(fault)
+      else { return done(store, result) }
+      repair.repair(file, repairs: repairs, failed: failed) { [self] in
+        readRepairing(repairs: repairs + 1, failed: $0, work, then: done)
+      } or: {
+        done(store, .failure($0 ?? fault))
+      }
+    }
+  }
+
+  /// Puts the loss with what else is to be written.
+  /// - Returns: where the slots' channels go on; for `passLoss`, once it is written.
+  package func putLoss(
+    of slots: [UInt16], _ why: SlotLossReason, into set: inout WriteSet
+  ) throws(Fault) -> UInt64 {
+    let base = try SlotLossRows(store: store).put(slots, why, at: Timestamp.now(), into: &set)
+    highestBase.change { $0 = max($0, base) }
+    return base
+  }
+
+  /// The highest base that another node knows of. Waits for the disk.
+  /// - Returns: the highest that was known here.
+  @discardableResult
+  package func note(highest: UInt64) throws(Fault) -> UInt64 {
+    let known = highestBase.value
+    if highest <= known { return known }
+    guard highest < Limits.maxSequence else { throw Fault(.badRequest, "base \(highest)") }
+    var set = WriteSet()
+    SlotLossRows.put(highest: highest, into: &set)
+    try store.write(set, synced: true)
+    highestBase.change { $0 = max($0, highest) }
+    return known
+  }
+
+  /// Notes how much is known of revocations since the backup was taken.
+  package func receiveRevocations(_ known: Restoration.Revocations) {
+    guard var restoration = restoration.value, restoration.revocations != known else { return }
+    restoration.revocations = known
+    self.restoration.value = restoration
+    do throws(Fault) {
+      try restoration.keep(in: store)
+    } catch {
+      log.error("cannot persist the state of revocations after the restore", ["why": .of(error)])
+    }
+    if known != .missing { return }
+    log.warn(
+      "keys revoked, tenants suspended or deleted, grants withdrawn and signing keys replaced since the backup may be good "
+        + "again: repeat that",
+      ["since": .of(Timestamp.text(restoration.taken))])
+  }
+}
+
+/// Tells when a quorum of a slot's replicas has a position of this node's log. From any thread.
+package protocol QuorumWaiter: AnyObject, Sendable {
+  /// Whether writes wait for their slots' watermarks at all.
+  var isAwaited: Guarded<Bool> { get }
+  /// Calls `done` once all of these slots have reached the position, or with a fault after the hold time.
+  func confirm(_ slots: [UInt16], at position: UInt64, _ done: @escaping @Sendable (Fault?) -> Void)
+}
+
+/// Replaces damaged files of the store from replicas.
+package protocol FileRepairer: AnyObject, Sendable {
+  /// For a read that has waited for so many `repairs`, the last of which `failed`. `retry` gets the fault of this repair;
+  /// `giveUp` gets the fault that replaces the read's own.
+  func repair(
+    _ file: String, repairs: Int, failed: Fault?, _ retry: @escaping @Sendable (Fault?) -> Void,
+    or giveUp: (Fault?) -> Void)
+}
+
+extension SigningKeys {
+  /// In the form the token engine and the loops verify with.
+  package var set: SigningKeySet {
+    var secrets: [String: [UInt8]] = [:]
+    for key in [current, previous, next].compactMap(\.self) {
+      secrets[key.kid] = unsafe key.secret.withUnsafeBytes { unsafe [UInt8]($0) }
+    }
+    return SigningKeySet(current: current.kid, secrets: secrets)
+  }
+}

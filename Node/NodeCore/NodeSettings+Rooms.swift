@@ -1,0 +1,54 @@
+import BaseCrypto
+package import Engine
+package import Token
+
+/// The node's settings as each room takes them.
+extension NodeSettings {
+  package var storeOptions: StoreOptions {
+    var options = StoreOptions()
+    options.acceptTornTail = acceptTornTail
+    options.looksBeforeSleep = NodeContext.looksBeforeSleep
+    options.minFreeBytes = Int(clamping: diskMinFreeBytes)
+    return options
+  }
+
+  package var engineSettings: EngineSettings {
+    var out = EngineSettings()
+    switch replayWindow {
+    case .off: out.replayWindow = .none
+    case .all: out.replayWindow = .all
+    case .last(let interval): out.replayWindow = .last(interval)
+    }
+    out.retention = Engine.Retention(
+      age: retention.age, bytes: retention.bytes, messages: retention.messages)
+    out.reportsGrowth = true
+    out.stallTimeout = stallTimeout
+    out.tailBytes = tailBytes
+    out.shardTailBytes = shardTailBytes
+    return out
+  }
+
+  package var engineDurability: Engine.Durability { durability == .synced ? .synced : .written }
+
+  package var tokenSettings: TokenSettings {
+    var out = TokenSettings(writer: Random.uint64())
+    out.callsPerSecond = requestRate.perSecond
+    out.callsBurst = requestRate.burst
+    out.pollsPerSecond = pollRate.perSecond
+    out.pollsBurst = pollRate.burst
+    out.tokenSeconds = tokenTTL.wholeSeconds
+    out.tokenMaxSeconds = tokenMaxTTL.wholeSeconds
+    out.quota = TokenQuota(
+      messagesPerDay: quota.messages, bytesPerDay: quota.bytes, tokensPerDay: quota.tokens)
+    out.limits.storedBytes = quota.storedBytes
+    out.limits.callsPerSecond = quota.callsPerSecond
+    out.clockAllowanceSeconds = clockAllowance
+    out.expectsStrangers = auth == .open
+    return out
+  }
+
+  /// Seconds that the clock a token was made by may differ from this node's.
+  package var clockAllowance: Int64 {
+    cluster == nil ? Limits.clockSeconds : Limits.clusterClockSeconds
+  }
+}

@@ -1,0 +1,320 @@
+package import Accounts
+import AdminMessages
+import ControlPlane
+package import Grpc
+import NodeCore
+import RegistryHost
+
+/// Binds `posthouse.v1.AdminService` to a server.
+package struct AdminRoutes {
+  package unowned let node: any OperatedNode
+  package let gate: StreamGate
+
+  /// The methods that a read-only token may call.
+  private static let reading = Set(
+    [
+      AdminService.getStatus, AdminService.getReports, AdminService.listTenants,
+      AdminService.getTenant, AdminService.listKeys, AdminService.listChannels,
+      AdminService.getChannel, AdminService.listAdminTokens, AdminService.listRegistrations,
+      AdminService.getRegistration, AdminService.discoverAgents, AdminService.getGossip,
+      AdminService.getRing, AdminService.planRing, AdminService.getRingHistory,
+      AdminService.listNodes,
+    ].map(\.path))
+
+  package func register(on server: GrpcServer) {
+    let node = node
+    let calls: @Sendable (Operator) -> AdminCalls = { AdminCalls(node: node, actor: $0.actor) }
+    for method in AdminCalls.tenantMethods {
+      guarded(server, method) { caller in
+        UnaryCall { call, bytes, reply in
+          calls(caller).tenantCall(method, bytes, call.loop, reply)
+        }
+      }
+    }
+    unary(server, AdminService.getStatus, AdminGetStatusRequest.self, AdminNodeStatus.self) {
+      _, loop, reply in AdminCalls(node: node).status(loop) { reply(.success($0)) }
+    }
+    unary(
+      server, AdminService.getReports, AdminGetReportsRequest.self, AdminGetReportsResponse.self
+    ) { AdminCalls(node: node).reports($0, $1, $2) }
+    unary(
+      server, AdminService.listChannels, AdminListChannelsRequest.self,
+      AdminListChannelsResponse.self
+    ) { AdminCalls(node: node).listChannels($0, $1, $2) }
+    unary(server, AdminService.getChannel, AdminChannelRequest.self, AdminChannel.self) {
+      AdminCalls(node: node).getChannel($0, $1, $2)
+    }
+    audited(
+      server, AdminService.setLimits, AdminSetLimitsRequest.self, AdminTenantLimits.self
+    ) { calls($0).setLimits($1, $2, $3) }
+    audited(
+      server, AdminService.deleteChannel, AdminDeleteChannelRequest.self,
+      AdminDeleteChannelResponse.self
+    ) { calls($0).deleteChannel($1, $2, $3) }
+    audited(
+      server, AdminService.rotateSigningKey, AdminRotateSigningKeyRequest.self,
+      AdminRotateSigningKeyResponse.self
+    ) { caller, request, home, reply in
+      node.authority.rotateSigningKey(sparing: request.spareLiveTokens, actor: caller.actor) {
+        result in
+        home.post { reply(result.map { AdminRotateSigningKeyResponse(kid: $0) }) }
+      }
+    }
+    audited(
+      server, AdminService.drainNode, AdminDrainNodeRequest.self, AdminDrainNodeResponse.self
+    ) { caller, request, home, reply in
+      let drain: @Sendable () -> Void = {
+        reply(Result { () throws(Fault) in try calls(caller).drain(request) })
+      }
+      // Only a node that the ring has drained waits for the cluster's loop.
+      guard let cluster = node.cluster, cluster.map.value.node(cluster.own)?.state == .draining
+      else { return drain() }
+      cluster.loop.post {
+        let objection = cluster.etcd.objectionToStop
+        home.post { if let objection { reply(.failure(objection)) } else { drain() } }
+      }
+    }
+    registerTokens(on: server)
+    registerRegistry(on: server)
+    registerCluster(on: server)
+    guarded(server, AdminService.verifyChannels) { caller in
+      ServerStreamCall<AdminVerifyChannelsRequest, AdminVerifyProgress> {
+        calls(caller).verify($0, $1, $2)
+      }
+    }
+    guarded(server, AdminService.createBackup) { caller in
+      ServerStreamCall<AdminCreateBackupRequest, AdminBackupProgress> {
+        calls(caller).backup($0, $1, $2)
+      }
+    }
+  }
+
+  private func registerTokens(on server: GrpcServer) {
+    let node = node
+    audited(
+      server, AdminService.createAdminToken, AdminCreateAdminTokenRequest.self,
+      AdminCreateAdminTokenResponse.self
+    ) { caller, request, home, reply in
+      reply(
+        Result { () throws(Fault) in
+          try node.adminTokens.create(request, by: caller, at: home.now.wall)
+        })
+    }
+    unary(
+      server, AdminService.listAdminTokens, AdminListAdminTokensRequest.self,
+      AdminListAdminTokensResponse.self
+    ) { _, home, reply in
+      reply(
+        .success(AdminListAdminTokensResponse(tokens: node.adminTokens.shown(at: home.now.wall))))
+    }
+    audited(
+      server, AdminService.revokeAdminToken, AdminRevokeAdminTokenRequest.self,
+      AdminRevokeAdminTokenResponse.self
+    ) { node.adminTokens.revoke($1.token, by: $0, $2, $3) }
+  }
+
+  private func registerRegistry(on server: GrpcServer) {
+    let admin = RegistryAdmin(node.registryHost)
+    unary(
+      server, AdminService.listRegistrations, AdminListRegistrationsRequest.self,
+      AdminListRegistrationsResponse.self
+    ) { request, loop, reply in
+      admin.ask(loop, reply) { RegistryAdmin.list(request, $0) }
+    }
+    unary(
+      server, AdminService.getRegistration, AdminGetRegistrationRequest.self,
+      AdminRegistration.self
+    ) { request, loop, reply in
+      admin.ask(loop, reply) { (host) throws(Fault) in try RegistryAdmin.get(request, host) }
+    }
+    unary(
+      server, AdminService.discoverAgents, AdminDiscoverAgentsRequest.self,
+      AdminListRegistrationsResponse.self
+    ) { request, loop, reply in
+      admin.ask(loop, reply) { (host) throws(Fault) in try RegistryAdmin.discover(request, host) }
+    }
+    audited(
+      server, AdminService.purgeOrigin, AdminPurgeOriginRequest.self, AdminPurgeOriginResponse.self
+    ) { caller, request, loop, reply in
+      admin.ask(loop, reply) { (host) throws(Fault) in
+        try admin.purge(request.origin, actor: caller.actor, host)
+      }
+    }
+    unary(server, AdminService.getGossip, AdminGetGossipRequest.self, AdminGossip.self) {
+      _, loop, reply in admin.ask(loop, reply) { RegistryAdmin.gossip($0) }
+    }
+    unary(
+      server, AdminService.syncGossip, AdminSyncGossipRequest.self, AdminSyncGossipResponse.self
+    ) { _, loop, reply in
+      admin.ask(loop, reply) { AdminSyncGossipResponse(peers: UInt32($0.syncNow())) }
+    }
+  }
+
+  private func registerCluster(on server: GrpcServer) {
+    let node = node
+    for method in RingAdmin.forwarded {
+      guarded(server, method) { caller in
+        UnaryCall { call, bytes, reply in
+          RingAdmin.ask(node.cluster, method, bytes, call.loop) { result in
+            if case .success = result, !Self.reading.contains(method.path) {
+              node.audit.record(
+                AuditEntry(
+                  actor: caller.actor, action: "cluster.call", subject: method.path, outcome: "done"
+                ))
+            }
+            reply(result)
+          }
+        }
+      }
+    }
+    unary(server, AdminService.getRing, AdminGetRingRequest.self, AdminRing.self) {
+      RingAdmin.ring(node.cluster, $0, $1, $2)
+    }
+    unary(
+      server, AdminService.listNodes, AdminListNodesRequest.self, AdminListNodesResponse.self
+    ) { _, loop, reply in ClusterAdmin.nodes(node, loop, reply) }
+    unary(
+      server, AdminService.initCluster, AdminInitClusterRequest.self, AdminInitClusterResponse.self
+    ) { _, loop, reply in ClusterAdmin.initialize(node, loop, reply) }
+  }
+
+  /// Serves a method to operators only.
+  private func guarded(
+    _ server: GrpcServer, _ method: MethodDescriptor,
+    _ make: @escaping @Sendable (Operator) -> any GrpcHandler
+  ) {
+    let onlyReads = Self.reading.contains(method.path)
+    server.register(method) { [gate] call in
+      let caller = gate.identifyOperator(call)
+      if let caller, onlyReads || caller.token?.isReadOnly != true { return make(caller) }
+      let fault = Fault(
+        .forbidden,
+        caller == nil ? gate.authority.adminTokens.operatorRule : "the admin token is read-only")
+      call.refuse(fault.code.grpc, "\(fault.code.rawValue): \(fault)")
+      return nil
+    }
+  }
+
+  private func unary<Request: ProtoMessage, Response: ProtoMessage>(
+    _ server: GrpcServer, _ method: MethodDescriptor, _: Request.Type, _: Response.Type,
+    _ serve:
+      @escaping @Sendable (
+        Request, EventLoop, @escaping @Sendable (Result<Response, Fault>) -> Void
+      ) -> Void
+  ) {
+    audited(server, method, Request.self, Response.self) { serve($1, $2, $3) }
+  }
+
+  /// A unary method that is told its caller, for the audit log.
+  private func audited<Request: ProtoMessage, Response: ProtoMessage>(
+    _ server: GrpcServer, _ method: MethodDescriptor, _: Request.Type, _: Response.Type,
+    _ serve:
+      @escaping @Sendable (
+        Operator, Request, EventLoop, @escaping @Sendable (Result<Response, Fault>) -> Void
+      ) -> Void
+  ) {
+    guarded(server, method) { caller in
+      UnaryCall { call, bytes, reply in
+        do {
+          serve(caller, try Request(decoding: bytes), call.loop) { reply($0.map { $0.encoded() }) }
+        } catch {
+          reply(.failure(Fault(.badRequest, "the request is no valid \(Request.fullName)")))
+        }
+      }
+    }
+  }
+
+  package init(node: any OperatedNode, gate: StreamGate) { (self.node, self.gate) = (node, gate) }
+}
+
+/// One request, one response that may come from another thread's work, on the call's loop.
+final class UnaryCall: GrpcHandler, @unchecked Sendable {
+  typealias Serve = (
+    GrpcCall, [UInt8], @escaping @Sendable (Result<[UInt8], Fault>) -> Void
+  ) -> Void
+  private let serve: Serve
+  private var request: [UInt8]?
+  let owesAnswer = true
+  private var call: GrpcCall?
+
+  init(_ serve: @escaping Serve) { self.serve = serve }
+
+  func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
+    request = unsafe [UInt8](bytes)
+  }
+
+  func receiveHalfClose(on call: GrpcCall) {
+    guard let request else {
+      call.finish(Fault(.badRequest, "a unary call carries one request"))
+      return
+    }
+    self.request = nil
+    self.call = call
+    serve(call, request) { [self] result in
+      guard let call = self.call else { return }
+      switch result {
+      case .success(let bytes):
+        call.send(framed(bytes))
+        call.finish(.ok)
+      case .failure(let fault):
+        call.finish(
+          fault.code.grpc, "\(fault.code.rawValue): \(fault)",
+          metadata: [("posthouse-code", fault.code.rawValue)])
+      }
+    }
+  }
+
+  func receiveClosed(on call: GrpcCall) { self.call = nil }
+}
+
+/// One request, many responses made on a thread for long work.
+final class ServerStreamCall<Request: ProtoMessage, Response: ProtoMessage>: GrpcHandler,
+  @unchecked Sendable
+{
+  typealias Work = (
+    Request, @escaping @Sendable (Response) -> Bool, @escaping @Sendable (Fault?) -> Void
+  ) -> Void
+  private let work: Work
+  private var request: Request?
+  let owesAnswer = true
+  private var call: GrpcCall?
+  private let open = Guarded(true)
+
+  init(_ work: @escaping Work) { self.work = work }
+
+  func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
+    do {
+      request = try unsafe Request(decoding: bytes)
+    } catch {
+      call.finish(Fault(.badRequest, "the request is no valid \(Request.fullName)"))
+    }
+  }
+
+  func receiveHalfClose(on call: GrpcCall) {
+    guard let request else { return }
+    self.request = nil
+    self.call = call
+    let loop = call.loop
+    let open = open
+    work(
+      request,
+      { response in
+        loop.post { [self] in self.call?.send(response.framed()) }
+        return open.value
+      },
+      { fault in
+        loop.post { [self] in
+          if let fault {
+            self.call?.finish(fault.code.grpc, "\(fault.code.rawValue): \(fault)")
+          } else {
+            self.call?.finish(.ok)
+          }
+        }
+      })
+  }
+
+  func receiveClosed(on call: GrpcCall) {
+    open.value = false
+    self.call = nil
+  }
+}

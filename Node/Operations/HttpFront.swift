@@ -1,0 +1,92 @@
+import Accounts
+import DataPlane
+package import Http
+import HttpApi
+import NodeCore
+import Token
+
+/// Serves probes, metrics and the console, beside the token API, on the HTTP listener.
+package final class HttpFront: HttpHandler, @unchecked Sendable {
+  private unowned let node: any OperatedNode
+  private let api: TokenApi
+  /// The value of `Alt-Svc` (RFC 7838), which tells clients of HTTP/3.
+  private let alternative: String?
+
+  package init(node: any OperatedNode, quicPort: UInt16?) {
+    alternative = quicPort.map { "h3=\":\($0)\"; ma=3600" }
+    self.node = node
+    api = TokenApi(
+      submit: { [unowned node] request, reply in
+        node.authority.submit(request) { result in
+          if case .failure(let fault) = result {
+            node.adminTokens.noteRefusal(request.caller, fault)
+          }
+          reply(result)
+        }
+      },
+      allowRedacted: node.settings.allowRedacted,
+      tokenForAnyone: node.settings.auth != .open
+        ? nil
+        : { [unowned node] (ttl) throws(Fault) in
+          try node.authority.tokenForAnyone(ttlSeconds: ttl, at: node.loops[0].now.wall)
+        },
+      relays: { [unowned node] done in ClusterAdmin.relays(node, done) })
+  }
+
+  package func receive(_ request: HttpRequest, _ responder: HttpResponder) {
+    if let alternative, request.isSecure { responder.addHeader("alt-svc", alternative) }
+    switch request.path {
+    case "/livez": probe(request, responder, [])
+    case "/readyz": probe(request, responder, node.readiness.reasons)
+    case "/metrics": if isRead(request, responder) { node.answerMetrics(request, responder) }
+    case let path where path == "/console" || path.hasPrefix("/console/"):
+      if isRead(request, responder) { node.answerConsole(request, responder) }
+    default: api.receive(request, responder)
+    }
+  }
+
+  private func probe(_ request: HttpRequest, _ responder: HttpResponder, _ reasons: [String]) {
+    guard isRead(request, responder) else { return }
+    let text = reasons.isEmpty ? "ok\n" : reasons.map { "\($0)\n" }.joined()
+    responder.respond(
+      HttpResponse(
+        status: reasons.isEmpty ? 200 : 503,
+        headers: [("content-type", "text/plain; charset=utf-8"), ("cache-control", "no-store")],
+        body: Array(text.utf8)))
+  }
+
+  private func isRead(_ request: HttpRequest, _ responder: HttpResponder) -> Bool {
+    if request.method == "GET" || request.method == "HEAD" { return true }
+    responder.respond(
+      HttpResponse(
+        status: 405, headers: [("allow", "GET, HEAD"), ("content-type", "application/json")],
+        body: Array(#"{"error":"only GET and HEAD are served here","code":"bad_request"}"#.utf8)))
+    return false
+  }
+}
+
+extension OperatedNode {
+  /// Answers an operator's scrape; on any loop.
+  package func answerMetrics(_ request: HttpRequest, _ responder: HttpResponder) {
+    let home = responder.loop
+    guard adminTokens.isOperator(request.header("authorization"), request.peer, at: home.now) else {
+      let fault = Fault(.forbidden, adminTokens.operatorRule)
+      return responder.respond(.refusal(fault.code.http, code: fault.code.rawValue, "\(fault)"))
+    }
+    plane.gatherFacts { [self] facts in
+      let isSealed = shards[0].isSealed
+      if !isSealed { plane.lastFacts.value = facts }
+      home.post { [self] in
+        if isSealed {
+          let fault = Fault(.draining)
+          return responder.respond(
+            .refusal(fault.code.http, code: fault.code.rawValue, "\(fault)"))
+        }
+        responder.respond(
+          HttpResponse(
+            status: 200, headers: [("content-type", Metrics.contentType)],
+            body: Array(metrics.render().utf8)))
+      }
+    }
+  }
+}

@@ -1,0 +1,116 @@
+import Accounts
+import AdminMessages
+import BaseCrypto
+import ClusterMessages
+import ControlPlane
+import DataPlane
+import NodeCore
+import PeerRpc
+import RegistryHost
+import Token
+
+// How this node is, and how the others say they are: `posthouse check` judges by it.
+extension AdminCalls {
+  /// The asked node's report first, then those of the other nodes that answer.
+  func reports(
+    _ request: AdminGetReportsRequest, _ home: EventLoop,
+    _ reply: @escaping @Sendable (Result<AdminGetReportsResponse, Fault>) -> Void
+  ) {
+    let node = node
+    report(withActivity: request.withActivity, home) { own in
+      guard !request.here, let cluster = node.cluster else {
+        return reply(.success(AdminGetReportsResponse(reports: [own])))
+      }
+      let others = cluster.standing.value.nodes.filter { !$0.value.forgotten }.keys
+      let asked = AdminGetReportsRequest(here: true, withActivity: request.withActivity).encoded()
+      let forward = AdminForward(node: node)
+      forward.gather(
+        AdminService.getReports, asked, from: others.filter { $0 != cluster.own }, home
+      ) { answers in
+        var out = AdminGetReportsResponse(reports: [own])
+        for (id, answer) in answers {
+          switch answer {
+          case .success(let bytes):
+            out.reports += (try? AdminGetReportsResponse(decoding: bytes).reports) ?? []
+          case .failure(let fault):
+            out.missing.append(AdminMissingNode(id, in: node.cluster, fault))
+          }
+        }
+        reply(.success(out))
+      }
+    }
+  }
+
+  /// This node's report; `reply` runs on `home`.
+  func report(
+    withActivity: Bool, _ home: EventLoop, _ reply: @escaping @Sendable (AdminNodeReport) -> Void
+  ) {
+    guard withActivity, let survey = node.console?.survey else { return report(home, reply) }
+    survey.activity { [self] activity in
+      report(home) { plain in
+        var full = plain
+        full.activity = activity
+        reply(full)
+      }
+    }
+  }
+
+  private func report(_ home: EventLoop, _ reply: @escaping @Sendable (AdminNodeReport) -> Void) {
+    let node = node
+    status(node.loops[0]) { status in
+      var out = AdminNodeReport()
+      out.name = node.cluster?.name ?? node.settings.nodeName
+      out.status = status
+      out.troubles = node.problems.all
+      out.limitUses = node.authority.limitUses.prefix(NodeLimits.reportedLimitUses).map {
+        AdminLimitUse(tenant: $0.org, limit: $0.limit.rawValue, used: $0.used, most: $0.most)
+      }
+      out.lastBackupUnixNs = (node.store.lastBackup ?? 0) * 1_000_000
+      out.dataSinceUnixNs = node.context.dataAge.since.nanoseconds
+      out.certificates = node.certificates.map { one in
+        AdminCertificateReport(
+          use: node.cluster?.settings.isOfCluster(one.path) == true ? "cluster.cert_dir" : "",
+          path: one.path, endsUnixNs: one.certificate.notAfter.nanoseconds,
+          beginsUnixNs: one.certificate.notBefore.nanoseconds)
+      }
+      if let registry = node.registryHost { out.relayID = registry.settings.relayID }
+      guard let cluster = node.cluster, let links = node.links else {
+        let done = out
+        return home.post { reply(done) }
+      }
+      out.nodeID = cluster.own.description
+      out.replication = node.replicationReport
+      let (facts, now) = (links.facts, links.now)
+      let begun = out
+      cluster.loop.post {
+        var out = begun
+        let roundTrips = cluster.standing.value.roundTrips
+        out.peers = facts.compactMap { link in
+          guard let relay = cluster.roster.relays[link.node], !relay.forgotten else { return nil }
+          var peer = AdminPeerReport(nodeID: link.node.description, name: relay.name)
+          peer.linked = link.isUp
+          peer.through =
+            cluster.roster.detoured[link.node].flatMap { cluster.roster.relays[$0.helper]?.name }
+            ?? ""
+          peer.congested = link.isCongested
+          peer.rttMedianNs = roundTrips[link.node]?.median ?? 0
+          peer.sinceNs = (now - link.since).nanoseconds
+          if let clock = cluster.members.clocks.reading(
+            of: link.node, at: cluster.loop.now.monotonic)
+          {
+            peer.clockAheadNs = clock.ahead.nanoseconds
+            peer.clockErrorNs = max(1, clock.error.nanoseconds)
+          }
+          return peer
+        }
+        let done = out
+        home.post { reply(done) }
+      }
+    }
+  }
+}
+
+extension NodeSettings.Cluster {
+  /// Whether a file is one of those that nodes show each other.
+  fileprivate func isOfCluster(_ path: String) -> Bool { path.hasPrefix(certDir + "/") }
+}

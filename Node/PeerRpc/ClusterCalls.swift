@@ -1,0 +1,209 @@
+import ClusterMessages
+package import Grpc
+package import Http
+package import NodeCore
+package import Tls
+
+/// Calls between nodes: one request, one answer, a deadline each, over mutual TLS. What others ask is answered on
+/// loop 0; connections to others are made on the cluster's loop, one for each node, with the first call. A node that
+/// hangs costs its calls their deadlines, and no other call anything.
+package final class ClusterCalls: @unchecked Sendable {
+  package static let prefix = "/\(ClusterService.serviceName)/"
+  /// The method whose calls follow each other so closely that they share a `CallStream`, and that stream's path.
+  static let streamed = ClusterService.copy.name
+  static let streamPath = prefix + ClusterService.copyStream.name
+  /// Answers a call, from any thread, once.
+  package typealias Reply = @Sendable (Result<[UInt8], Fault>) -> Void
+  /// Called on loop 0. `from` is proved by its certificate.
+  package typealias Handler =
+    @Sendable (_ from: NodeID, _ request: [UInt8], _ reply: @escaping Reply) -> Void
+  /// Returns the handler that takes the place of a method's own.
+  package typealias Tap = @Sendable (_ method: String, _ handler: @escaping Handler) -> Handler
+
+  let own: NodeID
+  /// The cluster's loop.
+  private let loop: EventLoop
+  private let tls: ClusterTlsContext
+  private let tap: Tap?
+  /// Before the listener opens, then only read.
+  private var handlers: [String: Handler] = [:]
+  private var serving: EventLoop?
+  private let barred = Guarded<Set<NodeID>>([])
+  private var peers: [NodeID: ClusterPeer] = [:]
+  private var addresses: [NodeID: HostPort] = [:]
+  /// Addresses on loopback that take the place of a node's own.
+  private var detours: [NodeID: HostPort] = [:]
+  private var strangers: [HostPort: ClusterPeer] = [:]
+  private var isStopped = false
+  /// Another run has taken this node's place: others are shown this one's data directory, and hear
+  /// nothing else from it. On the cluster's loop.
+  package var isMuted = false
+
+  package init(own: NodeID, tls: ClusterTlsContext, loop: EventLoop, tap: Tap? = nil) {
+    self.tap = tap
+    self.own = own
+    self.tls = tls
+    self.loop = loop
+  }
+
+  // MARK: what others ask
+
+  /// Answers the calls of a method, on loop 0. Before the node listens for others.
+  package func serve(_ call: BinaryCall, _ handler: @escaping Handler) {
+    let method = call.name
+    precondition(serving == nil, "\(method) is served before the node listens")
+    handlers[method] = tap?(method, handler) ?? handler
+  }
+
+  /// Binds every method to the server, whose one loop is `home`.
+  package func register(on server: GrpcServer, home: EventLoop) {
+    serving = home
+    let limits = GrpcLimits(messageBytes: Limits.clusterCallBytes)
+    for (method, handler) in handlers {
+      let serve: @Sendable (GrpcCall, [UInt8], @escaping GrpcServer.Reply<[UInt8]>) -> Void = {
+        [barred] call, request, reply in
+        guard let from = call.peerNode?.node else {
+          reply(.failure(Fault(.unauthorized, "only nodes of the cluster are answered")))
+          return
+        }
+        if barred.value.contains(from), method != ClusterService.sync.name,
+          method != ClusterService.etcd.name
+        {
+          reply(.failure(Fault(.forbidden, "node \(from) was forgotten by an operator")))
+          return
+        }
+        let answer = ReplyHolder(reply)
+        handler(from, request) { result in home.post { answer.give(result) } }
+      }
+      server.registerUnary(ClusterCalls.prefix + method, limits: limits, serve)
+      if method == ClusterCalls.streamed {
+        server.register(ClusterCalls.streamPath, limits: limits) { _ in CallStreamServer(serve) }
+      }
+    }
+  }
+
+  /// Refuses nodes that an operator had forgotten: only their `Sync` and `Etcd` are answered, so that they
+  /// learn of it and of their member's removal. From any thread.
+  package func bar(_ nodes: Set<NodeID>) { barred.value = nodes }
+
+  // MARK: asking others
+
+  /// Asks a node. From any thread; `done` is called once, on `home`. The fault is the node's own, or `unreachable`,
+  /// `unavailable` or `deadline_exceeded`.
+  package func call(
+    _ peer: NodeID, _ method: BinaryCall, _ request: [UInt8], timeout: Interval, on home: EventLoop,
+    _ done: @escaping Reply
+  ) {
+    loop.post { [self] in
+      ask(peer, method, request, timeout: timeout) { result in home.post { done(result) } }
+    }
+  }
+
+  /// The same on the cluster's loop, which `done` is called on.
+  package func ask(
+    _ peer: NodeID, _ call: BinaryCall, _ request: [UInt8], timeout: Interval,
+    _ done: @escaping Reply
+  ) {
+    loop.assertCurrent()
+    let method = call.name
+    if peer == own { return askHere(method, request, done) }
+    if isMuted, method != ClusterService.prove.name, method != BinaryCall.keys.name {
+      return done(.failure(Fault(.unavailable, "another node has the identity of this one")))
+    }
+    guard let known = peers[peer] else {
+      return done(.failure(Fault(.unreachable, "node \(peer) is not known here")))
+    }
+    known.ask(method, request, timeout) { result, _ in done(result) }
+  }
+
+  /// Asks whoever answers at an address; the answer says who that is. On the cluster's loop.
+  func stranger(
+    at address: HostPort, _ method: String, _ request: [UInt8], _ timeout: Interval,
+    _ done: @escaping ClusterPeer.Done
+  ) {
+    loop.assertCurrent()
+    if isStopped { return done(.failure(Fault(.draining)), nil) }
+    let stranger = strangers[address] ?? ClusterPeer(address, nil, tls, loop)
+    strangers[address] = stranger
+    stranger.ask(method, request, timeout, done)
+  }
+
+  private func askHere(_ method: String, _ request: [UInt8], _ done: @escaping Reply) {
+    guard let serving, let handler = handlers[method] else {
+      return done(.failure(Fault(.unimplemented, "no method \(method)")))
+    }
+    let (own, loop) = (own, loop)
+    serving.post { handler(own, request) { result in loop.post { done(result) } } }
+  }
+
+  /// Where a node is. Another address than before: its connection is made anew. On the cluster's loop.
+  package func setAddress(_ peer: NodeID, _ address: HostPort) {
+    loop.assertCurrent()
+    addresses[peer] = address
+    reconnect(peer)?.close()
+  }
+
+  /// Leads calls over a detour, or with nil the direct way. Calls under way end as `unreachable` unless the old way works. On
+  /// the cluster's loop.
+  package func setDetour(_ peer: NodeID, _ address: HostPort?, oldWayWorks: Bool) {
+    detours[peer] = address
+    let old = reconnect(peer)
+    if oldWayWorks { old?.drain() } else { old?.close() }
+  }
+
+  /// Returns the peer's old end when its address has changed.
+  private func reconnect(_ peer: NodeID) -> ClusterPeer? {
+    guard peer != own, !isStopped, let direct = addresses[peer] else { return nil }
+    let address = detours[peer] ?? direct
+    if peers[peer]?.address == address { return nil }
+    return peers.updateValue(ClusterPeer(address, peer, tls, loop), forKey: peer)
+  }
+
+  /// Ends the calls under way to a node as `unreachable`; the next call connects anew. On the cluster's loop.
+  package func disconnect(_ peer: NodeID) { peers[peer]?.close() }
+
+  /// Calls under way end as `unavailable`. On the cluster's loop.
+  package func remove(_ peer: NodeID) {
+    addresses[peer] = nil
+    peers.removeValue(forKey: peer)?.close()
+  }
+
+  /// Closes connections to seeds, which are not needed once the nodes are known. On the cluster's
+  /// loop.
+  package func leaveStrangers() {
+    for stranger in strangers.values { stranger.close() }
+    strangers = [:]
+  }
+
+  /// On the cluster's loop.
+  package func stop() {
+    isStopped = true
+    leaveStrangers()
+    for peer in peers.values { peer.close() }
+    peers = [:]
+  }
+}
+
+/// A reply that goes from thread to thread, and is called on the loop it belongs to.
+private final class ReplyHolder: @unchecked Sendable {
+  private var reply: GrpcServer.Reply<[UInt8]>?
+  init(_ reply: @escaping GrpcServer.Reply<[UInt8]>) { self.reply = reply }
+  func give(_ result: Result<[UInt8], Fault>) {
+    let reply = reply
+    self.reply = nil
+    reply?(result)
+  }
+}
+
+extension Http2Settings {
+  /// For streams between nodes: a peer that is gone is missed within seconds.
+  package static var betweenNodes: Http2Settings {
+    var settings = Http2Settings()
+    settings.streamWindowBytes = Limits.linkWindowBytes
+    settings.connectionWindowBytes = Limits.linkWindowBytes * 2
+    settings.keepalive = .milliseconds(Limits.linkSilenceMilliseconds / 4)
+    settings.keepaliveTimeout = .milliseconds(Limits.linkSilenceMilliseconds)
+    settings.stallTimeout = .milliseconds(Limits.linkSilenceMilliseconds)
+    return settings
+  }
+}

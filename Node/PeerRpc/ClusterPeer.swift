@@ -1,0 +1,147 @@
+import Grpc
+import Http
+import NodeCore
+import Tls
+
+/// The connection over which `ClusterCalls` asks one other node. On the loop of these calls.
+final class ClusterPeer: @unchecked Sendable {
+  typealias Done = @Sendable (Result<[UInt8], Fault>, NodeID?) -> Void
+  let address: HostPort
+  private let client: GrpcClient
+  private let loop: EventLoop
+  private var underWay = 0
+  /// The number of calls in a row that got no answer; those that ran side by side count once.
+  private var silent = 0
+  private var lastSilence = Instant.zero
+  /// Carries the calls of `ClusterCalls.streamed`.
+  private var stream: CallStream?
+  /// The node's version takes these calls only one by one.
+  private var lacksStreams = false
+
+  /// `expecting` nil: whichever node of the cluster answers.
+  init(
+    _ address: HostPort, _ expecting: NodeID?, _ tls: ClusterTlsContext, _ loop: EventLoop
+  ) {
+    self.address = address
+    self.loop = loop
+    var settings = Http2Settings()
+    settings.keepalive = .seconds(10)
+    settings.keepaliveTimeout = .seconds(5)
+    settings.stallTimeout = .seconds(10)
+    client = GrpcClient(
+      loop: loop, endpoint: .tcp(host: address.host, port: address.port),
+      tls: { _ in tls.makeClientWire(expecting: expecting) },
+      settings: settings)
+  }
+
+  func ask(_ method: String, _ request: [UInt8], _ timeout: Interval, _ done: @escaping Done) {
+    if underWay >= Limits.clusterCalls {
+      return done(.failure(Fault(.unavailable, "too many calls wait for \(address)")), nil)
+    }
+    if request.count > Limits.clusterCallBytes {
+      return done(.failure(Fault(.tooLarge, "a call of \(request.count) bytes")), nil)
+    }
+    underWay += 1
+    let began = loop.now.monotonic
+    func finish(_ result: Result<[UInt8], Fault>, _ node: NodeID?) {
+      underWay -= 1
+      receive(result, began)
+      done(result, node)
+    }
+    guard method == ClusterCalls.streamed, !lacksStreams else {
+      return askOnce(method, request, timeout, finish)
+    }
+    readyStream().ask(request, timeout: timeout) { [self] result in
+      guard case .failure(let fault) = result, fault.code == .unimplemented else {
+        return finish(result, nil)
+      }
+      lacksStreams = true
+      askOnce(method, request, timeout, finish)
+    }
+  }
+
+  private func askOnce(
+    _ method: String, _ request: [UInt8], _ timeout: Interval,
+    _ done: @escaping (Result<[UInt8], Fault>, NodeID?) -> Void
+  ) {
+    client.ask(
+      ClusterCalls.prefix + method, framed(request), timeout: timeout,
+      limits: GrpcLimits(messageBytes: Limits.clusterCallBytes), PeerAnswer(done))
+  }
+
+  private func readyStream() -> CallStream {
+    if let stream, stream.isReady { return stream }
+    stream?.end()
+    let next = CallStream(ClusterCalls.streamPath, on: client)
+    stream = next
+    return next
+  }
+
+  /// A connection over which nothing comes back may be dead without anybody saying so.
+  private func receive(_ result: Result<[UInt8], Fault>, _ began: Instant) {
+    // The node may come back as another version.
+    if case .failure(let fault) = result, fault.code == .unreachable { lacksStreams = false }
+    guard case .failure(let fault) = result, fault.code == .deadlineExceeded else {
+      silent = 0
+      return
+    }
+    guard began >= lastSilence else { return }
+    silent += 1
+    lastSilence = loop.now.monotonic
+    if silent >= Limits.clusterSilentCalls {
+      silent = 0
+      client.close()
+    }
+  }
+
+  func close() { client.close() }
+
+  func drain() {
+    stream.take()?.end()
+    client.drain()
+  }
+}
+
+/// Hears the one answer of a call.
+final class PeerAnswer: GrpcClientHandler {
+  private var answer: [UInt8]?
+  private var node: NodeID?
+  private let done: (Result<[UInt8], Fault>, NodeID?) -> Void
+  init(_ done: @escaping (Result<[UInt8], Fault>, NodeID?) -> Void) { self.done = done }
+
+  func receiveHeaders(on call: GrpcClientCall) { node = call.peerNode?.node }
+
+  func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcClientCall) {
+    node = call.peerNode?.node
+    answer = unsafe [UInt8](bytes)
+  }
+
+  func receiveStatus(_ status: GrpcStatus, _ message: String, on call: GrpcClientCall) {
+    if status == .ok, let answer {
+      done(.success(answer), node)
+      return
+    }
+    done(.failure(PeerAnswer.fault(status, message, call.trailers["posthouse-code"])), node)
+  }
+
+  /// The node's own fault, or what kept its answer away.
+  static func fault(_ status: GrpcStatus, _ message: String, _ code: String?) -> Fault {
+    if let code = code.flatMap({ FaultCode(rawValue: $0) }) { return fault(code, message) }
+    return switch status {
+    case .ok: Fault(.internal, "no answer in it")
+    case .unavailable: Fault(.unreachable, message)
+    case .deadlineExceeded: Fault(.deadlineExceeded, message)
+    case .unimplemented: Fault(.unimplemented, message)
+    case .resourceExhausted: fault(.tooLarge, message)
+    case .permissionDenied, .unauthenticated: Fault(.forbidden, message)
+    default: Fault(.internal, "\(status): \(message)")
+    }
+  }
+
+  /// The text may name the code, too.
+  private static func fault(_ code: FaultCode, _ message: String) -> Fault {
+    let prefix = code.rawValue + ": "
+    return Fault(
+      code, message.hasPrefix(prefix) ? String(message.dropFirst(prefix.count)) : message)
+  }
+}

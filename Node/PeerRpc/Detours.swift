@@ -1,0 +1,241 @@
+import ClusterMessages
+package import Grpc
+import Http
+import Link
+package import NodeCore
+package import Tls
+
+/// A way to a peer through a third node.
+package struct Detour: Sendable {
+  package let helper: NodeID
+  /// A port on loopback. Each connection to it becomes a stream to the helper, which connects to the peer.
+  package let address: HostPort
+}
+
+/// Pings every peer, finds detours to the peers that only a third node reaches, and carries other nodes' detours. TLS runs from
+/// end to end inside a detour, so a helper can neither read nor forge. Has a loop of its own: planning a ring delays no ping.
+package final class Detours: @unchecked Sendable {
+  private static let method = ClusterCalls.prefix + "Detour"
+  private static let targetField = "posthouse-node"
+
+  package struct Change: Sendable {
+    package let peer: NodeID
+    /// nil: the way is direct.
+    package let detour: Detour?
+    package let oldWayWorks: Bool
+  }
+
+  private final class Peer {
+    let address: HostPort
+    var choice: DetourChoice
+    var probes: [DetourChoice.Way: WayProbe] = [:]
+    /// The connection for the detours that this peer carries. Pings do not share it, as they would wait behind its data.
+    var carrier: GrpcClient?
+    /// Ticks in a row at which the peer did not answer directly.
+    var silentTicks = 0
+
+    init(_ address: HostPort, _ choice: DetourChoice) {
+      self.address = address
+      self.choice = choice
+    }
+
+    func close() {
+      for probe in probes.values { probe.close() }
+      probes = [:]
+      carrier?.close()
+    }
+  }
+
+  private let loop: EventLoop
+  private let tls: ClusterTlsContext
+  private let patience: Interval
+  private let onChange: @Sendable (Change) -> Void
+  /// The nodes for which, and to which, this node carries detours.
+  private let addresses = Guarded<[NodeID: HostPort]>([:])
+  /// On the loop.
+  private var peers: [NodeID: Peer] = [:]
+  private var near: Set<NodeID> = []
+
+  package init(
+    tls: ClusterTlsContext, patience: Interval, index: Int,
+    onChange: @escaping @Sendable (Change) -> Void
+  ) throws(SocketError) {
+    self.tls = tls
+    self.patience = patience
+    self.onChange = onChange
+    loop = try EventLoop.start(index: index, name: "detours")
+    loop.post { [self] in tick() }
+  }
+
+  /// Takes the other nodes' addresses. `near`: the nodes that are asked first to help. From any thread.
+  package func receive(peers wanted: [NodeID: HostPort], near: Set<NodeID>) {
+    addresses.value = wanted
+    loop.post { [self] in
+      self.near = near
+      for (id, peer) in peers where wanted[id] != peer.address {
+        peers[id] = nil
+        peer.close()
+        if peer.choice.way != .direct {
+          onChange(Change(peer: id, detour: nil, oldWayWorks: false))
+        }
+      }
+      for (id, address) in wanted where peers[id] == nil {
+        peers[id] = Peer(address, DetourChoice(patience: patience, at: loop.now.monotonic))
+      }
+    }
+  }
+
+  package func stop() {
+    loop.post { [self] in
+      for peer in peers.values { peer.close() }
+      peers = [:]
+    }
+    loop.stop()
+    loop.join()
+  }
+
+  // MARK: pings
+
+  private func tick() {
+    let now = loop.now.monotonic
+    let able = peers.filter { $0.value.choice.canHelp(at: now) }.keys.sorted()
+    let helpers = able.filter(near.contains) + able.filter { !near.contains($0) }
+    for (id, peer) in peers {
+      // After a cut, TCP would repeat itself ever more rarely on the old connection.
+      peer.silentTicks = peer.choice.canHelp(at: now) ? 0 : peer.silentTicks + 1
+      if peer.silentTicks > Limits.detourCarrierTicks { peer.carrier?.close() }
+      let old = peer.choice.way
+      let ways = peer.choice.tick(at: now, helpers: helpers)
+      if peer.choice.way != old { onChange(Change(peer: id, detour: nil, oldWayWorks: false)) }
+      for (way, probe) in peer.probes where !ways.contains(way) && !probe.isWaiting {
+        peer.probes[way] = nil
+        probe.close()
+      }
+      for way in ways { ping(id, peer, over: way) }
+    }
+    loop.schedule(after: Interval(nanoseconds: patience.nanoseconds * 2 / 5)) { [self] in tick() }
+  }
+
+  private func ping(_ id: NodeID, _ peer: Peer, over way: DetourChoice.Way) {
+    guard let probe = peer.probes[way] ?? (try? makeProbe(to: id, at: peer.address, way)) else {
+      return
+    }
+    peer.probes[way] = probe
+    probe.ping(timeout: Interval(nanoseconds: patience.nanoseconds * 2)) { [self] in
+      let now = loop.now.monotonic
+      let (old, wasSilent) = (peer.choice.way, peer.choice.isSilent(at: now))
+      peer.choice.receiveAnswer(over: way, at: now)
+      guard peer.choice.way != old else { return }
+      var detour: Detour?
+      if case .through(let helper) = way { detour = Detour(helper: helper, address: probe.address) }
+      onChange(Change(peer: id, detour: detour, oldWayWorks: !wasSilent))
+    }
+  }
+
+  private func makeProbe(to id: NodeID, at address: HostPort, _ way: DetourChoice.Way)
+    throws(SocketError) -> WayProbe
+  {
+    guard case .through(let helper) = way else {
+      return WayProbe(address, client(of: id, at: address), entrance: nil)
+    }
+    let entrance = try Listener(
+      .tcp(host: "127.0.0.1", port: 0), loops: [loop], maximumConnections: Limits.detourConnections
+    ) { [self] _, _ in (enter(to: id, through: helper), nil) }
+    let local = HostPort(host: "127.0.0.1", port: UInt16(entrance.port))
+    return WayProbe(local, client(of: id, at: local), entrance: entrance)
+  }
+
+  private func client(of id: NodeID, at address: HostPort) -> GrpcClient {
+    GrpcClient(
+      loop: loop, endpoint: .tcp(host: address.host, port: address.port),
+      tls: { [tls] _ in tls.makeClientWire(expecting: id) }, settings: Http2Settings.betweenNodes)
+  }
+
+  // MARK: streams
+
+  /// Leads a connection on loopback into a stream to the helper.
+  private func enter(to id: NodeID, through helper: NodeID) -> TunnelEnd {
+    let end = TunnelEnd(mostBytes: Limits.detourBytes)
+    guard let peer = peers[helper] else { return end }
+    let carrier = peer.carrier ?? client(of: helper, at: peer.address)
+    peer.carrier = carrier
+    let call = carrier.call(Self.method, metadata: [(Self.targetField, "\(id.value)")], end)
+    end.attach(call) { call.halfClose() }
+    return end
+  }
+
+  /// Carries other nodes' detours: connects each stream to the cluster port of the node that the stream names.
+  package func register(on server: GrpcServer) {
+    server.register(Self.method) { [addresses] call in
+      let known = addresses.value
+      guard let from = call.peerNode?.node, known[from] != nil else {
+        call.refuse(.permissionDenied, "detours are for nodes of the cluster")
+        return nil
+      }
+      let end = TunnelEnd(mostBytes: Limits.detourBytes)
+      guard let id = call.metadata(Self.targetField).flatMap({ UInt64($0) }),
+        let target = known[NodeID(id)],
+        (try? Connection.dial(
+          .tcp(host: target.host, port: target.port), on: call.loop, wire: nil, driver: end)) != nil
+      else {
+        call.refuse(.unavailable, "no way to that node from here")
+        return nil
+      }
+      end.attach(call) { call.finish(.ok) }
+      return end
+    }
+  }
+}
+
+/// Pings a peer over one way, one ping at a time.
+private final class WayProbe: GrpcClientHandler {
+  let address: HostPort
+  private let client: GrpcClient
+  /// The listener at `address`, when the way is a detour.
+  private let entrance: Listener?
+  private var onAnswer: (() -> Void)?
+  var isWaiting: Bool { onAnswer != nil }
+
+  init(_ address: HostPort, _ client: GrpcClient, entrance: Listener?) {
+    self.address = address
+    self.client = client
+    self.entrance = entrance
+  }
+
+  func ping(timeout: Interval, _ onAnswer: @escaping () -> Void) {
+    if isWaiting { return }
+    self.onAnswer = onAnswer
+    client.ask(
+      ClusterCalls.prefix + ClusterService.ping.name, framed([UInt8]()), timeout: timeout, self)
+  }
+
+  /// Connections that the entrance has accepted go on.
+  func close() {
+    onAnswer = nil
+    client.close()
+    entrance?.close()
+  }
+
+  func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcClientCall) {}
+
+  func receiveStatus(_ status: GrpcStatus, _ message: String, on call: GrpcClientCall) {
+    let answer = onAnswer.take()
+    // Any status of the peer is an answer: a node of an earlier release has no `Ping`.
+    if call.trailers.contains("grpc-status") { return answer?() ?? () }
+    // TCP would repeat itself ever more rarely. A new connection finds a healed way at once.
+    if status == .deadlineExceeded { client.close() }
+  }
+}
+
+extension Limits {
+  /// The silence of a peer after which a detour is sought, and the same with `cluster.profile = "wan"`. Five pings leave in
+  /// twice this time.
+  package static let detourMilliseconds: Int64 = 500
+  package static let detourWanMilliseconds: Int64 = 1_500
+  /// Ticks for which a helper may be silent before the connection that carries its detours is closed.
+  static let detourCarrierTicks = 3
+  /// Connections over one detour. A node needs five; further ones are closed.
+  static let detourConnections = 32
+  /// Bytes that wait at an end of a detour, in each direction, before their sender is paused.
+  static let detourBytes = 1 << 20
+}

@@ -1,0 +1,108 @@
+import Accounts
+import Gossip
+import Grpc
+import HttpApi
+import NodeCore
+import PeerRpc
+import Registry
+import RegistryMessages
+import Token
+
+/// The host of tenants' registrations: who calls, their rows, and their gossip with the cluster's nodes and nobody else. On the
+/// registry's loop.
+final class TenantRegistryHost: @unchecked Sendable {
+  /// Before the keys of its rows in table `registry`. An older node takes them for damaged.
+  static let rowPrefix = UInt8(ascii: "t")
+
+  /// The registry's host holds this.
+  unowned var host: RegistryHost!
+  var engine: TenantRegistry
+  private var gossip: Gossip
+  private var nodes: [NodeID] = []
+  private var hasRows = false
+
+  init(_ settings: RegistrySettings, _ rhythm: GossipSettings, at now: Now) {
+    engine = TenantRegistry(settings: settings, at: now)
+    gossip = Gossip(settings: rhythm, peers: [])
+  }
+
+  // MARK: callers
+
+  /// Finds the tenant of a call's token; nil: it has none. `done` is called on the registry's loop.
+  func identify(_ call: GrpcCall, _ done: @escaping (Result<Registrant?, Fault>) -> Void) {
+    guard let text = call.metadata("authorization").flatMap({ bearer($0) }) else {
+      return done(.success(nil))
+    }
+    // Heartbeats count as polls: many agents may share a key.
+    let request = TokenRequest(
+      .bearer(text, peer: TokenApi.host(call.peer.text)), .prove(polling: true))
+    let (back, isOpen) = (OnLoop(done), host.node.settings.auth == .open)
+    host.authority.submit(request, from: host.loop) { result in
+      switch result {
+      case .success(.proven(let caller)) where caller.scopes.contains(.channels):
+        back.done(.success(Registrant(org: caller.principal.org, agent: caller.binding?.agent)))
+      case .success: back.done(.failure(Fault(.forbidden, "the token lacks the scope `channels`")))
+      case .failure(let fault):
+        back.done(isOpen && fault.code == .unauthorized ? .success(nil) : .failure(fault))
+      }
+    }
+  }
+
+  // MARK: rows
+
+  /// A node on which no tenant has registered writes nothing for them.
+  private var isUsed: Bool { hasRows || engine.registry.changes > 0 }
+  var hasWrites: Bool { isUsed && engine.registry.hasWrites }
+
+  func load(key: [UInt8], value: [UInt8], at now: Now) {
+    hasRows = true
+    engine.registry.load(key: Array(key.dropFirst()), value: value, at: now)
+  }
+
+  func addWrites(to set: inout WriteSet) {
+    guard hasWrites else { return }
+    unsafe engine.registry.takeWrites().forEach { operation, table, key, value in
+      let key = unsafe [Self.rowPrefix] + [UInt8](key)
+      // A registry puts (1) and deletes single rows.
+      if operation == 1 {
+        set.put(table, key: key, value: unsafe [UInt8](value))
+      } else {
+        set.delete(table, key: key)
+      }
+    }
+  }
+
+  func tick() { if isUsed { engine.registry.receiveTick(at: host.loop.now) } }
+
+  // MARK: gossip
+
+  /// The other nodes of the cluster that have not gone, with their names.
+  func receive(peers: [NodeID: String]) {
+    for (id, name) in peers where !nodes.contains(id) {
+      nodes.append(id)
+      _ = gossip.addPeer(GossipPeer(name: name, trust: .everything))
+    }
+    for (at, id) in nodes.enumerated() { gossip.setPeer(at, isGone: peers[id] == nil) }
+  }
+
+  func round(forced: Bool = false) {
+    for call in gossip.receiveTick(&engine.registry, forced: forced, at: host.loop.now) {
+      make(call)
+    }
+  }
+
+  private func make(_ call: GossipCall) {
+    host.ask(nodes[call.peer], .tenantGossip, call) { [self] outcome, isSync in
+      if let next = gossip.receive(
+        outcome, to: call, isSync: isSync, &engine.registry, at: host.loop.now)
+      {
+        make(next)
+      }
+    }
+  }
+
+  func serve(_ request: [UInt8], _ reply: @escaping ClusterCalls.Reply) {
+    let relay = host.serve(request, &gossip, &engine.registry, reply)
+    if let relay { engine.members.insert(relay) }
+  }
+}

@@ -1,0 +1,106 @@
+public import Base
+package import BaseCrypto
+import ControlPlane
+import NodeCore
+import RegistryHost
+public import Settings
+import Tls
+
+extension NodeHost {
+  /// Checks, for `posthoused --check`, the certificates and keys that the settings name. Nothing is
+  /// opened that a running node uses. Returns what ends soon; throws for what cannot be used, or
+  /// does not hold now.
+  public static func checkCertificates(_ settings: NodeSettings) throws(Fault) -> [String] {
+    var found: [CertificateInUse] = []
+    do {
+      found += try listenerCertificates(settings)
+      if let files = settings.registry.tls {
+        let context = try TlsServerContext(
+          TlsFiles(
+            certificate: files.certificate, key: files.key,
+            clientAuthority: settings.registry.authority), protocols: [.h2])
+        found += context.certificates
+      }
+      if let cluster = settings.cluster {
+        let context = try ClusterTlsContext(ClusterTlsContext.Files(directory: cluster.certDir))
+        found += context.certificates
+        found += try EtcdHost.tls(cluster.metadata)?.certificates ?? []
+      }
+    } catch {
+      throw Fault(.badSetting, "\(error)")
+    }
+    let wall = Timestamp.now()
+    for one in found {
+      if let why = one.refusal(at: wall) { throw Fault(.badCertificate, why) }
+    }
+    return found.filter { $0.certificate.age(at: wall) == .endsSoon }.map(endsSoon)
+  }
+
+  /// Loads `tls.cert` and `tls.key` with each TLS library that the listeners use.
+  @discardableResult
+  static func listenerCertificates(_ settings: NodeSettings) throws -> [CertificateInUse] {
+    guard settings.servesTls, let tls = settings.tls else { return [] }
+    let files = TlsFiles(certificate: tls.certificate, key: tls.key)
+    let context = try TlsServerContext(files, protocols: [.h2])
+    if settings.quic != nil { try QuicFront.load(files) }
+    return context.certificates
+  }
+
+  /// The certificates that this node shows and believes now, each file once: what it read last, which may be older than
+  /// the file. Safe from any thread once the node listens.
+  package var certificates: [CertificateInUse] {
+    var all = listeners.tls.flatMap(\.certificates)
+    all += listeners.quic?.context.certificates ?? []
+    all += registryHost?.dialer?.tls?.certificates ?? []
+    all += cluster?.tls.certificates ?? []
+    all += cluster?.etcd.tls?.certificates ?? []
+    var seen: Set<String> = []
+    return all.filter { seen.insert($0.path).inserted }
+  }
+
+  /// Serving goes on: some clients look at no dates, and an operator can fix it while the others work.
+  func warnOfCertificates() {
+    let wall = Timestamp.now()
+    for one in certificates {
+      if let why = one.refusal(at: wall) {
+        log.error(
+          "a certificate is invalid: clients that check it refuse this node",
+          ["why": .of(why), "then": "replace the file and send SIGHUP"])
+      } else if one.certificate.age(at: wall) == .endsSoon {
+        log.warn("a certificate expires soon", ["which": .of(NodeHost.endsSoon(one))])
+      }
+    }
+  }
+
+  private static func endsSoon(_ one: CertificateInUse) -> String {
+    "\(one.path): the certificate of \(one.certificate.subject) ends on "
+      + Timestamp.text(one.certificate.notAfter)
+  }
+
+  /// SIGHUP: new connections get the certificates that are in the files now.
+  public func reloadCertificates() {
+    if let cluster {
+      do {
+        try cluster.tls.reload()
+        log.info("certificate of the cluster reloaded")
+      } catch {
+        log.error("the certificate of the cluster stays as it was", ["why": .of("\(error)")])
+      }
+    }
+    for context in listeners.tls { reload { try context.reload() } }
+    if let quic = listeners.quic { reload { try quic.reload() } }
+    for case let context? in [registryHost?.dialer?.tls, cluster?.etcd.tls] {
+      reload { try context.reload() }
+    }
+    warnOfCertificates()
+  }
+
+  private func reload(_ act: () throws -> Void) {
+    do {
+      try act()
+      log.info("certificate reloaded")
+    } catch {
+      log.error("the certificate stays as it was", ["why": .of("\(error)")])
+    }
+  }
+}

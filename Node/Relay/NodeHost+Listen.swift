@@ -1,0 +1,358 @@
+import Accounts
+import AdminMessages
+import BaseCrypto
+import ChannelMessages
+import ControlPlane
+import DataPlane
+import Engine
+import Grpc
+import GrpcMessages
+import Http
+import NodeCore
+import Operations
+import PeerRpc
+import Quic
+import RegistryHost
+import RegistryMessages
+import SlimMessages
+import Tls
+import Token
+
+/// Everything a node listens with.
+struct Listeners {
+  /// One that a successor gets.
+  struct Named {
+    var name: String
+    var socket: ListenSocket
+    /// Leaves to the successor whoever connects from here on; calls back when that is so.
+    var stopAccepting: (@escaping @Sendable () -> Void) -> Void
+  }
+  var agents: GrpcServer?
+  var admin: GrpcServer?
+  var http: HttpServer?
+  var quic: QuicFront?
+  var registry: GrpcServer?
+  var registryApi: HttpServer?
+  package var cluster: GrpcServer?
+  var adminListener: Listener?
+  /// By the names of their settings, in the order in which a successor gets them.
+  var named: [Named] = []
+  var tls: [TlsServerContext] = []
+}
+
+extension NodeHost {
+  func listen(_ serving: Serving, _ goOnWaiting: () -> Bool) throws(Fault) {
+    do {
+      try listenAdmin()
+      if serving == .all, let cluster {
+        readiness.setWaiting("not in the cluster yet")
+        authority.cluster?.recovery.withholdUntilAsked()
+        try listenCluster(cluster)
+        try cluster.waitForMap(goOnWaiting)
+        authority.cluster?.recovery.recover(goOnWaiting)
+        authority.cluster?.signing.waitForKeys(goOnWaiting)
+        readiness.setWaiting(nil)
+      }
+      // Before the first connection is taken: one that waited in the backlog is answered at once.
+      readiness.setServing()
+      if serving == .all {
+        try listenAgents()
+        try listenHttp()
+        if let registryHost { try listenRegistry(registryHost) }
+        if let peerRelay, let p2p = settings.p2p { try listenPeers(peerRelay, p2p) }
+      }
+    } catch let fault as Fault {
+      throw fault
+    } catch {
+      throw Fault(.unavailable, "\(error)")
+    }
+    context.publicAddresses.value = addresses
+    if serving == .all { store.noteServing() }
+  }
+
+  private func listenAdmin() throws {
+    let server = GrpcServer(loops: loops, turnedAway: context.turnedAway)
+    register(on: server, trusted: true)
+    if inheritance.admin == nil, let missing = Folder.missing(above: settings.adminSocket) {
+      throw Fault(
+        .badSetting,
+        "admin_socket = \(settings.adminSocket): the directory \(missing) is not there; make it")
+    }
+    let socket = try inheritance.admin ?? ListenSocket(.unix(path: settings.adminSocket))
+    socket.spareReserve(beyond: .operators)
+    listeners.adminListener = server.listen(
+      socket,
+      aside: GrpcServer.Aside(firstByte: TakeoverWords.firstByte) { [unowned self] in
+        TakeoverDriver(self)
+      })
+    listeners.admin = server
+    addresses.admin = settings.adminSocket
+  }
+
+  /// For a node that waits for its directory: what accepts agents the moment it has it, before the database in it is
+  /// open. Agents that lost their connections to the node before are accepted on the sockets it left, and SLIM apps get
+  /// their links; all else waits in order until `listenAgents`. Whatever takes time is done now.
+  func prepareEarly() -> @Sendable () -> Void {
+    let server = GrpcServer(loops: loops, turnedAway: context.turnedAway)
+    let gate = register(on: server, trusted: false)
+    let keys = Guarded<SigningKeySet?>(nil)
+    server.holdCalls(
+      early: [DataPlaneService.openChannel.path: { gate.openEarly($0, keys: keys.value) }])
+    listeners.agents = server
+    // The keys may change until then; what reads them is ready after the first time.
+    _ = try? SigningKeys.load(path: settings.data + "/" + SigningKeys.fileName)
+    return { [unowned self] in
+      do {
+        // Before anything that touches the disk.
+        try listenAgents(server) { inheritance.sockets[$0] != nil }
+        try context.loadSigningKeys()
+        keys.value = context.signing.value.set
+      } catch {
+        log.warn("nothing is accepted before the store is open", ["why": .of("\(error)")])
+      }
+    }
+  }
+
+  private func listenAgents() throws {
+    if let early = listeners.agents {
+      let done = Set(listeners.named.map(\.name))
+      try listenAgents(early) { !done.contains($0) }
+      early.serveHeld()
+      return
+    }
+    let server = GrpcServer(loops: loops, turnedAway: context.turnedAway)
+    register(on: server, trusted: false)
+    listeners.agents = server
+    try listenAgents(server) { _ in true }
+  }
+
+  /// `which`: by the names of the settings.
+  private func listenAgents(_ server: GrpcServer, _ which: (String) -> Bool) throws {
+    if let place = settings.grpc, which("grpc") {
+      addresses.grpc = try listen("grpc", place) {
+        server.listen($0, block: settings.loopBlock)
+      }
+    }
+    if let place = settings.grpcTls, which("grpc_tls") {
+      let context = try tlsContext([.h2])
+      addresses.grpcTls = try listen("grpc_tls", place) {
+        server.listen($0, tls: { context.makeWire() }, block: settings.loopBlock)
+      }
+    }
+  }
+
+  private func listenHttp() throws {
+    // The token engine lives on loop 0, and so do the HTTP connections that ask it.
+    let datagrams = try settings.quic.map { try socket("quic", $0) }
+    addresses.quic = datagrams?.endpoint.description ?? ""
+    let front = HttpFront(node: self, quicPort: HostPort(addresses.quic)?.port)
+    let place = addresses.grpc.isEmpty ? addresses.grpcTls : addresses.grpc
+    let server = HttpServer(
+      loops: [loops[0]],
+      grpcAnswer: "this is the HTTP API (setting http); gRPC is served at \(place) (setting grpc)",
+      turnedAway: context.turnedAway
+    ) { _ in front }
+    if let place = settings.http {
+      addresses.http = try listen("http", place) { server.listen($0) }
+    }
+    if let place = settings.httpTls {
+      let context = try tlsContext([.h2, .http11])
+      addresses.httpTls = try listen("http_tls", place) {
+        server.listen($0, tls: { context.makeWire() })
+      }
+    }
+    listeners.http = server
+    if let datagrams, let agents = listeners.agents { try listenQuic(datagrams, agents, front) }
+  }
+
+  /// Serves gRPC and the HTTP API on one UDP socket, over all loops.
+  private func listenQuic(_ socket: ListenSocket, _ agents: GrpcServer, _ front: HttpFront) throws {
+    let handler = ForwardingHandler(to: front, on: loops[0])
+    let web = HttpServer(loops: loops, turnedAway: context.turnedAway) { _ in handler }
+    let quic = try QuicFront(
+      socket, tlsFiles(), nodeName: settings.nodeName, grpc: agents, web: web)
+    listeners.quic = quic
+    listeners.named.append(
+      Listeners.Named(name: "quic", socket: socket) { done in
+        quic.listener.stopAccepting()
+        done()
+      })
+  }
+
+  private func listenRegistry(_ host: RegistryHost) throws {
+    let server = GrpcServer(loops: [host.loop], turnedAway: context.turnedAway)
+    RegistryRoutes(host: host).register(on: server)
+    health.register(on: server)
+    let services = [
+      RegistryService.serviceName, FederationService.serviceName, HealthService.serviceName,
+      ReflectionService.serviceName, ReflectionAlphaService.serviceName,
+    ]
+    for service in services { health.set(service, .serving) }
+    let gate = StreamGate(
+      node: context, findAuthority: { [unowned self] in authority }, trusted: false)
+    ReflectionServer(services: services).register(on: server) { gate.admitReflection($0, $1) }
+    if let place = settings.registryAddress {
+      addresses.registry = try listen("registry.listen", place) { server.listen($0) }
+    }
+    if let place = settings.registryApi {
+      let api = RegistryApi(host) { [unowned self] in answerMetrics($0, $1) }
+      let web = HttpServer(loops: [host.loop], turnedAway: context.turnedAway) { _ in api }
+      addresses.registryApi = try listen("registry.api", place) { web.listen($0) }
+      listeners.registryApi = web
+    }
+    if let place = settings.federationAddress, let files = settings.registry.tls {
+      let context = try TlsServerContext(
+        TlsFiles(
+          certificate: files.certificate, key: files.key,
+          clientAuthority: settings.registry.authority), protocols: [.h2])
+      listeners.tls.append(context)
+      addresses.federation = try listen("federation.listen", place) {
+        server.listen($0, tls: { context.makeWire() })
+      }
+    }
+    listeners.registry = server
+  }
+
+  /// Listens for libp2p peers, over TCP and QUIC on ports of the same number.
+  private func listenPeers(_ relay: PeerRelay, _ p2p: NodeSettings.PeerRelay) throws {
+    let bound = try listen("p2p.listen", p2p.listen) { relay.listen(on: $0) }
+    if p2p.takesQuic, var place = HostPort(bound) {
+      place.host = p2p.listen.host
+      let socket: ListenSocket
+      do throws(Fault) {
+        socket = try self.socket("p2p.quic", place)
+      } catch {
+        guard p2p.listen.port == 0 else { throw error }
+        // The number that was free for TCP is not for UDP.
+        socket = try self.socket("p2p.quic", p2p.listen)
+      }
+      try relay.listen(overQuic: socket)
+      listeners.named.append(
+        Listeners.Named(name: "p2p.quic", socket: socket) { relay.stopListening($0) })
+    }
+    addresses.p2p = relay.address
+  }
+
+  /// Listens for other nodes, all of them on loop 0.
+  private func listenCluster(_ host: ClusterHost) throws {
+    // Parked calls of the token API hold their streams, and must leave room for the other calls.
+    var http = Http2Settings.betweenNodes
+    http.maximumStreams = Limits.clusterCalls
+    let server = GrpcServer(loops: [loops[0]], settings: http, turnedAway: context.turnedAway)
+    host.calls.register(on: server, home: loops[0])
+    links?.register(on: server)
+    EtcdTunnel.register(on: server, offer: host.etcd.offer)
+    host.roster.detours?.register(on: server)
+    let tls = host.tls
+    addresses.cluster = try listen("cluster.listen", host.settings.listen, share: .nodes) {
+      server.listen($0, tls: { tls.makeServerWire() }, maximumConnections: Limits.ringNodes * 8)
+    }
+    listeners.cluster = server
+    guard let place = HostPort(addresses.cluster) else {
+      throw Fault(.internal, "listening on \(addresses.cluster)")
+    }
+    host.open(at: place)
+  }
+
+  /// A directory is not made, nor keys in it, for a node that cannot listen. One that is there is opened first: that
+  /// another node has it says more than that its addresses are in use.
+  func bindBeforeData() throws(Fault) {
+    guard !inheritance.mayWait, !Store.exists(at: settings.data) else { return }
+    for wanted in settings.listening {
+      guard let place = wanted.place else { continue }
+      // Its port follows from that of TCP, which is not known yet.
+      if wanted.isDatagram, place.port == 0 { continue }
+      bound[wanted.name] = try socket(wanted.name, place)
+    }
+  }
+
+  /// The inherited socket of this name, the one bound already, or a new one.
+  private func socket(_ name: String, _ place: HostPort) throws(Fault) -> ListenSocket {
+    if let known = inheritance.sockets[name] ?? bound.removeValue(forKey: name) { return known }
+    let flag = SettingSchema.node(data: "", nodeName: "").key(name)?.flag
+    let setting = "setting \(name)" + (flag.map { ", \($0)" } ?? "")
+    let isDatagram = settings.listening.contains { $0.name == name && $0.isDatagram }
+    do {
+      let made = try ListenPlace(name: name, place: place, isDatagram: isDatagram).bind()
+      if let made { return made }
+    } catch {
+      throw Fault(.unavailable, "\(error) (\(setting))")
+    }
+    throw Fault(.badSetting, "\(place) is no address to listen on (\(setting))")
+  }
+
+  private func listen(
+    _ name: String, _ place: HostPort, share: DescriptorReserve.Share = .clients,
+    _ make: (ListenSocket) -> Listener
+  ) throws -> String {
+    let listening = try socket(name, place)
+    listening.spareReserve(beyond: share)
+    let listener = make(listening)
+    listeners.named.append(
+      Listeners.Named(name: name, socket: listener.socket) { listener.stopAccepting($0) })
+    return listener.endpoint.description
+  }
+
+  private func tlsFiles() throws -> TlsFiles {
+    guard let files = settings.tls else {
+      throw Fault(.badSetting, "a TLS listener wants --cert and --key")
+    }
+    return TlsFiles(certificate: files.certificate, key: files.key)
+  }
+
+  private func tlsContext(_ protocols: [ApplicationProtocol]) throws -> TlsServerContext {
+    let context = try TlsServerContext(tlsFiles(), protocols: protocols)
+    listeners.tls.append(context)
+    return context
+  }
+
+  // MARK: gRPC services
+
+  @discardableResult
+  private func register(on server: GrpcServer, trusted: Bool) -> StreamGate {
+    let gate = StreamGate(
+      node: context, findAuthority: { [unowned self] in authority }, trusted: trusted)
+    let limits = GrpcLimits(messageBytes: Limits.messageBytes)
+    server.register(DataPlaneService.openChannel, limits: limits) { call in
+      gate.open(call) {
+        DataPlaneSession(id: $0, shard: $1, principal: $2, kind: .skytale, call: call)
+      }
+    }
+    server.register(SlimOldWire.openChannel) { [unowned self] call in
+      shards[call.loop.index].refuseOutdated(call)
+      return nil
+    }
+    server.register(ChannelService.publish, limits: limits) { call in
+      gate.open(call) {
+        PublishSession(id: $0, shard: $1, principal: $2, kind: .service, call: call)
+      }
+    }
+    server.register(ChannelService.read, limits: limits) { call in
+      gate.open(call) {
+        ReadSession(id: $0, shard: $1, principal: $2, kind: .service, call: call)
+      }
+    }
+    let groupCalls: [(MethodDescriptor, GroupCallSession.Method, Scopes)] = [
+      (ChannelService.getWelcome, .getWelcome, .channels),
+      (ChannelService.getGroupInfo, .getGroupInfo, .channels),
+      // As whoever may decide who is in the tenant's channels.
+      (ChannelService.repairEpoch, .repairEpoch, [.channels, .invites]),
+    ]
+    for (path, method, scopes) in groupCalls {
+      server.register(path, limits: limits) { call in
+        gate.open(call, needing: scopes) {
+          GroupCallSession(method, id: $0, shard: $1, principal: $2, call: call)
+        }
+      }
+    }
+    AdminRoutes(node: self, gate: gate).register(on: server)
+    health.register(on: server)
+    let services = [
+      DataPlaneService.serviceName, ChannelService.serviceName, AdminService.serviceName,
+      HealthService.serviceName, ReflectionService.serviceName, ReflectionAlphaService.serviceName,
+    ]
+    for service in services { health.set(service, .serving) }
+    ReflectionServer(services: services).register(on: server) { gate.admitReflection($0, $1) }
+    return gate
+  }
+}

@@ -1,0 +1,285 @@
+package import Accounts
+package import AdminMessages
+public import Base
+import BaseCrypto
+package import ControlPlane
+package import DataPlane
+import Engine
+import FoundationEssentials
+import Grpc
+public import NodeCore
+public import Operations
+package import RegistryHost
+import ReplicationHost
+public import Report
+public import Settings
+import SlotStore
+
+/// One Posthouse node: store, loops, shards, listeners. Made from settings, taken down by `drain`.
+public final class NodeHost: OperatedNode, @unchecked Sendable {
+  public var settings: NodeSettings { context.settings }
+  public var log: Log { context.log }
+  package let context: NodeContext
+  package let plane: DataPlaneHost
+  private let seams: NodeSeams
+
+  package private(set) var authority: Authority!
+  /// nil: `registry.listen`, `registry.api` and `federation.listen` are off, or only the admin socket is served.
+  package private(set) var registryHost: RegistryHost?
+  /// nil: a node of its own, or only the admin socket is served.
+  package private(set) var cluster: ClusterHost?
+  private(set) var slots: SlotHost?
+  /// nil: there is no cluster to repair from.
+  private(set) var repair: RepairHost?
+  /// nil: `p2p.listen` is off, or only the admin socket is served.
+  private(set) var peerRelay: PeerRelay?
+  /// nil: only the admin socket is served.
+  package private(set) var console: ConsoleHost?
+  /// On loop 0.
+  private var hangWatch = HangWatch()
+  private var fileLimitWatch = FileLimitWatch()
+  let health = HealthServer()
+  var listeners = Listeners()
+  /// Sockets that another process bound and passed on.
+  let inheritance: Inheritance
+  /// Bound before a fresh directory was made; by the names of their settings.
+  var bound: [String: ListenSocket] = [:]
+  /// Set once, when the end begins.
+  let drainOrder = Lock<DrainOrder?>(nil)
+  /// Has whoever runs this node call `drain`; from any thread.
+  let askForDrain: @Sendable () -> Void
+  /// Where the node listens, once it does.
+  public internal(set) var addresses = Addresses()
+
+  public typealias Addresses = NodeAddresses
+
+  /// Opens the data directory and brings the node up: it listens when this returns. `askForDrain`: somebody
+  /// wants `drain` called. `goOnWaiting`: false ends the wait for a directory that another node holds.
+  /// - Throws: the fault that keeps it from serving; what was opened is closed again.
+  public convenience init(
+    settings: NodeSettings, log: Log, serving: Serving = .all, inheritance: Inheritance = .none,
+    askForDrain: @escaping @Sendable () -> Void = {},
+    goOnWaiting: @escaping @Sendable () -> Bool = { true }
+  ) throws(Fault) {
+    try self.init(
+      NodeSeams(), settings: settings, log: log, serving: serving, inheritance: inheritance,
+      askForDrain: askForDrain, goOnWaiting: goOnWaiting)
+  }
+
+  init(
+    _ seams: NodeSeams, settings: NodeSettings, log: Log, serving: Serving = .all,
+    inheritance: Inheritance = .none, askForDrain: @escaping @Sendable () -> Void = {},
+    goOnWaiting: @escaping @Sendable () -> Bool = { true }
+  ) throws(Fault) {
+    self.seams = seams
+    self.inheritance = inheritance
+    self.askForDrain = askForDrain
+    prepareProcessForSockets()
+    context = try NodeContext(settings: settings, log: log, slotBits: seams.slotBits)
+    plane = DataPlaneHost(context)
+    do {
+      try open(serving, goOnWaiting)
+    } catch {
+      stopLoops()
+      // The servers' methods hold the node, and with it the directory.
+      listeners = Listeners()
+      if store != nil { closeStore() }
+      throw withCure(error)
+    }
+  }
+
+  private func open(
+    _ serving: Serving, _ goOnWaiting: @escaping @Sendable () -> Bool
+  ) throws(Fault) {
+    var options = settings.storeOptions
+    options.createIfMissing = serving == .all
+    options.logSegmentBytes = seams.logSegmentBytes
+    options.blockCacheBytes = seams.blockCacheBytes
+    options.onNote = { [log] in log.warn("store: \($0)") }
+    if inheritance.mayWait {
+      options.whenInUse = waitForDirectory(settings.takeoverWait, log, goOnWaiting)
+      options.whenHeld = prepareEarly()
+    }
+    if serving == .all { try bindBeforeData() }
+    try context.open(options)
+    if serving == .all {
+      if try BackupMark(in: settings.data) != nil { try LimitKeeper.pauseRetention(in: store) }
+      context.restoration.value = try Restoration.begin(settings.data, store, log)
+    }
+    try plane.open(faults: seams.engineFaults)
+    authority = try Authority(plane: plane)
+    if serving == .all || (try? ClusterRows(store: store).identity() == nil) == true {
+      authority.eraser = TenantEraser(authority)
+    }
+    plane.start(refusing: authority.revokedAtStart(), followsAnother: inheritance.mayWait)
+    let registryPlaces = [
+      settings.registryAddress, settings.registryApi, settings.federationAddress,
+    ]
+    if serving == .all, registryPlaces.contains(where: { $0 != nil }) {
+      registryHost = try RegistryHost(authority: authority, index: shardCount)
+    }
+    if serving == .all, let p2p = settings.p2p {
+      // The registry has two loops, the cluster up to four.
+      peerRelay = try PeerRelay(p2p, data: settings.data, index: shardCount + 6)
+      registryHost?.peerRelay = peerRelay
+    }
+    if serving == .all { try joinCluster() }
+    if cluster == nil { authority.forgetReplicas(try SlotRows.replicaSlots(in: store)) }
+    if cluster == nil, context.restoration.value?.revocations == .unasked {
+      context.receiveRevocations(.missing)
+    }
+    if let cluster {
+      try authority.enter(cluster)
+      try slots?.moves.recall(cluster.map.value)
+      if let copied = try slots?.opener.recall(cluster.map.value) {
+        _ = loops[0].call { [authority] in authority!.forgetReplicas(copied) }
+      }
+    }
+    if serving == .all {
+      console = ConsoleHost(node: self)
+      authority.limitKeeper = LimitKeeper(authority)
+    }
+    registerMetrics()
+    registryHost?.start()
+    repair?.start()
+    try listen(serving, goOnWaiting)
+    if serving == .all {
+      warnOfCertificates()
+      warnOfRedactedKey()
+    }
+    loops[0].post { [self] in everySecond() }
+  }
+
+  private func joinCluster() throws(Fault) {
+    if let settings = settings.cluster {
+      let recovery = try RecoveryRow.begin(
+        in: store, isRestored: context.restoration.value?.revocations == .unasked)
+      // The registry's loops have the indexes before this one.
+      let host = try ClusterHost(
+        plane: plane, settings: settings, index: shardCount + 2, tap: seams.tap)
+      slots = try SlotHost(cluster: host, recovering: recovery, index: shardCount + 3)
+      do {
+        try host.roster.prepareDetours(index: shardCount + 7)
+      } catch {
+        throw Fault(.unavailable, "\(error)")
+      }
+      registryHost?.enter(host)
+      repair = RepairHost(cluster: host)
+      context.repair = repair
+      AdminForward(node: self).serve(on: host)
+      ChannelSurvey.serve(on: host)
+      TenantBinder.cancelAbandoned(on: host)
+      cluster = host
+    } else if let known = try ClusterRows(store: store).identity() {
+      throw Fault(
+        .badSetting,
+        "\(settings.data) is of node \(known.node) of cluster \(known.cluster): alone it would take slots of "
+          + "others for its own. Start it with --cluster and --cert-dir")
+    }
+  }
+
+  /// The listeners that a node opens. `admin`: only its admin socket, for work on a data directory
+  /// without a running node.
+  public enum Serving: Sendable { case all, admin }
+
+  package var replicationReport: AdminReplicationReport? { slots?.leader.report.value }
+  package func isSwitchedOver(_ id: NodeID) -> Bool { slots?.election.isPlanned(id) == true }
+
+  // MARK: once a second
+
+  private func everySecond() {
+    if shards[0].isSealed { return }
+    authority.tick()
+    watchDisk()
+    fileLimitWatch.look(at: loops[0].now.monotonic, problems, log)
+    context.dataAge.look(in: store)
+    loops[0].schedule(after: .seconds(1)) { [self] in everySecond() }
+  }
+
+  private func watchDisk() {
+    let free = UInt64(clamping: store.diskFree())
+    let full = free < settings.diskMinFreeBytes
+    if readiness.setDiskFull(full) {
+      log.warn(full ? "disk below min_free: publishes are refused" : "disk has free space again")
+      plane.eachShard { shard in
+        shard.engine.receiveDisk(full: full, at: shard.loop.now)
+        shard.runEffects()
+      }
+    }
+    let trouble = store.writeTrouble()
+    readiness.setTrouble(trouble.map { "store: \($0)" })
+    if let cluster, let switchover = slots?.switchover {
+      cluster.loop.post {
+        switchover.receiveDisk(free: free, isRefusing: trouble?.code == .diskFull)
+      }
+    }
+    hangWatch.receive(commit: store.commitUnderWay)
+    if hangWatch.isHung != readiness.isDiskHung {
+      readiness.setDiskHung(hangWatch.isHung)
+      log.warn(hangWatch.isHung ? "the disk hangs" : "the disk writes again")
+    }
+  }
+
+  // MARK: the end
+
+  /// Closes the store for writes and reads; requests that loops still have for it are refused or
+  /// never answered.
+  func closeStore() {
+    repair?.stop()
+    do {
+      try store.close()
+    } catch {
+      log.error("closing the store", ["why": .of(error)])
+    }
+  }
+
+  /// The last steps of a drain: nothing is served any more.
+  func stopLoops() {
+    slots?.leader.stop()
+    links?.stop()
+    for loop in loops { loop.stop() }
+    for loop in loops { loop.join() }
+    registryHost?.stop()
+    cluster?.stop()
+    peerRelay?.stop()
+  }
+
+  func finishDrain() {
+    audit.stop()
+    // The servers' methods hold the node.
+    listeners = Listeners()
+    log.info("stopped")
+    log.flush()
+  }
+
+  /// Adds the cure to the fault of a cluster's node that cannot open its data directory.
+  func withCure(_ fault: Fault) -> Fault {
+    guard fault.code == .damaged, settings.cluster != nil,
+      Store.damagedFile(fault) != nil || fault.detail.contains(settings.data)
+    else { return fault }
+    return Fault(
+      .damaged,
+      "\(fault.detail). If other nodes have copies of this node's slots, no backup is needed: "
+        + RepairReport.startEmpty(settings.data))
+  }
+}
+
+/// The timeout of a node whose predecessor still has the directory: `limit`, 0 for ever.
+private func waitForDirectory(
+  _ limit: Interval, _ log: Log, _ goOn: @escaping @Sendable () -> Bool
+) -> @Sendable (String) -> Bool {
+  let end = Timestamp.monotonic() + limit
+  let hasSaid = Guarded(false)
+  return { holder in
+    if !hasSaid.value {
+      log.info("waiting for the data directory", ["held_by_pid": .of(holder.filter(\.isNumber))])
+    }
+    hasSaid.value = true
+    if !goOn() { return false }
+    if limit.nanoseconds > 0, Timestamp.monotonic() > end {
+      log.error("the data directory did not come free in time: takeover_wait is over")
+      return false
+    }
+    return true
+  }
+}

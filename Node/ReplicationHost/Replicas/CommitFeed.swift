@@ -1,0 +1,43 @@
+import NodeCore
+
+/// Write sets on their way from the commit thread to the loop that sends copies. Bounded: when that loop is too far behind,
+/// everything that waits is dropped, and it hears so.
+final class CommitFeed: Sendable {
+  struct Batch {
+    var entries: [CommittedEntry] = []
+    /// The position up to which earlier entries were dropped.
+    var droppedThrough: UInt64?
+  }
+  private struct State {
+    var batch = Batch()
+    var bytes = 0
+    var isWoken = false
+  }
+  private let state = Lock(State())
+  private let wake: @Sendable () -> Void
+
+  /// `wake` has `next` called soon; from any thread.
+  init(_ wake: @escaping @Sendable () -> Void) { self.wake = wake }
+
+  func receive(_ entry: CommittedEntry) {
+    let wasWoken = state.withLock { state in
+      for set in entry.sets { state.bytes += set.bytes.count }
+      if state.bytes > Limits.copyFeedBytes {
+        state.batch = Batch(droppedThrough: entry.position)
+        state.bytes = 0
+      } else {
+        state.batch.entries.append(entry)
+      }
+      defer { state.isWoken = true }
+      return state.isWoken
+    }
+    if !wasWoken { wake() }
+  }
+
+  func next() -> Batch {
+    state.withLock { state in
+      defer { state = State() }
+      return state.batch
+    }
+  }
+}

@@ -1,0 +1,273 @@
+package import AdminMessages
+import BaseCrypto
+import ClusterMessages
+import ControlPlane
+import DataPlane
+import Engine
+package import NodeCore
+import PeerRpc
+import Replication
+import SlotStore
+
+/// The replicas of this node's slots on other nodes, as far as an operator is concerned.
+package struct ReplicationFacts: Sendable, Equatable {
+  struct Follower: Sendable, Equatable {
+    var wanted = 0
+    var inSync = 0
+    var waitingBytes = 0
+    /// The node does not answer, or has only just come back.
+    var isAway = false
+  }
+  var followers: [NodeID: Follower] = [:]
+  package var bytesSent = 0
+  package var overflows = 0
+  /// Slots in which requests wait for a quorum.
+  package var slotsWaiting = 0
+  /// Whether each slot's replicas are all in sync.
+  var isReplicated = SlotTable<Bool>()
+
+  package var wanted: Int { followers.values.reduce(0) { $0 + $1.wanted } }
+  package var inSync: Int { followers.values.reduce(0) { $0 + $1.inSync } }
+  package var waitingBytes: Int { followers.values.reduce(0) { $0 + $1.waitingBytes } }
+}
+
+/// Hosts the `ReplicaLeader`: feeds it the log, makes its calls and reads, and passes its watermarks to the shards. Its methods
+/// may be called from any thread.
+package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
+  let loop: EventLoop
+  /// The calls of this loop; the cluster's own calls go beside them.
+  let calls: ClusterCalls
+  package let isAwaited: Guarded<Bool>
+  /// The most followers that a slot of this node has had in this run.
+  let mostFollowers = Guarded(0)
+  package let facts = Guarded(ReplicationFacts())
+  /// The last sample, for `posthouse check`.
+  package let report = Guarded(AdminReplicationReport())
+
+  private unowned let cluster: ClusterHost
+  private unowned let node: NodeContext
+  private unowned let plane: DataPlaneHost
+  private let reader: ReplicaReader
+  private var feed: CommitFeed!
+  /// The plan that the engine has yet to get. It is taken before any write, as writes that follow a map may delete what has left.
+  private let nextPlan = Lock<ReplicaLeader.Plan?>(nil)
+  /// Whether this run has held a slot: its writes then wait for watermarks, whatever the number of replicas.
+  private let hasHeld = Guarded(false)
+  private let isStopped = Lock(false)
+
+  // On `loop`.
+  private var leader: ReplicaLeader
+  private var turnEnd: TurnEnd!
+  private var waiters: [UInt64: (timer: TimerID, done: @Sendable (Fault?) -> Void)] = [:]
+  private var lastWaiter: UInt64 = 0
+  private var seals: [UInt16: @Sendable () -> Void] = [:]
+  private var wakeAt = Instant.distantFuture
+  private var meter = ReplicationMeter()
+  private var bytesSent = 0
+  private var isOver = false
+
+  /// `mayHold`: the first map may give this node slots that commit nothing yet.
+  init(cluster: ClusterHost, loop: EventLoop, mayHold: Bool) {
+    (self.cluster, node, plane, self.loop) = (cluster, cluster.node, cluster.plane, loop)
+    calls = ClusterCalls(own: cluster.own, tls: cluster.tls, loop: loop)
+    reader = ReplicaReader(node: cluster.node, loop: loop)
+    isAwaited = Guarded(cluster.settings.majority || mayHold)
+    leader = ReplicaLeader(
+      run: Random.uint64() | 1, incarnation: cluster.incarnation,
+      waitsForQuorum: cluster.settings.majority)
+    turnEnd = TurnEnd(on: loop) { [unowned self] in advance() }
+    feed = CommitFeed { [unowned self] in loop.post { [self] in turnEnd.request() } }
+    node.store.observe { [feed] entry in feed!.receive(entry) }
+    loop.post { [self] in tick() }
+  }
+
+  private var now: Instant { loop.now.monotonic }
+
+  /// Whether an acknowledgement requires a follower.
+  var needsQuorum: Bool { cluster.settings.majority && mostFollowers.value > 1 }
+
+  /// Takes a plan, before anything is written that follows from its map. Once a slot has needed a quorum, writes wait for good: a
+  /// failover may take just that slot, and its last writes must not be acknowledged.
+  func receive(_ plan: ReplicaLeader.Plan) {
+    if let most = plan.followerCounts.values.max() {
+      mostFollowers.change { $0 = max($0, most) }
+      if !plan.held.isEmpty || !plan.unmarked.isEmpty || !plan.undecided.isEmpty {
+        hasHeld.value = true
+      }
+      isAwaited.value = needsQuorum || hasHeld.value
+    }
+    nextPlan.withLock { $0 = plan }
+    update { _ in }
+  }
+
+  /// Runs `work` on the engine, which then has all writes so far.
+  func update(_ work: @escaping @Sendable (inout ReplicaLeader) -> Void) {
+    loop.post { [self] in
+      drain()
+      work(&leader)
+      turnEnd.request()
+    }
+  }
+
+  package func confirm(
+    _ slots: [UInt16], at position: UInt64, _ done: @escaping @Sendable (Fault?) -> Void
+  ) {
+    update { [self] leader in
+      lastWaiter += 1
+      let waiter = lastWaiter
+      let timer = loop.schedule(after: .seconds(Int64(Limits.publishHoldSeconds))) { [self] in
+        self.leader.cancel(waiter: waiter)
+        waiters.removeValue(forKey: waiter)?.done(NodeEngine.noMajority)
+      }
+      waiters[waiter] = (timer, done)
+      leader.confirm(slots, at: position, waiter: waiter)
+    }
+  }
+
+  /// Seals the target's replica, and calls `done` once the target has every change on its disk.
+  func seal(_ slot: UInt16, on target: NodeID, _ done: @escaping @Sendable () -> Void) {
+    update { [self] leader in
+      seals[slot] = done
+      leader.seal(slot, on: target)
+    }
+  }
+
+  /// Whether the followers that answer have everything that was written here. Not from the loop.
+  package var isCaughtUp: Bool {
+    loop.call { [self] in
+      drain()
+      return leader.followers.allSatisfy { !$0.health.trouble.isEmpty || $0.isCaughtUp }
+    } ?? true
+  }
+
+  /// Before the store closes. Not from the loop.
+  package func stop() {
+    if isStopped.withLock({ exchange(&$0, with: true) }) { return }
+    node.store.observe(nil)
+    _ = loop.call { [self] in
+      // Shards that are still running get the last watermarks.
+      advance()
+      isOver = true
+      calls.stop()
+    }
+    if node.loops.contains(where: { $0 === loop }) { return }
+    loop.stop()
+    loop.join()
+  }
+
+  // MARK: on the loop
+
+  /// Hands the engine the newest plan, and all writes so far.
+  private func drain() {
+    loop.assertCurrent()
+    let batch = feed.next()
+    if let plan = nextPlan.withLock({ $0.take() }) { leader.receive(plan) }
+    if let end = batch.droppedThrough { leader.receiveGap(through: end) }
+    for entry in batch.entries {
+      leader.receivePosition(entry.position)
+      for (set, isSynced) in zip(entry.sets, entry.wantsSync) { pass(set, isSynced: isSynced) }
+    }
+  }
+
+  private func pass(_ set: WriteSet, isSynced: Bool) {
+    var last = (slot: UInt16.max, isAwaited: false)
+    let now = now
+    unsafe set.forEachOperation { _, table, key, _, whole in
+      guard let slot = unsafe SlotRows.slot(of: table, key) else { return }
+      // Changes of accounts wait by `confirm`.
+      if (slot, table != .tokens) != last {
+        last = (slot, table != .tokens)
+        leader.beginChanges(of: slot, isAwaited: last.isAwaited, at: now)
+      }
+      unsafe leader.receiveChange(of: slot, whole, isSynced: isSynced)
+    }
+  }
+
+  /// Lets the engine decide once for all inputs of a turn.
+  private func advance() {
+    if isOver { return }
+    drain()
+    leader.advance(at: now)
+    for effect in exchange(&leader.effects, with: []) { carry(effect) }
+    let due = leader.wake
+    guard due < wakeAt else { return }
+    wakeAt = due
+    loop.schedule(after: due - now) { [self] in
+      guard wakeAt == due else { return }
+      wakeAt = .distantFuture
+      turnEnd.request()
+    }
+  }
+
+  private func carry(_ effect: ReplicaLeader.Effect) {
+    switch effect {
+    case .send(let request, let call): send(request, call)
+    case .committed(let watermarks): if isAwaited.value { report(watermarks) }
+    case .read(let read, let follower):
+      reader.read(read, for: follower) { [self] result in
+        // The rows that were read may be newer than the changes handed in so far.
+        drain()
+        leader.receiveRead(result, ticket: read.ticket, for: follower, at: now)
+        turnEnd.request()
+      }
+    case .confirmed(let id, let isCommitted):
+      guard let waiter = waiters.removeValue(forKey: id) else { return }
+      loop.cancel(waiter.timer)
+      waiter.done(isCommitted ? nil : NodeEngine.ownerChanged)
+    case .sealed(let slot): seals.removeValue(forKey: slot)?()
+    case .refused(let follower, let why):
+      node.log.warn("a follower refuses replication", ["node": .of(follower), "why": .of(why)])
+    }
+  }
+
+  private func send(_ request: ReplicaRequest, _ call: ReplicaLeader.CallID) {
+    let bytes = ClusterCopyRequest(request).encoded()
+    calls.ask(
+      call.follower, BinaryCall(ClusterService.copy), bytes,
+      timeout: .milliseconds(Limits.copyCallMilliseconds)
+    ) { [self, count = bytes.count] result in
+      do throws(Fault) {
+        leader.receiveAnswer(try ReplicaAnswer(decoding: result.get()), to: call, at: now)
+        bytesSent += count
+      } catch {
+        leader.receiveFault(error, of: call, at: now)
+      }
+      turnEnd.request()
+    }
+  }
+
+  /// Gives each shard the watermarks of its slots, in one hand-off.
+  private func report(_ watermarks: [SlotWatermark]) {
+    let count = node.shardCount
+    for shard in plane.shards
+    where watermarks.contains(where: { Int($0.slot) % count == shard.index }) {
+      let release: @Sendable () -> Void = {
+        for mark in watermarks where Int(mark.slot) % count == shard.index {
+          shard.engine.receiveWatermark(mark.position, of: mark.slot, at: shard.loop.now)
+        }
+        shard.runEffects()
+      }
+      if shard.loop === loop { release() } else { shard.loop.post(release) }
+    }
+  }
+
+  /// Renews the in-sync marks, and refreshes the figures.
+  private func tick() {
+    if isOver { return }
+    leader.isDiskHung = node.readiness.isDiskHung
+    drain()
+    let cutOff = leader.receiveTick()
+    // Another node may serve these slots, and their readers here would wait for ever.
+    if !cutOff.isEmpty, needsQuorum, cluster.settings.failoverAfter.nanoseconds > 0 {
+      plane.eachShard { shard in
+        shard.engine.endReaders(of: cutOff, sparing: SlimHub.session)
+        shard.runEffects()
+      }
+    }
+    turnEnd.request()
+    report.value = meter.measure(
+      leader, needsQuorum: needsQuorum, names: cluster.map.value, at: now)
+    facts.value = ReplicationMeter.facts(of: leader, bytesSent: bytesSent, at: now)
+    loop.schedule(after: .milliseconds(Limits.copyTickMilliseconds)) { [self] in tick() }
+  }
+}

@@ -1,0 +1,101 @@
+import Engine
+import NodeCore
+import Replication
+import SlotStore
+
+/// Reads the owner's disk for replicas that catch up, at a bounded rate.
+final class ReplicaReader: @unchecked Sendable {
+  private unowned let node: NodeContext
+  private let loop: EventLoop
+  /// The time until which the pages read so far use up the rate.
+  private var paidUntil = Instant.zero
+
+  init(node: NodeContext, loop: EventLoop) { (self.node, self.loop) = (node, loop) }
+
+  /// Calls `done` on the loop, when the rate allows it.
+  func read(
+    _ read: ReplicaRead, for follower: NodeID,
+    _ done: @escaping @Sendable (ReplicaReadResult) -> Void
+  ) {
+    // The leader hears of a write before its sync, and readers see it after. An empty write waits for that.
+    node.store.submit(WriteSet(), synced: false) { [self] _ in
+      node.store.read { [self] store in
+        var result = ReplicaReadResult.failed
+        do throws(Fault) { result = try perform(read, for: follower, in: store) } catch {
+          node.log.warn("cannot read a slot for its replicas", ["why": .of(error)])
+        }
+        loop.post { [self, result] in pace(result, done) }
+      }
+    }
+  }
+
+  private func pace(
+    _ result: ReplicaReadResult, _ done: @escaping @Sendable (ReplicaReadResult) -> Void
+  ) {
+    loop.assertCurrent()
+    if result.bytes == 0 { return done(result) }
+    let now = loop.now.monotonic
+    let wait = max(paidUntil, now) - now
+    paidUntil =
+      now + wait
+      + Interval(nanoseconds: Int64(result.bytes * 1_000_000_000 / Limits.copyBytesPerSecond))
+    if wait < .milliseconds(1) { return done(result) }
+    loop.schedule(after: wait) { done(result) }
+  }
+
+  private func perform(_ read: ReplicaRead, for follower: NodeID, in store: Store) throws(Fault)
+    -> ReplicaReadResult
+  {
+    switch read {
+    case .compare(let holdings, _):
+      return .starts(try compare(holdings, of: follower, in: store), of: holdings)
+    case .readLog(let slot, let after, _):
+      let page = try SlotRows.log(slot, after: after, limitBytes: Limits.copyPageBytes, in: store)
+      return .log(page.rows, through: page.through, isNear: page.isNear)
+    case .readState(let slot, let after, let isFresh, _):
+      let rest = try SlotRows.log(slot, after: after, limitBytes: .max, in: store)
+      let log = try SlotRows.floor(slot, in: store) + rest.rows
+      return .state(
+        try SlotRows.state(slot, isFresh: isFresh, pieceBytes: Limits.copyPageBytes, in: store),
+        log: log)
+    }
+  }
+
+  private func compare(_ holdings: [ReplicaHolding], of follower: NodeID, in store: Store)
+    throws(Fault)
+    -> [UInt16: ReplicaStart]
+  {
+    // After a restore that version 0.1.0 began, only the bases tell which replicas are from before it.
+    let isUnreviewed = node.restoration.value?.isReviewed == false
+    let losses = SlotLossRows(store: store)
+    let used = try SlotRows.used(of: holdings.map(\.slot), in: store)
+    var starts: [UInt16: ReplicaStart] = [:]
+    for one in holdings {
+      // One slot that cannot be read must not keep the others from being replicated.
+      guard let mark = try? SlotRows.mark(one.slot, one.last, in: store) else {
+        starts[one.slot] = .later
+        continue
+      }
+      if one.isEmpty, !used.contains(one.slot) {
+        starts[one.slot] = .empty
+      } else if one.last > 0, one.mark == mark {
+        starts[one.slot] = .behind(one.last)
+      } else if isUnreviewed, one.isOfOwner, !one.isEmpty, let loss = try losses.loss(of: one.slot),
+        loss.why == SlotLossReason.restored.rawValue, one.base < loss.base
+      {
+        starts[one.slot] = .newer
+      } else {
+        starts[one.slot] = .anew
+      }
+    }
+    let newer = starts.values.count { $0 == .newer }
+    if newer > 0 {
+      let cure =
+        "to keep the replicas: stop this node, move its data directory away, start it, and run "
+        + "posthouse node replace; to keep the backup: apply --replicas 1, then --replicas 3"
+      node.log.error(
+        RollbackFinding.logLine, ["node": .of(follower), "slots": .of(newer), "do": .of(cure)])
+    }
+    return starts
+  }
+}

@@ -1,0 +1,137 @@
+import ClusterMessages
+import NodeCore
+import Replication
+import SlotStore
+
+// The replication engines' values as messages of `cluster.proto`.
+extension ClusterCopyRequest {
+  init(_ request: ReplicaRequest) {
+    let header = request.header
+    self.init(
+      run: header.run, number: header.number, steps: request.steps.map(ClusterCopyStep.init),
+      synced: request.isSynced,
+      incarnation: header.incarnation, after: header.after)
+  }
+}
+
+extension ReplicaRequest {
+  init(_ one: ClusterCopyRequest) {
+    self.init(
+      Header(run: one.run, incarnation: one.incarnation, number: one.number, after: one.after),
+      steps: one.steps.compactMap(ReplicaStep.init), isSynced: one.synced)
+  }
+}
+
+extension ReplicaAnswer {
+  init(decoding bytes: [UInt8]) throws(Fault) {
+    guard let one = try? ClusterCopyResponse(decoding: bytes) else {
+      throw Fault(.conflict, "a follower's answer cannot be read")
+    }
+    self.init(
+      run: one.run, holdings: one.holdings.map(ReplicaHolding.init),
+      passedOver: try SlotList.read(one.passedOver),
+      window: Int(one.window))
+    declinesSlots = one.declinesSlots
+  }
+
+  func encoded() -> [UInt8] {
+    ClusterCopyResponse(
+      run: run, holdings: holdings.map(ClusterCopyHolding.init),
+      passedOver: SlotList.write(passedOver),
+      declinesSlots: declinesSlots, window: UInt32(window)
+    ).encoded()
+  }
+}
+
+extension ClusterCopyStep {
+  init(_ step: ReplicaStep) {
+    switch step {
+    case .claim(let slot, let epoch): self.init(kind: .claim, slot: UInt32(slot), epoch: epoch)
+    case .leave(let slot): self.init(kind: .leave, slot: UInt32(slot))
+    case .log(let slot, let rows, let anew):
+      self.init(kind: anew ? .logAnew : .log, slot: UInt32(slot), rows: rows)
+    case .state(let slot, let rows, let isFirst):
+      self.init(kind: isFirst ? .state : .stateMore, slot: UInt32(slot), rows: rows)
+    case .inSync(let slot, let position):
+      self.init(kind: .whole, slot: UInt32(slot), position: position)
+    case .seal(let slot): self.init(kind: .seal, slot: UInt32(slot))
+    case .mark(let slot, let layout): self.init(kind: .vouch, slot: UInt32(slot), layout: layout)
+    case .changes(let rows, let isOpen, let position):
+      self.init(kind: isOpen ? .changesOpen : .changes, rows: rows, position: position)
+    }
+  }
+}
+
+extension ReplicaStep {
+  /// nil: a step of a newer version.
+  init?(_ step: ClusterCopyStep) {
+    let slot = UInt16(clamping: step.slot)
+    switch step.kind {
+    case .claim: self = .claim(slot, epoch: step.epoch)
+    case .leave: self = .leave(slot)
+    case .log, .logAnew: self = .log(slot, step.rows, anew: step.kind == .logAnew)
+    case .state, .stateMore: self = .state(slot, step.rows, isFirst: step.kind == .state)
+    case .whole: self = .inSync(slot, position: step.position)
+    case .seal: self = .seal(slot)
+    case .vouch: self = .mark(slot, layout: step.layout)
+    case .changes, .changesOpen:
+      self = .changes(step.rows, isOpen: step.kind == .changesOpen, position: step.position)
+    default: return nil
+    }
+  }
+}
+
+extension ReplicaHolding {
+  init(_ one: ClusterCopyHolding) {
+    self.init(
+      slot: UInt16(clamping: one.slot), isLater: one.later, last: one.last, mark: one.mark,
+      isEmpty: one.empty)
+    (isOfOwner, isPartial, base, isMarked) = (one.ofOwner, one.partial, one.base, one.vouched)
+  }
+}
+
+extension ReplicaTestimony {
+  /// A replica without rows has nothing that its owner could lack.
+  init(_ one: ClusterCopyHolding) {
+    self.init(
+      rank: one.empty && !one.partial ? .none : one.rank, isPartial: one.partial,
+      hasForgotten: one.forgotten)
+  }
+}
+
+extension ClusterCopyHolding {
+  var rank: ReplicaRank { ReplicaRank(epoch: epoch, incarnation: incarnation, position: position) }
+
+  init(_ one: ReplicaHolding) {
+    self.init(
+      slot: UInt32(one.slot), later: one.isLater, last: one.last, mark: one.mark,
+      empty: one.isEmpty,
+      ofOwner: one.isOfOwner, partial: one.isPartial, base: one.base, vouched: one.isMarked)
+  }
+
+  /// `used`: the slots that have rows.
+  init(_ one: ReplicaTestimony, of slot: UInt16, in used: Set<UInt16>) {
+    self.init(
+      slot: UInt32(slot), empty: !used.contains(slot), epoch: one.rank.epoch,
+      incarnation: one.rank.incarnation,
+      position: one.rank.position, partial: one.isPartial, forgotten: one.hasForgotten)
+  }
+}
+
+extension FailoverVote {
+  init(_ one: ClusterVote) {
+    self.init(
+      slot: UInt16(clamping: one.slot), epoch: one.epoch,
+      rank: ReplicaRank(epoch: one.copyEpoch, incarnation: one.incarnation, position: one.position),
+      isPartial: one.partial, layout: one.layout)
+  }
+}
+
+extension ClusterVote {
+  init(_ one: FailoverVote) {
+    self.init(
+      slot: UInt32(one.slot), epoch: one.epoch, copyEpoch: one.rank.epoch,
+      incarnation: one.rank.incarnation,
+      position: one.rank.position, partial: one.isPartial, layout: one.layout)
+  }
+}

@@ -1,0 +1,187 @@
+package import ClusterMessages
+package import ControlPlane
+import DataPlane
+import Engine
+package import NodeCore
+import Ownership
+package import PeerRpc
+import Replication
+
+/// Holds this node's slots and its replicas of others': it wires moves, replication, failover, and the recovery and review after
+/// a start.
+package final class SlotHost: SlotHolder, @unchecked Sendable {
+  package unowned let cluster: ClusterHost
+  /// Each is set once, in `init`.
+  package private(set) var moves: SlotMoves!
+  package private(set) var leader: LeaderHost!
+  package private(set) var follower: FollowerHost!
+  package private(set) var opener: ReplicaOpener!
+  package private(set) var election: ElectionHost!
+  package private(set) var switchover: Switchover!
+  package private(set) var recovery: RecoveryHost!
+  private(set) var review: RestoreReviewHost!
+  private var sweeper: ReplicaSweeper!
+  /// The basis of the leader's last plan: the map's revision, and whether this node serves.
+  private var planned: (revision: UInt64, serves: Bool) = (0, false)
+  /// Seconds in a row in which the node has served, and has heard from the metadata.
+  private var secondsInTouch = 0
+
+  /// With fewer loops than this the leader shares loop 0: a hand-off then costs more than a thread of its own gains.
+  private static let loopsForOwnLeader = 4
+
+  /// Before the node listens for others. `index`: of the leader's loop, if it gets its own.
+  package init(cluster: ClusterHost, recovering row: RecoveryRow, index: Int) throws(Fault) {
+    self.cluster = cluster
+    cluster.slots = self
+    moves = SlotMoves(host: self)
+    (follower, opener, sweeper) = (
+      FollowerHost(host: self), ReplicaOpener(host: self), ReplicaSweeper(host: self)
+    )
+    (switchover, review) = (Switchover(host: self), try RestoreReviewHost(host: self))
+    recovery = RecoveryHost(host: self, row)
+    ReplicaReports.serve(on: self)
+    var loop = cluster.node.loops[0]
+    do {
+      if cluster.node.shardCount >= Self.loopsForOwnLeader {
+        loop = try EventLoop.start(index: index, name: "copies")
+      }
+    } catch {
+      throw Fault(.unavailable, "\(error)")
+    }
+    let mayHold = cluster.settings.copies && !(review.stages.isEmpty && row.ranks.isEmpty)
+    leader = LeaderHost(cluster: cluster, loop: loop, mayHold: mayHold)
+    cluster.node.quorum = leader
+    election = ElectionHost(host: self)
+    cluster.loop.post { [self] in election.tick() }
+  }
+
+  /// The node runs on a directory that the cluster knows, and belongs to the cluster.
+  var isFit: Bool { cluster.proof.phase == .proved && !cluster.exile.isOn && !cluster.isSealed }
+
+  /// The node that changes the map for this one.
+  var keeperNode: NodeID { cluster.usesEtcd ? cluster.own : cluster.roster.host }
+
+  /// Whether a replica of the slot may be newer than this disk. Such a slot does not move, and none of its replicas is deleted.
+  func isPinned(_ slot: UInt16) -> Bool {
+    review.stages[slot] != nil || recovery.isUncompared(slot)
+  }
+
+  /// Takes note of slots whose rows another node's have replaced. `replacingBackup`: those whose review has ended with that.
+  func receiveReplicated(_ slots: [UInt16], replacingBackup reviewed: [UInt16]) {
+    recovery.forget(slots)
+    if !reviewed.isEmpty { review.receiveReplaced(reviewed) }
+  }
+
+  // MARK: maps
+
+  package func prepare(for map: RingMap, into set: inout WriteSet) -> @Sendable () -> Void {
+    guard cluster.settings.copies, map.node(cluster.own)?.state ?? .gone != .gone else { return {} }
+    let (before, isTrusted) = (
+      cluster.map.value, !cluster.proof.dataDirectory.isNew && cluster.proof.hold == nil
+    )
+    var demoted: [UInt16: Replica] = [:]
+    for slot in takenSlots(by: map, since: before) where moves.targets[slot] == nil {
+      demoted[slot] = Replica(demotedFrom: before, by: map, slot: slot, isTrusted: isTrusted)
+      ReplicaRows.put(demoted[slot]!, of: slot, into: &set)
+    }
+    return { [self, demoted] in follower.set(demoted) }
+  }
+
+  /// The order matters. The leader must not read a slot that its last owner still writes; it must have its plan before rows are
+  /// deleted by this map; and the loops must not serve a slot whose replica is not open yet.
+  package func apply(_ map: RingMap, since before: RingMap) {
+    follower.fence(map)
+    updateReplicationTargets()
+    opener.takeOver(map)
+    moves.depose(takenSlots(by: map, since: before), by: map)
+    let left = (0..<UInt16(clamping: map.slotCount)).filter {
+      before.owner(of: $0) == cluster.own && map.owner(of: $0) != cluster.own
+        && !moves.states.fenced.contains($0)
+    }
+    // After a hand-over no write waits in these slots.
+    guard !left.isEmpty, leader.isAwaited.value else { return }
+    leader.update { $0.abandon(left) }
+    cluster.plane.eachShard { shard in
+      for slot in left { shard.engine.abandonUnreleased(slot, at: shard.loop.now) }
+      shard.runEffects()
+    }
+  }
+
+  /// Returns the slots that this node loses without handing them over. A disk that was set back knows nothing of later
+  /// hand-overs.
+  private func takenSlots(by map: RingMap, since before: RingMap) -> [UInt16] {
+    let own = cluster.own
+    let left = (Array(review.stages.keys) + recovery.uncompared).filter {
+      before.owner(of: $0) == own && map.owner(of: $0) != own && moves.sources[$0] == nil
+    }
+    return Set(map.slots(takenFrom: own, since: before)).union(left).sorted()
+  }
+
+  package func updateReplicationTargets() { updateReplicationTargets(again: false) }
+
+  /// Gives the leader its plan. `again`: something other than the map has changed.
+  func updateReplicationTargets(again: Bool) {
+    cluster.loop.assertCurrent()
+    let (map, serves) = (
+      cluster.map.value, cluster.settings.copies && isFit && !cluster.proof.isAside
+    )
+    guard !cluster.isSealed, again || (map.revision, serves) != planned else { return }
+    planned = (map.revision, serves)
+    guard serves else { return leader.receive(ReplicaLeader.Plan()) }
+    leader.receive(
+      ReplicaLeader.Plan(map, own: cluster.own, waitsForQuorum: cluster.settings.majority) { slot in
+        if recovery.isUncompared(slot) { return .held }
+        return review.restriction(of: slot, in: map)
+          ?? moves.sources[slot].flatMap { $0.isResumed ? .sealed(on: $0.id.target) : nil }
+      })
+  }
+
+  // MARK: the cluster's other news
+
+  package func beginServing() {
+    updateReplicationTargets()
+    recovery.advance()
+    moves.lookForSources()
+  }
+
+  package func everySecond(_ count: Int) {
+    updateReplicationTargets()
+    recovery.advance()
+    secondsInTouch =
+      isFit && (cluster.syncer.hasJoined || cluster.hostsMetadata) ? secondsInTouch + 1 : 0
+    if secondsInTouch == Limits.recoverySeconds { recovery.forgetOthers() }
+    if count % Int(Limits.copyLookSeconds) == 0 { sweeper.sweep() }
+  }
+
+  package func updateCalls(_ change: @escaping @Sendable (ClusterCalls) -> Void) {
+    leader.loop.post { [calls = leader.calls] in change(calls) }
+  }
+
+  package func abstain(for id: NodeID) {
+    if !cluster.isSealed {
+      follower.persist { [map = cluster.map.value] in $0.abstain(for: id, in: map) }
+    }
+  }
+
+  /// A machine that lost power with a request taken resets no connection, and the call would wait for its deadline.
+  package func receiveRestart(of id: NodeID) {
+    updateCalls { $0.disconnect(id) }
+    review.receiveRestart(of: id)
+  }
+
+  package func isUnclaimedAfterRestore(_ slot: UInt16) -> Bool {
+    review.stages[slot] != nil && follower.read { $0.replicas[slot]?.run } ?? 0 == 0
+  }
+
+  package func describe(in load: inout ClusterLoad) {
+    let facts = leader.facts.value
+    load.copiesWanted = UInt64(facts.wanted)
+    load.copiesWhole = UInt64(facts.inSync)
+    load.copiesBehindBytes = UInt64(facts.waitingBytes)
+  }
+
+  package func stop() {
+    moves.stop()
+    follower.refresh()
+  }
+}

@@ -1,0 +1,191 @@
+package import Base
+package import ClusterMessages
+import Codec
+package import Ring
+package import Store
+
+/// The rows that a node keeps of its cluster, in table `meta`, so that it serves from them whoever
+/// else is there:
+///
+///     ci   identity: u64 node · varint incarnation · counted cluster
+///     cb   u64, the incarnation with which the last run began; `ci` also rises within a run
+///     cm   the last map
+///     cs   the nodes and who hosts the metadata, as `ClusterState` without a map
+///     ce   the etcd that holds the metadata, as `ClusterEtcd`
+///     cf   empty; there while this node is forgotten, and serves nothing
+///     cx   empty; the cluster here was bootstrapped by mistake, and is forgotten with the next start
+package struct ClusterRows {
+  package let store: Store
+
+  static let identityKey = Array("ci".utf8)
+  static let runKey = Array("cb".utf8)
+  package static let mapKey = Array("cm".utf8)
+  package static let stateKey = Array("cs".utf8)
+  static let etcdKey = Array("ce".utf8)
+  package static let forgottenKey = Array("cf".utf8)
+  static let leavingKey = Array("cx".utf8)
+
+  package struct Identity: Equatable {
+    package var node: NodeID
+    /// Rises with every start: milliseconds since 1970, or one more than the last when the clock is behind that.
+    package var incarnation: UInt64
+    package var cluster: String
+
+    package init(node: NodeID, incarnation: UInt64, cluster: String) {
+      (self.node, self.incarnation, self.cluster) = (node, incarnation, cluster)
+    }
+  }
+
+  /// nil: the directory is of no cluster.
+  package func identity() throws(Fault) -> Identity? {
+    guard let bytes = try store.get(.meta, key: ClusterRows.identityKey) else { return nil }
+    let read: Identity? = unsafe bytes.withUnsafeBytes { raw in
+      var r = unsafe ByteReader(raw)
+      guard let node = try? r.bigEndian(UInt64.self), let incarnation = try? r.varint(),
+        let cluster = try? r.countedUTF8(atMost: Limits.nodeLabelBytes), r.atEnd
+      else { return nil }
+      return Identity(node: NodeID(node), incarnation: incarnation, cluster: cluster)
+    }
+    guard let read else { throw Fault(.damaged, "the row that names this node is damaged") }
+    return read
+  }
+
+  /// Makes the directory this node's, and begins its next life. Throws when it is another node's.
+  ///
+  /// The wall clock makes a node that was restored from a backup newer than each of its earlier lives, which the backup
+  /// knows nothing of. No order of messages depends on it; with a clock that is behind, the node hears what is
+  /// remembered of it, and contradicts.
+  package func adopt(_ own: NodeIdentity, at wall: Instant) throws(Fault) -> Identity {
+    var identity = Identity(node: own.node, incarnation: 0, cluster: own.cluster)
+    if let known = try self.identity() {
+      guard known.node == own.node, known.cluster == own.cluster else {
+        throw Fault(
+          .badSetting,
+          "\(store.path) is of node \(known.node) of cluster \(known.cluster), the certificate is of \(own): "
+            + "give the node its own directory, or a certificate with --node-id \(known.node)")
+      }
+      identity = known
+    }
+    let clock = UInt64(clamping: wall.nanoseconds / 1_000_000)
+    // Others refuse what is above the bound: a clock that far ahead is not gone by.
+    identity.incarnation = max(
+      identity.incarnation + 1, clock < Limits.memberIncarnation / 2 ? clock : 0)
+    try keep(identity, beginsRun: true)
+    return identity
+  }
+
+  /// The incarnation by which followers rank the last run's changes; 0: not known.
+  /// Version 0.1.0 has it in the list of nodes only.
+  package func incarnationOfLastRun(of own: NodeID) throws(Fault) -> UInt64 {
+    let row = try store.get(.meta, key: ClusterRows.runKey)
+    let listed = try state()?.relays.first { $0.nodeID == own.value }?.incarnation
+    return max(row?.count == 8 ? UInt64(bigEndianBytes: row!) : 0, listed ?? 0)
+  }
+
+  package func keep(_ identity: Identity, beginsRun: Bool = false) throws(Fault) {
+    var out = ByteWriter()
+    out.append(bigEndian: identity.node.value)
+    out.append(varint: identity.incarnation)
+    out.append(countedUTF8: identity.cluster)
+    var set = WriteSet()
+    set.put(.meta, key: ClusterRows.identityKey, value: out.array)
+    if beginsRun {
+      set.put(.meta, key: ClusterRows.runKey, value: bigEndianBytes(identity.incarnation))
+    }
+    try store.write(set, synced: true)
+  }
+
+  /// nil: this node was never in the cluster.
+  package func map() throws(Fault) -> RingMap? {
+    guard let bytes = try store.get(.meta, key: ClusterRows.mapKey) else { return nil }
+    do throws(RingCodecError) {
+      return try RingMap(bytes)
+    } catch {
+      throw Fault(.damaged, "the map in \(store.path) cannot be read (\(error))")
+    }
+  }
+
+  package func isForgotten() throws(Fault) -> Bool {
+    try store.get(.meta, key: ClusterRows.forgottenKey) != nil
+  }
+
+  package func state() throws(Fault) -> ClusterState? {
+    guard let bytes = try store.get(.meta, key: ClusterRows.stateKey) else { return nil }
+    do {
+      return try ClusterState(decoding: bytes)
+    } catch {
+      throw Fault(.damaged, "the nodes of the cluster in \(store.path) cannot be read")
+    }
+  }
+
+  /// nil: the metadata is embedded.
+  package func etcd() throws(Fault) -> ClusterEtcd? {
+    guard let bytes = try store.get(.meta, key: ClusterRows.etcdKey) else { return nil }
+    do {
+      return try ClusterEtcd(decoding: bytes)
+    } catch {
+      throw Fault(.damaged, "the members of etcd in \(store.path) cannot be read")
+    }
+  }
+
+  package func keep(_ etcd: ClusterEtcd) throws(Fault) {
+    var set = WriteSet()
+    set.put(.meta, key: ClusterRows.etcdKey, value: etcd.encoded())
+    try store.write(set, synced: true)
+  }
+
+  /// Marks the cluster here to be dropped at the next start: the host of the metadata writes to it
+  /// until the end.
+  package func leaveAtNextStart() throws(Fault) {
+    var set = WriteSet()
+    set.put(.meta, key: ClusterRows.leavingKey, value: [])
+    try store.write(set, synced: true)
+  }
+
+  package func isLeaving() throws(Fault) -> Bool {
+    try store.get(.meta, key: ClusterRows.leavingKey) != nil
+  }
+
+  /// Forgets the cluster: map, nodes and metadata. The node stays who it is.
+  package func dropCluster() throws(Fault) {
+    var set = WriteSet()
+    for row in try store.rows(.meta, prefix: [UInt8(ascii: "m")]) {
+      set.delete(.meta, key: row.key)
+    }
+    for key in [
+      ClusterRows.mapKey, ClusterRows.stateKey, ClusterRows.etcdKey, ClusterRows.leavingKey,
+    ] {
+      set.delete(.meta, key: key)
+    }
+    try store.write(set, synced: true)
+  }
+
+  /// Whether anything was ever ordered or any tenant made here.
+  package func isUnused() throws(Fault) -> Bool {
+    for table in [Table.tokens, .slots] {
+      var isEmpty = true
+      try unsafe store.scan(table) { _, _ in
+        isEmpty = false
+        return false
+      }
+      if !isEmpty { return false }
+    }
+    return true
+  }
+
+  package init(store: Store) { self.store = store }
+}
+
+/// Slots in two bytes each, the high one first.
+package enum SlotList {
+  package static func write(_ slots: [UInt16]) -> [UInt8] { slots.flatMap { bigEndianBytes($0) } }
+
+  package static func read(_ bytes: [UInt8]) throws(Fault) -> [UInt16] {
+    guard bytes.count % 2 == 0, bytes.count <= 2 << Limits.ringSlotBits.upperBound else {
+      throw Fault(.badRequest, "a list of slots of \(bytes.count) bytes")
+    }
+    return stride(from: 0, to: bytes.count, by: 2).map {
+      UInt16(bigEndianBytes: bytes[$0..<$0 + 2])
+    }
+  }
+}

@@ -1,0 +1,57 @@
+import Base
+import ClusterMessages
+import Codec
+import Testing
+import Token
+
+@testable import Accounts
+
+@Suite("Revocation logs between nodes") struct RevocationWireTests {
+  private static let tenant = TenantID(.max - 1)
+  private static let notices: [Notice] =
+    [
+      .keyEnded(tenant, RecordID(7)), .slow(tenant),
+      .granted(ChannelID(high: .max, low: 9), tenant, org: "acme"),
+    ]
+    + [TenantState.active, .suspended, .deleted].map {
+      .tenant(tenant, $0, created: Instant(nanoseconds: 11))
+    }
+
+  @Test("Every kind of notice arrives as it was sent", arguments: RevocationWire.allCases)
+  func roundTrip(_ wire: RevocationWire) {
+    let lines = Self.notices.flatMap {
+      [NoticeLine($0, stands: true), NoticeLine($0, stands: false)]
+    }
+    let page = NoticePage(epoch: .max, from: 3, to: 15, lines: lines, more: true)
+    #expect(wire.page(wire.encode(page)) == page)
+    let query = NoticeQuery(epoch: .max, after: 15)
+    #expect(wire.query(wire.encode(query)) == query)
+  }
+
+  @Test(
+    "A page that moves no reader on, or breaks a bound, is refused",
+    arguments: RevocationWire.allCases)
+  func malformed(_ wire: RevocationWire) {
+    let slow = NoticeLine(.slow(Self.tenant), stands: true)
+    let org = String(repeating: "a", count: Limits.nodeLabelBytes + 1)
+    let long = NoticeLine(.granted(ChannelID(high: 1, low: 2), Self.tenant, org: org), stands: true)
+    let crowd = Array(repeating: slow, count: NoticeBook.pageLines + 1)
+    for page in [
+      NoticePage(epoch: 1, from: 3, to: 3, lines: [], more: true),
+      NoticePage(epoch: 1, from: 3, to: 2, lines: [], more: false),
+      NoticePage(epoch: 1, from: 0, to: 1, lines: [long], more: false),
+      NoticePage(epoch: 1, from: 0, to: 9_999, lines: crowd, more: false),
+    ] {
+      #expect(wire.page(wire.encode(page)) == nil)
+    }
+  }
+
+  @Test("A notice of a later version is passed over, and the reader moves on")
+  func laterKind() {
+    let sent = ClusterBookPage(
+      epoch: 1, through: 2,
+      notices: [ClusterNotice(kind: .init(rawValue: 99)), ClusterNotice(kind: .slow, tenant: 5)])
+    let page = RevocationWire.messages.page(sent.encoded())
+    #expect(page?.to == 2 && page?.lines == [NoticeLine(.slow(TenantID(5)), stands: true)])
+  }
+}
