@@ -27,7 +27,7 @@ extension Limits {
   public static let taskGraves = 65_536
   /// Seconds that an envelope waits for its peer (default; `offline_queue_ttl`), and a task for an agent that takes it.
   public static let taskLetterSeconds: Int64 = 86_400
-  /// Seconds without a change after which an open task fails.
+  /// Seconds without a report after which an open task fails (default; `silent_task_ttl`).
   public static let taskSilentSeconds: Int64 = 30 * 86_400
   /// Milliseconds until an envelope that nobody acknowledged is sent again: doubled each time, up to the second number.
   public static let taskRetryMilliseconds: Int64 = 2_000
@@ -36,9 +36,9 @@ extension Limits {
   public static let taskRetryBytesPerMillisecond = 64
   /// Times that an envelope is sent to a peer that acknowledges no copies (upstream's daemon); then it counts as delivered.
   public static let taskUpstreamTries = 5
-  /// Milliseconds between two requests to connect to a peer that has mail: doubled each time, up to the second number.
+  /// Milliseconds between two requests to connect to a peer with mail or open tasks: doubled each time, up to the second number.
   public static let taskReachMilliseconds: Int64 = 2_000
-  public static let taskReachMostMilliseconds: Int64 = 300_000
+  public static let taskReachMostMilliseconds: Int64 = 60_000
   /// Envelopes, and bytes of them, that are on their way to one peer; others wait.
   public static let taskLettersUnderWay = 64
   public static let taskBytesUnderWay = 8 << 20
@@ -74,4 +74,27 @@ extension Limits {
   public static let taskStreamStillSeconds: Int64 = 60
   /// Seconds that a task stays open whose agent has gone (default; `abandoned_task_ttl`); then it fails.
   public static let taskAloneSeconds: Int64 = 3_600
+  /// Milliseconds without a report after which a task that an agent has may be parked: it no longer counts as open.
+  public static let taskParkMilliseconds: Int64 = 1_000
+  /// Parked tasks, and their bytes; beyond, the oldest fails once it has been silent for so many seconds, and until then no
+  /// further task is parked.
+  public static let tasksParked = 50_000
+  public static let tasksParkedBytes = 128 << 20
+  public static let taskEvictSeconds: Int64 = 60
+  /// Seconds until a task by skill goes to another worker: while no agent has it (doubled for each move, up to the second
+  /// number), and while its worker's daemon is not connected.
+  public static let taskUnassignedSeconds: ClosedRange<Int64> = 2...64
+  public static let taskUnreachedSeconds: Int64 = 10
+  /// Workers that one task is given to; it stays with the last one.
+  public static let taskAttempts: UInt32 = 32
+  /// Seconds between two searches for other workers with a skill, and workers that one search dials.
+  public static let taskSearchSeconds: Int64 = 4
+  public static let taskSearchWorkers = 16
+  /// Seconds that programs have to subscribe again after the daemon's start; then their tasks by skill may move.
+  public static let taskResubscribeSeconds: Int64 = 15
+  /// Seconds that a connected program keeps its tasks after it has ended its subscription; then others get those without a
+  /// report.
+  public static let taskDrainSeconds: Int64 = 10
+  /// Seconds that skills stay registered after their program has stopped serving.
+  public static let taskWithdrawSeconds: Int64 = 2
 }

@@ -179,6 +179,8 @@ public struct AnycastP2PExtension: ProtoMessage {
   public var didDns: String = ""
   /// `verifiable_credentials`, field 7. JSON.
   public var verifiableCredentials: [String] = []
+  /// `unserved_skills`, field 110. Ids of the card's skills whose program has exited.
+  public var unservedSkills: [String] = []
 
   public static var fullName: String { "agentanycast.v1.P2PExtension" }
 
@@ -190,7 +192,8 @@ public struct AnycastP2PExtension: ProtoMessage {
     didKey: String = "",
     didWeb: String = "",
     didDns: String = "",
-    verifiableCredentials: [String] = []
+    verifiableCredentials: [String] = [],
+    unservedSkills: [String] = []
   ) {
     self.peerID = peerID
     self.supportedTransports = supportedTransports
@@ -199,6 +202,7 @@ public struct AnycastP2PExtension: ProtoMessage {
     self.didWeb = didWeb
     self.didDns = didDns
     self.verifiableCredentials = verifiableCredentials
+    self.unservedSkills = unservedSkills
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -211,6 +215,7 @@ public struct AnycastP2PExtension: ProtoMessage {
       case 42: didWeb = try r.string()
       case 50: didDns = try r.string()
       case 58: verifiableCredentials.append(try r.string())
+      case 882: unservedSkills.append(try r.string())
       default: try r.skip(tag)
       }
     }
@@ -225,6 +230,7 @@ public struct AnycastP2PExtension: ProtoMessage {
     if !didWeb.isEmpty { n &+= 1 &+ WireSize.string(didWeb) }
     if !didDns.isEmpty { n &+= 1 &+ WireSize.string(didDns) }
     for value in verifiableCredentials { n &+= 1 &+ WireSize.string(value) }
+    for value in unservedSkills { n &+= 2 &+ WireSize.string(value) }
     return n
   }
 
@@ -255,6 +261,10 @@ public struct AnycastP2PExtension: ProtoMessage {
     }
     for value in verifiableCredentials {
       w.tag(58)
+      w.string(value)
+    }
+    for value in unservedSkills {
+      w.tag(882)
       w.string(value)
     }
   }

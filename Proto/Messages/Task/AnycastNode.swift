@@ -853,6 +853,8 @@ public struct AnycastSubscribeTaskUpdatesResponse: ProtoMessage {
   public var message: AnycastMessage?
   /// `artifacts`, field 4.
   public var artifacts: [AnycastArtifact] = []
+  /// `auth_required`, field 110. INPUT_REQUIRED stands for AUTH_REQUIRED.
+  public var authRequired: Bool = false
 
   public static var fullName: String { "agentanycast.v1.SubscribeTaskUpdatesResponse" }
 
@@ -861,12 +863,14 @@ public struct AnycastSubscribeTaskUpdatesResponse: ProtoMessage {
     taskID: String = "",
     status: AnycastTaskStatus = AnycastTaskStatus(),
     message: AnycastMessage? = nil,
-    artifacts: [AnycastArtifact] = []
+    artifacts: [AnycastArtifact] = [],
+    authRequired: Bool = false
   ) {
     self.taskID = taskID
     self.status = status
     self.message = message
     self.artifacts = artifacts
+    self.authRequired = authRequired
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -882,6 +886,7 @@ public struct AnycastSubscribeTaskUpdatesResponse: ProtoMessage {
         var value = AnycastArtifact()
         try r.merge(into: &value)
         artifacts.append(value)
+      case 880: authRequired = try r.bool()
       default: try r.skip(tag)
       }
     }
@@ -893,6 +898,7 @@ public struct AnycastSubscribeTaskUpdatesResponse: ProtoMessage {
     if status.rawValue != 0 { n &+= 1 &+ WireSize.int32(status.rawValue) }
     if let value = message { n &+= 1 &+ WireSize.message(value) }
     for value in artifacts { n &+= 1 &+ WireSize.message(value) }
+    if authRequired { n &+= 2 &+ WireSize.bool(authRequired) }
     return n
   }
 
@@ -912,6 +918,10 @@ public struct AnycastSubscribeTaskUpdatesResponse: ProtoMessage {
     for value in artifacts {
       w.tag(34)
       w.message(value)
+    }
+    if authRequired {
+      w.tag(880)
+      w.bool(authRequired)
     }
   }
 }

@@ -23,6 +23,8 @@ public struct AnycastTask: ProtoMessage {
   public var targetSkillID: String = ""
   /// `originator_peer_id`, field 9. The peer that asked, as the connection has proved.
   public var originatorPeerID: String = ""
+  /// `auth_required`, field 110. INPUT_REQUIRED stands for AUTH_REQUIRED.
+  public var authRequired: Bool = false
 
   public static var fullName: String { "agentanycast.v1.Task" }
 
@@ -36,7 +38,8 @@ public struct AnycastTask: ProtoMessage {
     createdAt: ProtoTimestamp? = nil,
     updatedAt: ProtoTimestamp? = nil,
     targetSkillID: String = "",
-    originatorPeerID: String = ""
+    originatorPeerID: String = "",
+    authRequired: Bool = false
   ) {
     self.taskID = taskID
     self.contextID = contextID
@@ -47,6 +50,7 @@ public struct AnycastTask: ProtoMessage {
     self.updatedAt = updatedAt
     self.targetSkillID = targetSkillID
     self.originatorPeerID = originatorPeerID
+    self.authRequired = authRequired
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -73,6 +77,7 @@ public struct AnycastTask: ProtoMessage {
         updatedAt = value
       case 66: targetSkillID = try r.string()
       case 74: originatorPeerID = try r.string()
+      case 880: authRequired = try r.bool()
       default: try r.skip(tag)
       }
     }
@@ -89,6 +94,7 @@ public struct AnycastTask: ProtoMessage {
     if let value = updatedAt { n &+= 1 &+ WireSize.message(value) }
     if !targetSkillID.isEmpty { n &+= 1 &+ WireSize.string(targetSkillID) }
     if !originatorPeerID.isEmpty { n &+= 1 &+ WireSize.string(originatorPeerID) }
+    if authRequired { n &+= 2 &+ WireSize.bool(authRequired) }
     return n
   }
 
@@ -128,6 +134,10 @@ public struct AnycastTask: ProtoMessage {
     if !originatorPeerID.isEmpty {
       w.tag(74)
       w.string(originatorPeerID)
+    }
+    if authRequired {
+      w.tag(880)
+      w.bool(authRequired)
     }
   }
 }
@@ -587,6 +597,9 @@ public struct AnycastEnvelope: ProtoMessage {
   /// `sequence`, field 100. Place of the envelope among those of its task to this receiver, from 1.
   /// An acknowledgement repeats it. 0: the sender does not count.
   public var sequence: UInt64 = 0
+  /// `attempt`, field 110. For a task by skill: which of the task's workers the envelope concerns,
+  /// from 1. 0: the task stays with its worker.
+  public var attempt: UInt32 = 0
 
   public static var fullName: String { "agentanycast.v1.A2AEnvelope" }
 
@@ -598,7 +611,8 @@ public struct AnycastEnvelope: ProtoMessage {
     payload: Payload? = nil,
     traceParent: String = "",
     traceState: String = "",
-    sequence: UInt64 = 0
+    sequence: UInt64 = 0,
+    attempt: UInt32 = 0
   ) {
     self.envelopeID = envelopeID
     self.type = type
@@ -607,6 +621,7 @@ public struct AnycastEnvelope: ProtoMessage {
     self.traceParent = traceParent
     self.traceState = traceState
     self.sequence = sequence
+    self.attempt = attempt
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -676,6 +691,7 @@ public struct AnycastEnvelope: ProtoMessage {
       case 242: traceParent = try r.string()
       case 250: traceState = try r.string()
       case 800: sequence = try r.uint64()
+      case 880: attempt = try r.uint32()
       default: try r.skip(tag)
       }
     }
@@ -714,6 +730,7 @@ public struct AnycastEnvelope: ProtoMessage {
     if !traceParent.isEmpty { n &+= 2 &+ WireSize.string(traceParent) }
     if !traceState.isEmpty { n &+= 2 &+ WireSize.string(traceState) }
     if sequence != 0 { n &+= 2 &+ WireSize.uint64(sequence) }
+    if attempt != 0 { n &+= 2 &+ WireSize.uint32(attempt) }
     return n
   }
 
@@ -777,6 +794,10 @@ public struct AnycastEnvelope: ProtoMessage {
     if sequence != 0 {
       w.tag(800)
       w.uint64(sequence)
+    }
+    if attempt != 0 {
+      w.tag(880)
+      w.uint32(attempt)
     }
   }
 }
@@ -859,6 +880,10 @@ public struct AnycastTaskStatusUpdatePayload: ProtoMessage {
   public var status: AnycastTaskStatus = AnycastTaskStatus()
   /// `message`, field 3.
   public var message: AnycastMessage?
+  /// `auth_required`, field 110. INPUT_REQUIRED stands for AUTH_REQUIRED.
+  public var authRequired: Bool = false
+  /// `assignment`, field 111.
+  public var assignment: AnycastAssignment = AnycastAssignment()
 
   public static var fullName: String { "agentanycast.v1.TaskStatusUpdatePayload" }
 
@@ -866,11 +891,15 @@ public struct AnycastTaskStatusUpdatePayload: ProtoMessage {
   public init(
     taskID: String = "",
     status: AnycastTaskStatus = AnycastTaskStatus(),
-    message: AnycastMessage? = nil
+    message: AnycastMessage? = nil,
+    authRequired: Bool = false,
+    assignment: AnycastAssignment = AnycastAssignment()
   ) {
     self.taskID = taskID
     self.status = status
     self.message = message
+    self.authRequired = authRequired
+    self.assignment = assignment
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -882,6 +911,8 @@ public struct AnycastTaskStatusUpdatePayload: ProtoMessage {
         var value = message ?? AnycastMessage()
         try r.merge(into: &value)
         message = value
+      case 880: authRequired = try r.bool()
+      case 888: assignment = AnycastAssignment(rawValue: try r.int32())
       default: try r.skip(tag)
       }
     }
@@ -892,6 +923,8 @@ public struct AnycastTaskStatusUpdatePayload: ProtoMessage {
     if !taskID.isEmpty { n &+= 1 &+ WireSize.string(taskID) }
     if status.rawValue != 0 { n &+= 1 &+ WireSize.int32(status.rawValue) }
     if let value = message { n &+= 1 &+ WireSize.message(value) }
+    if authRequired { n &+= 2 &+ WireSize.bool(authRequired) }
+    if assignment.rawValue != 0 { n &+= 2 &+ WireSize.int32(assignment.rawValue) }
     return n
   }
 
@@ -907,6 +940,14 @@ public struct AnycastTaskStatusUpdatePayload: ProtoMessage {
     if let value = message {
       w.tag(26)
       w.message(value)
+    }
+    if authRequired {
+      w.tag(880)
+      w.bool(authRequired)
+    }
+    if assignment.rawValue != 0 {
+      w.tag(888)
+      w.int32(assignment.rawValue)
     }
   }
 }
@@ -1038,20 +1079,25 @@ public struct AnycastTaskFailPayload: ProtoMessage {
 public struct AnycastTaskCancelPayload: ProtoMessage {
   /// `task_id`, field 1.
   public var taskID: String = ""
+  /// `if_unassigned`, field 110. A recall: it has no effect on a task that an agent has.
+  public var ifUnassigned: Bool = false
 
   public static var fullName: String { "agentanycast.v1.TaskCancelPayload" }
 
   public init() {}
   public init(
-    taskID: String = ""
+    taskID: String = "",
+    ifUnassigned: Bool = false
   ) {
     self.taskID = taskID
+    self.ifUnassigned = ifUnassigned
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
     while case let tag = try r.nextTag(), tag != 0 {
       switch tag {
       case 10: taskID = try r.string()
+      case 880: ifUnassigned = try r.bool()
       default: try r.skip(tag)
       }
     }
@@ -1060,6 +1106,7 @@ public struct AnycastTaskCancelPayload: ProtoMessage {
   public var encodedSize: Int {
     var n = 0
     if !taskID.isEmpty { n &+= 1 &+ WireSize.string(taskID) }
+    if ifUnassigned { n &+= 2 &+ WireSize.bool(ifUnassigned) }
     return n
   }
 
@@ -1067,6 +1114,10 @@ public struct AnycastTaskCancelPayload: ProtoMessage {
     if !taskID.isEmpty {
       w.tag(10)
       w.string(taskID)
+    }
+    if ifUnassigned {
+      w.tag(880)
+      w.bool(ifUnassigned)
     }
   }
 }
@@ -1207,6 +1258,9 @@ public struct AnycastTaskStatus: ProtoEnum {
   @inlinable public static var canceled: Self { Self(rawValue: 6) }
   /// `TASK_STATUS_REJECTED`.
   @inlinable public static var rejected: Self { Self(rawValue: 7) }
+  /// `TASK_STATUS_AUTH_REQUIRED`. An agent may report it. Daemons send INPUT_REQUIRED with
+  /// `auth_required` in its place, which every SDK can read.
+  @inlinable public static var authRequired: Self { Self(rawValue: 110) }
   public var name: String? {
     switch rawValue {
     case 0: "TASK_STATUS_UNSPECIFIED"
@@ -1217,6 +1271,31 @@ public struct AnycastTaskStatus: ProtoEnum {
     case 5: "TASK_STATUS_FAILED"
     case 6: "TASK_STATUS_CANCELED"
     case 7: "TASK_STATUS_REJECTED"
+    case 110: "TASK_STATUS_AUTH_REQUIRED"
+    default: nil
+    }
+  }
+}
+
+/// `agentanycast.v1.Assignment`. Whether an agent has a task by skill, as the worker's daemon tells
+/// the sender's.
+public struct AnycastAssignment: ProtoEnum {
+  public var rawValue: Int32
+  @inlinable public init(rawValue: Int32) { self.rawValue = rawValue }
+  /// `ASSIGNMENT_UNSPECIFIED`.
+  @inlinable public static var unspecified: Self { Self(rawValue: 0) }
+  /// `ASSIGNMENT_UNASSIGNED`. No agent has the task; the sender may recall it.
+  @inlinable public static var unassigned: Self { Self(rawValue: 1) }
+  /// `ASSIGNMENT_ASSIGNED`. An agent has a task that was unassigned.
+  @inlinable public static var assigned: Self { Self(rawValue: 2) }
+  /// `ASSIGNMENT_RECALLED`. The recall took effect: no agent there will get the task.
+  @inlinable public static var recalled: Self { Self(rawValue: 3) }
+  public var name: String? {
+    switch rawValue {
+    case 0: "ASSIGNMENT_UNSPECIFIED"
+    case 1: "ASSIGNMENT_UNASSIGNED"
+    case 2: "ASSIGNMENT_ASSIGNED"
+    case 3: "ASSIGNMENT_RECALLED"
     default: nil
     }
   }
