@@ -158,10 +158,10 @@ let package = Package(
     room("Grpc", "Transport/Grpc", ["Base", "Codec", "GrpcMessages", "Report", "Loop", "Http"]),
     room("Mcp", "Transport/Mcp", ["Base", "Json", "Http"]),
     adapter("Pipes", "Transport/Pipes", ["Base", "Report"]),
-    adapter("Quic", "Transport/Quic", ["Base", "Loop", "CNgtcp2"]),
+    adapter("Quic", "Transport/Quic", ["Base", "Loop", "CNgtcp2", "CLibssl"]),
     adapter("Http3", "Transport/Http3", ["Base", "Loop", "Http", "Grpc", "Quic", "CNghttp3"]),
     room("P2P", "Transport/P2P", ["Base", "Digest", "BaseCrypto", "Codec"]),
-    room("P2PHost", "Transport/P2PHost", ["Base", "BaseCrypto", "Loop", "P2P", "Quic"]),
+    room("P2PHost", "Transport/P2PHost", ["Base", "BaseCrypto", "Loop", "P2P", "Quic", "Http3"]),
 
     // Registry: who can do what.
     room("Registry", "Registry/Registry", ["Base", "Digest", "Codec"]),

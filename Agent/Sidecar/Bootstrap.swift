@@ -47,7 +47,7 @@ final class Bootstrap: @unchecked Sendable {
   /// Asks once; the host renews the reservation, and asks again when it is lost.
   private func reserve(at peer: PeerID) {
     guard usesRelays,
-      let address = addresses[peer]?.first(where: { $0.tcp != nil || $0.quic != nil }),
+      let address = addresses[peer]?.first(where: { $0.transport != nil }),
       reserving.insert(peer).inserted
     else { return }
     _ = try? book.host.listen(through: address) { [weak self] reason in

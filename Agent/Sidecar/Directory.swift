@@ -226,7 +226,7 @@ extension AnycastRegisterSkillsRequest {
   fileprivate func placed(at addresses: [Multiaddr]) -> AnycastRegisterSkillsRequest {
     // Of use to others on the same machine only, if the tag has room for them.
     let near = addresses.filter {
-      ($0.tcp ?? $0.quic).map { Endpoint.tcp(host: $0.host, port: 0).isLocal } ?? false
+      $0.place.map { Endpoint.tcp(host: $0.host, port: 0).isLocal } ?? false
     }
     var text = ""
     for address in (addresses.filter { !near.contains($0) } + near).map(\.description)

@@ -132,6 +132,7 @@ public final class Sidecar: @unchecked Sendable {
         tasks.receiveLost(peer)
         bootstrap.receiveLost(peer)
       }
+      book.host.onCertificateRotation = { calls.refresh() }
       tasks.onMissing = { directory.locate($0) }
       tasks.begin()
     }

@@ -31,6 +31,10 @@ enum SidecarSchema {
         "enable_hole_punching", .boolean, "true",
         "Replace relayed connections by direct ones."),
       key("enable_quic", .boolean, "true", "Listens at the addresses of QUIC, too."),
+      key(
+        "enable_webtransport", .boolean, "false",
+        "Listen over WebTransport, too: on the UDP ports of QUIC, unless listen_addrs has others.",
+        "--enable-webtransport", "BOOLEAN"),
       key("transport", .string, "", "libp2p or auto.", "--transport", "NAME"),
       key("namespace", .string, "default", "Taken, without an effect.", "--namespace", "NAME"),
     ] + anycastKeys)
@@ -119,9 +123,6 @@ enum SidecarSchema {
       feature: "NATS transport", options: ["--nats-broker"],
       variables: ["NATS_ENABLED", "NATS_BROKER"], keys: ["transport.nats.enabled"],
       table: "transport.nats"),
-    Missing(
-      feature: "WebTransport", options: ["--enable-webtransport"],
-      variables: ["ENABLE_WEBTRANSPORT"], keys: ["enable_webtransport"]),
     // Rules that are not kept would be worse than none: any of them counts.
     Missing(
       feature: "policies", keys: ["policy.acl", "policy.audit_log_path", "policy.rate_limit"]),

@@ -60,7 +60,7 @@ public struct SidecarSettings: Sendable {
   /// Others on the network can connect.
   var isOpen: Bool {
     listens.contains { address in
-      guard let host = (address.tcp ?? address.quic)?.host else { return false }
+      guard let host = address.place?.host else { return false }
       return !Endpoint.tcp(host: host, port: 0).isLocal
     }
   }
@@ -85,15 +85,9 @@ public struct SidecarSettings: Sendable {
     storePath = path("store_path")
     calls = try Self.endpoint(s.text("grpc_listen"), home)
     warnings = s.warnings
-    listens = []
-    for address in try Self.addresses(s, "listen_addrs") {
-      if address.quic != nil, !s.flag("enable_quic") { continue }
-      if address.tcp == nil, address.quic == nil {
-        warnings.append("\(address) is not listened on: peers connect over plain TCP or QUIC")
-      } else {
-        listens.append(address)
-      }
-    }
+    listens = try ListenAddresses.select(
+      Self.addresses(s, "listen_addrs"), quic: s.flag("enable_quic"),
+      webTransport: s.flag("enable_webtransport"), warnings: &warnings)
     bootstrap = try Self.addresses(s, "bootstrap_peers")
     var seen: Set<String> = []
     registries = (Self.list(s, "anycast.registry_addr") + Self.list(s, "anycast.registry_addrs"))

@@ -6,6 +6,7 @@ import Testing
 
 private let tcp = "/ip4/127.0.0.1/tcp/0"
 private let quic = "/ip4/127.0.0.1/udp/0/quic-v1"
+private let webTransport = quic + "/webtransport"
 
 /// Two peers on loops of their own.
 final class Peers: Sendable {
@@ -47,15 +48,15 @@ final class Peers: Sendable {
   }
 }
 
-@Suite("Peers over TCP and QUIC", .timeLimit(.minutes(10)))
+@Suite("Peers over TCP, QUIC and WebTransport", .timeLimit(.minutes(10)))
 struct HostTests {
-  @Test("A peer tells who it is and how it sees the other", arguments: [tcp, quic])
+  @Test("A peer tells who it is and how it sees the other", arguments: [tcp, quic, webTransport])
   func identify(way: String) throws {
     let peers = try Peers(way)
     let said = peers.ask(peers.address) { link, tell in
       let question = IdentifyQuestion { said in
         tell(
-          "\(said?.agent ?? "-") \(said?.addresses ?? []) \((said?.observed?.tcp ?? said?.observed?.quic)?.host ?? "-")"
+          "\(said?.agent ?? "-") \(said?.addresses ?? []) \(said?.observed?.place?.host ?? "-")"
         )
       }
       link.open([Identify.name], question) { tell("refused: \($0)") }
@@ -64,7 +65,9 @@ struct HostTests {
     #expect(said == "test/1 [\(place)] 127.0.0.1")
   }
 
-  @Test("A name is reached at its second address", arguments: ["tcp/0", "udp/0/quic-v1"])
+  @Test(
+    "A name is reached at its second address",
+    arguments: ["tcp/0", "udp/0/quic-v1", "udp/0/quic-v1/webtransport"])
   func byName(way: String) throws {
     // A machine without IPv6 has one address for the name.
     let peers = try (try? Peers("/ip6/::1/\(way)")) ?? Peers("/ip4/127.0.0.1/\(way)")
@@ -73,7 +76,9 @@ struct HostTests {
     #expect(answer == "connected")
   }
 
-  @Test("A ping comes back; a protocol that is not served is refused", arguments: [tcp, quic])
+  @Test(
+    "A ping comes back; a protocol that is not served is refused",
+    arguments: [tcp, quic, webTransport])
   func ping(way: String) throws {
     let peers = try Peers(way)
     let answer = peers.ask(peers.address) { link, tell in
@@ -101,7 +106,7 @@ struct HostTests {
     let reason = way == tcp ? "connecting to 127.0.0.1:" : "the peer does not answer"
     #expect(gone.hasPrefix(reason), "\(gone)")
     let strange = peers.ask(try Multiaddr("/ip4/127.0.0.1/udp/1/quic")) { _, _ in }
-    #expect(strange.hasSuffix("is not an address over plain TCP or QUIC version 1"))
+    #expect(strange.hasSuffix("is not an address over plain TCP, QUIC version 1 or WebTransport"))
   }
 
   @Test("A server of the hash table keeps no address that takes a look-up")
@@ -131,7 +136,7 @@ struct HostTests {
     #expect(answer == "[[/ip4/127.0.0.1/tcp/9]]")
   }
 
-  @Test("A connection's end is told to its streams", arguments: [tcp, quic])
+  @Test("A connection's end is told to its streams", arguments: [tcp, quic, webTransport])
   func ends(way: String) throws {
     let peers = try Peers(way)
     let answer = peers.ask(peers.address) { link, tell in

@@ -41,6 +41,23 @@ struct SidecarSettingsTests {
     #expect("\(got)" == name)
   }
 
+  @Test(
+    "WebTransport listens where it is named, else where QUIC does, else on the TCP port's number",
+    arguments: [
+      ("tcp/1,udp/2/quic-v1", "tcp/1,udp/2/quic-v1,udp/2/quic-v1/webtransport"),
+      ("tcp/1", "tcp/1,udp/1/quic-v1/webtransport"),
+      ("udp/2/quic-v1,udp/3/quic-v1/webtransport", "udp/2/quic-v1,udp/3/quic-v1/webtransport"),
+    ])
+  func webTransport(given: String, listened: String) throws {
+    func whole(_ list: String) -> [String] { list.split(separator: ",").map { "/ip6/::1/\($0)" } }
+    let variables = ["AGENTANYCAST_LISTEN_ADDRS": whole(given).joined(separator: ",")]
+    let on = try read(["--enable-webtransport"], variables)
+    #expect(on.listens.map(\.description) == whole(listened))
+    let off = try read([], variables)
+    #expect(off.listens.allSatisfy { $0.webTransport == nil })
+    #expect(off.warnings.count == (given.hasSuffix("webtransport") ? 1 : 0))
+  }
+
   @Test("The SDK's command line is taken, in Go's ways of writing flags")
   func commandLine() throws {
     let settings = try read(

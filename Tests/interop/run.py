@@ -63,6 +63,7 @@ TESTS = [
     ("p2p-relay", ["p2p_relay.py"], (240, 240), "circuits through relays: ours, go-libp2p's and py-libp2p's, in all roles"),
     ("p2p-nat", ["p2p_nat.py"], (60, 60), "agents behind NATs find each other, and a direct way"),
     ("p2p-peers", ["p2p_peers.py"], (180, 180), "our libp2p with go-libp2p and py-libp2p: identify, ping, streams, hash table"),
+    ("p2p-webtransport", ["p2p_webtransport.py"], (180, 180), "WebTransport with kubo and Chromium; certificates rotate"),
     ("p2p-hostile", ["p2p_hostile.py"], (120, 120), "garbage, stalls and 10,000 streams: others' pings, and memory"),
     ("task-storm", ["task_storm.py"], (120, 3600), "tasks over relays while daemons and relays are killed: each ends once"),
     ("task-artifact", ["task_artifact.py"], (60, 300), "1 GiB from agent to agent, and both daemons stay small"),

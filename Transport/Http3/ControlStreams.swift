@@ -11,15 +11,22 @@ struct ControlStreams {
   }
 
   /// The start of this side's control stream. SETTINGS_MAX_FIELD_SECTION_SIZE is the only setting; QPACK's table stays at 0.
-  static let opening =
-    varint(Kind.control.rawValue)
-    + FrameType.settings.frame([6] + varint(UInt64(Limits.headerListBytes)))
+  static let opening = opening(enabling: [])
+
+  /// The same with further settings, each of value 1.
+  static func opening(enabling settings: [UInt64]) -> [UInt8] {
+    let size: [UInt8] = [6] + varint(UInt64(Limits.headerListBytes))
+    return varint(Kind.control.rawValue)
+      + FrameType.settings.frame(size + settings.flatMap { varint($0) + [1] })
+  }
 
   private let isServer: Bool
   private var streams: [Int64: Incoming] = [:]
   private var frames = FrameReader()
   private var payload: [UInt8] = []
   private(set) var hasSettings = false
+  /// The peer's settings by identifier.
+  private(set) var settings: [UInt64: UInt64] = [:]
   /// The id in the peer's last GOAWAY.
   private(set) var goaway: UInt64?
 
@@ -57,9 +64,10 @@ struct ControlStreams {
       guard let numbers = try collect(piece) else { return }
       guard numbers.count.isMultiple(of: 2) else { throw .frameError }
       // HTTP/2's settings are errors, and so is a repeated one.
-      var seen: Set<UInt64> = [0, 2, 3, 4, 5]
-      for at in stride(from: 0, to: numbers.count, by: 2) where !seen.insert(numbers[at]).inserted {
-        throw .settingsError
+      for at in stride(from: 0, to: numbers.count, by: 2) {
+        guard ![0, 2, 3, 4, 5].contains(numbers[at]),
+          settings.updateValue(numbers[at + 1], forKey: numbers[at]) == nil
+        else { throw .settingsError }
       }
       hasSettings = true
     case .goaway:

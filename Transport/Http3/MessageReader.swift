@@ -17,13 +17,18 @@ struct MessageReader {
   ]
 
   private let isRequest: Bool
+  private let allowsExtendedConnect: Bool
   private var frames = FrameReader()
   private var stage = Stage.headers
   private var section: [UInt8] = []
   /// Bytes that a request's `content-length` still promises.
   private var expected: Int?
 
-  init(isRequest: Bool) { self.isRequest = isRequest }
+  /// `allowsExtendedConnect`: a CONNECT request may have `:protocol` (RFC 9220).
+  init(isRequest: Bool, allowsExtendedConnect: Bool = false) {
+    self.isRequest = isRequest
+    self.allowsExtendedConnect = allowsExtendedConnect
+  }
 
   /// Bytes of an incomplete HEADERS frame.
   var bufferedBytes: Int { section.count }
@@ -71,6 +76,9 @@ struct MessageReader {
     var missing: [String] = []
     if stage == .headers {
       missing = isRequest ? [":method", ":scheme", ":path", ":authority"] : [":status"]
+    }
+    if opensRequest, allowsExtendedConnect, fields[":method"] == "CONNECT" {
+      missing.append(":protocol")
     }
     var sawRegular = false
     for (name, value) in fields.list {

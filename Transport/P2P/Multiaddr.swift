@@ -1,6 +1,12 @@
 internal import Base
 internal import BaseCrypto
 
+/// What a direct connection runs over. The raw value is the label in metrics.
+public enum PeerTransport: String, CaseIterable, Sendable {
+  case tcp, quic
+  case webTransport = "webtransport"
+}
+
 /// An address as libp2p writes it: protocols with their values, the outermost last, as `/ip4/127.0.0.1/tcp/4001/p2p/ID`.
 public struct Multiaddr: Hashable, Sendable, CustomStringConvertible {
   /// One protocol and the bytes of its value.
@@ -207,6 +213,35 @@ public struct Multiaddr: Hashable, Sendable, CustomStringConvertible {
     let way = parts.last?.code == .p2p ? parts.dropLast() : parts[...]
     guard way.count == 3, way[1].code == .udp, way[2].code == .quicV1 else { return nil }
     return Self.host(way[0]).map { ($0, UInt16(bigEndianBytes: way[1].value)) }
+  }
+
+  /// Host and port, when the address is WebTransport, with or without a server name, certificate hashes and a peer.
+  public var webTransport: (host: String, port: UInt16)? {
+    var codes = parts.dropFirst().map(\.code)
+    if codes.last == .p2p { codes.removeLast() }
+    while codes.last == .certhash { codes.removeLast() }
+    guard codes == [.udp, .quicV1, .webtransport] || codes == [.udp, .quicV1, .sni, .webtransport]
+    else { return nil }
+    return Self.host(parts[0]).map { ($0, UInt16(bigEndianBytes: parts[1].value)) }
+  }
+
+  public var certificateHashes: [CertificateHash] {
+    parts.filter { $0.code == .certhash }.map { CertificateHash(multihash: $0.value) }
+  }
+
+  /// nil for an address through a relay, and for transports that are not spoken here.
+  public var transport: PeerTransport? {
+    tcp != nil ? .tcp : quic != nil ? .quic : webTransport != nil ? .webTransport : nil
+  }
+
+  /// Host and port, when the address has a `transport`.
+  public var place: (host: String, port: UInt16)? { tcp ?? quic ?? webTransport }
+
+  /// The same address at another IP address; nil when `host` is none.
+  public func at(host: String) -> Multiaddr? {
+    guard let bytes = HostAddress.bytes(host) else { return nil }
+    let first = Part(code: bytes.count == 4 ? .ip4 : .ip6, value: bytes)
+    return try? Multiaddr([first] + parts.dropFirst())
   }
 
   private static func host(_ part: Part) -> String? {

@@ -8,6 +8,8 @@ public struct NoisePayload: Hashable, Sendable {
   public var signature: [UInt8]
   /// Protocols for many streams over one connection, the best first; empty: they are agreed on later.
   public var muxers: [String]
+  /// The certificates of a WebTransport listener.
+  public var certificateHashes: [CertificateHash] = []
 
   /// `noiseKey`: the X25519 key that this side uses in the handshake.
   public init(_ identity: PeerIdentity, noiseKey: [UInt8], muxers: [String]) {
@@ -25,8 +27,9 @@ public struct NoisePayload: Hashable, Sendable {
     self.key = try PeerKey(encoded: key)
     self.signature = signature
     muxers = []
-    guard let extensions = fields.bytes(4) else { return }
-    for name in try ProtoFields(extensions, "Noise").all(2) {
+    let extensions = try ProtoFields(fields.bytes(4) ?? [], "Noise")
+    certificateHashes = extensions.all(1).map(CertificateHash.init(multihash:))
+    for name in extensions.all(2) {
       guard let text = String(validating: name, as: UTF8.self) else { throw .malformed("Noise") }
       muxers.append(text)
     }
@@ -36,8 +39,9 @@ public struct NoisePayload: Hashable, Sendable {
     var writer = ByteWriter()
     writer.append(field: 1, key.encoded)
     writer.append(field: 2, signature)
-    if !muxers.isEmpty {
+    if !muxers.isEmpty || !certificateHashes.isEmpty {
       var extensions = ByteWriter()
+      for hash in certificateHashes { extensions.append(field: 1, hash.bytes) }
       for name in muxers { extensions.append(field: 2, Array(name.utf8)) }
       writer.append(field: 4, extensions.array)
     }

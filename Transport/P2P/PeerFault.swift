@@ -11,6 +11,8 @@ public enum PeerFault: Error, Hashable, Sendable, CustomStringConvertible {
   case wrongPeer(PeerID)
   /// The two sides have no protocol in common; the text says for what.
   case nothingInCommon(String)
+  /// A WebTransport listener does not list every certificate hash of the dialled address.
+  case unconfirmedCertificate
   case silent
   case goneAway
 
@@ -24,6 +26,7 @@ public enum PeerFault: Error, Hashable, Sendable, CustomStringConvertible {
     case .notGenuine: "the connection was changed on its way, or its peer does not own its key"
     case .wrongPeer(let id): "peer \(id) answers in place of the one that was called"
     case .nothingInCommon(let name): "the peer offers no \(name) that is known here"
+    case .unconfirmedCertificate: "the peer does not confirm every certhash of the address"
     case .silent: "the peer does not answer"
     case .goneAway: "the peer takes no more streams"
     }

@@ -7,27 +7,31 @@ extension PeerHost {
   /// for each of them; loopback comes last.
   public var addresses: [Multiaddr] {
     var all = announced
-    let places = listeners.map { ($0.endpoint, false) } + quicPlaces.map { ($0, true) }
-    for (endpoint, isQuic) in places {
+    for (endpoint, transport) in places {
       guard case .tcp(let host, let port) = endpoint else { continue }
       let isOpen = host == "0.0.0.0" || host == "::"
       let hosts =
         isOpen ? ownAddresses().filter { host == "::" || !$0.contains(":") } : [host]
       for host in hosts {
-        let text = Self.text(.tcp(host: host, port: port), isQuic: isQuic)
+        let text = Self.text(.tcp(host: host, port: port), over: transport)
         if let address = try? Multiaddr(text), !all.contains(address) { all.append(address) }
       }
     }
-    return all + relays.values.flatMap(\.addresses)
+    return all.map(withCertificateHashes) + relays.values.flatMap(\.addresses)
   }
 
   /// Where this peer listens, at a host that others see it at: a NAT mostly keeps a port that is free.
   func listening(at host: String) -> [Multiaddr] {
-    let places = listeners.map { ($0.endpoint, false) } + quicPlaces.map { ($0, true) }
-    return places.compactMap { endpoint, isQuic in
+    places.compactMap { endpoint, transport in
       guard case .tcp(let own, let port) = endpoint, !Endpoint.tcp(host: own, port: 0).isLocal
       else { return nil }
-      return try? Multiaddr(Self.text(.tcp(host: host, port: port), isQuic: isQuic))
+      return try? Multiaddr(Self.text(.tcp(host: host, port: port), over: transport))
     }
+  }
+
+  /// WebTransport comes last: peers dial in this order, and its handshake takes the most round trips.
+  private var places: [(endpoint: Endpoint, transport: PeerTransport)] {
+    listeners.map { ($0.endpoint, .tcp) } + datagramPlaces.filter { $0.transport == .quic }
+      + datagramPlaces.filter { $0.transport == .webTransport }
   }
 }

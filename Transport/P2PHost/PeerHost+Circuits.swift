@@ -9,9 +9,7 @@ extension PeerHost {
   public func listen(
     through address: Multiaddr, _ changed: @escaping (String?) -> Void
   ) throws(PeerFault) -> RelayedListener {
-    guard let id = address.peer, address.tcp != nil || address.quic != nil else {
-      throw .badAddress
-    }
+    guard let id = address.peer, address.transport != nil else { throw .badAddress }
     relays[id]?.close()
     let listener = RelayedListener(self, at: address, id, changed)
     relays[id] = listener

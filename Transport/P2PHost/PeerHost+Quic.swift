@@ -1,26 +1,50 @@
 internal import Base
+internal import Http3
 public import Loop
 internal import P2P
 internal import Quic
 
 extension PeerHost {
-  /// Listens at a UDP address, as `/ip4/0.0.0.0/udp/4001/quic-v1`; port 0: any. Returns it with its port.
-  func listen(overQuic place: (host: String, port: UInt16)) throws -> Multiaddr {
-    let socket = try ListenSocket(datagrams: DatagramAddress(host: place.host, port: place.port))
-    try listen(overQuic: socket)
-    return try Multiaddr(Self.text(socket.endpoint, isQuic: true))
+  /// Listens at a UDP address, as `/ip4/0.0.0.0/udp/4001/quic-v1`; port 0: any. Returns it with its port. QUIC and WebTransport
+  /// at the same address share one socket.
+  func listen(at place: (host: String, port: UInt16), over transport: PeerTransport) throws
+    -> Multiaddr
+  {
+    let wanted = try DatagramAddress(host: place.host, port: place.port)
+    let endpoint =
+      try endpoints.first { canShare($0.address, at: place, with: transport) }
+      ?? makeEndpoint(ListenSocket(datagrams: wanted))
+    if transport == .webTransport { try serveWebTransport(on: endpoint) }
+    let bound = Self.place(of: endpoint.address)
+    datagramPlaces.append((bound, transport))
+    if connections > 0 { tellPeers() }
+    return withCertificateHashes(try Multiaddr(Self.text(bound, over: transport)))
+  }
+
+  /// True when a socket listens at the place, and for the other transport only.
+  private func canShare(
+    _ bound: DatagramAddress, at place: (host: String, port: UInt16), with transport: PeerTransport
+  ) -> Bool {
+    let port = place.port == 0 ? bound.port : place.port
+    let served = datagramPlaces.filter { $0.endpoint == Self.place(of: bound) }
+    return (try? DatagramAddress(host: place.host, port: port)) == bound
+      && served.count == 1 && served[0].transport != transport
+  }
+
+  private static func place(of address: DatagramAddress) -> Endpoint {
+    Endpoint(address.description) ?? .tcp(host: "", port: address.port)
   }
 
   /// Listens over QUIC on a socket that is bound already.
   public func listen(overQuic socket: ListenSocket) throws {
     _ = try makeEndpoint(socket)
-    quicPlaces.append(socket.endpoint)
+    datagramPlaces.append((socket.endpoint, .quic))
     if connections > 0 { tellPeers() }
   }
 
   /// Looks a name up, and calls its addresses in turn.
   func dial(
-    overQuicByName place: (host: String, port: UInt16), expecting peer: PeerID?,
+    _ address: Multiaddr, lookingUp place: (host: String, port: UInt16),
     _ ready: @escaping (PeerLink?, String) -> Void
   ) {
     do throws(SocketError) {
@@ -34,22 +58,19 @@ extension PeerHost {
       switch answer {
       case .failure(let error): ready(nil, error.description)
       case .success(let found):
-        let addresses = DialPlan(found).addresses.compactMap { host in
-          let text = Self.text(.tcp(host: host, port: place.port), isQuic: true)
-          return try? Multiaddr(text + (peer.map { "/p2p/\($0)" } ?? ""))
-        }
+        let addresses = DialPlan(found).addresses.compactMap { address.at(host: $0) }
         PeerCall(self, addresses) { ready($0, $1 ?? "") }.begin()
       }
     }
   }
 
-  /// Connects over QUIC to an IP address, from the socket of a listener: the peer sees where this one can be called.
+  /// Connects over QUIC or WebTransport to an IP address, from a listener's socket: the peer sees where this one can be called.
   func dial(
-    overQuic place: (host: String, port: UInt16), expecting peer: PeerID?,
+    _ target: Multiaddr, overQuic place: (host: String, port: UInt16),
     _ ready: @escaping (PeerLink?, String) -> Void
   ) {
     var made: PeerLink?
-    let streams = QuicStreams(served, isDialer: true)
+    let streams = QuicStreams(served, isDialer: true, over: target.transport ?? .quic)
     let link = makeLink(streams, isDialer: true) { reason in
       ready(reason == nil ? made : nil, reason ?? "")
       made = nil
@@ -62,7 +83,12 @@ extension PeerHost {
         ?? makeEndpoint(
           ListenSocket(
             datagrams: DatagramAddress(host: address.isV6 ? "::" : "0.0.0.0", port: 0)))
-      try endpoint.dial(address, QuicCarrier(link, streams, expecting: peer))
+      if streams.transport == .quic {
+        try endpoint.dial(address, QuicCarrier(link, streams, expecting: target.peer))
+      } else {
+        let carrier = webTransportCarrier(to: target, at: address, link, streams)
+        try endpoint.dial(address, profile: .webTransport, carrier)
+      }
     } catch {
       made = nil
       drop(link)

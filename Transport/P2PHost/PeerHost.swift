@@ -4,8 +4,8 @@ public import Loop
 public import P2P
 internal import Quic
 
-/// A libp2p peer over TCP and QUIC: listens, dials, and answers identify and ping. It lives on one loop, and is used on its
-/// thread unless a function says otherwise.
+/// A libp2p peer over TCP, QUIC and WebTransport: listens, dials, and answers identify and ping. It lives on one loop, and is
+/// used on its thread unless a function says otherwise.
 public final class PeerHost: @unchecked Sendable {
   /// Makes the driver of a stream that a peer has opened.
   public typealias Maker = (PeerLink) -> PeerStreamDriver
@@ -27,8 +27,13 @@ public final class PeerHost: @unchecked Sendable {
   private var ownPort: UInt16?
   /// UDP sockets with connections over QUIC, and their certificate.
   var endpoints: [QuicEndpoint] = []
-  var quicPlaces: [Endpoint] = []
   var certificate: QuicCertificate?
+  /// The addresses of those sockets that are told to peers. One socket may serve both transports.
+  var datagramPlaces: [(endpoint: Endpoint, transport: PeerTransport)] = []
+  /// nil: this peer does not listen over WebTransport.
+  var webCertificates: WebTransportCertificates?
+  /// The WebTransport addresses have new certificate hashes. Connected peers are told by the host.
+  public var onCertificateRotation: (() -> Void)?
   /// The relays where this peer can be reached.
   var relays: [PeerID: RelayedListener] = [:]
   /// A peer has proved who it is; and it is gone, with the reason. Neither is told of connections that serve a circuit or a
@@ -76,10 +81,13 @@ public final class PeerHost: @unchecked Sendable {
   /// Between pings of a connection over TCP. A dead one is noticed within twice this time.
   public var pingInterval = Interval.seconds(Limits.p2pPingSeconds)
 
-  /// Listens at an address over plain TCP or QUIC; port 0: any. Returns the address with its port and this peer's id.
+  /// Listens at an address over plain TCP, QUIC or WebTransport; port 0: any. Returns the address with its port, its
+  /// certificate hashes and this peer's id.
   public func listen(at address: Multiaddr) throws -> Multiaddr {
-    if let place = address.quic { return try listen(overQuic: place).adding(.p2p, id.bytes) }
-    guard let place = address.tcp else { throw PeerFault.badAddress }
+    guard let place = address.place, let transport = address.transport,
+      address.certificateHashes.isEmpty
+    else { throw PeerFault.badAddress }
+    if transport != .tcp { return try listen(at: place, over: transport).adding(.p2p, id.bytes) }
     let socket = try ListenSocket(.tcp(host: place.host, port: place.port))
     socket.sharePort()
     if case .tcp(_, let port) = socket.endpoint { ownPort = ownPort ?? port }
@@ -97,7 +105,7 @@ public final class PeerHost: @unchecked Sendable {
     return listener
   }
 
-  /// Connects to an address over plain TCP or QUIC, or through a relay to a peer behind it
+  /// Connects to an address over plain TCP, QUIC or WebTransport, or through a relay to a peer behind it
   /// (`…/p2p/RELAY/p2p-circuit/p2p/PEER`). When the address names a peer, no other one will do. `ready` is called once: with the
   /// connection, or with the reason that there is none.
   public func dial(_ address: Multiaddr, _ ready: @escaping (PeerLink?, String) -> Void) {
@@ -124,12 +132,16 @@ public final class PeerHost: @unchecked Sendable {
       guard let peer = circuit.peer else { return ready(nil, "\(address) names no peer") }
       return dial(peer, through: circuit.relay, ready)
     }
-    if let place = address.quic {
-      if address.hasName { return dial(overQuicByName: place, expecting: address.peer, ready) }
-      return dial(overQuic: place, expecting: address.peer, ready)
+    if address.webTransport != nil, address.certificateHashes.isEmpty {
+      return ready(nil, "\(address) has no certhash, which WebTransport requires")
+    }
+    if let place = address.quic ?? address.webTransport {
+      if address.hasName { return dial(address, lookingUp: place, ready) }
+      return dial(address, overQuic: place, ready)
     }
     guard let place = address.tcp else {
-      return ready(nil, "\(address) is not an address over plain TCP or QUIC version 1")
+      return ready(
+        nil, "\(address) is not an address over plain TCP, QUIC version 1 or WebTransport")
     }
     guard hasRoom else { return ready(nil, "too many connections") }
     var made: PeerLink?
@@ -168,7 +180,7 @@ public final class PeerHost: @unchecked Sendable {
     listeners = []
     for link in Array(links.values) { link.close() }
     for endpoint in endpoints { endpoint.close() }
-    (endpoints, quicPlaces) = ([], [])
+    (endpoints, datagramPlaces, webCertificates) = ([], [], nil)
   }
 
   /// Tells all peers what this one is, once for all changes of the next moment.
@@ -194,11 +206,15 @@ public final class PeerHost: @unchecked Sendable {
     expecting peer: PeerID?, isDialer: Bool, through relay: PeerID? = nil,
     limit: CircuitLimit = .none, _ ready: ((String?) -> Void)?
   ) -> PeerLink {
-    let start = PeerConnection.Start(
+    let engine = PeerConnection(start(isDialer: isDialer, expecting: peer))
+    return makeLink(engine, isDialer: isDialer, through: relay, limit: limit, ready)
+  }
+
+  /// The keys for one Noise handshake.
+  func start(isDialer: Bool, expecting peer: PeerID?) -> PeerConnection.Start {
+    PeerConnection.Start(
       identity: identity, isDialer: isDialer, expected: peer, protocols: served,
       noiseKey: noiseKey, ephemeral: .generate())
-    return makeLink(
-      PeerConnection(start), isDialer: isDialer, through: relay, limit: limit, ready)
   }
 
   func makeLink(
@@ -278,10 +294,14 @@ public final class PeerHost: @unchecked Sendable {
     return said
   }
 
-  static func text(_ endpoint: Endpoint, isQuic: Bool = false) -> String {
+  static func text(_ endpoint: Endpoint, over transport: PeerTransport = .tcp) -> String {
     guard case .tcp(var host, let port) = endpoint else { return "" }
     if host == "localhost" { host = "127.0.0.1" }
     let place = (host.contains(":") ? "/ip6/" : "/ip4/") + host
-    return place + (isQuic ? "/udp/\(port)/quic-v1" : "/tcp/\(port)")
+    return switch transport {
+    case .tcp: "\(place)/tcp/\(port)"
+    case .quic: "\(place)/udp/\(port)/quic-v1"
+    case .webTransport: "\(place)/udp/\(port)/quic-v1/webtransport"
+    }
   }
 }

@@ -19,9 +19,9 @@ public final class PeerLink {
   /// The relay that the connection goes through; nil: it is direct.
   public let relay: PeerID?
   /// This side has called.
-  let isDialer: Bool
-  /// The connection runs over QUIC.
-  public let isQuic: Bool
+  public let isDialer: Bool
+  /// `tcp` also for a connection through a relay, which has Noise and yamux as well.
+  public let transport: PeerTransport
   /// What the relay lets through.
   public let limit: CircuitLimit
   /// The connection serves circuits or questions alone, and ends with the last of them.
@@ -50,7 +50,7 @@ public final class PeerLink {
     self.host = host
     self.engine = engine
     self.isDialer = isDialer
-    isQuic = engine is QuicStreams
+    transport = (engine as? QuicStreams)?.transport ?? .tcp
     self.number = number
     self.relay = relay
     self.limit = limit
@@ -69,7 +69,7 @@ public final class PeerLink {
 
   /// The same as libp2p writes it.
   var seen: Multiaddr? {
-    Endpoint(address.text).flatMap { try? Multiaddr(PeerHost.text($0, isQuic: isQuic)) }
+    Endpoint(address.text).flatMap { try? Multiaddr(PeerHost.text($0, over: transport)) }
   }
 
   /// nil until the peer has proved who it is.

@@ -2,11 +2,11 @@ internal import P2P
 internal import Quic
 
 /// Carries a connection to a peer over QUIC.
-final class QuicCarrier: QuicDriver, LinkCarrier {
-  private let link: PeerLink
-  private let streams: QuicStreams
+class QuicCarrier: QuicDriver, LinkCarrier {
+  let link: PeerLink
+  let streams: QuicStreams
   private let expected: PeerID?
-  private var isClosed = false
+  private(set) var isClosed = false
 
   init(_ link: PeerLink, _ streams: QuicStreams, expecting peer: PeerID?) {
     self.link = link
@@ -38,10 +38,15 @@ final class QuicCarrier: QuicDriver, LinkCarrier {
   }
 
   override func receive(_ events: [QuicEvent]) {
+    if let connection { for case .ready in events { link.receiveOpened(from: connection.peer) } }
+    deliver(events)
+  }
+
+  /// Passes on the events of an authenticated connection, or its end.
+  final func deliver(_ events: [QuicEvent]) {
     streams.connection = connection
     var told: [PeerConnection.Event] = []
     for event in events {
-      if case .ready = event, let connection { link.receiveOpened(from: connection.peer) }
       if case .closed(let reason) = event {
         link.receive(told)
         if !isClosed {

@@ -1,4 +1,5 @@
 internal import Base
+internal import Http3
 internal import P2P
 internal import Quic
 
@@ -6,24 +7,30 @@ internal import Quic
 final class QuicStreams: PeerEngine {
   /// nil once the connection is over.
   weak var connection: QuicConnection?
+  /// Over WebTransport: opens the streams. Used only while there is a `connection`.
+  var session: WebTransportSession?
+  let transport: PeerTransport
   var peer: PeerID?
   var now = Instant.zero
   var protocols: Set<String>
   private let isDialer: Bool
   private var talks = StreamTalks()
 
-  init(_ protocols: Set<String>, isDialer: Bool) {
+  init(_ protocols: Set<String>, isDialer: Bool, over transport: PeerTransport = .quic) {
+    self.transport = transport
     self.protocols = protocols
     self.isDialer = isDialer
   }
 
-  var isReady: Bool { connection?.isOpen ?? false }
+  var isReady: Bool { peer != nil && connection?.isOpen == true }
   var openStreams: Int { connection?.openStreams ?? 0 }
+  private var resetCode: UInt64 { transport == .quic ? 0 : WebTransportSession.resetCode }
 
   // MARK: from the host
 
   func open(_ protocols: [String]) throws(PeerFault) -> StreamID {
-    guard let connection, let made = try? connection.openStream(), let id = StreamID(exactly: made)
+    guard let connection, let made = try? session?.openStream() ?? connection.openStream(),
+      let id = StreamID(exactly: made)
     else { throw .tooMuch("streams") }
     say(talks.propose(protocols, on: id), on: id)
     return id
@@ -39,7 +46,7 @@ final class QuicStreams: PeerEngine {
 
   func reset(_ id: StreamID) {
     talks.end(id)
-    connection?.reset(Int64(id))
+    connection?.reset(Int64(id), code: resetCode)
   }
 
   /// Gives up streams that have no protocol after all that time. QUIC itself notices a silent peer.
@@ -76,7 +83,7 @@ final class QuicStreams: PeerEngine {
     case .reset(let long, _):
       let id = StreamID(truncatingIfNeeded: long)
       if !talks.contains(id) {
-        connection?.reset(long)
+        connection?.reset(long, code: resetCode)
         events.append(.reset(id))
       } else {
         giveUp(id, &events)

@@ -35,7 +35,7 @@ final class Reachability {
   private func ask(_ link: PeerLink) {
     guard Self.canAsk(link), let peer = link.peer, let said = link.identify else { return }
     // Behind a NAT that forwards ports, only the others know the host's address.
-    let seen = (said.observed?.tcp ?? said.observed?.quic)?.host
+    let seen = said.observed?.place?.host
     let places = host.addresses + (seen.map { host.listening(at: $0) } ?? [])
     var unique: [Multiaddr] = []
     for place in places where place.tcp != nil && !unique.contains(place) { unique.append(place) }

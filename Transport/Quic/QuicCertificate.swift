@@ -69,18 +69,25 @@ public final class QuicCertificate: @unchecked Sendable {
 public struct PeerCertificate {
   /// SubjectPublicKeyInfo.
   public let publicKey: [UInt8]
-  private let der: [UInt8]
+  public let der: [UInt8]
+  /// From the start of its validity to the end.
+  public let validitySeconds: Int64
+  public let isRsa: Bool
 
   /// - Throws: when it does not parse, its own signature is wrong, or its time is not now.
   init(der: [UInt8]) throws(QuicFault) {
     self.der = der
-    publicKey = try PeerCertificate.read(der) { certificate throws(QuicFault) in
+    (publicKey, validitySeconds, isRsa) = try Self.read(der) { certificate throws(QuicFault) in
       let now = time(nil)
-      guard gnutls_x509_crt_get_activation_time(certificate) <= now,
-        gnutls_x509_crt_get_expiration_time(certificate) >= now
-      else { throw QuicFault("the peer's certificate is not valid at this time") }
+      let start = gnutls_x509_crt_get_activation_time(certificate)
+      let end = gnutls_x509_crt_get_expiration_time(certificate)
+      guard start <= now, end >= now else {
+        throw QuicFault("the peer's certificate is not valid at this time")
+      }
       try PeerCertificate.checkSignature(certificate, der)
-      return try PeerCertificate.publicKey(of: certificate)
+      let algorithm = gnutls_x509_crt_get_pk_algorithm(certificate, nil)
+      let isRsa = [GNUTLS_PK_RSA, GNUTLS_PK_RSA_PSS].contains { $0.rawValue == algorithm }
+      return (try PeerCertificate.publicKey(of: certificate), Int64(end - start), isRsa)
     }
   }
 

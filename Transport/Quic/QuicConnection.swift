@@ -8,9 +8,10 @@ public final class QuicConnection {
 
   let endpoint: QuicEndpoint
   private(set) var state = State.handshaking
-  let driver: QuicDriver
-  private var core: OpaquePointer?
-  private var tls: QuicTls?
+  var driver: QuicDriver
+  var profile: QuicProfile
+  private(set) var core: OpaquePointer?
+  private(set) var tls: QuicTls?
   private let reference = UnsafeMutablePointer<ngtcp2_crypto_conn_ref>.allocate(capacity: 1)
   private let path = UnsafeMutablePointer<ngtcp2_path_storage>.allocate(capacity: 1)
   /// `route` in the library's form.
@@ -56,14 +57,15 @@ public final class QuicConnection {
   /// - Parameter first: the packet's header when a peer connects; nil dials.
   init(
     _ endpoint: QuicEndpoint, _ route: DatagramPath, _ driver: QuicDriver,
-    accepting first: AcceptedPacket?, serverName: String? = nil
+    accepting first: AcceptedPacket?, serverName: String? = nil, profile: QuicProfile
   ) throws(QuicFault) {
     self.endpoint = endpoint
     self.route = route
     validated = route.remote
     dialled = first == nil ? route.remote : nil
     self.driver = driver
-    packetBytes = endpoint.profile.packetBytes
+    self.profile = profile
+    packetBytes = profile.packetBytes
     ngtcp2_path_storage_zero(path)
     lastPath.initialize(to: ngtcp2_path_storage())
     ngtcp2_path_storage_zero(lastPath)
@@ -73,10 +75,10 @@ public final class QuicConnection {
         user_data: Unmanaged.passUnretained(self).toOpaque()))
     driver.link = .passUnretained(self)
     var own = ConnectionName.random(endpoint.lane)
-    let code = QuicSetup.make(
-      &core, endpoint, route, &own, accepting: first, Unmanaged.passUnretained(self).toOpaque())
+    let user = Unmanaged.passUnretained(self).toOpaque()
+    let code = QuicSetup.make(&core, endpoint, profile, route, &own, accepting: first, user)
     guard code == 0 else { throw QuicFault("making a connection", ngtcp2: code) }
-    tls = try QuicTls(endpoint, isServer: first != nil, serverName: serverName, reference)
+    tls = try QuicTls(endpoint, profile, isServer: first != nil, serverName: serverName, reference)
     ngtcp2_conn_set_tls_native_handle(core, UnsafeMutableRawPointer(tls?.session))
     endpoint.add(ConnectionName(own), self)
     if let first { endpoint.add(first.destination, self) }
@@ -149,7 +151,7 @@ public final class QuicConnection {
 
   /// Turns PINGs on a silent connection on or off. They are on after the handshake.
   public func setKeepalive(_ isOn: Bool) {
-    var pause = UInt64(endpoint.profile.keepalive.nanoseconds)
+    var pause = UInt64(profile.keepalive.nanoseconds)
     if let idle = ngtcp2_conn_get_remote_transport_params(core)?.pointee.max_idle_timeout, idle > 0
     {
       pause = min(pause, max(idle / 2, 500_000_000))
@@ -196,7 +198,7 @@ public final class QuicConnection {
   public func close(_ reason: String = "closed here", code: UInt64? = nil) {
     var error = ngtcp2_connection_close_error()
     ngtcp2_connection_close_error_set_application_error(
-      &error, code ?? endpoint.profile.closeCode, nil, 0)
+      &error, code ?? profile.closeCode, nil, 0)
     end(reason, telling: &error)
   }
 
@@ -342,7 +344,7 @@ public final class QuicConnection {
     }
     batch.send()
     let after = statistics
-    if state == .open, endpoint.profile.repeatsPackets {
+    if state == .open, profile.repeatsPackets {
       repeatPackets(copies, before.bytes_in_flight, after)
     }
     setTimer()

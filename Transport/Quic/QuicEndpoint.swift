@@ -20,7 +20,9 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
   var isRefusing = false
   /// Closes the connections in order when the loop stops, so that peers need no timeout.
   public var closesWithLoop = false
-  private let maker: Maker?
+  let maker: Maker?
+  /// Accepted beside the protocol of `profile`, if there is a `maker`.
+  public var secondService: QuicService?
   /// Connections by the names that packets give them: each has several.
   private var table: [ConnectionName: QuicConnection] = [:]
   private var open: [ObjectIdentifier: QuicConnection] = [:]
@@ -80,12 +82,15 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
   public var connections: Int { open.count }
 
   /// Begins to connect. The driver hears `ready` or `closed`. `serverName`: the name that a trusted certificate must have.
+  /// `profile`: in place of the endpoint's.
   @discardableResult public func dial(
-    _ address: DatagramAddress, serverName: String? = nil, _ driver: QuicDriver
+    _ address: DatagramAddress, serverName: String? = nil, profile: QuicProfile? = nil,
+    _ driver: QuicDriver
   ) throws(QuicFault) -> QuicConnection {
-    guard open.count < profile.connections else { throw QuicFault("too many connections") }
+    guard open.count < self.profile.connections else { throw QuicFault("too many connections") }
     let path = DatagramPath(local: self.address, remote: address)
-    let connection = try QuicConnection(self, path, driver, accepting: nil, serverName: serverName)
+    let connection = try QuicConnection(
+      self, path, driver, accepting: nil, serverName: serverName, profile: profile ?? self.profile)
     dialled[address, default: []].append(connection)
     keep(connection)
     return connection
@@ -267,7 +272,9 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
     guard ngtcp2_accept(&first, start, packet.count) == 0 else { return }
     var accepted = AcceptedPacket(first)
     guard admit(&accepted, path, handshakes: unproved),
-      let connection = try? QuicConnection(self, path, maker(path.remote.peer), accepting: accepted)
+      let connection = try? QuicConnection(
+        self, path, secondService == nil ? maker(path.remote.peer) : UnselectedDriver(),
+        accepting: accepted, profile: profile)
     else { return }
     keep(connection)
     connection.receive(packet, over: path)

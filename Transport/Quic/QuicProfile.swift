@@ -8,6 +8,8 @@ public struct QuicProfile: Sendable {
   public var streams = Limits.p2pStreams
   /// Unidirectional streams that the peer may open in a connection's life.
   public var oneWayStreams = 0
+  /// Lets the peer send DATAGRAM frames (RFC 9221), which are dropped.
+  public var offersDatagrams = false
   public var streamWindowBytes = Limits.quicStreamWindowBytes
   public var windowBytes = Limits.quicWindowBytes
   /// Lets both windows grow for a fast peer.

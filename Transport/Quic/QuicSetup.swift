@@ -19,11 +19,12 @@ func quicConnection(_ session: gnutls_session_t?) -> QuicConnection {
 /// Makes the C libraries' handles of a connection.
 enum QuicSetup {
   static func make(
-    _ core: inout OpaquePointer?, _ endpoint: QuicEndpoint, _ path: DatagramPath,
-    _ own: inout ngtcp2_cid, accepting first: AcceptedPacket?, _ user: UnsafeMutableRawPointer
+    _ core: inout OpaquePointer?, _ endpoint: QuicEndpoint, _ profile: QuicProfile,
+    _ path: DatagramPath, _ own: inout ngtcp2_cid, accepting first: AcceptedPacket?,
+    _ user: UnsafeMutableRawPointer
   ) -> Int32 {
-    var settings = settings(endpoint)
-    var parameters = parameters(endpoint.profile)
+    var settings = settings(profile, at: endpoint.time)
+    var parameters = parameters(profile)
     var callbacks = callbacks(isServer: first != nil)
     return withPath(path) { way in
       guard var head = first?.head else {
@@ -51,16 +52,16 @@ enum QuicSetup {
     }
   }
 
-  private static func settings(_ endpoint: QuicEndpoint) -> ngtcp2_settings {
+  private static func settings(_ profile: QuicProfile, at time: UInt64) -> ngtcp2_settings {
     var settings = ngtcp2_settings()
     ngtcp2_settings_default_versioned(NGTCP2_SETTINGS_VERSION, &settings)
-    settings.initial_ts = endpoint.time
-    if endpoint.profile.windowsGrow {
+    settings.initial_ts = time
+    if profile.windowsGrow {
       settings.max_window = Limits.quicWindowMost
       settings.max_stream_window = Limits.quicStreamWindowMost
     }
-    settings.handshake_timeout = UInt64(endpoint.profile.handshakeTimeout.nanoseconds)
-    settings.initial_rtt = UInt64(endpoint.profile.initialRoundTrip.nanoseconds)
+    settings.handshake_timeout = UInt64(profile.handshakeTimeout.nanoseconds)
+    settings.initial_rtt = UInt64(profile.initialRoundTrip.nanoseconds)
     return settings
   }
 
@@ -70,12 +71,19 @@ enum QuicSetup {
     parameters.initial_max_stream_data_bidi_local = profile.streamWindowBytes
     parameters.initial_max_stream_data_bidi_remote = profile.streamWindowBytes
     parameters.initial_max_data = profile.windowBytes
-    parameters.initial_max_streams_bidi = UInt64(profile.streams)
-    parameters.initial_max_streams_uni = UInt64(profile.oneWayStreams)
+    setFeatures(of: profile, in: &parameters)
     parameters.initial_max_stream_data_uni = profile.streamWindowBytes
     parameters.max_idle_timeout = UInt64(profile.idleTimeout.nanoseconds)
     parameters.active_connection_id_limit = 7
     return parameters
+  }
+
+  /// Sets the kinds of streams and frames that the peer may send.
+  static func setFeatures(of profile: QuicProfile, in parameters: inout ngtcp2_transport_params) {
+    parameters.initial_max_streams_bidi = UInt64(profile.streams)
+    parameters.initial_max_streams_uni = UInt64(profile.oneWayStreams)
+    // RFC 9221 section 3 recommends this size for "any that fits a packet".
+    parameters.max_datagram_frame_size = profile.offersDatagrams ? 65_535 : 0
   }
 
   static func withPath<T>(

@@ -5,7 +5,7 @@ internal import Glibc
 final class QuicTls {
   private(set) var session: gnutls_session_t?
   /// The session points into these credentials, which a reload takes from the endpoint.
-  private let certificate: QuicCertificate
+  private var certificate: QuicCertificate
   private let serverName: String?
 
   // SAFETY: never changed after this; GnuTLS counts its references atomically.
@@ -21,7 +21,7 @@ final class QuicTls {
 
   /// `serverName`: the host name or IP address that a client expects in the server's certificate.
   init(
-    _ endpoint: QuicEndpoint, isServer: Bool, serverName: String?,
+    _ endpoint: QuicEndpoint, _ profile: QuicProfile, isServer: Bool, serverName: String?,
     _ reference: UnsafeMutablePointer<ngtcp2_crypto_conn_ref>
   ) throws(QuicFault) {
     certificate = endpoint.certificate
@@ -33,6 +33,7 @@ final class QuicTls {
     ].reduce(role) { $0 | UInt32($1.rawValue) }
     try QuicCertificate.check("making a TLS session", gnutls_init(&session, flags))
     gnutls_session_set_ptr(session, reference)
+    let second = isServer ? endpoint.secondService?.profile.protocols ?? [] : []
     try QuicCertificate.check(
       "setting TLS up", gnutls_priority_set(session, Self.priorities),
       isServer
@@ -40,7 +41,12 @@ final class QuicTls {
         : ngtcp2_crypto_gnutls_configure_client_session(session),
       gnutls_credentials_set(
         session, GNUTLS_CRD_CERTIFICATE, UnsafeMutableRawPointer(certificate.credentials)),
-      Self.setProtocols(session, endpoint.profile.protocols))
+      Self.setProtocols(session, profile.protocols + second))
+    if !second.isEmpty {
+      gnutls_handshake_set_post_client_hello_function(session) { session in
+        quicConnection(session).selectService() ? 0 : GNUTLS_E_INTERNAL_ERROR
+      }
+    }
     if isServer, certificate.isMutual {
       gnutls_certificate_server_set_request(session, GNUTLS_CERT_REQUIRE)
     }
@@ -53,6 +59,23 @@ final class QuicTls {
   }
 
   deinit { if let session { gnutls_deinit(session) } }
+
+  /// The name that ALPN has selected.
+  var selectedProtocol: String? {
+    var name = gnutls_datum_t()
+    guard gnutls_alpn_get_selected_protocol(session, &name) == 0 else { return nil }
+    return String(
+      decoding: UnsafeBufferPointer(start: name.data, count: Int(name.size)), as: UTF8.self)
+  }
+
+  /// Replaces a server's certificate before the ServerHello is written. Returns false on failure.
+  func use(_ other: QuicCertificate) -> Bool {
+    gnutls_certificate_server_set_request(
+      session, other.isMutual ? GNUTLS_CERT_REQUIRE : GNUTLS_CERT_IGNORE)
+    certificate = other
+    return gnutls_credentials_set(
+      session, GNUTLS_CRD_CERTIFICATE, UnsafeMutableRawPointer(other.credentials)) == 0
+  }
 
   /// Returns the peer's self-signed certificate.
   func peerCertificate() throws(QuicFault) -> PeerCertificate {

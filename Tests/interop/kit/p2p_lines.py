@@ -42,16 +42,16 @@ def python_peer(*arguments: str) -> Peer:
     return Peer(PROGRAMS / "python", ROOT / "Tests/interop/kit/p2p_python.py", *arguments)
 
 
-def move_out(report: Report, *, others: bool = True) -> int | None:
+def move_out(report: Report, *, others: bool = True, installer: str = "ops/dev/p2p_venv") -> int | None:
     """Goes on in a network namespace of its own, where nothing can reach another machine. Returns the exit status when
-    there can be none. `others`: other implementations are needed there."""
+    there can be none. `others`: other implementations are needed there, which `installer` brings."""
     if os.geteuid() != 0 or shutil.which("ip") is None or shutil.which("unshare") is None:
         return report.skip("NOT RUN: needs root, ip and unshare for a network namespace")
     if os.environ.get("POSTHOUSE_NET") != "1":
-        wanted = [str(ROOT / "ops/dev/p2p_venv")] if others else ["true"]
+        wanted = [str(ROOT / installer)] if others else ["true"]
         done = subprocess.run(wanted, capture_output=True, text=True)
         if done.returncode != 0:
-            return report.skip("NOT RUN: " + (done.stderr.strip().splitlines() or ["p2p_venv failed"])[-1])
+            return report.skip("NOT RUN: " + (done.stderr.strip().splitlines() or [installer + " failed"])[-1])
         if subprocess.run(["unshare", "--net", "true"], capture_output=True).returncode != 0:
             return report.skip("NOT RUN: network namespaces are not allowed here")
         os.environ["POSTHOUSE_NET"] = "1"
