@@ -12,7 +12,7 @@ package enum FlatJSON {
     for member in members {
       switch member.value {
       case .string, .integer, .bool, .null: continue
-      case .unsigned, .number, .array, .object: return nil
+      case .unsigned, .digits, .number, .array, .object: return nil
       }
     }
     return .object(members)

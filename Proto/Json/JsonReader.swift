@@ -5,8 +5,14 @@ public struct JsonBounds: Sendable {
   public var depth: Int
   /// Values, each array and object counted with its parts.
   public var values: Int
+  /// An integer outside `Int64` is read as `digits`, for JSON that is passed on. False: as the nearest `number`.
+  public var keepsDigits: Bool
 
-  public init(depth: Int = 32, values: Int = 100_000) {
+  /// The default bounds, with `keepsDigits`.
+  public static let exact = JsonBounds(keepsDigits: true)
+
+  public init(depth: Int = 32, values: Int = 100_000, keepsDigits: Bool = false) {
+    self.keepsDigits = keepsDigits
     self.depth = depth
     self.values = values
   }
@@ -169,6 +175,10 @@ public struct JsonReader {
       at += 1
       if next == UInt8(ascii: "+") || next == UInt8(ascii: "-") { at += 1 }
       guard self.digits() != nil else { return nil }
+    }
+    if whole, bounds.keepsDigits {
+      let text = String(decoding: bytes[start..<at], as: UTF8.self)
+      return Int64(text).map { .integer($0) } ?? .digits(text)
     }
     // Longer ones say nothing more.
     if at - start <= 64 {

@@ -10,6 +10,8 @@ public enum JsonValue: Equatable, Sendable {
   case integer(Int64)
   /// For writing all 64 bits; the reader gives `integer` or `number` instead.
   case unsigned(UInt64)
+  /// An integer outside `Int64`, as it was written; see `JsonBounds.keepsDigits`.
+  case digits(String)
   case number(Double)
   case string(String)
   case array([JsonValue])
@@ -29,6 +31,7 @@ public enum JsonValue: Equatable, Sendable {
     case (.bool(let a), .bool(let b)): a == b
     case (.integer(let a), .integer(let b)): a == b
     case (.unsigned(let a), .unsigned(let b)): a == b
+    case (.digits(let a), .digits(let b)): a == b
     case (.number(let a), .number(let b)): a == b
     case (.string(let a), .string(let b)): a == b
     case (.array(let a), .array(let b)): a == b
@@ -89,6 +92,7 @@ public enum JsonValue: Equatable, Sendable {
     case .bool(let value): out += "\(value)".utf8
     case .integer(let value): out += "\(value)".utf8
     case .unsigned(let value): out += "\(value)".utf8
+    case .digits(let text): out += text.utf8
     case .number(let value): out += (value.isFinite ? "\(value)" : "null").utf8
     case .string(let text): quoting.append(text, to: &out)
     case .array(let items):
