@@ -182,6 +182,10 @@ public final class GrpcClient: HttpOwner, @unchecked Sendable {
   public var metadata: [(String, String)] = []
   /// A connection over TCP that has had no call for so long is closed when its next PING is due; nil: it stays.
   public var closesWhenIdleFor: Interval?
+  /// Judges the addresses that the server's name leads to, over TCP; nil: all are dialled.
+  public var addressFilter: AddressFilter?
+  /// True once a server has sent its SETTINGS.
+  public private(set) var hasConnected = false
 
   /// `tls` gets the server's name, as in `{ context.makeWire(serverName: $0) }`. `dialer` replaces TCP, `tls` and
   /// `proxy`: see `Http3Dialer`.
@@ -281,7 +285,8 @@ public final class GrpcClient: HttpOwner, @unchecked Sendable {
     if case .tcp(let host, _) = endpoint { name = host }
     let wire = makeWire.map { $0(name) ?? Wire() }
     _ = try Connection.dial(
-      endpoint, on: loop, wire: wire, driver: next.makeDriver(), through: proxy)
+      endpoint, on: loop, wire: wire, driver: next.makeDriver(), through: proxy, only: addressFilter
+    )
     return next
   }
 
@@ -294,6 +299,8 @@ public final class GrpcClient: HttpOwner, @unchecked Sendable {
       session.close("closed here")
     }
   }
+
+  public override func receiveReady(_ session: HttpSession) { hasConnected = true }
 
   public override func idleTimeout(of session: HttpSession) -> Interval? { closesWhenIdleFor }
 

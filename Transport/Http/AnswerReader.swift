@@ -54,7 +54,7 @@ struct AnswerReader {
 
   private mutating func take(_ bytes: UnsafeRawBufferPointer) throws(WebFault) {
     if answer.body.count + bytes.count > most {
-      throw WebFault("the answer has more than \(most) bytes")
+      throw WebFault("the answer has more than \(most) bytes", isPermanent: true)
     }
     answer.body.append(contentsOf: bytes)
   }
@@ -97,7 +97,9 @@ struct AnswerReader {
       guard let length = Int(text), length >= 0 else {
         throw WebFault("the answer's length is malformed")
       }
-      if length > most { throw WebFault("the answer has more than \(most) bytes") }
+      if length > most {
+        throw WebFault("the answer has more than \(most) bytes", isPermanent: true)
+      }
       state = length == 0 ? .done : .sized(length)
     } else {
       state = .toEnd

@@ -1,4 +1,4 @@
-internal import Loop
+public import Loop
 
 /// `http://HOST[:PORT]/PATH?QUERY`, or with `https`.
 public struct WebAddress: Sendable, Hashable, CustomStringConvertible {
@@ -42,11 +42,31 @@ public struct WebAddress: Sendable, Hashable, CustomStringConvertible {
     return other
   }
 
+  /// The address that a reference in a document or a `location` field from here stands for (RFC 3986 section 5.2). Dot segments
+  /// are left to the server.
+  public func resolving(_ reference: String) -> WebAddress? {
+    let scheme = isSecure ? "https:" : "http:"
+    if reference.hasPrefix("//") { return WebAddress(scheme + reference) }
+    if reference.prefix(while: { $0 != "/" && $0 != "?" }).contains(":") {
+      return WebAddress(reference)
+    }
+    var base = target.prefix { $0 != "?" }
+    if reference.hasPrefix("/") {
+      base = ""
+    } else if !reference.hasPrefix("?") {
+      while !base.hasSuffix("/") { base.removeLast() }
+    }
+    return WebAddress("\(scheme)//\(authority)\(base)\(reference)")
+  }
+
+  /// Scheme, host and port (RFC 6454).
+  public var origin: WebAddress { at("/") }
+
   /// `HOST[:PORT]`, as it stands in the field `host`.
   public var authority: String {
     let name = host.contains(":") ? "[\(host)]" : host
     return port == (isSecure ? 443 : 80) ? name : "\(name):\(port)"
   }
   public var description: String { (isSecure ? "https://" : "http://") + authority + target }
-  var endpoint: Endpoint { .tcp(host: host, port: port) }
+  public var endpoint: Endpoint { .tcp(host: host, port: port) }
 }

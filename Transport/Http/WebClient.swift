@@ -13,6 +13,8 @@ public struct WebRequest: Sendable {
   public var timeout: Interval
   /// Bytes of an answer's body; a larger one fails the call.
   public var answerBytes: Int
+  /// Judges the addresses that the server's name leads to; nil: all are dialled.
+  public var addressFilter: AddressFilter?
   public init(
     _ method: String, _ address: WebAddress, headers: [(String, String)] = [],
     body: [UInt8] = [], timeout: Interval, answerBytes: Int
@@ -31,6 +33,7 @@ public struct WebAnswer: Sendable {
   /// Names in lower case.
   public var headers: [(name: String, value: String)] = []
   public var body: [UInt8] = []
+  public init(status: Int) { self.status = status }
   /// The first value of a field; `name` in lower case.
   public func header(_ name: String) -> String? { headers.first { $0.name == name }?.value }
 }
@@ -40,7 +43,12 @@ public struct WebFault: Error, Sendable, CustomStringConvertible {
   public var description: String
   /// The server may have got the request.
   public var wasSent = false
-  init(_ description: String) { self.description = description }
+  /// The same call would fail again, whatever the state of the network.
+  public var isPermanent: Bool
+  public init(_ description: String, isPermanent: Bool = false) {
+    self.description = description
+    self.isPermanent = isPermanent
+  }
 }
 
 /// Calls servers anywhere over HTTP/1.1, with TLS by the system's authorities. Each call has a connection of its own; redirects
@@ -76,7 +84,8 @@ public final class WebClient: Sendable {
         exchange.forwarder = address.isSecure ? nil : proxy
         _ = try Connection.dial(
           exchange.forwarder?.endpoint ?? address.endpoint, on: loop, wire: try wire(for: address),
-          driver: exchange, through: address.isSecure ? proxy : nil)
+          driver: exchange, through: address.isSecure ? proxy : nil,
+          only: proxy == nil ? request.addressFilter : nil)
         exchange.watch(loop)
       } catch {
         exchange.finish(.failure(WebFault(error.description)))

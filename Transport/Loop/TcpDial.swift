@@ -1,6 +1,9 @@
 internal import Base
 internal import CSys
 
+/// Decides whether an IP address that a name leads to may be dialled.
+public typealias AddressFilter = @Sendable (String) -> Bool
+
 /// Gets a connected socket for a host name, or for any host behind a proxy. Belongs to its loop.
 final class TcpDial {
   typealias Outcome = Result<(descriptor: Int32, kind: PeerAddress.Kind), SocketError>
@@ -17,7 +20,8 @@ final class TcpDial {
 
   /// Starts the dial. `done` is called once unless the dial is cancelled, never before this returns.
   init(
-    host: String, port: UInt16, through proxy: HttpProxy?, from own: UInt16?, on loop: EventLoop,
+    host: String, port: UInt16, through proxy: HttpProxy?, from own: UInt16?,
+    only filter: AddressFilter?, on loop: EventLoop,
     _ done: @escaping (Outcome) -> Void
   ) {
     self.loop = loop
@@ -27,7 +31,8 @@ final class TcpDial {
     race = AddressRace(
       host: proxy?.host ?? host, port: firstPort, on: loop,
       attempt: { [self] address, race throws(SocketError) in
-        try attempt(address, firstPort, from: proxy == nil ? own : nil, in: race)
+        if proxy == nil, filter?(address) == false { throw SocketError("not allowed") }
+        return try attempt(address, firstPort, from: proxy == nil ? own : nil, in: race)
       }, failed: { [self] in finish(.failure(SocketError(tunnel?.unreachable($0) ?? $0))) })
   }
 
@@ -140,10 +145,10 @@ extension Connection {
   /// this returns. A name is looked up off the loop, and all its addresses are tried.
   ///
   /// `proxy`: asked for a tunnel, and to resolve the name. `own`: the port to leave from, where this process listens and shares
-  /// it; if the kernel refuses, any port.
+  /// it; if the kernel refuses, any port. `filter`: judges the addresses of a name that is looked up here.
   public static func dial(
     _ endpoint: Endpoint, on loop: EventLoop, wire: Wire?, driver: ConnectionDriver,
-    through proxy: HttpProxy? = nil, from own: UInt16? = nil
+    through proxy: HttpProxy? = nil, from own: UInt16? = nil, only filter: AddressFilter? = nil
   ) throws(SocketError) -> Connection {
     func connection(_ descriptor: Int32, _ kind: PeerAddress.Kind) -> Connection {
       Connection(
@@ -162,7 +167,8 @@ extension Connection {
       }
       let made = connection(-1, .remote)
       made.start(
-        after: TcpDial(host: host, port: port, through: proxy, from: own, on: loop, made.receive))
+        after: TcpDial(
+          host: host, port: port, through: proxy, from: own, only: filter, on: loop, made.receive))
       return made
     }
     if socket.descriptor < 0 { throw SocketError("connecting to \(endpoint)", socket.descriptor) }
