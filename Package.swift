@@ -244,7 +244,7 @@ let package = Package(
       [
         "Base", "Digest", "BaseCrypto", "Report", "Settings", "Codec", "GrpcMessages",
         "RegistryMessages", "TaskMessages", "WellKnownMessages", "Loop", "Http", "Grpc", "P2P",
-        "P2PHost", "AgentStore", "AgentKit", "Tasks", "Json", "Mcp", "Pipes",
+        "Tls", "P2PHost", "AgentStore", "AgentKit", "Tasks", "Json", "Mcp", "Pipes",
       ]),
     program(
       "agentanycastd", "Agent/agentanycastd",

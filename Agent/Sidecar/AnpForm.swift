@@ -105,7 +105,7 @@ struct AnpForm {
   static func result(of task: AnycastTask, _ skill: AnycastSkill) -> JsonValue {
     let parts = task.artifacts.flatMap(\.parts).map { part -> JsonValue in
       guard let text = part.text, !skill.outputSchema.isEmpty else { return part.json }
-      return JsonValue(parsing: Array(text.utf8)) ?? .string(text)
+      return JsonValue(parsing: Array(text.utf8), within: .exact) ?? .string(text)
     }
     return parts.count == 1 ? parts[0] : .array(parts)
   }

@@ -57,7 +57,7 @@ final class AnpServer: HttpHandler {
   }
 
   private func call(_ body: [UInt8], _ responder: HttpResponder) {
-    let request = JsonValue(parsing: body)
+    let request = JsonValue(parsing: body, within: .exact)
     let id = request?["id"] ?? .null
     func answer(_ name: String, _ value: JsonValue) {
       responder.respond(

@@ -1,6 +1,7 @@
 internal import Base
 internal import Digest
 internal import Http
+internal import Json
 internal import Loop
 
 /// The agent for programs that speak A2A over HTTP: its card, JSON-RPC and HTTP+JSON. Lives on the loop.
@@ -11,20 +12,26 @@ final class HttpBridge: HttpHandler {
   private let place: WebAddress?
   /// The document that the agent's did:web stands for; nil: it has no such name.
   private let document: (path: String, body: [UInt8])?
+  /// The version of A2A whose card a caller gets who names none.
+  private let cardVersion: String
 
   init(
-    _ desk: A2ADesk, _ cards: CardExchange, place: WebAddress?,
+    _ desk: A2ADesk, _ cards: CardExchange, place: WebAddress?, cardVersion: String,
     document: (path: String, body: [UInt8])?
   ) {
     self.desk = desk
     self.cards = cards
     self.place = place
+    self.cardVersion = cardVersion
     self.document = document
   }
 
   func receive(_ request: HttpRequest, _ responder: HttpResponder) {
     let isRead = request.method == "GET" || request.method == "HEAD"
-    if isRead, A2ACard.paths.contains(request.path) { return showCard(request, responder) }
+    let version =
+      request.header("a2a-version")
+      ?? request.parameters?.first { $0.name.lowercased() == "a2a-version" }?.value ?? ""
+    if isRead, A2ACard.paths.contains(request.path) { return showCard(request, version, responder) }
     if isRead, let document, request.path == document.path {
       return responder.respond(
         HttpResponse(
@@ -34,10 +41,7 @@ final class HttpBridge: HttpHandler {
       return responder.respond(
         .refusal(403, code: "forbidden", "web pages may not act for the agent"))
     }
-    let version =
-      request.header("a2a-version")
-      ?? request.parameters?.first { $0.name.lowercased() == "a2a-version" }?.value ?? ""
-    if let route = A2ARest.Route(request.path) {
+    if let route = A2ARest.Route(request.path, verb: request.method) {
       return A2ARest(desk, request, route, responder).run(request, route, version)
     }
     switch request.method {
@@ -62,17 +66,21 @@ final class HttpBridge: HttpHandler {
     return isNumeric || !named.host.contains(".") || named.host == place?.host
   }
 
-  private func showCard(_ request: HttpRequest, _ responder: HttpResponder) {
+  private func showCard(_ request: HttpRequest, _ asked: String, _ responder: HttpResponder) {
     guard let card = cards.own else {
       return responder.respond(.refusal(404, code: "not_found", "the agent has no card yet"))
     }
     var url = place?.description ?? "http://\(request.header("host") ?? "localhost")"
     while url.hasSuffix("/") { url.removeLast() }
-    let body = A2ACard(card: card, place: url, hasHooks: desk.hasHooks).json.bytes
+    // The other paths are older than 1.0.
+    let version = asked.isEmpty && request.path == A2ACard.paths[0] ? cardVersion : asked
+    let isCurrent = !version.isEmpty && !version.hasPrefix("0.")
+    let shown = A2ACard(card: card, place: url, hasHooks: desk.hasHooks, isCurrent: isCurrent)
+    let body = shown.json.bytes
     let tag = "\"\(Text.hex(sha256(body).prefix(16)))\""
     let headers = [
       ("content-type", "application/json"), ("etag", tag), ("cache-control", "max-age=60"),
-      ("vary", "host"),
+      ("vary", "host, a2a-version"),
     ]
     let isKnown = request.header("if-none-match")?.contains(tag) == true
     responder.respond(

@@ -15,18 +15,19 @@ final class Identities: @unchecked Sendable {
     var peer: PeerID
     var until: Instant
   }
-  private let web: WebClient
+  private let web: OutboundClient
   private let loop: EventLoop
   private var known: [String: Known] = [:]
   private var searches = 0
 
-  init(_ web: WebClient, _ loop: EventLoop) {
+  init(_ web: OutboundClient, _ loop: EventLoop) {
     self.web = web
     self.loop = loop
   }
 
   /// Finds the peer of a name that the user has typed: a peer id, or one of the above.
-  func find(_ name: String, _ answer: @escaping Answer) {
+  /// `isLocal`: the user is on this machine.
+  func find(_ name: String, isLocal: Bool = true, _ answer: @escaping Answer) {
     if let peer = try? PeerID(name) { return answer(.success(peer)) }
     if let peer = try? PeerID(didKey: name) { return answer(.success(peer)) }
     if let found = known[name], found.until > loop.now.monotonic {
@@ -39,7 +40,7 @@ final class Identities: @unchecked Sendable {
     }
     searches += 1
     let search = Search(name, self, answer)
-    if isDomain { askDomain(search) } else { askServer(search) }
+    if isDomain { askDomain(search) } else { askServer(search, isLocal: isLocal) }
   }
 
   /// Has the answer back on the loop.
@@ -77,7 +78,7 @@ final class Identities: @unchecked Sendable {
 
   // MARK: did:web
 
-  private func askServer(_ search: Search) {
+  private func askServer(_ search: Search, isLocal: Bool) {
     guard let place = DidDocument.address(of: search.name).flatMap(WebAddress.init) else {
       return search.end(
         .failure(GrpcError(.invalidArgument, "\(search.name.prefix(200)) names no web server")))
@@ -85,8 +86,8 @@ final class Identities: @unchecked Sendable {
     let request = WebRequest(
       "GET", place, headers: [("accept", "application/did+json, application/json")],
       timeout: .seconds(Limits.didAnswerSeconds), answerBytes: Limits.didDocumentBytes)
-    web.call(request) { result in
-      switch result {
+    web.call(request, from: isLocal ? .local(place.origin) : .remote, follows: false) { result in
+      switch result.map(\.answer) {
       case .failure(let fault): search.fail("\(place): \(fault)")
       case .success(let answer) where answer.status != 200:
         search.fail("\(place) answers with status \(answer.status)")

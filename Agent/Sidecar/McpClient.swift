@@ -26,6 +26,8 @@ struct McpClient: Sendable {
 
   enum Answer: Equatable, Sendable {
     case result(JsonValue)
+    /// The server is not done: it is to be called again with this `requestState`.
+    case again(String)
     case failure(String)
   }
 
@@ -60,10 +62,13 @@ struct McpClient: Sendable {
       ])
   }
 
-  /// A call of a tool, and its number.
-  mutating func call(_ tool: String, _ arguments: JsonValue) -> (number: Int64, message: JsonValue)
-  {
-    let message = ask(.call, "tools/call", [("name", .string(tool)), ("arguments", arguments)])
+  /// A call of a tool, and its number. `state`: from the answer to the same call before.
+  mutating func call(
+    _ tool: String, _ arguments: JsonValue, state: String? = nil
+  ) -> (number: Int64, message: JsonValue) {
+    var parameters: [JsonMember] = [("name", .string(tool)), ("arguments", arguments)]
+    if let state { parameters.append(("requestState", .string(state))) }
+    let message = ask(.call, "tools/call", parameters)
     return (lastNumber, message)
   }
 
@@ -108,7 +113,7 @@ struct McpClient: Sendable {
   /// Takes a line of the server.
   mutating func receive(_ line: [UInt8]) -> [Step] {
     if line.allSatisfy({ $0 <= 0x20 }) { return [] }
-    guard let message = JsonValue(parsing: line), case .object = message else {
+    guard let message = JsonValue(parsing: line, within: .exact), case .object = message else {
       // Programs greet their users there, too, against the rules.
       return [.unreadable] + refuse(line)
     }
@@ -123,11 +128,11 @@ struct McpClient: Sendable {
     guard let number = message["id"]?.whole,
       let question = questions.removeValue(forKey: number)
     else { return [] }
-    let trouble = message["error"].map { $0["message"]?.text ?? "an error without a reason" }
+    let trouble = message.given("error").map { $0["message"]?.text ?? "an error without a reason" }
     let result = message["result"] ?? .null
     switch question {
     case .call:
-      return [.result(number, trouble.map { .failure($0) } ?? .result(result))]
+      return [.result(number, trouble.map { .failure($0) } ?? Self.outcome(of: result))]
     case .greeting where trouble != nil:
       isModern = true
       return [.send(ask(.description, "server/discover", []))]
@@ -139,6 +144,23 @@ struct McpClient: Sendable {
       read(result["_meta"]?["io.modelcontextprotocol/serverInfo"], result)
       return [.send(askForTools())]
     case .tools: return add(result)
+    }
+  }
+
+  /// Only a result of the type `complete` ends a call well; revisions before 2026-07-28 name no type.
+  private static func outcome(of result: JsonValue) -> Answer {
+    guard case .object = result else { return .failure("the MCP server's answer has no result") }
+    switch result.given("resultType") ?? .string("complete") {
+    case .string("complete"): return .result(result)
+    case .string("input_required"):
+      let requests = result["inputRequests"]?.fields ?? [:]
+      if requests.isEmpty, let state = result["requestState"]?.text { return .again(state) }
+      let asked = requests.values.compactMap { ($0["params"]?["message"] ?? $0["method"])?.text }
+      return .failure(
+        "the tool answers input_required, and a task cannot supply that input: "
+          + asked.sorted().joined(separator: "; ").prefix(1_000))
+    case let other:
+      return .failure("the tool's answer has the unknown resultType \(other.line.prefix(100))")
     }
   }
 
@@ -191,8 +213,10 @@ struct McpClient: Sendable {
 extension ForeignTool {
   /// The arguments that a task's message stands for: its data, JSON in its text, or plain text for a tool that takes one string.
   func arguments(_ data: JsonValue?, _ text: String) -> JsonValue? {
-    if let data { return data }
-    if let value = JsonValue(parsing: Array(text.utf8)), case .object = value { return value }
+    if let data { return data.fields == nil ? nil : data }
+    if let value = JsonValue(parsing: Array(text.utf8), within: .exact), case .object = value {
+      return value
+    }
     guard case .object(let properties)? = schema["properties"] else {
       return text.isEmpty ? .object([]) : nil
     }

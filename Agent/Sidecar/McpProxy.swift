@@ -12,8 +12,16 @@ internal import Tasks
 final class McpProxy: @unchecked Sendable {
   private struct Call {
     var taskID: String
-    var timer: TimerID
+    var tool: String
+    var arguments: JsonValue
+    /// Monotonic; for all rounds of the call together.
+    var deadline: Instant
+    /// Runs until the deadline, or until the next round.
+    var timer = TimerID.none
   }
+
+  /// Time before a server that is not done is called again.
+  private static let roundPause = Interval.milliseconds(100)
 
   private let command: [String]
   private let nodes: NodeCalls
@@ -182,34 +190,54 @@ final class McpProxy: @unchecked Sendable {
       return end(task.taskID, .failure("the task names no skill; there are \(names)"))
     }
     let parts = task.messages.last?.parts ?? []
-    let data = parts.lazy.compactMap { part -> JsonValue? in
-      if case .dataPart? = part.content { part.json } else { nil }
-    }.first
-    guard let arguments = tool.arguments(data, parts.lazy.compactMap(\.text).first ?? "") else {
+    let (data, texts) = (parts.compactMap(\.data), parts.compactMap(\.text))
+    if let flaw = parts.compactMap(\.flaw).first { return end(task.taskID, .failure(flaw)) }
+    guard data.count <= 1, data.count + texts.count == parts.count else {
+      return end(task.taskID, .failure("a tool accepts text or one data part, and no files"))
+    }
+    guard let arguments = tool.arguments(data.first, texts.joined(separator: "\n")) else {
       let schema = String(decoding: tool.schema.bytes, as: UTF8.self)
       return end(task.taskID, .failure("the message is no JSON object of this schema: \(schema)"))
     }
-    let (number, message) = client.call(tool.name, arguments)
-    let timer = loop.schedule(after: .seconds(Limits.proxyCallSeconds)) { [self] in
+    let deadline = loop.now.monotonic + .seconds(Limits.proxyCallSeconds)
+    start(Call(taskID: task.taskID, tool: tool.name, arguments: arguments, deadline: deadline))
+  }
+
+  private func start(_ call: Call, state: String? = nil) {
+    let (number, message) = client.call(call.tool, call.arguments, state: state)
+    calls[number] = call
+    let left = max(call.deadline - loop.now.monotonic, .milliseconds(0))
+    calls[number]?.timer = loop.schedule(after: left) { [self] in
       guard let call = calls[number] else { return }
       send(client.cancel(number))
       finish(number, call, .failure("the tool took more than \(Limits.proxyCallSeconds) s"))
       read()
     }
-    calls[number] = Call(taskID: task.taskID, timer: timer)
     send(message)
   }
 
   private func finish(_ number: Int64, _ call: Call, _ answer: McpClient.Answer) {
-    calls[number] = nil
     loop.cancel(call.timer)
-    end(call.taskID, answer)
+    let isOpen = try? tasks.run { engine, _, _ throws(TaskFault) in
+      !(try engine.task(call.taskID).status.isTerminal)
+    }.get()
+    guard case .again(let state) = answer, isOpen == true,
+      loop.now.monotonic + Self.roundPause < call.deadline
+    else {
+      calls[number] = nil
+      return end(call.taskID, answer)
+    }
+    calls[number]?.timer = loop.schedule(after: Self.roundPause) { [self] in
+      if let call = calls.removeValue(forKey: number) { start(call, state: state) }
+    }
   }
 
   private func end(_ taskID: String, _ answer: McpClient.Answer) {
     var failure: String?
     switch answer {
     case .failure(let why): failure = why
+    case .again:
+      failure = "the tool still answers input_required after \(Limits.proxyCallSeconds) s"
     case .result(let result) where result["isError"] == .bool(true):
       failure = (result["content"]?.items ?? []).compactMap { $0["text"]?.text }
         .joined(separator: "\n")

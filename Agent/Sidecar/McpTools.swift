@@ -14,12 +14,21 @@ final class McpTools: @unchecked Sendable {
   private let calls: TaskCalls
   private let tasks: TaskHost
   private let directory: Directory
+  /// The callers are on this machine, so that their URLs may be private.
+  private var isLocal = true
 
   init(_ nodes: NodeCalls, _ calls: TaskCalls, _ tasks: TaskHost, _ directory: Directory) {
     self.nodes = nodes
     self.calls = calls
     self.tasks = tasks
     self.directory = directory
+  }
+
+  /// The same tools for callers on the network.
+  var forRemoteCallers: McpTools {
+    let tools = McpTools(nodes, calls, tasks, directory)
+    tools.isLocal = false
+    return tools
   }
 
   static let engine = McpEngine(
@@ -42,7 +51,8 @@ final class McpTools: @unchecked Sendable {
         "send_task", "Gives an agent a task. It is answered later: ask get_task_status.",
         [
           McpParameter(
-            "target", "The agent's peer id, a skill, or the URL of an A2A agent.", isRequired: true),
+            "target", "The agent's peer id or DID, a skill, or the URL of an A2A agent.",
+            isRequired: true),
           McpParameter("message", "What the agent shall do, in words.", isRequired: true),
           McpParameter("by_skill", "True: the target is a skill, whatever it looks like.", .flag),
         ]),
@@ -98,7 +108,7 @@ final class McpTools: @unchecked Sendable {
 
   private func card(_ peer: String, _ done: @escaping (McpResult) -> Void) {
     let wanted = peer.isEmpty || peer == "self" ? nodes.info.peerID : peer
-    nodes.card(wanted) { answer in
+    nodes.card(wanted, isLocal: isLocal) { answer in
       done(
         answer.result { response in
           let card = response.card ?? AnycastAgentCard()
@@ -147,15 +157,14 @@ final class McpTools: @unchecked Sendable {
   ) {
     var request = AnycastSendTaskRequest(message: AnycastMessage(asking: message))
     let mode: String
-    if !isSkill, target.hasPrefix("http://") || target.hasPrefix("https://") {
-      (request.target, mode) = (.url(target), "http_bridge")
-    } else if !isSkill, (try? PeerID(target)) != nil {
-      (request.target, mode) = (.peerID(target), "direct")
-    } else {
-      (request.target, mode) = (.skillID(target), "anycast")
+    do throws(GrpcError) {
+      let read = try McpTarget.read(target, isSkill: isSkill)
+      (request.target, mode) = (read.target, read.mode)
+    } catch {
+      return done(.failure(error.message))
     }
     calls.send(
-      request,
+      request, isLocal: isLocal,
       TaskCalls.SendAnswer { answer in
         done(
           answer.result { response in
@@ -177,10 +186,17 @@ final class McpTools: @unchecked Sendable {
     ]
     if let note = task.note, !note.isEmpty { members.append(("message", .string(note))) }
     if !task.artifacts.isEmpty {
-      let all = task.artifacts.map { artifact in
-        JsonValue.object([
+      let all = task.artifacts.map { artifact -> JsonValue in
+        var members: [JsonMember] = [
           ("name", .string(artifact.name)), ("parts", .array(artifact.parts.map(\.json))),
-        ])
+        ]
+        members += A2AForm.annex(.artifact, of: artifact.parts).sorted { $0.key < $1.key }
+          .map { (name: $0.key, value: $0.value) }
+        let metadata = artifact.parts.map(\.a2aMetadata)
+        if metadata.contains(where: { !$0.isEmpty }) {
+          members.append(("part_metadata", .array(metadata.map { .keyed($0) })))
+        }
+        return JsonValue.object(members)
       }
       members += [
         ("artifact_count", .integer(Int64(all.count))),

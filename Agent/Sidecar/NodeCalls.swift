@@ -169,9 +169,10 @@ final class NodeCalls: @unchecked Sendable {
 
   /// Finds the card of an agent, and asks for it if it is not here.
   func card(
-    _ text: String, _ answer: @escaping (Result<AnycastGetPeerCardResponse, GrpcError>) -> Void
+    _ text: String, isLocal: Bool = true,
+    _ answer: @escaping (Result<AnycastGetPeerCardResponse, GrpcError>) -> Void
   ) {
-    book.names.find(text) { [cards] found in
+    book.names.find(text, isLocal: isLocal) { [cards] found in
       switch found {
       case .failure(let error): answer(.failure(error))
       case .success(let peer):

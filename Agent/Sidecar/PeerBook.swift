@@ -31,7 +31,7 @@ final class PeerBook: @unchecked Sendable {
   /// Finds a peer of which nobody has said where it is.
   var search: ((PeerID) -> [Multiaddr])?
 
-  init(_ host: PeerHost, _ web: WebClient) {
+  init(_ host: PeerHost, _ web: OutboundClient) {
     self.host = host
     names = Identities(web, host.loop)
     host.onPeer = { [unowned self] link in add(link) }

@@ -52,7 +52,8 @@ public final class Sidecar: @unchecked Sendable {
     self.host = host
     host.proxies = .current
     host.pingInterval = Self.pingInterval
-    let book = PeerBook(host, web)
+    let outbound = OutboundClient(settings.outbound, web, proxies: .current, on: loop)
+    let book = PeerBook(host, outbound)
     let cards = CardExchange(book)
     let directory = try Directory(settings, book, cards, log)
     self.directory = directory
@@ -65,7 +66,7 @@ public final class Sidecar: @unchecked Sendable {
     if settings.registers { calls.onCard = { directory.register($0) } }
     calls.isServed = { tasks.isServed }
     calls.register(on: server)
-    let caller = A2ACaller(tasks, web, loop, log)
+    let caller = A2ACaller(tasks, outbound, outageLife: settings.queueLife, log)
     let taskCalls = TaskCalls(tasks, book, cards, directory, caller)
     taskCalls.isTool = { calls.isTool($0) }
     taskCalls.register(on: server)
@@ -176,7 +177,7 @@ public final class Sidecar: @unchecked Sendable {
           loops: [loop], grpcCalls: { calls.makeCall(on: $0) }, bodyBytes: Limits.anycastBodyBytes
         ) { _ in
           HttpBridge(
-            desk, cards, place: settings.bridgePlace,
+            desk, cards, place: settings.bridgePlace, cardVersion: settings.cardVersion,
             document: DidDocument.served(settings.webName, book.host.id))
         }
         let listener = try server.listen(place)
@@ -204,7 +205,7 @@ public final class Sidecar: @unchecked Sendable {
     do throws(SocketError) {
       if let place = settings.tools {
         let server = HttpServer(loops: [loop], bodyBytes: McpHttp.bodyBytes) { _ in
-          McpHttp(McpTools.engine, tools.call)
+          McpPort(tools)
         }
         let listener = try server.listen(place)
         log.info("MCP over HTTP", ["address": .of(listener.endpoint)])

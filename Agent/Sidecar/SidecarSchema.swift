@@ -49,9 +49,20 @@ enum SidecarSchema {
       "bridge.url", .string, "",
       "Where callers reach it when another server stands in front: https://NAME."),
     key(
+      "bridge.card_version", .choice(["0.3", "1.0"]), "0.3",
+      "The version of A2A whose card a caller gets who sends no A2A-Version."),
+    key(
       "bridge.webhooks", .list, "",
       "Servers that callers may have told of their tasks: HOST or HOST:PORT,..."),
     key("bridge.cors_origins", .list, "*", "Taken, without an effect: no site's pages may call."),
+    key(
+      "outbound.hosts", .list, "",
+      "The only servers that get tasks: HOST, HOST:PORT, *.DOMAIN or IP/BITS,... Empty: any."),
+    key(
+      "outbound.private_hosts", .list, "",
+      "Private addresses that cards, redirects and remote callers may lead to, in the same form."),
+    key(
+      "outbound.credentials", .list, "", "Tokens for other servers: https://HOST[:PORT]=FILE,..."),
     key("metrics.enabled", .boolean, "false", "Serve /metrics and /health."),
     key("metrics.listen", .string, ":9090", "The same for these.", "--metrics-listen", "HOST:PORT"),
     key("mcp.enabled", .boolean, "false", "Serve tools for models, over MCP's Streamable HTTP."),

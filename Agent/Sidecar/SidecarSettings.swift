@@ -43,8 +43,11 @@ public struct SidecarSettings: Sendable {
   public var proxied: [String]
   /// The address of A2A over HTTP that stands in the agent's card; nil: the one that callers use.
   var bridgePlace: WebAddress?
+  /// The version of A2A whose card a caller gets who names none.
+  var cardVersion: String
   /// Hosts that may be told of tasks; none: there are no webhooks.
   var webhooks: [String]
+  var outbound = OutboundRules()
   /// How long a task waits for a peer that is away.
   public var queueLife: Interval
   /// How long a task stays open whose agent has gone.
@@ -117,6 +120,7 @@ public struct SidecarSettings: Sendable {
     if bridgePlace == nil, !s.text("bridge.url").isEmpty {
       throw Fault(.badSetting, "bridge.url: \(s.text("bridge.url")) is not https://NAME")
     }
+    cardVersion = s.text("bridge.card_version")
     webhooks = Self.list(s, "bridge.webhooks").filter { !$0.isEmpty }
     queueLife = s.duration("offline_queue_ttl")
     aloneLife = s.duration("abandoned_task_ttl")
@@ -125,6 +129,38 @@ public struct SidecarSettings: Sendable {
     logLevel = s.text("log_level")
     logsAsJson = s.text("log_format") == "json"
     try checkTransport(s)
+    try checkNames()
+    try readOutbound(s, home)
+  }
+
+  private mutating func readOutbound(_ s: Settings, _ home: String) throws(Fault) {
+    func patterns(_ name: String) throws(Fault) -> [HostPattern] {
+      try OutboundRules.patterns(Self.list(s, name), name)
+    }
+    outbound.hosts = try patterns("outbound.hosts")
+    outbound.privateHosts = try patterns("outbound.private_hosts")
+    for entry in Self.list(s, "outbound.credentials") where !entry.isEmpty {
+      try outbound.addCredential(entry) { Self.path($0, home) }
+    }
+  }
+
+  /// Refuses values that would have no effect.
+  private func checkNames() throws(Fault) {
+    for address in bootstrap where address.peer == nil {
+      throw Fault(.badSetting, "bootstrap_peers: \(address) names no peer; add /p2p/PEER_ID")
+    }
+    if !webName.isEmpty, DidDocument.address(of: webName).flatMap(WebAddress.init) == nil {
+      throw Fault(.badSetting, "identity.did_web: \(webName) is not did:web:HOST[:PATH]")
+    }
+    if domainName.contains(where: { ":/@ ".contains($0) }) {
+      throw Fault(
+        .badSetting, "identity.did_dns_domain: \(domainName) is no domain, such as example.org")
+    }
+    for text in webhooks
+    where WebAddress("http://\(text)")?.target != "/" || text.contains(where: { "/*".contains($0) })
+    {
+      throw Fault(.badSetting, "bridge.webhooks: \(text) is not HOST or HOST:PORT")
+    }
   }
 
   private static func tableMode(_ text: String) throws(Fault) -> KadService.Mode {
@@ -180,7 +216,8 @@ public struct SidecarSettings: Sendable {
     var all: [Multiaddr] = []
     for text in list(s, name) where !text.isEmpty {
       guard let address = try? Multiaddr(text) else {
-        throw Fault(.badSetting, "\(name): \(text) is no multiaddr, such as /ip4/10.0.0.7/tcp/4001")
+        let example = "/ip4/10.0.0.7/tcp/4001" + (name == "bootstrap_peers" ? "/p2p/PEER_ID" : "")
+        throw Fault(.badSetting, "\(name): \(text) is no multiaddr, such as \(example)")
       }
       all.append(address)
     }

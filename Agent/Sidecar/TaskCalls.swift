@@ -74,7 +74,8 @@ final class TaskCalls: @unchecked Sendable {
   typealias SendAnswer = AgentCall<AnycastSendTaskRequest, AnycastSendTaskResponse>.Answer
 
   /// Gives a task to the agent that the request names, or to one with the skill.
-  func send(_ request: AnycastSendTaskRequest, _ answer: SendAnswer) {
+  /// `isLocal`: the caller is on this machine.
+  func send(_ request: AnycastSendTaskRequest, isLocal: Bool = true, _ answer: SendAnswer) {
     guard let message = request.message else {
       _ = answer(.failure(GrpcError(.invalidArgument, "message is required")))
       return
@@ -91,7 +92,7 @@ final class TaskCalls: @unchecked Sendable {
     }
     switch request.target {
     case .peerID(let name)?:
-      book.names.find(name) { [self] found in
+      book.names.find(name, isLocal: isLocal) { [self] found in
         switch found {
         case .failure(let error): _ = answer(.failure(error))
         case .success(let peer): send(request, message, to: peer, answer)
@@ -110,7 +111,8 @@ final class TaskCalls: @unchecked Sendable {
         }
       }
     case .url(let url)?:
-      caller.send(request, to: url, isAwaited: { answer.isAwaited }) { [tasks] result in
+      caller.send(request, to: url, isLocal: isLocal, isAwaited: { answer.isAwaited }) {
+        [tasks] result in
         // The SDK asks again when it hears no answer.
         if !answer(result.map { AnycastSendTaskResponse(task: $0) }),
           case .success(let task) = result

@@ -39,7 +39,7 @@ extension AnycastPart {
   var json: JsonValue {
     switch content {
     case .textPart(let part)?: .string(part.text)
-    case .dataPart(let part)?: JsonValue(ProtoValue(kind: .structValue(part.data ?? ProtoStruct())))
+    case .dataPart?: data ?? .null
     case .urlPart(let part)?:
       .object([("url", .string(part.url)), ("name", .string(part.filename))])
     case .rawPart(let part)?:

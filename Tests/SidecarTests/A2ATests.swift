@@ -1,11 +1,10 @@
 import Base
 import Codec
+import Json
 import TaskMessages
 import Testing
 import WellKnownMessages
 
-@testable import AgentKit
-@testable import Http
 @testable import Sidecar
 
 private func says(_ text: String, _ role: AnycastMessageRole = .agent) -> AnycastMessage {
@@ -142,6 +141,52 @@ private func change(
     _ = try service.admit(message(""))
   }
 
+  @Test("A message is a repetition until its sender answers or cancels the task")
+  func repeated() {
+    var service = A2AService(hasHooks: false)
+    var first = message("")
+    #expect(first.fingerprint == nil)
+    first.message.messageID = "m1"
+    var traced = first
+    traced.message.parts[.request] = ["metadata": .keyed(["traceparent": .string("2")])]
+    var other = first
+    other.message.messageID = "m2"
+    service.remember(first.fingerprint, for: "t")
+    #expect(service.task(repeatedBy: traced.fingerprint) == "t")
+    #expect(service.task(repeatedBy: other.fingerprint) == nil)
+    service.begin("t", contextID: "c", at: at(1))
+    service.setLastMessage(first.fingerprint, of: "t")
+    _ = service.receive(change("t", .completed), at: at(2))
+    #expect(service.task(repeatedBy: first.fingerprint) == "t")
+    service.setLastMessage(nil, of: "t")
+    #expect(service.task(repeatedBy: first.fingerprint) == nil)
+  }
+
+  @Test("Past the bound the oldest ended tasks go; open and followed ones stay")
+  func forgetting() {
+    var service = A2AService(hasHooks: false)
+    for number in 0..<Limits.anycastBridgeTasks + 2 {
+      service.begin("t\(number)", contextID: "c", at: at(1))
+      if number == 1 { service.follow("t1", 7) }
+      if number > 0 { _ = service.receive(change("t\(number)", .completed), at: at(2)) }
+    }
+    #expect(service.entries.count == Limits.anycastBridgeTasks)
+    #expect((0...4).filter { service.entries["t\($0)"] != nil } == [0, 1, 4])
+  }
+
+  @Test("A result with a part that has no content is a failure with the reason")
+  func emptyPart() throws {
+    var service = A2AService(hasHooks: false)
+    service.begin("t", contextID: "c", at: at(1))
+    var done = change("t", .completed)
+    done.artifacts = [AnycastArtifact(parts: [AnycastPart(text: "a"), AnycastPart()])]
+    _ = service.receive(done, at: at(2))
+    let shown = service.shown(
+      AnycastTask(taskID: "t", status: .completed, artifacts: done.artifacts))
+    #expect(shown.task.status == .failed && shown.task.artifacts[0].parts.count == 1)
+    #expect(shown.note?.parts[0].text?.contains("no content") == true)
+  }
+
   @Test("An answer of words alone is a message, but not when the agent has worked before")
   func words() throws {
     var service = A2AService(hasHooks: false)
@@ -260,22 +305,22 @@ private func change(
   @Test("A time that no calendar has, and JSON that is nested without end, are refused")
   func hostile() throws {
     let earliest = try #require(Text.hexDecode("3a0b0880808080808080808001"))
-    #expect(throws: WireError.malformed) {
+    #expect(throws: A2AFault.self) {
       try A2ASchema.current.json(earliest, as: "ListTasksRequest")
     }
-    #expect(JSONValue.read([UInt8](repeating: UInt8(ascii: "["), count: 8 << 20)) == nil)
+    #expect(JsonValue(a2a: [UInt8](repeating: UInt8(ascii: "["), count: 8 << 20)) == nil)
     let deepest = String(repeating: "[", count: 40) + String(repeating: "]", count: 40)
-    #expect(JSONValue.read(Array(deepest.utf8)) != nil)
+    #expect(JsonValue(a2a: Array(deepest.utf8)) != nil)
   }
 
   @Test("Callers of tasks/send get the agent's last word among the messages, and read it there")
   func lastWord() throws {
     var task = AnycastTask(taskID: "t", status: .completed, messages: [says("hi", .user)])
     let json = A2AForm.anycast.json(.sent(A2ATask(task: task, note: says("done"))))
-    task = try #require(A2AForm.anycast.task(json))
+    task = try #require(try A2AForm.anycast.task(json))
     #expect(task.status == .completed && task.messages.map(\.parts) == [says("done").parts])
     let message = "{\"message\":{\"role\":\"user\",\"parts\":[{\"text\":\"a\"}]}}"
-    let parameters = try #require(JSONValue.read(Array(message.utf8)))
+    let parameters = try #require(JsonValue(a2a: Array(message.utf8)))
     guard
       case .send(let sent, _) = try A2AOperation.send.call(parameters, .anycast, isStrict: false)
     else { return }
@@ -293,7 +338,7 @@ private func change(
       (.send, "{\"message\":{\"parts\":[{\"text\":\"a\"}]}}", "message.messageId"),
     ])
   func parameters(operation: A2AOperation, json: String, field: String) throws {
-    let parameters = try #require(JSONValue.read(Array(json.utf8)))
+    let parameters = try #require(JsonValue(a2a: Array(json.utf8)))
     let fault = #expect(throws: A2AFault.self) { try operation.call(parameters, .current) }
     #expect(fault?.kind == .parameters && fault?.field == field)
   }
@@ -303,35 +348,10 @@ private func change(
     let json = """
       {"message":{"message_id":"m","role":"ROLE_USER","context_id":"c","parts":[{"data":{"a_b":1}}]}}
       """
-    let parameters = try #require(JSONValue.read(Array(json.utf8)))
+    let parameters = try #require(JsonValue(a2a: Array(json.utf8)))
     guard case .send(let sent, _) = try A2AOperation.send.call(parameters, .current),
       case .dataPart(let part)? = sent.message.parts[0].content
     else { return }
     #expect(sent.contextID == "c" && part.data?.fields.keys.first == "a_b")
-  }
-
-  @Test("A card leads to the newest version that is spoken here, and to no other host in the clear")
-  func cards() throws {
-    let place = try #require(WebAddress("http://10.0.0.7:8080/"))
-    func choose(_ json: String) -> String? {
-      let card = JSONValue.read(Array(json.utf8)) ?? .null
-      guard let way = try? A2ARemote.choose(card, from: place) else { return nil }
-      return "\(way.form) \(way.isRest) \(way.address)"
-    }
-    func way(_ url: String, _ binding: String, _ version: String) -> String {
-      "{\"url\":\"\(url)\",\"protocolBinding\":\"\(binding)\",\"protocolVersion\":\"\(version)\"}"
-    }
-    let ways = [
-      way("10.0.0.7:1", "GRPC", "1.0"), way("http://10.0.0.7:8080/rpc", "JSONRPC", "0.3"),
-      way("http://10.0.0.8/", "JSONRPC", "1.0"), way("http://10.0.0.7/a", "HTTP+JSON", "1.0"),
-    ]
-    #expect(
-      choose("{\"supportedInterfaces\":[\(ways.joined(separator: ","))]}")
-        == "current true http://10.0.0.7/a")
-    #expect(choose("{\"supportedInterfaces\":[\(ways[0]),\(ways[2])]}") == nil)
-    #expect(
-      choose("{\"url\":\"https://a.example/\",\"protocolVersion\":\"0.3.0\"}")
-        == "earlier false https://a.example/")
-    #expect(choose("{\"url\":\"http://10.0.0.7:8080\"}") == "anycast false http://10.0.0.7:8080/")
   }
 }

@@ -79,6 +79,44 @@ struct McpClientTests {
       tell(&client, #"{"id":2,"error":{"code":1,"message":"why"}}"#).other == [.broken("why")])
   }
 
+  @Test("takes only a complete result for one, and keeps its integers")
+  func unfinished() {
+    var client = McpClient()
+    func answer(_ result: String) -> String {
+      let number = client.call("a", .object([])).number
+      switch tell(&client, #"{"id":\#(number),"error":null,"result":\#(result)}"#).other.first {
+      case .result(_, .result(let value))?: return value.line
+      case .result(_, .again(let state))?: return "again \(state)"
+      case .result(_, .failure(let why))?: return "failure \(why)"
+      default: return ""
+      }
+    }
+    #expect(answer(#"{"n":51090942171709440001}"#) == #"{"n":51090942171709440001}"#)
+    #expect(answer(#"{"resultType":"input_required","requestState":"s"}"#) == "again s")
+    let asks = #"{"q":{"method":"elicitation/create","params":{"message":"Sure?"}}}"#
+    let refused = answer(
+      #"{"resultType":"input_required","requestState":"s","inputRequests":\#(asks)}"#)
+    #expect(refused.hasPrefix("failure") && refused.hasSuffix("Sure?"))
+    #expect(answer(#"{"resultType":"task"}"#).hasPrefix("failure"))
+    #expect(answer("null").hasPrefix("failure"))
+    #expect(
+      client.call("a", .object([]), state: "s").message["params"]?["requestState"]?.text == "s")
+  }
+
+  @Test(
+    "never takes a URL or a peer's name for a skill",
+    arguments: [
+      ("translate", "anycast"), ("text.summary", "anycast"), ("urn:skill:a", "anycast"),
+      ("HTTP://a.example", "http_bridge"), (" https://a.example\n", "http_bridge"),
+      ("ftp://a.example", "http_bridge"), ("did:web:a.example", "direct"), ("did:key:z6", nil),
+      ("12D3KooWDpJ7As7BWAwRMfu1VU2WCqNjvq387JEYKDBj4kx6nXTN", "direct"), ("12D3KooWDpJ7", nil),
+      ("/ip4/127.0.0.1/tcp/1", nil), ("localhost:8080/a", nil),
+    ] as [(String, String?)])
+  func targets(text: String, mode: String?) {
+    #expect((try? McpTarget.read(text, isSkill: false))?.mode == mode)
+    #expect((try? McpTarget.read(text, isSkill: true))?.mode == "anycast")
+  }
+
   @Test("gives each call its own result, and answers pings")
   func calls() throws {
     var client = McpClient()

@@ -16,7 +16,8 @@ struct PeerBookTests {
     defer { loop.stop() }
     let agent = PeerIdentity.generate().id
     let told = loop.call { () -> [String] in
-      let book = PeerBook(PeerHost(.generate(), on: loop, agent: "test/1"), WebClient())
+      let web = OutboundClient(OutboundRules(), WebClient(), proxies: .direct, on: loop)
+      let book = PeerBook(PeerHost(.generate(), on: loop, agent: "test/1"), web)
       var told: [String] = []
       book.onPlaces = { peer, places in told.append("\(peer) \(places ?? [])") }
       let places = "/ip4/10.0.0.1/tcp/4001,/dns4/example.org/tcp/4001"

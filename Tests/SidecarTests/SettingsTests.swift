@@ -88,6 +88,26 @@ struct SidecarSettingsTests {
   }
 
   @Test(
+    "A value that would have no effect is refused by its setting's name",
+    arguments: [
+      ("BOOTSTRAP_PEERS", "/ip4/127.0.0.1/tcp/4001", "bootstrap_peers"),
+      ("DID_WEB", "example.org", "did_web"), ("DID_WEB", "https://example.org", "did_web"),
+      ("DID_DNS_DOMAIN", "did:dns:example.org", "did_dns_domain"),
+      ("BRIDGE_WEBHOOKS", "https://a.example", "bridge.webhooks"),
+      ("BRIDGE_WEBHOOKS", "*.example", "bridge.webhooks"),
+      ("OUTBOUND_HOSTS", "https://a.example", "outbound.hosts"),
+      ("OUTBOUND_HOSTS", "a.example:x", "outbound.hosts"),
+      ("OUTBOUND_PRIVATE_HOSTS", "10.0.0.0/33", "outbound.private_hosts"),
+      ("OUTBOUND_CREDENTIALS", "a.example=/dev/null", "outbound.credentials"),
+      ("OUTBOUND_CREDENTIALS", "https://a.example=secret", "outbound.credentials"),
+    ])
+  func mistyped(variable: String, value: String, name: String) {
+    #expect { try read([], ["AGENTANYCAST_" + variable: value]) } throws: {
+      "\($0)".contains(name) && !"\($0)".contains("secret")
+    }
+  }
+
+  @Test(
     "MCP is spoken where AgentAnycast's flags and variables say",
     arguments: [
       (["--mcp"], [:], "stdio"), (["-mcp-listen", "stdio"], [:], "stdio"),

@@ -3,6 +3,7 @@
 HTTP+JSON and gRPC, in 1.0 and 0.3; and an agent of the published agentanycast 0.7.3 asks others by URL."""
 
 import asyncio
+import concurrent.futures
 import contextlib
 import http.client
 import importlib.util
@@ -29,8 +30,10 @@ import httpx  # noqa: E402
 from a2a.client import ClientConfig, ClientFactory  # noqa: E402
 from a2a.client.card_resolver import A2ACardResolver  # noqa: E402
 from a2a.client.client import Client  # noqa: E402
+from a2a.compat.v0_3 import types as types_v03  # noqa: E402
 from a2a.types import a2a_pb2 as t  # noqa: E402
 from a2a.utils import errors  # noqa: E402
+from google.protobuf import json_format  # noqa: E402
 
 BINDINGS = ["JSONRPC", "HTTP+JSON", "GRPC"]
 
@@ -216,8 +219,26 @@ def raw(report: Report, place: str) -> None:
             return answer.status, answer.getheader("etag") or "", answer.read()
 
     status, tag, _ = ask("GET", "/.well-known/agent-card.json")
-    got = ask("GET", "/.well-known/agent.json", if_none_match=tag)
+    got = ask("GET", "/.well-known/agent.json", if_none_match=tag, A2A_Version="1.0")
     report.check("a card that is known is not sent again", (status, got[0]) == (200, 304), got)
+    current = ask("GET", "/.well-known/agent-card.json", A2A_Version="1.0")[2]
+    report.check("the card of 1.0 has no unknown member", json_format.Parse(current, t.AgentCard()).name, current)
+    earlier = ask("GET", "/.well-known/agent-card.json", A2A_Version="0.3")[2]
+    report.check("that of 0.3 is valid there", types_v03.AgentCard.model_validate_json(earlier).url, earlier)
+    number = 1234567890123456789
+    parts = [{"data": [number]}]
+    message = {"messageId": "twice", "role": "ROLE_USER", "parts": parts, "metadata": {"n": number}}
+    call = json.dumps({"jsonrpc": "2.0", "id": number, "method": "SendMessage", "params": {"message": message}})
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        answers = list(pool.map(lambda _: json.loads(ask("POST", "/", call)[2]), range(4)))
+    answers.append(json.loads(ask("POST", "/", call)[2]))
+    tasks = [answer["result"]["task"] for answer in answers]
+    seen = {(task["id"], task["status"]["state"]) for task in tasks}
+    report.check("a repeated message is one task", seen == {(tasks[0]["id"], "TASK_STATE_COMPLETED")}, seen)
+    kept = (answers[0]["id"], tasks[0]["history"][0]["parts"], tasks[0]["history"][0]["metadata"])
+    report.check("its integers and metadata are unchanged", kept == (number, parts, {"n": number}), kept)
+    got = ask("POST", "/", call.replace("SendMessage", "SendStreamingMessage"))
+    report.check("its stream ends with the task's end", b"statusUpdate" in got[2].split(b"data: ")[-1], got[0])
     got = ask("POST", "/message:send", "{}", Origin="http://elsewhere.example")
     report.check("a web page cannot call", got[0] == 403, got)
     got = ask("GET", "/tasks", Host="elsewhere.example")

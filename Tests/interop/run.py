@@ -72,6 +72,7 @@ TESTS = [
      "agentanycast's commands and adapters at three relays; three kinds of agents with one skill"),
     ("mcp-anp", ["mcp_anp.py"], (90, 90), "MCP and ANP clients at agentanycastd; an MCP server's tools as skills"),
     ("a2a", ["a2a_calls.py"], (60, 60), "a2a-sdk 1.4.1 on all bindings, 1.0 and 0.3; agents asked by URL"),
+    ("a2a-outbound", ["a2a_outbound.py"], (90, 90), "agents by URL: outages, redirects, credentials, private addresses, gRPC"),
     ("token-api", ["token_api.py"], (300, 1200), "schemathesis over /openapi.yaml, pyjwt, forged tokens"),
     ("api-bounds", ["openapi_bounds.py"], (60, 60), "every bound of /openapi.yaml, and the value next to it"),
     ("agents-directory", ["agents_directory.py"], (180, 600),

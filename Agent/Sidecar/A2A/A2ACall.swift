@@ -1,4 +1,6 @@
 internal import Base
+internal import Codec
+internal import Digest
 internal import TaskMessages
 
 /// A call over A2A, whatever binding and version it came by.
@@ -31,12 +33,23 @@ struct A2AMessage {
   var taskID = ""
   var contextID = ""
   var skillID = ""
+  var tenant = ""
   /// False: the task is answered as it is.
   var waits = true
   /// The answer is always a task, never words alone.
   var wantsTask = false
   var history: Int?
   var hook: A2AHook?
+
+  /// Equal for a message and its repetitions; nil: it has no id. Conformance suites reuse one id for different messages.
+  var fingerprint: [UInt8]? {
+    if message.messageID.isEmpty { return nil }
+    // The annex of the request may differ between attempts, by trace ids for instance.
+    var content = message
+    content.parts[.request] = [:]
+    let labels = [taskID, contextID, skillID, tenant].flatMap { sha256(utf8: $0) }
+    return sha256(labels + content.encoded())
+  }
 }
 
 /// The filter and the page of a ListTasks call.
@@ -57,6 +70,7 @@ struct A2AHook: Equatable, Sendable {
   var taskID = ""
   var id = ""
   var url: String
+  var tenant = ""
   /// Goes along as `X-A2A-Notification-Token`.
   var token = ""
   /// For the field `Authorization`.

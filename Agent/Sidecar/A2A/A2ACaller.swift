@@ -1,7 +1,8 @@
-internal import AgentKit
 internal import Base
+internal import BaseCrypto
 internal import Grpc
 internal import Http
+internal import Json
 internal import Loop
 internal import Report
 internal import TaskMessages
@@ -16,7 +17,12 @@ final class A2ACaller: @unchecked Sendable {
     var remote: A2ARemote
     var status = AnycastTaskStatus.submitted
     var note: [AnycastPart] = []
+    /// Glitches in a row.
     var failures = 0
+    /// When the server's present outage was noticed; monotonic.
+    var downSince: Instant?
+    /// `message/send` and `tasks/send` have both been tried.
+    var hasSwitchedForm = false
     var pause = Limits.a2aPollMilliseconds.lowerBound
     /// Messages that the agent was sent.
     var messages = 0
@@ -25,64 +31,77 @@ final class A2ACaller: @unchecked Sendable {
     var isCanceled = false
   }
 
+  private struct Target: Hashable {
+    var address: WebAddress
+    var isLocal: Bool
+  }
+
+  /// Milliseconds between calls to a server that is down, at most.
+  private static let outagePause: Int64 = 5_000
+  /// Servers that are remembered; beyond, any one is forgotten.
+  private static let knownServers = 1_024
+
   private let tasks: TaskHost
-  private let client: WebClient
+  private let client: OutboundClient
   private let loop: EventLoop
+  /// How long a task waits for a server that is down.
+  private let outageLife: Interval
   private let log: Log
   private var calls: [String: Call] = [:]
+  /// How each URL was last called. A task for one of these waits while its server is down, as one for a known peer does.
+  private var known: [Target: A2ARemote] = [:]
 
-  init(_ tasks: TaskHost, _ client: WebClient, _ loop: EventLoop, _ log: Log) {
+  init(_ tasks: TaskHost, _ client: OutboundClient, outageLife: Interval, _ log: Log) {
     self.tasks = tasks
     self.client = client
-    self.loop = loop
+    loop = tasks.loop
+    self.outageLife = outageLife
     self.log = log
   }
 
   // MARK: calls of the agent
 
-  /// Finds out how the agent at a URL is spoken to, and gives it the task. The answer is the task as SUBMITTED. `isAwaited`:
-  /// false once the call was given up; it comes again then, and would have two tasks.
+  /// Finds out how the agent at a URL is spoken to, and gives it the task. The answer is the task as SUBMITTED. `isLocal`: a
+  /// caller on this machine has named the URL. `isAwaited`: false once the call was given up; it comes again then, and would have
+  /// two tasks.
   func send(
-    _ request: AnycastSendTaskRequest, to url: String, isAwaited: @escaping () -> Bool,
-    _ answer: @escaping Answer
+    _ request: AnycastSendTaskRequest, to url: String, isLocal: Bool,
+    isAwaited: @escaping () -> Bool, _ answer: @escaping Answer
   ) {
     guard let address = WebAddress(url) else {
       return answer(
         .failure(GrpcError(.invalidArgument, "\(url.prefix(200)) is no http:// or https:// URL")))
     }
-    find(A2ARemote.cards(of: address)[...], address) { [self] found in
-      switch found {
-      case .failure(let error): answer(.failure(error))
-      case .success(let remote): if isAwaited() { begin(request, remote, answer) }
+    let source: OutboundRules.Source = isLocal ? .local(address.origin) : .remote
+    if let why = client.rules.refusal(of: address, from: source) {
+      return answer(.failure(GrpcError(.permissionDenied, why)))
+    }
+    let target = Target(address: address, isLocal: isLocal)
+    find(A2ACardSearch(address, from: source, client.rules), source) { [self] outcome in
+      switch outcome {
+      case .found(let remote):
+        if known.count >= Self.knownServers { _ = known.popFirst() }
+        known[target] = remote
+      case .down(let why):
+        if known[target] == nil { return answer(.failure(GrpcError(.unavailable, why))) }
+      case .refused(let why):
+        known[target] = nil
+        return answer(.failure(GrpcError(.failedPrecondition, why)))
       }
+      if let remote = known[target], isAwaited() { begin(request, remote, answer) }
     }
   }
 
-  /// Reads the first card that is there.
   private func find(
-    _ places: ArraySlice<WebAddress>, _ address: WebAddress,
-    _ found: @escaping (Result<A2ARemote, GrpcError>) -> Void
+    _ search: A2ACardSearch, _ source: OutboundRules.Source,
+    _ found: @escaping (A2ACardSearch.Outcome) -> Void
   ) {
-    guard let place = places.first else {
-      // No card: the URL itself may take calls.
-      return found(.success(A2ARemote(address: address, form: .earlier)))
-    }
-    var request = WebRequest(
-      "GET", place, headers: [("accept", "application/json")],
-      timeout: .seconds(Limits.anycastDialSeconds), answerBytes: Limits.anycastCardBytes)
-    request.headers.append(("a2a-version", "1.0"))
-    call(request) { [self] result in
-      switch result {
-      case .failure(let fault):
-        found(.failure(GrpcError(.unavailable, "\(place.authority) is not reached: \(fault)")))
-      case .success(let response):
-        guard response.status == 200, let card = JSONValue.read(response.body), card["name"] != nil
-        else { return find(places.dropFirst(), address, found) }
-        do throws(A2AFault) {
-          found(.success(try A2ARemote.choose(card, from: place)))
-        } catch {
-          found(.failure(GrpcError(.failedPrecondition, error.text)))
-        }
+    client.call(search.request, from: source) { [self] result in
+      var search = search
+      if let outcome = search.receive(result) {
+        found(outcome)
+      } else {
+        find(search, source, found)
       }
     }
   }
@@ -90,7 +109,10 @@ final class A2ACaller: @unchecked Sendable {
   private func begin(
     _ request: AnycastSendTaskRequest, _ remote: A2ARemote, _ answer: @escaping Answer
   ) {
-    let message = request.message ?? AnycastMessage()
+    let message = Self.message(of: request)
+    if let flaw = remote.flaw(of: message) {
+      return answer(.failure(GrpcError(.invalidArgument, flaw)))
+    }
     var asked = TaskRequest(to: .outside, message)
     asked.contextID = request.contextID
     if case .url(let url)? = request.target { asked.place = url }
@@ -112,9 +134,23 @@ final class A2ACaller: @unchecked Sendable {
     }
   }
 
+  /// The request's message, with the request's metadata in its annex: so that is stored with the task.
+  private static func message(of request: AnycastSendTaskRequest) -> AnycastMessage {
+    var message = request.message ?? AnycastMessage()
+    if request.metadata.isEmpty { return message }
+    let own = message.parts[.request]["metadata"]?.fields ?? [:]
+    let all = own.merging(request.metadata.mapValues { JsonValue.string($0) }) { $1 }
+    message.parts[.request]["metadata"] = .keyed(all)
+    return message
+  }
+
   /// The agent has answered a question.
   func goOn(_ taskID: String, _ message: AnycastMessage) {
     guard let call = calls[taskID] else { return }
+    if let flaw = call.remote.flaw(of: message) {
+      cancel(call.remote)
+      return fail(taskID, flaw)
+    }
     loop.cancel(call.timer)
     calls[taskID]?.status = .working
     calls[taskID]?.pause = Limits.a2aPollMilliseconds.lowerBound
@@ -124,7 +160,7 @@ final class A2ACaller: @unchecked Sendable {
   /// The agent has canceled the task.
   func cancel(_ taskID: String) {
     guard let call = calls[taskID] else { return }
-    if call.remote.taskID.isEmpty {
+    if call.remote.taskID.isEmpty, !call.remote.isUnsent {
       calls[taskID]?.isCanceled = true
     } else {
       forget(taskID)
@@ -134,7 +170,8 @@ final class A2ACaller: @unchecked Sendable {
 
   private func cancel(_ remote: A2ARemote) {
     // AgentAnycast's bridge has no such call.
-    if remote.form != .anycast { call(remote.cancel()) { _ in } }
+    if remote.form == .anycast || remote.taskID.isEmpty { return }
+    call(remote.cancel(), .cancelTask, at: remote) { _ in }
   }
 
   // MARK: restarts
@@ -155,7 +192,9 @@ final class A2ACaller: @unchecked Sendable {
       }
       let note = task.messages.last { $0.role == .agent }
       calls[taskID] = Call(remote: remote, status: task.status, note: note?.parts ?? [])
-      if remote.taskID.isEmpty {
+      if remote.isUnsent, let message = task.messages.last {
+        postAgain(message, for: taskID)
+      } else if remote.taskID.isEmpty {
         fail(taskID, "the daemon ended before the agent's server had answered; it may work on it")
       } else if let call = calls[taskID], isAsked(call) {
         ask(taskID)
@@ -165,23 +204,65 @@ final class A2ACaller: @unchecked Sendable {
 
   // MARK: the other server
 
-  private func post(_ message: AnycastMessage, for taskID: String) {
-    guard var call = calls[taskID] else { return }
-    call.messages += 1
-    calls[taskID] = call
-    var message = message
-    if message.messageID.isEmpty { message.messageID = "\(taskID)-\(call.messages)" }
+  private func post(_ given: AnycastMessage, for taskID: String) {
+    calls[taskID]?.messages += 1
+    guard let call = calls[taskID] else { return }
+    var message = given
+    // The server may take a repeated id for a repeated message.
+    if message.messageID.isEmpty { message.messageID = Text.hex(Random.bytes(16)) }
     message.role = .user
-    self.call(call.remote.send(message)) { [self] result in
-      receive(result, of: taskID) { [self] fault in
-        // A server without a card may know AgentAnycast's call alone.
-        guard fault.kind == .method, call.remote.form == .earlier, call.remote.taskID.isEmpty else {
-          return fail(taskID, fault.text)
-        }
-        calls[taskID]?.remote.form = .anycast
+    self.call(call.remote.send(message), .send, at: call.remote) { [self, message] news in
+      if calls[taskID]?.isCanceled == true { return endCanceled(news, taskID, call.remote) }
+      let isFirst = call.remote.taskID.isEmpty
+      switch news {
+      case .task, .message: take(news, taskID)
+      case .outage(let why, wasSent: false):
+        calls[taskID]?.remote.isUnsent = true
+        store(taskID)
+        wait(out: why, taskID) { [self] in postAgain(message, for: taskID) }
+      // The task there tells whether the answer has arrived: if not, it asks again.
+      case .outage(let why, wasSent: true) where !isFirst:
+        wait(out: why, taskID) { [self] in ask(taskID) }
+      case .outage(let why, _):
+        fail(taskID, "\(why); the server may work on the task, so it is not sent again")
+      // A server without a card, or without a version in it, may know either call.
+      case .noMethod
+      where isFirst && !call.hasSwitchedForm && [.earlier, .anycast].contains(call.remote.form):
+        calls[taskID]?.remote.form = call.remote.form == .earlier ? .anycast : .earlier
+        calls[taskID]?.hasSwitchedForm = true
         post(message, for: taskID)
+      case .noMethod(let why), .glitch(let why), .refusal(let why): fail(taskID, why)
       }
     }
+  }
+
+  /// Sends a message that has not reached the server, once the disk no longer says so: a restart must not send it twice.
+  private func postAgain(_ message: AnycastMessage, for taskID: String) {
+    guard let remote = calls[taskID]?.remote else { return }
+    calls[taskID]?.remote.isUnsent = false
+    store(taskID)
+    tasks.ask { [self] (_: Result<Void, GrpcError>) in
+      if calls[taskID]?.isCanceled == true, remote.taskID.isEmpty { return forget(taskID) }
+      post(message, for: taskID)
+    } _: { _, _, _ in
+    }
+  }
+
+  /// Calls `again` after a pause that grows, or fails the task when the server has been down for too long.
+  private func wait(out why: String, _ taskID: String, _ again: @escaping () -> Void) {
+    guard let call = calls[taskID] else { return }
+    let now = loop.now.monotonic
+    if call.downSince == nil {
+      log.warn("an agent's server is down; its task waits", ["task": .of(taskID), "why": .of(why)])
+    }
+    let since = call.downSince ?? now
+    if now - since > outageLife {
+      return fail(taskID, "the agent's server was down for longer than offline_queue_ttl: \(why)")
+    }
+    calls[taskID]?.downSince = since
+    calls[taskID]?.pause = min(call.pause * 2, Self.outagePause)
+    let pause = max(call.pause, Int64(calls.count) * 5)
+    calls[taskID]?.timer = loop.schedule(after: .milliseconds(pause)) { again() }
   }
 
   /// Whether there may be news: a task that waits for somebody may go on without a word of the own agent.
@@ -204,46 +285,29 @@ final class A2ACaller: @unchecked Sendable {
 
   private func ask(_ taskID: String) {
     guard let call = calls[taskID] else { return }
-    self.call(call.remote.ask()) { [self] result in
+    self.call(call.remote.ask(), .getTask, at: call.remote) { [self] news in
       // The agent has said more meanwhile: the answer to that is newer.
       guard calls[taskID]?.messages == call.messages else { return }
-      receive(result, of: taskID) { [self] fault in
-        guard [.agentAnswer, .failure, .busy].contains(fault.kind),
-          let failures = calls[taskID]?.failures, failures < Limits.a2aPollFailures
-        else { return fail(taskID, fault.text) }
+      switch news {
+      case .task, .message: take(news, taskID)
+      case .outage(let why, _): wait(out: why, taskID) { [self] in ask(taskID) }
+      case .glitch where call.failures < Limits.a2aPollFailures:
         calls[taskID]?.failures += 1
         askLater(taskID)
+      case .noMethod(let why), .glitch(let why), .refusal(let why): fail(taskID, why)
       }
     }
   }
 
-  private func receive(
-    _ result: Result<WebAnswer, WebFault>, of taskID: String, _ failed: (A2AFault) -> Void
-  ) {
-    guard let call = calls[taskID] else { return }
-    if call.isCanceled { return endCanceled(result, taskID, call.remote) }
-    do throws(A2AFault) {
-      switch result {
-      case .failure(let fault):
-        throw A2AFault(.agentAnswer, "\(call.remote.address.authority): \(fault)")
-      case .success(let answer):
-        switch try call.remote.read(answer) {
-        case .message(let message): complete(taskID, [Self.artifact(message)], message)
-        case .task(let task): take(task, taskID)
-        }
-      }
-    } catch {
-      failed(error)
-    }
+  private func take(_ news: A2ARemote.News, _ taskID: String) {
+    guard calls[taskID] != nil else { return }
+    if case .message(let message) = news { complete(taskID, [Self.artifact(message)], message) }
+    if case .task(let task) = news { take(task, taskID) }
   }
 
-  private func endCanceled(
-    _ result: Result<WebAnswer, WebFault>, _ taskID: String, _ remote: A2ARemote
-  ) {
+  private func endCanceled(_ news: A2ARemote.News, _ taskID: String, _ remote: A2ARemote) {
     forget(taskID)
-    guard case .success(let answer) = result, case .task(let task)? = try? remote.read(answer),
-      !task.status.isTerminal
-    else { return }
+    guard case .task(let task) = news, !task.status.isTerminal else { return }
     var remote = remote
     remote.taskID = task.taskID
     cancel(remote)
@@ -257,6 +321,8 @@ final class A2ACaller: @unchecked Sendable {
   private func take(_ there: AnycastTask, _ taskID: String) {
     guard var call = calls[taskID] else { return }
     call.failures = 0
+    call.downSince = nil
+    call.remote.remark = ""
     let isNew = call.remote.taskID.isEmpty
     call.remote.taskID = there.taskID
     if !there.contextID.isEmpty { call.remote.contextID = there.contextID }
@@ -265,11 +331,7 @@ final class A2ACaller: @unchecked Sendable {
     call.status = there.status
     call.note = note?.parts ?? []
     calls[taskID] = call
-    if isNew {
-      _ = tasks.run { _, _, effects in
-        effects.rows.append(TaskRow(name: Self.row(taskID), value: call.remote.row))
-      }
-    }
+    if isNew { store(taskID) }
     switch there.status {
     case .completed:
       let words = there.artifacts.isEmpty ? note.map { [Self.artifact($0)] } ?? [] : []
@@ -281,8 +343,7 @@ final class A2ACaller: @unchecked Sendable {
       let told = tasks.run { engine, now, effects throws(TaskFault) in
         try engine.report(taskID, there.status, note, at: now, into: &effects)
       }
-      // The agent has ended it meanwhile.
-      if case .failure = told { return forget(taskID) }
+      if case .failure(let fault) = told { return fail(taskID, fault.description) }
     }
     askLater(taskID)
   }
@@ -300,13 +361,17 @@ final class A2ACaller: @unchecked Sendable {
   }
 
   private func end(_ taskID: String, _ status: AnycastTaskStatus, _ note: AnycastMessage?) {
-    _ = tasks.run { engine, now, effects throws(TaskFault) in
+    let done = tasks.run { engine, now, effects throws(TaskFault) in
       try engine.report(taskID, status, note, at: now, into: &effects)
     }
+    if case .failure(let fault) = done { return fail(taskID, fault.description) }
     forget(taskID)
   }
 
-  private func fail(_ taskID: String, _ reason: String) {
+  /// A task that the agent has ended meanwhile stays as it is.
+  private func fail(_ taskID: String, _ cause: String) {
+    let remark = calls[taskID]?.remote.remark ?? ""
+    let reason = remark.isEmpty ? cause : "\(cause) (\(remark))"
     log.info("a task at a URL failed", ["task": .of(taskID), "why": .of(reason)])
     _ = tasks.run { engine, now, effects throws(TaskFault) in
       try engine.fail(taskID, reason, at: now, into: &effects)
@@ -321,11 +386,19 @@ final class A2ACaller: @unchecked Sendable {
     }
   }
 
+  private func store(_ taskID: String) {
+    guard let row = calls[taskID]?.remote.row else { return }
+    _ = tasks.run { _, _, effects in
+      effects.rows.append(TaskRow(name: Self.row(taskID), value: row))
+    }
+  }
+
   private func call(
-    _ request: WebRequest, _ done: @escaping (Result<WebAnswer, WebFault>) -> Void
+    _ request: WebRequest, _ operation: A2AOperation, at remote: A2ARemote,
+    _ done: @escaping (A2ARemote.News) -> Void
   ) {
-    // Only the loop that gives it calls it.
-    nonisolated(unsafe) let done = done
-    client.call(request) { [loop] result in loop.post { unsafe done(result) } }
+    client.call(request, from: remote.source, isGrpc: remote.binding == .grpc) { result in
+      done(remote.read(result, of: operation))
+    }
   }
 }

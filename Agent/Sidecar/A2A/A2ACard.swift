@@ -1,8 +1,9 @@
-internal import AgentKit
 internal import Http
+internal import Json
 internal import TaskMessages
 
-/// The agent's card for callers, in the forms of A2A 1.0, 0.3 and AgentAnycast at once: each reader takes its own fields.
+/// The agent's card for callers. That of A2A 1.0 has only the members of its schema, which allows no others. That of 0.3 may have
+/// others, and has those of 1.0 and AgentAnycast: their clients often name no version.
 struct A2ACard {
   static let paths = [
     "/.well-known/agent-card.json", "/.well-known/agent.json", "/.well-known/a2a-agent-card",
@@ -12,6 +13,8 @@ struct A2ACard {
   /// Where callers reach the agent: `http://HOST:PORT`, with a path perhaps, without `/` at the end.
   var place: String
   var hasHooks: Bool
+  /// The card of 1.0, else that of 0.3.
+  var isCurrent: Bool
 
   /// The bindings by their names, and where each is, the preferred one first.
   private var bindings: [(name: String, url: String)] {
@@ -23,40 +26,46 @@ struct A2ACard {
     ]
   }
 
-  var json: JSONValue {
-    let skills = card.skills.map { skill -> JSONValue in
-      let text = JSONValue.string(skill.description.isEmpty ? skill.id : skill.description)
-      return .object([
+  var json: JsonValue {
+    let skills = card.skills.map { skill -> JsonValue in
+      let text = JsonValue.string(skill.description.isEmpty ? skill.id : skill.description)
+      return .keyed([
         "id": .string(skill.id), "name": .string(skill.id), "description": text,
         "tags": .array([.string(skill.id)]),
       ])
     }
-    let modes = JSONValue.array([.string("text/plain"), .string("application/json")])
-    var interfaces: [JSONValue] = []
+    let modes = JsonValue.array([.string("text/plain"), .string("application/json")])
+    var interfaces: [JsonValue] = []
     for version in ["1.0", "0.3"] {
       for (name, url) in bindings {
         interfaces.append(
-          .object([
+          .keyed([
             "url": .string(url), "protocolBinding": .string(name),
             "protocolVersion": .string(version),
           ]))
       }
     }
-    return .object([
+    var capabilities: [String: JsonValue] = [
+      "streaming": .bool(true), "pushNotifications": .bool(hasHooks),
+      "extendedAgentCard": .bool(false),
+    ]
+    var fields: [String: JsonValue] = [
       "name": .string(card.name),
       "description": .string(card.description.isEmpty ? card.name : card.description),
       "version": .string(card.version.isEmpty ? "1.0.0" : card.version),
-      "capabilities": .object([
-        "streaming": .bool(true), "pushNotifications": .bool(hasHooks),
-        "extendedAgentCard": .bool(false), "stateTransitionHistory": .bool(false),
-      ]),
       "defaultInputModes": modes, "defaultOutputModes": modes, "skills": .array(skills),
       "supportedInterfaces": .array(interfaces),
-      "url": .string(place + "/"), "preferredTransport": .string("JSONRPC"),
-      "protocolVersion": .string("0.3.0"),
-      "additionalInterfaces": .array(
-        bindings.map { .object(["url": .string($0.url), "transport": .string($0.name)]) }),
-      "protocol_version": .string(card.protocolVersion),
-    ])
+    ]
+    if !isCurrent {
+      capabilities["stateTransitionHistory"] = .bool(false)
+      fields["url"] = .string(place + "/")
+      fields["preferredTransport"] = .string("JSONRPC")
+      fields["protocolVersion"] = .string("0.3.0")
+      fields["additionalInterfaces"] = .array(
+        bindings.map { .keyed(["url": .string($0.url), "transport": .string($0.name)]) })
+      fields["protocol_version"] = .string(card.protocolVersion)
+    }
+    fields["capabilities"] = .keyed(capabilities)
+    return .keyed(fields)
   }
 }

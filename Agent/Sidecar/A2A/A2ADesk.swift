@@ -79,7 +79,7 @@ final class A2ADesk: @unchecked Sendable {
       switch call {
       case .send(let message, _):
         try start(message) { [self] result in
-          opened(result.flatMap { task in stream(task) })
+          opened(result.flatMap { task in stream(task, endsIdle: true) })
         }
       case .follow(let taskID):
         try service.admitFollower(taskID)
@@ -118,6 +118,7 @@ final class A2ADesk: @unchecked Sendable {
 
   private func cancel(_ taskID: String, _ answer: @escaping Answer) throws(A2AFault) {
     if try service.entry(taskID).status.isTerminal { throw .ended }
+    service.setLastMessage(nil, of: taskID)
     tasks.ask { [self] (result: Result<AnycastTask, GrpcError>) in
       read(taskID)
       answer(
@@ -156,9 +157,15 @@ final class A2ADesk: @unchecked Sendable {
   private func start(
     _ sent: A2AMessage, _ started: @escaping (Result<AnycastTask, A2AFault>) -> Void
   ) throws(A2AFault) {
-    var sent = try service.admit(sent)
+    let fingerprint = sent.fingerprint
     if let hook = sent.hook { try hooks?.check(hook) }
     try checkRoom()
+    if let taskID = service.task(repeatedBy: fingerprint),
+      case .success = tasks.run({ engine, _, _ throws(TaskFault) in try engine.task(taskID) })
+    {
+      return rejoin(taskID, sent, started)
+    }
+    var sent = try service.admit(sent)
     if sent.contextID.isEmpty { sent.contextID = Text.hex(Random.bytes(16)) }
     var asked = TaskRequest(to: .peer(own), sent.message)
     asked.skillID = sent.skillID
@@ -166,15 +173,32 @@ final class A2ADesk: @unchecked Sendable {
     service.beginAsking(sent)
     tasks.ask { [self, sent] (result: Result<AnycastTask, GrpcError>) in
       service.endAsking(sent)
-      started(result.mapError { A2AFault($0) }.flatMap { task in begin(task, sent) })
+      started(result.mapError { A2AFault($0) }.flatMap { task in begin(task, sent, fingerprint) })
     } _: { [asked, sent] engine, now, effects throws(TaskFault) in
-      sent.taskID.isEmpty
+      let task =
+        sent.taskID.isEmpty
         ? try engine.send(asked, at: now, into: &effects)
         : try engine.answer(sent.taskID, sent.message, at: now, into: &effects)
+      service.remember(fingerprint, for: task.taskID)
+      return task
     }
   }
 
-  private func begin(_ task: AnycastTask, _ sent: A2AMessage) -> Result<AnycastTask, A2AFault> {
+  /// Answers a repeated message with its task. The engine answers in order, so the first message has been dealt with by then.
+  private func rejoin(
+    _ taskID: String, _ sent: A2AMessage,
+    _ started: @escaping (Result<AnycastTask, A2AFault>) -> Void
+  ) {
+    tasks.ask { [self] (_: Result<Void, GrpcError>) in
+      let task = tasks.run { engine, _, _ throws(TaskFault) in try engine.task(taskID) }
+      started(task.mapError { _ in A2AFault.noTask }.flatMap { attach(sent.hook, to: $0) })
+    } _: { _, _, _ in
+    }
+  }
+
+  private func begin(
+    _ task: AnycastTask, _ sent: A2AMessage, _ fingerprint: [UInt8]?
+  ) -> Result<AnycastTask, A2AFault> {
     let now = loop.now.wall
     let bytes = sent.message.encodedSize
     if sent.taskID.isEmpty {
@@ -182,16 +206,20 @@ final class A2ADesk: @unchecked Sendable {
     } else {
       service.resume(task.taskID, bytes: bytes, at: now)
     }
+    service.setLastMessage(fingerprint, of: task.taskID)
     do throws(A2AFault) {
       if watches[task.taskID] == nil { try watch(task.taskID) }
-      if var hook = sent.hook {
-        hook.taskID = task.taskID
-        _ = try set(hook)
-      }
     } catch {
+      service.setLastMessage(nil, of: task.taskID)
       return .failure(error)
     }
-    return .success(task)
+    return attach(sent.hook, to: task)
+  }
+
+  private func attach(_ hook: A2AHook?, to task: AnycastTask) -> Result<AnycastTask, A2AFault> {
+    guard var hook else { return .success(task) }
+    hook.taskID = task.taskID
+    return Result { () throws(A2AFault) in try set(hook) }.map { _ in task }
   }
 
   private func set(_ hook: A2AHook) throws(A2AFault) -> A2AHook {
@@ -230,6 +258,8 @@ final class A2ADesk: @unchecked Sendable {
       answer(
         task.map { .sent(service.shown($0, history: history)) }.mapError { _ in A2AFault.noTask })
     }
+    // The task of a repeated message may have ended.
+    if (try? service.entry(taskID))?.status.isBusy != true { return end() }
     listener = listen(taskID) { [self] in
       if (try? service.entry(taskID))?.status.isBusy != true { end() }
     }
@@ -325,16 +355,21 @@ final class A2ADesk: @unchecked Sendable {
     if listeners[taskID]?.isEmpty == true { listeners[taskID] = nil }
   }
 
-  private func stream(_ task: AnycastTask) -> Result<A2AStream, A2AFault> {
+  /// `endsIdle`: when the agent no longer works on the task, the stream has the task and its status, and ends.
+  private func stream(_ task: AnycastTask, endsIdle: Bool = false) -> Result<A2AStream, A2AFault> {
     guard let entry = try? service.entry(task.taskID) else { return .failure(.noTask) }
     let subject = A2ASubject(taskID: task.taskID, contextID: entry.contextID)
-    let stream = A2AStream(self, subject, service.shown(task))
+    var first = [A2AEvent.task(service.shown(task))]
+    if endsIdle, !entry.status.isBusy {
+      first.append(.status(entry.status, entry.note, at: entry.changedAt))
+    }
+    let stream = A2AStream(self, subject, first)
     stream.reader = listen(task.taskID) { [weak stream] in stream?.onNews?() }
     service.follow(task.taskID, stream.reader)
     return .success(stream)
   }
 
-  fileprivate func next(for stream: A2AStream) -> A2AEvent? {
+  func next(for stream: A2AStream) -> A2AEvent? {
     let taskID = stream.subject.taskID
     let wasFull = isFull(taskID)
     let event = service.next(taskID, for: stream.reader)
@@ -342,7 +377,7 @@ final class A2ADesk: @unchecked Sendable {
     return event
   }
 
-  fileprivate func close(_ stream: A2AStream) {
+  func close(_ stream: A2AStream) {
     let taskID = stream.subject.taskID
     let wasFull = isFull(taskID)
     service.leave(taskID, stream.reader)
@@ -379,52 +414,7 @@ final class A2ADesk: @unchecked Sendable {
     readSoon(taskID)
   }
 
-  fileprivate func isFollowed(by stream: A2AStream) -> Bool {
+  func isFollowed(by stream: A2AStream) -> Bool {
     listeners[stream.subject.taskID]?[stream.reader] != nil
-  }
-}
-
-/// The events of a task for one caller: first the task as it stands, then what happens, until it ends or the agent asks for
-/// something. Lives on the loop.
-final class A2AStream {
-  let subject: A2ASubject
-  private let desk: A2ADesk
-  private var first: A2ATask?
-  fileprivate var reader: UInt64 = 0
-  /// There may be more to read.
-  var onNews: (() -> Void)?
-  /// The last event has come.
-  private(set) var isOver = false
-  /// Why it ended too soon.
-  private(set) var fault: A2AFault?
-
-  fileprivate init(_ desk: A2ADesk, _ subject: A2ASubject, _ first: A2ATask) {
-    self.desk = desk
-    self.subject = subject
-    self.first = first
-  }
-
-  /// The next event; nil: there is none yet, or none any more.
-  func next() -> A2AEvent? {
-    if let task = first {
-      first = nil
-      return .task(task)
-    }
-    if isOver { return nil }
-    guard desk.isFollowed(by: self) else {
-      isOver = true
-      fault = A2AFault(.busy, "the events were read too slowly; GetTask tells how the task stands")
-      return nil
-    }
-    guard let event = desk.next(for: self) else { return nil }
-    if case .status(let status, _, _) = event, !status.isBusy { close() }
-    return event
-  }
-
-  func close() {
-    if isOver { return }
-    isOver = true
-    onNews = nil
-    desk.close(self)
   }
 }

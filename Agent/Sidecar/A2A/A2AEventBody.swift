@@ -1,6 +1,6 @@
-internal import AgentKit
 internal import Base
 internal import Http
+internal import Json
 internal import Loop
 
 /// Sends the events of a task as server-sent events, as fast as the caller takes them. Keeps itself alive until either side ends.
@@ -8,15 +8,15 @@ final class A2AEventBody {
   private let stream: A2AStream
   private let pieces = HttpPieces()
   private let loop: EventLoop
-  private let text: (A2AEvent) -> JSONValue
-  private let refusal: (A2AFault) -> JSONValue
+  private let text: (A2AEvent) -> JsonValue
+  private let refusal: (A2AFault) -> JsonValue
   private var isQuiet = true
   private var timer = TimerID.none
 
   /// `text`: the event as it stands behind `data:`; `refusal`: the same for a stream that ends too soon.
   init(
-    _ stream: A2AStream, on loop: EventLoop, _ text: @escaping (A2AEvent) -> JSONValue,
-    refusal: @escaping (A2AFault) -> JSONValue
+    _ stream: A2AStream, on loop: EventLoop, _ text: @escaping (A2AEvent) -> JsonValue,
+    refusal: @escaping (A2AFault) -> JsonValue
   ) {
     self.refusal = refusal
     self.stream = stream
@@ -57,7 +57,7 @@ final class A2AEventBody {
     pieces.end()
   }
 
-  private func send(_ data: JSONValue) {
+  private func send(_ data: JsonValue) {
     pieces.send(Array("data: ".utf8) + data.bytes + Array("\n\n".utf8))
   }
 

@@ -1,6 +1,5 @@
-internal import AgentKit
 internal import Base
-internal import FoundationEssentials
+internal import Json
 internal import Report
 internal import TaskMessages
 internal import WellKnownMessages
@@ -9,36 +8,36 @@ internal import WellKnownMessages
 extension A2AForm {
   // MARK: answers
 
-  func json(_ reply: A2AReply) -> JSONValue {
+  func json(_ reply: A2AReply) -> JsonValue {
     switch reply {
     case .task(let task): json(task)
-    case .sent(let task): isWrapped ? .object(["task": json(task)]) : json(task)
+    case .sent(let task): isWrapped ? .keyed(["task": json(task)]) : json(task)
     case .message(let message, let contextID):
       event(
         "message", json(message, of: A2ASubject(taskID: "", contextID: contextID)))
     case .tasks(let page):
-      .object([
+      .keyed([
         "tasks": .array(page.tasks.map { json($0, hasArtifacts: page.hasArtifacts) }),
-        "nextPageToken": .string(page.token), "pageSize": .number(Double(page.size)),
-        "totalSize": .number(Double(page.total)),
+        "nextPageToken": .string(page.token), "pageSize": .count(page.size),
+        "totalSize": .count(page.total),
       ])
     case .hook(let hook): json(hook)
     case .hooks(let hooks):
       self == .earlier
-        ? .array(hooks.map { json($0) }) : .object(["configs": .array(hooks.map { json($0) })])
-    case .done: self == .earlier ? .null : .object([:])
+        ? .array(hooks.map { json($0) }) : .keyed(["configs": .array(hooks.map { json($0) })])
+    case .done: self == .earlier ? .null : .keyed([:])
     }
   }
 
   /// Answers and events stand in an object that names their kind.
   private var isWrapped: Bool { self == .current || self == .earlierProto }
 
-  private func event(_ name: String, _ value: JSONValue) -> JSONValue {
-    isWrapped ? .object([name: value]) : value
+  private func event(_ name: String, _ value: JsonValue) -> JsonValue {
+    isWrapped ? .keyed([name: value]) : value
   }
 
-  func json(_ event: A2AEvent, of subject: A2ASubject) -> JSONValue {
-    var fields: [String: JSONValue] = [
+  func json(_ event: A2AEvent, of subject: A2ASubject) -> JsonValue {
+    var fields: [String: JsonValue] = [
       "taskId": .string(subject.taskID), "contextId": .string(subject.contextID),
     ]
     switch event {
@@ -47,23 +46,23 @@ extension A2AForm {
       fields["status"] = json(status, message, at: at, of: subject)
       if self != .current { fields["final"] = .bool(!status.isBusy) }
       if self == .earlier { fields["kind"] = .string("status-update") }
-      return self.event("statusUpdate", .object(fields))
+      return self.event("statusUpdate", .keyed(fields))
     case .artifact(let artifact, let continues, let isLast):
       fields["artifact"] = json(artifact, 0)
       fields["append"] = .bool(continues)
       fields["lastChunk"] = .bool(isLast)
       if self == .earlier { fields["kind"] = .string("artifact-update") }
-      return self.event("artifactUpdate", .object(fields))
+      return self.event("artifactUpdate", .keyed(fields))
     }
   }
 
   // MARK: tasks
 
-  func json(_ shown: A2ATask, hasArtifacts: Bool = true) -> JSONValue {
+  func json(_ shown: A2ATask, hasArtifacts: Bool = true) -> JsonValue {
     let task = shown.task
     let subject = A2ASubject(taskID: task.taskID, contextID: task.contextID)
     if self == .anycast {
-      return .object([
+      return .keyed([
         "id": .string(task.taskID), "status": .string(Self.word(task.status)),
         "messages": .array(
           (task.messages + (shown.note.map { [$0] } ?? [])).map { json($0, of: subject) }),
@@ -71,7 +70,7 @@ extension A2AForm {
       ])
     }
     let at = task.updatedAt?.instant
-    var fields: [String: JSONValue] = [
+    var fields: [String: JsonValue] = [
       "id": .string(task.taskID), "contextId": .string(task.contextID),
       "status": json(task.status, shown.note, at: at, of: subject),
       "history": .array(
@@ -80,17 +79,19 @@ extension A2AForm {
     if hasArtifacts {
       fields["artifacts"] = .array(task.artifacts.enumerated().map { json($1, $0) })
     }
+    let annexes = task.artifacts.map(\.parts) + [shown.note?.parts ?? []]
+    fields["metadata"] = annexes.lazy.compactMap { Self.annex(.task, of: $0)["metadata"] }.first
     if self == .earlier { fields["kind"] = .string("task") }
-    return .object(fields)
+    return .keyed(fields)
   }
 
   private func json(
     _ status: AnycastTaskStatus, _ note: AnycastMessage?, at: Instant?, of subject: A2ASubject
-  ) -> JSONValue {
-    var fields: [String: JSONValue] = ["state": .string(state(status))]
+  ) -> JsonValue {
+    var fields: [String: JsonValue] = ["state": .string(state(status))]
     if let note { fields["message"] = json(note, of: subject) }
     if let at { fields["timestamp"] = .string(Timestamp.text(at)) }
-    return .object(fields)
+    return .keyed(fields)
   }
 
   /// `TASK_STATUS_INPUT_REQUIRED` is `input-required`.
@@ -110,100 +111,119 @@ extension A2AForm {
   /// `number`: its place in the task, for a message that the agent gave no id.
   func json(
     _ message: AnycastMessage, of subject: A2ASubject, number: Int = 0
-  ) -> JSONValue {
+  ) -> JsonValue {
     let isAgent = message.role == .agent
-    let parts = JSONValue.array(message.parts.map { json($0) })
-    var fields = [self == .earlierProto ? "content" : "parts": parts]
+    let parts = JsonValue.array(message.parts.map { json($0) })
+    var fields = Self.annex(.message, of: message.parts)
+    // The schema of 0.3 has no such field, and its readers refuse unknown ones.
+    if self == .earlierProto { fields["referenceTaskIds"] = nil }
+    fields[self == .earlierProto ? "content" : "parts"] = parts
     switch self {
     case .current, .earlierProto: fields["role"] = .string(isAgent ? "ROLE_AGENT" : "ROLE_USER")
     case .earlier, .anycast: fields["role"] = .string(isAgent ? "agent" : "user")
     }
-    if self == .anycast { return .object(fields) }
+    if self == .anycast { return .keyed(fields) }
     let spare = (subject.taskID.isEmpty ? subject.contextID : subject.taskID) + "-\(number)"
     fields["messageId"] = .string(message.messageID.isEmpty ? spare : message.messageID)
     if !subject.taskID.isEmpty { fields["taskId"] = .string(subject.taskID) }
     if !subject.contextID.isEmpty { fields["contextId"] = .string(subject.contextID) }
     if self == .earlier { fields["kind"] = .string("message") }
-    return .object(fields)
+    return .keyed(fields)
   }
 
-  private func json(_ artifact: AnycastArtifact, _ index: Int) -> JSONValue {
+  private func json(_ artifact: AnycastArtifact, _ index: Int) -> JsonValue {
     let id = artifact.artifactID.isEmpty ? "artifact-\(index + 1)" : artifact.artifactID
-    var fields: [String: JSONValue] = [
-      self == .anycast ? "artifact_id" : "artifactId": .string(id),
-      "parts": .array(artifact.parts.map { json($0) }),
-    ]
+    var fields = Self.annex(.artifact, of: artifact.parts)
+    fields[self == .anycast ? "artifact_id" : "artifactId"] = .string(id)
+    fields["parts"] = .array(artifact.parts.map { json($0) })
     if !artifact.name.isEmpty || self == .anycast { fields["name"] = .string(artifact.name) }
-    return .object(fields)
+    return .keyed(fields)
+  }
+
+  /// The members of an annex that A2A knows: an agent may have written anything there.
+  static func annex(_ kind: A2AAnnex, of parts: [AnycastPart]) -> [String: JsonValue] {
+    guard parts.first?[kind] != nil else { return [:] }
+    let names =
+      kind == .message ? messageMembers : kind == .artifact ? artifactMembers : ["metadata"]
+    return (try? members(names, of: .keyed(parts[kind]))) ?? [:]
   }
 
   // MARK: parts
 
-  private func json(_ part: AnycastPart) -> JSONValue {
-    var fields: [String: JSONValue] = [:]
+  private func json(_ part: AnycastPart) -> JsonValue {
+    var fields: [String: JsonValue] = [:]
+    var metadata = part.a2aMetadata
     var kind = "text"
     switch part.content {
     case .textPart(let text)?: fields["text"] = .string(text.text)
-    case .dataPart(let data)?:
+    case .dataPart?:
       kind = "data"
-      let value = JSONValue(ProtoValue(kind: .structValue(data.data ?? ProtoStruct())))
-      fields["data"] = self == .earlierProto ? .object(["data": value]) : value
+      var value = part.data ?? .null
+      if self != .current, value.fields == nil {
+        value = .keyed(["value": value])
+        metadata[Self.wrapperKey] = .bool(true)
+      }
+      fields["data"] = self == .earlierProto ? .keyed(["data": value]) : value
     case .urlPart(let url)?:
       kind = self == .anycast ? "url" : "file"
       fields = file(["url", "uri", "fileWithUri"], url.url, url.filename, part.mediaType)
     case .rawPart(let raw)?:
       kind = self == .anycast ? "raw" : "file"
-      let text = Data(raw.data).base64EncodedString()
+      let text = StandardBase64.encode(raw.data)
       fields = file(["raw", "bytes", "fileWithBytes"], text, raw.filename, part.mediaType)
     case nil: fields["text"] = .string("")
     }
+    if !metadata.isEmpty { fields["metadata"] = .keyed(metadata) }
     switch self {
-    case .current: if !part.mediaType.isEmpty { fields["mediaType"] = .string(part.mediaType) }
+    case .current:
+      if !part.mediaType.isEmpty { fields["mediaType"] = .string(part.mediaType) }
+      if let name = part[.filename] { fields["filename"] = .string(name) }
     case .earlier: fields["kind"] = .string(kind)
     case .earlierProto: break
     case .anycast: fields["type"] = .string(kind)
     }
-    return .object(fields)
+    return .keyed(fields)
   }
 
   /// `keys`: in 1.0, in 0.3, and in the schema of 0.3.
   private func file(
     _ keys: [String], _ value: String, _ name: String, _ type: String
-  ) -> [String: JSONValue] {
+  ) -> [String: JsonValue] {
     guard self == .earlier || self == .earlierProto else {
       return name.isEmpty
         ? [keys[0]: .string(value)] : [keys[0]: .string(value), "filename": .string(name)]
     }
-    var file = [self == .earlier ? keys[1] : keys[2]: JSONValue.string(value)]
+    var file = [self == .earlier ? keys[1] : keys[2]: JsonValue.string(value)]
     if !name.isEmpty { file["name"] = .string(name) }
     if !type.isEmpty { file["mimeType"] = .string(type) }
-    return ["file": .object(file)]
+    return ["file": .keyed(file)]
   }
 
   // MARK: webhooks
 
-  private func json(_ hook: A2AHook) -> JSONValue {
-    var fields: [String: JSONValue] = ["id": .string(hook.id), "url": .string(hook.url)]
+  private func json(_ hook: A2AHook) -> JsonValue {
+    var fields: [String: JsonValue] = ["id": .string(hook.id), "url": .string(hook.url)]
     if !hook.token.isEmpty { fields["token"] = .string(hook.token) }
     if !hook.scheme.isEmpty {
-      var login: [String: JSONValue] =
+      var login: [String: JsonValue] =
         self == .current
         ? ["scheme": .string(hook.scheme)] : ["schemes": .array([.string(hook.scheme)])]
       if !hook.credentials.isEmpty { login["credentials"] = .string(hook.credentials) }
-      fields["authentication"] = .object(login)
+      fields["authentication"] = .keyed(login)
     }
     switch self {
     case .current, .anycast:
       fields["taskId"] = .string(hook.taskID)
-      return .object(fields)
+      if !hook.tenant.isEmpty { fields["tenant"] = .string(hook.tenant) }
+      return .keyed(fields)
     case .earlier:
-      return .object([
-        "taskId": .string(hook.taskID), "pushNotificationConfig": .object(fields),
+      return .keyed([
+        "taskId": .string(hook.taskID), "pushNotificationConfig": .keyed(fields),
       ])
     case .earlierProto:
-      return .object([
+      return .keyed([
         "name": .string("tasks/\(hook.taskID)/pushNotificationConfigs/\(hook.id)"),
-        "pushNotificationConfig": .object(fields),
+        "pushNotificationConfig": .keyed(fields),
       ])
     }
   }

@@ -1,9 +1,9 @@
-internal import AgentKit
 internal import Base
 internal import Codec
 internal import FoundationEssentials
 internal import Grpc
 internal import Http
+internal import Json
 internal import Loop
 
 /// A2A over gRPC: `lf.a2a.v1.A2AService` of version 1.0, and `a2a.v1.A2AService` of 0.3.
@@ -118,13 +118,7 @@ private final class A2AGrpcCall: GrpcHandler {
       // Browsers tell the page's site: web pages may not act for the agent.
       if call.metadata("origin") != nil { throw A2AFault(.request, "not for web pages") }
       try A2AVersion.check(call.metadata("a2a-version") ?? "")
-      let parameters: JSONValue
-      do throws(WireError) {
-        parameters = try schema.json(body, as: request)
-      } catch {
-        throw A2AFault(.parameters, "the request is no valid \(request)")
-      }
-      let asked = try operation.call(parameters, form)
+      let asked = try operation.call(try schema.json(body, as: request), form)
       asked.isStreamed ? follow(asked, call) : answer(asked, call)
     } catch {
       fail(error, call)

@@ -1,6 +1,6 @@
-internal import AgentKit
 internal import Base
 internal import Http
+internal import Json
 internal import Loop
 internal import Report
 

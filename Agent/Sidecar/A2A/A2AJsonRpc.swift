@@ -1,11 +1,11 @@
-internal import AgentKit
 internal import Http
+internal import Json
 
 /// A2A over JSON-RPC: one call of version 1.0, of 0.3, or of AgentAnycast's `tasks/send`.
 struct A2AJsonRpc {
   private let desk: A2ADesk
   private let responder: HttpResponder
-  private var id = JSONValue.null
+  private var id = JsonValue.null
   private var form = A2AForm.current
 
   init(_ desk: A2ADesk, _ responder: HttpResponder) {
@@ -15,19 +15,16 @@ struct A2AJsonRpc {
 
   mutating func run(_ request: HttpRequest, _ version: String) {
     do throws(A2AFault) {
-      guard let json = JSONValue.read(request.body) else {
-        throw A2AFault(.parse, "Invalid JSON payload")
-      }
-      let call = try read(json, version)
+      let call = try read(try .request(request.body), version)
       call.isStreamed ? stream(call) : answer(call)
     } catch {
       fail(error)
     }
   }
 
-  private mutating func read(_ json: JSONValue, _ version: String) throws(A2AFault) -> A2ACall {
+  private mutating func read(_ json: JsonValue, _ version: String) throws(A2AFault) -> A2ACall {
     switch json["id"] {
-    case .string?, .number?: id = json["id"] ?? .null
+    case .string?, .integer?, .digits?, .number?: id = json["id"] ?? .null
     case .null?, nil: break
     default: throw A2AFault(.request, "an id is text or a number")
     }
@@ -41,7 +38,7 @@ struct A2AJsonRpc {
     guard let operation = earlier ?? A2AOperation(rawValue: method) else {
       throw A2AFault(.method, "Method not found")
     }
-    let parameters = json["params"] ?? .object([:])
+    let parameters = json["params"] ?? .keyed([:])
     guard case .object = parameters else {
       throw A2AFault(.parameters, "params is an object")
     }
@@ -72,11 +69,11 @@ struct A2AJsonRpc {
     }
   }
 
-  private func envelope(_ name: String, _ value: JSONValue) -> JSONValue {
-    .object(["jsonrpc": .string("2.0"), "id": id, name: value])
+  private func envelope(_ name: String, _ value: JsonValue) -> JsonValue {
+    .keyed(["jsonrpc": .string("2.0"), "id": id, name: value])
   }
 
-  private func respond(_ name: String, _ value: JSONValue) {
+  private func respond(_ name: String, _ value: JsonValue) {
     responder.respond(
       HttpResponse(
         status: 200, headers: [("content-type", "application/json")],
@@ -85,13 +82,13 @@ struct A2AJsonRpc {
 
   private func fail(_ fault: A2AFault) { respond("error", Self.json(fault)) }
 
-  private static func json(_ fault: A2AFault) -> JSONValue {
-    var fields: [String: JSONValue] = [
-      "code": .number(Double(fault.names.code)), "message": .string(fault.text),
+  private static func json(_ fault: A2AFault) -> JsonValue {
+    var fields: [String: JsonValue] = [
+      "code": .count(fault.names.code), "message": .string(fault.text),
     ]
     let details = fault.details
     if !details.isEmpty { fields["data"] = .array(details) }
-    return .object(fields)
+    return .keyed(fields)
   }
 }
 
@@ -109,21 +106,21 @@ extension A2AFault {
   static let domain = "a2a-protocol.org"
 
   /// The details that clients read, as the JSON of google.rpc's messages.
-  var details: [JSONValue] {
+  var details: [JsonValue] {
     let type = "type.googleapis.com/google.rpc."
-    var all: [JSONValue] = []
+    var all: [JsonValue] = []
     if !names.reason.isEmpty {
       all.append(
-        .object([
+        .keyed([
           "@type": .string(type + "ErrorInfo"), "reason": .string(names.reason),
           "domain": .string(Self.domain),
         ]))
     }
     if !field.isEmpty {
-      let violation = ["field": JSONValue.string(field), "description": .string(text)]
+      let violation = ["field": JsonValue.string(field), "description": .string(text)]
       all.append(
-        .object([
-          "@type": .string(type + "BadRequest"), "fieldViolations": .array([.object(violation)]),
+        .keyed([
+          "@type": .string(type + "BadRequest"), "fieldViolations": .array([.keyed(violation)]),
         ]))
     }
     return all

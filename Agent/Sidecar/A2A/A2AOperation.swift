@@ -1,6 +1,6 @@
-internal import AgentKit
 internal import Base
 internal import FoundationEssentials
+internal import Json
 internal import TaskMessages
 
 /// The operations of A2A by their names in JSON-RPC and gRPC, and how their parameters are read. The bindings bring these as
@@ -31,7 +31,7 @@ enum A2AOperation: String, CaseIterable {
 
   /// `isStrict`: fields that A2A requires must be there, though the agent needs them not.
   func call(
-    _ parameters: JSONValue, _ form: A2AForm, isStrict: Bool = true
+    _ parameters: JsonValue, _ form: A2AForm, isStrict: Bool = true
   ) throws(A2AFault) -> A2ACall {
     let p = form == .current || form == .earlierProto ? parameters.camelCased : parameters
     switch self {
@@ -66,7 +66,7 @@ enum A2AOperation: String, CaseIterable {
   // MARK: parameters
 
   private static func message(
-    _ p: JSONValue, _ form: A2AForm, _ isStrict: Bool
+    _ p: JsonValue, _ form: A2AForm, _ isStrict: Bool
   ) throws(A2AFault) -> A2AMessage {
     let json = p["message"]
     var sent = A2AMessage(message: try form.message(json))
@@ -80,6 +80,9 @@ enum A2AOperation: String, CaseIterable {
     sent.taskID = json?["taskId"]?.text ?? ""
     sent.contextID = json?["contextId"]?.text ?? ""
     sent.skillID = p["target_skill_id"]?.text ?? ""
+    let annex = try A2AForm.members(["metadata", "tenant"], of: p)
+    sent.message.parts[.request] = annex
+    sent.tenant = annex["tenant"]?.text ?? ""
     sent.wantsTask = form == .anycast
     guard let settings = p["configuration"], case .object = settings else { return sent }
     sent.history = try count(settings, "historyLength")
@@ -95,7 +98,7 @@ enum A2AOperation: String, CaseIterable {
     return sent
   }
 
-  private static func taskID(_ p: JSONValue) throws(A2AFault) -> String {
+  private static func taskID(_ p: JsonValue) throws(A2AFault) -> String {
     if let id = p["id"]?.text, !id.isEmpty { return id }
     // 0.3 over gRPC: `tasks/ID`.
     if let name = p["name"]?.text?.split(separator: "/"), name.count == 2 { return String(name[1]) }
@@ -104,7 +107,7 @@ enum A2AOperation: String, CaseIterable {
 
   /// The ids of a webhook's task, and of the webhook.
   private static func hookNames(
-    _ p: JSONValue, _ form: A2AForm
+    _ p: JsonValue, _ form: A2AForm
   ) throws(A2AFault) -> (taskID: String, id: String) {
     if let path = (p["name"] ?? p["parent"])?.text?.split(separator: "/"), path.count >= 2 {
       return (String(path[1]), path.count > 3 ? String(path[3]) : p["configId"]?.text ?? "")
@@ -116,10 +119,11 @@ enum A2AOperation: String, CaseIterable {
     return (taskID, id?.text ?? "")
   }
 
-  private static func hook(_ json: JSONValue?) throws(A2AFault) -> A2AHook? {
+  private static func hook(_ json: JsonValue?) throws(A2AFault) -> A2AHook? {
     guard let json, let url = json["url"]?.text, !url.isEmpty else { return nil }
     var hook = A2AHook(url: url)
     hook.id = json["id"]?.text ?? ""
+    hook.tenant = json["tenant"]?.text ?? ""
     hook.token = json["token"]?.text ?? ""
     let login = json["authentication"]
     if case .array(let schemes)? = login?["schemes"] {
@@ -128,14 +132,14 @@ enum A2AOperation: String, CaseIterable {
       hook.scheme = login?["scheme"]?.text ?? ""
     }
     hook.credentials = login?["credentials"]?.text ?? ""
-    let words = [hook.id, hook.url, hook.token, hook.scheme, hook.credentials]
+    let words = [hook.id, hook.url, hook.tenant, hook.token, hook.scheme, hook.credentials]
     guard words.reduce(0, { $0 + $1.utf8.count }) <= Limits.a2aHookBytes,
       words.allSatisfy({ $0.utf8.allSatisfy { $0 >= 0x20 && $0 < 0x7f } })
     else { throw .parameter("url", "the webhook's fields are too long, or not printable") }
     return hook
   }
 
-  private static func query(_ p: JSONValue) throws(A2AFault) -> A2AQuery {
+  private static func query(_ p: JsonValue) throws(A2AFault) -> A2AQuery {
     var query = A2AQuery()
     query.contextID = p["contextId"]?.text ?? ""
     query.token = p["pageToken"]?.text ?? ""
@@ -148,7 +152,7 @@ enum A2AOperation: String, CaseIterable {
       query.size = size
     }
     if let name = p["status"]?.text, !name.isEmpty, name != "TASK_STATE_UNSPECIFIED" {
-      query.status = A2AForm.status(name)
+      query.status = A2AForm.status(A2AForm.stateName(.string(name)))
       if query.status == nil { throw .parameter("status", "\(name.prefix(40)) is no state") }
     }
     if let text = p["statusTimestampAfter"]?.text {
@@ -158,46 +162,14 @@ enum A2AOperation: String, CaseIterable {
     return query
   }
 
-  private static func count(_ p: JSONValue, _ name: String) throws(A2AFault) -> Int? {
+  private static func count(_ p: JsonValue, _ name: String) throws(A2AFault) -> Int? {
     guard let json = p[name], json != .null else { return nil }
-    guard let number = json.whole, (0...Int(Int32.max)).contains(number) else {
+    // Protobuf's JSON and a URL have numbers as text.
+    let written = json.whole.map { Int($0) } ?? json.text.flatMap { Int($0) }
+    guard let number = written, (0...Int(Int32.max)).contains(number) else {
       throw .parameter(name, "is a whole number from 0")
     }
     return number
-  }
-}
-
-extension JSONValue {
-  /// The same with `task_id` as `taskId`: readers of protobuf's JSON take both. What belongs to the caller stays as it is.
-  fileprivate var camelCased: JSONValue {
-    switch self {
-    case .array(let items): return .array(items.map(\.camelCased))
-    case .object(let fields):
-      var named: [String: JSONValue] = [:]
-      for (name, value) in fields {
-        let isFree = name == "data" || name == "metadata"
-        named[Self.camelCase(name)] = isFree ? value : value.camelCased
-      }
-      return .object(named)
-    default: return self
-    }
-  }
-
-  private static func camelCase(_ name: String) -> String {
-    guard name.contains("_") else { return name }
-    let words = name.split(separator: "_")
-    return (words.first.map(String.init) ?? "")
-      + words.dropFirst().map { $0.prefix(1).uppercased() + $0.dropFirst() }.joined()
-  }
-
-  /// A truth value; also as text, as it stands in a URL.
-  var truth: Bool? {
-    switch self {
-    case .bool(let value): value
-    case .string("true"): true
-    case .string("false"): false
-    default: nil
-    }
   }
 }
 

@@ -1,110 +1,113 @@
-internal import AgentKit
 internal import Base
+internal import Grpc
 internal import Http
+internal import Json
 internal import TaskMessages
 
 /// Another agent's server, how it is spoken to, and the task there. A value: it makes requests and reads answers.
 struct A2ARemote: Equatable {
+  /// By their names in a card.
+  enum Binding: String {
+    case jsonRpc = "JSONRPC"
+    case rest = "HTTP+JSON"
+    case grpc = "GRPC"
+  }
+
   var address: WebAddress
-  /// HTTP+JSON, else JSON-RPC.
-  var isRest = false
-  var form = A2AForm.current
+  var binding: Binding
+  var form: A2AForm
+  var source: OutboundRules.Source
+  /// From the card's interface; every request has it.
+  var tenant = ""
   /// The ids there; empty: not known yet.
   var taskID = ""
   var contextID = ""
+  /// The task's last message has not reached the server, and is not under way.
+  var isUnsent = false
+  /// How the address was found, for the reason of a failure. Not stored.
+  var remark = ""
 
-  // MARK: its card
-
-  /// Where the card of an agent may be, the likeliest place first.
-  static func cards(of address: WebAddress) -> [WebAddress] {
-    if address.target.hasSuffix(".json") { return [address] }
-    var base = String(address.target.prefix { $0 != "?" })
-    while base.hasSuffix("/") { base.removeLast() }
-    let bases = base.isEmpty ? [""] : [base, ""]
-    return A2ACard.paths.dropLast().flatMap { path in bases.map { address.at($0 + path) } }
-  }
-
-  /// The first way to the agent that its card names and this daemon goes: JSON-RPC or HTTP+JSON, version 1.0 or 0.3.
-  static func choose(_ card: JSONValue, from place: WebAddress) throws(A2AFault) -> A2ARemote {
-    var ways: [(binding: String, url: String, version: String)] = []
-    if case .array(let interfaces)? = card["supportedInterfaces"] {
-      ways = interfaces.map {
-        (
-          $0["protocolBinding"]?.text ?? "", $0["url"]?.text ?? "",
-          $0["protocolVersion"]?.text ?? ""
-        )
-      }
-      // The order is the agent's wish; only a newer version goes before it.
-      ways =
-        ways.filter { $0.version.hasPrefix("1.") } + ways.filter { $0.version.hasPrefix("0.3") }
-    } else if let url = card["url"]?.text {
-      ways = [(card["preferredTransport"]?.text ?? "JSONRPC", url, "0.3")]
-      if case .array(let others)? = card["additionalInterfaces"] {
-        ways += others.map { ($0["transport"]?.text ?? "", $0["url"]?.text ?? "", "0.3") }
-      }
-    }
-    for way in ways where ["JSONRPC", "HTTP+JSON"].contains(way.binding) {
-      // A card may not lead a task to another host, unless that one has a certificate for its name.
-      guard let address = WebAddress(way.url), address.isSecure || address.host == place.host
-      else { continue }
-      let isRest = way.binding == "HTTP+JSON"
-      let isCurrent = way.version.hasPrefix("1.")
-      // AgentAnycast's bridge names its address, and nothing of A2A's versions.
-      let isAnycast = card["protocolVersion"] == nil && card["supportedInterfaces"] == nil
-      return A2ARemote(
-        address: address, isRest: isRest,
-        form: isCurrent ? .current : isRest ? .earlierProto : isAnycast ? .anycast : .earlier)
-    }
-    throw A2AFault(
-      .unsupported,
-      "the agent's card names no way by JSON-RPC or HTTP+JSON, in A2A 1.0 or 0.3, on its host")
+  init(
+    address: WebAddress, binding: Binding = .jsonRpc, form: A2AForm, source: OutboundRules.Source
+  ) {
+    self.address = address
+    self.binding = binding
+    self.form = form
+    self.source = source
   }
 
   // MARK: requests
 
-  func send(_ message: AnycastMessage) -> WebRequest {
-    let subject = A2ASubject(taskID: taskID, contextID: contextID)
-    var fields = ["message": form.json(message, of: subject)]
-    // News are asked for: a call that waits for hours would be lost with its connection.
-    if form == .current { fields["configuration"] = .object(["returnImmediately": .bool(true)]) }
-    if form == .earlier || form == .earlierProto {
-      fields["configuration"] = .object(["blocking": .bool(false)])
-    }
-    return request(.send, "POST", "/message:send", .object(fields))
+  /// Why the message cannot be carried to this server; nil: it can.
+  func flaw(of message: AnycastMessage) -> String? {
+    if let flaw = message.parts.compactMap(\.flaw).first { return flaw }
+    guard binding == .grpc, parameters(message).containsScalar(\.isLargeInteger) else { return nil }
+    return "the message has an integer beyond 2^53, which gRPC's google.protobuf.Value would round"
   }
 
-  func ask() -> WebRequest {
-    request(
-      .getTask, "GET", "/tasks/\(Text.urlComponent(taskID))", .object(["id": .string(taskID)]))
+  private func parameters(_ message: AnycastMessage) -> JsonValue {
+    let subject = A2ASubject(taskID: taskID, contextID: contextID)
+    var fields = A2AForm.annex(.request, of: message.parts)
+    fields["message"] = form.json(message, of: subject)
+    // News are asked for: a call that waits for hours would be lost with its connection.
+    if form == .current { fields["configuration"] = .keyed(["returnImmediately": .bool(true)]) }
+    if form == .earlier || form == .earlierProto {
+      fields["configuration"] = .keyed(["blocking": .bool(false)])
+    }
+    return .keyed(fields)
   }
+
+  func send(_ message: AnycastMessage) -> WebRequest {
+    request(.send, "POST", "/message:send", parameters(message))
+  }
+
+  func ask() -> WebRequest { request(.getTask, "GET", "/tasks/\(Text.urlComponent(taskID))", name) }
 
   func cancel() -> WebRequest {
-    request(
-      .cancelTask, "POST", "/tasks/\(Text.urlComponent(taskID)):cancel",
-      .object(["id": .string(taskID)]))
+    request(.cancelTask, "POST", "/tasks/\(Text.urlComponent(taskID)):cancel", name)
   }
 
+  /// The parameters that name the task.
+  private var name: JsonValue {
+    .keyed(form == .earlierProto ? ["name": .string("tasks/\(taskID)")] : ["id": .string(taskID)])
+  }
+
+  private var schema: A2ASchema { form == .current ? .current : .earlier }
+
   private func request(
-    _ operation: A2AOperation, _ verb: String, _ path: String, _ parameters: JSONValue
+    _ operation: A2AOperation, _ verb: String, _ path: String, _ given: JsonValue
   ) -> WebRequest {
-    var headers = [("content-type", "application/json"), ("accept", "application/json")]
-    if form != .anycast { headers.append(("a2a-version", form == .current ? "1.0" : "0.3")) }
+    var fields = given.fields ?? [:]
+    let hasTenant = !tenant.isEmpty && form == .current
+    if hasTenant { fields["tenant"] = .string(tenant) }
     var request = WebRequest(
-      verb, address, headers: headers, timeout: .seconds(Limits.a2aCallSeconds),
-      answerBytes: Limits.webAnswerBytes)
-    guard isRest else {
-      request.method = "POST"
-      request.body =
-        JSONValue.object([
-          "jsonrpc": .string("2.0"), "id": .string("1"), "method": .string(method(operation)),
-          "params": parameters,
-        ]).bytes
-      return request
+      "POST", address, timeout: .seconds(Limits.a2aCallSeconds), answerBytes: Limits.webAnswerBytes)
+    if binding != .grpc {
+      request.headers = [("content-type", "application/json"), ("accept", "application/json")]
     }
-    var base = address.target
-    while base.hasSuffix("/") { base.removeLast() }
-    request.address = address.at(base + (form == .current ? "" : "/v1") + path)
-    if verb == "POST" { request.body = parameters.bytes }
+    if form != .anycast {
+      request.headers.append(("a2a-version", form == .current ? "1.0" : "0.3"))
+    }
+    switch binding {
+    case .jsonRpc:
+      request.body =
+        JsonValue.keyed([
+          "jsonrpc": .string("2.0"), "id": .string("1"), "method": .string(method(operation)),
+          "params": .keyed(fields),
+        ]).bytes
+    case .rest:
+      var base = address.target.prefix { $0 != "?" }
+      let query = String(address.target.dropFirst(base.count))
+      while base.hasSuffix("/") { base.removeLast() }
+      let prefix = form != .current ? "/v1" : hasTenant ? "/" + Text.urlComponent(tenant) : ""
+      request.method = verb
+      request.address = address.at("\(base)\(prefix)\(path)\(query)")
+      if verb == "POST" { request.body = JsonValue.keyed(fields).bytes }
+    case .grpc:
+      let package = form == .current ? "lf.a2a.v1" : "a2a.v1"
+      request.address = address.at("/\(package).A2AService/\(operation.rawValue)")
+      request.body = schema.bytes(.keyed(fields), as: operation.rawValue + "Request")
+    }
     return request
   }
 
@@ -116,55 +119,128 @@ struct A2ARemote: Equatable {
 
   // MARK: answers
 
-  enum News {
+  enum News: Equatable {
     case task(AnycastTask)
     /// The agent has answered with words alone: there is no task.
     case message(AnycastMessage)
+    /// The server is down. `wasSent`: it may have acted on the request.
+    case outage(String, wasSent: Bool)
+    /// The server knows no such method.
+    case noMethod(String)
+    /// The server has failed, or its answer makes no sense; the next one may.
+    case glitch(String)
+    /// Asking again would not help.
+    case refusal(String)
   }
 
-  /// Reads an answer. Throws the server's own refusal, or a fault for bytes that are no answer.
-  func read(_ answer: WebAnswer) throws(A2AFault) -> News {
-    let json = JSONValue.read(answer.body)
-    if let error = json?["error"] {
-      let kind = A2AFault.Kind.allCases.first { kind in
-        .number(Double(A2AFault(kind, "").names.code)) == error["code"]
+  /// True for the statuses of a server, or a proxy before it, that is out of order for a while.
+  static func isOutage(_ status: Int) -> Bool { status >= 500 || status == 408 || status == 429 }
+
+  static func describe(_ status: Int) -> String {
+    "HTTP status \(status)" + (status == 401 || status == 403 ? credentialsHint : "")
+  }
+
+  private static let credentialsHint = " (see outbound.credentials)"
+
+  func read(_ result: Result<OutboundClient.Reply, WebFault>, of operation: A2AOperation) -> News {
+    let answer: WebAnswer
+    switch result {
+    case .success(let reply): answer = reply.answer
+    case .failure(let fault):
+      let why = "\(address.authority): \(fault)"
+      return fault.isPermanent ? .refusal(why) : .outage(why, wasSent: fault.wasSent)
+    }
+    do throws(A2AFault) {
+      return binding == .grpc ? try readGrpc(answer, operation) : try readHttp(answer)
+    } catch {
+      if error.kind == .agentAnswer { return .glitch(error.text) }
+      return .refusal("the answer of the agent's server cannot be carried: \(error.text)")
+    }
+  }
+
+  private func readHttp(_ answer: WebAnswer) throws(A2AFault) -> News {
+    let status = answer.status
+    let json = JsonValue(a2a: answer.body)
+    let error = json?.given("error")
+    if (200..<300).contains(status), error == nil {
+      guard let json else {
+        do throws(JsonTrouble) {
+          _ = try JsonReader.read(answer.body, within: JsonValue.a2aBounds)
+        } catch {
+          return .glitch("the agent's server answers invalid JSON: \("\(error)".prefix(200))")
+        }
+        preconditionFailure("the same bytes are JSON and are not")
       }
-      let text = error["message"]?.text ?? "no reason given"
-      throw A2AFault(kind ?? .failure, "the agent's server refuses: \(text.prefix(300))")
+      return try news(binding == .rest ? json : json["result"] ?? .null)
     }
-    guard (200..<300).contains(answer.status), let json else {
-      let text = json?["message"]?.text ?? ""
-      throw A2AFault(
-        .agentAnswer, "the agent's server answers \(answer.status) \(text.prefix(300))")
+    let text = (error?["message"] ?? error ?? json?["message"])?.text ?? ""
+    let how = status == 200 ? "refuses" : "answers \(Self.describe(status))"
+    let why = "the agent's server \(how)" + (text.isEmpty ? "" : ": \(text.prefix(300))")
+    let kind = A2AFault.Kind.allCases.first {
+      error?["code"] == .count(A2AFault($0, "").names.code)
     }
-    let result = isRest ? json : json["result"] ?? .null
-    if let task = form.task(result["task"] ?? result) { return .task(task) }
-    if let message = try? form.message(result["message"] ?? result) { return .message(message) }
-    throw A2AFault(.agentAnswer, "the agent's server answers with neither a task nor a message")
+    switch kind {
+    case .method?: return .noMethod(why)
+    case .failure?, .busy?, .agentAnswer?, nil: break
+    default: return .refusal(why)
+    }
+    if Self.isOutage(status) { return .outage(why, wasSent: ![408, 429, 503].contains(status)) }
+    // A proxy without a server behind it may answer 404, but not in A2A's words.
+    if status == 404, text.isEmpty, !taskID.isEmpty { return .outage(why, wasSent: false) }
+    return status < 300 ? .glitch(why) : .refusal(why)
   }
 
-  // MARK: keeping
+  private func readGrpc(_ answer: WebAnswer, _ operation: A2AOperation) throws(A2AFault) -> News {
+    let status = answer.header("grpc-status").flatMap { UInt8($0) }.flatMap(GrpcStatus.init)
+    let why = "the agent's server refuses: \(answer.header("grpc-message")?.prefix(300) ?? "")"
+    switch status ?? .unknown {
+    case .ok:
+      let type = operation == .send ? "SendMessageResponse" : "Task"
+      return try news(try schema.json(answer.body, as: type))
+    case .unavailable, .deadlineExceeded, .cancelled: return .outage(why, wasSent: true)
+    case .resourceExhausted, .internal, .unknown, .aborted: return .glitch(why)
+    case .unauthenticated, .permissionDenied: return .refusal(why + Self.credentialsHint)
+    default: return .refusal(why)
+    }
+  }
+
+  private func news(_ json: JsonValue) throws(A2AFault) -> News {
+    let result = json.camelCased
+    if let task = try form.task(result.given("task") ?? result) { return .task(task) }
+    let message = result.given("message") ?? result
+    guard message["parts"] != nil || message["content"] != nil else {
+      return .glitch("the agent's server answers with neither a task nor a message")
+    }
+    return .message(try form.message(message))
+  }
+
+  // MARK: storing
 
   /// As it stands on the disk.
   var row: [UInt8] {
-    JSONValue.object([
-      "address": .string(address.description), "isRest": .bool(isRest),
-      "form": .string(form.rawValue), "taskID": .string(taskID), "contextID": .string(contextID),
+    var origin = JsonValue.null
+    if case .local(let typed) = source { origin = .string(typed.description) }
+    return JsonValue.keyed([
+      "address": .string(address.description), "isRest": .bool(binding == .rest),
+      "isGrpc": .bool(binding == .grpc), "form": .string(form.rawValue), "origin": origin,
+      "tenant": .string(tenant), "taskID": .string(taskID), "contextID": .string(contextID),
+      "isUnsent": .bool(isUnsent),
     ]).bytes
   }
 
+  /// A row of 0.1.0 has no origin: its address stays trusted.
   init?(row: [UInt8]) {
-    guard let json = JSONValue.read(row), let address = WebAddress(json["address"]?.text ?? ""),
+    guard let json = JsonValue(a2a: row), let address = WebAddress(json["address"]?.text ?? ""),
       let form = A2AForm(rawValue: json["form"]?.text ?? "")
     else { return nil }
-    self.init(address: address, isRest: json["isRest"]?.truth ?? false, form: form)
+    let origin = json["origin"].map { WebAddress($0.text ?? "") } ?? address.origin
+    let binding: Binding =
+      json["isGrpc"]?.truth == true ? .grpc : json["isRest"]?.truth == true ? .rest : .jsonRpc
+    self.init(
+      address: address, binding: binding, form: form, source: origin.map { .local($0) } ?? .remote)
+    tenant = json["tenant"]?.text ?? ""
     taskID = json["taskID"]?.text ?? ""
     contextID = json["contextID"]?.text ?? ""
-  }
-
-  init(address: WebAddress, isRest: Bool = false, form: A2AForm = .current) {
-    self.address = address
-    self.isRest = isRest
-    self.form = form
+    isUnsent = json["isUnsent"]?.truth ?? false
   }
 }

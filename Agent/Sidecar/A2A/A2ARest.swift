@@ -1,21 +1,35 @@
-internal import AgentKit
 internal import Base
 internal import Http
+internal import Json
 
 /// A2A over HTTP+JSON: paths and verbs in place of methods (A2A 1.0, section 11). Those of 0.3 begin with `/v1`.
 struct A2ARest {
   /// A path of the binding, and what its verbs do there.
   struct Route {
     var isEarlier: Bool
+    var tenant = ""
     var taskID = ""
     var hookID = ""
     var verbs: [String: A2AOperation]
 
-    /// nil: the path is none of this binding.
-    init?(_ path: String) {
-      var names = path.split(separator: "/", omittingEmptySubsequences: false).dropFirst()
-      isEarlier = names.first == "v1"
-      if isEarlier { names = names.dropFirst() }
+    /// nil: the path is none of this binding. In 1.0 a tenant may stand before it.
+    init?(_ path: String, verb: String) {
+      let names = path.split(separator: "/", omittingEmptySubsequences: false).dropFirst()
+      if let route = Route(names) {
+        self = route
+        return
+      }
+      // Any other path takes JSON-RPC.
+      guard let tenant = names.first.flatMap({ Text.percentDecode($0) }),
+        let route = Route(names.dropFirst()), !route.isEarlier, route.verbs[verb] != nil
+      else { return nil }
+      self = route
+      self.tenant = tenant
+    }
+
+    private init?(_ all: ArraySlice<Substring>) {
+      isEarlier = all.first == "v1"
+      let names = isEarlier ? all.dropFirst() : all
       let parts = names.compactMap { Text.percentDecode($0) }
       guard parts.count == names.count, let first = parts.first else { return nil }
       switch (first, parts.count) {
@@ -78,17 +92,18 @@ struct A2ARest {
   /// The body, the query and the ids of the path together, as JSON-RPC would have them.
   private func parameters(
     _ request: HttpRequest, _ route: Route, _ operation: A2AOperation
-  ) throws(A2AFault) -> JSONValue {
-    var fields: [String: JSONValue] = [:]
+  ) throws(A2AFault) -> JsonValue {
+    var fields: [String: JsonValue] = [:]
     if !request.body.isEmpty {
-      guard case .object(let found)? = JSONValue.read(request.body) else {
+      guard let found = try JsonValue.request(request.body).fields else {
         throw A2AFault(.parse, "Invalid JSON payload")
       }
       fields = found
     }
     guard let query = request.parameters else { throw A2AFault(.request, "the query is malformed") }
     for (name, value) in query { fields[name] = .string(value) }
-    if route.taskID.isEmpty { return .object(fields) }
+    if !route.tenant.isEmpty { fields["tenant"] = .string(route.tenant) }
+    if route.taskID.isEmpty { return .keyed(fields) }
     switch operation {
     case .createHook, .listHooks: fields["taskId"] = .string(route.taskID)
     case .getHook, .deleteHook:
@@ -96,7 +111,7 @@ struct A2ARest {
       fields["id"] = .string(route.hookID)
     default: fields["id"] = .string(route.taskID)
     }
-    return .object(fields)
+    return .keyed(fields)
   }
 
   private func answer(_ call: A2ACall) {
@@ -123,21 +138,21 @@ struct A2ARest {
     }
   }
 
-  private func respond(_ status: Int, _ json: JSONValue) {
+  private func respond(_ status: Int, _ json: JsonValue) {
     responder.respond(
       HttpResponse(status: status, headers: [("content-type", type)], body: json.bytes))
   }
 
   private func fail(_ fault: A2AFault) { respond(fault.names.http, json(fault)) }
 
-  private func json(_ fault: A2AFault) -> JSONValue {
+  private func json(_ fault: A2AFault) -> JsonValue {
     let names = fault.names
     if form == .earlierProto {
-      return .object(["type": .string(names.earlier), "message": .string(fault.text)])
+      return .keyed(["type": .string(names.earlier), "message": .string(fault.text)])
     }
-    return .object([
-      "error": .object([
-        "code": .number(Double(names.http)), "status": .string(names.grpcName),
+    return .keyed([
+      "error": .keyed([
+        "code": .count(names.http), "status": .string(names.grpcName),
         "message": .string(fault.text), "details": .array(fault.details),
       ])
     ])

@@ -1,8 +1,6 @@
-internal import AgentKit
 internal import Base
 internal import Codec
-internal import FoundationEssentials
-internal import Report
+internal import Json
 internal import WellKnownMessages
 
 /// The messages of A2A's two protobuf schemas, as far as the agent reads and writes them, and the way between their bytes and
@@ -12,11 +10,11 @@ struct A2ASchema: Sendable {
   /// `lf.a2a.v1`, version 1.0.
   static let current = A2ASchema(
     """
-    SendMessageRequest: message 2 Message, configuration 3 SendMessageConfiguration, metadata 4 Struct
+    SendMessageRequest: tenant 1 text, message 2 Message, configuration 3 SendMessageConfiguration, metadata 4 Struct
     SendMessageConfiguration: acceptedOutputModes 1 *text, taskPushNotificationConfig 2 \
     TaskPushNotificationConfig, historyLength 3 int, returnImmediately 4 bool
-    GetTaskRequest: id 2 text, historyLength 3 int
-    CancelTaskRequest: id 2 text
+    GetTaskRequest: tenant 1 text, id 2 text, historyLength 3 int
+    CancelTaskRequest: tenant 1 text, id 2 text
     SubscribeToTaskRequest: id 2 text
     ListTasksRequest: contextId 2 text, status 3 TaskState, pageSize 4 int, pageToken 5 text, \
     historyLength 6 int, statusTimestampAfter 7 Timestamp, includeArtifacts 8 bool
@@ -25,18 +23,21 @@ struct A2ASchema: Sendable {
     DeleteTaskPushNotificationConfigRequest: taskId 2 text, id 3 text
     ListTaskPushNotificationConfigsRequest: taskId 1 text, pageSize 2 int, pageToken 3 text
     ListTaskPushNotificationConfigsResponse: configs 1 *TaskPushNotificationConfig, nextPageToken 2 text
-    TaskPushNotificationConfig: id 2 text, taskId 3 text, url 4 text, token 5 text, \
+    TaskPushNotificationConfig: tenant 1 text, id 2 text, taskId 3 text, url 4 text, token 5 text, \
     authentication 6 AuthenticationInfo
     AuthenticationInfo: scheme 1 text, credentials 2 text
     GetExtendedAgentCardRequest:
     SendMessageResponse: task 1 Task, message 2 Message
     StreamResponse: task 1 Task, message 2 Message, statusUpdate 3 TaskStatusUpdateEvent, \
     artifactUpdate 4 TaskArtifactUpdateEvent
-    Task: id 1 text, contextId 2 text, status 3 TaskStatus, artifacts 4 *Artifact, history 5 *Message
+    Task: id 1 text, contextId 2 text, status 3 TaskStatus, artifacts 4 *Artifact, history 5 *Message, \
+    metadata 6 Struct
     TaskStatus: state 1 TaskState, message 2 Message, timestamp 3 Timestamp
-    Message: messageId 1 text, contextId 2 text, taskId 3 text, role 4 Role, parts 5 *Part, metadata 6 Struct
+    Message: messageId 1 text, contextId 2 text, taskId 3 text, role 4 Role, parts 5 *Part, metadata 6 Struct, \
+    extensions 7 *text, referenceTaskIds 8 *text
     Part: text 1 text, raw 2 bytes, url 3 text, data 4 Value, metadata 5 Struct, filename 6 text, mediaType 7 text
-    Artifact: artifactId 1 text, name 2 text, description 3 text, parts 4 *Part
+    Artifact: artifactId 1 text, name 2 text, description 3 text, parts 4 *Part, metadata 5 Struct, \
+    extensions 6 *text
     TaskStatusUpdateEvent: taskId 1 text, contextId 2 text, status 3 TaskStatus
     TaskArtifactUpdateEvent: taskId 1 text, contextId 2 text, artifact 3 Artifact, append 4 bool, lastChunk 5 bool
     Empty:
@@ -63,27 +64,30 @@ struct A2ASchema: Sendable {
     SendMessageResponse: task 1 Task, message 2 Message
     StreamResponse: task 1 Task, message 2 Message, statusUpdate 3 TaskStatusUpdateEvent, \
     artifactUpdate 4 TaskArtifactUpdateEvent
-    Task: id 1 text, contextId 2 text, status 3 TaskStatus, artifacts 4 *Artifact, history 5 *Message
+    Task: id 1 text, contextId 2 text, status 3 TaskStatus, artifacts 4 *Artifact, history 5 *Message, \
+    metadata 6 Struct
     TaskStatus: state 1 TaskState, message 2 Message, timestamp 3 Timestamp
-    Message: messageId 1 text, contextId 2 text, taskId 3 text, role 4 Role, content 5 *Part, metadata 6 Struct
+    Message: messageId 1 text, contextId 2 text, taskId 3 text, role 4 Role, content 5 *Part, metadata 6 Struct, \
+    extensions 7 *text
     Part: text 1 text, file 2 FilePart, data 3 DataPart, metadata 4 Struct
     FilePart: fileWithUri 1 text, fileWithBytes 2 bytes, mimeType 3 text, name 4 text
     DataPart: data 1 Struct
-    Artifact: artifactId 1 text, name 3 text, description 4 text, parts 5 *Part
+    Artifact: artifactId 1 text, name 3 text, description 4 text, parts 5 *Part, metadata 6 Struct, \
+    extensions 7 *text
     TaskStatusUpdateEvent: taskId 1 text, contextId 2 text, status 3 TaskStatus, final 4 bool
     TaskArtifactUpdateEvent: taskId 1 text, contextId 2 text, artifact 3 Artifact, append 4 bool, lastChunk 5 bool
     Empty:
     """, canceled: "TASK_STATE_CANCELLED")
 
-  private struct Field {
+  struct Field {
     var name: String
     var number: UInt32
     var type: String
     var isRepeated: Bool
   }
 
-  private var messages: [String: [Field]] = [:]
-  private var enums: [String: [String]]
+  private(set) var messages: [String: [Field]] = [:]
+  private(set) var enums: [String: [String]]
 
   /// `canceled`: the name of that state, which the schemas spell in two ways.
   private init(_ text: String, canceled: String) {
@@ -106,83 +110,28 @@ struct A2ASchema: Sendable {
     }
   }
 
-  // MARK: reading
-
-  /// The JSON of a message's bytes. Fields that are not named here are passed over.
-  func json(_ bytes: [UInt8], as type: String) throws(WireError) -> JSONValue {
-    try unsafe bytes.withUnsafeBufferPointer { part throws(WireError) in
-      var reader = unsafe WireReader(UnsafeRawBufferPointer(part))
-      return try read(&reader, type, depth: Limits.protoDepth)
-    }
+  /// The name of an enum's value; nil: it has none.
+  func name(of number: Int, in type: String) -> String? {
+    enums[type].flatMap { $0.indices.contains(number) ? $0[number] : nil }
   }
 
-  private func read(
-    _ r: inout WireReader, _ type: String, depth: Int
-  ) throws(WireError) -> JSONValue {
-    guard depth > 0, let shape = messages[type] else { throw .tooDeep }
-    var fields: [String: JSONValue] = [:]
-    while case let tag = try r.nextTag(), tag != 0 {
-      guard let field = shape.first(where: { $0.number == tag >> 3 }),
-        tag & 7 == (["int", "bool"].contains(field.type) || enums[field.type] != nil ? 0 : 2)
-      else {
-        try r.skip(tag)
-        continue
-      }
-      let value = try value(&r, field.type, depth: depth)
-      if field.isRepeated {
-        guard case .array(var all) = fields.removeValue(forKey: field.name) ?? .array([]) else {
-          continue
-        }
-        all.append(value)
-        fields[field.name] = .array(all)
-      } else {
-        fields[field.name] = value
-      }
-    }
-    return .object(fields)
-  }
-
-  private func value(
-    _ r: inout WireReader, _ type: String, depth: Int
-  ) throws(WireError) -> JSONValue {
-    switch type {
-    case "text": return .string(try r.string())
-    case "int": return .number(Double(try r.int32()))
-    case "bool": return .bool(try r.bool())
-    case "bytes": return .string(Data(try r.bytes()).base64EncodedString())
-    case "Value": return JSONValue(try ProtoValue(decoding: try r.bytes()))
-    case "Struct":
-      return JSONValue(ProtoValue(kind: .structValue(try ProtoStruct(decoding: try r.bytes()))))
-    case "Timestamp":
-      guard let time = try ProtoTimestamp(decoding: try r.bytes()).instant else {
-        throw .malformed
-      }
-      return .string(Timestamp.text(time))
-    default:
-      if let names = enums[type] {
-        let number = Int(try r.int32())
-        return .string(names.indices.contains(number) ? names[number] : "\(number)")
-      }
-      return try json(try r.bytes(), as: type, depth: depth - 1)
-    }
-  }
-
-  private func json(
-    _ bytes: [UInt8], as type: String, depth: Int
-  ) throws(WireError) -> JSONValue {
-    try unsafe bytes.withUnsafeBufferPointer { part throws(WireError) in
-      var reader = unsafe WireReader(UnsafeRawBufferPointer(part))
-      return try read(&reader, type, depth: depth)
+  /// The JSON of a message's bytes, within the bounds of a JSON body. Fields that are not named here are passed over.
+  func json(_ bytes: [UInt8], as type: String) throws(A2AFault) -> JsonValue {
+    var reader = A2AWireReader(self, bytes)
+    do throws(WireError) {
+      return try reader.message(type, in: bytes.indices, depth: 0)
+    } catch {
+      throw A2AFault(.parameters, reader.excess ?? "the message is no valid \(type)")
     }
   }
 
   // MARK: writing
 
   /// The bytes of a message. JSON that is not in the schema is left out.
-  func bytes(_ json: JSONValue, as type: String) -> [UInt8] {
+  func bytes(_ json: JsonValue, as type: String) -> [UInt8] {
     var out = ByteWriter()
     for field in messages[type] ?? [] {
-      guard let value = json[field.name], value != .null else { continue }
+      guard let value = json[field.name], value != .null || field.type == "Value" else { continue }
       if field.isRepeated {
         guard case .array(let items) = value else { continue }
         for item in items { write(item, field, &out) }
@@ -193,13 +142,13 @@ struct A2ASchema: Sendable {
     return out.array
   }
 
-  private func write(_ value: JSONValue, _ field: Field, _ out: inout ByteWriter) {
+  private func write(_ value: JsonValue, _ field: Field, _ out: inout ByteWriter) {
     switch (field.type, value) {
     case ("text", .string(let text)): out.append(field: field.number, Array(text.utf8))
-    case ("int", .number(let number)): out.append(field: field.number, UInt64(max(number, 0)))
+    case ("int", .integer(let number)): out.append(field: field.number, UInt64(max(number, 0)))
     case ("bool", .bool(let isTrue)): if isTrue { out.append(field: field.number, 1) }
     case ("bytes", .string(let text)):
-      out.append(field: field.number, Data(base64Encoded: text).map(Array.init) ?? [])
+      out.append(field: field.number, StandardBase64.decode(text) ?? [])
     case ("Value", _): out.append(field: field.number, value.proto.encoded())
     case ("Struct", _):
       if case .structValue(let fields)? = value.proto.kind {

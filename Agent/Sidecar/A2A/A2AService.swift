@@ -21,6 +21,10 @@ struct A2AService {
     fileprivate var isNew = true
     /// Bytes of the caller's messages, while the task is open.
     fileprivate var openBytes = 0
+    /// Of the caller's last message; a key of `received` unless nil.
+    fileprivate var fingerprint: [UInt8]?
+    /// The task is in `keepers`.
+    fileprivate var isKeeper = false
   }
 
   private struct Room {
@@ -33,6 +37,12 @@ struct A2AService {
   private var changes: [(number: UInt64, taskID: String)] = []
   private var lastChange: UInt64 = 0
   private var keptBytes = 0
+  /// Ended tasks, and tasks that have kept pieces of artifacts, in the order in which they give way. `keepers` may name tasks
+  /// that are forgotten.
+  private var ended: ArraySlice<String> = []
+  private var keepers: ArraySlice<String> = []
+  /// The task of each message that a caller may repeat, by the message's fingerprint.
+  private var received: [[UInt8]: String] = [:]
   /// Taken by open tasks, and by messages that the task engine is about to take.
   private var open = Room()
   private var asked = Room()
@@ -89,6 +99,7 @@ struct A2AService {
       nanos: Int32(entry.changedAt.nanoseconds % 1_000_000_000))
     shown.note = entry.note
     if !entry.status.isTerminal { shown.task.artifacts = [] }
+    if entry.status != task.status { shown.task.artifacts = Self.carried(shown.task.artifacts) }
     let known = Set(shown.task.artifacts.map(\.artifactID))
     shown.task.artifacts += entry.pieces.kept.filter { !known.contains($0.artifactID) }
     // The word of the present status stands there, not in the history.
@@ -131,6 +142,25 @@ struct A2AService {
 
   /// The token of the page that begins behind a task.
   func token(after taskID: String) -> String { entries[taskID].map { String($0.change) } ?? "" }
+
+  // MARK: repeated messages
+
+  /// The task that the same message has begun or answered before.
+  func task(repeatedBy fingerprint: [UInt8]?) -> String? { fingerprint.flatMap { received[$0] } }
+
+  /// Notes the task that a message has gone to, as soon as the engine has it: a repetition may come before `begin`.
+  mutating func remember(_ fingerprint: [UInt8]?, for taskID: String) {
+    if let fingerprint { received[fingerprint] = taskID }
+  }
+
+  /// Replaces the message that may be repeated for a task. A caller who answers or cancels a task has had the reply to its
+  /// last message, so that the same message once more is a new one.
+  mutating func setLastMessage(_ fingerprint: [UInt8]?, of taskID: String) {
+    if let old = entries[taskID]?.fingerprint, old != fingerprint, received[old] == taskID {
+      received[old] = nil
+    }
+    entries[taskID]?.fingerprint = fingerprint
+  }
 
   // MARK: webhooks
 
@@ -189,7 +219,7 @@ struct A2AService {
     open.tasks += 1
     count(bytes, for: taskID)
     note(taskID, at: wall)
-    while entries.count > Limits.anycastBridgeTasks, let oldest = oldest() { forget(oldest) }
+    forgetEnded()
   }
 
   /// The caller has answered the agent's question.
@@ -204,8 +234,9 @@ struct A2AService {
   /// Takes a change of a task.
   /// - Returns: events for webhooks; followers find them in their line.
   mutating func receive(
-    _ update: AnycastSubscribeTaskUpdatesResponse, at wall: Instant
+    _ reported: AnycastSubscribeTaskUpdatesResponse, at wall: Instant
   ) -> [A2AEvent] {
+    let update = Self.carried(reported)
     let taskID = update.taskID
     // A message with this status may be the caller's own.
     let word = update.message?.role == .agent ? update.message : nil
@@ -224,7 +255,10 @@ struct A2AService {
       }
     }
     entry.isNew = false
-    if update.status.isTerminal, !known.isTerminal { close(&entry) }
+    if update.status.isTerminal, !known.isTerminal {
+      close(&entry)
+      ended.append(taskID)
+    }
     entry.status = update.status
     entry.note = word
     events.append(.status(update.status, word, at: wall))
@@ -232,6 +266,28 @@ struct A2AService {
     entries[taskID] = entry
     note(taskID, at: wall)
     return events
+  }
+
+  /// A result that A2A cannot carry is a failure with the reason, and with the parts that it can.
+  private static func carried(
+    _ update: AnycastSubscribeTaskUpdatesResponse
+  ) -> AnycastSubscribeTaskUpdatesResponse {
+    let parts = update.artifacts.flatMap(\.parts) + (update.message?.parts ?? [])
+    guard update.status == .completed, let flaw = parts.compactMap(\.flaw).first else {
+      return update
+    }
+    let reason = AnycastPart(text: "the agent's result cannot be carried: \(flaw)")
+    return AnycastSubscribeTaskUpdatesResponse(
+      taskID: update.taskID, status: .failed,
+      message: AnycastMessage(role: .agent, parts: [reason]), artifacts: carried(update.artifacts))
+  }
+
+  private static func carried(_ artifacts: [AnycastArtifact]) -> [AnycastArtifact] {
+    artifacts.compactMap { artifact in
+      var artifact = artifact
+      artifact.parts.removeAll { $0.flaw != nil }
+      return artifact.parts.isEmpty ? nil : artifact
+    }
   }
 
   /// Takes a piece of an artifact that the agent streams.
@@ -244,6 +300,8 @@ struct A2AService {
     let event = entry.pieces.receive(piece)
     keptBytes += entry.pieces.keptBytes
     if let event { entry.line.append(event) }
+    if !entry.isKeeper { keepers.append(taskID) }
+    entry.isKeeper = true
     entries[taskID] = entry
     trimKept(but: taskID)
     return event.map { [$0] } ?? []
@@ -280,26 +338,32 @@ struct A2AService {
     entry.openBytes = 0
   }
 
-  /// The ended task whose last change is the longest ago; those that somebody follows stay.
-  private func oldest() -> String? {
-    changes.first { number, taskID in
-      entries[taskID].map {
-        $0.change == number && $0.status.isTerminal && !$0.line.isRead
-      } ?? false
-    }?.taskID
-  }
-
-  private mutating func forget(_ taskID: String) {
-    keptBytes -= entries[taskID]?.pieces.keptBytes ?? 0
-    entries[taskID] = nil
+  /// Forgets ended tasks over the bound, the oldest first. One that somebody follows goes to the end of the line.
+  private mutating func forgetEnded() {
+    var left = ended.count
+    while entries.count > Limits.anycastBridgeTasks, left > 0, let taskID = ended.popFirst() {
+      left -= 1
+      if entries[taskID]?.line.isRead == true {
+        ended.append(taskID)
+        continue
+      }
+      setLastMessage(nil, of: taskID)
+      keptBytes -= entries.removeValue(forKey: taskID)?.pieces.keptBytes ?? 0
+    }
+    if keepers.count > 2 * entries.count { keepers = keepers.filter { entries[$0] != nil }[...] }
   }
 
   private mutating func trimKept(but newest: String) {
-    guard keptBytes > Limits.a2aKeptTotalBytes else { return }
-    for (number, taskID) in changes where taskID != newest && keptBytes > Limits.a2aKeptTotalBytes {
-      guard let entry = entries[taskID], entry.change == number else { continue }
-      keptBytes -= entry.pieces.keptBytes
+    var left = keepers.count
+    while keptBytes > Limits.a2aKeptTotalBytes, left > 0, let taskID = keepers.popFirst() {
+      left -= 1
+      if taskID == newest {
+        keepers.append(taskID)
+        continue
+      }
+      keptBytes -= entries[taskID]?.pieces.keptBytes ?? 0
       entries[taskID]?.pieces.forget()
+      entries[taskID]?.isKeeper = false
     }
   }
 }

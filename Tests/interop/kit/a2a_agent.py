@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """An agent of the published agentanycast SDK behind agentanycastd's HTTP bridge, for conformance suites of A2A: what
 it does with a message stands in the message's id, else in its text.
-  python Tests/interop/kit/a2a_agent.py 127.0.0.1:9999     # then, say: run_tck.py --sut-url http://127.0.0.1:9999/
+  python Tests/interop/kit/a2a_agent.py 127.0.0.1:9999     # then, say: run_tck.py --sut-host http://127.0.0.1:9999
 
   ...artifact-text, -file, -file-url, -data    completed, with such an artifact
   ...message-response                          a message and no task
@@ -132,12 +132,14 @@ def main() -> None:
     parser.add_argument("place", metavar="HOST:PORT", help="where A2A is served")
     parser.add_argument("--bin", default=str(ROOT / ".build/release"))
     parser.add_argument("--webhooks", default="127.0.0.1,localhost", help="where callers may have webhooks")
+    parser.add_argument("--card-version", default="1.0", help="of the card for suites, which name no version")
     a = parser.parse_args()
     home = tempfile.mkdtemp(prefix="a2a-", dir="/tmp")
     os.environ.update(
         HOME=home,
         AGENTANYCAST_BRIDGE_LISTEN=a.place,
         AGENTANYCAST_BRIDGE_WEBHOOKS=a.webhooks,
+        AGENTANYCAST_BRIDGE_CARD_VERSION=a.card_version,
         AGENTANYCAST_LISTEN_ADDRS="/ip4/127.0.0.1/tcp/0",
         AGENTANYCAST_ENABLE_MDNS="false",
     )
