@@ -68,6 +68,7 @@ final class Directory: @unchecked Sendable {
     } wait: { seconds, end in
       loop.schedule(after: .seconds(seconds), end)
     } _: { [book] all in
+      SidecarMetrics.shared.countRoute(all == nil ? .error : all?.isEmpty == true ? .miss : .hit)
       guard let all else {
         return done(.failure(GrpcError(.unavailable, "no registry answers: \(reason)")))
       }

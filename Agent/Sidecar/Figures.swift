@@ -68,6 +68,6 @@ final class Figures: HttpHandler {
     put("stream_chunks_total", "counter", "Pieces of streamed artifacts.", [("", counts.chunks)])
     put(
       "envelopes_refused_total", "counter", "Envelopes that break a rule.", [("", counts.refused)])
-    return out
+    return out + SidecarMetrics.shared.text
   }
 }

@@ -148,7 +148,9 @@ private final class EnvelopeReader: PeerStreamDriver {
     cutter.add(bytes)
     do {
       while let frame = try cutter.next() {
-        mailbox.onEnvelope?(try AnycastEnvelope(decoding: frame), peer)
+        let envelope = try AnycastEnvelope(decoding: frame)
+        SidecarMetrics.shared.countReceived(envelope)
+        mailbox.onEnvelope?(envelope, peer)
       }
     } catch {
       stream?.reset()

@@ -225,6 +225,9 @@ final class McpProxy: @unchecked Sendable {
       loop.now.monotonic + Self.roundPause < call.deadline
     else {
       calls[number] = nil
+      let isOk =
+        if case .result(let result) = answer { result["isError"] != .bool(true) } else { false }
+      SidecarMetrics.shared.countTool(call.tool, isOk: isOk)
       return end(call.taskID, answer)
     }
     calls[number]?.timer = loop.schedule(after: Self.roundPause) { [self] in

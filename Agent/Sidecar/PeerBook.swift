@@ -34,8 +34,14 @@ final class PeerBook: @unchecked Sendable {
   init(_ host: PeerHost, _ web: OutboundClient) {
     self.host = host
     names = Identities(web, host.loop)
-    host.onPeer = { [unowned self] link in add(link) }
-    host.onLost = { [unowned self] link, _ in remove(link) }
+    host.onPeer = { [unowned self] link in
+      SidecarMetrics.shared.countOpened(link)
+      add(link)
+    }
+    host.onLost = { [unowned self] link, _ in
+      SidecarMetrics.shared.countClosed(link)
+      remove(link)
+    }
     host.onIdentify = { [unowned self] link in
       if let peer = link.peer, let said = link.identify?.addresses { remember(peer, at: said) }
     }

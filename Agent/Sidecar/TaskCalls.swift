@@ -113,6 +113,7 @@ final class TaskCalls: @unchecked Sendable {
     case .url(let url)?:
       caller.send(request, to: url, isLocal: isLocal, isAwaited: { answer.isAwaited }) {
         [tasks] result in
+        SidecarMetrics.shared.countBridge(.outbound, .init(result))
         // The SDK asks again when it hears no answer.
         if !answer(result.map { AnycastSendTaskResponse(task: $0) }),
           case .success(let task) = result

@@ -81,8 +81,10 @@ final class ArtifactStream: GrpcHandler {
       switch (event, sending) {
       case (.streamStart(let start), nil):
         sending = try engine.openStream(start, at: now, into: &effects)
+        SidecarMetrics.shared.countStream(.sent)
       case (.streamChunk(let chunk), let sending?):
         try engine.send(chunk, in: sending, at: now, into: &effects)
+        SidecarMetrics.shared.countStream(.sent, bytes: chunk.data.count)
       case (.streamEnd(let end), let sending?):
         engine.close(sending, end.reason, at: now, into: &effects)
       default: return false

@@ -161,6 +161,7 @@ final class TaskHost: @unchecked Sendable {
     for answer in told { answer() }
     for subscription in made.wakes { readers[subscription]?() }
     for sending in made.sendings { writers[sending]?() }
+    for ending in made.endings { SidecarMetrics.shared.count(ending) }
   }
 
   /// Writes what is left; not on the loop, which does nothing more then.

@@ -1,3 +1,4 @@
+public import Base
 public import P2P
 
 /// Orders of the engine to its host. One value may gather those of many calls.
@@ -14,6 +15,8 @@ public struct TaskEffects: Sendable {
   public var wakes: [TaskSubscription] = []
   /// Streams of the agent that may go on, or have ended: ask `sendingState`.
   public var sendings: [TaskSending] = []
+  /// Tasks that have ended, for metrics. There are none without `rows`.
+  public var endings: [TaskEnding] = []
 
   public init() {}
   public var isEmpty: Bool {
@@ -24,6 +27,14 @@ public struct TaskEffects: Sendable {
     rows.append(TaskRow(name: name, value: value))
   }
   mutating func delete(_ name: String) { rows.append(TaskRow(name: name, value: nil)) }
+}
+
+/// The end of a task.
+public struct TaskEnding: Sendable, Equatable {
+  /// A peer has sent the task.
+  public var isReceived: Bool
+  /// Since the task was created here, by the wall clock.
+  public var duration: Interval
 }
 
 /// A row of the daemon's store: a name of ASCII, and bytes; nil deletes it.

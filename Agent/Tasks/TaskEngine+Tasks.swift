@@ -1,6 +1,7 @@
 internal import Base
 internal import Codec
 internal import TaskMessages
+internal import WellKnownMessages
 
 /// How tasks begin, change, wait for an agent, and are forgotten.
 extension TaskEngine {
@@ -40,6 +41,11 @@ extension TaskEngine {
     _ record: inout TaskRecord, at now: Now, into effects: inout TaskEffects
   ) {
     leaveInbox(&record)
+    if let made = record.task.createdAt {
+      let start = Instant(nanoseconds: made.seconds &* 1_000_000_000 &+ Int64(made.nanos))
+      effects.endings.append(
+        TaskEnding(isReceived: record.role == .received, duration: now.wall - start))
+    }
     counts.ended[record.task.status, default: 0] += 1
     if record.role == .received, let peer = record.peer {
       peers[peer]?.tasks -= 1
