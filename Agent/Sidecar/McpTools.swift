@@ -16,6 +16,7 @@ final class McpTools: @unchecked Sendable {
   private let directory: Directory
   /// The callers are on this machine, so that their URLs may be private.
   private var isLocal = true
+  private var handles = TaskHandles(key: [], caller: .anonymous)
 
   init(_ nodes: NodeCalls, _ calls: TaskCalls, _ tasks: TaskHost, _ directory: Directory) {
     self.nodes = nodes
@@ -24,10 +25,10 @@ final class McpTools: @unchecked Sendable {
     self.directory = directory
   }
 
-  /// The same tools for callers on the network.
-  var forRemoteCallers: McpTools {
+  /// The same tools for one caller of the MCP port.
+  func serving(_ handles: TaskHandles, isLocal: Bool) -> McpTools {
     let tools = McpTools(nodes, calls, tasks, directory)
-    tools.isLocal = false
+    (tools.handles, tools.isLocal) = (handles, isLocal)
     return tools
   }
 
@@ -69,7 +70,12 @@ final class McpTools: @unchecked Sendable {
     ])
 
   /// Does what the engine has checked.
-  func call(_ tool: String, _ arguments: McpArguments, _ done: @escaping (McpResult) -> Void) {
+  func call(_ tool: String, _ arguments: McpArguments, _ answer: @escaping (McpResult) -> Void) {
+    let done = { (result: McpResult) in
+      let isOk = if case .text = result { true } else { false }
+      SidecarMetrics.shared.countTool(tool, isOk: isOk)
+      answer(result)
+    }
     func text(_ name: String) -> String { arguments.text(name) ?? "" }
     switch tool {
     case "get_node_info": done(.json(nodeInfo))
@@ -165,13 +171,14 @@ final class McpTools: @unchecked Sendable {
     }
     calls.send(
       request, isLocal: isLocal,
-      TaskCalls.SendAnswer { answer in
+      TaskCalls.SendAnswer { [handles] answer in
         done(
           answer.result { response in
             let task = response.task ?? AnycastTask()
             return .object(
               [
-                ("task_id", .string(task.taskID)), ("status", .string(task.statusName)),
+                ("task_id", .string(handles.handle(of: task.taskID))),
+                ("status", .string(task.statusName)),
                 ("target", .string(target)), ("mode", .string(mode)),
               ] + (mode == "anycast" ? [("skill", .string(target))] : []))
           })
@@ -179,8 +186,10 @@ final class McpTools: @unchecked Sendable {
   }
 
   private func status(_ id: String, _ done: @escaping (McpResult) -> Void) {
-    let found = tasks.run { engine, _, _ throws(TaskFault) in try engine.task(id) }
-    guard case .success(let task) = found else { return done(.failure("no such task: \(id)")) }
+    let found = handles.taskID(of: id).map { taskID in
+      tasks.run { engine, _, _ throws(TaskFault) in try engine.task(taskID) }
+    }
+    guard case .success(let task)? = found else { return done(.failure("no such task: \(id)")) }
     var members: [(name: String, value: JsonValue)] = [
       ("task_id", .string(id)), ("status", .string(task.statusName)),
     ]

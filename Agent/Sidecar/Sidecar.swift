@@ -38,6 +38,8 @@ public final class Sidecar: @unchecked Sendable {
     if settings.calls.isServed {
       throw Fault(.conflict, "\(settings.calls): another daemon listens there")
     }
+    let bridgeAccess = settings.bridge == nil ? nil : try PortAccess(settings.bridgeFiles, log)
+    let toolsAccess = settings.tools == nil ? nil : try PortAccess(settings.toolsFiles, log)
     // Its lock comes first: of two daemons that start together, only one makes the key.
     let store = try TaskStore(directory: settings.storePath)
     let identity = try KeyFile.open(settings.keyPath)
@@ -81,8 +83,8 @@ public final class Sidecar: @unchecked Sendable {
     for address in loop.call({ host.addresses }) ?? [] {
       announce("LISTEN_ADDR=\(address)/p2p/\(host.id)")
     }
-    try serve(settings, book, cards)
-    try serve(McpTools(calls, taskCalls, tasks, directory), settings)
+    try serve(settings, book, cards, bridgeAccess)
+    try serve(McpTools(calls, taskCalls, tasks, directory), settings, toolsAccess)
     try serve(settings.calls)
     log.info("serving", ["peer": .of(host.id), "calls": .of(settings.calls)])
   }
@@ -163,24 +165,24 @@ public final class Sidecar: @unchecked Sendable {
 
   /// Serves what is switched on over HTTP.
   private func serve(
-    _ settings: SidecarSettings, _ book: PeerBook, _ cards: CardExchange
+    _ settings: SidecarSettings, _ book: PeerBook, _ cards: CardExchange, _ access: PortAccess?
   ) throws(Fault) {
     do throws(SocketError) {
-      if let place = settings.bridge {
+      if let place = settings.bridge, let access {
         let sender =
           settings.webhooks.isEmpty
           ? nil : A2AHookSender(settings.webhooks, web, loop, log)
         let desk = A2ADesk(tasks, book.host, sender)
         let calls = GrpcServer(loops: [loop])
-        A2AGrpc.register(desk, on: calls)
+        A2AGrpc.register(desk, access, on: calls)
         let server = HttpServer(
           loops: [loop], grpcCalls: { calls.makeCall(on: $0) }, bodyBytes: Limits.anycastBodyBytes
         ) { _ in
           HttpBridge(
-            desk, cards, place: settings.bridgePlace, cardVersion: settings.cardVersion,
+            desk, cards, access, place: settings.bridgePlace, cardVersion: settings.cardVersion,
             document: DidDocument.served(settings.webName, book.host.id))
         }
-        let listener = try server.listen(place)
+        let listener = try access.listen(server, at: place, on: loop)
         log.info("A2A over HTTP", ["address": .of(listener.endpoint)])
       }
       if let place = settings.anp {
@@ -201,13 +203,17 @@ public final class Sidecar: @unchecked Sendable {
   }
 
   /// Serves tools for models, and starts the server whose tools are proxied.
-  private func serve(_ tools: McpTools, _ settings: SidecarSettings) throws(Fault) {
+  private func serve(_ tools: McpTools, _ settings: SidecarSettings, _ access: PortAccess?)
+    throws(Fault)
+  {
     do throws(SocketError) {
-      if let place = settings.tools {
+      if let place = settings.tools, let access {
+        // Ed25519 signs deterministically, and this text is signed for nobody else.
+        let key = host.identity.sign(Array("key of the MCP port's task handles".utf8))
         let server = HttpServer(loops: [loop], bodyBytes: McpHttp.bodyBytes) { _ in
-          McpPort(tools)
+          McpPort(tools, access, handleKey: key)
         }
-        let listener = try server.listen(place)
+        let listener = try access.listen(server, at: place, on: loop)
         log.info("MCP over HTTP", ["address": .of(listener.endpoint)])
       }
     } catch {

@@ -37,7 +37,18 @@ enum SidecarSchema {
         "--enable-webtransport", "BOOLEAN"),
       key("transport", .string, "", "libp2p or auto.", "--transport", "NAME"),
       key("namespace", .string, "default", "Taken, without an effect.", "--namespace", "NAME"),
-    ] + anycastKeys)
+    ] + anycastKeys + portKeys("bridge") + portKeys("mcp"))
+
+  private static func portKeys(_ table: String) -> [SettingKey] {
+    [
+      key(
+        "\(table).tls_cert", .string, "", "The port's certificate chain: it then speaks only TLS."),
+      key("\(table).tls_key", .string, "", "The key of that certificate."),
+      key(
+        "\(table).tokens_file", .string, "",
+        "A file with lines of NAME TOKEN: the port then requires one of these bearer tokens."),
+    ]
+  }
 
   private static let anycastKeys = [
     key("bridge.enabled", .boolean, "false", "Serve A2A over HTTP."),
@@ -124,8 +135,6 @@ enum SidecarSchema {
   }
 
   private static let missing = [
-    Missing(
-      feature: "TLS for the HTTP bridge", keys: ["bridge.tls_cert", "bridge.tls_key"]),
     Missing(
       feature: "export of telemetry", options: ["--otlp-endpoint"],
       variables: ["OTLP_ENDPOINT", "TELEMETRY_ENABLED"], keys: ["telemetry.enabled"],

@@ -37,6 +37,9 @@ public struct SidecarSettings: Sendable {
   /// Where to serve tools for models, and the agent over ANP; nil: nowhere.
   public var tools: Endpoint?
   public var anp: Endpoint?
+  /// TLS and tokens of `bridge` and of `tools`.
+  var bridgeFiles: PortSettings
+  var toolsFiles: PortSettings
   /// The standard streams speak MCP: nothing else is written on stdout.
   public var speaksMcp: Bool
   /// An MCP server to start, whose tools are skills of the agent; empty: none.
@@ -112,6 +115,8 @@ public struct SidecarSettings: Sendable {
     speaksMcp = s.flag("mcp.stdio") || isStdio && Self.isOn(s, "mcp")
     tools = isStdio ? nil : try Self.web(s, "mcp")
     anp = try Self.web(s, "anp")
+    bridgeFiles = try PortSettings("bridge", s) { Self.path($0, home) }
+    toolsFiles = try PortSettings("mcp", s) { Self.path($0, home) }
     guard let words = ChildProgram.words(s.text("mcp.proxy")) else {
       throw Fault(.badSetting, "--mcp-proxy \(s.text("mcp.proxy")): a quote has no end")
     }
@@ -182,10 +187,10 @@ public struct SidecarSettings: Sendable {
     if !["", "default"].contains(namespace) {
       warnings.append("--namespace \(namespace) separates nobody: agents of all namespaces meet")
     }
-    for case .tcp(let host, let port)? in [calls, tools] {
-      let place = Endpoint.tcp(host: host, port: port)
-      if !place.isLocal { warnings.append("\(place): whoever reaches it acts for this agent") }
+    if case .tcp = calls, !calls.isLocal {
+      warnings.append("\(calls): whoever reaches it acts for this agent")
     }
+    warnings += [bridgeFiles.warning(at: bridge), toolsFiles.warning(at: tools)].compactMap(\.self)
   }
 
   /// Whether a part is served. An address from a flag or a variable switches it on, one from the file does not.

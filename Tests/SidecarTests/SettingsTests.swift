@@ -58,6 +58,20 @@ struct SidecarSettingsTests {
     #expect(off.warnings.count == (given.hasSuffix("webtransport") ? 1 : 0))
   }
 
+  @Test(
+    "A port on the network is warned of until it has tokens and TLS",
+    arguments: ["BRIDGE", "MCP"])
+  func portWarnings(table: String) throws {
+    var variables = ["AGENTANYCAST_\(table)_LISTEN": ":1"]
+    #expect(try read([], variables).warnings.map { $0.hasSuffix(".tokens_file") } == [true])
+    variables["AGENTANYCAST_\(table)_TOKENS_FILE"] = "/tokens"
+    #expect(try read([], variables).warnings.map { $0.hasSuffix(".tls_cert") } == [true])
+    variables["AGENTANYCAST_\(table)_TLS_CERT"] = "/certificate"
+    #expect(throws: Fault.self) { try read([], variables) }
+    variables["AGENTANYCAST_\(table)_TLS_KEY"] = "/key"
+    #expect(try read([], variables).warnings.isEmpty)
+  }
+
   @Test("The SDK's command line is taken, in Go's ways of writing flags")
   func commandLine() throws {
     let settings = try read(

@@ -71,6 +71,8 @@ TESTS = [
     ("anycast-examples", ["anycast_examples.py"], (120, 600),
      "agentanycast's commands and adapters at three relays; three kinds of agents with one skill"),
     ("mcp-anp", ["mcp_anp.py"], (90, 90), "MCP and ANP clients at agentanycastd; an MCP server's tools as skills"),
+    ("a2a-access", ["a2a_access.py"], (120, 120), "TLS and tokens on the A2A and MCP ports; callers stay apart"),
+    ("sidecar-metrics", ["sidecar_metrics.py"], (60, 60), "the sidecar's metrics count what two daemons do"),
     ("a2a", ["a2a_calls.py"], (60, 60), "a2a-sdk 1.4.1 on all bindings, 1.0 and 0.3; agents asked by URL"),
     ("a2a-outbound", ["a2a_outbound.py"], (90, 90), "agents by URL: outages, redirects, credentials, private addresses, gRPC"),
     ("token-api", ["token_api.py"], (300, 1200), "schemathesis over /openapi.yaml, pyjwt, forged tokens"),

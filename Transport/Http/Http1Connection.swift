@@ -55,8 +55,15 @@ final class Http1Connection: ConnectionDriver {
       let wasIdle = parser.isIdle
       let wasInHead = parser.isInHead
       let before = input.count
+      let buffered = parser.bufferedBodyBytes
       switch parser.receive(&input) {
       case .needsMore:
+        if buffered <= Limits.httpUncheckedBodyBytes,
+          parser.bufferedBodyBytes > Limits.httpUncheckedBodyBytes,
+          let refusal = shard.handler.refusalOfLargeBody(authorization: parser.authorization)
+        {
+          return close(with: refusal)
+        }
         // The head as a whole has its time from its first byte; a body must make progress.
         if !parser.isInHead { bodySeen += before }
         if wasIdle || wasInHead != parser.isInHead { arm() }

@@ -85,6 +85,10 @@ public struct Http1Parser {
     return false
   }
 
+  /// Bytes of the unfinished request's body.
+  var bufferedBodyBytes: Int { request.body.count }
+  var authorization: String? { values("authorization").first }
+
   /// Set once when a head asked for `100 Continue` and its body has not come.
   public private(set) var wantsContinue = false
   public mutating func didContinue() { wantsContinue = false }

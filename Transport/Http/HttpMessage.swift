@@ -64,6 +64,19 @@ public struct HttpResponse: Sendable {
 /// Serves requests of one loop.
 public protocol HttpHandler: AnyObject {
   func receive(_ request: HttpRequest, _ responder: HttpResponder)
+  /// Called once for a request whose body passes `Limits.httpUncheckedBodyBytes`, with its `Authorization` header. A response
+  /// refuses the request before more of it is buffered.
+  func refusalOfLargeBody(authorization: String?) -> HttpResponse?
+}
+
+extension HttpHandler {
+  public func refusalOfLargeBody(authorization: String?) -> HttpResponse? { nil }
+}
+
+extension Limits {
+  /// Bytes of a body that are buffered before the handler is asked. A shorter request is read whole, so that its client gets the
+  /// answer on a connection that stays open.
+  static let httpUncheckedBodyBytes = 64 << 10
 }
 
 /// Takes the answer to one request, once, now or later on the same loop. Dropped without an answer it

@@ -317,6 +317,11 @@ final class RequestStream: HttpStream, @unchecked Sendable {
       if body.count + bytes.count > shard.bodyBytes {
         body = []
         refuse(.bodyTooLarge(shard.bodyBytes))
+      } else if (body.count..<body.count + bytes.count).contains(Limits.httpUncheckedBodyBytes),
+        let refusal = shard.handler.refusalOfLargeBody(authorization: fields["authorization"])
+      {
+        body = []
+        answer(refusal)
       } else {
         body.append(contentsOf: bytes)
       }

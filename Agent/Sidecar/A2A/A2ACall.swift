@@ -29,6 +29,7 @@ enum A2ACall {
 /// A message for the agent, and how its sender wants the answer.
 struct A2AMessage {
   var message: AnycastMessage
+  var caller = Caller.anonymous
   /// The task that it goes on with; empty: it begins one.
   var taskID = ""
   var contextID = ""
@@ -47,13 +48,14 @@ struct A2AMessage {
     // The annex of the request may differ between attempts, by trace ids for instance.
     var content = message
     content.parts[.request] = [:]
-    let labels = [taskID, contextID, skillID, tenant].flatMap { sha256(utf8: $0) }
+    let labels = [caller.name, taskID, contextID, skillID, tenant].flatMap { sha256(utf8: $0) }
     return sha256(labels + content.encoded())
   }
 }
 
 /// The filter and the page of a ListTasks call.
 struct A2AQuery: Equatable {
+  var caller = Caller.anonymous
   var contextID = ""
   var status: AnycastTaskStatus?
   /// Tasks that have changed since. Wall time.
@@ -78,6 +80,13 @@ struct A2AHook: Equatable, Sendable {
   var credentials = ""
   /// Its receiver speaks A2A 0.3: it gets the whole task each time.
   var isEarlier = false
+
+  /// The same as it is read back: its secrets go to the webhook's server only.
+  var withoutSecrets: A2AHook {
+    var shown = self
+    (shown.token, shown.credentials) = ("", "")
+    return shown
+  }
 }
 
 /// A task as callers see it.

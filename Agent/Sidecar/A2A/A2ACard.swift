@@ -15,6 +15,7 @@ struct A2ACard {
   var hasHooks: Bool
   /// The card of 1.0, else that of 0.3.
   var isCurrent: Bool
+  var requiresToken = false
 
   /// The bindings by their names, and where each is, the preferred one first.
   private var bindings: [(name: String, url: String)] {
@@ -66,6 +67,24 @@ struct A2ACard {
       fields["protocol_version"] = .string(card.protocolVersion)
     }
     fields["capabilities"] = .keyed(capabilities)
+    if requiresToken { fields.merge(security) { $1 } }
     return .keyed(fields)
+  }
+
+  /// The members that declare bearer tokens.
+  private var security: [String: JsonValue] {
+    var scheme: [String: JsonValue] = [
+      "httpAuthSecurityScheme": .keyed(["scheme": .string("Bearer")])
+    ]
+    let scopes = JsonValue.keyed(["list": .array([])])
+    var fields: [String: JsonValue] = [
+      "securityRequirements": .array([.keyed(["schemes": .keyed(["bearer": scopes])])])
+    ]
+    if !isCurrent {
+      (scheme["type"], scheme["scheme"]) = (.string("http"), .string("bearer"))
+      fields["security"] = .array([.keyed(["bearer": .array([])])])
+    }
+    fields["securitySchemes"] = .keyed(["bearer": .keyed(scheme)])
+    return fields
   }
 }

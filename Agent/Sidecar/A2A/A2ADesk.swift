@@ -47,9 +47,10 @@ final class A2ADesk: @unchecked Sendable {
   // MARK: calls
 
   /// Answers a call that has one answer, once, now or later.
-  func answer(_ call: A2ACall, _ answer: @escaping Answer) {
+  func answer(_ call: A2ACall, of caller: Caller, _ answer: @escaping Answer) {
+    let answer = Self.counting(answer)
     do throws(A2AFault) {
-      switch call {
+      switch try service.confine(call, to: caller) {
       case .send(let message, _): try send(message, answer)
       case .task(let taskID, let history): try show(taskID, history, answer)
       case .tasks(let query): answer(.success(.tasks(try page(query))))
@@ -57,7 +58,10 @@ final class A2ADesk: @unchecked Sendable {
       case .follow: throw A2AFault(.request, "the answer to this call is a stream")
       case .setHook(let hook):
         try hooks?.check(hook)
-        answer(.success(.hook(try set(hook))))
+        // The token is the one that this very call has brought.
+        var shown = try set(hook).withoutSecrets
+        shown.token = hook.token
+        answer(.success(.hook(shown)))
       case .hook(let taskID, let id):
         answer(.success(.hook(try service.hook(id, of: taskID))))
       case .hooks(let taskID): answer(.success(.hooks(try service.hooks(of: taskID))))
@@ -74,9 +78,10 @@ final class A2ADesk: @unchecked Sendable {
   }
 
   /// Opens the stream that a call asks for.
-  func follow(_ call: A2ACall, _ opened: @escaping Opened) {
+  func follow(_ call: A2ACall, of caller: Caller, _ opened: @escaping Opened) {
+    let opened = Self.counting(opened)
     do throws(A2AFault) {
-      switch call {
+      switch try service.confine(call, to: caller) {
       case .send(let message, _):
         try start(message) { [self] result in
           opened(result.flatMap { task in stream(task, endsIdle: true) })
@@ -93,6 +98,15 @@ final class A2ADesk: @unchecked Sendable {
       }
     } catch {
       opened(.failure(error))
+    }
+  }
+
+  private static func counting<Reply>(_ done: @escaping (Result<Reply, A2AFault>) -> Void)
+    -> (Result<Reply, A2AFault>) -> Void
+  {
+    { result in
+      SidecarMetrics.shared.countBridge(.inbound, .init(result))
+      done(result)
     }
   }
 
@@ -169,7 +183,7 @@ final class A2ADesk: @unchecked Sendable {
     if sent.contextID.isEmpty { sent.contextID = Text.hex(Random.bytes(16)) }
     var asked = TaskRequest(to: .peer(own), sent.message)
     asked.skillID = sent.skillID
-    asked.contextID = sent.contextID
+    asked.contextID = sent.agentContextID
     service.beginAsking(sent)
     tasks.ask { [self, sent] (result: Result<AnycastTask, GrpcError>) in
       service.endAsking(sent)
@@ -202,7 +216,7 @@ final class A2ADesk: @unchecked Sendable {
     let now = loop.now.wall
     let bytes = sent.message.encodedSize
     if sent.taskID.isEmpty {
-      service.begin(task.taskID, contextID: sent.contextID, bytes: bytes, at: now)
+      service.begin(task.taskID, contextID: sent.contextID, of: sent.caller, bytes: bytes, at: now)
     } else {
       service.resume(task.taskID, bytes: bytes, at: now)
     }

@@ -56,7 +56,7 @@ enum A2AGrpc {
       method(.extendedCard, "GetAgentCardRequest", "Empty", name: "GetAgentCard"),
     ]
 
-  static func register(_ desk: A2ADesk, on server: GrpcServer) {
+  static func register(_ desk: A2ADesk, _ access: PortAccess, on server: GrpcServer) {
     for (package, methods, form) in [
       ("lf.a2a.v1", current, A2AForm.current), ("a2a.v1", earlier, .earlierProto),
     ] {
@@ -65,8 +65,15 @@ enum A2AGrpc {
           "/\(package).A2AService/\(method.name)",
           limits: GrpcLimits(messageBytes: Limits.anycastBodyBytes)
         ) { call in
+          let authorization = call.metadata("authorization")
+          guard let caller = access.caller(of: authorization) else {
+            SidecarMetrics.shared.countBridge(.inbound, .unauthenticated)
+            call.finish(.unauthenticated, PortAccess.reason(for: authorization))
+            return nil
+          }
           let made = A2AGrpcCall(
-            desk, form, method.operation, request: method.request, response: method.response)
+            desk, caller, form, method.operation, request: method.request, response: method.response
+          )
           made.begin(call)
           return made
         }
@@ -78,6 +85,7 @@ enum A2AGrpc {
 /// One call over gRPC.
 private final class A2AGrpcCall: GrpcHandler {
   private let desk: A2ADesk
+  private let caller: Caller
   private let form: A2AForm
   private let operation: A2AOperation
   private let request: String
@@ -88,9 +96,11 @@ private final class A2AGrpcCall: GrpcHandler {
   let owesAnswer = true
 
   init(
-    _ desk: A2ADesk, _ form: A2AForm, _ operation: A2AOperation, request: String, response: String
+    _ desk: A2ADesk, _ caller: Caller, _ form: A2AForm, _ operation: A2AOperation, request: String,
+    response: String
   ) {
     self.desk = desk
+    self.caller = caller
     self.form = form
     self.operation = operation
     self.request = request
@@ -121,12 +131,13 @@ private final class A2AGrpcCall: GrpcHandler {
       let asked = try operation.call(try schema.json(body, as: request), form)
       asked.isStreamed ? follow(asked, call) : answer(asked, call)
     } catch {
+      SidecarMetrics.shared.countBridge(.inbound, .error)
       fail(error, call)
     }
   }
 
   private func answer(_ asked: A2ACall, _ call: GrpcCall) {
-    desk.answer(asked) { [self] result in
+    desk.answer(asked, of: caller) { [self] result in
       switch result {
       case .success(let reply):
         call.send(framed(schema.bytes(form.json(reply), as: response)))
@@ -137,7 +148,7 @@ private final class A2AGrpcCall: GrpcHandler {
   }
 
   private func follow(_ asked: A2ACall, _ call: GrpcCall) {
-    desk.follow(asked) { [self] result in
+    desk.follow(asked, of: caller) { [self] result in
       switch result {
       case .success(let made):
         guard call.isOpen, !call.isFinished else { return made.close() }

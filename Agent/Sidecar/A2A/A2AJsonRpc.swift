@@ -4,12 +4,14 @@ internal import Json
 /// A2A over JSON-RPC: one call of version 1.0, of 0.3, or of AgentAnycast's `tasks/send`.
 struct A2AJsonRpc {
   private let desk: A2ADesk
+  private let caller: Caller
   private let responder: HttpResponder
   private var id = JsonValue.null
   private var form = A2AForm.current
 
-  init(_ desk: A2ADesk, _ responder: HttpResponder) {
+  init(_ desk: A2ADesk, _ caller: Caller, _ responder: HttpResponder) {
     self.desk = desk
+    self.caller = caller
     self.responder = responder
   }
 
@@ -18,6 +20,7 @@ struct A2AJsonRpc {
       let call = try read(try .request(request.body), version)
       call.isStreamed ? stream(call) : answer(call)
     } catch {
+      SidecarMetrics.shared.countBridge(.inbound, .error)
       fail(error)
     }
   }
@@ -46,7 +49,7 @@ struct A2AJsonRpc {
   }
 
   private func answer(_ call: A2ACall) {
-    desk.answer(call) { [self] result in
+    desk.answer(call, of: caller) { [self] result in
       switch result {
       case .success(let reply): respond("result", form.json(reply))
       case .failure(let fault): fail(fault)
@@ -55,7 +58,7 @@ struct A2AJsonRpc {
   }
 
   private func stream(_ call: A2ACall) {
-    desk.follow(call) { [self] result in
+    desk.follow(call, of: caller) { [self] result in
       switch result {
       case .success(let stream):
         let subject = stream.subject

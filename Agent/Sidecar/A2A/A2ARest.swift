@@ -62,12 +62,17 @@ struct A2ARest {
   }
 
   private let desk: A2ADesk
+  private let caller: Caller
   private let responder: HttpResponder
   private let form: A2AForm
   private let type: String
 
-  init(_ desk: A2ADesk, _ request: HttpRequest, _ route: Route, _ responder: HttpResponder) {
+  init(
+    _ desk: A2ADesk, _ caller: Caller, _ request: HttpRequest, _ route: Route,
+    _ responder: HttpResponder
+  ) {
     self.desk = desk
+    self.caller = caller
     self.responder = responder
     form = route.isEarlier ? .earlierProto : .current
     let isOwn = request.header("content-type")?.hasPrefix("application/a2a+json") == true
@@ -85,6 +90,7 @@ struct A2ARest {
       let call = try operation.call(try parameters(request, route, operation), form)
       call.isStreamed ? stream(call) : answer(call)
     } catch {
+      SidecarMetrics.shared.countBridge(.inbound, .error)
       fail(error)
     }
   }
@@ -115,7 +121,7 @@ struct A2ARest {
   }
 
   private func answer(_ call: A2ACall) {
-    desk.answer(call) { [self] result in
+    desk.answer(call, of: caller) { [self] result in
       switch result {
       case .success(let reply): respond(200, form.json(reply))
       case .failure(let fault): fail(fault)
@@ -124,7 +130,7 @@ struct A2ARest {
   }
 
   private func stream(_ call: A2ACall) {
-    desk.follow(call) { [self] result in
+    desk.follow(call, of: caller) { [self] result in
       switch result {
       case .success(let stream):
         let subject = stream.subject

@@ -6,6 +6,8 @@ internal import WellKnownMessages
 /// (`A2ADesk`) hands in what the task engine tells, and asks it about each call.
 struct A2AService {
   struct Entry {
+    /// Who has begun the task; nobody else sees it.
+    let caller: Caller
     var contextID: String
     var status = AnycastTaskStatus.submitted
     var changedAt: Instant
@@ -123,7 +125,7 @@ struct A2AService {
     var last: UInt64 = 0
     var (total, left) = (0, 0)
     for (number, taskID) in changes.reversed() {
-      guard let entry = entries[taskID], entry.change == number,
+      guard let entry = entries[taskID], entry.change == number, entry.caller == query.caller,
         query.contextID.isEmpty || entry.contextID == query.contextID,
         query.status == nil || entry.status == query.status,
         query.since.map({ entry.changedAt >= $0 }) ?? true
@@ -168,9 +170,14 @@ struct A2AService {
     if !hasHooks { throw A2AFault(.noPush, "this agent calls no webhooks") }
   }
 
-  func hooks(of taskID: String) throws(A2AFault) -> [A2AHook] {
+  private func storedHooks(of taskID: String) throws(A2AFault) -> [A2AHook] {
     try checkHooks()
     return try entry(taskID).hooks
+  }
+
+  /// The webhooks as callers see them.
+  func hooks(of taskID: String) throws(A2AFault) -> [A2AHook] {
+    try storedHooks(of: taskID).map(\.withoutSecrets)
   }
 
   func hook(_ id: String, of taskID: String) throws(A2AFault) -> A2AHook {
@@ -183,7 +190,7 @@ struct A2AService {
 
   /// Sets a webhook, in place of one with the same id.
   mutating func set(_ hook: A2AHook) throws(A2AFault) -> A2AHook {
-    var all = try hooks(of: hook.taskID)
+    var all = try storedHooks(of: hook.taskID)
     var hook = hook
     if hook.id.isEmpty { hook.id = hook.taskID }
     all.removeAll { $0.id == hook.id }
@@ -195,7 +202,7 @@ struct A2AService {
   }
 
   mutating func deleteHook(_ id: String, of taskID: String) throws(A2AFault) {
-    let all = try hooks(of: taskID)
+    let all = try storedHooks(of: taskID)
     entries[taskID]?.hooks = all.filter { $0.id != id }
   }
 
@@ -213,9 +220,12 @@ struct A2AService {
   }
 
   /// `bytes`: of the message.
-  mutating func begin(_ taskID: String, contextID: String, bytes: Int = 0, at wall: Instant) {
+  mutating func begin(
+    _ taskID: String, contextID: String, of caller: Caller = .anonymous, bytes: Int = 0,
+    at wall: Instant
+  ) {
     if entries[taskID] != nil { return }
-    entries[taskID] = Entry(contextID: contextID, changedAt: wall, change: 0)
+    entries[taskID] = Entry(caller: caller, contextID: contextID, changedAt: wall, change: 0)
     open.tasks += 1
     count(bytes, for: taskID)
     note(taskID, at: wall)
