@@ -86,7 +86,11 @@ final class AnpServer: HttpHandler {
         waiting -= 1
         guard let ended else { return fail(.task, "the task \(task.taskID) is gone") }
         switch ended.status {
-        case .completed: answer("result", AnpForm.result(of: ended, skill))
+        case .completed:
+          if let flaw = ended.artifacts.flatMap(\.parts).compactMap(\.flaw).first {
+            return fail(.task, "the agent's result cannot be carried: \(flaw)")
+          }
+          answer("result", AnpForm.result(of: ended, skill))
         case .submitted, .working:
           fail(.task, "the agent has not ended the task \(task.taskID) in \(Limits.anpSeconds) s")
         default:

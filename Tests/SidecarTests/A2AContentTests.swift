@@ -96,6 +96,30 @@ import WellKnownMessages
     #expect(A2ARest.Route("/b/tasks", verb: "POST") == nil)
   }
 
+  @Test("The agent's last word is found in the history, but not the caller's own")
+  func history() throws {
+    for (role, count) in [("agent", 1), ("user", 0)] {
+      let given = try json(
+        #"{"id":"t","status":{"state":"completed"},"history":[{"role":"\#(role)","parts":[{"text":"a"}]}]}"#
+      )
+      #expect(try A2AForm.earlier.task(given)?.messages.count == count)
+    }
+  }
+
+  @Test("A streamed artifact keeps its metadata, and text that is not UTF-8 its bytes")
+  func streamed() {
+    var pieces = A2APieces()
+    let start = AnycastStreamStart(artifactID: "a", mediaType: "text/csv", metadata: ["b": "c"])
+    _ = pieces.receive(AnycastSubscribeTaskStreamResponse(event: .streamStart(start)))
+    let all: [[UInt8]] = [[0x61], [0xe9, 0x62, 0xe9], [0x63]]
+    for data in all {
+      let chunk = AnycastStreamChunk(artifactID: "a", data: data, isLast: data == all.last)
+      _ = pieces.receive(AnycastSubscribeTaskStreamResponse(event: .streamChunk(chunk)))
+    }
+    #expect(pieces.kept[0].parts[0].content == .rawPart(AnycastRawPart(data: all.flatMap { $0 })))
+    #expect(pieces.kept[0].parts[0].metadata == ["b": "c"])
+  }
+
   @Test("gRPC bodies have the bounds of JSON bodies")
   func bounds() throws {
     func refusal(_ value: [UInt8]) -> String {

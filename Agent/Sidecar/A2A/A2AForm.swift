@@ -28,9 +28,13 @@ enum A2AForm: String {
     var parts = try parts(of: json, "message.parts")
     if parts.isEmpty { throw .parameter("message.parts", "at least one part is required") }
     parts[.message] = try Self.members(Self.messageMembers, of: json, "message.")
-    let isAgent = json["role"]?.whole == 2 || ["agent", "ROLE_AGENT"].contains(json["role"]?.text)
     return AnycastMessage(
-      messageID: json["messageId"]?.text ?? "", role: isAgent ? .agent : .user, parts: parts)
+      messageID: json["messageId"]?.text ?? "", role: Self.isAgent(json) ? .agent : .user,
+      parts: parts)
+  }
+
+  private static func isAgent(_ message: JsonValue?) -> Bool {
+    [.string("agent"), .string("ROLE_AGENT"), .integer(2)].contains(message?["role"] ?? .null)
   }
 
   /// Returns those of the named members that are not empty. `path` stands before a name in a refusal.
@@ -124,8 +128,10 @@ enum A2AForm: String {
       throw A2AFault(.agentAnswer, "the agent's server reports the state \(state.prefix(40))")
     }
     var task = AnycastTask(taskID: id, contextID: json["contextId"]?.text ?? "", status: known)
-    let last = self == .anycast ? json["messages"]?.items.last : nil
-    if let note = status.given("message") ?? (last?["role"]?.text == "agent" ? last : nil),
+    // Some servers have the agent's last word in the history only.
+    let last =
+      known.isBusy && self != .anycast ? nil : (json["history"] ?? json["messages"])?.items.last
+    if let note = status.given("message") ?? (Self.isAgent(last) ? last : nil),
       (note.given("parts") ?? note.given("content") ?? .array([])) != .array([])
     {
       task.messages = [try message(note)]

@@ -6,10 +6,12 @@ struct A2APieces {
   private struct Arriving {
     var name: String
     var mediaType: String
+    var metadata: [String: String]
     var hasBegun = false
     /// The beginning of a letter whose rest comes with the next piece.
     var rest: [UInt8] = []
-    var isText: Bool { mediaType.hasPrefix("text/") }
+    /// False from the first piece on that is not UTF-8: its bytes pass as they are.
+    var isText: Bool
   }
 
   private var arriving: [String: Arriving] = [:]
@@ -20,7 +22,9 @@ struct A2APieces {
   mutating func receive(_ piece: AnycastSubscribeTaskStreamResponse) -> A2AEvent? {
     switch piece.event {
     case .streamStart(let start)?:
-      arriving[start.artifactID] = Arriving(name: start.artifactName, mediaType: start.mediaType)
+      arriving[start.artifactID] = Arriving(
+        name: start.artifactName, mediaType: start.mediaType, metadata: start.metadata,
+        isText: start.mediaType.hasPrefix("text/"))
       return nil
     case .streamChunk(let chunk)?:
       return event(chunk.artifactID, chunk.data, isLast: chunk.isLast)
@@ -39,10 +43,13 @@ struct A2APieces {
       data.removeSubrange(whole...)
     }
     var part = AnycastPart(mediaType: state.mediaType)
-    part.content =
-      state.isText
-      ? .textPart(AnycastTextPart(text: String(decoding: data, as: UTF8.self)))
-      : .rawPart(AnycastRawPart(data: data))
+    if !state.hasBegun { part.metadata = state.metadata }
+    if state.isText, let text = String(validating: data, as: UTF8.self) {
+      part.content = .textPart(AnycastTextPart(text: text))
+    } else {
+      part.content = .rawPart(AnycastRawPart(data: data + state.rest))
+      (state.isText, state.rest) = (false, [])
+    }
     let artifact = AnycastArtifact(artifactID: id, name: state.name, parts: [part])
     keep(artifact, continues: state.hasBegun)
     let event = A2AEvent.artifact(artifact, continues: state.hasBegun, isLast: isLast)
@@ -92,6 +99,8 @@ struct A2APieces {
     case (.rawPart(var raw)?, .rawPart(let more)?):
       raw.data += more.data
       return .rawPart(raw)
+    case (.textPart(let text)?, .rawPart(let more)?):
+      return .rawPart(AnycastRawPart(data: Array(text.text.utf8) + more.data))
     default: return new
     }
   }
