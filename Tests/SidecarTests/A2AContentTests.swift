@@ -68,11 +68,13 @@ import WellKnownMessages
   @Test("The further members of messages, artifacts and tasks pass, over gRPC too")
   func members() throws {
     let message =
-      #"{"extensions":["e"],"messageId":"m","metadata":{"a":[1]},"parts":[{"data":null}],"referenceTaskIds":["r"],"role":"ROLE_AGENT""#
+      #"{"extensions":["e"],"messageId":"m","metadata":{"a":[1]},"parts":[{"data":null}],"#
+      + #""referenceTaskIds":["r"],"role":"ROLE_AGENT""#
     let artifact =
       #"{"artifactId":"a","description":"d","extensions":["e"],"metadata":{"b":2},"parts":[{"text":"x"}]}"#
     let given = try json(
-      #"{"id":"t","metadata":{"c":3},"artifacts":[\#(artifact)],"status":{"state":"TASK_STATE_COMPLETED","message":\#(message)}}}"#
+      #"{"id":"t","metadata":{"c":3},"artifacts":[\#(artifact)],"#
+        + #""status":{"state":"TASK_STATE_COMPLETED","message":\#(message)}}}"#
     )
     let bytes = A2ASchema.current.bytes(given, as: "Task")
     let task = try #require(try A2AForm.current.task(try A2ASchema.current.json(bytes, as: "Task")))

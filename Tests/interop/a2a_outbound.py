@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""agentanycastd asks A2A servers by URL that are down, redirect, require credentials or speak only gRPC. Every server is a mock
-of this test on loopback; those of gRPC use the schemas of a2a-sdk 1.4.1."""
+"""agentanycastd asks A2A servers by URL that are down, redirect, require credentials or speak only gRPC. Every
+server is a mock of this test on loopback; those of gRPC use the schemas of a2a-sdk 1.4.1."""
 
 import asyncio
 import concurrent.futures
@@ -16,15 +16,19 @@ import tempfile
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from types import ModuleType
+from typing import Any
 
 import agentanycast as aa
 import grpc
 from a2a.compat.v0_3 import a2a_v0_3_pb2 as earlier
 from a2a.types import a2a_pb2 as current
 from google.protobuf import json_format
+from google.protobuf.message import Message
 from kit.certificates import certificates
 from kit.node import Report, _die_with_parent, arguments, poll
 
+Json = dict[str, Any]
 NUMBER = 1234567890123456789
 PARTS = [{"text": "ok"}, {"data": [NUMBER]}]
 
@@ -44,7 +48,7 @@ for line in sys.stdin:
 """
 
 
-def free_port():
+def free_port() -> int:
     with socket.create_server(("127.0.0.1", 0)) as free:
         return free.getsockname()[1]
 
@@ -52,17 +56,17 @@ def free_port():
 class Server:
     """An agent's server of A2A 1.0. `routes` replaces its answer at a path with (status, fields, body)."""
 
-    def __init__(self, **interface):
+    def __init__(self, **interface: str) -> None:
         self.port, self.state, self.routes, self.seen = free_port(), "COMPLETED", {}, []
         self.url = f"http://127.0.0.1:{self.port}"
         self.interface = {"url": self.url + "/rpc", "protocolBinding": "JSONRPC", "protocolVersion": "1.0", **interface}
         self.start()
 
-    def start(self):
+    def start(self) -> None:
         owner = self
 
         class Handler(BaseHTTPRequestHandler):
-            def do_GET(self):
+            def do_GET(self) -> None:
                 body = self.rfile.read(int(self.headers.get("content-length", 0)))
                 call = json.loads(body or "{}")
                 owner.seen.append((self.headers["authorization"], call))
@@ -76,36 +80,40 @@ class Server:
 
             do_POST = do_GET
 
-            def log_message(self, *_):
+            def log_message(self, *_: object) -> None:
                 pass
 
         self.http = ThreadingHTTPServer(("127.0.0.1", self.port), Handler)
         threading.Thread(target=self.http.serve_forever, args=(0.02,), daemon=True).start()
 
-    def stop(self):
+    def stop(self) -> None:
         self.http.shutdown()
         self.http.server_close()
 
-    def answer(self, call):
+    def answer(self, call: Json) -> Json:
         if not call:
             return {"name": "mock", "supportedInterfaces": [self.interface]}
         task = {"id": "t", "status": {"state": "TASK_STATE_" + self.state}, "artifacts": [{"parts": PARTS}]}
-        return {"jsonrpc": "2.0", "id": call["id"], "result": {"task": task} if call["method"] == "SendMessage" else task}
+        return {
+            "jsonrpc": "2.0",
+            "id": call["id"],
+            "result": {"task": task} if call["method"] == "SendMessage" else task,
+        }
 
-    def messages(self):
+    def messages(self) -> list[Json]:
         return [call["params"] for _, call in self.seen if call.get("method") == "SendMessage"]
 
 
 class Daemon:
     """agentanycastd, spoken to over its MCP port."""
 
-    def __init__(self, program, home, **settings):
+    def __init__(self, program: str, home: str, **settings: str) -> None:
         self.program, self.home, self.port = program, home, free_port()
         settings = {"ENABLE_MDNS": "false", "LISTEN_ADDRS": "/ip4/127.0.0.1/tcp/0", **settings}
         self.environment = {**os.environ, "HOME": home, **{"AGENTANYCAST_" + k: v for k, v in settings.items()}}
         os.makedirs(home)
 
-    def __enter__(self):
+    def __enter__(self) -> "Daemon":
         log = pathlib.Path(self.home, "log")
         with log.open("w") as output:
             command = [self.program, f"--mcp-listen=127.0.0.1:{self.port}"]
@@ -115,11 +123,11 @@ class Daemon:
         assert poll(20, lambda: '"serving"' in log.read_text()), log.read_text()
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, *_: object) -> None:
         self.process.terminate()
         self.process.wait(20)
 
-    def tool(self, name, fields=None, **given):
+    def tool(self, name: str, fields: Json | None = None, **given: str) -> Json:
         call = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": name, "arguments": given}}
         head = {"content-type": "application/json", "accept": "application/json, text/event-stream", **(fields or {})}
         link = http.client.HTTPConnection("127.0.0.1", self.port, timeout=30)
@@ -129,29 +137,29 @@ class Daemon:
         text = result["content"][0]["text"]
         return {"status": "REFUSED", "message": text} if result.get("isError") else json.loads(text)
 
-    def status(self, task):
+    def status(self, task: Json) -> Json:
         return self.tool("get_task_status", task_id=task["task_id"]) if "task_id" in task else task
 
-    def end(self, task):
+    def end(self, task: Json) -> Json:
         poll(20, lambda: self.status(task)["status"] not in ("SUBMITTED", "WORKING"))
         return self.status(task)
 
-    def send(self, target, message="hello", fields=None):
+    def send(self, target: str, message: str = "hello", fields: Json | None = None) -> Json:
         return self.tool("send_task", fields, target=target, message=message)
 
-    def ask(self, target, message="hello", fields=None):
+    def ask(self, target: str, message: str = "hello", fields: Json | None = None) -> Json:
         return self.end(self.send(target, message, fields))
 
 
-def done(task):
+def done(task: Json) -> bool:
     return task["status"] == "COMPLETED"
 
 
-def refused(task, words):
+def refused(task: Json, words: str) -> bool:
     return task["status"] in ("REFUSED", "FAILED") and words in task["message"]
 
 
-def outages(report, program, home):
+def outages(report: Report, program: str, home: str) -> None:
     server, daemon = Server(), Daemon(program, home + "/outages")
     server.state = "WORKING"
     with daemon:
@@ -180,7 +188,7 @@ def outages(report, program, home):
         report.check("a card that was never reached is named", refused(got, "card at " + server.url), got)
 
 
-def addresses(report, program, home):
+def addresses(report: Report, program: str, home: str) -> None:
     card = "/.well-known/agent-card.json"
     front, listed, inner = Server(), Server(), Server()
     token = pathlib.Path(home, "token")
@@ -196,7 +204,10 @@ def addresses(report, program, home):
         report.check("a replaced token is used", front.seen[-1][0] == "Bearer second")
         report.check("no token follows a redirect", {one for one, _ in listed.seen} == {None})
         for path, status in [(card, 302), ("/rpc", 307)]:
-            front.routes = {path: (status, {"location": inner.url + path}, {}), "/.well-known/agent.json": (404, {}, {})}
+            front.routes = {
+                path: (status, {"location": inner.url + path}, {}),
+                "/.well-known/agent.json": (404, {}, {}),
+            }
             got = daemon.ask(front.url)
             report.check(f"a redirect of {path} to another private address is named", refused(got, inner.url), got)
         front.routes = {card: (302, {"location": card}, {}), "/.well-known/agent.json": (404, {}, {})}
@@ -215,15 +226,17 @@ def addresses(report, program, home):
             report.check(f"and not {target}", refused(daemon.ask(target), "outbound.hosts"))
 
 
-def grpc_server(schema, seen, credentials):
+def grpc_server(
+    schema: ModuleType, seen: list[object], credentials: grpc.ServerCredentials | None
+) -> tuple[grpc.Server, int]:
     """Answers SendMessage with a task that works, and GetTask with its end."""
 
-    def task(state):
+    def task(state: str) -> Message:
         value = {"id": "t", "status": {"state": state}, "artifacts": [{"parts": [{"text": "by gRPC"}]}]}
         return json_format.ParseDict(value, schema.Task())
 
-    def method(kind, answer):
-        def call(request, context):
+    def method(kind: type[Message], answer: Message) -> grpc.RpcMethodHandler:
+        def call(request: Message, context: grpc.ServicerContext) -> bytes:
             seen.append((json_format.MessageToDict(request), dict(context.invocation_metadata()).get("x-api-key")))
             return answer.SerializeToString()
 
@@ -241,7 +254,7 @@ def grpc_server(schema, seen, credentials):
     return server, port
 
 
-def over_grpc(report, program, home):
+def over_grpc(report: Report, program: str, home: str) -> None:
     authority, certificate, key = certificates(home)
     tls = grpc.ssl_server_credentials([(pathlib.Path(key).read_bytes(), pathlib.Path(certificate).read_bytes())])
     pathlib.Path(home, "api-key").write_text("X-API-Key: abc\n")
@@ -267,7 +280,7 @@ def over_grpc(report, program, home):
             report.check("a task waits while it is down", daemon.status(task)["status"] == "SUBMITTED")
 
 
-def tools(report, program, home):
+def tools(report: Report, program: str, home: str) -> None:
     pathlib.Path(home, "tool.py").write_text(TOOL)
     with Daemon(program, home + "/tools", MCP_PROXY=f"{sys.executable} {home}/tool.py") as daemon:
         assert poll(20, lambda: daemon.tool("get_agent_card").get("skills"))
@@ -276,7 +289,7 @@ def tools(report, program, home):
         report.check("a tool is called until it is done, with its integers", f"got {NUMBER**2};" in str(got), got)
 
 
-async def with_sdk(report, program, home):
+async def with_sdk(report: Report, program: str, home: str) -> None:
     server = Server(tenant="billing")
     os.environ.update(HOME=home, AGENTANYCAST_LISTEN_ADDRS="/ip4/127.0.0.1/tcp/0", AGENTANYCAST_ENABLE_MDNS="false")
     async with aa.Node(card=aa.AgentCard(name="asker"), home=f"{home}/sdk", daemon_path=program) as node:
@@ -294,7 +307,7 @@ async def with_sdk(report, program, home):
         report.check("a part whose data the SDK has dropped is refused", "no content" in got, got)
 
 
-def main():
+def main() -> int:
     a = arguments(__doc__ or "")
     report = Report("a2a-outbound")
     program = str(pathlib.Path(a.bin).resolve() / "agentanycastd")

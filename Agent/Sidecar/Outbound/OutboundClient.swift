@@ -5,8 +5,8 @@ internal import Loop
 internal import Report
 internal import Tls
 
-/// Calls other agents' servers within the `OutboundRules`: it checks each address, adds credentials and follows redirects. Lives on
-/// the daemon's loop.
+/// Calls other agents' servers within the `OutboundRules`: it checks each address, adds credentials and follows redirects. Lives
+/// on the daemon's loop.
 final class OutboundClient: @unchecked Sendable {
   /// An answer, and the address that has given it.
   struct Reply {
