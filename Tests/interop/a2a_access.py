@@ -245,6 +245,14 @@ def unfinished_body(site: Site) -> bytes:
         return link.recv(100).partition(b"\r\n")[0]
 
 
+def unfinished_body_over_http2(site: Site) -> bytes:
+    """The same with curl, whose upload has no end: a server that reads on answers 413."""
+    command = ["curl", "--silent", "--include", "--no-buffer", "--http2", "--noproxy", "*", "--max-time", "5"]
+    command += ["--cacert", site.authority, "--request", "POST", "--upload-file", "-", f"https://{site.mcp}/mcp"]
+    with open("/dev/zero", "rb") as zeros:
+        return subprocess.run(command, stdin=zeros, capture_output=True).stdout.partition(b"\r\n")[0]
+
+
 async def files(report: Report, site: Site) -> None:
     """Tokens and the certificate change while the daemon runs."""
 
@@ -296,6 +304,8 @@ async def run(report: Report, site: Site) -> None:
         report.check("plain HTTP gets no card", "200" not in got, got)
         got = await asyncio.to_thread(unfinished_body, site)
         report.check("a large request without a token is refused before its end", b" 401 " in got, got)
+        got = await asyncio.to_thread(unfinished_body_over_http2, site)
+        report.check("MCP: the same over HTTP/2", got.startswith(b"HTTP/2 401"), got)
         task = await tools(report, site)
     await files(report, site)
     got = await tool(site, ALICE, "get_task_status", task_id=task)
