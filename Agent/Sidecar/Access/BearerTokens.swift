@@ -16,8 +16,8 @@ struct BearerTokens: Equatable, Sendable {
 
   var count: Int { callers.count }
 
-  /// Reads lines of `NAME TOKEN` or `NAME sha256:HEX`; `#` begins a comment line. Tokens with one name are one caller. Errors name
-  /// `path` and the line, and never quote it.
+  /// Reads lines of `NAME TOKEN` or `NAME sha256:HEX`; `#` begins a comment line. Tokens with one name are one caller.
+  /// Errors name `path` and the line, and never quote it.
   init(_ bytes: [UInt8], path: String) throws(Fault) {
     let lines = bytes.split(separator: 0x0A, omittingEmptySubsequences: false)
     for (index, line) in lines.enumerated() {
