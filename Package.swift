@@ -92,6 +92,7 @@ let package = Package(
   targets: [
     // Clib: module maps and shims, the reason beside every line there.
     .target(name: "CSys", path: "Clib/CSys"),
+    .target(name: "CJanitor", path: "Clib/CJanitor"),
     .target(
       name: "CCommit", path: "Clib/CCommit",
       cSettings: [.define("POSTHOUSE_COMMIT", to: "\"\(commit)\"")]),
@@ -248,7 +249,7 @@ let package = Package(
       ]),
     program(
       "agentanycastd", "Agent/agentanycastd",
-      ["Base", "Report", "Loop", "Pipes", "Sidecar", "CCommit"], cold: true),
+      ["Base", "Report", "Loop", "Pipes", "Sidecar", "CCommit", "CJanitor"], cold: true),
     adapter("AgentABI", "Agent/AgentABI", ["AgentKit"]),
     room(
       "Tasks", "Agent/Tasks",

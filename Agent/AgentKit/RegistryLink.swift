@@ -91,11 +91,11 @@ package actor RegistryLink {
     }
   }
 
-  /// Without an effect when nothing is registered.
-  package func unregister() async throws(AgentError) {
+  /// Without an effect when this link has registered nothing, unless `always`.
+  package func unregister(always: Bool = false) async throws(AgentError) {
     heart?.cancel()
     heart = nil
-    if registered == nil { return }
+    if registered == nil, !always { return }
     registered = nil
     try await takeOut()
   }

@@ -2,6 +2,7 @@ internal import Base
 internal import Codec
 internal import Grpc
 internal import Http
+internal import Loop
 
 /// A call of the agent that ends with one answer. The faults of these calls have the statuses that AgentAnycast's SDKs go by.
 final class AgentCall<Request: ProtoMessage, Response: ProtoMessage>: GrpcHandler {
@@ -9,6 +10,8 @@ final class AgentCall<Request: ProtoMessage, Response: ProtoMessage>: GrpcHandle
   struct Answer {
     private let awaits: () -> Bool
     private let take: (Result<Response, GrpcError>) -> Void
+    /// The caller's connection; nil for a part of the daemon.
+    private(set) weak var connection: Connection?
 
     /// Says whether somebody still waits, and takes the answer.
     init(
@@ -28,6 +31,7 @@ final class AgentCall<Request: ProtoMessage, Response: ProtoMessage>: GrpcHandle
         case .failure(let error): call.finish(error.status, error.message)
         }
       }
+      connection = call.connection
     }
 
     /// False: the agent has given the call up, or its time is over.

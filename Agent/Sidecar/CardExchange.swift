@@ -27,11 +27,11 @@ final class CardExchange: @unchecked Sendable {
 
   func card(of peer: PeerID) -> AnycastAgentCard? { peer == book.host.id ? own : cards[peer] }
 
-  /// Agents whose cards have the skill: the own one, and those that are connected.
+  /// Agents whose cards have the skill and whose programs run: the own one, and those that are connected.
   func agents(with skill: String) -> [AnycastSkillRegistration] {
     let near = cards.filter { book.peers[$0.key] != nil }.map { ($0.key, $0.value) }
     let all = near + (own.map { [(book.host.id, $0)] } ?? [])
-    return all.filter { $0.1.skills.contains { $0.id == skill } }.map { peer, card in
+    return all.filter { $0.1.serves(skill) }.map { peer, card in
       AnycastSkillRegistration(
         peerID: peer.description,
         skills: card.skills.map { AnycastSkillInfo(skillID: $0.id, description: $0.description) },
@@ -92,6 +92,12 @@ final class CardExchange: @unchecked Sendable {
     cards[oldest.key] = nil
     ages[oldest.key] = nil
     onCard?(oldest.key, nil)
+  }
+}
+
+extension AnycastAgentCard {
+  fileprivate func serves(_ skill: String) -> Bool {
+    skills.contains { $0.id == skill } && p2pExtension?.unservedSkills.contains(skill) != true
   }
 }
 

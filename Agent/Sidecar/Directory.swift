@@ -20,6 +20,8 @@ final class Directory: @unchecked Sendable {
   private let cards: CardExchange
   private let log: Log
   private var registering: Task<Void, Never>?
+  /// A registry may list this agent. A daemon that has only asked others has nothing to unregister.
+  private var mayBeRegistered = false
   /// nil: the hash table is off.
   private let table: SkillTable?
 
@@ -141,12 +143,41 @@ final class Directory: @unchecked Sendable {
     }
   }
 
+  /// Connects to other agents with a skill. `found` gets those that were reached after a second, and again for each later one.
+  func reachWorkers(with skill: String, _ found: @escaping ([PeerID]) -> Void) {
+    find(skill, tags: [:], limit: 0) { [book] agents in
+      var reached: [PeerID] = []
+      var isGathering = true
+      for agent in ((try? agents.get()) ?? []).shuffled().prefix(Limits.taskSearchWorkers) {
+        guard let peer = try? PeerID(agent.peerID) else { continue }
+        book.reach(peer, at: agent.places) { reason in
+          if reason != nil { return }
+          reached.append(peer)
+          if !isGathering { found(reached) }
+        }
+      }
+      book.host.loop.schedule(after: .seconds(1)) {
+        isGathering = false
+        found(reached)
+      }
+    }
+  }
+
   // MARK: the own agent
+
+  /// Removes what a daemon that was killed has left in the registries, unless an agent registers in time.
+  func withdrawStale() {
+    mayBeRegistered = true
+    book.host.loop.schedule(after: .seconds(Limits.taskResubscribeSeconds)) { [self] in
+      if registering == nil { register(AnycastAgentCard()) }
+    }
+  }
 
   /// Makes the skills of the card known in place of those before. A registry that is away hears of them later.
   func register(_ card: AnycastAgentCard) {
     table?.provide(card)
-    if registries.isEmpty { return }
+    if !card.skills.isEmpty { mayBeRegistered = true }
+    if registries.isEmpty || !mayBeRegistered { return }
     let request = AnycastRegisterSkillsRequest(
       peerID: book.host.id.description,
       skills: card.skills.map { skill in
@@ -172,7 +203,7 @@ final class Directory: @unchecked Sendable {
     while !Task.isCancelled {
       do throws(AgentError) {
         if request.skills.isEmpty {
-          try await registry.unregister()
+          try await registry.unregister(always: true)
         } else {
           try await registry.register(request)
         }

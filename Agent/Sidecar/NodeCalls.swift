@@ -16,16 +16,27 @@ final class NodeCalls: @unchecked Sendable {
   /// The card as the agent gave it, and one with the skills of tools.
   private var agent: AnycastAgentCard?
   private var tools = AnycastAgentCard()
-  /// The agent has shown its card, with its skills.
+  /// The program of `agent` runs; otherwise its skills are shown as unserved.
+  private var isAgentPresent = false
+  private let programs: AgentPrograms
+  /// The card has changed; it comes with the skills that are served.
   var onCard: ((AnycastAgentCard) -> Void)?
-  /// Whether an agent takes tasks.
-  var isServed: () -> Bool = { false }
+  /// The skills that tools do have changed.
+  var onToolSkills: ((Set<String>) -> Void)?
 
-  init(_ settings: SidecarSettings, _ book: PeerBook, _ cards: CardExchange, startedAt: Instant) {
+  init(
+    _ settings: SidecarSettings, _ book: PeerBook, _ cards: CardExchange,
+    _ programs: AgentPrograms, startedAt: Instant
+  ) {
+    self.programs = programs
     self.settings = settings
     self.book = book
     self.cards = cards
     self.startedAt = startedAt
+    programs.onCard = { [unowned self] card, isPresent in
+      (agent, isAgentPresent) = (card, isPresent)
+      refresh()
+    }
   }
 
   func register(on server: GrpcServer) {
@@ -36,7 +47,7 @@ final class NodeCalls: @unchecked Sendable {
     }
     server.answer(
       NodeService.setAgentCard, AnycastSetAgentCardRequest.self, AnycastSetAgentCardResponse.self
-    ) { [self] request, answer in _ = answer(setCard(request.card)) }
+    ) { [self] request, answer in _ = answer(setCard(request.card, on: answer.connection)) }
     server.answer(
       NodeService.connectPeer, AnycastConnectPeerRequest.self, AnycastConnectPeerResponse.self
     ) { [self] request, answer in connect(request) { _ = answer($0) } }
@@ -63,16 +74,26 @@ final class NodeCalls: @unchecked Sendable {
     return ids.compactMap { describe($0) }
   }
 
-  /// Shows the card again, with the addresses of now.
-  func refresh() { if agent != nil || !tools.skills.isEmpty { _ = show() } }
+  /// Shows the card again, with the present addresses.
+  func refresh() { if agent != nil || !tools.skills.isEmpty { show() } }
+
+  private func show() {
+    var card = compose(agent, tools)
+    let unserved = Set(isAgentPresent ? [] : agent?.skills.map(\.id) ?? [])
+    var served = card
+    served.skills.removeAll { unserved.contains($0.id) }
+    card.p2pExtension?.unservedSkills = unserved.sorted()
+    cards.show(Self.excess(of: card) == nil ? card : served)
+    onToolSkills?(Set(tools.skills.map(\.id).filter(isTool)))
+    onCard?(served)
+  }
 
   /// Adds the skills of tools to the agent's own, or shows them alone while no agent has come. The reason when they do not fit.
   func add(_ tools: AnycastAgentCard) -> String? {
-    let before = self.tools
+    if let excess = Self.excess(of: compose(agent, tools)) { return excess }
     self.tools = tools
-    guard case .failure(let error) = show() else { return nil }
-    self.tools = before
-    return error.message
+    show()
+    return nil
   }
 
   /// True once an agent has shown its card.
@@ -84,21 +105,25 @@ final class NodeCalls: @unchecked Sendable {
   }
 
   private func setCard(
-    _ given: AnycastAgentCard?
+    _ given: AnycastAgentCard?, on connection: Connection?
   ) -> Result<AnycastSetAgentCardResponse, GrpcError> {
     guard let given else { return .failure(GrpcError(.invalidArgument, "card is required")) }
-    // A program that only asks others, such as a command of the same home, leaves the card of the agent that serves.
-    if given.skills.isEmpty, agent != nil, isServed() {
-      return .success(AnycastSetAgentCardResponse())
+    if let excess = Self.excess(of: compose(given, tools)) {
+      return .failure(GrpcError(.invalidArgument, excess))
     }
-    let before = agent
-    agent = given
-    let shown = show()
-    if case .failure = shown { agent = before }
-    return shown
+    if let connection { programs.receiveCard(given, on: connection) }
+    return .success(AnycastSetAgentCardResponse())
   }
 
-  private func show() -> Result<AnycastSetAgentCardResponse, GrpcError> {
+  /// The reason why a card is too large to show; nil: it fits.
+  private static func excess(of card: AnycastAgentCard) -> String? {
+    let size = card.encodedSize
+    if size <= Limits.anycastCardBytes { return nil }
+    return "the card has \(size) bytes, more than \(Limits.anycastCardBytes): shorten its skills"
+  }
+
+  /// The agent's card with the skills of tools, and this daemon's names and addresses.
+  private func compose(_ agent: AnycastAgentCard?, _ tools: AnycastAgentCard) -> AnycastAgentCard {
     var card = agent ?? tools
     if agent != nil {
       let own = Set(card.skills.map(\.id))
@@ -114,16 +139,7 @@ final class NodeCalls: @unchecked Sendable {
       part.didDns = "did:dns:" + settings.domainName
     }
     card.p2pExtension = part
-    let size = card.encodedSize
-    if size > Limits.anycastCardBytes {
-      return .failure(
-        GrpcError(
-          .invalidArgument,
-          "the card has \(size) bytes, more than \(Limits.anycastCardBytes): shorten its skills"))
-    }
-    cards.show(card)
-    onCard?(card)
-    return .success(AnycastSetAgentCardResponse())
+    return card
   }
 
   private func describe(_ peer: PeerID) -> AnycastPeerInfo? {

@@ -8,7 +8,8 @@ internal import RegistryMessages
 /// The peers that this daemon is connected to, and the ways to others. Lives on its host's loop.
 final class PeerBook: @unchecked Sendable {
   struct Peer {
-    /// Both sides may have dialled. The first one is used that needs no relay.
+    /// Both sides may have dialled. The first one is used that needs no relay. A connection that comes seconds after the others
+    /// goes first: the peer has restarted or moved, and they are dead.
     var links: [PeerLink]
     /// Wall time.
     var since: Instant
@@ -61,10 +62,9 @@ final class PeerBook: @unchecked Sendable {
     if peers[id] == nil {
       peers[id] = Peer(links: [link], since: host.loop.now.wall)
       onConnected?(id, link)
-    } else {
-      if peers[id]?.links.contains(where: { $0 === link }) == false {
-        peers[id]?.links.append(link)
-      }
+    } else if let known = peers[id], !known.links.contains(where: { $0 === link }) {
+      let isLate = known.since + .seconds(2) < host.loop.now.wall
+      peers[id]?.links.insert(link, at: isLate ? 0 : known.links.count)
     }
   }
 

@@ -18,6 +18,7 @@ public final class Sidecar: @unchecked Sendable {
   private let server: GrpcServer
   private let host: PeerHost
   private let tasks: TaskHost
+  private let programs: AgentPrograms
   private let directory: Directory
   private let neighbours: Neighbours?
   private let proxy: McpProxy?
@@ -64,13 +65,14 @@ public final class Sidecar: @unchecked Sendable {
     self.tasks = tasks
     server = GrpcServer(loops: [loop], settings: Self.patient)
     neighbours = settings.isFoundNearby ? Neighbours(settings, book, log) : nil
-    let calls = NodeCalls(settings, book, cards, startedAt: loop.call { loop.now.wall } ?? .zero)
+    programs = try Self.recallPrograms(store, tasks, directory, host.id)
+    let startedAt = loop.call { loop.now.wall } ?? .zero
+    let calls = NodeCalls(settings, book, cards, programs, startedAt: startedAt)
     if settings.registers { calls.onCard = { directory.register($0) } }
-    calls.isServed = { tasks.isServed }
+    calls.onToolSkills = { tasks.setToolSkills($0) }
     calls.register(on: server)
     let caller = A2ACaller(tasks, outbound, outageLife: settings.queueLife, log)
-    let taskCalls = TaskCalls(tasks, book, cards, directory, caller)
-    taskCalls.isTool = { calls.isTool($0) }
+    let taskCalls = TaskCalls(tasks, book, cards, directory, programs, caller)
     taskCalls.register(on: server)
     proxy = settings.proxied.isEmpty ? nil : McpProxy(settings.proxied, calls, tasks, log)
     health.register(on: server)
@@ -107,9 +109,26 @@ public final class Sidecar: @unchecked Sendable {
     cards.onCard = { store.keep(.card, of: $0, $1?.encoded()) }
   }
 
+  /// The card of the program that served last stays known: the SDK subscribes again after a restart, and sends no card.
+  private static func recallPrograms(
+    _ store: TaskStore, _ tasks: TaskHost, _ directory: Directory, _ own: PeerID
+  ) throws(Fault) -> AgentPrograms {
+    var card: AnycastAgentCard?
+    try store.load(.servedCard) { peer, bytes in
+      guard peer == own else { return store.keep(.servedCard, of: peer, nil) }
+      card = try? AnycastAgentCard(decoding: bytes)
+    }
+    if card?.skills.isEmpty == false { _ = tasks.loop.call { directory.withdrawStale() } }
+    let programs = AgentPrograms(tasks, servedCard: card)
+    programs.onServedCard = { store.keep(.servedCard, of: own, $0.encoded()) }
+    return programs
+  }
+
   /// An agent that is busy with its work answers no pings; one that ended closes its socket.
   private static var patient: Http2Settings {
     var settings = Http2Settings()
+    // The SDK holds a stream for each open task; at the limit, its next call would wait without end.
+    settings.maximumStreams += Limits.taskSubscriptions
     settings.keepalive = .minutes(60)
     settings.keepaliveTimeout = .minutes(60)
     settings.stallTimeout = .minutes(60)
@@ -137,10 +156,11 @@ public final class Sidecar: @unchecked Sendable {
       }
       book.host.onCertificateRotation = { calls.refresh() }
       tasks.onMissing = { directory.locate($0) }
+      tasks.onSearch = { directory.reachWorkers(with: $0, $1) }
       tasks.begin()
     }
     try listen(settings)
-    _ = loop.call { [neighbours, log] in
+    _ = loop.call { [neighbours, tasks, log] in
       neighbours?.begin()
       bootstrap.begin()
       AddressWatch(on: book.host.loop) {
@@ -148,6 +168,7 @@ public final class Sidecar: @unchecked Sendable {
         book.host.tellPeers()
         calls.refresh()
         neighbours?.receiveAddressChange()
+        tasks.receiveAddressChange()
       }
     }
   }
@@ -248,6 +269,8 @@ public final class Sidecar: @unchecked Sendable {
     neighbours?.close()
     proxy?.close()
     health.setAll(.notServing)
+    _ = loop.call { [programs] in programs.close() }
+    tasks.flush()
     server.closeAll(.unavailable, "the daemon ends")
     let host = host
     // The second turn begins when what was written in the first one has left.

@@ -25,6 +25,12 @@ enum SidecarSchema {
       key(
         "abandoned_task_ttl", .duration, "1h",
         "How long a task stays open whose agent took it and has gone."),
+      key(
+        "silent_task_ttl", .duration, "720h",
+        "How long a task stays open while its agent runs and reports nothing."),
+      key(
+        "allowed_peers", .list, "*", "Peers that may send tasks: peer ids or did:keys; *: all.",
+        "--allowed-peers", "PEERS"),
       key("enable_mdns", .boolean, "true", "Find agents on the same network."),
       key("enable_relay_client", .boolean, "true", "Be reached through relays."),
       key(

@@ -55,6 +55,10 @@ public struct SidecarSettings: Sendable {
   public var queueLife: Interval
   /// How long a task stays open whose agent has gone.
   public var aloneLife: Interval
+  /// How long a task stays open while its agent runs and reports nothing.
+  public var silentLife: Interval
+  /// The peers that may send tasks; nil: all.
+  public var allowedPeers: Set<PeerID>?
   /// The agent's further names, for its card.
   public var webName: String
   public var domainName: String
@@ -129,6 +133,8 @@ public struct SidecarSettings: Sendable {
     webhooks = Self.list(s, "bridge.webhooks").filter { !$0.isEmpty }
     queueLife = s.duration("offline_queue_ttl")
     aloneLife = s.duration("abandoned_task_ttl")
+    silentLife = s.duration("silent_task_ttl")
+    allowedPeers = try Self.peers(s, "allowed_peers")
     webName = s.text("identity.did_web")
     domainName = s.text("identity.did_dns_domain")
     logLevel = s.text("log_level")
@@ -215,6 +221,19 @@ public struct SidecarSettings: Sendable {
   private static func list(_ s: Settings, _ name: String) -> [String] {
     if case .list(let texts) = s[name].value { return texts }
     return s.text(name).split(separator: ",").map(String.init)
+  }
+
+  /// Returns nil for `*`, which stands for all peers.
+  private static func peers(_ s: Settings, _ name: String) throws(Fault) -> Set<PeerID>? {
+    if list(s, name) == ["*"] { return nil }
+    var all: Set<PeerID> = []
+    for text in list(s, name) {
+      guard let peer = (try? PeerID(text)) ?? (try? PeerID(didKey: text)) else {
+        throw Fault(.badSetting, "\(name): \(text) is not a peer id or a did:key")
+      }
+      all.insert(peer)
+    }
+    return all
   }
 
   private static func addresses(_ s: Settings, _ name: String) throws(Fault) -> [Multiaddr] {

@@ -14,15 +14,15 @@ final class TaskCalls: @unchecked Sendable {
   private let book: PeerBook
   private let cards: CardExchange
   private let directory: Directory
-  /// True for skills whose tasks are not the agent's.
-  var isTool: @Sendable (String) -> Bool = { _ in false }
+  private let programs: AgentPrograms
   /// Asks agents by URL.
   private let caller: A2ACaller
 
   init(
     _ tasks: TaskHost, _ book: PeerBook, _ cards: CardExchange, _ directory: Directory,
-    _ caller: A2ACaller
+    _ programs: AgentPrograms, _ caller: A2ACaller
   ) {
+    self.programs = programs
     self.caller = caller
     self.tasks = tasks
     self.book = book
@@ -45,7 +45,7 @@ final class TaskCalls: @unchecked Sendable {
     server.answer(NodeService.getTask, AnycastGetTaskRequest.self, AnycastGetTaskResponse.self) {
       [self] request, answer in
       tasks.ask({ _ = answer($0) }) { engine, _, _ throws(TaskFault) in
-        AnycastGetTaskResponse(task: try engine.task(request.taskID))
+        AnycastGetTaskResponse(task: try engine.task(request.taskID).published)
       }
     }
     server.answer(
@@ -73,20 +73,29 @@ final class TaskCalls: @unchecked Sendable {
 
   typealias SendAnswer = AgentCall<AnycastSendTaskRequest, AnycastSendTaskResponse>.Answer
 
+  /// Keys of SendTask's metadata whose value is a task's id: the published SDK has no other way to answer a task, or to read the
+  /// message of its status.
+  private static let replyKey = "reply_to_task"
+  private static let statusKey = "status_of_task"
+
   /// Gives a task to the agent that the request names, or to one with the skill.
   /// `isLocal`: the caller is on this machine.
   func send(_ request: AnycastSendTaskRequest, isLocal: Bool = true, _ answer: SendAnswer) {
+    if let taskID = request.metadata[Self.statusKey] {
+      return tasks.ask({ _ = answer($0) }) { engine, _, _ throws(TaskFault) in
+        AnycastSendTaskResponse(task: try engine.task(taskID).statusReport)
+      }
+    }
     guard let message = request.message else {
       _ = answer(.failure(GrpcError(.invalidArgument, "message is required")))
       return
     }
-    if !request.taskID.isEmpty {
+    if let taskID = request.taskID.isEmpty ? request.metadata[Self.replyKey] : request.taskID {
       tasks.ask { [caller] (result: Result<AnycastSendTaskResponse, GrpcError>) in
-        if case .success = result { caller.goOn(request.taskID, message) }
+        if case .success = result { caller.goOn(taskID, message) }
         _ = answer(result)
       } _: { engine, now, effects throws(TaskFault) in
-        AnycastSendTaskResponse(
-          task: try engine.answer(request.taskID, message, at: now, into: &effects))
+        AnycastSendTaskResponse(task: try engine.answer(taskID, message, at: now, into: &effects))
       }
       return
     }
@@ -182,14 +191,16 @@ final class TaskCalls: @unchecked Sendable {
     guard answer.isAwaited else { return }
     var asked = TaskRequest(to: .peer(peer), message)
     asked.contextID = request.contextID
-    if case .skillID(let skill)? = request.target { asked.skillID = skill }
+    if case .skillID(let skill)? = request.target {
+      (asked.skillID, asked.isMovable) = (skill, true)
+    }
     tasks.ask { [tasks] (result: Result<AnycastSendTaskResponse, GrpcError>) in
       // The SDK asks again when it hears no answer.
       if !answer(result), case .success(let response) = result, let id = response.task?.taskID {
         _ = tasks.run { engine, _, _ in engine.receiveLostAnswer(id) }
       }
     } _: { [asked] engine, now, effects throws(TaskFault) in
-      AnycastSendTaskResponse(task: try engine.send(asked, at: now, into: &effects))
+      AnycastSendTaskResponse(task: try engine.send(asked, at: now, into: &effects).published)
     }
   }
 
@@ -231,14 +242,15 @@ final class TaskCalls: @unchecked Sendable {
       TaskFeed<AnycastSubscribeTaskUpdatesRequest>(tasks) { request, engine throws(TaskFault) in
         try engine.subscribeToUpdates(of: request.taskID)
       } _: { news in
-        if case .update(let update) = news { update.framed() } else { nil }
+        if case .update(let update) = news { update.published.framed() } else { nil }
       }
     }
-    server.register(NodeService.subscribeIncomingTasks) { [tasks, cards, isTool] _ in
-      TaskFeed<AnycastSubscribeIncomingTasksRequest>(tasks) { _, engine throws(TaskFault) in
+    server.register(NodeService.subscribeIncomingTasks) { [tasks, cards, programs] _ in
+      TaskFeed<AnycastSubscribeIncomingTasksRequest>(tasks, programs: programs) {
+        _, engine throws(TaskFault) in
         try engine.subscribeToIncoming()
       } _: { news in
-        guard case .task(let task) = news, !isTool(task.targetSkillID) else { return nil }
+        guard case .task(let task) = news else { return nil }
         let sender = try? PeerID(task.originatorPeerID)
         return AnycastSubscribeIncomingTasksResponse(
           task: task, senderCard: sender.flatMap { cards.card(of: $0) }
@@ -256,5 +268,35 @@ final class TaskCalls: @unchecked Sendable {
       NodeService.sendStreamingArtifact,
       limits: GrpcLimits(messageBytes: Limits.anycastFrameBytes)
     ) { [tasks] _ in ArtifactStream(tasks) }
+  }
+}
+
+// AgentAnycast's SDKs read a status that they do not know as SUBMITTED.
+
+extension AnycastTask {
+  /// The task with AUTH_REQUIRED as INPUT_REQUIRED and a flag.
+  var published: AnycastTask {
+    var task = self
+    (task.status, task.authRequired) = (status.published, status == .authRequired)
+    return task
+  }
+
+  /// The task with one artifact in place of its content, unless it has completed: named for the status, with the parts of the
+  /// agent's last message. The SDK shows its callers artifacts, and no messages.
+  var statusReport: AnycastTask {
+    var task = published
+    task.messages = []
+    if status == .completed { return task }
+    let parts = messages.dropFirst().last { $0.role != .user }?.parts ?? []
+    task.artifacts = [AnycastArtifact(name: statusName.lowercased(), parts: parts)]
+    return task
+  }
+}
+
+extension AnycastSubscribeTaskUpdatesResponse {
+  fileprivate var published: Self {
+    var update = self
+    (update.status, update.authRequired) = (status.published, status == .authRequired)
+    return update
   }
 }

@@ -2,6 +2,7 @@ internal import Base
 internal import Codec
 internal import Grpc
 internal import Http
+internal import Loop
 internal import TaskMessages
 internal import Tasks
 
@@ -13,11 +14,15 @@ final class TaskFeed<Request: ProtoMessage>: GrpcHandler {
   private let subscribe: Subscribe
   /// The frame for a piece of news; nil: it is not for this call.
   private let frame: (TaskNews) -> Bytes?
+  /// For a subscription to incoming tasks: these decide when it ends in the engine.
+  private let programs: AgentPrograms?
   private var subscription: TaskSubscription?
 
   init(
-    _ tasks: TaskHost, _ subscribe: @escaping Subscribe, _ frame: @escaping (TaskNews) -> Bytes?
+    _ tasks: TaskHost, programs: AgentPrograms? = nil, _ subscribe: @escaping Subscribe,
+    _ frame: @escaping (TaskNews) -> Bytes?
   ) {
+    self.programs = programs
     self.tasks = tasks
     self.subscribe = subscribe
     self.frame = frame
@@ -27,11 +32,13 @@ final class TaskFeed<Request: ProtoMessage>: GrpcHandler {
     guard subscription == nil, let request = try? unsafe Request(decoding: bytes) else {
       return call.finish(.invalidArgument, "the call takes one \(Request.fullName)")
     }
+    guard let connection = call.connection else { return }
     let made = tasks.run { engine, _, _ throws(TaskFault) in try subscribe(request, &engine) }
     switch made {
     case .failure(let fault): call.finish(fault.status, fault.description)
     case .success(let made):
       subscription = made
+      programs?.receiveSubscribed(made, on: connection)
       tasks.follow(made) { [weak self, weak call] in
         if let self, let call { read(on: call) }
       }
@@ -59,8 +66,9 @@ final class TaskFeed<Request: ProtoMessage>: GrpcHandler {
   }
 
   func receiveClosed(on call: GrpcCall) {
-    if let subscription { tasks.leave(subscription) }
+    guard let ended = subscription else { return }
     subscription = nil
+    if let programs { programs.receiveEnded(ended) } else { tasks.leave(ended) }
   }
 }
 

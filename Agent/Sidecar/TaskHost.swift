@@ -27,8 +27,10 @@ final class TaskHost: @unchecked Sendable {
   private var writers: [TaskSending: () -> Void] = [:]
   /// Rows of tasks at agents that are reached by URL, as the daemon found them.
   private(set) var outside: [String: [UInt8]] = [:]
-  /// A peer with mail is not where it was.
+  /// A peer with mail or open tasks is not where it was.
   var onMissing: ((PeerID) -> Void)?
+  /// Tasks of a skill need another worker; the closure takes those that were reached.
+  var onSearch: ((String, @escaping ([PeerID]) -> Void) -> Void)?
 
   init(
     _ settings: SidecarSettings, _ book: PeerBook, _ mailbox: Mailbox, _ store: TaskStore,
@@ -37,6 +39,8 @@ final class TaskHost: @unchecked Sendable {
     var own = TaskSettings(own: book.host.id, seed: Random.bytes(32))
     own.letterLife = settings.queueLife
     own.aloneLife = settings.aloneLife
+    own.silentLife = settings.silentLife
+    own.allowedPeers = settings.allowedPeers
     engine = TaskEngine(settings: own)
     loop = book.host.loop
     self.book = book
@@ -63,14 +67,17 @@ final class TaskHost: @unchecked Sendable {
     loop.onTurnEnd = { [unowned self] in endTurn() }
   }
 
-  /// An agent takes the tasks that come.
-  var isServed: Bool { engine.isServed }
-
   func receiveConnected(_ peer: PeerID) {
     engine.receiveConnected(peer, at: loop.now, into: &effects)
   }
 
   func receiveLost(_ peer: PeerID) { engine.receiveLost(peer, at: loop.now, into: &effects) }
+
+  func receiveAddressChange() { engine.receiveAddressChange(at: loop.now, into: &effects) }
+
+  func setToolSkills(_ skills: Set<String>) {
+    engine.setToolSkills(skills, at: loop.now, into: &effects)
+  }
 
   // MARK: the agent's calls
 
@@ -158,10 +165,25 @@ final class TaskHost: @unchecked Sendable {
     for peer in made.reach {
       book.reach(peer) { [weak self] reason in if reason != nil { self?.onMissing?(peer) } }
     }
+    for skill in made.searches {
+      onSearch?(skill) { [weak self] workers in
+        _ = self?.run { engine, now, effects in
+          engine.receiveWorkers(workers, for: skill, at: now, into: &effects)
+        }
+      }
+    }
     for answer in told { answer() }
     for subscription in made.wakes { readers[subscription]?() }
     for sending in made.sendings { writers[sending]?() }
     for ending in made.endings { SidecarMetrics.shared.count(ending) }
+  }
+
+  /// Waits up to half a second for connected peers to acknowledge their mail; not on the loop.
+  func flush() {
+    for _ in 0..<50 {
+      guard loop.call({ [self] in engine.hasMailUnderWay }) == true else { return }
+      _ = Handoff<Void>().take(timeout: .milliseconds(10))
+    }
   }
 
   /// Writes what is left; not on the loop, which does nothing more then.

@@ -43,6 +43,8 @@ final class TaskStore: Sendable {
   enum Fact: String, Sendable {
     case places = "a/"
     case card = "c/"
+    /// Of this daemon itself: the card of the program that served last.
+    case servedCard = "s/"
   }
 
   /// Hands over what is known of each peer.

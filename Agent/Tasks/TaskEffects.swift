@@ -9,8 +9,10 @@ public struct TaskEffects: Sendable {
   public var rows: [TaskRow] = []
   /// To be sent if the peer is connected, else to be dropped: the engine sends again what matters.
   public var mail: [TaskMail] = []
-  /// Peers to connect to, for whom there is mail. Asked for again, with growing pauses, until `receiveConnected`.
+  /// Peers to connect to, for whom there is mail or an open task. Asked for again, with growing pauses, until `receiveConnected`.
   public var reach: [PeerID] = []
+  /// Skills whose tasks need another worker: reach agents that have them, and name those to `receiveWorkers`.
+  public var searches: [String] = []
   /// Subscriptions to read on with `next(for:)`.
   public var wakes: [TaskSubscription] = []
   /// Streams of the agent that may go on, or have ended: ask `sendingState`.
@@ -20,7 +22,8 @@ public struct TaskEffects: Sendable {
 
   public init() {}
   public var isEmpty: Bool {
-    rows.isEmpty && mail.isEmpty && reach.isEmpty && wakes.isEmpty && sendings.isEmpty
+    rows.isEmpty && mail.isEmpty && reach.isEmpty && searches.isEmpty && wakes.isEmpty
+      && sendings.isEmpty
   }
 
   mutating func put(_ name: String, _ value: [UInt8]) {

@@ -1,6 +1,5 @@
 public import Base
 internal import Codec
-internal import Digest
 public import P2P
 public import TaskMessages
 
@@ -17,6 +16,8 @@ public struct TaskRequest: Sendable {
   public var target: TaskTarget
   public var message: AnycastMessage
   public var skillID = ""
+  /// The peer was chosen for the skill: the task may go to another one.
+  public var isMovable = false
   public var contextID = ""
   /// The address of somebody outside: the same message to another one is another task.
   public var place = ""
@@ -25,33 +26,6 @@ public struct TaskRequest: Sendable {
   public init(to target: TaskTarget, _ message: AnycastMessage) {
     self.target = target
     self.message = message
-  }
-}
-
-/// A task that was sent, as its call would be repeated: without an id.
-struct Resend: Sendable {
-  var fingerprint: [UInt8]
-  /// The call's `TaskRequest.place`; nil: lost with a restart of the daemon, so that any place counts as the same.
-  var place: [UInt8]?
-  var taskID: String
-  var at: Instant
-  /// The agent may not have heard the answer, and ask again.
-  var isLost = false
-
-  init(_ record: TaskRecord, at: Instant) {
-    taskID = record.id
-    self.at = at
-    fingerprint = Resend.fingerprint(
-      record.peer, record.role, record.task.targetSkillID, record.task.contextID,
-      record.task.messages.first ?? AnycastMessage())
-  }
-
-  static func fingerprint(
-    _ peer: PeerID?, _ role: TaskRecord.Role, _ skillID: String, _ contextID: String,
-    _ message: AnycastMessage
-  ) -> [UInt8] {
-    let parts = [peer?.bytes ?? [role.rawValue], Array(skillID.utf8), Array(contextID.utf8)]
-    return sha256(parts.flatMap { bigEndianBytes(UInt32($0.count)) + $0 } + message.encoded())
   }
 }
 
@@ -75,18 +49,18 @@ extension TaskEngine {
       record.role = peer == settings.own ? .here : .sent
       record.peer = record.role == .sent ? peer : nil
     }
-    let fingerprint = Resend.fingerprint(
-      record.peer, record.role, request.skillID, request.contextID, request.message)
-    let place = sha256(Array(request.place.utf8))
-    if let known = takeResend(fingerprint, place, at: now) { return known }
-    guard openTasks < Limits.tasksOpen, bytes + 2 * size <= Limits.tasksBytes else {
+    if request.isMovable, record.role == .sent { record.attempt = 1 }
+    record.task = AnycastTask(
+      contextID: request.contextID, status: .submitted, messages: [request.message],
+      targetSkillID: request.skillID, originatorPeerID: settings.own.description)
+    var call = Resends.Call(record, place: request.place, at: now.monotonic)
+    if let id = resends.takeLost(like: call), let known = records[id] { return echo(known) }
+    guard admits(2 * size, at: now, into: &effects) else {
       throw TaskFault(.resourceExhausted, "too many tasks are open: \(openTasks), \(bytes) bytes")
     }
     let stamp = TaskEngine.timestamp(now)
-    record.task = AnycastTask(
-      taskID: makeID(), contextID: request.contextID, status: .submitted,
-      messages: [request.message], createdAt: stamp, updatedAt: stamp,
-      targetSkillID: request.skillID, originatorPeerID: settings.own.description)
+    record.task.taskID = makeID(at: now)
+    (record.task.createdAt, record.task.updatedAt) = (stamp, stamp)
     if record.role == .sent {
       let payload = AnycastSendTaskPayload(
         taskID: record.id, contextID: request.contextID, message: request.message,
@@ -96,32 +70,15 @@ extension TaskEngine {
         into: &effects)
     }
     counts.sent += 1
-    add(&record, into: &effects)
-    var resend = Resend(record, at: now.monotonic)
-    resend.place = place
-    resends.append(resend)
-    if resends.count > Limits.taskResends { resends.removeFirst() }
+    add(&record, at: now, into: &effects)
+    call.taskID = record.id
+    resends.append(call)
     return echo(record)
   }
 
   /// Remembers that the agent may not have heard the answer to `send`. The same request gets the same task for
   /// `Limits.taskResendSeconds`, once.
-  public mutating func receiveLostAnswer(_ taskID: String) {
-    if let at = resends.lastIndex(where: { $0.taskID == taskID }) { resends[at].isLost = true }
-  }
-
-  private mutating func takeResend(
-    _ fingerprint: [UInt8], _ place: [UInt8], at now: Now
-  ) -> AnycastTask? {
-    let oldest = now.monotonic.nanoseconds - Interval.seconds(Limits.taskResendSeconds).nanoseconds
-    resends.removeAll { $0.at.nanoseconds < oldest }
-    let found = resends.firstIndex {
-      $0.isLost && $0.fingerprint == fingerprint && ($0.place ?? place) == place
-    }
-    guard let at = found, let record = records[resends[at].taskID] else { return nil }
-    resends[at].isLost = false
-    return echo(record)
-  }
+  public mutating func receiveLostAnswer(_ taskID: String) { resends.markLost(taskID) }
 
   private func echo(_ record: TaskRecord) -> AnycastTask {
     TaskEngine.fit(record.task, into: Limits.taskEchoBytes)
@@ -135,7 +92,7 @@ extension TaskEngine {
     guard record.role != .received else {
       throw TaskFault(.failedPrecondition, "the task is another agent's: report its status")
     }
-    guard record.task.status == .inputRequired else { throw .illegal(record.task.status, .working) }
+    guard record.task.status.awaitsSender else { throw .illegal(record.task.status, .working) }
     let size = message.encodedSize
     guard size <= Limits.taskContentBytes else { throw .tooLarge("the message", size) }
     guard TaskRules.isReadable([message], []) else { throw .tooDeep }
@@ -145,7 +102,7 @@ extension TaskEngine {
         targetSkillID: record.task.targetSkillID)
       post(.sendTask(payload), for: &record, at: now, into: &effects)
     } else if record.role == .here {
-      offer(&record, into: &effects)
+      offer(&record, at: now, into: &effects)
     }
     apply(&record, .working, message, at: now, into: &effects)
     records[taskID] = record
@@ -181,19 +138,23 @@ extension TaskEngine {
     if record.role == .received {
       tell(&record, .canceled, nil, at: now, into: &effects)
     } else if record.role == .sent {
-      if let first = record.letters.first, letters[first]?.isTask == true,
-        letters[first]?.tries == 0
-      {
-        dropLetters(of: &record, at: now, into: &effects)
-      } else {
-        post(
-          .taskCancel(AnycastTaskCancelPayload(taskID: taskID)), for: &record, at: now,
-          into: &effects)
-      }
+      cancelAtWorker(&record, at: now, into: &effects)
     }
     apply(&record, .canceled, nil, at: now, into: &effects)
     records[taskID] = record
     return echo(record)
+  }
+
+  /// Tells the worker of a sent task to stop, unless the task has never left.
+  mutating func cancelAtWorker(
+    _ record: inout TaskRecord, at now: Now, into effects: inout TaskEffects
+  ) {
+    if taskLetter(of: record)?.tries == 0 {
+      return dropLetters(of: &record, at: now, into: &effects)
+    }
+    post(
+      .taskCancel(AnycastTaskCancelPayload(taskID: record.id)), for: &record, at: now,
+      into: &effects)
   }
 
   // MARK: doing what others ask
@@ -245,7 +206,7 @@ extension TaskEngine {
     let size = (message?.encodedSize ?? 0) + artifacts.reduce(0) { $0 + $1.encodedSize }
     guard size <= Limits.taskContentBytes else { throw .tooLarge("the report", size) }
     guard TaskRules.isReadable(message.map { [$0] } ?? [], artifacts) else { throw .tooDeep }
-    noteHeard(&record, at: now)
+    if status != .submitted || message != nil { noteHeard(&record, at: now) }
     if old == status, record.isEnded || message == nil {
       if status != .submitted, record.place > 0 {
         leaveInbox(&record)
@@ -267,9 +228,8 @@ extension TaskEngine {
     _ record: inout TaskRecord, _ status: AnycastTaskStatus, _ message: AnycastMessage?,
     _ artifacts: [AnycastArtifact] = [], at now: Now, into effects: inout TaskEffects
   ) {
-    let old = record.task.status
-    let skips =
-      record.dialect == .upstream && old != status && !TaskRules.upstreamAllows(old, status)
+    let (old, new) = (record.task.status.published, status.published)
+    let skips = record.dialect == .upstream && old != new && !TaskRules.upstreamAllows(old, new)
     if skips, old != .working {
       post(
         .taskStatusUpdate(AnycastTaskStatusUpdatePayload(taskID: record.id, status: .working)),
@@ -289,7 +249,9 @@ extension TaskEngine {
           AnycastTaskFailPayload(taskID: record.id, errorMessage: "rejected", message: message))
       default:
         .taskStatusUpdate(
-          AnycastTaskStatusUpdatePayload(taskID: record.id, status: status, message: message))
+          AnycastTaskStatusUpdatePayload(
+            taskID: record.id, status: new, message: message, authRequired: status == .authRequired)
+        )
       }
     post(payload, for: &record, at: now, into: &effects)
   }

@@ -5,6 +5,7 @@ internal import TaskMessages
 
 /// An envelope that waits for its acknowledgement, or for its turn: the envelopes of a task leave one after the other.
 struct TaskLetter: Sendable {
+  /// Empty for a detached letter: one to a task's former worker, which is in no task's line.
   var taskID: String
   var peer: PeerID
   var envelopeID: String
@@ -31,17 +32,14 @@ struct TaskPeer: Sendable {
   var bytesUnderWay = 0
   /// Letters in all.
   var letters = 0
-  /// Open tasks that it has sent, and bytes of them.
-  var tasks = 0
-  var taskBytes = 0
+  /// Since when a connection is needed and there is none. Monotonic.
+  var lostAt: Instant?
   /// Bytes of answers since a point in time.
   var answers = (bytes: 0, since: Instant(nanoseconds: .min / 2))
   /// Monotonic.
   var reachedAt = Instant(nanoseconds: .min / 2)
   var reachAt = Instant.distantFuture
   var reachPause = Interval.milliseconds(Limits.taskReachMilliseconds)
-
-  var isIdle: Bool { !isConnected && letters == 0 && tasks == 0 }
 
   mutating func insertReady(_ number: UInt64) {
     var at = ready.count
@@ -56,40 +54,60 @@ extension TaskEngine {
   /// Puts an envelope at the end of the task's line.
   mutating func post(
     _ payload: AnycastEnvelope.Payload, for record: inout TaskRecord,
-    trace: (parent: String, state: String) = ("", ""), at now: Now, into effects: inout TaskEffects
+    trace: (parent: String, state: String) = ("", ""), isDetached: Bool = false, at now: Now,
+    into effects: inout TaskEffects
   ) {
     guard let peer = record.peer else { return }
     record.given += 1
     let envelope = AnycastEnvelope(
-      envelopeID: makeID(), type: payload.type, timestamp: TaskEngine.timestamp(now),
-      payload: payload, traceParent: trace.parent, traceState: trace.state, sequence: record.given)
+      envelopeID: makeID(at: now), type: payload.type, timestamp: TaskEngine.timestamp(now),
+      payload: payload, traceParent: trace.parent, traceState: trace.state, sequence: record.given,
+      attempt: record.attempt)
     var letter = TaskLetter(
-      taskID: record.id, peer: peer, envelopeID: envelope.envelopeID, envelope: envelope.encoded(),
+      taskID: isDetached ? "" : record.id, peer: peer, envelopeID: envelope.envelopeID,
+      envelope: envelope.encoded(),
       isTask: false, queuedAt: now.wall)
     if case .sendTask = payload { letter.isTask = record.given == 1 }
     lastLetter += 1
     effects.put(RowName.letter(lastLetter), letter.row)
-    insert(letter, lastLetter, for: &record)
+    if !isDetached { record.letters.append(lastLetter) }
+    insert(letter, lastLetter, isFirst: isDetached || record.letters.count == 1)
     pump(peer, at: now, into: &effects)
   }
 
-  /// Takes a letter into the lines of its task and its peer.
-  mutating func insert(_ letter: TaskLetter, _ number: UInt64, for record: inout TaskRecord) {
+  /// Takes a letter into its peer's line. `isFirst`: no letter of its task is before it.
+  mutating func insert(_ letter: TaskLetter, _ number: UInt64, isFirst: Bool) {
     letters[number] = letter
     letterNumbers[letter.envelopeID] = number
     bytes += letter.envelope.count
-    record.letters.append(number)
     peers[letter.peer, default: TaskPeer()].letters += 1
-    if record.letters.count == 1 || settings.faults.contains(.unordered) {
-      peers[letter.peer]?.insertReady(number)
-    }
+    if isFirst || settings.faults.contains(.unordered) { peers[letter.peer]?.insertReady(number) }
+  }
+
+  /// The letter by which the worker learns of a sent task, until it is acknowledged.
+  func taskLetter(of record: TaskRecord) -> TaskLetter? {
+    record.letters.first.flatMap { letters[$0] }.flatMap { $0.isTask ? $0 : nil }
+  }
+
+  /// Whether there is mail for the peer, or an open task with it: after a restart or a move, only this daemon may know the
+  /// other's address.
+  private func needsConnection(to id: PeerID) -> Bool {
+    peers[id]?.letters ?? 0 > 0
+      || open.hasTasks(with: id) && !settings.faults.contains(.noReconnect)
+  }
+
+  /// Whether a connection to the peer has been needed for so long, and there was none.
+  func isUnreached(_ id: PeerID?, for interval: Interval, at now: Now) -> Bool {
+    id.flatMap { peers[$0]?.lostAt }.map { $0 + interval <= now.monotonic } ?? false
   }
 
   /// Sends what may leave, or asks for a connection.
   mutating func pump(_ id: PeerID, at now: Now, into effects: inout TaskEffects) {
-    guard var peer = peers[id], peer.letters > 0 else { return }
+    guard needsConnection(to: id) else { return }
+    var peer = peers.removeValue(forKey: id) ?? TaskPeer()
     defer { peers[id] = peer }
     guard peer.isConnected else {
+      peer.lostAt = peer.lostAt ?? now.monotonic
       let earliest = peer.reachedAt + .milliseconds(Limits.taskReachMilliseconds)
       if earliest <= now.monotonic {
         effects.reach.append(id)
@@ -139,41 +157,52 @@ extension TaskEngine {
     _ envelopeID: String, _ envelope: AnycastEnvelope, from peer: PeerID, at now: Now,
     into effects: inout TaskEffects
   ) {
-    guard let number = letterNumbers[envelopeID], let letter = letters[number],
-      letter.peer == peer, var record = records[letter.taskID]
+    guard let number = letterNumbers[envelopeID], let letter = letters[number], letter.peer == peer
     else {
       receiveStreamAck(envelopeID, envelope.sequence, from: peer, at: now, into: &effects)
       return
     }
-    if record.dialect == .unknown {
+    if var record = records[letter.taskID], record.dialect == .unknown {
       record.dialect = envelope.sequence > 0 ? .counted : .upstream
       keep(record, into: &effects)
+      records[record.id] = record
     }
-    settle(number, of: &record, into: &effects)
-    records[record.id] = record
+    settle(number, into: &effects)
     pump(peer, at: now, into: &effects)
   }
 
   /// Takes a letter out of all lines. The next one of its task gets its turn.
+  private mutating func settle(_ number: UInt64, into effects: inout TaskEffects) {
+    guard var record = letters[number].flatMap({ records[$0.taskID] }) else {
+      return remove(number, next: nil, into: &effects)
+    }
+    settle(number, of: &record, into: &effects)
+    records[record.id] = record
+  }
+
+  /// The same for a record that the caller stores.
   mutating func settle(
     _ number: UInt64, of record: inout TaskRecord, into effects: inout TaskEffects
   ) {
+    let wasFirst = record.letters.first == number
+    record.letters.removeAll { $0 == number }
+    let isOrdered = !settings.faults.contains(.unordered)
+    remove(number, next: wasFirst && isOrdered ? record.letters.first : nil, into: &effects)
+  }
+
+  private mutating func remove(_ number: UInt64, next: UInt64?, into effects: inout TaskEffects) {
     guard let letter = letters.removeValue(forKey: number) else { return }
     letterNumbers[letter.envelopeID] = nil
     bytes -= letter.envelope.count
     effects.delete(RowName.letter(number))
-    let wasFirst = record.letters.first == number
-    record.letters.removeAll { $0 == number }
-    guard var peer = peers[letter.peer] else { return }
+    guard var peer = peers.removeValue(forKey: letter.peer) else { return }
     peer.letters -= 1
     if peer.underWay.remove(number) != nil {
       peer.bytesUnderWay -= letter.envelope.count
     } else {
       peer.ready.removeAll { $0 == number }
     }
-    if wasFirst, let next = record.letters.first, !settings.faults.contains(.unordered) {
-      peer.insertReady(next)
-    }
+    if let next { peer.insertReady(next) }
     peers[letter.peer] = peer
     dropIdle(letter.peer)
   }
@@ -187,7 +216,7 @@ extension TaskEngine {
   }
 
   mutating func dropIdle(_ peer: PeerID) {
-    if peers[peer]?.isIdle == true { peers[peer] = nil }
+    if peers[peer]?.isConnected == false, !needsConnection(to: peer) { peers[peer] = nil }
   }
 
   // MARK: connections
@@ -199,6 +228,7 @@ extension TaskEngine {
     if peers[id]?.isConnected == true { return }
     var peer = peers[id] ?? TaskPeer()
     peer.isConnected = true
+    peer.lostAt = nil
     peer.reachAt = .distantFuture
     peer.reachPause = .milliseconds(Limits.taskReachMilliseconds)
     peers[id] = peer
@@ -219,6 +249,18 @@ extension TaskEngine {
     pump(id, at: now, into: &effects)
   }
 
+  /// This machine has other addresses: peers that were not reached are dialled again without the pause.
+  public mutating func receiveAddressChange(at now: Now, into effects: inout TaskEffects) {
+    for id in neededPeers where peers[id]?.isConnected == false {
+      peers[id]?.reachPause = .milliseconds(Limits.taskReachMilliseconds)
+      pump(id, at: now, into: &effects)
+    }
+  }
+
+  private var neededPeers: [PeerID] {
+    peers.keys.filter(needsConnection).sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }
+  }
+
   // MARK: time
 
   /// Sends again what nobody has acknowledged, and ends what is too old. To be called at `nextTick` or soon after.
@@ -229,18 +271,21 @@ extension TaskEngine {
       sweepAt = now.monotonic + .milliseconds(Limits.taskSweepMilliseconds)
       sweep(at: now, into: &effects)
     }
-    let waiting = peers.filter { $0.value.letters > 0 }.keys
-    for id in waiting.sorted(by: { $0.bytes.lexicographicallyPrecedes($1.bytes) }) {
-      sendAgain(to: id, at: now, into: &effects)
+    if let end = resubscribeBy, end <= now.monotonic {
+      resubscribeBy = nil
+      assignWaiting(at: now, into: &effects)
     }
+    expect(at: resubscribeBy ?? .distantFuture)
+    for id in neededPeers { sendAgain(to: id, at: now, into: &effects) }
+    searchWorkers(at: now, into: &effects)
     tickStreams(at: now, into: &effects)
-    if !records.isEmpty || !graves.isEmpty { expect(at: sweepAt) }
+    if !records.isEmpty || !graves.isEmpty || !letters.isEmpty { expect(at: sweepAt) }
   }
 
   private mutating func sendAgain(
     to id: PeerID, at now: Now, into effects: inout TaskEffects
   ) {
-    guard let peer = peers[id], peer.letters > 0 else { return }
+    guard let peer = peers[id] else { return }
     if !peer.isConnected {
       if peer.reachAt <= now.monotonic {
         let pause = Interval(nanoseconds: peer.reachPause.nanoseconds * 2)
@@ -256,10 +301,9 @@ extension TaskEngine {
       if letter.dueAt > now.monotonic {
         expect(at: letter.dueAt)
       } else if letter.silences + 1 >= Limits.taskUpstreamTries,
-        var record = records[letter.taskID], record.dialect == .upstream
+        letter.taskID.isEmpty || records[letter.taskID]?.dialect == .upstream
       {
-        settle(number, of: &record, into: &effects)
-        records[record.id] = record
+        settle(number, into: &effects)
       } else {
         letters[number]?.silences += 1
         dispatch(number, at: now, into: &effects)
@@ -272,28 +316,18 @@ extension TaskEngine {
   private mutating func sweep(at now: Now, into effects: inout TaskEffects) {
     let old = letters.filter { $0.value.queuedAt + settings.letterLife < now.wall }
     for number in old.keys.sorted() {
-      guard let letter = letters[number], var record = records[letter.taskID] else { continue }
+      guard let letter = letters[number] else { continue }
       counts.expired += 1
-      if record.role == .sent, !record.isEnded {
+      if var record = records[letter.taskID], record.role == .sent, !record.isEnded {
         dropLetters(of: &record, at: now, into: &effects)
-        let reason = "the peer was not reached in \(settings.letterLife.wholeSeconds) seconds"
-        apply(&record, .failed, TaskEngine.note(reason), at: now, into: &effects)
+        apply(&record, .failed, TaskEngine.note(unreachedReason), at: now, into: &effects)
+        records[record.id] = record
       } else {
-        settle(number, of: &record, into: &effects)
+        settle(number, into: &effects)
       }
-      records[record.id] = record
     }
-    let silent = records.values.filter { record in
-      let life = record.place > 0 ? settings.letterLife : .seconds(Limits.taskSilentSeconds)
-      return !record.isEnded && record.changedAt + life < now.wall
-    }
-    for id in silent.map(\.id).sorted() {
-      let waits = records[id]?.place ?? 0 > 0
-      giveUp(
-        id, waits ? "no agent has taken the task" : "nobody has spoken of the task", at: now,
-        into: &effects)
-    }
-    endAlone(at: now, into: &effects)
+    failOverdue(at: now, into: &effects)
+    forgetLingering(at: now, into: &effects)
     forgetEnded(at: now, into: &effects)
     forgetGraves(at: now, into: &effects)
     forgetStreams(at: now)

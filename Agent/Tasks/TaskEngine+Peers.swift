@@ -19,8 +19,10 @@ extension TaskEngine {
       receiveAck(ack.acknowledgedEnvelopeID, envelope, from: peer, at: now, into: &effects)
     case .sendTask(let task): receiveTask(task, envelope, from: peer, at: now, into: &effects)
     case .taskStatusUpdate(let report):
+      let isAuth = report.status == .inputRequired && report.authRequired
       receiveReport(
-        report.taskID, report.status, report.message, [], envelope, from: peer, at: now,
+        report.taskID, isAuth ? .authRequired : report.status, report.message, [], envelope,
+        from: peer, at: now,
         into: &effects)
     case .taskComplete(let report):
       receiveReport(
@@ -31,7 +33,7 @@ extension TaskEngine {
         report.taskID, .failed, report.message ?? TaskEngine.note(report.errorMessage), [],
         envelope, from: peer, at: now, into: &effects)
     case .taskCancel(let cancel):
-      receiveCancel(cancel.taskID, envelope, from: peer, at: now, into: &effects)
+      receiveCancel(cancel, envelope, from: peer, at: now, into: &effects)
     case .getTask(let question):
       receiveQuestion(question.taskID, envelope, from: peer, at: now, into: &effects)
     case .getTaskResponse(let response):
@@ -54,12 +56,13 @@ extension TaskEngine {
 
   /// Sends an envelope once, behind others of this turn for the peer. Nobody misses it when it is lost.
   mutating func say(
-    _ payload: AnycastEnvelope.Payload, sequence: UInt64 = 0, to peer: PeerID, at now: Now,
+    _ payload: AnycastEnvelope.Payload, sequence: UInt64 = 0, attempt: UInt32 = 0, to peer: PeerID,
+    at now: Now,
     into effects: inout TaskEffects
   ) {
     let bytes = AnycastEnvelope(
-      envelopeID: makeID(), type: payload.type, timestamp: TaskEngine.timestamp(now),
-      payload: payload, sequence: sequence
+      envelopeID: makeID(at: now), type: payload.type, timestamp: TaskEngine.timestamp(now),
+      payload: payload, sequence: sequence, attempt: attempt
     ).encoded()
     if let last = effects.mail.indices.last, effects.mail[last].peer == peer,
       effects.mail[last].isWord, bytes.count < TaskMail.wordBytes
@@ -79,15 +82,37 @@ extension TaskEngine {
   ) {
     // Without an id the envelope's stands for it: a copy then finds its task.
     let taskID = payload.taskID.isEmpty ? envelope.envelopeID : payload.taskID
-    if graves[taskID] != nil {
+    guard allows(peer) else {
+      refuse(
+        taskID, TaskEngine.notAllowed, as: .rejected, envelope, to: peer, at: now, into: &effects)
+      return
+    }
+    let known = records[taskID]
+    let isSame = known?.role == .received && known?.peer == peer
+    let returns = isSame && known?.isCurrent(envelope) == false
+    if graves[taskID] != nil || graves[TaskEngine.grave(taskID, attempt: envelope.attempt)] != nil
+      || returns && envelope.attempt < known?.attempt ?? 0
+    {
       counts.copies += 1
       acknowledge(envelope, to: peer, at: now, into: &effects)
       return
     }
-    if records[taskID] != nil {
+    if known != nil, !returns {
       receiveAnswer(taskID, payload, envelope, from: peer, at: now, into: &effects)
       return
     }
+    admit(taskID, payload, envelope, from: peer, at: now, into: &effects)
+  }
+
+  static let notAllowed = "the sender is not in the agent's allowed_peers"
+
+  func allows(_ sender: PeerID) -> Bool { settings.allowedPeers?.contains(sender) ?? true }
+
+  /// Takes a new task, or one that returns from another worker.
+  private mutating func admit(
+    _ taskID: String, _ payload: AnycastSendTaskPayload, _ envelope: AnycastEnvelope,
+    from peer: PeerID, at now: Now, into effects: inout TaskEffects
+  ) {
     let message = payload.message ?? AnycastMessage()
     let size = message.encodedSize
     guard TaskEngine.isID(taskID), size <= Limits.taskContentBytes,
@@ -97,10 +122,7 @@ extension TaskEngine {
       refuse(taskID, reason, envelope, to: peer, at: now, into: &effects)
       return
     }
-    let sender = peers[peer] ?? TaskPeer()
-    guard openTasks < Limits.tasksOpen, sender.tasks < Limits.tasksOpen / 8,
-      bytes + size <= Limits.tasksBytes, sender.taskBytes + size <= Limits.tasksBytes / 8
-    else {
+    guard admits(size, from: peer, at: now, into: &effects) else {
       counts.crowded += 1
       return
     }
@@ -112,26 +134,32 @@ extension TaskEngine {
         originatorPeerID: peer.description),
       role: .received, peer: peer, changedAt: now.wall)
     _ = record.takes(envelope)
+    record.attempt = envelope.attempt
+    if let earlier = records[taskID] {
+      (record.updates, record.stream) = (earlier.updates, earlier.stream)
+      discard(taskID, at: now, into: &effects)
+    }
     counts.received += 1
-    add(&record, into: &effects)
+    add(&record, at: now, into: &effects)
     acknowledge(envelope, to: peer, at: now, into: &effects)
   }
 
   /// Tells a sender that its task ended before it began. Nothing is kept: each copy of the task gets the same word, and the
   /// acknowledgement arrives with it or not at all.
   private mutating func refuse(
-    _ taskID: String, _ reason: String, _ envelope: AnycastEnvelope, to peer: PeerID, at now: Now,
-    into effects: inout TaskEffects
+    _ taskID: String, _ reason: String, as status: AnycastTaskStatus = .failed,
+    _ envelope: AnycastEnvelope, to peer: PeerID, at now: Now, into effects: inout TaskEffects
   ) {
     counts.refused += 1
-    if envelope.sequence == 0 {
+    var end = AnycastEnvelope.Payload.taskFail(.init(taskID: taskID, errorMessage: reason))
+    if status == .rejected {
+      end = .taskStatusUpdate(.init(taskID: taskID, status: status, message: Self.note(reason)))
+    } else if envelope.sequence == 0 {
       // Upstream's daemon lets no submitted task fail.
       let update = AnycastTaskStatusUpdatePayload(taskID: taskID, status: .working)
       say(.taskStatusUpdate(update), to: peer, at: now, into: &effects)
     }
-    say(
-      .taskFail(AnycastTaskFailPayload(taskID: taskID, errorMessage: reason)), to: peer, at: now,
-      into: &effects)
+    say(end, attempt: envelope.attempt, to: peer, at: now, into: &effects)
     acknowledge(envelope, to: peer, at: now, into: &effects)
   }
 
@@ -146,12 +174,12 @@ extension TaskEngine {
     }
     if let message = payload.message, isNew(envelope, to: &record), !record.isEnded {
       guard message.encodedSize <= Limits.taskContentBytes,
-        peers[peer].map({ $0.taskBytes + message.encodedSize <= Limits.tasksBytes / 8 }) ?? true
+        open.share(of: peer).bytes + message.encodedSize <= Limits.tasksBytes / 8
       else {
         counts.crowded += 1
         return
       }
-      if record.task.status == .inputRequired { offer(&record, into: &effects) }
+      if record.task.status.awaitsSender { offer(&record, at: now, into: &effects) }
       apply(&record, .working, message, at: now, into: &effects)
     }
     records[taskID] = record
@@ -167,15 +195,19 @@ extension TaskEngine {
   }
 
   private mutating func receiveCancel(
-    _ taskID: String, _ envelope: AnycastEnvelope, from peer: PeerID, at now: Now,
-    into effects: inout TaskEffects
+    _ cancel: AnycastTaskCancelPayload, _ envelope: AnycastEnvelope, from peer: PeerID,
+    at now: Now, into effects: inout TaskEffects
   ) {
-    if var record = records[taskID], record.role == .received, record.peer == peer {
-      if isNew(envelope, to: &record), !record.isEnded {
-        dropLetters(of: &record, at: now, into: &effects)
-        apply(&record, .canceled, nil, at: now, into: &effects)
+    if var record = records[cancel.taskID], record.role == .received, record.peer == peer {
+      if record.isCurrent(envelope), isNew(envelope, to: &record), !record.isEnded {
+        if cancel.ifUnassigned {
+          receiveRecall(&record, at: now, into: &effects)
+        } else {
+          dropLetters(of: &record, at: now, into: &effects)
+          apply(&record, .canceled, nil, at: now, into: &effects)
+        }
       }
-      records[taskID] = record
+      records[record.id] = record
     } else {
       counts.refused += 1
     }
@@ -189,19 +221,23 @@ extension TaskEngine {
     _ artifacts: [AnycastArtifact], _ envelope: AnycastEnvelope, from peer: PeerID, at now: Now,
     into effects: inout TaskEffects
   ) {
-    guard var record = records[taskID], record.role == .sent, record.peer == peer else {
+    guard var record = records[taskID], record.role == .sent, record.peer == peer,
+      record.isCurrent(envelope)
+    else {
       counts.refused += 1
       acknowledge(envelope, to: peer, at: now, into: &effects)
       return
     }
     let isNews = isNew(envelope, to: &record)
     // Whoever speaks of a task has it.
-    if let first = record.letters.first, letters[first]?.isTask == true,
-      letters[first]?.tries ?? 0 > 0
-    {
+    if let first = record.letters.first, taskLetter(of: record)?.tries ?? 0 > 0 {
       settle(first, of: &record, into: &effects)
     }
-    if isNews, !record.isEnded, status.rawValue != 0, status.name != nil,
+    if isNews, case .taskStatusUpdate(let update)? = envelope.payload,
+      receiveAssignment(update.assignment, of: &record, at: now, into: &effects)
+    {
+      // The task's status is the same as before.
+    } else if isNews, !record.isEnded, status.rawValue != 0, status.name != nil,
       TaskRules.allows(record.task.status, status),
       record.task.status != status || message != nil
     {
@@ -232,17 +268,17 @@ extension TaskEngine {
     }
   }
 
-  /// Asks a peer that came back about tasks that it has been silent about: it may have lost them with its disk, or its word
-  /// may have been too old to be sent.
+  /// Asks a peer that came back about its open tasks: it may have lost them with its disk, or its word may have been too old to
+  /// be sent.
   mutating func askForNews(
     of peer: PeerID, at now: Now, into effects: inout TaskEffects
   ) {
-    let silent = records.values.filter { record in
-      record.role == .sent && record.peer == peer && !record.isEnded && record.dialect == .counted
-        && record.letters.isEmpty && record.changedAt + .minutes(1) < now.wall
-    }
-    for id in silent.map(\.id).sorted().prefix(Limits.taskQuestions) {
-      say(.getTask(AnycastGetTaskPayload(taskID: id)), to: peer, at: now, into: &effects)
+    let asked = open.ids(with: peer).sorted().lazy.compactMap { [records] in records[$0] }
+      .filter { $0.role == .sent && $0.dialect == .counted && $0.letters.isEmpty }
+    for record in Array(asked.prefix(Limits.taskQuestions)) {
+      say(
+        .getTask(AnycastGetTaskPayload(taskID: record.id)), attempt: record.attempt, to: peer,
+        at: now, into: &effects)
     }
   }
 
@@ -269,7 +305,8 @@ extension TaskEngine {
     peers[peer]?.answers = told
     acknowledge(envelope, to: peer, at: now, into: &effects)
     say(
-      .getTaskResponse(AnycastGetTaskResponsePayload(task: answer)), to: peer, at: now,
+      .getTaskResponse(AnycastGetTaskResponsePayload(task: answer)), attempt: envelope.attempt,
+      to: peer, at: now,
       into: &effects)
   }
 
@@ -280,7 +317,7 @@ extension TaskEngine {
   ) {
     acknowledge(envelope, to: peer, at: now, into: &effects)
     guard let task, var record = records[task.taskID], record.role == .sent, record.peer == peer,
-      !record.isEnded, record.letters.isEmpty
+      record.isCurrent(envelope), !record.isEnded, record.letters.isEmpty
     else { return }
     if TaskRules.isTerminal(task.status) {
       let isLonger = task.messages.count > record.task.messages.count

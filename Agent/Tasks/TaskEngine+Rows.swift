@@ -87,7 +87,7 @@ extension TaskEngine {
       guard var record = found.records[id] else { continue }
       record.task.messages = found.messages[id] ?? []
       record.task.artifacts = found.artifacts[id] ?? []
-      record.aloneAt = now.wall
+      (record.aloneAt, record.heardAt) = (now.wall, record.changedAt)
       restore(record)
     }
     for id in Set(found.messages.keys).union(found.artifacts.keys) where records[id] == nil {
@@ -95,12 +95,12 @@ extension TaskEngine {
     }
     inbox.sort { $0.place < $1.place }
     lastPlace = inbox.last?.place ?? 0
-    ended.sort { ($0.at, $0.taskID) < ($1.at, $1.taskID) }
+    ended = Fifo(ended.sorted { ($0.at, $0.taskID) < ($1.at, $1.taskID) })
     for (number, letter) in found.letters.sorted(by: { $0.key < $1.key }) {
       lastLetter = number
-      if var record = records[letter.taskID] {
-        insert(letter, number, for: &record)
-        records[record.id] = record
+      if letter.taskID.isEmpty || records[letter.taskID] != nil {
+        records[letter.taskID]?.letters.append(number)
+        insert(letter, number, isFirst: records[letter.taskID]?.letters.count ?? 1 == 1)
       } else {
         effects.delete(RowName.letter(number))
       }
@@ -110,6 +110,14 @@ extension TaskEngine {
       graveLine.append(id)
     }
     rememberResends(at: now)
+    resubscribeBy = now.monotonic + .seconds(Limits.taskResubscribeSeconds)
+    for id in open.ids.sorted() {
+      guard let record = records[id] else { continue }
+      watchStart(of: record, at: now)
+      if record.role == .received, let sender = record.peer, !allows(sender) {
+        giveUp(id, TaskEngine.notAllowed, as: .rejected, at: now, into: &effects)
+      }
+    }
     for id in peers.keys.sorted(by: { $0.description < $1.description }) {
       pump(id, at: now, into: &effects)
     }
@@ -123,10 +131,10 @@ extension TaskEngine {
     if record.isEnded {
       ended.append((at: record.changedAt, taskID: record.id))
       endedBytes += record.contentBytes
-    } else if record.role == .received, let peer = record.peer {
-      peers[peer, default: TaskPeer()].tasks += 1
-      peers[peer]?.taskBytes += record.contentBytes
+    } else if let peer = record.peer {
+      peers[peer] = TaskPeer()
     }
+    open.update(record)
     if record.place > 0 { inbox.append((place: record.place, taskID: record.id)) }
     records[record.id] = record
   }
@@ -147,9 +155,7 @@ extension TaskEngine {
     }
     .suffix(Limits.taskResends)
     for (_, record) in last {
-      var resend = Resend(record, at: now.monotonic)
-      resend.isLost = true
-      resends.append(resend)
+      resends.append(Resends.Call(record, place: nil, at: now.monotonic), isLost: true)
     }
   }
 }
@@ -182,18 +188,28 @@ private func readPeer(_ r: inout ByteReader) throws(ReadError) -> PeerID? {
 
 /// The first byte of every row: its form.
 private let form: UInt8 = 1
+/// The form of a task by skill: the fields of its attempt precede the task.
+private let movableForm: UInt8 = 2
 
 extension TaskRecord {
   /// The task without messages and artifacts.
   var row: [UInt8] {
     var w = ByteWriter()
-    for byte in [form, role.rawValue, dialect.rawValue, hasNote ? 1 : 0] { w.append(byte) }
+    w.append(attempt == 0 ? form : movableForm)
+    for byte in [role.rawValue, dialect.rawValue, hasNote ? 1 : 0] { w.append(byte) }
     for number in [place, given, taken, UInt64(bitPattern: changedAt.nanoseconds)] {
       w.append(bigEndian: number)
     }
     put(peer, to: &w)
     w.append(UInt8(takenIDs.count))
     for id in takenIDs { put(id, to: &w) }
+    if attempt > 0 {
+      w.append(bigEndian: attempt)
+      w.append(isUnassigned ? 1 : 0)
+      put(successor, to: &w)
+      w.append(UInt8(excluded.count))
+      for worker in excluded { put(worker, to: &w) }
+    }
     var head = task
     head.messages = []
     head.artifacts = []
@@ -211,7 +227,8 @@ extension TaskRecord {
   }
 
   private init(_ r: inout ByteReader) throws(ReadError) {
-    guard try r.byte() == form, let role = Role(rawValue: try r.byte()),
+    let found = try r.byte()
+    guard found == form || found == movableForm, let role = Role(rawValue: try r.byte()),
       let dialect = Dialect(rawValue: try r.byte())
     else { throw .malformed }
     let hasNote = try r.byte() != 0
@@ -221,10 +238,18 @@ extension TaskRecord {
     let peer = try readPeer(&r)
     var takenIDs: [String] = []
     for _ in 0..<(try r.byte()) { takenIDs.append(try text(&r)) }
+    self.init(task: AnycastTask(), role: role, peer: peer, changedAt: changedAt)
+    if found == movableForm {
+      attempt = try r.bigEndian()
+      isUnassigned = try r.byte() != 0
+      successor = try readPeer(&r)
+      for _ in 0..<(try r.byte()) { if let worker = try readPeer(&r) { excluded.append(worker) } }
+      guard attempt > 0, excluded.count < Limits.taskAttempts else { throw .malformed }
+    }
     guard let task = try? AnycastTask(decoding: try r.array(r.remaining)),
       TaskEngine.isID(task.taskID), (peer != nil) == (role == .sent || role == .received)
     else { throw .malformed }
-    self.init(task: task, role: role, peer: peer, changedAt: changedAt)
+    self.task = task
     (self.place, self.given, self.taken) = (place, given, taken)
     (self.dialect, self.hasNote, self.takenIDs) = (dialect, hasNote, takenIDs)
   }

@@ -147,7 +147,7 @@ extension TaskEngine {
     }
     sending.sequence += 1
     let envelope = AnycastEnvelope(
-      envelopeID: makeID(), type: payload.type, timestamp: TaskEngine.timestamp(now),
+      envelopeID: makeID(at: now), type: payload.type, timestamp: TaskEngine.timestamp(now),
       payload: payload, sequence: sending.sequence)
     let piece = Sending.Piece(
       sequence: sending.sequence, envelopeID: envelope.envelopeID, envelope: envelope.encoded())

@@ -13,8 +13,10 @@ public enum TaskNews: Equatable, Sendable {
 
 /// What a subscription is about, and how far it has been read.
 enum Subscription: Sendable {
-  /// `place`: of the last task it got.
-  case incoming(place: UInt64)
+  /// The tasks that are assigned to an agent.
+  case assigned
+  /// The whole inbox. `place`: of the last task it got.
+  case inbox(place: UInt64)
   /// `next`: number of the next change; nil: the task as it stands.
   case updates(taskID: String, next: Int?)
   case stream(taskID: String, next: Int)
@@ -23,14 +25,18 @@ enum Subscription: Sendable {
 /// The agent's subscriptions. The engine names one in `TaskEffects.wakes` when there is news, and the host reads it with `next`
 /// as fast as the agent takes it: what is not read waits here.
 extension TaskEngine {
-  /// Tasks for the agent: those that wait, then new ones. Each subscription gets a task once; it waits on until a status is
-  /// reported, and comes again with the next subscription. `isAgent`: false for a part of the daemon, which never has a task.
+  /// Tasks for the agent: those that wait, then new ones. Each goes to one agent, and stays in the inbox until a status is
+  /// reported. `isAgent`: false for a part of the daemon, which reads the whole inbox and never has a task.
   public mutating func subscribeToIncoming(
     isAgent: Bool = true
   ) throws(TaskFault) -> TaskSubscription {
-    let made = try subscribe(.incoming(place: 0))
-    takers.insert(made.number)
-    if isAgent { agents.insert(made.number) }
+    let made = try subscribe(isAgent ? .assigned : .inbox(place: 0))
+    if isAgent {
+      agents.add(made.number)
+      hasNewAgent = true
+    } else {
+      tools.insert(made.number)
+    }
     return made
   }
 
@@ -74,10 +80,8 @@ extension TaskEngine {
     case .stream(let taskID, _)?:
       records[taskID]?.stream.watchers.removeAll { $0 == subscription.number }
       trimStream(of: taskID, at: now, into: &effects)
-    case .incoming?:
-      takers.remove(subscription.number)
-      agents.remove(subscription.number)
-      leaveAlone(subscription.number, at: now)
+    case .assigned?: removeAgent(subscription.number, at: now, into: &effects)
+    case .inbox?: tools.remove(subscription.number)
     case nil: break
     }
   }
@@ -88,15 +92,15 @@ extension TaskEngine {
   ) -> TaskNews? {
     guard let state = subscriptions[subscription.number] else { return .end }
     switch state {
-    case .incoming(let place):
+    case .assigned:
+      return nextTask(for: subscription.number, at: now, into: &effects).map {
+        .task(TaskEngine.fit($0.task, into: Limits.taskContentBytes))
+      }
+    case .inbox(let place):
       let at = firstInbox(from: place + 1)
       guard at < inbox.count, inbox[at].place <= keptPlace, let record = records[inbox[at].taskID]
       else { return nil }
-      subscriptions[subscription.number] = .incoming(place: inbox[at].place)
-      if agents.contains(subscription.number) {
-        records[record.id]?.holders.insert(subscription.number)
-        records[record.id]?.aloneAt = nil
-      }
+      subscriptions[subscription.number] = .inbox(place: inbox[at].place)
       return .task(TaskEngine.fit(record.task, into: Limits.taskContentBytes))
     case .updates(let taskID, let next):
       let news = nextUpdate(of: taskID, next, subscription.number)

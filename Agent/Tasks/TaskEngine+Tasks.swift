@@ -6,14 +6,17 @@ internal import WellKnownMessages
 /// How tasks begin, change, wait for an agent, and are forgotten.
 extension TaskEngine {
   /// Takes a new task in.
-  mutating func add(_ record: inout TaskRecord, into effects: inout TaskEffects) {
-    if record.isOurs { offer(&record, into: &effects) }
-    if record.role == .received, let peer = record.peer {
-      peers[peer, default: TaskPeer()].tasks += 1
-    }
+  mutating func add(_ record: inout TaskRecord, at now: Now, into effects: inout TaskEffects) {
+    record.heardAt = now.wall
+    if record.isOurs { offer(&record, at: now, into: &effects) }
     recount(&record)
+    open.update(record)
     keep(record, messages: true, into: &effects)
     records[record.id] = record
+    if let peer = record.peer, peers[peer]?.isConnected != true, record.letters.isEmpty {
+      pump(peer, at: now, into: &effects)
+    }
+    watchStart(of: record, at: now)
     expect(at: sweepAt)
   }
 
@@ -25,10 +28,13 @@ extension TaskEngine {
     record.task.status = status
     record.task.updatedAt = TaskEngine.timestamp(now)
     record.changedAt = now.wall
+    record.heardAt = now.wall
+    record.isUnassigned = false
     record.hasNote = message != nil
     if let message { record.append(message) }
     if !artifacts.isEmpty { record.task.artifacts = artifacts }
     if message != nil || !artifacts.isEmpty { recount(&record) }
+    open.update(record)
     record.updates.append(
       AnycastSubscribeTaskUpdatesResponse(
         taskID: record.id, status: status, message: message, artifacts: record.task.artifacts))
@@ -47,11 +53,8 @@ extension TaskEngine {
         TaskEnding(isReceived: record.role == .received, duration: now.wall - start))
     }
     counts.ended[record.task.status, default: 0] += 1
-    if record.role == .received, let peer = record.peer {
-      peers[peer]?.tasks -= 1
-      peers[peer]?.taskBytes -= record.contentBytes
-      dropIdle(peer)
-    }
+    agents.setHolders([], of: &record)
+    if let peer = record.peer { dropIdle(peer) }
     effects.wakes += record.stream.watchers.map { TaskSubscription(number: $0) }
     ended.append((at: now.wall, taskID: record.id))
     endedBytes += record.contentBytes
@@ -68,20 +71,19 @@ extension TaskEngine {
     let grown = size(of: record) - record.contentBytes
     record.contentBytes += grown
     bytes += grown
-    if record.role == .received, let peer = record.peer {
-      peers[peer]?.taskBytes += grown
-    }
   }
 
   // MARK: the inbox
 
   /// Puts the task at the end of the line for agents.
-  mutating func offer(_ record: inout TaskRecord, into effects: inout TaskEffects) {
+  mutating func offer(_ record: inout TaskRecord, at now: Now, into effects: inout TaskEffects) {
     leaveInbox(&record)
+    if hasNewAgent { assignWaiting(at: now, into: &effects) }
     lastPlace += 1
     record.place = lastPlace
     inbox.append((place: lastPlace, taskID: record.id))
-    effects.wakes += takers.sorted().map { TaskSubscription(number: $0) }
+    effects.wakes += tools.sorted().map { TaskSubscription(number: $0) }
+    assign(&record, at: now, into: &effects)
   }
 
   mutating func leaveInbox(_ record: inout TaskRecord) {
@@ -105,52 +107,74 @@ extension TaskEngine {
   ) {
     let old = now.wall.nanoseconds - Interval.seconds(Limits.tasksEndedSeconds).nanoseconds
     let recent = now.wall.nanoseconds - Interval.minutes(1).nanoseconds
-    var index = 0
-    while index < ended.count,
-      ended[index].at.nanoseconds < recent || bytes > Limits.tasksBytes / 2,
-      ended[index].at.nanoseconds < old || ended.count > Limits.tasksEnded
-        || endedBytes > Limits.tasksEndedBytes
+    while let (at, taskID) = ended.first, taskID != newest,
+      at.nanoseconds < recent || bytes > Limits.tasksBytes / 2,
+      at.nanoseconds < old || ended.count > Limits.tasksEnded || endedBytes > Limits.tasksEndedBytes
     {
-      let taskID = ended[index].taskID
-      guard taskID != newest, let record = records[taskID], record.letters.isEmpty,
-        record.updates.watchers.isEmpty, record.stream.watchers.isEmpty
-      else {
-        index += 1
-        continue
-      }
-      ended.remove(at: index)
-      forget(record, at: now, into: &effects)
+      ended.pop()
+      guard let record = records[taskID], record.isEnded, record.changedAt == at else { continue }
+      if lingering.contains(taskID) { continue }
+      endedBytes -= record.contentBytes
+      if !forget(record, at: now, into: &effects) { lingering.insert(taskID) }
     }
   }
 
+  /// Forgets the ended tasks whose subscribers or mail had kept them.
+  mutating func forgetLingering(at now: Now, into effects: inout TaskEffects) {
+    for id in lingering.sorted() {
+      if let record = records[id], forget(record, at: now, into: &effects) { lingering.remove(id) }
+    }
+  }
+
+  /// Returns false for a task that still has subscribers or mail.
   private mutating func forget(
     _ record: TaskRecord, at now: Now, into effects: inout TaskEffects
-  ) {
-    endedBytes -= record.contentBytes
+  ) -> Bool {
+    guard record.letters.isEmpty, record.updates.watchers.isEmpty, record.stream.watchers.isEmpty
+    else { return false }
     bytes -= record.contentBytes
     streamBytes -= record.stream.bytes
     records[record.id] = nil
     for name in RowName.all(of: record.id) { effects.delete(name) }
-    if record.role == .received {
-      graves[record.id] = now.wall
-      graveLine.append(record.id)
-      effects.put(RowName.grave(record.id), bigEndianBytes(now.wall.nanoseconds))
-      forgetGraves(at: now, into: &effects)
-    }
+    if record.role == .received { bury(record, at: now, into: &effects) }
+    return true
+  }
+
+  /// Removes the record of a task's earlier attempt, whose place the next one takes.
+  mutating func discard(_ taskID: String, at now: Now, into effects: inout TaskEffects) {
+    guard var record = records[taskID] else { return }
+    dropLetters(of: &record, at: now, into: &effects)
+    leaveInbox(&record)
+    agents.setHolders([], of: &record)
+    bytes -= record.contentBytes
+    if record.isEnded, lingering.remove(taskID) == nil { endedBytes -= record.contentBytes }
+    records[taskID] = nil
+    effects.delete(RowName.artifacts(taskID))
+    bury(record, at: now, into: &effects)
+  }
+
+  /// The name of an attempt's grave. No id has a space.
+  static func grave(_ taskID: String, attempt: UInt32) -> String {
+    attempt == 0 ? taskID : "\(taskID) \(attempt)"
+  }
+
+  private mutating func bury(_ record: TaskRecord, at now: Now, into effects: inout TaskEffects) {
+    let name = TaskEngine.grave(record.id, attempt: record.attempt)
+    graves[name] = now.wall
+    graveLine.append(name)
+    effects.put(RowName.grave(name), bigEndianBytes(now.wall.nanoseconds))
+    forgetGraves(at: now, into: &effects)
   }
 
   /// A peer may send a task again for as long as its letters live; an hour more for clocks.
   mutating func forgetGraves(at now: Now, into effects: inout TaskEffects) {
     let life = Interval.seconds(Limits.taskLetterSeconds + 3_600)
-    var count = 0
-    while count < graveLine.count,
-      graveLine.count - count > Limits.taskGraves
-        || (graves[graveLine[count]] ?? .zero) + life < now.wall
+    while let name = graveLine.first,
+      graveLine.count > Limits.taskGraves || (graves[name] ?? .zero) + life < now.wall
     {
-      graves[graveLine[count]] = nil
-      effects.delete(RowName.grave(graveLine[count]))
-      count += 1
+      graveLine.pop()
+      graves[name] = nil
+      effects.delete(RowName.grave(name))
     }
-    graveLine.removeFirst(count)
   }
 }

@@ -14,6 +14,12 @@ public struct TaskFaults: OptionSet, Sendable {
   public static let unordered = TaskFaults(rawValue: 2)
   /// A copy of an envelope counts as a new one.
   public static let copiesTaken = TaskFaults(rawValue: 4)
+  /// Only mail is a reason to connect to a peer, an open task is none.
+  public static let noReconnect = TaskFaults(rawValue: 8)
+  /// A recall takes effect although an agent has the task.
+  public static let assignedRecalled = TaskFaults(rawValue: 16)
+  /// Silent tasks count as open until they end.
+  public static let neverParked = TaskFaults(rawValue: 32)
 }
 
 /// Settings of an engine, fixed when it is made.
@@ -26,6 +32,12 @@ public struct TaskSettings: Sendable {
   public var letterLife = Interval.seconds(Limits.taskLetterSeconds)
   /// How long a task stays open whose agent has gone, and that nobody speaks of.
   public var aloneLife = Interval.seconds(Limits.taskAloneSeconds)
+  /// How long a task stays open while its agent runs and reports nothing.
+  public var silentLife = Interval.seconds(Limits.taskSilentSeconds)
+  /// Open tasks that are not parked; one peer may have an eighth.
+  public var activeTasks = Limits.tasksOpen
+  /// The peers that may send tasks; nil: all.
+  public var allowedPeers: Set<PeerID>?
   public var faults: TaskFaults = []
 
   public init(own: PeerID, seed: [UInt8]) {
@@ -50,6 +62,9 @@ public struct TaskCounts: Equatable, Sendable {
   /// Envelopes that were too old before their peer took them.
   public var expired = 0
   public var chunks = 0
+  /// Times that a task by skill went to another worker, and those of them without the first worker's confirmation.
+  public var moved = 0
+  public var abandoned = 0
   /// Rows that could not be read.
   public var damagedRows = 0
   public init() {}
@@ -62,7 +77,7 @@ public struct TaskCounts: Equatable, Sendable {
 ///
 /// - The agent's calls: `send`, `task`, `cancel`, `report`, `complete`, `fail`; streams: `openStream`.
 /// - Its subscriptions: `subscribeToIncoming`, `subscribeToUpdates`, `subscribeToStream`, read with `next(for:)`.
-/// - Peers: `receive`, `receiveConnected`, `receiveLost`.
+/// - Peers: `receive`, `receiveConnected`, `receiveLost`, `receiveWorkers`.
 /// - Time: `receiveTick`, at `nextTick` or soon after.
 public struct TaskEngine: Sendable {
   public let settings: TaskSettings
@@ -79,23 +94,37 @@ public struct TaskEngine: Sendable {
   var letterNumbers: [String: UInt64] = [:]
   var lastLetter: UInt64 = 0
   var peers: [PeerID: TaskPeer] = [:]
-  /// Ended tasks, the oldest first, and their bytes.
-  var ended: [(at: Instant, taskID: String)] = []
+  var open = OpenTasks()
+  /// When silent tasks may be parked again. Monotonic.
+  var parkAt = Instant.zero
+  /// Ended tasks, the oldest first, and their bytes. An entry whose time is not its task's `changedAt` is stale.
+  var ended = Fifo<(at: Instant, taskID: String)>()
   var endedBytes = 0
+  /// Ended tasks that would be forgotten but for their subscribers or mail.
+  var lingering: Set<String> = []
   /// Forgotten tasks of peers, the oldest first.
   var graves: [String: Instant] = [:]
-  var graveLine: [String] = []
+  var graveLine = Fifo<String>()
   var subscriptions: [UInt64: Subscription] = [:]
-  /// Subscriptions that take tasks, and the agents' own among them.
-  var takers: Set<UInt64> = []
-  var agents: Set<UInt64> = []
+  /// Subscriptions of parts of the daemon: each reads the whole inbox.
+  var tools: Set<UInt64> = []
+  var toolSkills: Set<String> = []
+  var agents = AgentPool()
+  /// An agent has subscribed since the inbox was last assigned.
+  var hasNewAgent = false
+  /// When the programs of before the daemon's start count as exited; nil: that time has passed. Monotonic.
+  var resubscribeBy: Instant?
+  /// Sent tasks that may need another worker; some no longer do.
+  var unstarted: Set<String> = []
+  /// When those are looked at next, and when the host was last asked for workers of a skill. Monotonic.
+  var searchAt = Instant.zero
+  var searched: [String: Instant] = [:]
   /// Tasks with streams that have not ended.
   var streaming: Set<String> = []
   var sendings: [UInt64: Sending] = [:]
   var streamEnvelopes: [String: UInt64] = [:]
   var lastNumber: UInt64 = 0
-  /// SendTask calls whose answer may not have been heard, the oldest first.
-  var resends: [Resend] = []
+  var resends = Resends()
   /// Bytes of tasks and letters, and of streams.
   var bytes = 0
   var streamBytes = 0
@@ -112,19 +141,23 @@ public struct TaskEngine: Sendable {
 
   /// Envelopes that wait for peers.
   public var waitingLetters: Int { letters.count }
-  public var openTasks: Int { records.count - ended.count }
+  /// A connected peer has yet to acknowledge an envelope.
+  public var hasMailUnderWay: Bool { peers.values.contains { !$0.underWay.isEmpty } }
+  public var openTasks: Int { open.count }
   /// Tasks that wait for an agent.
   public var waitingTasks: Int { inbox.count }
   /// An agent has subscribed to the tasks that come.
-  public var isServed: Bool { !agents.isEmpty }
+  public var isServed: Bool { !agents.serving.isEmpty }
 
   // MARK: common
 
-  /// A version 4 UUID that nobody can foretell.
-  mutating func makeID() -> String {
+  /// A version 7 UUID (RFC 9562) that nobody can foretell. It begins with the time, so the rows of recent tasks share pages of
+  /// the store however many older ones it has.
+  mutating func makeID(at now: Now) -> String {
     idCount += 1
-    var b = Array(sha256(settings.seed + bigEndianBytes(idCount)).prefix(16))
-    b[6] = b[6] & 0x0f | 0x40
+    let time = bigEndianBytes(now.wall.nanoseconds / 1_000_000).suffix(6)
+    var b = Array(time) + sha256(settings.seed + bigEndianBytes(idCount)).prefix(10)
+    b[6] = b[6] & 0x0f | 0x70
     b[8] = b[8] & 0x3f | 0x80
     let hex = [b[0..<4], b[4..<6], b[6..<8], b[8..<10], b[10..<16]].map { Text.hex(Array($0)) }
     return hex.joined(separator: "-")

@@ -42,6 +42,13 @@ struct TaskRecord: Sendable {
   var hasNote = false
   /// Wall time.
   var changedAt: Instant
+  /// For a task by skill between two daemons: which of its workers `peer` or this daemon is, from 1. 0: it never moves.
+  var attempt: UInt32 = 0
+  /// The worker's daemon has last announced that no agent has the task. `holders` is empty then.
+  var isUnassigned = false
+  /// The worker that gets the task once a recall is confirmed, and those that it never returns to.
+  var successor: PeerID?
+  var excluded: [PeerID] = []
 
   // Not kept on the disk, or in rows of their own.
   /// Numbers of letters that wait for the peer; the first may be under way.
@@ -53,11 +60,30 @@ struct TaskRecord: Sendable {
   /// The subscriptions whose agents may work on the task, and since when there is none.
   var holders: Set<UInt64> = []
   var aloneAt: Instant?
+  /// When the task last changed, was assigned or was reported on. Wall time.
+  var heardAt = Instant.zero
 
   var isEnded: Bool { TaskRules.isTerminal(task.status) }
   /// The own agent does the work.
   var isOurs: Bool { role == .received || role == .here }
   var id: String { task.taskID }
+
+  /// A task by skill on which no agent has reported.
+  var isMovable: Bool { attempt > 0 && task.status == .submitted }
+
+  /// Whether an envelope concerns this attempt. Older daemons do not count attempts.
+  func isCurrent(_ envelope: AnycastEnvelope) -> Bool {
+    attempt == 0 || envelope.attempt == 0 || envelope.attempt == attempt
+  }
+
+  /// Binds a sent task to its next worker.
+  mutating func beginAttempt(at worker: PeerID) {
+    precondition(role == .sent && isMovable && letters.isEmpty, "task \(id) cannot move")
+    peer = worker
+    attempt += 1
+    (dialect, given, taken, takenIDs) = (.unknown, 0, 0, [])
+    (isUnassigned, successor) = (false, nil)
+  }
 
   var note: AnycastMessage? { hasNote ? task.messages.last : nil }
 

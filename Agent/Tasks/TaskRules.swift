@@ -1,5 +1,5 @@
 internal import Codec
-internal import TaskMessages
+public import TaskMessages
 
 /// The states that a task may pass from and to, and what agents can read.
 enum TaskRules {
@@ -16,7 +16,7 @@ enum TaskRules {
     if from == to { return true }
     if isTerminal(from) { return false }
     return switch to {
-    case .working, .inputRequired, .completed, .failed, .canceled, .rejected: true
+    case .working, .inputRequired, .authRequired, .completed, .failed, .canceled, .rejected: true
     default: false
     }
   }
@@ -42,4 +42,11 @@ enum TaskRules {
     let answer = AnycastGetTaskResponse(task: task).encoded()
     return (try? AnycastGetTaskResponse(decoding: answer)) != nil
   }
+}
+
+extension AnycastTaskStatus {
+  /// The task goes on when its sender answers or authenticates.
+  public var awaitsSender: Bool { self == .inputRequired || self == .authRequired }
+  /// The status in AgentAnycast's published schema, which has no AUTH_REQUIRED.
+  public var published: AnycastTaskStatus { self == .authRequired ? .inputRequired : self }
 }

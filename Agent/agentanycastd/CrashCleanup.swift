@@ -6,7 +6,7 @@ nonisolated(unsafe) private var fileToRemove: UnsafeMutablePointer<CChar>?
 nonisolated(unsafe) private let earlier = UnsafeMutablePointer<sigaction>.allocate(capacity: 32)
 
 /// Has the program end its MCP server when it crashes, and take this file away: AgentAnycast's SDK starts no daemon where a
-/// socket's file is. At `kill -9` the kernel ends the server, and the file stays.
+/// socket's file is. At `kill -9` the kernel ends the server, and `SocketJanitor` removes the file.
 func cleanUpWhenCrashing(_ path: String?) {
   fileToRemove = path.flatMap { strdup($0) }
   for number in [SIGILL, SIGTRAP, SIGABRT, SIGBUS, SIGFPE, SIGSEGV] {

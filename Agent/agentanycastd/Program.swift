@@ -30,6 +30,7 @@ import Sidecar
   }
 
   private static func serve(_ settings: SidecarSettings) {
+    let janitor: SocketJanitor? = if case .unix = settings.calls { SocketJanitor() } else { nil }
     let signals = Signals()
     prepareProcessForSockets()
     leaveMemoryOutOfCoreDumps()
@@ -48,6 +49,9 @@ import Sidecar
     var socket: String?
     if case .unix(let path) = used.calls { socket = path }
     cleanUpWhenCrashing(socket)
+    if let socket, let reason = janitor?.watch(socket) {
+      log.warn("the socket's file will stay if the daemon is killed", ["why": .of(reason)])
+    }
     _ = signals.next()
     sidecar.close()
     log.flush()

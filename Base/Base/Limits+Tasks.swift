@@ -77,14 +77,16 @@ extension Limits {
   /// Milliseconds without a report after which a task that an agent has may be parked: it no longer counts as open.
   public static let taskParkMilliseconds: Int64 = 1_000
   /// Parked tasks, and their bytes; beyond, the oldest fails once it has been silent for so many seconds, and until then no
-  /// further task is parked.
-  public static let tasksParked = 50_000
+  /// further task is parked. With `tasksOpen`, two subscriptions for each task stay within `taskSubscriptions`.
+  public static let tasksParked = 12_000
   public static let tasksParkedBytes = 128 << 20
   public static let taskEvictSeconds: Int64 = 60
   /// Seconds until a task by skill goes to another worker: while no agent has it (doubled for each move, up to the second
   /// number), and while its worker's daemon is not connected.
   public static let taskUnassignedSeconds: ClosedRange<Int64> = 2...64
   public static let taskUnreachedSeconds: Int64 = 10
+  /// Times that a connected worker may leave a task by skill unacknowledged; then the task goes to another one.
+  public static let taskUnansweredTries = 4
   /// Workers that one task is given to; it stays with the last one.
   public static let taskAttempts: UInt32 = 32
   /// Seconds between two searches for other workers with a skill, and workers that one search dials.

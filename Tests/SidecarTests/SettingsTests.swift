@@ -72,6 +72,18 @@ struct SidecarSettingsTests {
     #expect(try read([], variables).warnings.isEmpty)
   }
 
+  @Test("allowed_peers is everybody by default and nobody when empty; a mistyped peer is refused")
+  func allowedPeers() throws {
+    let (one, two) = (PeerIdentity.generate().id, PeerIdentity.generate().id)
+    #expect(try read().allowedPeers == nil)
+    #expect(try read(["--allowed-peers=\(one),\(two.didKey)"]).allowedPeers == [one, two])
+    #expect(try read(["--allowed-peers="]).allowedPeers == [])
+    for text in ["alice", "*,\(one)"] {
+      let fault = #expect(throws: Fault.self) { try read([], ["AGENTANYCAST_ALLOWED_PEERS": text]) }
+      #expect("\(try #require(fault))".contains("allowed_peers"))
+    }
+  }
+
   @Test("The SDK's command line is taken, in Go's ways of writing flags")
   func commandLine() throws {
     let settings = try read(

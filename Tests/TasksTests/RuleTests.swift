@@ -71,6 +71,7 @@ struct RuleTests {
     #expect(rig.read(first, at: 1).isEmpty)
     try rig.report(tasks[0], .working)
     try rig.complete(tasks[1])
+    rig.exit(first)
     let second = try rig.engines[1].subscribeToIncoming()
     #expect(rig.read(second, at: 1).count == 1)
   }
@@ -125,7 +126,7 @@ struct RuleTests {
     #expect(try rig.status(tasks[2], at: 0) == .failed)
   }
 
-  @Test("A task stays open while one of the agents that got it is there; others never had it")
+  @Test("A task stays open while the agent that got it is there; others never had it")
   func holders() throws {
     var rig = try TaskRig()
     let task = try rig.send()
@@ -134,7 +135,7 @@ struct RuleTests {
     #expect(!rig.engines[1].isServed)
     let agents = try (0..<2).map { _ in try rig.engines[1].subscribeToIncoming() }
     #expect(rig.engines[1].isServed)
-    for one in agents + [tools] { #expect(rig.read(one, at: 1).count == 1) }
+    #expect((agents + [tools]).map { rig.take($0) } == [[task], [], [task]])
     try rig.report(task, .working)
     rig.call(1) { $0.unsubscribe(agents[1], at: $1, into: &$2) }
     rig.pass(7_200)
@@ -351,7 +352,8 @@ struct RuleTests {
   }
 
   @Test(
-    "A planted bug is found", arguments: [TaskFaults.rowsForgotten, .unordered, .copiesTaken])
+    "A planted bug is found",
+    arguments: [TaskFaults.rowsForgotten, .unordered, .copiesTaken, .noReconnect, .neverParked])
   func plants(_ fault: TaskFaults) {
     #expect((1...UInt64(60)).contains { TaskWorld.run(seed: $0, faults: fault).violation != nil })
   }

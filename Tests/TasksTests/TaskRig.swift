@@ -12,6 +12,9 @@ struct TaskRig {
   let ids: [PeerID]
   var mail: [(from: Int, mail: TaskMail)] = []
   var reached: [PeerID] = []
+  var searches: [String] = []
+  /// Applied to the settings of each daemon that starts.
+  var configure: (inout TaskSettings) -> Void
   var seconds: Int64 = 0
   private var starts = 0
 
@@ -21,7 +24,11 @@ struct TaskRig {
   }
 
   /// Connected with each other, unless `isApart`.
-  init(_ count: Int = 2, isApart: Bool = false) throws {
+  init(
+    _ count: Int = 2, isApart: Bool = false,
+    configure: @escaping (inout TaskSettings) -> Void = { _ in }
+  ) throws {
+    self.configure = configure
     ids = try (0..<count).map { i in
       try PeerID(
         bytes: [0x00, 0x24, 0x08, 0x01, 0x12, 0x20] + [UInt8](repeating: UInt8(i + 1), count: 32))
@@ -35,8 +42,9 @@ struct TaskRig {
 
   private mutating func start(_ i: Int) -> TaskEngine {
     starts += 1
-    var engine = TaskEngine(
-      settings: TaskSettings(own: ids[i], seed: [UInt8](repeating: UInt8(starts), count: 32)))
+    var settings = TaskSettings(own: ids[i], seed: [UInt8](repeating: UInt8(starts), count: 32))
+    configure(&settings)
+    var engine = TaskEngine(settings: settings)
     for (name, value) in disks[i] { engine.load(name, value) }
     var effects = TaskEffects()
     engine.finishLoading(at: now, into: &effects)
@@ -45,9 +53,17 @@ struct TaskRig {
   }
 
   /// Ends a daemon; the next one has its rows.
-  mutating func restart(_ i: Int) {
+  mutating func restart(_ i: Int, connects: Bool = true) {
+    disconnect(i)
     engines[i] = start(i)
-    connect(i)
+    if connects { connect(i) }
+  }
+
+  mutating func disconnect(_ i: Int) {
+    for other in ids.indices where other != i {
+      call(i) { [ids] in $0.receiveLost(ids[other], at: $1, into: &$2) }
+      call(other) { [ids] in $0.receiveLost(ids[i], at: $1, into: &$2) }
+    }
   }
 
   mutating func connect(_ i: Int) {
@@ -71,6 +87,7 @@ struct TaskRig {
     for row in effects.rows { disks[i][row.name] = row.value }
     mail += effects.mail.map { (i, $0) }
     reached += effects.reach
+    searches += effects.searches
   }
 
   /// Delivers mail until there is none, `times` as often as needed.
@@ -94,8 +111,11 @@ struct TaskRig {
 
   // MARK: what agents do
 
-  mutating func send(_ text: String = "hi", from: Int = 0, to: Int = 1) throws -> String {
-    let request = TaskRequest(to: .peer(ids[to]), rigText(text))
+  mutating func send(_ text: String = "hi", from: Int = 0, to: Int = 1, skill: String? = nil) throws
+    -> String
+  {
+    var request = TaskRequest(to: .peer(ids[to]), rigText(text))
+    if let skill { (request.skillID, request.isMovable) = (skill, true) }
     return try call(from) { engine, now, effects throws(TaskFault) in
       try engine.send(request, at: now, into: &effects)
     }.taskID
@@ -132,6 +152,35 @@ struct TaskRig {
       if news == .end { break }
     }
     return out
+  }
+
+  /// The ids of the tasks that a subscription has to tell.
+  mutating func take(_ subscription: TaskSubscription, at i: Int = 1) -> [String] {
+    read(subscription, at: i).compactMap {
+      if case .task(let task) = $0 { task.taskID } else { nil }
+    }
+  }
+
+  mutating func subscribe(at i: Int = 1, skills: Set<String> = []) throws -> TaskSubscription {
+    let made = try engines[i].subscribeToIncoming()
+    call(i) { $0.setSkills(skills, of: made, at: $1, into: &$2) }
+    return made
+  }
+
+  mutating func exit(_ subscription: TaskSubscription, at i: Int = 1) {
+    call(i) { $0.unsubscribe(subscription, at: $1, into: &$2) }
+  }
+
+  mutating func answer(_ task: String, _ text: String) throws {
+    _ = try call(0) { engine, now, effects throws(TaskFault) in
+      try engine.answer(task, rigText(text), at: now, into: &effects)
+    }
+  }
+
+  /// Whether a task has this status at its sender, with this reason.
+  func hasEnded(_ task: String, _ status: AnycastTaskStatus, _ reason: String) throws -> Bool {
+    let found = try engines[0].task(task)
+    return found.status == status && found.messages.last == TaskRig.said(reason)
   }
 
   /// A reason as an agent reads it.

@@ -4,13 +4,20 @@ internal import Tasks
 
 /// A task that an agent wants done, and what it has heard of it.
 struct TaskJob {
-  enum Ending: Int, CaseIterable {
-    case complete, work, fail, reject, ask, cancel
+  enum Ending {
+    case complete, work, fail, reject, ask, cancel, raise
   }
   let number: Int
-  let from: Int
-  let to: Int
-  let ending: Ending
+  var from: Int
+  /// The first worker.
+  var to: Int
+  var ending: Ending
+  var isBySkill = false
+  /// Daemons whose programs have got it.
+  var workers: Set<Int> = []
+  /// A program exited after it had reported on the task.
+  var isInterrupted = false
+  var endedAt = Instant.distantFuture
   var nextAt: Instant
   var cancelAt: Instant
   var taskID: String?
@@ -21,11 +28,11 @@ struct TaskJob {
   var result: AnycastSubscribeTaskUpdatesResponse?
   var isOver = false
 
-  init(_ number: Int, _ daemons: Int, _ dice: inout SimRandom) {
+  init(_ number: Int, from: Int, to: Int, _ dice: inout SimRandom) {
     self.number = number
-    from = dice.below(daemons)
-    to = dice.below(daemons)
-    ending = dice.pick(Ending.allCases)
+    self.from = from
+    self.to = to
+    ending = dice.pick([.complete, .work, .fail, .reject, .ask, .cancel])
     nextAt = .seconds(1) + .milliseconds(Int64(dice.below(40_000)))
     cancelAt = nextAt + .milliseconds(Int64(dice.below(10_000)))
   }
@@ -35,11 +42,17 @@ struct TaskJob {
 
 /// How far the receiver's agent is with a task.
 struct TaskWork {
+  let job: Int
+  /// The program that does it, and the life of the daemon in which it got the task.
+  var program: Int
+  var life: Int
   var steps: [TaskStep]
   var nextAt: Instant
   var messages = 1
   var isAsking = false
   var reports = 0
+  /// It has made a report, which the daemon may have taken.
+  var hasSpoken = false
 }
 
 enum TaskStep: Equatable {
@@ -75,8 +88,9 @@ extension TaskWorld {
     defer { jobs[index] = job }
     job.nextAt = pause(800)
     guard let taskID = job.taskID else {
-      let request = TaskRequest(to: .peer(daemons[job.to].id), job.message)
-      let made = act(job.from) { engine, now, effects in
+      var request = TaskRequest(to: .peer(daemons[job.to].id), job.message)
+      if job.isBySkill { (request.skillID, request.isMovable) = ("s", true) }
+      let made = act(job.from) { [request] engine, now, effects in
         try? engine.send(request, at: now, into: &effects)
       }
       guard let task = made ?? nil else { return }
@@ -118,6 +132,7 @@ extension TaskWorld {
         }
         if [.completed, .failed, .canceled, .rejected].contains(update.status) {
           job.result = update
+          job.endedAt = min(job.endedAt, now)
         }
       case .end: job.isOver = job.result != nil
       default: outcome.violation = "job \(number): its subscription tells something else"
@@ -137,14 +152,16 @@ extension TaskWorld {
 
   /// Lets a daemon's agent read its inbox, and go on with its tasks.
   mutating func work(_ i: Int) {
-    if daemons[i].incoming == nil, dice.oneIn(10) {
-      daemons[i].incoming = act(i) { engine, _, _ in try? engine.subscribeToIncoming() } ?? nil
-      if daemons[i].engine == nil { daemons[i].incoming = nil }
-    }
-    while let incoming = daemons[i].incoming,
-      case .task(let task)?? = act(i, { $0.next(for: incoming, at: $1, into: &$2) })
-    {
-      take(task, i)
+    for p in daemons[i].programs.indices where daemons[i].programs[p].upAt <= now {
+      if daemons[i].programs[p].incoming == nil, !isStormy || dice.oneIn(10) {
+        daemons[i].programs[p].incoming =
+          act(i) { engine, _, _ in try? engine.subscribeToIncoming() } ?? nil
+      }
+      while let incoming = daemons[i].programs[p].incoming,
+        case .task(let task)?? = act(i, { $0.next(for: incoming, at: $1, into: &$2) })
+      {
+        take(task, i, p)
+      }
     }
     for (id, work) in daemons[i].works.sorted(by: { $0.key < $1.key })
     where !work.steps.isEmpty && !work.isAsking && work.nextAt <= now && daemons[i].engine != nil {
@@ -152,15 +169,22 @@ extension TaskWorld {
     }
   }
 
-  private mutating func take(_ task: AnycastTask, _ i: Int) {
-    if let known = daemons[i].works[task.taskID] {
+  private mutating func take(_ task: AnycastTask, _ i: Int, _ program: Int) {
+    let number = Int(taskText(of: task.messages.first).dropFirst(4)) ?? 0
+    let life = daemons[i].life
+    // A task that returns from another worker begins anew.
+    if task.status == .submitted, daemons[i].works[task.taskID]?.reports ?? 0 > 0 {
+      daemons[i].works[task.taskID] = nil
+    }
+    checkSoleWorker(task, job: number, i, program)
+    jobs[number].workers.insert(i)
+    if var known = daemons[i].works[task.taskID] {
       // An answer, or a task that was not claimed before the daemon ended.
-      if task.messages.count > known.messages, known.isAsking {
-        daemons[i].works[task.taskID]?.isAsking = false
-      }
+      if task.messages.count > known.messages { known.isAsking = false }
+      (known.program, known.life) = (program, life)
+      daemons[i].works[task.taskID] = known
       return
     }
-    let number = Int(taskText(of: task.messages.first).dropFirst(4)) ?? 0
     let note = dice.oneIn(2)
     let steps: [TaskStep] =
       switch jobs[number].ending {
@@ -171,8 +195,11 @@ extension TaskWorld {
       case .reject: [.report(.rejected, note: note)]
       case .ask:
         [.report(.inputRequired, note: true), .report(.working, note: true), .complete]
+      case .raise: note ? [.report(.working, note: false)] : []
       }
-    daemons[i].works[task.taskID] = TaskWork(steps: steps, nextAt: pause(3_000))
+    if jobs[number].ending == .raise { outcome.raises += 1 }
+    daemons[i].works[task.taskID] = TaskWork(
+      job: number, program: program, life: life, steps: steps, nextAt: pause(3_000))
   }
 
   private mutating func step(_ i: Int, _ id: String) {
@@ -195,6 +222,7 @@ extension TaskWorld {
       }
     }
     work.nextAt = pause(3_000)
+    work.hasSpoken = true
     // Unheard: the agent asks again.
     if heard != nil {
       work.steps.removeFirst()
@@ -203,59 +231,5 @@ extension TaskWorld {
       work.messages = (try? daemons[i].engine?.task(id))?.messages.count ?? work.messages
     }
     daemons[i].works[id] = work
-  }
-
-  // MARK: promises
-
-  /// The first promise that was broken, in words.
-  func judge() -> String? {
-    if let violation = outcome.violation { return violation }
-    for job in jobs {
-      if let fault = judge(job) { return "job \(job.number) (\(job.ending)): \(fault)" }
-    }
-    for (i, daemon) in daemons.enumerated() {
-      guard let engine = daemon.engine else { return "daemon \(i) is down" }
-      if engine.waitingLetters > 0 { return "daemon \(i): \(engine.waitingLetters) letters wait" }
-      if engine.openTasks > 0 { return "daemon \(i): \(engine.openTasks) tasks are open" }
-      if engine.counts.damagedRows > 0 { return "daemon \(i): rows are damaged" }
-    }
-    return nil
-  }
-
-  private func judge(_ job: TaskJob) -> String? {
-    guard let id = job.taskID, let result = job.result, job.isOver else {
-      let there = job.taskID.flatMap { try? daemons[job.to].engine?.task($0) }
-      let work = job.taskID.flatMap { daemons[job.to].works[$0] }
-      return
-        "no end was seen, but \(job.seen); there: \(String(describing: there?.status)), \(String(describing: work))"
-    }
-    let works = daemons.flatMap { $0.works.keys }.filter { key in
-      daemons.contains { daemon in
-        (try? daemon.engine?.task(key)).map { taskText(of: $0?.messages.first) }
-          == "job \(job.number)"
-      }
-    }
-    if works.contains(where: { $0 != id }) { return "it was done more than once" }
-    if result.status == .completed, result.artifacts.first?.name != id { return "no artifacts" }
-    let ends = job.seen.filter { [.completed, .failed, .canceled, .rejected].contains($0) }
-    if Set(ends).count != 1 { return "ends: \(ends)" }
-    guard let sent = try? daemons[job.from].engine?.task(id) else { return "its sender lost it" }
-    if job.from == job.to || job.isCanceled { return nil }
-    guard let received = try? daemons[job.to].engine?.task(id) else {
-      return "its receiver lost it"
-    }
-    if sent.status != received.status { return "\(sent.status) here, \(received.status) there" }
-    let texts = (sent.messages.map(taskText), received.messages.map(taskText))
-    // A repeated question and its answer may cross the work that goes on, and the result.
-    if job.ending == .ask ? !Set(texts.0).isSuperset(of: texts.1) : texts.0 != texts.1 {
-      return "messages: \(texts.0) here, \(texts.1) there"
-    }
-    let expected: AnycastTaskStatus =
-      switch job.ending {
-      case .fail: .failed
-      case .reject: .rejected
-      default: .completed
-      }
-    return sent.status == expected ? nil : "\(sent.status), not \(expected)"
   }
 }

@@ -11,6 +11,11 @@ public struct TaskOutcome: Sendable {
   public var tasks = 0
   public var crashes = 0
   public var mails = 0
+  /// Programs that exited, daemons that got a new address, handlers that raised, and tasks that went to another worker.
+  public var exits = 0
+  public var addressChanges = 0
+  public var raises = 0
+  public var moves = 0
 }
 
 /// Two to ten daemons, each with an agent that sends tasks and does those of others, under a seed. Mail is lost, doubled and
@@ -20,13 +25,24 @@ public struct TaskOutcome: Sendable {
 /// Some daemons are behind NATs. Two of those reach each other through one of two relays, which end and come back, too.
 ///
 /// An agent outlives its daemon, and repeats a call that was not answered, as the published SDK does.
+///
+/// Three of four worlds have more faults: programs exit, one of them for good; daemons get new addresses, at a restart or while
+/// they run; handlers raise. Only daemons whose program runs are in the registry: others are dialled where they were last seen.
 public struct TaskWorld {
   struct Daemon {
     var id: PeerID
     var engine: TaskEngine?
     var disk: [String: [UInt8]] = [:]
     var upAt = Instant.zero
-    var incoming: TaskSubscription?
+    /// Counts its starts.
+    var life = 0
+    /// The programs that take tasks in its home; none for a daemon that only asks.
+    var programs = [TaskProgram()]
+    var address = 0
+    /// Addresses of other daemons as it last saw them. They survive a restart.
+    var known: [Int: Int] = [:]
+    /// It has moved a task away from a worker that it could not reach.
+    var hasAbandoned = false
     var watches: [TaskSubscription: Int] = [:]
     /// The agent's work, by task.
     var works: [String: TaskWork] = [:]
@@ -59,6 +75,11 @@ public struct TaskWorld {
   var cut: Set<[Int]> = []
   var relays = [Relay(), Relay()]
   var isStormy = true
+  var isEventful = false
+  /// The worker whose program exits for good, when, and whether its daemon goes with it.
+  var mortal: (daemon: Int, at: Instant, takesDaemon: Bool)?
+  /// Skills that a daemon looks for workers of, and when it has the answer.
+  var searches: [(at: Instant, daemon: Int, skill: String)] = []
   var outcome = TaskOutcome()
   let faults: TaskFaults
 
@@ -83,16 +104,27 @@ public struct TaskWorld {
       daemons.append(Daemon(id: id, isHidden: dice.oneIn(2)))
     }
     if dice.oneIn(3) { for i in daemons.indices where i % 2 == 1 { daemons[i].isUpstream = true } }
-    for number in 0..<dice.within(4...16) { jobs.append(TaskJob(number, count, &dice)) }
+    isEventful = !dice.oneIn(4)
+    if isEventful { cast() }
+    let workers = daemons.indices.filter { !daemons[$0].programs.isEmpty }
+    let askers = daemons.indices.filter { $0 != mortal?.daemon }
+    let raisesOften = isEventful && dice.oneIn(4)
+    for number in 0..<dice.within(raisesOften ? 12...24 : 4...16) {
+      var job = TaskJob(number, from: dice.pick(askers), to: dice.pick(workers), &dice)
+      if raisesOften { (job.from, job.to) = (askers[askers.count - 1], workers[0]) }
+      if isEventful, dice.oneIn(raisesOften ? 2 : 8) { job.ending = .raise }
+      job.isBySkill = isEventful && !daemons[job.from].isUpstream && dice.oneIn(2)
+      jobs.append(job)
+    }
     outcome.tasks = jobs.count
   }
 
   private mutating func run() {
     for i in daemons.indices { start(i) }
     let calm = now + .minutes(1)
-    let end = now + .minutes(15)
+    let end = now + .minutes(240)
     while now < end {
-      now = now + .milliseconds(isStormy ? 100 : 500)
+      now = now + .milliseconds(isStormy ? 100 : isWaiting ? 20_000 : 500)
       if isStormy, now > calm {
         isStormy = false
         cut = []
@@ -100,6 +132,7 @@ public struct TaskWorld {
       if isStormy { storm() }
       for i in daemons.indices where daemons[i].engine == nil && daemons[i].upAt <= now { start(i) }
       deliver()
+      answerSearches()
       for i in daemons.indices {
         guard let engine = daemons[i].engine else { continue }
         if engine.nextTick <= now { act(i) { $0.receiveTick(at: $1, into: &$2) } }
@@ -108,12 +141,21 @@ public struct TaskWorld {
       for index in jobs.indices { drive(index) }
       if !isStormy, isQuiet { break }
     }
+    outcome.moves = jobs.count { job in job.workers.contains { $0 != job.to } }
     outcome.violation = judge()
+  }
+
+  /// Nothing but a timeout or a retry can happen next.
+  private var isWaiting: Bool {
+    wires.isEmpty && searches.isEmpty && now > Instant.zero + .minutes(2)
+      && daemons.allSatisfy { $0.works.values.allSatisfy { $0.steps.isEmpty || $0.isAsking } }
   }
 
   private var isQuiet: Bool {
     wires.isEmpty && jobs.allSatisfy(\.isOver)
-      && daemons.allSatisfy { $0.engine?.waitingLetters == 0 }
+      && daemons.indices.allSatisfy { i in
+        isGone(i) || daemons[i].engine.map { $0.waitingLetters + $0.openTasks } == 0
+      }
   }
 
   // MARK: daemons
@@ -122,6 +164,11 @@ public struct TaskWorld {
     var settings = TaskSettings(
       own: daemons[i].id, seed: (0..<32).map { _ in UInt8(truncatingIfNeeded: dice.next()) })
     settings.faults = faults
+    // Small, so that a few raising handlers fill a sender's share, and timeouts fall within a run.
+    settings.activeTasks = 32
+    (settings.aloneLife, settings.silentLife) = (.minutes(5), .minutes(30))
+    settings.letterLife = .minutes(60)
+    daemons[i].life += 1
     var engine = TaskEngine(settings: settings)
     for (name, value) in daemons[i].disk.sorted(by: { $0.key > $1.key }) {
       engine.load(name, value)
@@ -130,10 +177,11 @@ public struct TaskWorld {
     act(i) { $0.finishLoading(at: $1, into: &$2) }
   }
 
-  private mutating func stop(_ i: Int) {
+  mutating func stop(_ i: Int) {
     outcome.crashes += 1
     daemons[i].engine = nil
-    daemons[i].incoming = nil
+    for p in daemons[i].programs.indices { daemons[i].programs[p].incoming = nil }
+    if isEventful, dice.oneIn(2) { renumber(i) }
     daemons[i].watches = [:]
     daemons[i].upAt = now + .milliseconds(Int64(dice.within(100...4_000)))
     for other in daemons.indices where other != i {
@@ -163,13 +211,14 @@ public struct TaskWorld {
       return nil
     }
     for mail in effects.mail { send(mail, from: i) }
+    for skill in effects.searches { searches.append((now + .milliseconds(500), i, skill)) }
     for peer in effects.reach { connect(i, peer) }
     return result
   }
 
   // MARK: the network
 
-  private func isLinked(_ a: Int, _ b: Int) -> Bool {
+  func isLinked(_ a: Int, _ b: Int) -> Bool {
     let pair = [min(a, b), max(a, b)]
     return daemons[a].engine != nil && daemons[b].engine != nil && !cut.contains(pair)
       && (!needsRelay(a, b) || relays.contains { $0.carries.contains(pair) })
@@ -195,16 +244,20 @@ public struct TaskWorld {
   }
 
   /// Both daemons notice that their connection has ended.
-  private mutating func lose(_ a: Int, _ b: Int) {
+  mutating func lose(_ a: Int, _ b: Int) {
     let ids = (daemons[a].id, daemons[b].id)
     act(a) { $0.receiveLost(ids.1, at: $1, into: &$2) }
     act(b) { $0.receiveLost(ids.0, at: $1, into: &$2) }
   }
 
-  private mutating func connect(_ i: Int, _ peer: PeerID) {
+  mutating func connect(_ i: Int, _ peer: PeerID) {
     guard let other = daemons.firstIndex(where: { $0.id == peer }) else { return }
     findWay(i, other)
-    guard isLinked(i, other) else { return }
+    guard isLinked(i, other),
+      isRegistered(other) || daemons[i].known[other] == daemons[other].address
+    else { return }
+    daemons[i].known[other] = daemons[other].address
+    daemons[other].known[i] = daemons[i].address
     act(i) { $0.receiveConnected(peer, at: $1, into: &$2) }
     act(other) { [id = daemons[i].id] in $0.receiveConnected(id, at: $1, into: &$2) }
   }
@@ -237,7 +290,9 @@ public struct TaskWorld {
       let from = daemons[wire.from].id
       for bytes in wire.envelopes {
         guard var envelope = try? AnycastEnvelope(decoding: bytes) else { continue }
-        if daemons[wire.from].isUpstream || daemons[wire.to].isUpstream { envelope.sequence = 0 }
+        if daemons[wire.from].isUpstream || daemons[wire.to].isUpstream {
+          (envelope.sequence, envelope.attempt) = (0, 0)
+        }
         let isCopy = daemons[wire.to].seen.contains(envelope.envelopeID)
         if daemons[wire.to].isUpstream, isCopy { continue }
         let heard = act(wire.to) { [envelope] in
@@ -264,5 +319,6 @@ public struct TaskWorld {
       if daemons[i].engine != nil { stop(i) }
     }
     if dice.oneIn(100) { endRelay(dice.below(relays.count)) }
+    if isEventful { upset() }
   }
 }

@@ -7,6 +7,10 @@ struct TaskBench {
   struct Cell: Encodable {
     /// Tasks that are open at a time.
     let atOnce: Int
+    /// Tasks that the daemons had done before; nil: not controlled.
+    var after: Int?
+    /// `tasksPerS` over that of the daemons with fewer tasks behind them.
+    var ratio: Double?
     /// Medians over the rounds.
     var tasksPerS: Double
     /// Processor time of each daemon for one task.
@@ -60,7 +64,7 @@ struct TaskBench {
     defer { worker.child.end() }
     let asker = try Daemon(options, in: folder, "a", others: worker.address)
     defer { asker.child.end() }
-    return try [1, 64].map { atOnce in
+    let fresh = try [1, 64].map { atOnce in
       let count = (atOnce == 1 ? 500 : 5_000) / (options.quick ? 5 : 1)
       _ = try visit(asker, worker, count / 5, atOnce, folder)
       QuietMachine.wait(seconds: options.quietWait)
@@ -72,7 +76,45 @@ struct TaskBench {
       say("\(atOnce) at a time: \(Show.count(cell.tasksPerS)) tasks/s")
       return cell
     }
+    return fresh + (try aged(in: folder))
   }
+
+  /// Compares daemons that have done 30,000 tasks with ones that have done 1,000, in alternating rounds. The young pair is new
+  /// in each round.
+  private func aged(in folder: URL) throws -> [Cell] {
+    let (few, many, count, atOnce) = (1_000, 30_000, 2_000, 64)
+    let worker = try Daemon(options, in: folder, "ow", others: "")
+    defer { worker.child.end() }
+    let asker = try Daemon(options, in: folder, "oa", others: worker.address)
+    defer { asker.child.end() }
+    _ = try visit(asker, worker, many, atOnce, folder)
+    QuietMachine.wait(seconds: options.quietWait)
+    var isQuiet = true
+    let rounds = try (0..<(options.quick ? 5 : 9)).map { round in
+      let youngWorker = try Daemon(options, in: folder, "w\(round)", others: "")
+      defer { youngWorker.child.end() }
+      let youngAsker = try Daemon(options, in: folder, "a\(round)", others: youngWorker.address)
+      defer { youngAsker.child.end() }
+      _ = try visit(youngAsker, youngWorker, few, atOnce, folder)
+      let foreign = ForeignWork(own: [asker, worker, youngAsker, youngWorker].map(\.child.id))
+      defer { isQuiet = isQuiet && foreign.isLittle }
+      return [
+        try visit(youngAsker, youngWorker, count, atOnce, folder),
+        try visit(asker, worker, count, atOnce, folder),
+      ]
+    }
+    let ratio = median(rounds.map { $0[1].rate / $0[0].rate })
+    say("after \(Show.count(Double(many))) tasks: \(Self.text(ratio)) of the rate after 1 000")
+    return [few, many].enumerated().map { side, after in
+      Cell(
+        atOnce: atOnce, after: after, ratio: side == 1 ? ratio : nil,
+        tasksPerS: median(rounds.map { $0[side].rate }),
+        askerUs: median(rounds.map { $0[side].asker }),
+        workerUs: median(rounds.map { $0[side].worker }), quiet: isQuiet)
+    }
+  }
+
+  private static func text(_ ratio: Double) -> String { String(format: "%.2f", ratio) }
 
   private func visit(
     _ asker: Daemon, _ worker: Daemon, _ count: Int, _ atOnce: Int, _ folder: URL
@@ -99,10 +141,15 @@ struct TaskBench {
   static func table(_ cells: [Cell]) -> Table {
     var table = Table(
       title: "Tasks",
-      columns: ["at a time", "tasks/s", "asker's daemon, CPU us/task", "worker's daemon"])
+      columns: [
+        "at a time", "after tasks", "tasks/s", "ratio", "asker's daemon, CPU us/task",
+        "worker's daemon",
+      ])
     for cell in cells {
       table.rows.append([
-        "\(cell.atOnce)" + (cell.quiet ? "" : " ~"), Show.count(cell.tasksPerS),
+        "\(cell.atOnce)" + (cell.quiet ? "" : " ~"),
+        cell.after.map { Show.count(Double($0)) } ?? "",
+        Show.count(cell.tasksPerS), cell.ratio.map(text) ?? "",
         Show.count(cell.askerUs), Show.count(cell.workerUs),
       ])
     }

@@ -119,10 +119,12 @@ class World(contextlib.ExitStack):
             )
         return self.enter_context(agent)
 
-    def sidecar(self, variables: dict[str, str] | None = None, **settings: str) -> tuple[Daemon, Callable[..., Any]]:
+    def sidecar(
+        self, variables: dict[str, str] | None = None, net: Net | None = None, **settings: str
+    ) -> tuple[Daemon, Callable[..., Any]]:
         """Returns a daemon, and a function that calls it with a method's name and the request's fields."""
         with mock.patch.dict(os.environ, variables or {}):
-            daemon = Daemon(self.a.bin, settings)
+            daemon = Daemon(self.a.bin, settings, net)
         self.callback(daemon.end)
         channel = self.enter_context(grpc.insecure_channel(daemon.calls, [("grpc.enable_http_proxy", 0)]))
         return daemon, lambda name, timeout=8, **fields: method(channel, name)(
@@ -278,6 +280,13 @@ def new_address(world: World) -> None:
         BOOTSTRAP_PEERS=f"/ip4/{NODE}/tcp/4001/p2p/{world.peer}",
     )
     call("SetAgentCard", card=cards.AgentCard(name="moving", skills=[cards.Skill(id="moving")]))
+    # The worker cannot dial this asker: it has to come back by itself.
+    worker, work = world.sidecar(net=world.node.far, LISTEN_ADDRS=f"/ip4/{NODE}/tcp/0")
+    ask = world.sidecar()[1]
+    ask("ConnectPeer", peer_id=worker.id, addresses=[worker.address])
+    task = ask("SendTask", peer_id=worker.id, message=models.Message()).task.task_id
+    assert poll(10, lambda: not failure(lambda: work("UpdateTaskStatus", task_id=task, status="TASK_STATUS_WORKING")))
+    assert poll(10, lambda: ask("GetTask", task_id=task).task.status == models.TASK_STATUS_WORKING)
     to_idle.send(b"before", timeout=30)
     is_ready = poll(20, lambda: is_registered(OWN) and RESERVED in daemon.log())
     world.report.check("before the change all are connected", is_ready and idle.receive(30) == b"before")
@@ -286,7 +295,9 @@ def new_address(world: World) -> None:
     ip("address", "add", f"{NEXT_OWN}/24", "dev", "moving")
     began = time.monotonic()
     to_idle.send(b"after", timeout=30)
+    work("CompleteTask", task_id=task)
     waiting = {
+        "an open task": lambda: ask("GetTask", task_id=task).task.status == models.TASK_STATUS_COMPLETED,
         "an idle reader": lambda: idle.receive(0.1),
         "an agent that keeps posting": lambda: [busy.post(b"more"), from_busy.receive(0.1)][1],
         "the sidecar's registration": lambda: is_registered(NEXT_OWN),

@@ -66,6 +66,7 @@ TESTS = [
     ("p2p-webtransport", ["p2p_webtransport.py"], (180, 180), "WebTransport with kubo and Chromium; certificates rotate"),
     ("p2p-hostile", ["p2p_hostile.py"], (120, 120), "garbage, stalls and 10,000 streams: others' pings, and memory"),
     ("task-storm", ["task_storm.py"], (120, 3600), "tasks over relays while daemons and relays are killed: each ends once"),
+    ("task-ends", ["task_ends.py"], (240, 240), "tasks end when programs exit, daemons restart and handlers raise"),
     ("task-artifact", ["task_artifact.py"], (60, 300), "1 GiB from agent to agent, and both daemons stay small"),
     ("sidecar", ["sidecar.py"], (60, 60), "agentanycast 0.7.3 over agentanycastd: tasks, skills, streams, commands"),
     ("anycast-examples", ["anycast_examples.py"], (120, 600),

@@ -6,6 +6,8 @@ import TestKit
 struct TaskRuns {
   private static let plants: [(name: String, fault: TaskFaults)] = [
     ("rows-forgotten", .rowsForgotten), ("unordered", .unordered), ("copies-taken", .copiesTaken),
+    ("no-reconnect", .noReconnect), ("assigned-recalled", .assignedRecalled),
+    ("never-parked", .neverParked),
   ]
   private var seed: UInt64 = 1
   private var seeds: UInt64 = 1_000
@@ -36,6 +38,7 @@ struct TaskRuns {
       faults = found.fault
     }
     var (tasks, crashes, mails) = (0, 0, 0)
+    var (exits, addressChanges, raises, moves) = (0, 0, 0, 0)
     for n in seed..<seed + seeds {
       let outcome = TaskWorld.run(seed: n, daemons: daemons, faults: faults)
       if let violation = outcome.violation {
@@ -48,7 +51,14 @@ struct TaskRuns {
       tasks += outcome.tasks
       crashes += outcome.crashes
       mails += outcome.mails
+      exits += outcome.exits
+      addressChanges += outcome.addressChanges
+      raises += outcome.raises
+      moves += outcome.moves
     }
-    print("tasks, \(seeds) seeds: \(tasks) tasks, \(crashes) crashes, \(mails) mails, 0 violations")
+    print(
+      "tasks, \(seeds) seeds: \(tasks) tasks, \(crashes) crashes, \(exits) exits, "
+        + "\(addressChanges) new addresses, \(raises) raising handlers, \(moves) tasks moved, "
+        + "\(mails) mails, 0 violations")
   }
 }

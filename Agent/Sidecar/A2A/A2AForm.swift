@@ -171,7 +171,8 @@ enum A2AForm: String {
     switch name {
     case "SUBMITTED": .submitted
     case "WORKING": .working
-    case "INPUT_REQUIRED", "AUTH_REQUIRED": .inputRequired
+    case "INPUT_REQUIRED": .inputRequired
+    case "AUTH_REQUIRED": .authRequired
     case "COMPLETED": .completed
     case "FAILED": .failed
     case "CANCELED", "CANCELLED": .canceled

@@ -1,5 +1,6 @@
 internal import Base
 internal import TaskMessages
+internal import Tasks
 internal import WellKnownMessages
 
 /// The tasks that callers over HTTP and gRPC have begun, and the rules by which they see and change them. A value: the host
@@ -76,7 +77,7 @@ struct A2AService {
     if entry.status.isTerminal {
       throw A2AFault(.unsupported, "the task has ended; it takes no more messages")
     }
-    if entry.status != .inputRequired {
+    if !entry.status.awaitsSender {
       throw A2AFault(.unsupported, "the agent works on the task; it takes messages when it asks")
     }
     message.contextID = entry.contextID
