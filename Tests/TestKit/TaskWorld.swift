@@ -165,7 +165,8 @@ public struct TaskWorld {
       own: daemons[i].id, seed: (0..<32).map { _ in UInt8(truncatingIfNeeded: dice.next()) })
     settings.faults = faults
     // Small, so that a few raising handlers fill a sender's share, and timeouts fall within a run.
-    settings.activeTasks = 32
+    // AgentAnycast's daemon has no share: it would drop the copies of a task that had found no space.
+    if !daemons[i].isUpstream { settings.activeTasks = 32 }
     (settings.aloneLife, settings.silentLife) = (.minutes(5), .minutes(30))
     settings.letterLife = .minutes(60)
     daemons[i].life += 1

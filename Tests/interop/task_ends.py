@@ -188,7 +188,7 @@ async def raising(s: Scene) -> None:
         await task.complete([{"name": "good", "parts": []}])
 
     loop = asyncio.get_running_loop()
-    loop.set_exception_handler(lambda loop, c: "is down" in str(c.get("exception")) or loop.default_exception_handler(c))
+    loop.set_exception_handler(lambda _, c: "is down" in str(c.get("exception")) or loop.default_exception_handler(c))
     await s.worker(s.daemon(), work)
     await asyncio.gather(*[s.send(26, "bad") for _ in range(50)])
     got = await results(await s.send(1), 20)
@@ -272,7 +272,7 @@ async def allowed_peers(s: Scene) -> None:
     stranger = await s.enter_async_context(Node(card=AgentCard(name="stranger"), daemon_addr=s.daemon().calls))
     handle = await stranger.send_task(words("x"), skill=s.skill)
     got = await results([handle, *await s.send(1)], 10)
-    s.check("only a listed peer's task reaches the agent", got == ["rejected", "listed"] and len(program.tasks) == 1, got)
+    s.check("only a listed peer's task is done", got == ["rejected", "listed"] and len(program.tasks) == 1, got)
     told = await stranger.send_task({}, skill=s.skill, metadata={"status_of_task": handle.task_id})
     reason = "".join(part.text for artifact in told.artifacts for part in artifact.parts)
     s.check("the stranger learns why", "allowed_peers" in reason, reason)
