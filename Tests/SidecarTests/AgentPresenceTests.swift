@@ -6,7 +6,8 @@ import Testing
 
 @Suite("Whose card a daemon shows", .timeLimit(.minutes(1)))
 struct AgentPresenceTests {
-  private let (first, second) = (card("a"), card("b"))
+  private let first = card("a")
+  private let second = card("b")
   private let asker = AnycastAgentCard(name: "asker")
   private let start = Instant.zero
   private let later = Instant.zero + .seconds(Limits.taskWithdrawSeconds)
