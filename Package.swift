@@ -92,6 +92,7 @@ let package = Package(
   targets: [
     // Clib: module maps and shims, the reason beside every line there.
     .target(name: "CSys", path: "Clib/CSys"),
+    .target(name: "CJanitor", path: "Clib/CJanitor"),
     .target(
       name: "CCommit", path: "Clib/CCommit",
       cSettings: [.define("POSTHOUSE_COMMIT", to: "\"\(commit)\"")]),
@@ -158,10 +159,10 @@ let package = Package(
     room("Grpc", "Transport/Grpc", ["Base", "Codec", "GrpcMessages", "Report", "Loop", "Http"]),
     room("Mcp", "Transport/Mcp", ["Base", "Json", "Http"]),
     adapter("Pipes", "Transport/Pipes", ["Base", "Report"]),
-    adapter("Quic", "Transport/Quic", ["Base", "Loop", "CNgtcp2"]),
+    adapter("Quic", "Transport/Quic", ["Base", "Loop", "CNgtcp2", "CLibssl"]),
     adapter("Http3", "Transport/Http3", ["Base", "Loop", "Http", "Grpc", "Quic", "CNghttp3"]),
     room("P2P", "Transport/P2P", ["Base", "Digest", "BaseCrypto", "Codec"]),
-    room("P2PHost", "Transport/P2PHost", ["Base", "BaseCrypto", "Loop", "P2P", "Quic"]),
+    room("P2PHost", "Transport/P2PHost", ["Base", "BaseCrypto", "Loop", "P2P", "Quic", "Http3"]),
 
     // Registry: who can do what.
     room("Registry", "Registry/Registry", ["Base", "Digest", "Codec"]),
@@ -302,11 +303,11 @@ let package = Package(
       [
         "Base", "Digest", "BaseCrypto", "Report", "Settings", "Codec", "GrpcMessages",
         "RegistryMessages", "TaskMessages", "WellKnownMessages", "Loop", "Http", "Grpc", "P2P",
-        "P2PHost", "AgentStore", "AgentKit", "Tasks", "Json", "Mcp", "Pipes",
+        "Tls", "P2PHost", "AgentStore", "AgentKit", "Tasks", "Json", "Mcp", "Pipes",
       ]),
     program(
       "agentanycastd", "Agent/agentanycastd",
-      ["Base", "Report", "Loop", "Pipes", "Sidecar", "CCommit"], cold: true),
+      ["Base", "Report", "Loop", "Pipes", "Sidecar", "CCommit", "CJanitor"], cold: true),
     adapter("AgentABI", "Agent/AgentABI", ["AgentKit"]),
     room(
       "Tasks", "Agent/Tasks",

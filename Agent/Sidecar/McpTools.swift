@@ -14,12 +14,22 @@ final class McpTools: @unchecked Sendable {
   private let calls: TaskCalls
   private let tasks: TaskHost
   private let directory: Directory
+  /// The callers are on this machine, so that their URLs may be private.
+  private var isLocal = true
+  private var handles = TaskHandles(key: [], caller: .anonymous)
 
   init(_ nodes: NodeCalls, _ calls: TaskCalls, _ tasks: TaskHost, _ directory: Directory) {
     self.nodes = nodes
     self.calls = calls
     self.tasks = tasks
     self.directory = directory
+  }
+
+  /// The same tools for one caller of the MCP port.
+  func serving(_ handles: TaskHandles, isLocal: Bool) -> McpTools {
+    let tools = McpTools(nodes, calls, tasks, directory)
+    (tools.handles, tools.isLocal) = (handles, isLocal)
+    return tools
   }
 
   static let engine = McpEngine(
@@ -42,7 +52,8 @@ final class McpTools: @unchecked Sendable {
         "send_task", "Gives an agent a task. It is answered later: ask get_task_status.",
         [
           McpParameter(
-            "target", "The agent's peer id, a skill, or the URL of an A2A agent.", isRequired: true),
+            "target", "The agent's peer id or DID, a skill, or the URL of an A2A agent.",
+            isRequired: true),
           McpParameter("message", "What the agent shall do, in words.", isRequired: true),
           McpParameter("by_skill", "True: the target is a skill, whatever it looks like.", .flag),
         ]),
@@ -59,7 +70,12 @@ final class McpTools: @unchecked Sendable {
     ])
 
   /// Does what the engine has checked.
-  func call(_ tool: String, _ arguments: McpArguments, _ done: @escaping (McpResult) -> Void) {
+  func call(_ tool: String, _ arguments: McpArguments, _ answer: @escaping (McpResult) -> Void) {
+    let done = { (result: McpResult) in
+      let isOk = if case .text = result { true } else { false }
+      SidecarMetrics.shared.countTool(tool, isOk: isOk)
+      answer(result)
+    }
     func text(_ name: String) -> String { arguments.text(name) ?? "" }
     switch tool {
     case "get_node_info": done(.json(nodeInfo))
@@ -98,7 +114,7 @@ final class McpTools: @unchecked Sendable {
 
   private func card(_ peer: String, _ done: @escaping (McpResult) -> Void) {
     let wanted = peer.isEmpty || peer == "self" ? nodes.info.peerID : peer
-    nodes.card(wanted) { answer in
+    nodes.card(wanted, isLocal: isLocal) { answer in
       done(
         answer.result { response in
           let card = response.card ?? AnycastAgentCard()
@@ -147,22 +163,22 @@ final class McpTools: @unchecked Sendable {
   ) {
     var request = AnycastSendTaskRequest(message: AnycastMessage(asking: message))
     let mode: String
-    if !isSkill, target.hasPrefix("http://") || target.hasPrefix("https://") {
-      (request.target, mode) = (.url(target), "http_bridge")
-    } else if !isSkill, (try? PeerID(target)) != nil {
-      (request.target, mode) = (.peerID(target), "direct")
-    } else {
-      (request.target, mode) = (.skillID(target), "anycast")
+    do throws(GrpcError) {
+      let read = try McpTarget.read(target, isSkill: isSkill)
+      (request.target, mode) = (read.target, read.mode)
+    } catch {
+      return done(.failure(error.message))
     }
     calls.send(
-      request,
-      TaskCalls.SendAnswer { answer in
+      request, isLocal: isLocal,
+      TaskCalls.SendAnswer { [handles] answer in
         done(
           answer.result { response in
             let task = response.task ?? AnycastTask()
             return .object(
               [
-                ("task_id", .string(task.taskID)), ("status", .string(task.statusName)),
+                ("task_id", .string(handles.handle(of: task.taskID))),
+                ("status", .string(task.statusName)),
                 ("target", .string(target)), ("mode", .string(mode)),
               ] + (mode == "anycast" ? [("skill", .string(target))] : []))
           })
@@ -170,17 +186,26 @@ final class McpTools: @unchecked Sendable {
   }
 
   private func status(_ id: String, _ done: @escaping (McpResult) -> Void) {
-    let found = tasks.run { engine, _, _ throws(TaskFault) in try engine.task(id) }
-    guard case .success(let task) = found else { return done(.failure("no such task: \(id)")) }
+    let found = handles.taskID(of: id).map { taskID in
+      tasks.run { engine, _, _ throws(TaskFault) in try engine.task(taskID) }
+    }
+    guard case .success(let task)? = found else { return done(.failure("no such task: \(id)")) }
     var members: [(name: String, value: JsonValue)] = [
       ("task_id", .string(id)), ("status", .string(task.statusName)),
     ]
     if let note = task.note, !note.isEmpty { members.append(("message", .string(note))) }
     if !task.artifacts.isEmpty {
-      let all = task.artifacts.map { artifact in
-        JsonValue.object([
+      let all = task.artifacts.map { artifact -> JsonValue in
+        var members: [JsonMember] = [
           ("name", .string(artifact.name)), ("parts", .array(artifact.parts.map(\.json))),
-        ])
+        ]
+        members += A2AForm.annex(.artifact, of: artifact.parts).sorted { $0.key < $1.key }
+          .map { (name: $0.key, value: $0.value) }
+        let metadata = artifact.parts.map(\.a2aMetadata)
+        if metadata.contains(where: { !$0.isEmpty }) {
+          members.append(("part_metadata", .array(metadata.map { .keyed($0) })))
+        }
+        return JsonValue.object(members)
       }
       members += [
         ("artifact_count", .integer(Int64(all.count))),

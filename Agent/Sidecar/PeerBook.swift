@@ -8,7 +8,8 @@ internal import RegistryMessages
 /// The peers that this daemon is connected to, and the ways to others. Lives on its host's loop.
 final class PeerBook: @unchecked Sendable {
   struct Peer {
-    /// Both sides may have dialled. The first one is used that needs no relay.
+    /// Both sides may have dialled. The first one is used that needs no relay. A connection that comes seconds after the others
+    /// goes first: the peer has restarted or moved, and they are dead.
     var links: [PeerLink]
     /// Wall time.
     var since: Instant
@@ -31,11 +32,17 @@ final class PeerBook: @unchecked Sendable {
   /// Finds a peer of which nobody has said where it is.
   var search: ((PeerID) -> [Multiaddr])?
 
-  init(_ host: PeerHost, _ web: WebClient) {
+  init(_ host: PeerHost, _ web: OutboundClient) {
     self.host = host
     names = Identities(web, host.loop)
-    host.onPeer = { [unowned self] link in add(link) }
-    host.onLost = { [unowned self] link, _ in remove(link) }
+    host.onPeer = { [unowned self] link in
+      SidecarMetrics.shared.countOpened(link)
+      add(link)
+    }
+    host.onLost = { [unowned self] link, _ in
+      SidecarMetrics.shared.countClosed(link)
+      remove(link)
+    }
     host.onIdentify = { [unowned self] link in
       if let peer = link.peer, let said = link.identify?.addresses { remember(peer, at: said) }
     }
@@ -55,10 +62,9 @@ final class PeerBook: @unchecked Sendable {
     if peers[id] == nil {
       peers[id] = Peer(links: [link], since: host.loop.now.wall)
       onConnected?(id, link)
-    } else {
-      if peers[id]?.links.contains(where: { $0 === link }) == false {
-        peers[id]?.links.append(link)
-      }
+    } else if let known = peers[id], !known.links.contains(where: { $0 === link }) {
+      let isLate = known.since + .seconds(2) < host.loop.now.wall
+      peers[id]?.links.insert(link, at: isLate ? 0 : known.links.count)
     }
   }
 

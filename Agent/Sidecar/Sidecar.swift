@@ -18,6 +18,7 @@ public final class Sidecar: @unchecked Sendable {
   private let server: GrpcServer
   private let host: PeerHost
   private let tasks: TaskHost
+  private let programs: AgentPrograms
   private let directory: Directory
   private let neighbours: Neighbours?
   private let proxy: McpProxy?
@@ -38,6 +39,8 @@ public final class Sidecar: @unchecked Sendable {
     if settings.calls.isServed {
       throw Fault(.conflict, "\(settings.calls): another daemon listens there")
     }
+    let bridgeAccess = settings.bridge == nil ? nil : try PortAccess(settings.bridgeFiles, log)
+    let toolsAccess = settings.tools == nil ? nil : try PortAccess(settings.toolsFiles, log)
     // Its lock comes first: of two daemons that start together, only one makes the key.
     let store = try TaskStore(directory: settings.storePath)
     let identity = try KeyFile.open(settings.keyPath)
@@ -52,7 +55,8 @@ public final class Sidecar: @unchecked Sendable {
     self.host = host
     host.proxies = .current
     host.pingInterval = Self.pingInterval
-    let book = PeerBook(host, web)
+    let outbound = OutboundClient(settings.outbound, web, proxies: .current, on: loop)
+    let book = PeerBook(host, outbound)
     let cards = CardExchange(book)
     let directory = try Directory(settings, book, cards, log)
     self.directory = directory
@@ -61,13 +65,14 @@ public final class Sidecar: @unchecked Sendable {
     self.tasks = tasks
     server = GrpcServer(loops: [loop], settings: Self.patient)
     neighbours = settings.isFoundNearby ? Neighbours(settings, book, log) : nil
-    let calls = NodeCalls(settings, book, cards, startedAt: loop.call { loop.now.wall } ?? .zero)
+    programs = try Self.recallPrograms(store, tasks, directory, host.id)
+    let startedAt = loop.call { loop.now.wall } ?? .zero
+    let calls = NodeCalls(settings, book, cards, programs, startedAt: startedAt)
     if settings.registers { calls.onCard = { directory.register($0) } }
-    calls.isServed = { tasks.isServed }
+    calls.onToolSkills = { tasks.setToolSkills($0) }
     calls.register(on: server)
-    let caller = A2ACaller(tasks, web, loop, log)
-    let taskCalls = TaskCalls(tasks, book, cards, directory, caller)
-    taskCalls.isTool = { calls.isTool($0) }
+    let caller = A2ACaller(tasks, outbound, outageLife: settings.queueLife, log)
+    let taskCalls = TaskCalls(tasks, book, cards, directory, programs, caller)
     taskCalls.register(on: server)
     proxy = settings.proxied.isEmpty ? nil : McpProxy(settings.proxied, calls, tasks, log)
     health.register(on: server)
@@ -80,8 +85,8 @@ public final class Sidecar: @unchecked Sendable {
     for address in loop.call({ host.addresses }) ?? [] {
       announce("LISTEN_ADDR=\(address)/p2p/\(host.id)")
     }
-    try serve(settings, book, cards)
-    try serve(McpTools(calls, taskCalls, tasks, directory), settings)
+    try serve(settings, book, cards, bridgeAccess)
+    try serve(McpTools(calls, taskCalls, tasks, directory), settings, toolsAccess)
     try serve(settings.calls)
     log.info("serving", ["peer": .of(host.id), "calls": .of(settings.calls)])
   }
@@ -104,9 +109,26 @@ public final class Sidecar: @unchecked Sendable {
     cards.onCard = { store.keep(.card, of: $0, $1?.encoded()) }
   }
 
+  /// The card of the program that served last stays known: the SDK subscribes again after a restart, and sends no card.
+  private static func recallPrograms(
+    _ store: TaskStore, _ tasks: TaskHost, _ directory: Directory, _ own: PeerID
+  ) throws(Fault) -> AgentPrograms {
+    var card: AnycastAgentCard?
+    try store.load(.servedCard) { peer, bytes in
+      guard peer == own else { return store.keep(.servedCard, of: peer, nil) }
+      card = try? AnycastAgentCard(decoding: bytes)
+    }
+    if card?.skills.isEmpty == false { _ = tasks.loop.call { directory.withdrawStale() } }
+    let programs = AgentPrograms(tasks, servedCard: card)
+    programs.onServedCard = { store.keep(.servedCard, of: own, $0.encoded()) }
+    return programs
+  }
+
   /// An agent that is busy with its work answers no pings; one that ended closes its socket.
   private static var patient: Http2Settings {
     var settings = Http2Settings()
+    // The SDK holds a stream for each open task; at the limit, its next call would wait without end.
+    settings.maximumStreams += Limits.taskSubscriptions
     settings.keepalive = .minutes(60)
     settings.keepaliveTimeout = .minutes(60)
     settings.stallTimeout = .minutes(60)
@@ -132,11 +154,13 @@ public final class Sidecar: @unchecked Sendable {
         tasks.receiveLost(peer)
         bootstrap.receiveLost(peer)
       }
+      book.host.onCertificateRotation = { calls.refresh() }
       tasks.onMissing = { directory.locate($0) }
+      tasks.onSearch = { directory.reachWorkers(with: $0, $1) }
       tasks.begin()
     }
     try listen(settings)
-    _ = loop.call { [neighbours, log] in
+    _ = loop.call { [neighbours, tasks, log] in
       neighbours?.begin()
       bootstrap.begin()
       AddressWatch(on: book.host.loop) {
@@ -144,6 +168,7 @@ public final class Sidecar: @unchecked Sendable {
         book.host.tellPeers()
         calls.refresh()
         neighbours?.receiveAddressChange()
+        tasks.receiveAddressChange()
       }
     }
   }
@@ -161,24 +186,24 @@ public final class Sidecar: @unchecked Sendable {
 
   /// Serves what is switched on over HTTP.
   private func serve(
-    _ settings: SidecarSettings, _ book: PeerBook, _ cards: CardExchange
+    _ settings: SidecarSettings, _ book: PeerBook, _ cards: CardExchange, _ access: PortAccess?
   ) throws(Fault) {
     do throws(SocketError) {
-      if let place = settings.bridge {
+      if let place = settings.bridge, let access {
         let sender =
           settings.webhooks.isEmpty
           ? nil : A2AHookSender(settings.webhooks, web, loop, log)
         let desk = A2ADesk(tasks, book.host, sender)
         let calls = GrpcServer(loops: [loop])
-        A2AGrpc.register(desk, on: calls)
+        A2AGrpc.register(desk, access, on: calls)
         let server = HttpServer(
           loops: [loop], grpcCalls: { calls.makeCall(on: $0) }, bodyBytes: Limits.anycastBodyBytes
         ) { _ in
           HttpBridge(
-            desk, cards, place: settings.bridgePlace,
+            desk, cards, access, place: settings.bridgePlace, cardVersion: settings.cardVersion,
             document: DidDocument.served(settings.webName, book.host.id))
         }
-        let listener = try server.listen(place)
+        let listener = try access.listen(server, at: place, on: loop)
         log.info("A2A over HTTP", ["address": .of(listener.endpoint)])
       }
       if let place = settings.anp {
@@ -199,13 +224,17 @@ public final class Sidecar: @unchecked Sendable {
   }
 
   /// Serves tools for models, and starts the server whose tools are proxied.
-  private func serve(_ tools: McpTools, _ settings: SidecarSettings) throws(Fault) {
+  private func serve(_ tools: McpTools, _ settings: SidecarSettings, _ access: PortAccess?)
+    throws(Fault)
+  {
     do throws(SocketError) {
-      if let place = settings.tools {
+      if let place = settings.tools, let access {
+        // Ed25519 signs deterministically, and this text is signed for nobody else.
+        let key = host.identity.sign(Array("key of the MCP port's task handles".utf8))
         let server = HttpServer(loops: [loop], bodyBytes: McpHttp.bodyBytes) { _ in
-          McpHttp(McpTools.engine, tools.call)
+          McpPort(tools, access, handleKey: key)
         }
-        let listener = try server.listen(place)
+        let listener = try access.listen(server, at: place, on: loop)
         log.info("MCP over HTTP", ["address": .of(listener.endpoint)])
       }
     } catch {
@@ -240,6 +269,8 @@ public final class Sidecar: @unchecked Sendable {
     neighbours?.close()
     proxy?.close()
     health.setAll(.notServing)
+    _ = loop.call { [programs] in programs.close() }
+    tasks.flush()
     server.closeAll(.unavailable, "the daemon ends")
     let host = host
     // The second turn begins when what was written in the first one has left.

@@ -25,15 +25,36 @@ enum SidecarSchema {
       key(
         "abandoned_task_ttl", .duration, "1h",
         "How long a task stays open whose agent took it and has gone."),
+      key(
+        "silent_task_ttl", .duration, "720h",
+        "How long a task stays open while its agent runs and reports nothing."),
+      key(
+        "allowed_peers", .list, "*", "Peers that may send tasks: peer ids or did:keys; *: all.",
+        "--allowed-peers", "PEERS"),
       key("enable_mdns", .boolean, "true", "Find agents on the same network."),
       key("enable_relay_client", .boolean, "true", "Be reached through relays."),
       key(
         "enable_hole_punching", .boolean, "true",
         "Replace relayed connections by direct ones."),
       key("enable_quic", .boolean, "true", "Listens at the addresses of QUIC, too."),
+      key(
+        "enable_webtransport", .boolean, "false",
+        "Listen over WebTransport, too: on the UDP ports of QUIC, unless listen_addrs has others.",
+        "--enable-webtransport", "BOOLEAN"),
       key("transport", .string, "", "libp2p or auto.", "--transport", "NAME"),
       key("namespace", .string, "default", "Taken, without an effect.", "--namespace", "NAME"),
-    ] + anycastKeys)
+    ] + anycastKeys + portKeys("bridge") + portKeys("mcp"))
+
+  private static func portKeys(_ table: String) -> [SettingKey] {
+    [
+      key(
+        "\(table).tls_cert", .string, "", "The port's certificate chain: it then speaks only TLS."),
+      key("\(table).tls_key", .string, "", "The key of that certificate."),
+      key(
+        "\(table).tokens_file", .string, "",
+        "A file with lines of NAME TOKEN: the port then requires one of these bearer tokens."),
+    ]
+  }
 
   private static let anycastKeys = [
     key("bridge.enabled", .boolean, "false", "Serve A2A over HTTP."),
@@ -45,9 +66,20 @@ enum SidecarSchema {
       "bridge.url", .string, "",
       "Where callers reach it when another server stands in front: https://NAME."),
     key(
+      "bridge.card_version", .choice(["0.3", "1.0"]), "0.3",
+      "The version of A2A whose card a caller gets who sends no A2A-Version."),
+    key(
       "bridge.webhooks", .list, "",
       "Servers that callers may have told of their tasks: HOST or HOST:PORT,..."),
     key("bridge.cors_origins", .list, "*", "Taken, without an effect: no site's pages may call."),
+    key(
+      "outbound.hosts", .list, "",
+      "The only servers that get tasks: HOST, HOST:PORT, *.DOMAIN or IP/BITS,... Empty: any."),
+    key(
+      "outbound.private_hosts", .list, "",
+      "Private addresses that cards, redirects and remote callers may lead to, in the same form."),
+    key(
+      "outbound.credentials", .list, "", "Tokens for other servers: https://HOST[:PORT]=FILE,..."),
     key("metrics.enabled", .boolean, "false", "Serve /metrics and /health."),
     key("metrics.listen", .string, ":9090", "The same for these.", "--metrics-listen", "HOST:PORT"),
     key("mcp.enabled", .boolean, "false", "Serve tools for models, over MCP's Streamable HTTP."),
@@ -110,8 +142,6 @@ enum SidecarSchema {
 
   private static let missing = [
     Missing(
-      feature: "TLS for the HTTP bridge", keys: ["bridge.tls_cert", "bridge.tls_key"]),
-    Missing(
       feature: "export of telemetry", options: ["--otlp-endpoint"],
       variables: ["OTLP_ENDPOINT", "TELEMETRY_ENABLED"], keys: ["telemetry.enabled"],
       table: "telemetry"),
@@ -119,9 +149,6 @@ enum SidecarSchema {
       feature: "NATS transport", options: ["--nats-broker"],
       variables: ["NATS_ENABLED", "NATS_BROKER"], keys: ["transport.nats.enabled"],
       table: "transport.nats"),
-    Missing(
-      feature: "WebTransport", options: ["--enable-webtransport"],
-      variables: ["ENABLE_WEBTRANSPORT"], keys: ["enable_webtransport"]),
     // Rules that are not kept would be worse than none: any of them counts.
     Missing(
       feature: "policies", keys: ["policy.acl", "policy.audit_log_path", "policy.rate_limit"]),

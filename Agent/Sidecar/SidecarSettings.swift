@@ -37,18 +37,28 @@ public struct SidecarSettings: Sendable {
   /// Where to serve tools for models, and the agent over ANP; nil: nowhere.
   public var tools: Endpoint?
   public var anp: Endpoint?
+  /// TLS and tokens of `bridge` and of `tools`.
+  var bridgeFiles: PortSettings
+  var toolsFiles: PortSettings
   /// The standard streams speak MCP: nothing else is written on stdout.
   public var speaksMcp: Bool
   /// An MCP server to start, whose tools are skills of the agent; empty: none.
   public var proxied: [String]
   /// The address of A2A over HTTP that stands in the agent's card; nil: the one that callers use.
   var bridgePlace: WebAddress?
+  /// The version of A2A whose card a caller gets who names none.
+  var cardVersion: String
   /// Hosts that may be told of tasks; none: there are no webhooks.
   var webhooks: [String]
+  var outbound = OutboundRules()
   /// How long a task waits for a peer that is away.
   public var queueLife: Interval
   /// How long a task stays open whose agent has gone.
   public var aloneLife: Interval
+  /// How long a task stays open while its agent runs and reports nothing.
+  public var silentLife: Interval
+  /// The peers that may send tasks; nil: all.
+  public var allowedPeers: Set<PeerID>?
   /// The agent's further names, for its card.
   public var webName: String
   public var domainName: String
@@ -60,7 +70,7 @@ public struct SidecarSettings: Sendable {
   /// Others on the network can connect.
   var isOpen: Bool {
     listens.contains { address in
-      guard let host = (address.tcp ?? address.quic)?.host else { return false }
+      guard let host = address.place?.host else { return false }
       return !Endpoint.tcp(host: host, port: 0).isLocal
     }
   }
@@ -85,15 +95,9 @@ public struct SidecarSettings: Sendable {
     storePath = path("store_path")
     calls = try Self.endpoint(s.text("grpc_listen"), home)
     warnings = s.warnings
-    listens = []
-    for address in try Self.addresses(s, "listen_addrs") {
-      if address.quic != nil, !s.flag("enable_quic") { continue }
-      if address.tcp == nil, address.quic == nil {
-        warnings.append("\(address) is not listened on: peers connect over plain TCP or QUIC")
-      } else {
-        listens.append(address)
-      }
-    }
+    listens = try ListenAddresses.select(
+      Self.addresses(s, "listen_addrs"), quic: s.flag("enable_quic"),
+      webTransport: s.flag("enable_webtransport"), warnings: &warnings)
     bootstrap = try Self.addresses(s, "bootstrap_peers")
     var seen: Set<String> = []
     registries = (Self.list(s, "anycast.registry_addr") + Self.list(s, "anycast.registry_addrs"))
@@ -115,6 +119,8 @@ public struct SidecarSettings: Sendable {
     speaksMcp = s.flag("mcp.stdio") || isStdio && Self.isOn(s, "mcp")
     tools = isStdio ? nil : try Self.web(s, "mcp")
     anp = try Self.web(s, "anp")
+    bridgeFiles = try PortSettings("bridge", s) { Self.path($0, home) }
+    toolsFiles = try PortSettings("mcp", s) { Self.path($0, home) }
     guard let words = ChildProgram.words(s.text("mcp.proxy")) else {
       throw Fault(.badSetting, "--mcp-proxy \(s.text("mcp.proxy")): a quote has no end")
     }
@@ -123,14 +129,49 @@ public struct SidecarSettings: Sendable {
     if bridgePlace == nil, !s.text("bridge.url").isEmpty {
       throw Fault(.badSetting, "bridge.url: \(s.text("bridge.url")) is not https://NAME")
     }
+    cardVersion = s.text("bridge.card_version")
     webhooks = Self.list(s, "bridge.webhooks").filter { !$0.isEmpty }
     queueLife = s.duration("offline_queue_ttl")
     aloneLife = s.duration("abandoned_task_ttl")
+    silentLife = s.duration("silent_task_ttl")
+    allowedPeers = try Self.peers(s, "allowed_peers")
     webName = s.text("identity.did_web")
     domainName = s.text("identity.did_dns_domain")
     logLevel = s.text("log_level")
     logsAsJson = s.text("log_format") == "json"
     try checkTransport(s)
+    try checkNames()
+    try readOutbound(s, home)
+  }
+
+  private mutating func readOutbound(_ s: Settings, _ home: String) throws(Fault) {
+    func patterns(_ name: String) throws(Fault) -> [HostPattern] {
+      try OutboundRules.patterns(Self.list(s, name), name)
+    }
+    outbound.hosts = try patterns("outbound.hosts")
+    outbound.privateHosts = try patterns("outbound.private_hosts")
+    for entry in Self.list(s, "outbound.credentials") where !entry.isEmpty {
+      try outbound.addCredential(entry) { Self.path($0, home) }
+    }
+  }
+
+  /// Refuses values that would have no effect.
+  private func checkNames() throws(Fault) {
+    for address in bootstrap where address.peer == nil {
+      throw Fault(.badSetting, "bootstrap_peers: \(address) names no peer; add /p2p/PEER_ID")
+    }
+    if !webName.isEmpty, DidDocument.address(of: webName).flatMap(WebAddress.init) == nil {
+      throw Fault(.badSetting, "identity.did_web: \(webName) is not did:web:HOST[:PATH]")
+    }
+    if domainName.contains(where: { ":/@ ".contains($0) }) {
+      throw Fault(
+        .badSetting, "identity.did_dns_domain: \(domainName) is no domain, such as example.org")
+    }
+    for text in webhooks
+    where WebAddress("http://\(text)")?.target != "/" || text.contains(where: { "/*".contains($0) })
+    {
+      throw Fault(.badSetting, "bridge.webhooks: \(text) is not HOST or HOST:PORT")
+    }
   }
 
   private static func tableMode(_ text: String) throws(Fault) -> KadService.Mode {
@@ -152,10 +193,10 @@ public struct SidecarSettings: Sendable {
     if !["", "default"].contains(namespace) {
       warnings.append("--namespace \(namespace) separates nobody: agents of all namespaces meet")
     }
-    for case .tcp(let host, let port)? in [calls, tools] {
-      let place = Endpoint.tcp(host: host, port: port)
-      if !place.isLocal { warnings.append("\(place): whoever reaches it acts for this agent") }
+    if case .tcp = calls, !calls.isLocal {
+      warnings.append("\(calls): whoever reaches it acts for this agent")
     }
+    warnings += [bridgeFiles.warning(at: bridge), toolsFiles.warning(at: tools)].compactMap(\.self)
   }
 
   /// Whether a part is served. An address from a flag or a variable switches it on, one from the file does not.
@@ -182,11 +223,25 @@ public struct SidecarSettings: Sendable {
     return s.text(name).split(separator: ",").map(String.init)
   }
 
+  /// Returns nil for `*`, which stands for all peers.
+  private static func peers(_ s: Settings, _ name: String) throws(Fault) -> Set<PeerID>? {
+    if list(s, name) == ["*"] { return nil }
+    var all: Set<PeerID> = []
+    for text in list(s, name) {
+      guard let peer = (try? PeerID(text)) ?? (try? PeerID(didKey: text)) else {
+        throw Fault(.badSetting, "\(name): \(text) is not a peer id or a did:key")
+      }
+      all.insert(peer)
+    }
+    return all
+  }
+
   private static func addresses(_ s: Settings, _ name: String) throws(Fault) -> [Multiaddr] {
     var all: [Multiaddr] = []
     for text in list(s, name) where !text.isEmpty {
       guard let address = try? Multiaddr(text) else {
-        throw Fault(.badSetting, "\(name): \(text) is no multiaddr, such as /ip4/10.0.0.7/tcp/4001")
+        let example = "/ip4/10.0.0.7/tcp/4001" + (name == "bootstrap_peers" ? "/p2p/PEER_ID" : "")
+        throw Fault(.badSetting, "\(name): \(text) is no multiaddr, such as \(example)")
       }
       all.append(address)
     }

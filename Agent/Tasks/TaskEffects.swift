@@ -1,3 +1,4 @@
+public import Base
 public import P2P
 
 /// Orders of the engine to its host. One value may gather those of many calls.
@@ -8,22 +9,35 @@ public struct TaskEffects: Sendable {
   public var rows: [TaskRow] = []
   /// To be sent if the peer is connected, else to be dropped: the engine sends again what matters.
   public var mail: [TaskMail] = []
-  /// Peers to connect to, for whom there is mail. Asked for again, with growing pauses, until `receiveConnected`.
+  /// Peers to connect to, for whom there is mail or an open task. Asked for again, with growing pauses, until `receiveConnected`.
   public var reach: [PeerID] = []
+  /// Skills whose tasks need another worker: reach agents that have them, and name those to `receiveWorkers`.
+  public var searches: [String] = []
   /// Subscriptions to read on with `next(for:)`.
   public var wakes: [TaskSubscription] = []
   /// Streams of the agent that may go on, or have ended: ask `sendingState`.
   public var sendings: [TaskSending] = []
+  /// Tasks that have ended, for metrics. There are none without `rows`.
+  public var endings: [TaskEnding] = []
 
   public init() {}
   public var isEmpty: Bool {
-    rows.isEmpty && mail.isEmpty && reach.isEmpty && wakes.isEmpty && sendings.isEmpty
+    rows.isEmpty && mail.isEmpty && reach.isEmpty && searches.isEmpty && wakes.isEmpty
+      && sendings.isEmpty
   }
 
   mutating func put(_ name: String, _ value: [UInt8]) {
     rows.append(TaskRow(name: name, value: value))
   }
   mutating func delete(_ name: String) { rows.append(TaskRow(name: name, value: nil)) }
+}
+
+/// The end of a task.
+public struct TaskEnding: Sendable, Equatable {
+  /// A peer has sent the task.
+  public var isReceived: Bool
+  /// Since the task was created here, by the wall clock.
+  public var duration: Interval
 }
 
 /// A row of the daemon's store: a name of ASCII, and bytes; nil deletes it.

@@ -41,6 +41,49 @@ struct SidecarSettingsTests {
     #expect("\(got)" == name)
   }
 
+  @Test(
+    "WebTransport listens where it is named, else where QUIC does, else on the TCP port's number",
+    arguments: [
+      ("tcp/1,udp/2/quic-v1", "tcp/1,udp/2/quic-v1,udp/2/quic-v1/webtransport"),
+      ("tcp/1", "tcp/1,udp/1/quic-v1/webtransport"),
+      ("udp/2/quic-v1,udp/3/quic-v1/webtransport", "udp/2/quic-v1,udp/3/quic-v1/webtransport"),
+    ])
+  func webTransport(given: String, listened: String) throws {
+    func whole(_ list: String) -> [String] { list.split(separator: ",").map { "/ip6/::1/\($0)" } }
+    let variables = ["AGENTANYCAST_LISTEN_ADDRS": whole(given).joined(separator: ",")]
+    let on = try read(["--enable-webtransport"], variables)
+    #expect(on.listens.map(\.description) == whole(listened))
+    let off = try read([], variables)
+    #expect(off.listens.allSatisfy { $0.webTransport == nil })
+    #expect(off.warnings.count == (given.hasSuffix("webtransport") ? 1 : 0))
+  }
+
+  @Test(
+    "A port on the network is warned of until it has tokens and TLS",
+    arguments: ["BRIDGE", "MCP"])
+  func portWarnings(table: String) throws {
+    var variables = ["AGENTANYCAST_\(table)_LISTEN": ":1"]
+    #expect(try read([], variables).warnings.map { $0.hasSuffix(".tokens_file") } == [true])
+    variables["AGENTANYCAST_\(table)_TOKENS_FILE"] = "/tokens"
+    #expect(try read([], variables).warnings.map { $0.hasSuffix(".tls_cert") } == [true])
+    variables["AGENTANYCAST_\(table)_TLS_CERT"] = "/certificate"
+    #expect(throws: Fault.self) { try read([], variables) }
+    variables["AGENTANYCAST_\(table)_TLS_KEY"] = "/key"
+    #expect(try read([], variables).warnings.isEmpty)
+  }
+
+  @Test("allowed_peers is everybody by default and nobody when empty; a mistyped peer is refused")
+  func allowedPeers() throws {
+    let (one, two) = (PeerIdentity.generate().id, PeerIdentity.generate().id)
+    #expect(try read().allowedPeers == nil)
+    #expect(try read(["--allowed-peers=\(one),\(two.didKey)"]).allowedPeers == [one, two])
+    #expect(try read(["--allowed-peers="]).allowedPeers == [])
+    for text in ["alice", "*,\(one)"] {
+      let fault = #expect(throws: Fault.self) { try read([], ["AGENTANYCAST_ALLOWED_PEERS": text]) }
+      #expect("\(try #require(fault))".contains("allowed_peers"))
+    }
+  }
+
   @Test("The SDK's command line is taken, in Go's ways of writing flags")
   func commandLine() throws {
     let settings = try read(
@@ -68,6 +111,26 @@ struct SidecarSettingsTests {
     ] as [([String], [String: String], String)])
   func refused(_ arguments: [String], _ environment: [String: String], _ word: String) {
     #expect { try read(arguments, environment) } throws: { "\($0)".contains(word) }
+  }
+
+  @Test(
+    "A value that would have no effect is refused by its setting's name",
+    arguments: [
+      ("BOOTSTRAP_PEERS", "/ip4/127.0.0.1/tcp/4001", "bootstrap_peers"),
+      ("DID_WEB", "example.org", "did_web"), ("DID_WEB", "https://example.org", "did_web"),
+      ("DID_DNS_DOMAIN", "did:dns:example.org", "did_dns_domain"),
+      ("BRIDGE_WEBHOOKS", "https://a.example", "bridge.webhooks"),
+      ("BRIDGE_WEBHOOKS", "*.example", "bridge.webhooks"),
+      ("OUTBOUND_HOSTS", "https://a.example", "outbound.hosts"),
+      ("OUTBOUND_HOSTS", "a.example:x", "outbound.hosts"),
+      ("OUTBOUND_PRIVATE_HOSTS", "10.0.0.0/33", "outbound.private_hosts"),
+      ("OUTBOUND_CREDENTIALS", "a.example=/dev/null", "outbound.credentials"),
+      ("OUTBOUND_CREDENTIALS", "https://a.example=secret", "outbound.credentials"),
+    ])
+  func mistyped(variable: String, value: String, name: String) {
+    #expect { try read([], ["AGENTANYCAST_" + variable: value]) } throws: {
+      "\($0)".contains(name) && !"\($0)".contains("secret")
+    }
   }
 
   @Test(

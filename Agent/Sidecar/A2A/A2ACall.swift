@@ -1,4 +1,6 @@
 internal import Base
+internal import Codec
+internal import Digest
 internal import TaskMessages
 
 /// A call over A2A, whatever binding and version it came by.
@@ -27,20 +29,33 @@ enum A2ACall {
 /// A message for the agent, and how its sender wants the answer.
 struct A2AMessage {
   var message: AnycastMessage
+  var caller = Caller.anonymous
   /// The task that it goes on with; empty: it begins one.
   var taskID = ""
   var contextID = ""
   var skillID = ""
+  var tenant = ""
   /// False: the task is answered as it is.
   var waits = true
   /// The answer is always a task, never words alone.
   var wantsTask = false
   var history: Int?
   var hook: A2AHook?
+
+  /// Equal for a message and its repetitions; nil: it has no id. Conformance suites reuse one id for different messages.
+  var fingerprint: [UInt8]? {
+    if message.messageID.isEmpty { return nil }
+    // The annex of the request may differ between attempts, by trace ids for instance.
+    var content = message
+    content.parts[.request] = [:]
+    let labels = [caller.name, taskID, contextID, skillID, tenant].flatMap { sha256(utf8: $0) }
+    return sha256(labels + content.encoded())
+  }
 }
 
 /// The filter and the page of a ListTasks call.
 struct A2AQuery: Equatable {
+  var caller = Caller.anonymous
   var contextID = ""
   var status: AnycastTaskStatus?
   /// Tasks that have changed since. Wall time.
@@ -57,6 +72,7 @@ struct A2AHook: Equatable, Sendable {
   var taskID = ""
   var id = ""
   var url: String
+  var tenant = ""
   /// Goes along as `X-A2A-Notification-Token`.
   var token = ""
   /// For the field `Authorization`.
@@ -64,6 +80,13 @@ struct A2AHook: Equatable, Sendable {
   var credentials = ""
   /// Its receiver speaks A2A 0.3: it gets the whole task each time.
   var isEarlier = false
+
+  /// The same as it is read back: its secrets go to the webhook's server only.
+  var withoutSecrets: A2AHook {
+    var shown = self
+    (shown.token, shown.credentials) = ("", "")
+    return shown
+  }
 }
 
 /// A task as callers see it.
