@@ -8,7 +8,8 @@ internal import TaskMessages
 struct AgentPresence<Program: Hashable> {
   private struct Entry {
     var card: AnycastAgentCard?
-    /// The program has set the card itself. Otherwise it has subscribed without one, as the SDK does after a restart of the daemon.
+    /// The program has set the card itself. Otherwise it has subscribed without one, as the SDK does after a restart of the
+    /// daemon.
     var isOwn = false
     var order = 0
     var subscriptions = 0

@@ -3,8 +3,8 @@ internal import P2P
 
 /// The tasks that have not ended, and what they count for against the limits.
 ///
-/// An open task is active or parked. Only active tasks count against `TaskSettings.activeTasks` and their sender's share; parked ones have
-/// limits of their own.
+/// An open task is active or parked. Only active tasks count against `TaskSettings.activeTasks` and their sender's share; parked
+/// ones have limits of their own.
 struct OpenTasks: Sendable {
   struct Usage: Sendable {
     var tasks = 0

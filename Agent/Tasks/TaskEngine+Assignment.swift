@@ -3,8 +3,8 @@ internal import TaskMessages
 
 /// Which agent has a task.
 ///
-/// A task in the inbox is assigned to one agent. When that agent exits before its first report, the task is assigned again. After a
-/// report it is not: it fails after `TaskSettings.aloneLife`, unless an agent reports on it again.
+/// A task in the inbox is assigned to one agent. When that agent exits before its first report, the task is assigned again. After
+/// a report it is not: it fails after `TaskSettings.aloneLife`, unless an agent reports on it again.
 extension TaskEngine {
   /// Sets the skills that the card of a subscription's program names.
   public mutating func setSkills(

@@ -9,7 +9,8 @@ internal import TaskMessages
 extension TaskEngine {
   // MARK: space for new tasks
 
-  /// Whether a task of `size` bytes fits, if need be after silent tasks were parked. `sender`: the peer whose share it counts against.
+  /// Whether a task of `size` bytes fits, if need be after silent tasks were parked. `sender`: the peer whose share it counts
+  /// against.
   mutating func admits(
     _ size: Int, from sender: PeerID? = nil, at now: Now, into effects: inout TaskEffects
   ) -> Bool {

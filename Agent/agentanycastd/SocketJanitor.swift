@@ -1,7 +1,8 @@
 import CJanitor
 import Glibc
 
-/// A process that removes the socket's file after a `kill -9` of the daemon: AgentAnycast's SDK starts no daemon where the file is.
+/// A process that removes the socket's file after a `kill -9` of the daemon: AgentAnycast's SDK starts no daemon where the file
+/// is.
 struct SocketJanitor {
   private let line: Int32
   private let startError: Int32

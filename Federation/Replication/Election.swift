@@ -140,7 +140,8 @@ public struct Election: Sendable {
         round: id, ballot, promises: phase == .promising, isPlanned: rounds[id]!.cause != .silence))
   }
 
-  /// Takes a voter's answer; no votes: it is silent, or abstains. Answers to a poll that come after its count never pass for promises.
+  /// Takes a voter's answer; no votes: it is silent, or abstains. Answers to a poll that come after its count never pass for
+  /// promises.
   public mutating func receiveVotes(
     _ votes: [FailoverVote], arePromises: Bool, from voter: NodeID, lacksSpace: Bool,
     round id: UInt64, at now: Instant

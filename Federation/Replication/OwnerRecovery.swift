@@ -114,7 +114,8 @@ public struct OwnerRecovery: Sendable {
     }
   }
 
-  /// Takes note of slots whose failover has ended with the votes of all followers. Those that stay with this node have found no winner.
+  /// Takes note of slots whose failover has ended with the votes of all followers. Those that stay with this node have found no
+  /// winner.
   public mutating func receiveUnelected(_ slots: [UInt16]) {
     for slot in slots { elections[slot, default: 0] += 1 }
   }

@@ -10,6 +10,7 @@ import Ownership
 import Report
 import Ring
 import Store
+import TestKit
 import Testing
 import Token
 
@@ -544,13 +545,8 @@ struct SlotMoveTests {
       .log(from: 1, through: 4, rows),
       .rows(seal, page: 1, isLast: true, [SlotMoveCall.TableRow(table: .state, row: head)]),
     ]
-    var word: UInt64 = 88_172_645_463_325_252
-    func random(_ bound: Int) -> Int {
-      word ^= word << 13
-      word ^= word >> 7
-      word ^= word << 17
-      return Int(word % UInt64(bound))
-    }
+    var dice = SimRandom(seed: 1)
+    func random(_ bound: Int) -> Int { dice.below(bound) }
     var taken = 0
     for body in bodies {
       let whole = SlotMoveCall(id: id, run: 5, body).encoded

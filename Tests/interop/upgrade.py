@@ -40,12 +40,14 @@ def upgrade(r: Report, c: Cluster, new: str) -> None:
     r.check("the released nodes keep 12 MB", not bulk.refused and not bulk.error)
     producers = [Producer(address, channel, number) for number, channel in enumerate(channels * 2, 1)]
     r.check("and take more", go_on(producers))
+    # A release that knows etcd has moved its metadata there by itself.
+    is_embedded = c.posthouse("n1", "metadata", "move", "--help").returncode != 0
     for node in ("n2", "n1", "n3"):
         c.run("kill", node, "--term")
         started = c.run("start", node, programs=new)
         r.check(f"all channels go on after the upgrade of {node}", started.returncode == 0 and go_on(producers))
         c.a.bin = new
-        if node == "n1":
+        if node == "n1" and is_embedded:
             refused = c.posthouse("n1", "metadata", "move")
             r.check("the metadata stays while a node is old", refused.returncode == 5 and "n3" in refused.stderr)
     r.check("one command moves the metadata to etcd", c.json("n2", "metadata", "move") and go_on(producers))

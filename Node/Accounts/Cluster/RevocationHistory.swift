@@ -2,8 +2,8 @@ import DataPlane
 import NodeCore
 import Token
 
-/// Stores the revocations that this node has heard of, for a node that is restored from a backup without them: one row for each key,
-/// tenant or grant. Rows stay for `Limits.endedDays`; of more than `Limits.ended` the oldest go.
+/// Stores the revocations that this node has heard of, for a node that is restored from a backup without them: one row for each
+/// key, tenant or grant. Rows stay for `Limits.endedDays`; of more than `Limits.ended` the oldest go.
 final class RevocationHistory: AccountsPart, @unchecked Sendable {
   /// Tenants whose end is kept here.
   private var revokedTenants: Set<TenantID> = []

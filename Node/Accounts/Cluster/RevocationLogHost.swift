@@ -9,8 +9,8 @@ import Token
 /// up. The tenant's owner appends it to its log and sends it at once. Every node also reads on in every log each second, which
 /// makes up for lost calls, and reads all logs when it starts.
 ///
-/// An entry stands while any log has it. So the log of a node whose slots have failed over is dropped: it would keep alive a grant
-/// that the new owner has withdrawn.
+/// An entry stands while any log has it. So the log of a node whose slots have failed over is dropped: it would keep alive a
+/// grant that the new owner has withdrawn.
 final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   /// The notices about each other's tenants that the nodes must know.
   private(set) var board = NoticeBoard(epoch: Random.uint64())
