@@ -35,7 +35,7 @@ struct ImportLaw {
     "Base/Runs",
     "Base/Store", "Transport/Loop", "Transport/Tls", "Transport/Http", "Transport/Quic",
     "Transport/Http3", "Transport/Pipes", "Agent/MLSCrypto",
-    "Agent/AgentStore", "Agent/AgentABI",
+    "Agent/AgentStore", "Agent/AgentABI", "Agent/agentanycastd",
   ]
 
   /// Cold edges that may use FoundationEssentials (JSON, dates, files); the whole of Foundation, never.
@@ -130,7 +130,6 @@ struct ImportLaw {
             room == "Node/ControlPlane" || room == "Admin/Control"
             || room.hasPrefix("Node/posthoused")
             || room.hasPrefix("Admin/posthouse") || room == "Proto/protogen"
-            || room == "Agent/agentanycastd"
           #expect(module != "Glibc" || isHost, "\(file) imports Glibc")
         }
       }
