@@ -26,7 +26,7 @@ extension NodeHost {
       let ends = certificates.map(\.certificate.notAfter.nanoseconds)
       return Double(ends.min() ?? 0) / 1e9
     }
-    metrics.gauge("posthouse_problems", "Problems the node finds with itself; see posthouse check")
+    metrics.gauge("posthouse_troubles", "Troubles the node finds with itself; see posthouse check")
     {
       [problems] in Double(problems.all.count)
     }
