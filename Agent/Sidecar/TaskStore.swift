@@ -43,7 +43,7 @@ final class TaskStore: Sendable {
   enum Fact: String, Sendable {
     case places = "a/"
     case card = "c/"
-    /// Of this daemon itself: the card of the program that served last.
+    /// The card of the program that served last at this daemon.
     case servedCard = "s/"
   }
 

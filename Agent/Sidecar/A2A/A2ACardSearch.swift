@@ -17,9 +17,9 @@ struct A2ACardSearch {
   private let source: OutboundRules.Source
   private let rules: OutboundRules
   private var places: ArraySlice<WebAddress>
-  /// What is wrong with the first card that cannot be used.
+  /// The defect of the first card that cannot be used.
   private var refusal: String?
-  /// What stood at the first place that has answered with something other than a card.
+  /// A description of the first answer that was no card.
   private var remark: String?
 
   init(_ address: WebAddress, from source: OutboundRules.Source, _ rules: OutboundRules) {

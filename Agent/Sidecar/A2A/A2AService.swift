@@ -7,7 +7,7 @@ internal import WellKnownMessages
 /// (`A2ADesk`) hands in what the task engine tells, and asks it about each call.
 struct A2AService {
   struct Entry {
-    /// Who has begun the task; nobody else sees it.
+    /// The caller that has begun the task; nobody else sees it.
     let caller: Caller
     var contextID: String
     var status = AnycastTaskStatus.submitted
@@ -24,7 +24,7 @@ struct A2AService {
     fileprivate var isNew = true
     /// Bytes of the caller's messages, while the task is open.
     fileprivate var openBytes = 0
-    /// Of the caller's last message; a key of `received` unless nil.
+    /// The fingerprint of the caller's last message; a key of `received` unless nil.
     fileprivate var fingerprint: [UInt8]?
     /// The task is in `keepers`.
     fileprivate var isKeeper = false

@@ -1,7 +1,7 @@
 internal import Base
 internal import Digest
 
-/// Who has made a request to the A2A or MCP port.
+/// The sender of a request to the A2A or MCP port.
 struct Caller: Hashable, Sendable {
   /// Everybody, on a port without tokens.
   static let anonymous = Caller(name: "")

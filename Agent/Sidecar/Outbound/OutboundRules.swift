@@ -12,7 +12,7 @@ struct OutboundRules: Sendable {
   /// The file with the credential, by origin.
   var credentials: [WebAddress: String] = [:]
 
-  /// Who has named an address.
+  /// The party that has named an address.
   enum Source: Equatable, Sendable {
     /// A caller on this machine has typed a URL of this origin. Its cards and redirects may lead anywhere within it.
     case local(WebAddress)

@@ -315,7 +315,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
     }
   }
 
-  /// Takes back this node's notices about the tenants of slots that it has lost. They hold here until the heirs' books are read.
+  /// Withdraws this node's entries on the tenants of slots that it has lost. They hold here until the new owners' logs are read.
   func withdrawFenced(_ slots: Set<UInt16>) {
     let said = authority.notices { slots.contains($0.slot) }
     if said.isEmpty { return }
