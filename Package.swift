@@ -18,8 +18,8 @@ let unoptimised: [SwiftSetting] = [.unsafeFlags(["-Onone"])]
 
 /// A room: pure or cold code that never touches a C library.
 func room(
-  _ name: String, _ path: String, _ needs: [Target.Dependency] = [],
-  cold: Bool = false, embedding: [String] = []
+  _ name: String, _ path: String, _ needs: [Target.Dependency] = [], cold: Bool = false,
+  embedding: [String] = []
 ) -> Target {
   .target(
     name: name, dependencies: needs, path: path, resources: embedding.map { .embedInCode($0) },
@@ -263,8 +263,7 @@ let package = Package(
       ]),
     program(
       "posthoused", "Node/posthoused",
-      ["Base", "Report", "Settings", "NodeCore", "Relay", "CCommit"],
-      cold: true),
+      ["Base", "Report", "Settings", "NodeCore", "Relay", "CCommit"], cold: true),
 
     // Admin: what operators type.
     room(
@@ -317,138 +316,61 @@ let package = Package(
       [
         "Base", "Report", "Settings", "AdminMessages", "Loop", "Grpc", "NodeCore", "Relay",
         "AgentKit",
-      ],
-      cold: true),
+      ], cold: true),
 
     // `swift build` takes one product at a time, and would leave a core idle at the end of each.
     .target(
       name: "Shipped", dependencies: ["posthoused", "posthouse", "agentanycastd"],
       path: "ops/dev/Shipped"),
 
-    // Tests: suites, and the programs that prove promises.
+    // Tests: suites, and the programs that prove promises. They may import whatever their dependencies do.
     room(
       "TestMessages", "Tests/TestMessages",
       [
-        "Codec", "AdminMessages", "ChannelMessages", "ClusterMessages", "EtcdMessages",
-        "GrpcMessages", "RegistryMessages", "SlimMessages", "TaskMessages", "WellKnownMessages",
+        "AdminMessages", "ChannelMessages", "ClusterMessages", "EtcdMessages", "GrpcMessages",
+        "SlimMessages", "TaskMessages",
       ], cold: true),
     room("Seeded", "Tests/Seeded"),
-    adapter(
-      "TestKit", "Tests/TestKit",
-      [
-        "Base", "Digest", "BaseCrypto", "Report", "Store", "Codec", "RegistryMessages",
-        "TaskMessages", "Engine", "Token", "Registry", "Gossip", "P2P", "Tasks", "CSys", "Seeded",
-      ]),
-    adapter(
-      "AgentSim", "Tests/AgentSim",
-      [
-        "Base", "Digest", "BaseCrypto", "Codec", "Engine", "MLSCrypto", "MLS", "AgentStore",
-        "AgentKit", "TestKit",
-      ], cold: true),
-    suite("BaseTests", ["Base", "Digest", "BaseCrypto", "Report", "Settings"]),
-    suite(
-      "ProtoTests",
-      [
-        "Base", "BaseCrypto", "Codec", "Json", "AdminMessages", "ChannelMessages", "GrpcMessages",
-        "SlimMessages", "TestMessages", "TestKit", "Seeded",
-      ],
-      excluding: ["differential.py"]),
-    suite(
-      "TransportTests",
-      [
-        "Base", "BaseCrypto", "Report", "Codec", "GrpcMessages", "Loop", "Tls", "Http", "Grpc",
-        "Pipes", "Quic", "Http3", "CSys",
-      ]),
-    suite("McpTests", ["Base", "Json", "Loop", "Http", "Mcp"]),
-    suite("QuicTests", ["Base", "Loop", "Quic"]),
-    suite("P2PTests", ["Base", "BaseCrypto", "Loop", "P2P", "P2PHost", "Seeded"]),
-    suite("LinkMailTests", ["Base", "Codec", "Engine", "Link", "LinkMail", "TestKit", "Seeded"]),
-    suite("LinkTests", ["Base", "Link", "Seeded"]),
-    suite(
-      "RingTests", ["Base", "Digest", "Ring", "Ownership", "Seeded"], excluding: ["transcripts"]),
-    suite("ReplicationTests", ["Base", "Ring", "Replication", "Seeded"]),
-    suite("MetadataTests", ["Base", "Digest", "Metadata", "Seeded"]),
-    suite("MembershipTests", ["Base", "Digest", "Membership"], excluding: ["transcripts"]),
-    suite(
-      "StoreTests",
-      [
-        "Base", "Digest", "DiskFiles", "Report", "Runs", "Store", "Engine", "TestKit", "CRocksCrc",
-        "CRocksReads", "Seeded",
-      ]),
-    suite("EngineTests", ["Base", "Digest", "Codec", "Engine", "TestKit"]),
-    suite("SlimTests", ["Base", "Codec", "Slim", "Seeded"]),
-    suite(
-      "TokenTests", ["Base", "Digest", "BaseCrypto", "Codec", "Json", "Token", "TestKit", "Seeded"]),
-    suite(
-      "RelayTests",
-      [
-        "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "AdminMessages",
-        "ChannelMessages", "ClusterMessages", "GrpcMessages", "SlimMessages", "TestMessages",
-        "Loop", "Tls", "Http3", "Http", "Grpc", "Engine", "Slim", "Token", "HttpApi", "Ring",
-        "Ownership", "Replication", "Membership", "Link", "LinkMail", "Metadata", "Etcd",
-        "SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane", "Accounts",
-        "ReplicationHost", "Operations", "Relay", "TestKit", "Json",
-      ]),
-    suite("RegistryTests", ["Base", "Registry", "Seeded"]),
-    suite(
-      "GossipTests",
-      [
-        "Base", "Codec", "RegistryMessages", "WellKnownMessages", "Registry", "Gossip", "TestKit",
-      ]),
-    suite(
-      "AdminTests",
-      [
-        "Base", "BaseCrypto", "Report", "Settings", "Codec", "AdminMessages", "ChannelMessages",
-        "Json", "Checks", "Control", "TestKit",
-      ]),
-    suite("ConsoleTests", ["Base", "Json", "AdminMessages", "Ring", "Checks", "Console"]),
-    suite("MLSTests", ["Base", "BaseCrypto", "MLSCrypto", "MLS"]),
-    suite(
-      "AgentTests",
-      [
-        "Base", "BaseCrypto", "Codec", "ChannelMessages", "RegistryMessages", "Registry",
-        "MLSCrypto", "MLS", "AgentStore", "AgentKit", "AgentTesting", "Report", "Loop", "Http",
-        "Grpc",
-        "AgentSim",
-      ]),
-    suite(
-      "TasksTests",
-      ["Base", "Codec", "TaskMessages", "WellKnownMessages", "P2P", "Tasks", "TestKit"]),
-    suite(
-      "SidecarTests",
-      [
-        "Base", "BaseCrypto", "Codec", "Json", "RegistryMessages", "TaskMessages",
-        "WellKnownMessages", "Loop", "Http", "P2P", "P2PHost", "Report", "Settings", "AgentKit",
-        "Sidecar",
-      ]),
+    adapter("TestKit", "Tests/TestKit", ["Store", "Engine", "Token", "Gossip", "Tasks", "Seeded"]),
+    adapter("AgentSim", "Tests/AgentSim", ["AgentKit", "TestKit"], cold: true),
+    suite("BaseTests", ["BaseCrypto", "Report", "Settings"]),
+    suite("ProtoTests", ["TestMessages", "TestKit"], excluding: ["differential.py"]),
+    suite("TransportTests", ["Pipes", "Http3"]),
+    suite("McpTests", ["Mcp"]),
+    suite("QuicTests", ["Quic"]),
+    suite("P2PTests", ["P2PHost", "Seeded"]),
+    suite("LinkMailTests", ["LinkMail", "TestKit"]),
+    suite("LinkTests", ["Link", "Seeded"]),
+    suite("RingTests", ["Ownership", "Seeded"], excluding: ["transcripts"]),
+    suite("ReplicationTests", ["Replication", "Seeded"]),
+    suite("MetadataTests", ["Metadata", "Seeded"]),
+    suite("MembershipTests", ["Membership"], excluding: ["transcripts"]),
+    suite("StoreTests", ["TestKit"]),
+    suite("EngineTests", ["TestKit"]),
+    suite("SlimTests", ["Slim", "Seeded"]),
+    suite("TokenTests", ["TestKit"]),
+    suite("RelayTests", ["TestMessages", "Relay", "TestKit"]),
+    suite("RegistryTests", ["Registry", "Seeded"]),
+    suite("GossipTests", ["TestKit"]),
+    suite("AdminTests", ["Control", "TestKit"]),
+    suite("ConsoleTests", ["Console"]),
+    suite("MLSTests", ["MLS"]),
+    suite("AgentTests", ["AgentTesting", "AgentSim"]),
+    suite("TasksTests", ["TestKit"]),
+    suite("SidecarTests", ["Sidecar"]),
     program("example07", "examples/07_swift/Sources/talk", ["AgentKit"], cold: true),
-    program("mlspeer", "Tests/mlspeer", ["BaseCrypto", "MLSCrypto", "MLS"]),
-    program(
-      "agentproof", "Tests/agentproof",
-      [
-        "Base", "BaseCrypto", "Report", "Codec", "ChannelMessages", "Loop", "Grpc", "MLSCrypto",
-        "MLS", "AgentStore", "AgentKit",
-      ], cold: true),
-    program("mlsbench", "Tests/mlsbench", ["BaseCrypto", "MLSCrypto", "MLS"]),
+    program("mlspeer", "Tests/mlspeer", ["MLS"]),
+    program("agentproof", "Tests/agentproof", ["AgentKit"], cold: true),
+    program("mlsbench", "Tests/mlsbench", ["MLS"]),
     program("agentbench", "Tests/agentbench", ["AgentKit"]),
     suite("HouseTests", ["Base"]),
-    program(
-      "simulate", "Tests/simulate",
-      ["Base", "Digest", "Codec", "Engine", "Registry", "Token", "Tasks", "TestKit", "AgentSim"]),
+    program("simulate", "Tests/simulate", ["AgentSim"]),
     .target(
       name: "machine", path: "Tests/machine", cSettings: loadSettings,
       linkerSettings: [.unsafeFlags(simulatedCalls.flatMap { ["-Xlinker", "--wrap=\($0)"] })]),
+    program("simnodes", "Tests/simnodes", ["Relay", "TestKit", "machine"]),
     program(
-      "simnodes", "Tests/simnodes",
-      [
-        "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "AdminMessages",
-        "ChannelMessages", "ClusterMessages", "EtcdMessages", "RegistryMessages", "SlimMessages",
-        "Loop", "Http", "Grpc", "Engine", "Token", "Ring", "Ownership", "Replication", "Metadata",
-        "Checks", "SlotStore", "NodeCore", "PeerRpc", "ControlPlane", "Accounts", "ReplicationHost",
-        "Operations", "Relay", "TestKit", "machine",
-      ]),
-    program(
-      "bench", "Tests/bench", ["Base", "Report", "TestKit"], cold: true,
+      "bench", "Tests/bench", ["TestKit"], cold: true,
       excluding: ["agent_peer.py", "agent_scale.py", "mls_peer.py"]),
     loader("loadgen", ["nghttp2"]),
     loader("slimbench", ["crypto"]),
@@ -456,25 +378,15 @@ let package = Package(
     loader("registryload", ["nghttp2"]),
     loader("limitlog", ["rocksdb"]),
     .target(name: "measure", path: "Tests/load/measure", cSettings: loadSettings),
-    program(
-      "grpcpeer", "Tests/grpcpeer",
-      [
-        "Base", "Report", "Codec", "GrpcMessages", "TestMessages", "Loop", "Tls", "Http", "Grpc",
-        "Quic", "Http3",
-      ]),
-    program(
-      "httpload", "Tests/httpload",
-      ["Base", "Report", "Codec", "ChannelMessages", "Loop", "Tls", "Http", "Grpc", "Http3"]),
-    program("taskload", "Tests/taskload", ["Base", "Codec", "TaskMessages", "Loop", "Grpc"]),
-    program("p2ppeer", "Tests/p2ppeer", ["Base", "BaseCrypto", "Codec", "Loop", "P2P", "P2PHost"]),
+    program("grpcpeer", "Tests/grpcpeer", ["TestMessages", "Http3"]),
+    program("httpload", "Tests/httpload", ["ChannelMessages", "Http3"]),
+    program("taskload", "Tests/taskload", ["TaskMessages", "Grpc"]),
+    program("p2ppeer", "Tests/p2ppeer", ["P2PHost"]),
     program(
       "fuzz", "Tests/fuzz",
       [
-        "Base", "Digest", "Settings", "Store", "Codec", "GrpcMessages", "SlimMessages",
-        "TaskMessages", "TestMessages", "Loop", "Http", "Grpc", "Engine", "Token", "Ring",
-        "Ownership",
-        "Registry", "Link", "LinkMail", "Membership", "SlotStore", "BaseCrypto", "MLSCrypto", "MLS",
-        "AgentKit", "P2P", "Tasks", "Json", "Mcp", "Seeded",
+        "Settings", "TestMessages", "Registry", "LinkMail", "Membership", "SlotStore", "AgentKit",
+        "Tasks", "Mcp", "Seeded",
       ]),
   ],
   swiftLanguageModes: [.v6],

@@ -37,18 +37,14 @@ final class EventQueue: Sendable {
       wake { _ in }
     }
     if Task.isCancelled { return .end }
-    let lines = state.withLock { state in
-      defer { state.lines = [] }
-      return state.lines
-    }
+    let lines = state.withLock { exchange(&$0.lines, with: []) }
     return Answer(["events": .array(lines)])
   }
 
   private func wake(_ change: (inout State) -> Void) {
     let takers = state.withLock { state in
       change(&state)
-      defer { state.takers = [] }
-      return state.takers
+      return exchange(&state.takers, with: [])
     }
     for one in takers { one.resume() }
   }

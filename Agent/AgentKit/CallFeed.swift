@@ -114,8 +114,7 @@ final class CallFeed: GrpcClientHandler, @unchecked Sendable {
   private func wake(_ change: (inout State) -> Void) {
     let taker = state.withLock { state in
       change(&state)
-      defer { state.taker = nil }
-      return state.taker
+      return state.taker.take()
     }
     taker?.resume()
   }

@@ -72,8 +72,7 @@ final class LetterPublisher: Sendable {
       state.isClosed = true
       state.runner?.cancel()
       state.feed?.cancel()
-      defer { state.unanswered = [] }
-      return state.unanswered
+      return exchange(&state.unanswered, with: [])
     }
     for one in left { one.done(.failure(.closed)) }
   }
@@ -120,8 +119,7 @@ final class LetterPublisher: Sendable {
       state.authFailures += 1
       if state.authFailures < 2 { return [] }
       state.authFailures = 0
-      defer { state.unanswered = [] }
-      return state.unanswered
+      return exchange(&state.unanswered, with: [])
     }
     for one in left { one.done(.failure(error)) }
   }

@@ -13,10 +13,7 @@ final class Outbox: Sendable {
   }
 
   func take() -> [Outgoing] {
-    waiting.withLock { waiting in
-      defer { waiting = [] }
-      return waiting
-    }
+    waiting.withLock { exchange(&$0, with: []) }
   }
 }
 

@@ -42,8 +42,7 @@ final class Race<T: Sendable>: Sendable {
     let waiting = state.withLock { state -> [CheckedContinuation<Outcome, Never>] in
       if state.outcome != nil { return [] }
       state.outcome = outcome
-      defer { state.waiting = [] }
-      return state.waiting
+      return exchange(&state.waiting, with: [])
     }
     for one in waiting { one.resume(returning: outcome) }
   }

@@ -48,7 +48,6 @@ public struct Extension: Equatable, Sendable, TLSCodable {
     self.data = data
   }
 
-  public static let applicationID: UInt16 = 1
   public static let ratchetTree: UInt16 = 2
   public static let requiredCapabilities: UInt16 = 3
   public static let externalPublicKey: UInt16 = 4

@@ -195,17 +195,13 @@ extension TaskRecord {
   /// The task without messages and artifacts.
   var row: [UInt8] {
     var w = ByteWriter()
-    w.append(attempt == 0 ? form : movableForm)
-    for byte in [role.rawValue, dialect.rawValue, hasNote ? 1 : 0] { w.append(byte) }
-    for number in [place, given, taken, UInt64(bitPattern: changedAt.nanoseconds)] {
-      w.append(bigEndian: number)
-    }
+    w.put(attempt == 0 ? form : movableForm, role.rawValue, dialect.rawValue, hasNote)
+    w.put(place, given, taken, changedAt)
     put(peer, to: &w)
     w.append(UInt8(takenIDs.count))
     for id in takenIDs { put(id, to: &w) }
     if attempt > 0 {
-      w.append(bigEndian: attempt)
-      w.append(isUnassigned ? 1 : 0)
+      w.put(attempt, isUnassigned)
       put(successor, to: &w)
       w.append(UInt8(excluded.count))
       for worker in excluded { put(worker, to: &w) }
@@ -218,11 +214,7 @@ extension TaskRecord {
   }
 
   init?(row: [UInt8]) {
-    let read = unsafe row.withUnsafeBytes { bytes -> TaskRecord? in
-      var r = unsafe ByteReader(bytes)
-      return try? TaskRecord(&r)
-    }
-    guard let read else { return nil }
+    guard let read = try? row.readWhole(Self.init) else { return nil }
     self = read
   }
 
@@ -258,9 +250,7 @@ extension TaskRecord {
 extension TaskLetter {
   var row: [UInt8] {
     var w = ByteWriter(capacity: envelope.count + 256)
-    w.append(form)
-    w.append(isTask ? 1 : 0)
-    w.append(bigEndian: queuedAt.nanoseconds)
+    w.put(form, isTask, queuedAt)
     put(peer, to: &w)
     put(taskID, to: &w)
     put(envelopeID, to: &w)
@@ -269,11 +259,7 @@ extension TaskLetter {
   }
 
   init?(row: [UInt8]) {
-    let read = unsafe row.withUnsafeBytes { bytes -> TaskLetter? in
-      var r = unsafe ByteReader(bytes)
-      return try? TaskLetter(&r)
-    }
-    guard let read else { return nil }
+    guard let read = try? row.readWhole(Self.init) else { return nil }
     self = read
   }
 

@@ -63,7 +63,7 @@ public struct ChannelID: Hashable, Sendable, Comparable {
 }
 
 /// 8 bytes: XXH64 of the org name; its top bits are the tenant's slot.
-public struct TenantID: Hashable, Sendable, Comparable {
+public struct TenantID: WireID, Hashable, Sendable, Comparable {
   public var value: UInt64
   public init(_ value: UInt64) { self.value = value }
   public static func < (a: TenantID, b: TenantID) -> Bool { a.value < b.value }
@@ -71,7 +71,7 @@ public struct TenantID: Hashable, Sendable, Comparable {
 }
 
 /// 8 random bytes naming a node for life, made when its data directory is. `none` (0) is no node's.
-public struct NodeID: Hashable, Sendable, Comparable, CustomStringConvertible {
+public struct NodeID: WireID, Hashable, Sendable, Comparable, CustomStringConvertible {
   public var value: UInt64
   public init(_ value: UInt64) { self.value = value }
   public static func < (a: NodeID, b: NodeID) -> Bool { a.value < b.value }
@@ -81,14 +81,14 @@ public struct NodeID: Hashable, Sendable, Comparable, CustomStringConvertible {
 }
 
 /// 8 random bytes naming a key, invite or join request within its tenant.
-public struct RecordID: Hashable, Sendable, Comparable {
+public struct RecordID: WireID, Hashable, Sendable, Comparable {
   public var value: UInt64
   public init(_ value: UInt64) { self.value = value }
   public static func < (a: RecordID, b: RecordID) -> Bool { a.value < b.value }
 }
 
 /// One agent's stream on this node: loop index (top 8 bits), generation, slot in that loop's table.
-public struct SessionID: Hashable, Sendable {
+public struct SessionID: WireID, Hashable, Sendable {
   public var value: UInt64
   public init(_ value: UInt64) { self.value = value }
   public init(loop: Int, generation: UInt32, index: Int) {

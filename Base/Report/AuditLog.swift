@@ -114,12 +114,8 @@ public final class AuditLog: Sendable {
   /// Writes waiting entries and ends the thread.
   public func stop() {
     state.withLock { $0.stopped = true }
-    let running = thread.withLock { thread -> WorkerThread? in
-      defer { thread = nil }
-      return thread
-    }
     wake.raise()
-    running?.join()
+    thread.withLock { $0.take() }?.join()
   }
 
   private func run() {

@@ -82,11 +82,7 @@ public final class LogWriter: Sendable {
   public func stop() {
     state.withLock { $0.stopped = true }
     wake.raise()
-    let running = thread.withLock { thread -> WorkerThread? in
-      defer { thread = nil }
-      return thread
-    }
-    running?.join()
+    thread.withLock { $0.take() }?.join()
   }
 
   private func run() {

@@ -100,10 +100,7 @@ final class Settler: @unchecked Sendable {
     state.withLock { $0.isStopping = true }
     tellWaiting()
     wake.raise()
-    let running = thread.withLock { thread in
-      defer { thread = nil }
-      return thread
-    }
+    let running = thread.withLock { $0.take() }
     running?.join()
     onFatal.withLock { $0 = { _ in } }
   }
@@ -154,10 +151,7 @@ final class Settler: @unchecked Sendable {
   }
 
   private func tellWaiting() {
-    let waiting = state.withLock { state in
-      defer { state.waiting = [] }
-      return state.waiting
-    }
+    let waiting = state.withLock { exchange(&$0.waiting, with: []) }
     for signal in waiting { signal.raise() }
   }
 
@@ -195,8 +189,7 @@ final class Settler: @unchecked Sendable {
       let dead = state.withLock { state -> [UInt64] in
         state.copies -= 1
         guard state.copies == 0 else { return [] }
-        defer { state.dead = [] }
-        return state.dead
+        return exchange(&state.dead, with: [])
       }
       for file in dead { files.remove(file) }
     }
@@ -223,10 +216,7 @@ final class Settler: @unchecked Sendable {
   private var isStopping: Bool { state.withLock { $0.isStopping } }
 
   private func doJobs() {
-    let jobs = state.withLock { state in
-      defer { state.jobs = [] }
-      return state.jobs
-    }
+    let jobs = state.withLock { exchange(&$0.jobs, with: []) }
     for job in jobs { job() }
   }
 

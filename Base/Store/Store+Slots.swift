@@ -39,11 +39,6 @@ public struct SlotLogRow: Sendable, Equatable {
   public var key: [UInt8]
   /// nil: the record was deleted since, or the entry tells of a whole channel's deletion.
   public var record: [UInt8]?
-  public init(index: UInt64, key: [UInt8], record: [UInt8]?) {
-    self.index = index
-    self.key = key
-    self.record = record
-  }
 }
 
 extension Store {

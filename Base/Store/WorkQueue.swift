@@ -63,10 +63,7 @@ final class WorkQueue: Sendable {
     }
     guard first else { return }
     signal.raise()
-    let all = threads.withLock { threads in
-      defer { threads = [] }
-      return threads
-    }
+    let all = threads.withLock { exchange(&$0, with: []) }
     for thread in all { thread.join() }
   }
 }

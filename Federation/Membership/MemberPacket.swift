@@ -45,32 +45,18 @@ extension MemberPacket {
 
   public var encoded: [UInt8] {
     var out = ByteWriter(capacity: 512)
-    out.append(MemberPacket.format)
-    sender.write(to: &out)
+    out.put(MemberPacket.format, sender)
     switch message {
-    case .ping(let sequence, let target):
-      out.append(1)
-      out.append(bigEndian: sequence)
-      out.append(bigEndian: target.value)
-    case .ack(let sequence):
-      out.append(2)
-      out.append(bigEndian: sequence)
-    case .nack(let sequence):
-      out.append(3)
-      out.append(bigEndian: sequence)
+    case .ping(let sequence, let target): out.put(kind: 1, sequence, target)
+    case .ack(let sequence): out.put(kind: 2, sequence)
+    case .nack(let sequence): out.put(kind: 3, sequence)
     case .pingRequest(let sequence, let target, let address):
-      out.append(4)
-      out.append(bigEndian: sequence)
-      out.append(bigEndian: target.value)
-      out.append(countedUTF8: address)
+      out.put(kind: 4, sequence, target, address)
     case .gossip: out.append(5)
     case .sync(let answer): out.append(answer ? 7 : 6)
     }
     out.append(UInt8(updates.count))
-    for update in updates {
-      update.member.write(to: &out)
-      out.append(bigEndian: update.by.value)
-    }
+    for update in updates { out.put(update.member, update.by) }
     out.append(bigEndian: crc32c(out.array))
     return out.array
   }
@@ -80,59 +66,48 @@ extension MemberPacket {
     guard bytes.count > 4, bytes.count <= Limits.memberPacketBytes else { return nil }
     let body = Array(bytes.dropLast(4))
     guard bigEndianBytes(crc32c(body)) == Array(bytes.suffix(4)) else { return nil }
-    let read: MemberPacket? = unsafe body.withUnsafeBytes { raw in
-      var r = unsafe ByteReader(raw)
-      guard let packet = try? MemberPacket(from: &r), r.atEnd else { return nil }
-      return packet
-    }
-    guard let read else { return nil }
+    guard let read = try? body.readWhole(Self.init(from:)) else { return nil }
     self = read
   }
 
   private init(from r: inout ByteReader) throws(ReadError) {
-    guard try r.byte() == MemberPacket.format else { throw .malformed }
-    sender = try Member(from: &r)
+    try r.expect(MemberPacket.format)
+    sender = try r.get()
     // A sender lives, leaves, or was forgotten without knowing.
     guard sender.state == .alive || sender.state == .left else { throw .malformed }
     switch try r.byte() {
-    case 1:
-      message = .ping(
-        sequence: try r.bigEndian(UInt32.self), target: NodeID(try r.bigEndian(UInt64.self)))
-    case 2: message = .ack(sequence: try r.bigEndian(UInt32.self))
-    case 3: message = .nack(sequence: try r.bigEndian(UInt32.self))
+    case 1: message = try r.make(MemberMessage.ping)
+    case 2: message = try r.make(MemberMessage.ack)
+    case 3: message = try r.make(MemberMessage.nack)
     case 4:
-      message = .pingRequest(
-        sequence: try r.bigEndian(UInt32.self), target: NodeID(try r.bigEndian(UInt64.self)),
-        address: try r.countedUTF8(atMost: Limits.memberAddressBytes))
+      message = try .pingRequest(
+        sequence: r.get(), target: r.get(),
+        address: r.countedUTF8(atMost: Limits.memberAddressBytes))
     case 5: message = .gossip
     case 6: message = .sync(answer: false)
     case 7: message = .sync(answer: true)
     default: throw .malformed
     }
     updates = []
-    for _ in 0..<(try r.byte()) {
-      let member = try Member(from: &r)
-      updates.append(MemberUpdate(member, by: NodeID(try r.bigEndian(UInt64.self))))
-    }
+    for _ in 0..<(try r.byte()) { updates.append(try MemberUpdate(r.get(), by: r.get())) }
     guard updates.count <= Limits.memberUpdates else { throw .malformed }
   }
 }
 
-extension Member {
-  func write(to out: inout ByteWriter) {
-    out.append(bigEndian: id.value)
-    out.append(state.rawValue)
+extension Member: WireValue {
+  public func put(into out: inout ByteWriter) {
+    out.put(id, state.rawValue)
     out.append(varint: incarnation)
-    out.append(countedUTF8: address)
+    out.put(address)
   }
 
-  init(from r: inout ByteReader) throws(ReadError) {
-    let id = NodeID(try r.bigEndian(UInt64.self))
+  public static func get(from r: inout ByteReader) throws(ReadError) -> Self {
+    let id: NodeID = try r.get()
     guard let state = MemberState(rawValue: try r.byte()) else { throw .malformed }
-    let incarnation = try r.varint()
-    let address = try r.countedUTF8(atMost: Limits.memberAddressBytes)
-    self.init(id: id, address: address, incarnation: incarnation, state: state)
-    if trouble != nil { throw .malformed }
+    let (incarnation, address) = try (r.varint(), r.countedUTF8(atMost: Limits.memberAddressBytes))
+    let member = Self(id: id, address: address, incarnation: incarnation, state: state)
+    if member.trouble != nil { throw .malformed }
+    return member
   }
 
   /// Bytes of an update of this member.

@@ -127,3 +127,19 @@ public enum SlotTargetEffect: Hashable, Sendable {
   case stranded
   case wake(Instant)
 }
+
+extension SlotMoveID: WireValue {
+  public func put(into w: inout ByteWriter) { w.put(slot, attempt, epoch, source, target) }
+  public static func get(from r: inout ByteReader) throws(ReadError) -> Self {
+    let id = try r.make(Self.init)
+    guard Int(id.slot) < 1 << Limits.slotBits else { throw .malformed }
+    return id
+  }
+}
+
+extension SlotSeal: WireValue {
+  public func put(into w: inout ByteWriter) { w.put(run, count) }
+  public static func get(from r: inout ByteReader) throws(ReadError) -> Self {
+    try r.make(Self.init)
+  }
+}

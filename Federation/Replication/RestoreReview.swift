@@ -225,10 +225,7 @@ public struct RestoreReview: Sendable {
   // MARK: outputs
 
   /// Returns the slots whose persisted value has changed since the last call; those that `slots` lacks are to be deleted.
-  public mutating func takeChanges() -> Set<UInt16> {
-    defer { changed = [] }
-    return changed
-  }
+  public mutating func takeChanges() -> Set<UInt16> { exchange(&changed, with: []) }
 
   /// Takes changes back that the host could not persist.
   public mutating func receiveUnwritten(_ some: Set<UInt16>) { changed.formUnion(some) }

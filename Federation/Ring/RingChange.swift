@@ -2,7 +2,7 @@ internal import Base
 internal import Digest
 
 /// The difference of a newer map from an older one: slots and nodes.
-public struct RingChange: Hashable, Sendable {
+public struct RingChange: Sendable {
   public struct Slot: Hashable, Sendable {
     public var slot: UInt16
     public var before: RingSlot
@@ -13,14 +13,10 @@ public struct RingChange: Hashable, Sendable {
   public var nodesAdded: [RingNode] = []
   public var nodesRemoved: [RingNode] = []
   /// Weight, zone, region, name or state differ.
-  public var nodesChanged: [(before: RingNode, after: RingNode)] {
-    changedBefore.indices.map { (changedBefore[$0], changedAfter[$0]) }
-  }
-  var changedBefore: [RingNode] = []
-  var changedAfter: [RingNode] = []
+  public var nodesChanged: [(before: RingNode, after: RingNode)] = []
 
   public var isEmpty: Bool {
-    slots.isEmpty && nodesAdded.isEmpty && nodesRemoved.isEmpty && changedBefore.isEmpty
+    slots.isEmpty && nodesAdded.isEmpty && nodesRemoved.isEmpty && nodesChanged.isEmpty
   }
 }
 
@@ -34,10 +30,7 @@ extension RingMap {
         change.nodesAdded.append(node)
         continue
       }
-      if before != node {
-        change.changedBefore.append(before)
-        change.changedAfter.append(node)
-      }
+      if before != node { change.nodesChanged.append((before, node)) }
     }
     change.nodesRemoved = old.nodes.filter { node($0.id) == nil }
     for slot in 0..<slotCount where differs(slot, from: old) {
@@ -62,10 +55,7 @@ extension RingMap {
   public func encodedChanges(since old: RingMap) -> [UInt8] {
     precondition(slotBits == old.slotBits, "maps of 2^\(old.slotBits) and 2^\(slotBits) slots")
     var out = ByteWriter()
-    out.append(ownFormat)
-    out.append(UInt8(slotBits))
-    out.append(UInt8(replicas))
-    out.append(bigEndian: crc32c(old.encoded))
+    out.put(ownFormat, UInt8(slotBits), UInt8(replicas), crc32c(old.encoded))
     out.append(varint: version)
     out.append(varint: revision)
     RingNode.write(nodes, to: &out)
@@ -83,14 +73,7 @@ extension RingMap {
 
   /// The map that results when `bytes`, made by `encodedChanges`, are applied to this one. `otherBase`: ask for the whole map.
   public func applying(_ bytes: [UInt8]) throws(RingCodecError) -> RingMap {
-    let body = try checked(bytes)
-    let read: Result<RingMap, RingCodecError> = unsafe body.withUnsafeBytes { raw in
-      var r = unsafe ByteReader(raw)
-      do { return .success(try changed(from: &r)) } catch {
-        return .failure((error as? RingCodecError) ?? .damaged)
-      }
-    }
-    return try read.get()
+    try readChecked(bytes, changed(from:))
   }
 
   private func changed(from r: inout ByteReader) throws -> RingMap {
@@ -116,7 +99,7 @@ extension RingMap {
       last = slot
       try next.readRow(slot, ids, &row, from: &r)
     }
-    guard r.atEnd, next.namesOnlyItsNodes else { throw RingCodecError.damaged }
+    guard next.namesOnlyItsNodes else { throw RingCodecError.damaged }
     return next
   }
 

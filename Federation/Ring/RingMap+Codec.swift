@@ -38,9 +38,7 @@ extension RingMap {
   /// Whole map, with its checksum.
   public var encoded: [UInt8] {
     var out = ByteWriter(capacity: 32 << 10)
-    out.append(ownFormat)
-    out.append(UInt8(slotBits))
-    out.append(UInt8(replicas))
+    out.put(ownFormat, UInt8(slotBits), UInt8(replicas))
     out.append(varint: version)
     out.append(varint: revision)
     RingNode.write(nodes, to: &out)
@@ -53,14 +51,7 @@ extension RingMap {
 
   /// Throws when the bytes are damaged, or break any bound or rule of a map.
   public init(_ bytes: [UInt8]) throws(RingCodecError) {
-    let body = try checked(bytes)
-    let read: Result<RingMap, RingCodecError> = unsafe body.withUnsafeBytes { raw in
-      var r = unsafe ByteReader(raw)
-      do { return .success(try RingMap(from: &r)) } catch {
-        return .failure((error as? RingCodecError) ?? .damaged)
-      }
-    }
-    self = try read.get()
+    self = try readChecked(bytes, RingMap.init(from:))
   }
 
   private init(from r: inout ByteReader) throws {
@@ -78,7 +69,6 @@ extension RingMap {
     let ids = nodes.map(\.id)
     var row = Placement(owner: .none, followers: [])
     for slot in 0..<slotCount { try readRow(slot, ids, &row, from: &r) }
-    guard r.atEnd else { throw RingCodecError.damaged }
   }
 
   /// `ids`: the ids of `nodes`.
@@ -162,16 +152,10 @@ extension RingNode {
   }
 
   public static func decode(_ bytes: [UInt8]) throws(RingCodecError) -> [RingNode] {
-    let body = try checked(bytes)
-    let read: Result<[RingNode], RingCodecError> = unsafe body.withUnsafeBytes { raw in
-      var r = unsafe ByteReader(raw)
-      do {
-        guard try r.byte() == RingMap.format else { return .failure(.unknownFormat) }
-        let nodes = try RingNode.read(from: &r)
-        return r.atEnd ? .success(nodes) : .failure(.damaged)
-      } catch { return .failure(.damaged) }
+    try readChecked(bytes) { r in
+      guard try r.byte() == RingMap.format else { throw RingCodecError.unknownFormat }
+      return try RingNode.read(from: &r)
     }
-    return try read.get()
   }
 
   static func write(_ nodes: [RingNode], to out: inout ByteWriter) {
@@ -206,10 +190,20 @@ extension RingNode {
   }
 }
 
-/// The bytes before their checksum.
-func checked(_ bytes: [UInt8]) throws(RingCodecError) -> [UInt8] {
-  guard bytes.count > 4 else { throw .damaged }
+/// Reads all the bytes before their checksum.
+func readChecked<Value>(_ bytes: [UInt8], _ read: (inout ByteReader) throws -> Value)
+  throws(RingCodecError) -> Value
+{
   let body = Array(bytes.dropLast(4))
-  guard bigEndianBytes(crc32c(body)) == Array(bytes.suffix(4)) else { throw .damaged }
-  return body
+  guard !body.isEmpty, bigEndianBytes(crc32c(body)) == Array(bytes.suffix(4)) else {
+    throw .damaged
+  }
+  do {
+    return try unsafe body.withUnsafeBytes { raw in
+      var r = unsafe ByteReader(raw)
+      let value = try read(&r)
+      guard r.atEnd else { throw RingCodecError.damaged }
+      return value
+    }
+  } catch { throw error as? RingCodecError ?? .damaged }
 }

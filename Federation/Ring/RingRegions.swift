@@ -92,16 +92,10 @@ extension RingRegions {
 
   /// Throws when the bytes are damaged, or break a bound.
   public init(decoding bytes: [UInt8]) throws(RingCodecError) {
-    let body = try checked(bytes)
-    let read: Result<RingRegions, RingCodecError> = unsafe body.withUnsafeBytes { raw in
-      var r = unsafe ByteReader(raw)
-      do {
-        guard try r.byte() == RingRegions.format else { return .failure(.unknownFormat) }
-        let regions = try RingRegions(from: &r, slotCount: 1 << Limits.slotBits)
-        return r.atEnd ? .success(regions) : .failure(.damaged)
-      } catch { return .failure(.damaged) }
+    self = try readChecked(bytes) { r in
+      guard try r.byte() == RingRegions.format else { throw RingCodecError.unknownFormat }
+      return try RingRegions(from: &r, slotCount: 1 << Limits.slotBits)
     }
-    self = try read.get()
   }
 
   func write(to out: inout ByteWriter) {

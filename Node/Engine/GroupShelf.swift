@@ -314,8 +314,7 @@ enum GroupRow {
     _ what: What, _ place: Place, _ value: [UInt8]
   ) throws(ReadError) -> GroupRow {
     guard place.sequence > 0, place.sequence < Limits.maxSequence else { throw .malformed }
-    return try unsafe value.borrowBytes { (b) throws(ReadError) in
-      var r = unsafe ByteReader(b)
+    return try value.readWhole { r throws(ReadError) in
       guard try r.byte() == 1 else { throw .malformed }
       let (generation, epoch) = (try r.bigEndian(UInt32.self), try r.bigEndian(UInt64.self))
       switch what {
@@ -327,13 +326,11 @@ enum GroupRow {
         while !r.atEnd { one.references.append(try r.array(Int(try r.byte()))) }
         return .welcome(one)
       case .info:
-        guard r.atEnd else { throw .malformed }
         return .info(GroupShelf.Info(place: place, generation: generation, epoch: epoch))
       case .void:
         let one = GroupShelf.Void(
           sequence: place.sequence, generation: generation, epoch: epoch,
           digest: (try r.bigEndian(), try r.bigEndian()), notice: try r.bigEndian())
-        guard r.atEnd else { throw .malformed }
         return .void(one)
       }
     }

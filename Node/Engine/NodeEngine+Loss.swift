@@ -140,8 +140,7 @@ public struct SequenceLosses: Sendable, Equatable {
   }
 
   public init(decoding value: [UInt8]) throws(ReadError) {
-    runs = try unsafe value.borrowBytes { (b) throws(ReadError) in
-      var r = unsafe ByteReader(b)
+    runs = try value.readWhole { r throws(ReadError) in
       guard try r.byte() == 1 else { throw .malformed }
       var runs: [ClosedRange<UInt64>] = []
       while !r.atEnd {

@@ -15,18 +15,6 @@ public struct MovedCursor: Sendable {
   public var limit: UInt64
   /// Sequences from `next` on that the session published itself: they are not delivered to it.
   public var own: [ClosedRange<UInt64>]
-
-  public init(
-    session: SessionID, ref: ChannelRef, next: UInt64, follow: Bool, limit: UInt64,
-    own: [ClosedRange<UInt64>]
-  ) {
-    self.session = session
-    self.ref = ref
-    self.next = next
-    self.follow = follow
-    self.limit = limit
-    self.own = own
-  }
 }
 
 extension NodeEngine {

@@ -172,8 +172,8 @@ public enum RecordReader {
     _ row: Row, channel: ChannelID, _ body: (UInt64, RecordMessage) -> Void
   ) throws(RecordError) -> RecordHeader {
     guard let key = RecordKey.parse(row.key), key.channel == channel else { throw .misplaced }
-    return try unsafe row.value.borrowBytes { (b) throws(RecordError) in
-      try unsafe read(b, channel: channel, first: key.first, body)
+    return try unsafe row.value.withUnsafeBufferPointer { b throws(RecordError) in
+      try unsafe read(UnsafeRawBufferPointer(b), channel: channel, first: key.first, body)
     }
   }
 
@@ -185,8 +185,8 @@ public enum RecordReader {
   /// Header only, checksum checked.
   public static func header(_ row: Row, channel: ChannelID) throws(RecordError) -> RecordHeader {
     guard let key = RecordKey.parse(row.key), key.channel == channel else { throw .misplaced }
-    let header = try unsafe row.value.borrowBytes { (b) throws(RecordError) in
-      try unsafe head(b, channel: channel)
+    let header = try unsafe row.value.withUnsafeBufferPointer { b throws(RecordError) in
+      try unsafe head(UnsafeRawBufferPointer(b), channel: channel)
     }
     guard header.first == key.first else { throw .misplaced }
     return header
@@ -219,7 +219,7 @@ public enum RecordReader {
     _ b: UnsafeRawBufferPointer, channel: ChannelID, first: UInt64,
     _ body: (UInt64, RecordMessage) -> Void
   ) throws(RecordError) -> RecordHeader {
-    let header = try unsafe head(b, channel: channel)
+    let header = try unsafe head(UnsafeRawBufferPointer(b), channel: channel)
     guard header.first == first else { throw .misplaced }
     let end = b.count - 4
     var at = RecordHeader.size

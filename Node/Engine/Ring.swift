@@ -67,13 +67,3 @@ struct Ring<Element> {
     head = 0
   }
 }
-
-extension Array where Element == UInt8 {
-  /// `withUnsafeBytes` that keeps the type of the error.
-  func borrowBytes<R, E: Error>(_ body: (UnsafeRawBufferPointer) throws(E) -> R) throws(E) -> R {
-    let result: Result<R, E> = unsafe withUnsafeBytes { bytes in
-      do throws(E) { return try unsafe .success(body(bytes)) } catch { return .failure(error) }
-    }
-    return try result.get()
-  }
-}

@@ -39,14 +39,8 @@ public enum RecordKey {
   /// nil when the key has another length.
   public static func parse(_ key: [UInt8]) -> (channel: ChannelID, first: UInt64)? {
     guard key.count == 24 else { return nil }
-    return unsafe key.withUnsafeBytes { b in
-      unsafe (
-        ChannelID(
-          high: UInt64(bigEndian: b.loadUnaligned(fromByteOffset: 0, as: UInt64.self)),
-          low: UInt64(bigEndian: b.loadUnaligned(fromByteOffset: 8, as: UInt64.self))),
-        UInt64(bigEndian: b.loadUnaligned(fromByteOffset: 16, as: UInt64.self))
-      )
-    }
+    let word = { (at: Int) in UInt64(bigEndianBytes: key[at..<at + 8]) }
+    return (ChannelID(high: word(0), low: word(8)), word(16))
   }
 }
 
@@ -125,8 +119,7 @@ public struct HeadRow: Sendable, Equatable {
 
   public init(decoding bytes: [UInt8]) throws(ReadError) {
     var row = HeadRow()
-    try unsafe bytes.borrowBytes { (b) throws(ReadError) in
-      var r = unsafe ByteReader(b)
+    try bytes.readWhole { r throws(ReadError) in
       guard try r.byte() == 1 else { throw .malformed }
       let flags = try r.byte()
       row.deleted = flags & 1 != 0
@@ -143,7 +136,7 @@ public struct HeadRow: Sendable, Equatable {
       row.bytesEver = try r.bigEndian()
       // Counts that no channel reaches: taken for real, the next message would overflow them.
       let bound: UInt64 = 1 << 62
-      guard r.atEnd, row.oldest >= 1, row.last < bound, row.oldest <= row.last + 1,
+      guard row.oldest >= 1, row.last < bound, row.oldest <= row.last + 1,
         row.bytesKept < bound, row.bytesEver < bound
       else { throw .malformed }
     }
@@ -236,8 +229,7 @@ public enum ProducerRow {
 
   public static func runs(_ value: [UInt8]) throws(ReadError) -> [ProducerRun] {
     guard !value.isEmpty, value.count % 20 == 0 else { throw .malformed }
-    return try unsafe value.borrowBytes { (b) throws(ReadError) in
-      var r = unsafe ByteReader(b)
+    return try value.readWhole { r throws(ReadError) in
       var runs: [ProducerRun] = []
       while !r.atEnd {
         let run = ProducerRun(

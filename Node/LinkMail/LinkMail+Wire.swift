@@ -9,17 +9,10 @@ extension LinkMail {
   public func write(_ w: inout ByteWriter) {
     switch self {
     case .opened(let session, let principal, let kind):
-      w.append(UInt8(1))
-      w.append(bigEndian: session.value)
-      w.append(bigEndian: principal.tenant.value)
-      w.append(bigEndian: principal.key.value)
-      w.append(UInt8(principal.anonymous ? 1 : 0))
-      w.append(kind.rawValue)
+      w.put(kind: 1, session, principal.tenant, principal.key, principal.anonymous, kind.rawValue)
       w.append(text: principal.org)
     case .channel(let number, let family, let name):
-      w.append(UInt8(2))
-      w.append(bigEndian: number)
-      w.append(family.rawValue)
+      w.put(kind: 2, number, family.rawValue)
       w.append(text: name)
     case .request(let session, let channel, .publish(let p)):
       w.append(p.request == nil ? 3 : 24, session, channel)
@@ -28,9 +21,7 @@ extension LinkMail {
     case .request(let session, let channel, .subscribe(let wanted)):
       w.append(4, session, channel)
       w.append(wanted.start)
-      w.append(UInt8(wanted.follow ? 1 : 0))
-      w.append(bigEndian: wanted.limit)
-      w.append(bigEndian: wanted.token)
+      w.put(wanted.follow, wanted.limit, wanted.token)
     case .request(let session, let channel, .unsubscribe): w.append(5, session, channel)
     case .credit(let session, let bytes):
       w.append(6, session)
@@ -62,10 +53,7 @@ extension LinkMail {
       w.append(10, session)
       w.append(bigEndian: UInt32(clamping: count))
     case .event(let session, .subscribed(let channel, let token, let head, let fault)):
-      w.append(11, session, channel)
-      w.append(bigEndian: token)
-      w.append(bigEndian: head)
-      w.append(UInt8(fault == nil ? 0 : 1))
+      w.put(kind: 11, session, channel, token, head, fault != nil)
       if let fault { w.append(fault) }
     case .event(let session, .readEnded(let channel)): w.append(12, session, channel)
     case .event(let session, .end(let fault)):
@@ -74,9 +62,7 @@ extension LinkMail {
     case .event(let session, .pause): w.append(14, session)
     case .event(let session, .resume): w.append(15, session)
     case .notOwner(let session, let channel, let token, let revision):
-      w.append(16, session, channel)
-      w.append(bigEndian: token)
-      w.append(bigEndian: revision)
+      w.put(kind: 16, session, channel, token, revision)
     default: writeSlim(&w)
     }
   }
@@ -85,8 +71,7 @@ extension LinkMail {
     switch self {
     case .live(let message):
       w.append(UInt8(17))
-      w.append(message.family.rawValue)
-      w.append(message.destination)
+      w.append(message.family, message.destination)
       w.append(
         UInt8(
           (message.isAnycast ? 1 : 0) | (message.repeats ? 2 : 0)
@@ -98,27 +83,19 @@ extension LinkMail {
       w.append(message.hop)
       w.append(frame: message.frame)
     case .interest(let list):
-      w.append(UInt8(18))
-      w.append(bigEndian: UInt32(list.count))
+      w.put(kind: 18, UInt32(list.count))
       for one in list {
-        w.append(one.family.rawValue)
-        w.append(one.name)
+        w.append(one.family, one.name)
         w.append(bigEndian: one.count)
       }
-    case .sync(let token):
-      w.append(UInt8(19))
-      w.append(bigEndian: token)
-    case .synced(let token):
-      w.append(UInt8(20))
-      w.append(bigEndian: token)
+    case .sync(let token): w.put(kind: 19, token)
+    case .synced(let token): w.put(kind: 20, token)
     case .slimReplay(let session, let family, let name):
       w.append(21, session)
-      w.append(family.rawValue)
-      w.append(name)
+      w.append(family, name)
     case .slimReplayable(let session, let family, let name):
       w.append(22, session)
-      w.append(family.rawValue)
-      w.append(name)
+      w.append(family, name)
     default: preconditionFailure("a kind of mail without a number")
     }
   }
@@ -126,7 +103,14 @@ extension LinkMail {
   public init(_ r: inout ByteReader) throws(ReadError) {
     let kind = try r.byte()
     switch kind {
-    case 1: self = try LinkMail.opened(&r)
+    case 1:
+      let (session, tenant, key, anonymous): (SessionID, TenantID, RecordID, Bool) = try (
+        r.get(), r.get(), r.get(), r.get()
+      )
+      guard let kind = SessionKind(rawValue: try r.byte()) else { throw .malformed }
+      let org = try r.text(Limits.channelNameBytes)
+      self = .opened(
+        session, Principal(tenant: tenant, org: org, key: key, anonymous: anonymous), kind)
     case 2:
       self = .channel(try r.bigEndian(), try r.family(), name: try r.text(Limits.channelNameBytes))
     case 3:
@@ -136,7 +120,8 @@ extension LinkMail {
         r.session(), channel: r.bigEndian(),
         .subscribe(
           SubscribeRequest(
-            start: r.start(), follow: r.mark(), limit: r.bigEndian(), token: r.bigEndian())))
+            start: r.start(), follow: r.get(Bool.self), limit: r.bigEndian(), token: r.bigEndian()))
+      )
     case 5: self = .request(try r.session(), channel: try r.bigEndian(), .unsubscribe)
     case 6: self = .credit(try r.session(), bytes: try r.bigEndian())
     case 7: self = .closed(try r.session())
@@ -148,26 +133,18 @@ extension LinkMail {
       for _ in 0..<count { sessions.append(try r.session()) }
       self = .deliver(sessions, channel: try r.bigEndian(), try r.delivery())
     case 9:
-      self = .event(
-        try r.session(),
-        .answer(
-          try r.bigEndian(), token: try r.bigEndian(), mls: try r.mls(),
-          try r.outcome()))
+      self = try .event(
+        r.session(), .answer(r.bigEndian(), token: r.bigEndian(), mls: r.mls(), r.outcome()))
     case 10: self = .event(try r.session(), .written(count: Int(try r.bigEndian(UInt32.self))))
     case 11:
-      self = .event(
-        try r.session(),
-        .subscribed(
-          try r.bigEndian(), token: try r.bigEndian(),
-          head: try r.bigEndian(), try r.mark() ? try r.fault() : nil))
+      self = try .event(
+        r.session(),
+        .subscribed(r.get(), token: r.get(), head: r.get(), r.get(Bool.self) ? r.fault() : nil))
     case 12: self = .event(try r.session(), .readEnded(try r.bigEndian()))
     case 13: self = .event(try r.session(), .end(try r.fault()))
     case 14: self = .event(try r.session(), .pause)
     case 15: self = .event(try r.session(), .resume)
-    case 16:
-      self = .notOwner(
-        try r.session(), channel: try r.bigEndian(), token: try r.bigEndian(),
-        revision: try r.bigEndian())
+    case 16: self = try r.make(Self.notOwner)
     case 17: self = .live(try r.message())
     case 18: self = .interest(try r.interest())
     case 19: self = .sync(try r.bigEndian())
@@ -188,16 +165,6 @@ extension LinkMail {
       self = .request(id, channel: channel, .publish(publication))
     default: throw .malformed
     }
-  }
-
-  private static func opened(_ r: inout ByteReader) throws(ReadError) -> LinkMail {
-    let session = try r.session()
-    let (tenant, key) = (TenantID(try r.bigEndian()), RecordID(try r.bigEndian()))
-    let anonymous = try r.mark()
-    guard let kind = SessionKind(rawValue: try r.byte()) else { throw .malformed }
-    let org = try r.text(Limits.channelNameBytes)
-    return .opened(
-      session, Principal(tenant: tenant, org: org, key: key, anonymous: anonymous), kind)
   }
 }
 
@@ -254,15 +221,12 @@ extension ByteWriter {
   }
 
   fileprivate mutating func append(_ start: Start) {
-    let (kind, value): (UInt8, UInt64) =
-      switch start {
-      case .live: (0, 0)
-      case .replay: (1, 0)
-      case .last(let count): (2, count)
-      case .sequence(let sequence): (3, sequence)
-      }
-    append(kind)
-    append(bigEndian: value)
+    switch start {
+    case .live: put(kind: 0, UInt64(0))
+    case .replay: put(kind: 1, UInt64(0))
+    case .last(let count): put(kind: 2, count)
+    case .sequence(let sequence): put(kind: 3, sequence)
+    }
   }
 
   fileprivate mutating func append(_ fault: Fault) {
@@ -286,14 +250,10 @@ extension ByteWriter {
       append(UInt8(duplicate ? 2 : 1))
       append(bigEndian: sequence)
     case .refused(let fault, let winner):
-      append(UInt8(3))
-      append(bigEndian: winner)
+      put(kind: 3, winner)
       append(fault)
     case .found(let answer):
-      append(UInt8(4))
-      append(bigEndian: answer.sequence)
-      append(bigEndian: answer.epoch)
-      append(bigEndian: answer.generation)
+      put(kind: 4, answer.sequence, answer.epoch, answer.generation)
       append(counted: answer.bytes)
     }
   }
@@ -310,33 +270,22 @@ extension ByteWriter {
       append(counted: bundle.groupInfo ?? .empty)
       append(bigEndian: UInt32(bundle.welcomes.count))
       for one in bundle.welcomes { append(counted: one.bytes) }
-    case .repair(let epoch, let sequence):
-      append(UInt8(2))
-      append(bigEndian: epoch)
-      append(bigEndian: sequence)
+    case .repair(let epoch, let sequence): put(kind: 2, epoch, sequence)
     case .welcome(let reference, let after, let waits):
-      append(UInt8(3))
-      append(UInt8(waits ? 1 : 0))
-      append(bigEndian: after)
-      append(bigEndian: UInt32(reference.count))
+      put(kind: 3, waits, after, UInt32(reference.count))
       append(reference)
     case .groupInfo: append(UInt8(4))
     }
   }
 
-  fileprivate mutating func append(_ name: SlimName) {
+  fileprivate mutating func append(_ family: Family, _ name: SlimName) {
+    append(family.rawValue)
     for word in [name.c0, name.c1, name.c2, name.idHigh, name.idLow] { append(bigEndian: word) }
   }
 }
 
 extension ByteReader {
   fileprivate mutating func session() throws(ReadError) -> SessionID { SessionID(try bigEndian()) }
-
-  fileprivate mutating func mark() throws(ReadError) -> Bool {
-    let byte = try byte()
-    guard byte < 2 else { throw .malformed }
-    return byte == 1
-  }
 
   /// How many of `each` bytes follow; no more than there are bytes for.
   fileprivate mutating func count(each: Int) throws(ReadError) -> Int {
@@ -459,7 +408,7 @@ extension ByteReader {
       return GroupRequest(.bundle(bundle))
     case 2: return GroupRequest(.repair(epoch: try bigEndian(), sequence: try bigEndian()))
     case 3:
-      let (waits, after) = (try mark(), try bigEndian(UInt64.self))
+      let (waits, after) = (try get(Bool.self), try bigEndian(UInt64.self))
       return GroupRequest(.welcome(reference: try counted(), after: after, waits: waits))
     case 4: return GroupRequest(.groupInfo)
     default: throw .malformed
@@ -497,12 +446,9 @@ extension ByteReader {
       hole: hole, hop: hop, frame: frame, sequence: sequence, sender: sender)
   }
 
-  fileprivate mutating func interest() throws(ReadError) -> [LinkInterest] {
-    var list: [LinkInterest] = []
-    for _ in 0..<(try count(each: 45)) {
-      list.append(
-        LinkInterest(family: try slimFamily(), name: try name(), count: try bigEndian()))
+  fileprivate mutating func interest() throws(ReadError) -> [SlimInterest] {
+    try (0..<count(each: 45)).map { _ throws(ReadError) in
+      try SlimInterest(family: slimFamily(), name: name(), count: bigEndian())
     }
-    return list
   }
 }

@@ -25,7 +25,7 @@ public enum LinkMail: Sendable {
   // SLIM, between all nodes.
   case live(LinkMessage)
   /// The numbers of sessions of this node that have subscribed to names.
-  case interest([LinkInterest])
+  case interest([SlimInterest])
   /// Asks for `synced`, once the mail before it has taken effect.
   case sync(UInt64)
   case synced(UInt64)
@@ -71,16 +71,5 @@ public struct LinkMessage: Sendable, Equatable {
     self.frame = frame
     self.sequence = sequence
     self.sender = sender
-  }
-}
-
-public struct LinkInterest: Sendable, Equatable {
-  public var family: Family
-  public var name: SlimName
-  public var count: UInt32
-  public init(family: Family, name: SlimName, count: UInt32) {
-    self.family = family
-    self.name = name
-    self.count = count
   }
 }

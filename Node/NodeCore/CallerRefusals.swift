@@ -39,8 +39,7 @@ package final class CallerRefusals: Sendable {
         return nil
       }
       s.lines += 1
-      defer { s.unsaid = 0 }
-      return s.unsaid
+      return exchange(&s.unsaid, with: 0)
     }
   }
 }

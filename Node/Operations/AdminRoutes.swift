@@ -26,43 +26,29 @@ package struct AdminRoutes {
     let calls: @Sendable (Operator) -> AdminCalls = { AdminCalls(node: node, actor: $0.actor) }
     for method in AdminCalls.tenantMethods {
       guarded(server, method) { caller in
-        UnaryCall { call, bytes, reply in
+        unaryCall { call, bytes, reply in
           calls(caller).tenantCall(method, bytes, call.loop, reply)
         }
       }
     }
-    unary(server, AdminService.getStatus, AdminGetStatusRequest.self, AdminNodeStatus.self) {
+    unary(server, AdminService.getStatus, AdminGetStatusRequest.self) {
       _, loop, reply in AdminCalls(node: node).status(loop) { reply(.success($0)) }
     }
-    unary(
-      server, AdminService.getReports, AdminGetReportsRequest.self, AdminGetReportsResponse.self
-    ) { AdminCalls(node: node).reports($0, $1, $2) }
-    unary(
-      server, AdminService.listChannels, AdminListChannelsRequest.self,
-      AdminListChannelsResponse.self
-    ) { AdminCalls(node: node).listChannels($0, $1, $2) }
-    unary(server, AdminService.getChannel, AdminChannelRequest.self, AdminChannel.self) {
+    unary(server, AdminService.getReports) { AdminCalls(node: node).reports($0, $1, $2) }
+    unary(server, AdminService.listChannels) { AdminCalls(node: node).listChannels($0, $1, $2) }
+    unary(server, AdminService.getChannel) {
       AdminCalls(node: node).getChannel($0, $1, $2)
     }
-    audited(
-      server, AdminService.setLimits, AdminSetLimitsRequest.self, AdminTenantLimits.self
-    ) { calls($0).setLimits($1, $2, $3) }
-    audited(
-      server, AdminService.deleteChannel, AdminDeleteChannelRequest.self,
-      AdminDeleteChannelResponse.self
-    ) { calls($0).deleteChannel($1, $2, $3) }
-    audited(
-      server, AdminService.rotateSigningKey, AdminRotateSigningKeyRequest.self,
-      AdminRotateSigningKeyResponse.self
-    ) { caller, request, home, reply in
+    audited(server, AdminService.setLimits) { calls($0).setLimits($1, $2, $3) }
+    audited(server, AdminService.deleteChannel) { calls($0).deleteChannel($1, $2, $3) }
+    audited(server, AdminService.rotateSigningKey, AdminRotateSigningKeyRequest.self) {
+      caller, request, home, reply in
       node.authority.rotateSigningKey(sparing: request.spareLiveTokens, actor: caller.actor) {
         result in
         home.post { reply(result.map { AdminRotateSigningKeyResponse(kid: $0) }) }
       }
     }
-    audited(
-      server, AdminService.drainNode, AdminDrainNodeRequest.self, AdminDrainNodeResponse.self
-    ) { caller, request, home, reply in
+    audited(server, AdminService.drainNode) { caller, request, home, reply in
       let drain: @Sendable () -> Void = {
         reply(Result { () throws(Fault) in try calls(caller).drain(request) })
       }
@@ -91,61 +77,43 @@ package struct AdminRoutes {
 
   private func registerTokens(on server: GrpcServer) {
     let node = node
-    audited(
-      server, AdminService.createAdminToken, AdminCreateAdminTokenRequest.self,
-      AdminCreateAdminTokenResponse.self
-    ) { caller, request, home, reply in
+    audited(server, AdminService.createAdminToken) { caller, request, home, reply in
       reply(
         Result { () throws(Fault) in
           try node.adminTokens.create(request, by: caller, at: home.now.wall)
         })
     }
-    unary(
-      server, AdminService.listAdminTokens, AdminListAdminTokensRequest.self,
-      AdminListAdminTokensResponse.self
-    ) { _, home, reply in
+    unary(server, AdminService.listAdminTokens, AdminListAdminTokensRequest.self) {
+      _, home, reply in
       reply(
         .success(AdminListAdminTokensResponse(tokens: node.adminTokens.shown(at: home.now.wall))))
     }
-    audited(
-      server, AdminService.revokeAdminToken, AdminRevokeAdminTokenRequest.self,
-      AdminRevokeAdminTokenResponse.self
-    ) { node.adminTokens.revoke($1.token, by: $0, $2, $3) }
+    audited(server, AdminService.revokeAdminToken, AdminRevokeAdminTokenRequest.self) {
+      node.adminTokens.revoke($1.token, by: $0, $2, $3)
+    }
   }
 
   private func registerRegistry(on server: GrpcServer) {
     let admin = RegistryAdmin(node.registryHost)
-    unary(
-      server, AdminService.listRegistrations, AdminListRegistrationsRequest.self,
-      AdminListRegistrationsResponse.self
-    ) { request, loop, reply in
+    unary(server, AdminService.listRegistrations) { request, loop, reply in
       admin.ask(loop, reply) { RegistryAdmin.list(request, $0) }
     }
-    unary(
-      server, AdminService.getRegistration, AdminGetRegistrationRequest.self,
-      AdminRegistration.self
-    ) { request, loop, reply in
+    unary(server, AdminService.getRegistration) { request, loop, reply in
       admin.ask(loop, reply) { (host) throws(Fault) in try RegistryAdmin.get(request, host) }
     }
-    unary(
-      server, AdminService.discoverAgents, AdminDiscoverAgentsRequest.self,
-      AdminListRegistrationsResponse.self
-    ) { request, loop, reply in
+    unary(server, AdminService.discoverAgents) { request, loop, reply in
       admin.ask(loop, reply) { (host) throws(Fault) in try RegistryAdmin.discover(request, host) }
     }
-    audited(
-      server, AdminService.purgeOrigin, AdminPurgeOriginRequest.self, AdminPurgeOriginResponse.self
-    ) { caller, request, loop, reply in
+    audited(server, AdminService.purgeOrigin, AdminPurgeOriginRequest.self) {
+      caller, request, loop, reply in
       admin.ask(loop, reply) { (host) throws(Fault) in
         try admin.purge(request.origin, actor: caller.actor, host)
       }
     }
-    unary(server, AdminService.getGossip, AdminGetGossipRequest.self, AdminGossip.self) {
+    unary(server, AdminService.getGossip, AdminGetGossipRequest.self) {
       _, loop, reply in admin.ask(loop, reply) { RegistryAdmin.gossip($0) }
     }
-    unary(
-      server, AdminService.syncGossip, AdminSyncGossipRequest.self, AdminSyncGossipResponse.self
-    ) { _, loop, reply in
+    unary(server, AdminService.syncGossip, AdminSyncGossipRequest.self) { _, loop, reply in
       admin.ask(loop, reply) { AdminSyncGossipResponse(peers: UInt32($0.syncNow())) }
     }
   }
@@ -154,7 +122,7 @@ package struct AdminRoutes {
     let node = node
     for method in RingAdmin.forwarded {
       guarded(server, method) { caller in
-        UnaryCall { call, bytes, reply in
+        unaryCall { call, bytes, reply in
           RingAdmin.ask(node.cluster, method, bytes, call.loop) { result in
             if case .success = result, !Self.reading.contains(method.path) {
               node.audit.record(
@@ -167,15 +135,15 @@ package struct AdminRoutes {
         }
       }
     }
-    unary(server, AdminService.getRing, AdminGetRingRequest.self, AdminRing.self) {
+    unary(server, AdminService.getRing) {
       RingAdmin.ring(node.cluster, $0, $1, $2)
     }
-    unary(
-      server, AdminService.listNodes, AdminListNodesRequest.self, AdminListNodesResponse.self
-    ) { _, loop, reply in ClusterAdmin.nodes(node, loop, reply) }
-    unary(
-      server, AdminService.initCluster, AdminInitClusterRequest.self, AdminInitClusterResponse.self
-    ) { _, loop, reply in ClusterAdmin.initialize(node, loop, reply) }
+    unary(server, AdminService.listNodes, AdminListNodesRequest.self) { _, loop, reply in
+      ClusterAdmin.nodes(node, loop, reply)
+    }
+    unary(server, AdminService.initCluster, AdminInitClusterRequest.self) { _, loop, reply in
+      ClusterAdmin.initialize(node, loop, reply)
+    }
   }
 
   /// Serves a method to operators only.
@@ -196,25 +164,25 @@ package struct AdminRoutes {
   }
 
   private func unary<Request: ProtoMessage, Response: ProtoMessage>(
-    _ server: GrpcServer, _ method: MethodDescriptor, _: Request.Type, _: Response.Type,
+    _ server: GrpcServer, _ method: MethodDescriptor, _: Request.Type = Request.self,
     _ serve:
       @escaping @Sendable (
         Request, EventLoop, @escaping @Sendable (Result<Response, Fault>) -> Void
       ) -> Void
   ) {
-    audited(server, method, Request.self, Response.self) { serve($1, $2, $3) }
+    audited(server, method, Request.self) { serve($1, $2, $3) }
   }
 
   /// A unary method that is told its caller, for the audit log.
   private func audited<Request: ProtoMessage, Response: ProtoMessage>(
-    _ server: GrpcServer, _ method: MethodDescriptor, _: Request.Type, _: Response.Type,
+    _ server: GrpcServer, _ method: MethodDescriptor, _: Request.Type = Request.self,
     _ serve:
       @escaping @Sendable (
         Operator, Request, EventLoop, @escaping @Sendable (Result<Response, Fault>) -> Void
       ) -> Void
   ) {
     guarded(server, method) { caller in
-      UnaryCall { call, bytes, reply in
+      unaryCall { call, bytes, reply in
         do {
           serve(caller, try Request(decoding: bytes), call.loop) { reply($0.map { $0.encoded() }) }
         } catch {
@@ -227,44 +195,19 @@ package struct AdminRoutes {
   package init(node: any OperatedNode, gate: StreamGate) { (self.node, self.gate) = (node, gate) }
 }
 
-/// One request, one response that may come from another thread's work, on the call's loop.
-final class UnaryCall: GrpcHandler, @unchecked Sendable {
-  typealias Serve = (
-    GrpcCall, [UInt8], @escaping @Sendable (Result<[UInt8], Fault>) -> Void
-  ) -> Void
-  private let serve: Serve
-  private var request: [UInt8]?
-  let owesAnswer = true
-  private var call: GrpcCall?
-
-  init(_ serve: @escaping Serve) { self.serve = serve }
-
-  func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
-    request = unsafe [UInt8](bytes)
-  }
-
-  func receiveHalfClose(on call: GrpcCall) {
-    guard let request else {
-      call.finish(Fault(.badRequest, "a unary call carries one request"))
-      return
+/// Answers with the fault's code in the message and in the metadata. `serve` replies on the call's loop.
+private func unaryCall(
+  _ serve:
+    @escaping (GrpcCall, [UInt8], @escaping @Sendable (Result<[UInt8], Fault>) -> Void) -> Void
+) -> any GrpcHandler {
+  unsafe UnaryHandler { call, bytes, reply in
+    let answer = OnLoop<Result<[UInt8], Fault>> { result in
+      guard let fault = result.fault else { return reply(result.map { framed($0) }) }
+      let code = fault.code.rawValue
+      call.finish(fault.code.grpc, "\(code): \(fault)", metadata: [("posthouse-code", code)])
     }
-    self.request = nil
-    self.call = call
-    serve(call, request) { [self] result in
-      guard let call = self.call else { return }
-      switch result {
-      case .success(let bytes):
-        call.send(framed(bytes))
-        call.finish(.ok)
-      case .failure(let fault):
-        call.finish(
-          fault.code.grpc, "\(fault.code.rawValue): \(fault)",
-          metadata: [("posthouse-code", fault.code.rawValue)])
-      }
-    }
+    serve(call, unsafe [UInt8](bytes)) { answer.done($0) }
   }
-
-  func receiveClosed(on call: GrpcCall) { self.call = nil }
 }
 
 /// One request, many responses made on a thread for long work.

@@ -33,8 +33,30 @@ package struct RegistryRoutes {
   private func serve(
     _ server: GrpcServer, _ method: MethodDescriptor, answersLater: Bool, _ serve: @escaping Serve
   ) {
-    let served = RegistryMethod(host, answersLater: answersLater, serve)
-    server.register(method) { _ in RegistryCall(served) }
+    server.register(method) { _ in
+      unsafe UnaryHandler { call, bytes, reply in
+        let request = unsafe [UInt8](bytes)
+        identify(call, reply) { caller throws(Fault) in
+          if host.isSealed { throw Fault(.draining) }
+          let frame = try serve(call, request, caller)
+          guard answersLater else { return reply(.success(frame)) }
+          host.afterWrite { reply($0.map { .failure($0) } ?? .success(frame)) }
+        }
+      }
+    }
+  }
+
+  private func identify(
+    _ call: GrpcCall, _ reply: @escaping GrpcServer.Reply<Bytes>,
+    then work: @escaping (Registrant?) throws(Fault) -> Void
+  ) {
+    func run(_ caller: Result<Registrant?, Fault>) {
+      do throws(Fault) { try work(caller.get()) } catch { reply(.failure(error)) }
+    }
+    // Other relays are known by their certificates or addresses, whatever else they send.
+    guard call.metadata("authorization") != nil, call.path.contains(RegistryService.serviceName)
+    else { return run(.success(nil)) }
+    host.tenants.identify(call) { if call.isOpen { run($0.map { $0 }) } }
   }
 
   private static func timestamp(_ wall: Instant) -> ProtoTimestamp {
@@ -108,82 +130,4 @@ package struct RegistryRoutes {
   }
 
   package init(host: RegistryHost) { self.host = host }
-}
-
-/// One method: what every call of it shares.
-final class RegistryMethod: Sendable {
-  let host: RegistryHost
-  let answersLater: Bool
-  let serve: RegistryRoutes.Serve
-
-  init(_ host: RegistryHost, answersLater: Bool, _ serve: @escaping RegistryRoutes.Serve) {
-    self.host = host
-    self.answersLater = answersLater
-    self.serve = serve
-  }
-}
-
-/// One request, one response, without a copy of either more than is needed.
-final class RegistryCall: GrpcHandler {
-  private let method: RegistryMethod
-  private var request: [UInt8]?
-  let owesAnswer = true
-
-  init(_ method: RegistryMethod) { self.method = method }
-
-  func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
-    if request != nil {
-      call.finish(.internal, "a unary call carries one request")
-      return
-    }
-    request = unsafe [UInt8](bytes)
-  }
-
-  func receiveHalfClose(on call: GrpcCall) {
-    guard let request else {
-      call.finish(.internal, "a unary call carries one request")
-      return
-    }
-    // Other relays are known by their certificates or addresses, whatever else they send.
-    guard call.metadata("authorization") != nil, call.path.contains(RegistryService.serviceName)
-    else {
-      return serve(call, request, by: nil)
-    }
-    method.host.tenants.identify(call) { [self] result in
-      guard call.isOpen else { return }
-      switch result {
-      case .success(let caller): serve(call, request, by: caller)
-      case .failure(let fault): call.finish(fault)
-      }
-    }
-  }
-
-  private func serve(_ call: GrpcCall, _ request: [UInt8], by caller: Registrant?) {
-    if method.host.isSealed {
-      call.finish(Fault(.draining))
-      return
-    }
-    let frame: Bytes
-    do throws(Fault) {
-      frame = try method.serve(call, request, caller)
-    } catch {
-      call.finish(error)
-      return
-    }
-    if !method.answersLater {
-      answer(call, frame)
-      return
-    }
-    method.host.afterWrite { fault in
-      // The call may be over by now: then nothing of this has an effect.
-      if let fault { call.finish(fault) } else { self.answer(call, frame) }
-    }
-  }
-
-  private func answer(_ call: GrpcCall, _ frame: Bytes) {
-    call.send(frame)
-    call.finish(.ok)
-  }
-
-  func receiveClosed(on call: GrpcCall) {}
 }

@@ -137,16 +137,3 @@ enum SlimPlace {
   case loop(Int)
   case link(Int)
 }
-
-/// Tells the other loops how many sessions of this one a name has.
-public struct SlimInterest: Sendable, Equatable {
-  public var family: Family
-  public var name: SlimName
-  public var count: UInt32
-
-  public init(family: Family, name: SlimName, count: UInt32) {
-    self.family = family
-    self.name = name
-    self.count = count
-  }
-}

@@ -39,12 +39,8 @@ package struct ClusterRows {
   /// nil: the directory is of no cluster.
   package func identity() throws(Fault) -> Identity? {
     guard let bytes = try store.get(.meta, key: ClusterRows.identityKey) else { return nil }
-    let read: Identity? = unsafe bytes.withUnsafeBytes { raw in
-      var r = unsafe ByteReader(raw)
-      guard let node = try? r.bigEndian(UInt64.self), let incarnation = try? r.varint(),
-        let cluster = try? r.countedUTF8(atMost: Limits.nodeLabelBytes), r.atEnd
-      else { return nil }
-      return Identity(node: NodeID(node), incarnation: incarnation, cluster: cluster)
+    let read = try? bytes.readWhole { r throws(ReadError) in
+      try Identity(node: r.get(), incarnation: r.varint(), cluster: r.get())
     }
     guard let read else { throw Fault(.damaged, "the row that names this node is damaged") }
     return read
@@ -110,37 +106,36 @@ package struct ClusterRows {
   }
 
   package func state() throws(Fault) -> ClusterState? {
-    guard let bytes = try store.get(.meta, key: ClusterRows.stateKey) else { return nil }
-    do {
-      return try ClusterState(decoding: bytes)
-    } catch {
-      throw Fault(.damaged, "the nodes of the cluster in \(store.path) cannot be read")
-    }
+    try message(ClusterRows.stateKey, "the nodes of the cluster")
   }
 
   /// nil: the metadata is embedded.
   package func etcd() throws(Fault) -> ClusterEtcd? {
-    guard let bytes = try store.get(.meta, key: ClusterRows.etcdKey) else { return nil }
-    do {
-      return try ClusterEtcd(decoding: bytes)
-    } catch {
-      throw Fault(.damaged, "the members of etcd in \(store.path) cannot be read")
-    }
+    try message(ClusterRows.etcdKey, "the members of etcd")
   }
 
   package func keep(_ etcd: ClusterEtcd) throws(Fault) {
+    try put(ClusterRows.etcdKey, etcd.encoded())
+  }
+
+  private func message<Message: ProtoMessage>(_ key: [UInt8], _ name: String) throws(Fault)
+    -> Message?
+  {
+    guard let bytes = try store.get(.meta, key: key) else { return nil }
+    do { return try Message(decoding: bytes) } catch {
+      throw Fault(.damaged, "\(name) in \(store.path) cannot be read")
+    }
+  }
+
+  private func put(_ key: [UInt8], _ value: [UInt8]) throws(Fault) {
     var set = WriteSet()
-    set.put(.meta, key: ClusterRows.etcdKey, value: etcd.encoded())
+    set.put(.meta, key: key, value: value)
     try store.write(set, synced: true)
   }
 
   /// Marks the cluster here to be dropped at the next start: the host of the metadata writes to it
   /// until the end.
-  package func leaveAtNextStart() throws(Fault) {
-    var set = WriteSet()
-    set.put(.meta, key: ClusterRows.leavingKey, value: [])
-    try store.write(set, synced: true)
-  }
+  package func leaveAtNextStart() throws(Fault) { try put(ClusterRows.leavingKey, []) }
 
   package func isLeaving() throws(Fault) -> Bool {
     try store.get(.meta, key: ClusterRows.leavingKey) != nil

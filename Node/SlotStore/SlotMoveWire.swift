@@ -43,33 +43,27 @@ package struct SlotMoveCall: Equatable, Sendable {
 
   package var encoded: [UInt8] {
     var w = ByteWriter(capacity: 256)
-    w.append(kind)
-    w.append(bigEndian: id.slot)
-    for word in [id.attempt, id.epoch, id.source.value, id.target.value, run] {
-      w.append(bigEndian: word)
-    }
     switch body {
-    case .message(let message): Self.write(message, &w)
+    case .message(.offer(let head)): w.put(kind: 1, id, run, head)
+    case .message(.ready(let have)): w.put(kind: 2, id, run, have)
+    case .message(.copied(let end)): w.put(kind: 3, id, run, end)
+    case .message(.sealed(let at, let seal)): w.put(kind: 4, id, run, at, seal)
+    case .message(.complete(let seal)): w.put(kind: 5, id, run, seal)
+    case .message(.handed(let revision)): w.put(kind: 6, id, run, revision)
+    case .message(.opened): w.put(kind: 7, id, run)
+    case .message(.stop): w.put(kind: 8, id, run)
     case .log(let from, let through, let rows):
-      w.append(bigEndian: from)
-      w.append(bigEndian: through)
-      w.append(bigEndian: UInt32(rows.count))
+      w.put(kind: 9, id, run, from, through, UInt32(rows.count))
       for row in rows {
-        w.append(bigEndian: row.index)
+        w.put(row.index)
         w.append(row.key)
-        w.append(row.record == nil ? 0 : 1)
-        w.append(bigEndian: UInt32(row.record?.count ?? 0))
+        w.put(row.record != nil, UInt32(row.record?.count ?? 0))
         w.append(row.record ?? [])
       }
     case .rows(let seal, let page, let isLast, let rows):
-      Self.write(seal, &w)
-      w.append(bigEndian: page)
-      w.append(isLast ? 1 : 0)
-      w.append(bigEndian: UInt32(rows.count))
+      w.put(kind: 10, id, run, seal, page, isLast, UInt32(rows.count))
       for row in rows {
-        w.append(row.table.rawValue)
-        w.append(bigEndian: UInt32(row.row.key.count))
-        w.append(bigEndian: UInt32(row.row.value.count))
+        w.put(row.table.rawValue, UInt32(row.row.key.count), UInt32(row.row.value.count))
         w.append(row.row.key)
         w.append(row.row.value)
       }
@@ -78,43 +72,11 @@ package struct SlotMoveCall: Equatable, Sendable {
     return w.array
   }
 
-  private var kind: UInt8 {
-    switch body {
-    case .message(.offer): 1
-    case .message(.ready): 2
-    case .message(.copied): 3
-    case .message(.sealed): 4
-    case .message(.complete): 5
-    case .message(.handed): 6
-    case .message(.opened): 7
-    case .message(.stop): 8
-    case .log: 9
-    case .rows: 10
-    }
-  }
-
-  private static func write(_ message: SlotMoveMessage, _ w: inout ByteWriter) {
-    switch message {
-    case .offer(let word), .ready(let word), .copied(let word), .handed(let word):
-      w.append(bigEndian: word)
-    case .sealed(let at, let seal):
-      w.append(bigEndian: at)
-      write(seal, &w)
-    case .complete(let seal): write(seal, &w)
-    case .opened, .stop: break
-    }
-  }
-
-  static func write(_ seal: SlotSeal, _ w: inout ByteWriter) {
-    w.append(bigEndian: seal.run)
-    w.append(bigEndian: seal.count)
-  }
-
   // MARK: in
 
   /// Everything is checked: a peer may be another version, or broken.
   package init(_ bytes: [UInt8]) throws(ReadError) {
-    self = try readAll(bytes) { (whole) throws(ReadError) in
+    self = try bytes.readWhole { whole throws(ReadError) in
       guard whole.remaining > 8 else { throw .truncated }
       let body = try unsafe whole.take(whole.remaining - 8)
       guard try unsafe xxh3_128(body).low == whole.bigEndian(UInt64.self) else { throw .malformed }
@@ -133,29 +95,20 @@ package struct SlotMoveCall: Equatable, Sendable {
 
   private init(_ r: inout ByteReader) throws(ReadError) {
     let kind = try r.byte()
-    let slot = try r.bigEndian(UInt16.self)
-    guard Int(slot) < 1 << Limits.slotBits else { throw .malformed }
-    id = SlotMoveID(
-      slot: slot, attempt: try r.bigEndian(), epoch: try r.bigEndian(),
-      source: NodeID(try r.bigEndian()), target: NodeID(try r.bigEndian()))
-    run = try r.bigEndian()
+    (id, run) = try (r.get(), r.get())
     switch kind {
-    case 1: body = .message(.offer(head: try r.bigEndian()))
-    case 2: body = .message(.ready(have: try r.bigEndian()))
-    case 3: body = .message(.copied(upTo: try r.bigEndian()))
-    case 4: body = .message(.sealed(at: try r.bigEndian(), seal: try Self.seal(&r)))
-    case 5: body = .message(.complete(seal: try Self.seal(&r)))
-    case 6: body = .message(.handed(revision: try r.bigEndian()))
+    case 1: body = .message(.offer(head: try r.get()))
+    case 2: body = .message(.ready(have: try r.get()))
+    case 3: body = .message(.copied(upTo: try r.get()))
+    case 4: body = try .message(.sealed(at: r.get(), seal: r.get()))
+    case 5: body = .message(.complete(seal: try r.get()))
+    case 6: body = .message(.handed(revision: try r.get()))
     case 7: body = .message(.opened)
     case 8: body = .message(.stop)
-    case 9: body = try Self.log(&r, slot)
-    case 10: body = try Self.rows(&r, slot)
+    case 9: body = try Self.log(&r, id.slot)
+    case 10: body = try Self.rows(&r, id.slot)
     default: throw .malformed
     }
-  }
-
-  static func seal(_ r: inout ByteReader) throws(ReadError) -> SlotSeal {
-    SlotSeal(run: try r.bigEndian(), count: try r.bigEndian())
   }
 
   private static func log(_ r: inout ByteReader, _ slot: UInt16) throws(ReadError) -> Body {
@@ -182,7 +135,7 @@ package struct SlotMoveCall: Equatable, Sendable {
   }
 
   private static func rows(_ r: inout ByteReader, _ slot: UInt16) throws(ReadError) -> Body {
-    let seal = try Self.seal(&r)
+    let seal: SlotSeal = try r.get()
     let (page, flags) = (try r.bigEndian(UInt32.self), try r.byte())
     let count = Int(try r.bigEndian(UInt32.self))
     guard flags < 2, count <= r.remaining / 9 else { throw .malformed }
@@ -206,20 +159,4 @@ extension SlotRange {
   package func holds(_ key: [UInt8]) -> Bool {
     !key.lexicographicallyPrecedes(from) && key.lexicographicallyPrecedes(to)
   }
-}
-
-/// Reads all of some bytes.
-package func readAll<T>(
-  _ bytes: [UInt8], _ body: (inout ByteReader) throws(ReadError) -> T
-) throws(ReadError) -> T {
-  let result = unsafe bytes.withUnsafeBytes { raw -> Result<T, ReadError> in
-    do throws(ReadError) {
-      var r = unsafe ByteReader(raw)
-      let read = try body(&r)
-      return r.atEnd ? .success(read) : .failure(.malformed)
-    } catch {
-      return .failure(error)
-    }
-  }
-  return try result.get()
 }

@@ -261,55 +261,26 @@ package enum SlotMoveRow {
   }
 
   package static func value(_ intent: SlotIntent) -> [UInt8] {
-    var w = ByteWriter()
-    write(intent.move, &w)
-    w.append(bigEndian: intent.sealedAt)
-    SlotMoveCall.write(intent.seal, &w)
-    return w.array
+    wireBytes(intent.move, intent.sealedAt, intent.seal)
   }
 
   package static func value(_ copy: Copy) -> [UInt8] {
-    var w = ByteWriter()
-    write(copy.id, &w)
-    w.append(bigEndian: copy.run)
-    w.append(bigEndian: copy.have)
-    w.append(copy.complete == nil ? 0 : 1)
-    w.append(bigEndian: copy.complete?.at ?? 0)
-    SlotMoveCall.write(copy.complete?.seal ?? SlotSeal(run: 0, count: 0), &w)
-    return w.array
+    let end = copy.complete ?? Complete(at: 0, seal: SlotSeal(run: 0, count: 0))
+    return wireBytes(copy.id, copy.run, copy.have, copy.complete != nil, end.at, end.seal)
   }
 
   package static func intent(_ value: [UInt8]) throws(ReadError) -> SlotIntent {
-    try readAll(value) { (r) throws(ReadError) in
-      SlotIntent(move: try move(&r), sealedAt: try r.bigEndian(), seal: try SlotMoveCall.seal(&r))
-    }
+    try value.readWhole { r throws(ReadError) in try r.make(SlotIntent.init) }
   }
 
   package static func copy(_ value: [UInt8]) throws(ReadError) -> Copy {
-    try readAll(value) { (r) throws(ReadError) in
-      let id = try move(&r)
-      let (run, have, mark) = (
-        try r.bigEndian(UInt64.self), try r.bigEndian(UInt64.self), try r.byte()
+    try value.readWhole { r throws(ReadError) in
+      let (id, run, have, isComplete): (SlotMoveID, UInt64, UInt64, Bool) = try (
+        r.get(), r.get(), r.get(), r.get()
       )
-      let complete = Complete(at: try r.bigEndian(), seal: try SlotMoveCall.seal(&r))
-      guard mark < 2 else { throw .malformed }
-      return Copy(id: id, run: run, have: have, complete: mark == 1 ? complete : nil)
+      let end = try r.make(Complete.init)
+      return Copy(id: id, run: run, have: have, complete: isComplete ? end : nil)
     }
-  }
-
-  private static func write(_ id: SlotMoveID, _ w: inout ByteWriter) {
-    w.append(bigEndian: id.slot)
-    for word in [id.attempt, id.epoch, id.source.value, id.target.value] {
-      w.append(bigEndian: word)
-    }
-  }
-
-  private static func move(_ r: inout ByteReader) throws(ReadError) -> SlotMoveID {
-    let slot = try r.bigEndian(UInt16.self)
-    guard Int(slot) < 1 << Limits.slotBits else { throw .malformed }
-    return SlotMoveID(
-      slot: slot, attempt: try r.bigEndian(), epoch: try r.bigEndian(),
-      source: NodeID(try r.bigEndian()), target: NodeID(try r.bigEndian()))
   }
 }
 

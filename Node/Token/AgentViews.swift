@@ -61,9 +61,6 @@ public struct AgentView: Sendable {
 public struct KeyPackageStock: Hashable, Sendable {
   public var available: Int
   public var hasLastResort: Bool
-  public init(available: Int, hasLastResort: Bool) {
-    (self.available, self.hasLastResort) = (available, hasLastResort)
-  }
 }
 
 /// Why a key package of an upload was not stored.

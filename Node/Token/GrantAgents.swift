@@ -44,21 +44,16 @@ struct GrantAgents: Equatable {
   /// `created`: the grant's. A node that does not know this row leaves it behind when it revokes the grant.
   func rowValue(created: Instant) -> [UInt8] {
     var w = ByteWriter()
-    w.append(rowVersion)
-    w.append(bigEndian: created.nanoseconds)
-    w.append(mark: isTenantWide)
-    for agent in list {
-      w.append(mark: agent.isAdmin)
-      w.append(sized: Array(agent.name.utf8))
-    }
+    w.put(rowVersion, created, isTenantWide)
+    for agent in list { w.put(agent.isAdmin, Sized(agent.name)) }
     return w.array
   }
 
   /// Reads what follows `created`.
   init(_ v: inout ByteReader) throws(ReadError) {
-    isTenantWide = try v.mark()
+    isTenantWide = try v.get(Bool.self)
     while !v.atEnd {
-      let isAdmin = try v.mark()
+      let isAdmin = try v.get(Bool.self)
       list.append(Agent(name: try v.text(), isAdmin: isAdmin))
     }
   }

@@ -10,20 +10,5 @@ struct JoinDetails: Equatable {
   /// Why an admin refused the request, whose status is `expired` then.
   var refusal: String?
 
-  var rowValue: [UInt8] {
-    var w = ByteWriter()
-    w.append(rowVersion)
-    w.append(countedUTF8: org)
-    w.append(optional: invite?.value)
-    w.append(optional: refusal)
-    return w.array
-  }
-}
-
-extension JoinDetails {
-  init(_ v: inout ByteReader) throws(ReadError) {
-    let org = try v.word()
-    let invite: UInt64? = try v.optionalInteger()
-    self.init(org: org, invite: invite.map { RecordID($0) }, refusal: try v.optionalWord())
-  }
+  var rowValue: [UInt8] { wireBytes(rowVersion, org, invite, refusal) }
 }

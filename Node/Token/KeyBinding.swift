@@ -91,18 +91,13 @@ public struct KeyBinding: Hashable, Sendable {
 }
 
 // The same bytes in a key's row and between nodes.
-extension KeyBinding {
-  func write(_ w: inout ByteWriter) {
-    w.append(countedUTF8: agent)
-    w.append(words: publish.map(\.description))
-    w.append(words: read.map(\.description))
+extension KeyBinding: WireValue {
+  public func put(into w: inout ByteWriter) {
+    w.put(agent, publish.map(\.description), read.map(\.description))
   }
-
-  init(_ r: inout ByteReader) throws(ReadError) {
-    let (agent, publish, read) = (try r.word(), try r.words(), try r.words())
-    guard let made = try? KeyBinding(agent: agent, publish: publish, read: read) else {
-      throw .malformed
-    }
-    self = made
+  public static func get(from r: inout ByteReader) throws(ReadError) -> Self {
+    let made = try r.make { try? Self(agent: $0, publish: $1, read: $2) }
+    guard let made else { throw .malformed }
+    return made
   }
 }

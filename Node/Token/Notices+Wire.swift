@@ -3,34 +3,14 @@ public import Base
 extension NoticePage {
   static let version: UInt8 = 1
 
-  public var encoded: [UInt8] {
-    var w = ByteWriter(capacity: 32 + lines.count * 32)
-    w.append(NoticePage.version)
-    w.append(bigEndian: epoch)
-    w.append(bigEndian: from)
-    w.append(bigEndian: to)
-    w.append(mark: more)
-    w.append(varint: UInt64(lines.count))
-    for line in lines {
-      w.append(mark: line.stands)
-      line.notice.write(&w)
-    }
-    return w.array
-  }
+  public var encoded: [UInt8] { wireBytes(Self.version, epoch, from, to, more, lines) }
 
   public init(decoding bytes: [UInt8]) throws(ReadError) {
-    self = try readWhole(bytes) { (r) throws(ReadError) in
-      guard try r.byte() == NoticePage.version else { throw .malformed }
-      var page = NoticePage(
-        epoch: try r.bigEndian(), from: try r.bigEndian(), to: try r.bigEndian(), lines: [],
-        more: try r.mark())
-      for _ in 0..<(try r.varint(atMost: NoticeBook.pageLines)) {
-        let stands = try r.mark()
-        page.lines.append(NoticeLine(try Notice(&r), stands: stands))
-      }
-      guard r.atEnd, page.isWellFormed else { throw .malformed }
-      return page
+    self = try bytes.readWhole { r throws(ReadError) in
+      try r.expect(Self.version)
+      return try r.make { Self(epoch: $0, from: $1, to: $2, lines: $4, more: $3) }
     }
+    guard lines.count <= NoticeBook.pageLines, isWellFormed else { throw .malformed }
   }
 }
 
@@ -43,56 +23,39 @@ public struct NoticeQuery: Hashable, Sendable {
     self.after = after
   }
 
-  public var encoded: [UInt8] {
-    [NoticePage.version] + bigEndianBytes(epoch) + bigEndianBytes(after)
-  }
+  public var encoded: [UInt8] { wireBytes(NoticePage.version, epoch, after) }
 
   public init(decoding bytes: [UInt8]) throws(ReadError) {
-    self = try readWhole(bytes) { (r) throws(ReadError) in
-      guard try r.byte() == NoticePage.version else { throw .malformed }
-      let made = NoticeQuery(epoch: try r.bigEndian(), after: try r.bigEndian())
-      guard r.atEnd else { throw .malformed }
-      return made
+    self = try bytes.readWhole { r throws(ReadError) in
+      try r.expect(NoticePage.version)
+      return try r.make(Self.init(epoch:after:))
     }
   }
 }
 
-extension Notice {
-  fileprivate func write(_ w: inout ByteWriter) {
+extension NoticeLine: WireValue {
+  public func put(into w: inout ByteWriter) { w.put(stands, notice) }
+  public static func get(from r: inout ByteReader) throws(ReadError) -> Self {
+    try r.make { Self($1, stands: $0) }
+  }
+}
+
+extension Notice: WireValue {
+  public func put(into w: inout ByteWriter) {
     switch self {
-    case .keyEnded(let tenant, let key):
-      w.append(UInt8(1))
-      w.append(bigEndian: tenant.value)
-      w.append(bigEndian: key.value)
-    case .tenant(let tenant, let state, let created):
-      w.append(UInt8(2))
-      w.append(bigEndian: tenant.value)
-      w.append(state.rawValue)
-      w.append(bigEndian: created.nanoseconds)
-    case .granted(let channel, let tenant, let org):
-      w.append(UInt8(3))
-      w.append(bigEndian: channel.high)
-      w.append(bigEndian: channel.low)
-      w.append(bigEndian: tenant.value)
-      w.append(countedUTF8: org)
-    case .slow(let tenant):
-      w.append(UInt8(4))
-      w.append(bigEndian: tenant.value)
+    case .keyEnded(let tenant, let key): w.put(kind: 1, tenant, key)
+    case .tenant(let tenant, let state, let created): w.put(kind: 2, tenant, state, created)
+    case .granted(let channel, let tenant, let org): w.put(kind: 3, channel, tenant, org)
+    case .slow(let tenant): w.put(kind: 4, tenant)
     }
   }
 
-  fileprivate init(_ r: inout ByteReader) throws(ReadError) {
+  public static func get(from r: inout ByteReader) throws(ReadError) -> Self {
     switch try r.byte() {
-    case 1: self = .keyEnded(TenantID(try r.bigEndian()), RecordID(try r.bigEndian()))
-    case 2:
-      let tenant = TenantID(try r.bigEndian())
-      guard let state = TenantState(rawValue: try r.byte()) else { throw .malformed }
-      self = .tenant(tenant, state, created: Instant(nanoseconds: try r.bigEndian()))
-    case 3:
-      let channel = ChannelID(high: try r.bigEndian(), low: try r.bigEndian())
-      self = .granted(
-        channel, TenantID(try r.bigEndian()), org: try r.countedUTF8(atMost: Limits.nodeLabelBytes))
-    case 4: self = .slow(TenantID(try r.bigEndian()))
+    case 1: try r.make(Self.keyEnded)
+    case 2: try r.make(Self.tenant)
+    case 3: try .granted(r.get(), r.get(), org: r.countedUTF8(atMost: Limits.nodeLabelBytes))
+    case 4: try r.make(Self.slow)
     default: throw .malformed
     }
   }
@@ -118,31 +81,22 @@ public struct UsageReport: Hashable, Sendable {
   public static let most = 4_096
 
   public static func encode(_ reports: [UsageReport]) -> [UInt8] {
-    var w = ByteWriter(capacity: 8 + reports.count * 36)
-    w.append(NoticePage.version)
-    w.append(varint: UInt64(reports.count))
-    for one in reports {
-      w.append(bigEndian: one.tenant.value)
-      w.append(bigEndian: one.day)
-      w.append(bigEndian: one.writer)
-      w.append(bigEndian: one.messages)
-      w.append(bigEndian: one.bytes)
-    }
-    return w.array
+    wireBytes(NoticePage.version, reports)
   }
 
   public static func decode(_ bytes: [UInt8]) throws(ReadError) -> [UsageReport] {
-    try readWhole(bytes) { (r) throws(ReadError) in
-      guard try r.byte() == NoticePage.version else { throw .malformed }
-      var out: [UsageReport] = []
-      for _ in 0..<(try r.varint(atMost: most)) {
-        out.append(
-          UsageReport(
-            tenant: TenantID(try r.bigEndian()), day: try r.bigEndian(),
-            writer: try r.bigEndian(), messages: try r.bigEndian(), bytes: try r.bigEndian()))
-      }
-      guard r.atEnd else { throw .malformed }
-      return out
+    let reports: [UsageReport] = try bytes.readWhole { r throws(ReadError) in
+      try r.expect(NoticePage.version)
+      return try r.get()
     }
+    guard reports.count <= most else { throw .malformed }
+    return reports
+  }
+}
+
+extension UsageReport: WireValue {
+  public func put(into w: inout ByteWriter) { w.put(tenant, day, writer, messages, bytes) }
+  public static func get(from r: inout ByteReader) throws(ReadError) -> Self {
+    try r.make(Self.init)
   }
 }

@@ -4,18 +4,12 @@ public import Base
 
 extension AgentRecord {
   var rowValue: [UInt8] {
+    let marks: UInt8 = (isActive ? 1 : 0) | (details.isPublic ? 2 : 0)
     var w = ByteWriter(capacity: 64 + bytes)
-    w.append(rowVersion)
-    w.append(UInt8((isActive ? 1 : 0) | (details.isPublic ? 2 : 0)))
-    w.append(bigEndian: generation)
-    w.append(bigEndian: created.nanoseconds)
-    w.append(bigEndian: updated.nanoseconds)
-    w.append(bigEndian: forgotten)
-    for text in [did, details.name, details.endpoint, details.metadata] {
-      w.append(sized: Array(text.utf8))
-    }
-    w.append(bigEndian: UInt32(details.capabilities.count))
-    for capability in details.capabilities { w.append(sized: Array(capability.utf8)) }
+    w.put(rowVersion, marks, generation, created, updated, forgotten)
+    for text in [did, details.name, details.endpoint, details.metadata] { w.put(Sized(text)) }
+    w.put(UInt32(details.capabilities.count))
+    for capability in details.capabilities { w.put(Sized(capability)) }
     return w.array
   }
 
@@ -23,41 +17,25 @@ extension AgentRecord {
   init(id: RecordID, row v: inout ByteReader) throws(ReadError) {
     let marks = try v.byte()
     guard marks < 4 else { throw .malformed }
-    self.id = id
-    isActive = marks & 1 != 0
-    generation = try v.bigEndian()
-    created = Instant(nanoseconds: try v.bigEndian())
-    updated = Instant(nanoseconds: try v.bigEndian())
-    forgotten = try v.bigEndian()
+    (self.id, isActive) = (id, marks & 1 != 0)
+    (generation, created, updated, forgotten) = try (v.get(), v.get(), v.get(), v.get())
     did = try v.text()
-    details = AgentDetails(name: try v.text(), endpoint: try v.text(), metadata: try v.text())
+    details = try AgentDetails(name: v.text(), endpoint: v.text(), metadata: v.text())
     details.isPublic = marks & 2 != 0
-    let count: UInt32 = try v.bigEndian()
-    for _ in 0..<count { details.capabilities.append(try v.text()) }
+    for _ in 0..<(try v.get(UInt32.self)) { details.capabilities.append(try v.text()) }
   }
 }
 
 extension KeyPackageRecord {
   var rowValue: [UInt8] {
-    var w = ByteWriter(capacity: 32 + message.count)
-    w.append(rowVersion)
-    w.append(state.rawValue)
-    w.append(bigEndian: suite)
-    w.append(bigEndian: notBefore)
-    w.append(bigEndian: notAfter)
-    w.append(sized: message)
-    return w.array
+    wireBytes(rowVersion, state.rawValue, suite, notBefore, notAfter, Sized(message))
   }
 
   /// Behind the version.
   init(id: KeyPackageID, row v: inout ByteReader) throws(ReadError) {
     guard let state = State(rawValue: try v.byte()) else { throw .malformed }
-    self.id = id
-    self.state = state
-    suite = try v.bigEndian()
-    notBefore = try v.bigEndian()
-    notAfter = try v.bigEndian()
-    message = try v.sized()
+    (self.id, self.state) = (id, state)
+    (suite, notBefore, notAfter, message) = try (v.get(), v.get(), v.get(), v.sized())
     guard message.isEmpty == (state == .used) else { throw .malformed }
   }
 }

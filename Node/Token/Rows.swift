@@ -26,15 +26,17 @@ extension Mutation {
     case .dropKey(let tenant, let id):
       set.delete(.tokens, key: key(RowKind.key, tenant, id.value))
     case .putChannel(let tenant, let c):
-      set.put(.tokens, key: key(RowKind.channel, tenant) + c.id.bytes, value: value(c))
+      let value = wireBytes(rowVersion, c.created, Sized(c.name))
+      set.put(.tokens, key: key(RowKind.channel, tenant) + c.id.bytes, value: value)
     case .dropChannel(let tenant, let id):
       set.delete(.tokens, key: key(RowKind.channel, tenant) + id.bytes)
       set.delete(.tokens, key: creatorKey(tenant, id))
     case .putCreator(let tenant, let c):
-      set.put(.tokens, key: creatorKey(tenant, c.channel), value: value(c))
+      let value = wireBytes(rowVersion, c.registered, Sized(c.name))
+      set.put(.tokens, key: creatorKey(tenant, c.channel), value: value)
     case .putGrant(let owner, let g):
       let row = key(RowKind.grant, owner) + g.channel.bytes + bigEndianBytes(g.tenant.value)
-      set.put(.tokens, key: row, value: value(g))
+      set.put(.tokens, key: row, value: wireBytes(rowVersion, g.joined, g.created, Sized(g.org)))
       set.putDetails(of: row, g.agents == .unrecorded ? nil : g.agents.rowValue(created: g.created))
       set.put(
         .state, key: GrantRow.key(channel: g.channel, tenant: g.tenant), value: Array(g.org.utf8))
@@ -106,91 +108,32 @@ extension Mutation {
   }
 
   private func value(_ t: TenantRecord) -> [UInt8] {
-    var w = ByteWriter()
-    w.append(rowVersion)
-    w.append(t.state.rawValue)
-    w.append(bigEndian: t.generation)
-    w.append(bigEndian: t.created.nanoseconds)
-    w.append(bigEndian: t.quota.messagesPerDay)
-    w.append(bigEndian: t.quota.bytesPerDay)
-    w.append(bigEndian: t.quota.tokensPerDay)
-    w.append(sized: Array(t.org.utf8))
-    return w.array
+    wireBytes(rowVersion, t.state, t.generation, t.created, t.quota, Sized(t.org))
   }
 
   private func value(_ k: KeyRecord) -> [UInt8] {
-    var w = ByteWriter()
-    w.append(k.binding == nil ? rowVersion : boundVersion)
-    w.append(k.digest)
-    w.append(k.scopes.rawValue)
-    w.append(bigEndian: k.created.nanoseconds)
-    w.append(instant: k.expires)
-    w.append(instant: k.revoked)
-    w.append(instant: k.lastUsedWritten)
-    w.append(sized: Array(k.label.utf8))
-    k.binding?.write(&w)
-    return w.array
+    let times = [k.created, k.expires, k.revoked, k.lastUsedWritten].flatMap {
+      wireBytes($0 ?? .zero)
+    }
+    let rest = wireBytes(Sized(k.label)) + (k.binding.map { wireBytes($0) } ?? [])
+    return [k.binding == nil ? rowVersion : boundVersion] + k.digest + [k.scopes.rawValue] + times
+      + rest
   }
 
   private func value(_ live: LiveTokens) -> [UInt8] {
-    var w = ByteWriter(capacity: 1 + 16 * live.groups.count)
-    w.append(rowVersion)
-    for group in live.groups {
-      w.append(bigEndian: group.end)
-      w.append(bigEndian: group.count)
-    }
-    return w.array
-  }
-
-  private func value(_ c: ChannelRecord) -> [UInt8] {
-    var w = ByteWriter()
-    w.append(rowVersion)
-    w.append(bigEndian: c.created.nanoseconds)
-    w.append(sized: Array(c.name.utf8))
-    return w.array
-  }
-
-  private func value(_ c: CreatorRecord) -> [UInt8] {
-    var w = ByteWriter()
-    w.append(rowVersion)
-    w.append(bigEndian: c.registered.nanoseconds)
-    w.append(sized: Array(c.name.utf8))
-    return w.array
-  }
-
-  private func value(_ g: GrantRecord) -> [UInt8] {
-    var w = ByteWriter()
-    w.append(rowVersion)
-    w.append(g.joined ? 1 : 0)
-    w.append(bigEndian: g.created.nanoseconds)
-    w.append(sized: Array(g.org.utf8))
-    return w.array
+    [rowVersion] + live.groups.flatMap { wireBytes($0.end, $0.count) }
   }
 
   private func value(_ i: InviteRecord) -> [UInt8] {
-    var w = ByteWriter()
-    w.append(i.federation == nil ? rowVersion : federationVersion)
-    w.append(i.digest)
-    w.append(i.channel.bytes)
-    w.append(bigEndian: i.maxUses)
-    w.append(bigEndian: i.uses)
-    w.append(bigEndian: i.created.nanoseconds)
-    w.append(bigEndian: i.expires.nanoseconds)
-    if let tenant = i.federation { w.append(sized: Array(tenant.utf8)) }
-    return w.array
+    let rest = wireBytes(i.channel, i.maxUses, i.uses, i.created, i.expires)
+    guard let tenant = i.federation else { return [rowVersion] + i.digest + rest }
+    return [federationVersion] + i.digest + rest + wireBytes(Sized(tenant))
   }
 
   private func value(_ j: JoinRecord) -> [UInt8] {
-    var w = ByteWriter(capacity: 64 + j.bytes)
-    w.append(rowVersion)
-    w.append(j.status.rawValue)
-    w.append(j.channel.bytes)
-    w.append(bigEndian: j.joiner.value)
-    w.append(bigEndian: j.created.nanoseconds)
-    w.append(sized: Array(j.identity.utf8))
-    w.append(sized: j.keyPackage)
-    w.append(sized: j.welcome)
-    return w.array
+    wireBytes(
+      rowVersion, j.status, j.channel, j.joiner, j.created, Sized(j.identity), Sized(j.keyPackage),
+      Sized(j.welcome))
   }
 }
 
@@ -198,13 +141,8 @@ extension Mutation {
   /// Parses a row; nil when it is damaged or of a kind or version that is not known here. Usage
   /// rows are read by `UsageTotal`.
   init?(_ row: Row) {
-    let made: Mutation? = unsafe row.key.withUnsafeBytes { key in
-      unsafe row.value.withUnsafeBytes { value in
-        var k = unsafe ByteReader(key)
-        var v = unsafe ByteReader(value)
-        guard let read = try? Mutation.read(&k, &v), k.atEnd, v.atEnd else { return nil }
-        return read
-      }
+    let made = try? row.key.readWhole { k throws(ReadError) in
+      try row.value.readWhole { v throws(ReadError) in try Mutation.read(&k, &v) }
     }
     guard let made else { return nil }
     self = made
@@ -224,66 +162,60 @@ extension Mutation {
     }
     switch kind {
     case RowKind.tenant where !k.atEnd:
-      guard try k.byte() == RowKind.limitsSuffix else { throw .malformed }
-      let created = Instant(nanoseconds: try v.bigEndian())
-      return .putLimits(tenant, created: created, try TenantLimits(&v))
+      try k.expect(RowKind.limitsSuffix)
+      return try .putLimits(tenant, created: v.get(), v.get())
     case RowKind.tenant:
-      guard let state = TenantState(rawValue: try v.byte()) else { throw .malformed }
-      let generation: UInt32 = try v.bigEndian()
-      let created = Instant(nanoseconds: try v.bigEndian())
-      let quota = TokenQuota(
-        messagesPerDay: try v.bigEndian(), bytesPerDay: try v.bigEndian(),
-        tokensPerDay: try v.bigEndian())
+      let (state, generation, created, quota): (TenantState, UInt32, Instant, TokenQuota) =
+        try (v.get(), v.get(), v.get(), v.get())
       return .putTenant(
         TenantRecord(
           id: tenant, org: try v.text(), state: state, generation: generation, created: created,
           quota: quota))
-    case RowKind.key:
-      return .putKey(
-        tenant, try key(RecordID(try k.bigEndian()), isBound: version == boundVersion, &v))
+    case RowKind.key: return try .putKey(tenant, key(k.get(), isBound: version == boundVersion, &v))
     case RowKind.channel:
-      let id = try k.channelID()
-      let created = Instant(nanoseconds: try v.bigEndian())
-      let name = try v.text()
+      let (id, created, name) = try (k.get(ChannelID.self), v.get(Instant.self), v.text())
       if k.atEnd { return .putChannel(tenant, ChannelRecord(id: id, name: name, created: created)) }
-      guard try k.byte() == RowKind.creatorSuffix else { throw .malformed }
+      try k.expect(RowKind.creatorSuffix)
       return .putCreator(tenant, CreatorRecord(channel: id, registered: created, name: name))
     case RowKind.grant:
-      let channel = try k.channelID()
-      let grantee = TenantID(try k.bigEndian())
+      let (channel, grantee): (ChannelID, TenantID) = try (k.get(), k.get())
       if try k.isDetailsRow() {
-        return .grantAgents(tenant, channel, grantee, created: try v.instant(), try GrantAgents(&v))
+        return try .grantAgents(tenant, channel, grantee, created: v.get(), GrantAgents(&v))
       }
-      let joined = try v.byte() == 1
-      let created = Instant(nanoseconds: try v.bigEndian())
+      let (joined, created): (Bool, Instant) = try (v.get(), v.get())
       return .putGrant(
         tenant,
         GrantRecord(
           channel: channel, tenant: grantee, org: try v.text(), created: created, joined: joined))
     case RowKind.invite:
-      let id = RecordID(try k.bigEndian())
-      if try k.isDetailsRow() {
-        return .inviteMaker(tenant, invite: id, key: RecordID(try v.bigEndian()))
-      }
-      return .putInvite(tenant, try invite(id, isFederation: version == federationVersion, &v))
+      let id: RecordID = try k.get()
+      if try k.isDetailsRow() { return .inviteMaker(tenant, invite: id, key: try v.get()) }
+      let invite = try InviteRecord(
+        id: id, digest: v.array(32), channel: v.get(), maxUses: v.get(), uses: v.get(),
+        created: v.get(),
+        expires: v.get(), federation: version == federationVersion ? v.text() : nil)
+      return .putInvite(tenant, invite)
     case RowKind.join:
-      let id = RecordID(try k.bigEndian())
-      if try k.isDetailsRow() { return .joinDetails(tenant, id, try JoinDetails(&v)) }
-      return .putJoin(tenant, try join(id, &v))
+      let id: RecordID = try k.get()
+      if try k.isDetailsRow() {
+        return .joinDetails(tenant, id, try v.make(JoinDetails.init(org:invite:refusal:)))
+      }
+      let status: JoinStatus = try v.get()
+      let join = try JoinRecord(
+        id: id, channel: v.get(), joiner: v.get(), status: status, created: v.get(),
+        identity: v.text(),
+        keyPackage: v.sized(), welcome: v.sized())
+      return .putJoin(tenant, join)
     case RowKind.live:
       guard let kid = String(validating: try k.array(k.remaining), as: UTF8.self) else {
         throw .malformed
       }
       var groups: [LiveTokens.Group] = []
-      while !v.atEnd {
-        groups.append(LiveTokens.Group(end: try v.bigEndian(), count: try v.bigEndian()))
-      }
+      while !v.atEnd { groups.append(try v.make(LiveTokens.Group.init(end:count:))) }
       return .putLive(tenant, kid: kid, LiveTokens(groups: groups))
-    case RowKind.agent:
-      return .putAgent(tenant, try AgentRecord(id: RecordID(try k.bigEndian()), row: &v))
+    case RowKind.agent: return try .putAgent(tenant, AgentRecord(id: k.get(), row: &v))
     case RowKind.keyPackage:
-      let agent = RecordID(try k.bigEndian())
-      let id = KeyPackageID(high: try k.bigEndian(), low: try k.bigEndian())
+      let (agent, id) = try (k.get(RecordID.self), k.make(KeyPackageID.init(high:low:)))
       return .putKeyPackage(tenant, agent: agent, try KeyPackageRecord(id: id, row: &v))
     default: throw .malformed
     }
@@ -292,44 +224,12 @@ extension Mutation {
   private static func key(
     _ id: RecordID, isBound: Bool, _ v: inout ByteReader
   ) throws(ReadError) -> KeyRecord {
-    let digest = try v.array(32)
-    let scopes = Scopes(rawValue: try v.byte())
-    let created = Instant(nanoseconds: try v.bigEndian())
-    let expires = try v.storedInstant()
-    let revoked = try v.storedInstant()
-    let lastUsed = try v.storedInstant()
+    let (digest, scopes, created) = try (v.array(32), v.get(Scopes.self), v.get(Instant.self))
+    let (expires, revoked, lastUsed) = try (v.storedInstant(), v.storedInstant(), v.storedInstant())
     return KeyRecord(
       id: id, digest: digest, label: try v.text(), scopes: scopes, created: created,
       expires: expires, revoked: revoked, lastUsedWritten: lastUsed, lastUsed: lastUsed,
-      binding: isBound ? try KeyBinding(&v) : nil)
-  }
-
-  private static func invite(
-    _ id: RecordID, isFederation: Bool, _ v: inout ByteReader
-  ) throws(ReadError) -> InviteRecord {
-    let digest = try v.array(32)
-    let channel = try v.channelID()
-    let maxUses: UInt32 = try v.bigEndian()
-    let uses: UInt32 = try v.bigEndian()
-    return InviteRecord(
-      id: id, digest: digest, channel: channel, maxUses: maxUses, uses: uses,
-      created: Instant(nanoseconds: try v.bigEndian()),
-      expires: Instant(nanoseconds: try v.bigEndian()),
-      federation: isFederation ? try v.text() : nil)
-  }
-
-  private static func join(
-    _ id: RecordID, _ v: inout ByteReader
-  ) throws(ReadError) -> JoinRecord {
-    guard let status = JoinStatus(rawValue: try v.byte()) else { throw .malformed }
-    let channel = try v.channelID()
-    let joiner = TenantID(try v.bigEndian())
-    let created = Instant(nanoseconds: try v.bigEndian())
-    let identity = try v.text()
-    let keyPackage = try v.sized()
-    return JoinRecord(
-      id: id, channel: channel, joiner: joiner, status: status, created: created,
-      identity: identity, keyPackage: keyPackage, welcome: try v.sized())
+      binding: isBound ? try v.get(KeyBinding.self) : nil)
   }
 }
 
@@ -360,21 +260,21 @@ extension WriteSet {
   }
 }
 
-extension ByteWriter {
-  mutating func append(sized bytes: [UInt8]) {
-    append(bigEndian: UInt32(bytes.count))
-    append(bytes)
+/// Bytes or a text behind a length of 32 bits.
+struct Sized: WireValue {
+  var bytes: [UInt8]
+  init(_ bytes: [UInt8]) { self.bytes = bytes }
+  init(_ text: String) { bytes = Array(text.utf8) }
+
+  func put(into w: inout ByteWriter) {
+    w.put(UInt32(bytes.count))
+    w.append(bytes)
   }
-  fileprivate mutating func append(instant: Instant?) {
-    append(bigEndian: instant?.nanoseconds ?? 0)
-  }
+  static func get(from r: inout ByteReader) throws(ReadError) -> Self { Self(try r.sized()) }
 }
 
 extension ByteReader {
-  mutating func sized() throws(ReadError) -> [UInt8] {
-    let count: UInt32 = try bigEndian()
-    return try array(Int(count))
-  }
+  mutating func sized() throws(ReadError) -> [UInt8] { try array(Int(get(UInt32.self))) }
   mutating func text() throws(ReadError) -> String {
     guard let text = String(validating: try sized(), as: UTF8.self) else { throw .malformed }
     return text
@@ -382,14 +282,11 @@ extension ByteReader {
   /// Reads the rest of a row's key, behind the record's.
   fileprivate mutating func isDetailsRow() throws(ReadError) -> Bool {
     if atEnd { return false }
-    guard try byte() == RowKind.detailsSuffix else { throw .malformed }
+    try expect(RowKind.detailsSuffix)
     return true
   }
   fileprivate mutating func storedInstant() throws(ReadError) -> Instant? {
-    let nanoseconds: Int64 = try bigEndian()
-    return nanoseconds == 0 ? nil : Instant(nanoseconds: nanoseconds)
-  }
-  fileprivate mutating func channelID() throws(ReadError) -> ChannelID {
-    ChannelID(high: try bigEndian(), low: try bigEndian())
+    let instant: Instant = try get()
+    return instant == .zero ? nil : instant
   }
 }

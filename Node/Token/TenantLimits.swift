@@ -88,75 +88,51 @@ public struct LimitsChange: Hashable, Sendable {
 
 // MARK: as bytes, in rows and between nodes
 
-extension TenantLimits {
-  public var encoded: [UInt8] {
-    var w = ByteWriter()
-    write(&w)
-    return w.array
-  }
+extension TenantLimits: WireValue {
+  public var encoded: [UInt8] { wireBytes(self) }
 
   /// `created`: of the tenant.
-  func rowValue(created: Instant) -> [UInt8] {
-    [rowVersion] + bigEndianBytes(created.nanoseconds) + encoded
-  }
+  func rowValue(created: Instant) -> [UInt8] { wireBytes(rowVersion, created, self) }
 
-  public init(decoding bytes: [UInt8]) throws(ReadError) {
-    self = try readWhole(bytes) { (r) throws(ReadError) in try TenantLimits(&r) }
-  }
+  public init(decoding bytes: [UInt8]) throws(ReadError) { self = try bytes.readWhole(Self.get) }
 
-  func write(_ w: inout ByteWriter) {
-    w.append(bigEndian: storedBytes)
-    w.append(bigEndian: callsPerSecond)
-    w.append(mark: isRetentionPaused)
-    retention.write(&w)
+  public func put(into w: inout ByteWriter) {
+    w.put(storedBytes, callsPerSecond, isRetentionPaused, retention)
     w.append(varint: UInt64(channels.count))
-    for (name, rule) in channels.sorted(by: { $0.key < $1.key }) {
-      w.append(countedUTF8: name)
-      rule.write(&w)
-    }
+    for (name, rule) in channels.sorted(by: { $0.key < $1.key }) { w.put(name, rule) }
   }
 
-  init(_ r: inout ByteReader) throws(ReadError) {
-    storedBytes = try r.bigEndian()
-    callsPerSecond = try r.bigEndian()
-    isRetentionPaused = try r.mark()
-    retention = try RetentionRule(&r)
-    for _ in 0..<(try r.varint(atMost: Self.mostChannels)) {
-      let name = try r.word()
-      channels[name] = try RetentionRule(&r)
+  public static func get(from r: inout ByteReader) throws(ReadError) -> Self {
+    var limits = Self()
+    (limits.storedBytes, limits.callsPerSecond) = try (r.get(), r.get())
+    (limits.isRetentionPaused, limits.retention) = try (r.get(), r.get())
+    for _ in 0..<(try r.varint(atMost: mostChannels)) {
+      let name: String = try r.get()
+      limits.channels[name] = try r.get(RetentionRule.self)
     }
-    if objection != nil { throw .malformed }
+    if limits.objection != nil { throw .malformed }
+    return limits
   }
 }
 
-extension RetentionRule {
-  fileprivate func write(_ w: inout ByteWriter) {
-    for bound in [ageSeconds, bytes, messages] { w.append(bigEndian: bound) }
-  }
-
-  fileprivate init(_ r: inout ByteReader) throws(ReadError) {
-    ageSeconds = try r.bigEndian()
-    bytes = try r.bigEndian()
-    messages = try r.bigEndian()
+extension RetentionRule: WireValue {
+  public func put(into w: inout ByteWriter) { w.put(ageSeconds, bytes, messages) }
+  public static func get(from r: inout ByteReader) throws(ReadError) -> Self {
+    var rule = Self()
+    (rule.ageSeconds, rule.bytes, rule.messages) = try (r.get(), r.get(), r.get())
+    return rule
   }
 }
 
-extension LimitsChange {
-  func write(_ w: inout ByteWriter) {
-    w.append(countedUTF8: channel)
-    w.append(mark: resumesRetention)
-    for value in [storedBytes, callsPerSecond, ageSeconds, bytes, messages] {
-      w.append(optional: value)
-    }
+extension LimitsChange: WireValue {
+  public func put(into w: inout ByteWriter) {
+    w.put(channel, resumesRetention, storedBytes, callsPerSecond, ageSeconds, bytes, messages)
   }
-
-  init(_ r: inout ByteReader) throws(ReadError) {
-    channel = try r.word()
-    resumesRetention = try r.mark()
-    storedBytes = try r.optionalInteger()
-    callsPerSecond = try r.optionalInteger()
-    ageSeconds = try r.optionalInteger()
-    bytes = try r.optionalInteger()
-    messages = try r.optionalInteger()
+  public static func get(from r: inout ByteReader) throws(ReadError) -> Self {
+    var change = Self()
+    (change.channel, change.resumesRetention) = try (r.get(), r.get())
+    (change.storedBytes, change.callsPerSecond) = try (r.get(), r.get())
+    (change.ageSeconds, change.bytes, change.messages) = try (r.get(), r.get(), r.get())
+    return change
   }
 }

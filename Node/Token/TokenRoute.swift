@@ -153,14 +153,4 @@ public struct ProvenCaller: Hashable, Sendable {
   public var isOverQuota: Bool
   /// nil: its key is not bound to an agent.
   public var binding: KeyBinding?
-  public init(
-    principal: Principal, scopes: Scopes, viaToken: Bool, isOverQuota: Bool,
-    binding: KeyBinding? = nil
-  ) {
-    self.binding = binding
-    self.principal = principal
-    self.scopes = scopes
-    self.viaToken = viaToken
-    self.isOverQuota = isOverQuota
-  }
 }

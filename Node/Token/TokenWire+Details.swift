@@ -59,38 +59,30 @@ extension GrantView: Detailed {
   fileprivate var hasDetails: Bool { !isTenantWide || !agents.isEmpty }
 
   fileprivate func writeDetails(_ w: inout ByteWriter) {
-    w.append(mark: isTenantWide)
-    w.append(words: agents)
-    w.append(words: admins)
+    w.put(isTenantWide, agents, admins)
   }
 
   fileprivate mutating func readDetails(_ r: inout ByteReader) throws(ReadError) {
-    (isTenantWide, agents, admins) = (try r.mark(), try r.words(), try r.words())
+    (isTenantWide, agents, admins) = try (r.get(), r.get(), r.get())
   }
 }
 
 extension PendingView: Detailed {
   fileprivate var hasDetails: Bool { org != nil || invite != nil }
 
-  fileprivate func writeDetails(_ w: inout ByteWriter) {
-    w.append(optional: org)
-    w.append(optional: invite)
-  }
+  fileprivate func writeDetails(_ w: inout ByteWriter) { w.put(org, invite) }
 
   fileprivate mutating func readDetails(_ r: inout ByteReader) throws(ReadError) {
-    (org, invite) = (try r.optionalWord(), try r.optionalWord())
+    (org, invite) = try (r.get(), r.get())
   }
 }
 
 extension KeyView: Detailed {
   fileprivate var hasDetails: Bool { binding != nil }
 
-  fileprivate func writeDetails(_ w: inout ByteWriter) {
-    w.append(mark: binding != nil)
-    binding?.write(&w)
-  }
+  fileprivate func writeDetails(_ w: inout ByteWriter) { w.put(binding) }
 
   fileprivate mutating func readDetails(_ r: inout ByteReader) throws(ReadError) {
-    binding = try r.mark() ? try KeyBinding(&r) : nil
+    binding = try r.get()
   }
 }

@@ -1,3 +1,5 @@
+public import Base
+
 /// A SLIM name as it is routed: the hashes of three components and the id of one instance. Family A has ids of 64
 /// bits (`idHigh` is 0 there); NULL, "any instance", is all ones in both halves in both families.
 @frozen public struct SlimName: Hashable, Sendable {
@@ -50,4 +52,17 @@
 private func fold(_ a: UInt64, _ b: UInt64) -> UInt64 {
   let product = a.multipliedFullWidth(by: b)
   return product.high ^ product.low
+}
+
+/// Tells other loops or nodes how many sessions of this one a name has.
+public struct SlimInterest: Sendable, Equatable {
+  public var family: Family
+  public var name: SlimName
+  public var count: UInt32
+
+  public init(family: Family, name: SlimName, count: UInt32) {
+    self.family = family
+    self.name = name
+    self.count = count
+  }
 }

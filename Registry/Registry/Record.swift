@@ -201,35 +201,29 @@ public struct Record: Equatable, Sendable {
     }
   }
 
-  private init(reading bytes: UnsafeRawBufferPointer) throws {
-    guard bytes.count >= 4 else { throw ReadError.truncated }
-    let whole = unsafe UnsafeRawBufferPointer(rebasing: bytes[..<(bytes.count - 4)])
-    var tail = unsafe ByteReader(UnsafeRawBufferPointer(rebasing: bytes[(bytes.count - 4)...]))
-    let crc = unsafe crc32c(whole)
-    guard try tail.bigEndian(UInt32.self) == crc else { throw ReadError.malformed }
-    var r = unsafe ByteReader(whole)
-    guard try r.byte() == Record.format else { throw ReadError.malformed }
+  private init(reading bytes: UnsafeRawBufferPointer) throws(ReadError) {
+    var whole = unsafe ByteReader(bytes)
+    let content = try unsafe whole.take(bytes.count - 4)
+    guard try unsafe crc32c(content) == whole.bigEndian(UInt32.self) else { throw .malformed }
+    var r = unsafe ByteReader(content)
+    try r.expect(Record.format)
     let flags = try r.byte()
-    guard flags < 4 else { throw ReadError.malformed }
-    let version: UInt64 = try r.bigEndian()
-    let incarnation: UInt64 = try r.bigEndian()
-    let sequence: UInt64 = try r.bigEndian()
+    let (version, incarnation, sequence): (UInt64, UInt64, UInt64) = try (
+      r.bigEndian(), r.bigEndian(), r.bigEndian()
+    )
     registeredAt = try r.bigEndian()
-    let origin = try Record.text(&r)
-    source = try Record.text(&r)
-    let count: UInt32 = try r.bigEndian()
-    guard Int(count) <= Limits.registryRecordBytes else { throw ReadError.malformed }
-    body = unsafe Bytes(try r.take(Int(count)))
-    guard r.atEnd else { throw ReadError.malformed }
     stamp = Stamp(
-      version: version, origin: origin, incarnation: incarnation, sequence: sequence)
-    isTombstone = flags & 1 != 0
-    isProved = flags & 2 != 0
+      version: version, origin: try Record.text(&r), incarnation: incarnation, sequence: sequence)
+    source = try Record.text(&r)
+    body = unsafe Bytes(try r.take(Int(r.bigEndian(UInt32.self))))
+    (isTombstone, isProved) = (flags & 1 != 0, flags & 2 != 0)
     // The checksum vouches for the rest: it was canonical when it was written.
-    guard !peerID.isEmpty else { throw ReadError.malformed }
+    guard r.atEnd, flags < 4, body.count <= Limits.registryRecordBytes, !peerID.isEmpty else {
+      throw .malformed
+    }
   }
 
-  private static func text(_ r: inout ByteReader) throws -> String {
+  private static func text(_ r: inout ByteReader) throws(ReadError) -> String {
     let count: UInt16 = try r.bigEndian()
     guard Int(count) <= Limits.relayIDBytes,
       let text = String(validating: try r.array(Int(count)), as: UTF8.self)

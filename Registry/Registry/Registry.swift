@@ -309,8 +309,7 @@ public struct Registry: Sendable {
   }
 
   mutating func takeDisplaced() -> [(record: Record, origin: String)] {
-    defer { displaced = [] }
-    return displaced
+    exchange(&displaced, with: [])
   }
 
   // MARK: rows

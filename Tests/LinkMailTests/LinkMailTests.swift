@@ -105,8 +105,8 @@ import Testing
         family: .slimB, destination: name, isAnycast: false, repeats: true, hole: 12,
         hop: [1, 2, 3], frame: frame(60), sequence: 82, sender: SessionID(83))),
     .interest([
-      LinkInterest(family: .slimA, name: name, count: 81),
-      LinkInterest(family: .slimB, name: name.any, count: 0),
+      SlimInterest(family: .slimA, name: name, count: 81),
+      SlimInterest(family: .slimB, name: name.any, count: 0),
     ]), .interest([]), .sync(91), .synced(92), .slimReplay(session, .slimA, name),
     .slimReplayable(session, .slimB, name.any),
     .answers(session, channel: 1, token: 101, sequence: 102, count: 103),

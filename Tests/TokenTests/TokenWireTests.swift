@@ -1,4 +1,5 @@
 import Base
+import Digest
 import Seeded
 import Testing
 
@@ -131,6 +132,16 @@ import Testing
       }
       #expect(throws: ReadError.self) { try TokenAnswer(decoding: bytes + [0]) }
     }
+  }
+
+  @Test("Requests and replies keep the bytes that older nodes read")
+  func releasedBytes() {
+    let requests = TokenRouteTests.rows.flatMap { row in
+      Self.callers.flatMap { TokenForward(revision: 77, TokenRequest($0, row.action)).encoded }
+    }
+    #expect(crc32c(requests) == 408_271_959)
+    #expect(
+      crc32c(Self.replies.flatMap { TokenAnswer.done(.success($0)).encoded }) == 1_812_724_920)
   }
 
   @Test("A node that does not ask for details gets the released form")

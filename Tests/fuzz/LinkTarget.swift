@@ -57,7 +57,7 @@ struct LinkTarget: FuzzTarget {
         LinkMessage(
           family: .slimB, destination: name, isAnycast: true, repeats: true, hole: 10, hop: [1, 2],
           frame: frame, sequence: 3, sender: session)),
-      .interest([LinkInterest(family: .slimA, name: name, count: 2)]), .sync(1), .synced(2),
+      .interest([SlimInterest(family: .slimA, name: name, count: 2)]), .sync(1), .synced(2),
       .slimReplay(session, .slimA, name), .slimReplayable(session, .slimB, name),
       .answers(session, channel: 1, token: 3, sequence: 4, count: 5),
     ]

@@ -171,10 +171,7 @@ public final class GrpcBlockingStream: GrpcClientHandler, @unchecked Sendable {
   public var trailers: [(String, String)] { shared.withLock { $0.trailers } }
 
   private func resumeIfPaused() {
-    let resume = shared.withLock { s -> Bool in
-      defer { s.paused = false }
-      return s.paused
-    }
+    let resume = shared.withLock { exchange(&$0.paused, with: false) }
     if resume { loop.post { self.call?.resumeReading() } }
   }
 

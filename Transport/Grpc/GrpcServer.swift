@@ -325,15 +325,16 @@ extension HttpSession {
 
 /// One request, one response.
 /// SAFETY: `serve` gets the bytes of `request`, borrowed for the call.
-@safe final class UnaryHandler: GrpcHandler {
-  typealias Serve = (GrpcCall, UnsafeRawBufferPointer, @escaping GrpcServer.Reply<Bytes>) -> Void
+@safe package final class UnaryHandler: GrpcHandler {
+  package typealias Serve = (GrpcCall, UnsafeRawBufferPointer, @escaping GrpcServer.Reply<Bytes>) ->
+    Void
   private let serve: Serve
   private var request: Bytes?
-  let owesAnswer = true
+  package let owesAnswer = true
 
-  init(_ serve: @escaping Serve) { unsafe self.serve = serve }
+  package init(_ serve: @escaping Serve) { unsafe self.serve = serve }
 
-  func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
+  package func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
     if request != nil {
       call.finish(.internal, "a unary call carries one request")
       return
@@ -341,7 +342,7 @@ extension HttpSession {
     request = unsafe Bytes(bytes)
   }
 
-  func receiveHalfClose(on call: GrpcCall) {
+  package func receiveHalfClose(on call: GrpcCall) {
     guard let request else {
       call.finish(.internal, "a unary call carries one request")
       return
@@ -360,7 +361,7 @@ extension HttpSession {
     }
   }
 
-  func receiveClosed(on call: GrpcCall) {}
+  package func receiveClosed(on call: GrpcCall) {}
 }
 
 /// A message with its prefix.

@@ -188,8 +188,7 @@ public struct Http1Parser {
         line.append(contentsOf: input[..<i])
         line.removeLast()
         input = UnsafeRawBufferPointer(rebasing: input[(i + 1)...])
-        defer { line = [] }
-        return line
+        return exchange(&line, with: [])
       }
       if c == 0x0d {
         line.append(contentsOf: input[...i])

@@ -105,7 +105,6 @@ struct KadSearch: Sendable {
       found += providers.filter { !$0.value }.keys.map { KadPeer($0, at: []) }
       for peer in found { providers[peer.id] = true }
     }
-    defer { found = [] }
-    return found
+    return exchange(&found, with: [])
   }
 }

@@ -43,10 +43,7 @@ public struct Multistream {
     say(Self.version)
   }
 
-  public mutating func takeOutput() -> [UInt8] {
-    defer { output = [] }
-    return output
-  }
+  public mutating func takeOutput() -> [UInt8] { exchange(&output, with: []) }
 
   private mutating func say(_ text: String) {
     let line = Array(text.utf8) + [0x0a]

@@ -93,8 +93,7 @@ final class QuicStream {
   /// The peer reads no more. True: a driver waits for room.
   func stop() -> Bool {
     isStopped = true
-    defer { isAwaited = false }
-    return isAwaited
+    return exchange(&isAwaited, with: false)
   }
 
   /// Points `vectors` at what was never sent. `holdsEnd`: up to the last byte.

@@ -13,12 +13,6 @@ public struct TlsInspection: Sendable, Equatable {
   public var version: String
   public var certificate: Certificate?
   public var objections: [Objection]
-
-  public init(version: String, certificate: Certificate?, objections: [Objection]) {
-    self.version = version
-    self.certificate = certificate
-    self.objections = objections
-  }
 }
 
 /// Completes a handshake with any certificate and reports the objections. Refuses to carry data, as the server is unverified.

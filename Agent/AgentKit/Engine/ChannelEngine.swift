@@ -73,10 +73,7 @@ final class ChannelEngine {
     ending = store.ending ?? (group.isMember ? nil : .notMember(name))
   }
 
-  func takeEffects() -> [ChannelEffect] {
-    defer { effects = [] }
-    return effects
-  }
+  func takeEffects() -> [ChannelEffect] { exchange(&effects, with: []) }
 
   // MARK: the program
 

@@ -99,8 +99,7 @@ final class Inbox: Sendable {
   private func wake(_ change: (inout State) -> Void) {
     let takers = state.withLock { state in
       change(&state)
-      defer { state.takers = [] }
-      return state.takers
+      return exchange(&state.takers, with: [])
     }
     for one in takers { one.resume() }
   }

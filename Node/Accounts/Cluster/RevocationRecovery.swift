@@ -284,7 +284,7 @@ struct RevokedQuestion: Equatable, Sendable {
   init(since: Instant, highest: UInt64) { (self.since, self.highest) = (since, highest) }
 
   init(decoding bytes: [UInt8]) throws(ReadError) {
-    self = try readAll(bytes) { (r) throws(ReadError) in
+    self = try bytes.readWhole { r throws(ReadError) in
       guard try r.byte() == 1 else { throw .malformed }
       var made = RevokedQuestion(
         since: Instant(nanoseconds: try r.bigEndian()), highest: try r.bigEndian())
@@ -312,7 +312,7 @@ struct RevokedAnswer: Sendable {
   init() {}
 
   init(decoding bytes: [UInt8]) throws(ReadError) {
-    self = try readAll(bytes) { (r) throws(ReadError) in
+    self = try bytes.readWhole { r throws(ReadError) in
       guard try r.byte() == 1 else { throw .malformed }
       var made = RevokedAnswer()
       let lacks = try r.bigEndian(Int64.self)

@@ -386,6 +386,11 @@ package final class ClusterHost: @unchecked Sendable {
   }
 
   package var callTimeout: Interval { .milliseconds(Limits.clusterCallMilliseconds) }
+
+  package func requireKeeper() throws(Fault) -> RingKeeper {
+    guard let keeper else { throw Fault(.unavailable, "\(name) does not host the metadata") }
+    return keeper
+  }
 }
 
 /// Refused handshakes in the log: one line for each reason and peer in a while.

@@ -99,8 +99,7 @@ final class MetadataMove: @unchecked Sendable {
   /// Gives the running first member to the host, which has adopted the new record.
   func handOver(_ member: ClusterEtcdMember) -> EtcdProcess? {
     guard process?.member.nonce == member.nonce else { return nil }
-    defer { process = nil }
-    return process
+    return process.take()
   }
 
   private func awaitTarget(until deadline: Instant) {

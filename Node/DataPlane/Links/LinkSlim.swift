@@ -139,10 +139,7 @@ final class LinkSlim: @unchecked Sendable {
   private func tellOn(_ peer: Peer) {
     while !peer.unacknowledged.isEmpty, peer.isUp, !peer.link.isCongested {
       let names = peer.unacknowledged.take(Limits.slimInterestNames)
-      let list = names.map { name in
-        let interest = hub.router.countAtNodes(name.family, name.name)
-        return LinkInterest(family: interest.family, name: interest.name, count: interest.count)
-      }
+      let list = names.map { hub.router.countAtNodes($0.family, $0.name) }
       guard links.enqueue(.interest(list), on: peer.link) == .taken else { return }
     }
     guard peer.unacknowledged.isEmpty, peer.isUp else { return }
@@ -151,8 +148,7 @@ final class LinkSlim: @unchecked Sendable {
     for token in due { _ = links.enqueue(.sync(token), on: peer.link) }
   }
 
-  private func receive(_ interest: [LinkInterest], from peer: Peer) {
-    let list = interest.map { SlimInterest(family: $0.family, name: $0.name, count: $0.count) }
+  private func receive(_ list: [SlimInterest], from peer: Peer) {
     let number = number(peer.link)
     hub.receive(list, from: number)
     eachOther { $0.slim.receive(list, from: number) }

@@ -30,7 +30,7 @@ package final class ElectionHost: @unchecked Sendable {
       vote(request, on: try SlotList.read(request.slots), reply)
     }
     cluster.serve(ClusterService.reopen) { [self] request, _, reply throws(Fault) in
-      try keeper().change({ $0.ledger.reopen(version: request.version) }) {
+      try cluster.requireKeeper().change({ $0.ledger.reopen(version: request.version) }) {
         reply($0.map { _ in ClusterEmpty() })
       }
     }
@@ -50,13 +50,6 @@ package final class ElectionHost: @unchecked Sendable {
   }
 
   private var now: Instant { loop.now.monotonic }
-
-  private func keeper() throws(Fault) -> RingKeeper {
-    guard let keeper = cluster.keeper else {
-      throw Fault(.unavailable, "\(cluster.name) does not host the metadata")
-    }
-    return keeper
-  }
 
   func notePlanned(_ owner: NodeID) { election.notePlanned(owner, at: now) }
 
@@ -100,7 +93,7 @@ package final class ElectionHost: @unchecked Sendable {
         update { $0.receiveMetadata(result, round: round, at: now) }
       }
       do throws(Fault) {
-        let keeper = try keeper()
+        let keeper = try cluster.requireKeeper()
         keeper.refresh {
           receive($0.map { .failure($0) } ?? .success(Election.Metadata(keeper.now)))
         }
@@ -113,7 +106,7 @@ package final class ElectionHost: @unchecked Sendable {
       }
       var count = 0
       do throws(Fault) {
-        try keeper().change({ draft in
+        try cluster.requireKeeper().change({ draft in
           var metadata = Election.Metadata(draft)
           count = decision.apply(to: &metadata)
           draft.ledger = metadata.ledger

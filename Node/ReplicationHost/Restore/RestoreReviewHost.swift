@@ -57,10 +57,8 @@ final class RestoreReviewHost: @unchecked Sendable {
         reply($0.map { .failure($0) } ?? .success(ClusterEmpty()))
       }
     }
-    cluster.serve(ClusterService.yield) { [self] request, owner, reply in
-      guard let keeper = cluster.keeper else {
-        return reply(.failure(Fault(.unavailable, "\(cluster.name) does not host the metadata")))
-      }
+    cluster.serve(ClusterService.yield) { [self] request, owner, reply throws(Fault) in
+      let keeper = try cluster.requireKeeper()
       let slots = request.slots.map { (UInt16(clamping: $0.slot), $0.epoch, NodeID($0.heir)) }
       keeper.change({ $0.ledger.yield(slots, of: owner) }) { reply($0.map { _ in ClusterEmpty() }) }
     }
@@ -158,7 +156,7 @@ final class RestoreReviewHost: @unchecked Sendable {
       }
     }
     isWriting = true
-    let written = HeldWork<Fault?> { [self] fault in
+    let written = OnLoop<Fault?> { [self] fault in
       isWriting = false
       if let fault {
         node.log.error("cannot persist the review of restored slots", ["why": .of(fault)])
@@ -171,7 +169,7 @@ final class RestoreReviewHost: @unchecked Sendable {
       if isStale, fault == nil { advance() }
     }
     node.store.submit(set, synced: true, usesReserve: true) { [loop] result in
-      loop.post { written.call(result.fault) }
+      loop.post { written.done(result.fault) }
     }
   }
 
@@ -359,11 +357,4 @@ final class RestoreReviewHost: @unchecked Sendable {
         ["found": .of(found.text), "do": .of(found.cure)])
     }
   }
-}
-
-/// Work of one loop that passes through another thread.
-private final class HeldWork<Value>: @unchecked Sendable {
-  private let work: (Value) -> Void
-  init(_ work: @escaping (Value) -> Void) { self.work = work }
-  func call(_ value: Value) { work(value) }
 }

@@ -1,13 +1,15 @@
-internal import BaseCrypto
-internal import MLSCrypto
+import BaseCrypto
+import MLSCrypto
 
-/// The types that come from others as bytes, for programs that try their decoders.
-package enum WireForm: String, CaseIterable, Sendable {
+@testable import MLS
+
+/// The types that come from others as bytes.
+enum WireForm: String, CaseIterable, Sendable {
   case message, tree, commit, proposal, keyPackage, leaf, groupInfo, welcome, groupSecrets
   case preSharedKey, reInit, requiredCapabilities, externalSender
 
   /// Reads the bytes and writes the value again; nil: they are refused.
-  package func again(_ bytes: [UInt8]) -> [UInt8]? {
+  func again(_ bytes: [UInt8]) -> [UInt8]? {
     func value<T: TLSCodable>(_: T.Type) -> [UInt8]? { (try? T(decoding: bytes))?.encoded }
     return switch self {
     case .message: (try? MLSMessage(decoding: bytes))?.encoded
