@@ -1,242 +1,132 @@
+import Base
 import Codec
 
 // The parts of google/protobuf/descriptor.proto and compiler/plugin.proto that generation needs.
 
-struct PluginRequest: WireDecodable {
-  var files: [FileNode] = []
-  var wanted: [String] = []
+/// A message, with its fields by number.
+struct Descriptor {
+  private var numbers: [UInt32: UInt64] = [:]
+  private var values: [UInt32: [[UInt8]]] = [:]
+  /// The serialized message without field 9, which is a file's source information.
+  private(set) var withoutComments: [UInt8] = []
 
-  mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
-      case 10: wanted.append(try r.string())
-      case 122:
-        let bytes = try r.bytes()
-        var file = try FileNode(decoding: bytes)
-        file.bytes = try withoutComments(bytes)
-        files.append(file)
-      default: try r.skip(tag)
+  init(_ bytes: [UInt8]) throws(WireError) {
+    try bytes.withUnsafeBufferPointer { part throws(WireError) in
+      var r = WireReader(UnsafeRawBufferPointer(part))
+      while case let (start, tag) = (r.position, try r.nextTag()), tag != 0 {
+        switch tag & 7 {
+        case WireType.varint: numbers[tag >> 3] = try r.uint64()
+        case WireType.delimited: values[tag >> 3, default: []].append(try r.bytes())
+        default: try r.skip(tag)
+        }
+        if tag >> 3 != 9 { withoutComments += part[start..<r.position] }
       }
+    }
+  }
+
+  func number(_ field: UInt32) -> Int32? { numbers[field].map(Int32.init(truncatingIfNeeded:)) }
+  func texts(_ field: UInt32) -> [String] {
+    values[field]?.map { String(decoding: $0, as: UTF8.self) } ?? []
+  }
+  func text(_ field: UInt32) -> String { texts(field).last ?? "" }
+
+  func all<Node>(_ field: UInt32, _ make: (Descriptor) throws(WireError) -> Node) throws(WireError)
+    -> [Node]
+  {
+    try (values[field] ?? []).map { bytes throws(WireError) in try make(Descriptor(bytes)) }
+  }
+
+  func packed(_ field: UInt32) throws(WireError) -> [Int32] {
+    try (values[field] ?? []).flatMap(\.self).withUnsafeBufferPointer { part throws(WireError) in
+      var (r, all) = (WireReader(UnsafeRawBufferPointer(part)), [Int32]())
+      while !r.atEnd { all.append(try r.int32()) }
+      return all
     }
   }
 }
 
-struct FileNode: WireDecodable {
-  var name = ""
-  var package = ""
-  var dependencies: [String] = []
-  var messages: [MessageNode] = []
-  var enums: [EnumNode] = []
-  var services: [ServiceNode] = []
-  var syntax = ""
-  var comments = CommentTable()
+struct FileNode {
+  let name, package, syntax: String
+  let dependencies: [String]
+  let messages: [MessageNode]
+  let enums: [EnumNode]
+  let services: [ServiceNode]
+  /// By path of field numbers and indexes.
+  var comments: [[Int32]: String] = [:]
   /// Serialized, without source information.
-  var bytes: [UInt8] = []
+  let bytes: [UInt8]
 
-  mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
-      case 10: name = try r.string()
-      case 18: package = try r.string()
-      case 26: dependencies.append(try r.string())
-      case 34: messages.append(try r.embedded())
-      case 42: enums.append(try r.embedded())
-      case 50: services.append(try r.embedded())
-      case 74: try r.merge(into: &comments)
-      case 98: syntax = try r.string()
-      default: try r.skip(tag)
+  init(_ d: Descriptor) throws(WireError) {
+    (name, package, dependencies, syntax) = (d.text(1), d.text(2), d.texts(3), d.text(12))
+    (messages, enums) = try (d.all(4, MessageNode.init), d.all(5, EnumNode.init))
+    (services, bytes) = (try d.all(6, ServiceNode.init), d.withoutComments)
+    for source in try d.all(9, \.self) {
+      for place in try source.all(1, \.self) where place.text(3) + place.text(4) != "" {
+        comments[try place.packed(1)] = place.text(3) + place.text(4)
       }
     }
   }
 }
 
-struct MessageNode: WireDecodable {
-  var name = ""
-  var fields: [FieldNode] = []
-  var messages: [MessageNode] = []
-  var enums: [EnumNode] = []
-  var oneofs: [NameNode] = []
-  var options = MessageOptions()
+struct MessageNode {
+  let name: String
+  let fields: [FieldNode]
+  let messages: [MessageNode]
+  let enums: [EnumNode]
+  let oneofs: [String]
+  let isMapEntry: Bool
 
-  mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
-      case 10: name = try r.string()
-      case 18: fields.append(try r.embedded())
-      case 26: messages.append(try r.embedded())
-      case 34: enums.append(try r.embedded())
-      case 58: try r.merge(into: &options)
-      case 66: oneofs.append(try r.embedded())
-      default: try r.skip(tag)
-      }
-    }
+  init(_ d: Descriptor) throws(WireError) {
+    (name, fields) = (d.text(1), try d.all(2, FieldNode.init))
+    (messages, enums) = try (d.all(3, MessageNode.init), d.all(4, EnumNode.init))
+    oneofs = try d.all(8) { $0.text(1) }
+    isMapEntry = try d.all(7) { $0.number(7) }.contains(1)
   }
 }
 
-struct MessageOptions: WireDecodable {
-  var mapEntry = false
-  mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      if tag == 56 { mapEntry = try r.bool() } else { try r.skip(tag) }
-    }
+struct FieldNode {
+  let name, typeName: String
+  let number: UInt32
+  let type: Int32
+  let oneof: Int?
+  let repeated, explicitPresence: Bool
+
+  init(_ d: Descriptor) {
+    (name, number, type, typeName) = (
+      d.text(1), UInt32(d.number(3) ?? 0), d.number(5) ?? 0, d.text(6)
+    )
+    (repeated, oneof, explicitPresence) = (
+      d.number(4) == 3, d.number(9).map(Int.init), d.number(17) == 1
+    )
   }
 }
 
-struct NameNode: WireDecodable {
-  var name = ""
-  mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      if tag == 10 { name = try r.string() } else { try r.skip(tag) }
-    }
+struct EnumNode {
+  let name: String
+  let values: [(name: String, number: Int32)]
+
+  init(_ d: Descriptor) throws(WireError) {
+    (name, values) = (d.text(1), try d.all(2) { (name: $0.text(1), number: $0.number(2) ?? 0) })
   }
 }
 
-struct FieldNode: WireDecodable {
-  var name = ""
-  var number: UInt32 = 0
-  var repeated = false
-  var type: Int32 = 0
-  var typeName = ""
-  var oneof: Int?
-  var explicitPresence = false
+struct ServiceNode {
+  let name: String
+  let methods: [MethodNode]
 
-  mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
-      case 10: name = try r.string()
-      case 24: number = try r.uint32()
-      case 32: repeated = try r.int32() == 3
-      case 40: type = try r.int32()
-      case 50: typeName = try r.string()
-      case 72: oneof = Int(try r.int32())
-      case 136: explicitPresence = try r.bool()
-      default: try r.skip(tag)
-      }
-    }
+  init(_ d: Descriptor) throws(WireError) {
+    (name, methods) = (d.text(1), try d.all(2, MethodNode.init))
   }
 }
 
-struct EnumNode: WireDecodable {
-  var name = ""
-  var values: [EnumValueNode] = []
-  mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
-      case 10: name = try r.string()
-      case 18: values.append(try r.embedded())
-      default: try r.skip(tag)
-      }
-    }
-  }
-}
+struct MethodNode {
+  let name, input, output: String
+  let clientStreaming, serverStreaming: Bool
 
-struct EnumValueNode: WireDecodable {
-  var name = ""
-  var number: Int32 = 0
-  mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
-      case 10: name = try r.string()
-      case 16: number = try r.int32()
-      default: try r.skip(tag)
-      }
-    }
+  init(_ d: Descriptor) {
+    (name, input, output) = (d.text(1), d.text(2), d.text(3))
+    (clientStreaming, serverStreaming) = (d.number(5) == 1, d.number(6) == 1)
   }
-}
-
-struct ServiceNode: WireDecodable {
-  var name = ""
-  var methods: [MethodNode] = []
-  mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
-      case 10: name = try r.string()
-      case 18: methods.append(try r.embedded())
-      default: try r.skip(tag)
-      }
-    }
-  }
-}
-
-struct MethodNode: WireDecodable {
-  var name = ""
-  var input = ""
-  var output = ""
-  var clientStreaming = false
-  var serverStreaming = false
-  mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
-      case 10: name = try r.string()
-      case 18: input = try r.string()
-      case 26: output = try r.string()
-      case 40: clientStreaming = try r.bool()
-      case 48: serverStreaming = try r.bool()
-      default: try r.skip(tag)
-      }
-    }
-  }
-}
-
-/// `SourceCodeInfo`: comments by path of field numbers and indexes.
-struct CommentTable: WireDecodable {
-  var texts: [[Int32]: String] = [:]
-
-  mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      if tag == 10 {
-        let place: CommentNode = try r.embedded()
-        let text = (place.leading + place.trailing)
-        if !text.isEmpty { texts[place.path] = text }
-      } else {
-        try r.skip(tag)
-      }
-    }
-  }
-}
-
-struct CommentNode: WireDecodable {
-  var path: [Int32] = []
-  var leading = ""
-  var trailing = ""
-  mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
-      case 10:
-        var numbers: [Int32] = []
-        try r.packed { r throws(WireError) in numbers.append(try r.int32()) }
-        path += numbers
-      case 26: leading = try r.string()
-      case 34: trailing = try r.string()
-      default: try r.skip(tag)
-      }
-    }
-  }
-}
-
-extension WireReader {
-  mutating func embedded<M: WireDecodable>() throws(WireError) -> M {
-    var message = M()
-    try merge(into: &message)
-    return message
-  }
-}
-
-/// A serialized FileDescriptorProto without its field 9, the source information.
-func withoutComments(_ bytes: [UInt8]) throws(WireError) -> [UInt8] {
-  var kept: [UInt8] = []
-  try bytes.withUnsafeBufferPointer { part throws(WireError) in
-    let all = UnsafeRawBufferPointer(part)
-    var r = WireReader(all)
-    while true {
-      let start = r.position
-      let tag = try r.nextTag()
-      if tag == 0 { return }
-      try r.skip(tag)
-      if tag >> 3 != 9 { kept += all[start..<r.position] }
-    }
-  }
-  return kept
 }
 
 /// The plugin's answer to protoc.
@@ -245,31 +135,16 @@ struct PluginResponse {
   var error: String?
 
   func encoded() -> [UInt8] {
-    var size = 2
-    if let error { size += 1 + WireSize.string(error) }
-    for f in files { size += 1 + WireSize.delimited(Self.size(f)) }
-    return [UInt8](unsafeUninitializedCapacity: size) { buffer, count in
-      var w = WireWriter(UnsafeMutableRawBufferPointer(buffer))
-      if let error {
-        w.tag(10)
-        w.string(error)
-      }
-      // supported_features: FEATURE_PROTO3_OPTIONAL
-      w.tag(16)
-      w.uint64(1)
-      for f in files {
-        w.tag(122)
-        w.length(Self.size(f))
-        w.tag(10)
-        w.string(f.name)
-        w.tag(122)
-        w.string(f.content)
-      }
-      count = w.position
+    var w = ByteWriter()
+    if let error { w.append(field: 1, Array(error.utf8)) }
+    // supported_features: FEATURE_PROTO3_OPTIONAL
+    w.append(field: 2, 1)
+    for (name, content) in files {
+      var file = ByteWriter()
+      file.append(field: 1, Array(name.utf8))
+      file.append(field: 15, Array(content.utf8))
+      w.append(field: 15, file.array)
     }
-  }
-
-  private static func size(_ file: (name: String, content: String)) -> Int {
-    2 + WireSize.string(file.name) + WireSize.string(file.content)
+    return w.array
   }
 }

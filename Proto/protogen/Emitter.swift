@@ -72,7 +72,7 @@ struct Emitter {
   }
 
   func comment(_ path: [Int32], or other: String) -> String {
-    guard let text = file.comments.texts[path] else { return other }
+    guard let text = file.comments[path] else { return other }
     var s = text.split(whereSeparator: { $0 == "\n" || $0 == " " }).joined(separator: " ")
     if let last = s.last, !".:?!".contains(last) { s += "." }
     return other + " " + s.prefix(1).uppercased() + s.dropFirst()

@@ -9,7 +9,7 @@ extension Emitter {
     let oneofs = m.oneofs.enumerated().compactMap { i, o in
       // protoc makes a oneof for each `optional` field; such a oneof is no property.
       let members = fields.filter { if case .oneof(i) = $0.presence { true } else { false } }
-      return members.isEmpty ? nil : Oneof(index: i, name: o.name, members: members)
+      return members.isEmpty ? nil : Oneof(index: i, name: o, members: members)
     }
     out.line()
     out.doc(comment(path, or: "`\(full.dropFirst())`."))
@@ -27,7 +27,7 @@ extension Emitter {
       out.line()
       encode(fields, oneofs, &out)
     }
-    for (i, n) in m.messages.enumerated() where !n.options.mapEntry {
+    for (i, n) in m.messages.enumerated() where !n.isMapEntry {
       try message(n, full + "." + n.name, path + [3, Int32(i)], &out)
     }
     for (i, e) in m.enums.enumerated() {

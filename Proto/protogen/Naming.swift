@@ -167,7 +167,7 @@ struct NameTable {
     _ m: MessageNode, _ rule: NamingRule, scope: String, path: String, parent: String?
   ) throws(GenerationError) {
     let path = path.isEmpty ? m.name : path + "." + m.name
-    if m.options.mapEntry {
+    if m.isMapEntry {
       maps[scope + "." + path] = m
       return
     }

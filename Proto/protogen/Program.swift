@@ -17,9 +17,10 @@ import Glibc
   static func generate(_ input: [UInt8]) throws(GenerationError) -> [(
     name: String, content: String
   )] {
-    let request: PluginRequest
+    let request: (files: [FileNode], wanted: [String])
     do throws(WireError) {
-      request = try PluginRequest(decoding: input)
+      let whole = try Descriptor(input)
+      request = (try whole.all(15, FileNode.init), whole.texts(1))
     } catch {
       throw GenerationError(text: "the request of protoc cannot be read: \(error)")
     }
@@ -139,7 +140,7 @@ private func symbols(_ file: FileNode, _ package: String) -> [String] {
 private func swiftNames(_ file: FileNode, _ names: NameTable) throws(GenerationError) -> [String] {
   var all: [String] = []
   func add(_ m: MessageNode, _ scope: String) throws(GenerationError) {
-    if m.options.mapEntry { return }
+    if m.isMapEntry { return }
     all.append(try names.name(scope + m.name))
     for n in m.messages { try add(n, scope + m.name + ".") }
   }
