@@ -82,8 +82,9 @@ final class Committer: @unchecked Sendable {
   private let syncStop = Lock(false)
   private let threads = Lock<[WorkerThread]>([])
   let figures: Lock<Figures>
-  /// Gets the write sets of each entry once it is in the log, before its sync. On the commit thread.
+  /// Gets the write sets of each entry once it is in the log. On the commit thread.
   let observer = Lock<WriteObserver?>(nil)
+  let observesBeforeSync = Lock(false)
 
   init(
     current: CurrentDatabase, log: NodeLog, settler: Settler, options: StoreOptions, path: String,
@@ -305,15 +306,12 @@ final class Committer: @unchecked Sendable {
       let isOutage = StorageTrouble(error.detail).isOutage
       return .failure(isOutage ? beginOutage(error.detail) : fail(error.detail))
     }
-    // Followers write and sync the entry while this node syncs it.
-    if !entry.observed.sets.isEmpty, let observer = observer.withLock({ $0 }) {
-      var observed = entry.observed
-      observed.position = log.point.sequence
-      observer.receive(observed)
-    }
+    let isEarly = entry.isSynced && observesBeforeSync.withLock { $0 }
+    if isEarly { report(entry.observed) }
     if entry.isSynced {
       do throws(Fault) { try log.sync() } catch { return .failure(fail(error.detail)) }
     }
+    if !isEarly { report(entry.observed) }
     if log.wantsWriting, !entry.isSynced {
       if options.syncEveryMilliseconds > 0 { syncWake.raise() } else { log.beginWriting() }
     }
@@ -344,6 +342,11 @@ final class Committer: @unchecked Sendable {
       }
     }
     return .success(mark.sequence)
+  }
+
+  private func report(_ entry: consuming CommittedEntry) {
+    entry.position = log.point.sequence
+    if !entry.sets.isEmpty { observer.withLock { $0 }?.receive(entry) }
   }
 
   func fail(_ text: String) -> Fault {
@@ -415,10 +418,7 @@ final class Committer: @unchecked Sendable {
     wake.raise()
     syncStop.withLock { $0 = true }
     syncWake.raise()
-    let all = threads.withLock { threads in
-      defer { threads = [] }
-      return threads
-    }
+    let all = threads.withLock { exchange(&$0, with: []) }
     for thread in all { thread.join() }
   }
 

@@ -96,9 +96,14 @@ public final class Store: Sendable {
   }
 
   /// Has `observer` called with the write sets of each entry of the log, in order, but for those submitted with `isObserved`
-  /// false. The call comes before the entry is synced, seen by reads, or answered. On the commit thread: it must not block.
+  /// false. The call comes before the entry is seen by reads, or answered. On the commit thread: it must not block.
   public func observe(_ observer: (@Sendable (CommittedEntry) -> Void)?) {
     committer.observer.withLock { $0 = observer.map(WriteObserver.init) }
+  }
+
+  /// Has the observer called before an entry's sync, not after it. A power cut may then lose what it has seen.
+  public func observeBeforeSync(_ isOn: Bool) {
+    committer.observesBeforeSync.withLock { $0 = isOn }
   }
 
   /// The number of the commit that is under way; nil: no write waits. The number stays the same while the disk hangs.

@@ -14,6 +14,12 @@ extension ReplicaLeader.Plan {
     case undecided(awaited: Set<NodeID>)
   }
 
+  /// Whether writes may leave before the owner has synced them. After a power cut the replicas are then newer than the owner's
+  /// disk, and only a failover goes on from them without a new base.
+  public func sendsBeforeSync(mayFailOver: Bool) -> Bool {
+    mayFailOver && layout > 0 && followerCounts.values.allSatisfy { $0 > 1 }
+  }
+
   /// Plans the replication of the slots that `own` has by the map.
   public init(
     _ map: RingMap, own: NodeID, waitsForQuorum: Bool, restriction: (UInt16) -> Restriction?

@@ -38,6 +38,17 @@ import Testing
     recovery.verdicts(in: map, at: .zero + .seconds(seconds)).keys.first
   }
 
+  @Test("It sends writes before its own sync only where a failover can prove the newer replicas")
+  func sendsBeforeSync() {
+    func sends(_ followers: [NodeID], quorum: Bool = true, mayFailOver: Bool = true) -> Bool {
+      let map = RingMap.simple(owner: a, followers: followers, slots: 1)
+      let plan = ReplicaLeader.Plan(map, own: a, waitsForQuorum: quorum) { _ in nil }
+      return plan.sendsBeforeSync(mayFailOver: mayFailOver)
+    }
+    #expect(sends([b, c]))
+    #expect(!sends([b]) && !sends([b, c], quorum: false) && !sends([b, c], mayFailOver: false))
+  }
+
   @Test("It goes on once both followers have nothing newer, and never without any answer")
   mutating func verified() {
     _ = recovery.questions(in: map, at: .zero)

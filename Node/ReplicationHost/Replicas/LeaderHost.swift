@@ -96,6 +96,8 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
       }
       isAwaited.value = needsQuorum || hasHeld.value
     }
+    let mayFailOver = cluster.settings.failoverAfter.nanoseconds > 0
+    node.store.observeBeforeSync(plan.sendsBeforeSync(mayFailOver: mayFailOver))
     nextPlan.withLock { $0 = plan }
     update { _ in }
   }
