@@ -221,9 +221,9 @@ public final class Connection: EventSource, @unchecked Sendable {
           readPending = true
           return
         }
-        // A short plain read has emptied the socket; the next bytes make a new edge. An end that came
+        // A short read has emptied the socket; the next bytes make a new edge. An end that came
         // with these makes none.
-        if wire == nil, n < room.count, !endIsNear { break }
+        if wire?.isDrained ?? (n < room.count), !endIsNear { break }
         budget &-= 1
       } else if n == Wire.later {
         break

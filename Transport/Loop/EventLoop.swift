@@ -129,10 +129,11 @@ public final class EventLoop: @unchecked Sendable {
     if !isCurrent { fatalError("called off loop \(index)", file: file, line: line) }
   }
 
-  /// Runs `work` on the loop, in order of posting. Dropped once the loop has ended.
-  public func post(_ work: @escaping @Sendable () -> Void) {
+  /// Runs `work` on the loop, in order of posting. Dropped once the loop has ended. `wakes` false: it runs with the next event
+  /// or timer.
+  public func post(wakes: Bool = true, _ work: @escaping @Sendable () -> Void) {
     inbox.withLock { box in if !box.ended { box.posts.append(work) } }
-    if isAsleep.exchange(false, ordering: .sequentiallyConsistent) { sys_wake(wakeup) }
+    if wakes, isAsleep.exchange(false, ordering: .sequentiallyConsistent) { sys_wake(wakeup) }
   }
 
   /// Ends the loop after the turn it is in; its sources are closed.

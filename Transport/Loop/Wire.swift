@@ -22,6 +22,8 @@ open class Wire {
   open func handshake() -> Step { .failed("TLS could not start") }
   /// Bytes read, 0 at the end of the stream, `Wire.later`, or `Wire.broken`.
   open func read(into room: UnsafeMutableRawBufferPointer) -> Int { Wire.broken }
+  /// Whether the last `read` has left nothing in the socket or in this layer, so that later bytes make a new event.
+  open var isDrained: Bool { false }
   open func write(_ bytes: UnsafeRawBufferPointer) -> Int { Wire.broken }
   /// Bytes were taken that are not on the socket yet: `write`, with nothing more, goes on with them.
   open var isPending: Bool { false }

@@ -112,8 +112,20 @@ class TlsWire: Wire {
 
   override func read(into room: UnsafeMutableRawBufferPointer) -> Int {
     ERR_clear_error()
+    // The callback's argument becomes non-null when the socket has given less than OpenSSL asked for.
+    BIO_set_callback_arg(SSL_get_rbio(ssl), nil)
+    BIO_set_callback_ex(SSL_get_rbio(ssl)) { bio, operation, _, asked, _, _, result, given in
+      if operation == BIO_CB_READ | BIO_CB_RETURN, result > 0, let given, given.pointee < asked {
+        BIO_set_callback_arg(bio, UnsafeMutablePointer(bitPattern: 1))
+      }
+      return Int(result)
+    }
     let n = SSL_read(ssl, room.baseAddress, Int32(clamping: room.count))
     return n > 0 ? Int(n) : outcome(n)
+  }
+
+  override var isDrained: Bool {
+    BIO_get_callback_arg(SSL_get_rbio(ssl)) != nil && SSL_has_pending(ssl) == 0
   }
 
   override func write(_ bytes: UnsafeRawBufferPointer) -> Int {

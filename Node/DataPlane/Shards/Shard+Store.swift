@@ -12,8 +12,12 @@ extension Shard {
     {
       loop.expectSoon()
     }
+    // A lone unsynced write ends before its watermark comes, which wakes the loop for both. The timer does where none comes.
+    let isLone = !synced && writesUnderWay == 1 && node.awaitedCopies != nil
+    let timer = isLone ? loop.schedule(after: .milliseconds(1)) {} : nil
     node.store.submit(set, synced: synced, chain: chain) { [self] result in
-      loop.post { [self] in
+      loop.post(wakes: timer == nil) { [self] in
+        if let timer { loop.cancel(timer) }
         writesUnderWay -= 1
         if writesUnderWay == 0 { chain.mend() }
         switch result {

@@ -1,4 +1,5 @@
 import NodeCore
+import Replication
 
 /// Write sets on their way from the commit thread to the loop that sends copies. Bounded: when that loop is too far behind,
 /// everything that waits is dropped, and it hears so.
@@ -12,6 +13,7 @@ final class CommitFeed: Sendable {
     var batch = Batch()
     var bytes = 0
     var isWoken = false
+    var isUrgent = true
   }
   private let state = Lock(State())
   private let wake: @Sendable () -> Void
@@ -19,8 +21,11 @@ final class CommitFeed: Sendable {
   /// `wake` has `next` called soon; from any thread.
   init(_ wake: @escaping @Sendable () -> Void) { self.wake = wake }
 
+  /// False: nobody waits for the writes, so they gather before they cost the loop a wake-up.
+  func setUrgent(_ isUrgent: Bool) { state.withLock { $0.isUrgent = isUrgent } }
+
   func receive(_ entry: CommittedEntry) {
-    let wasWoken = state.withLock { state in
+    let wakes = state.withLock { state in
       for set in entry.sets { state.bytes += set.bytes.count }
       if state.bytes > Limits.copyFeedBytes {
         state.batch = Batch(droppedThrough: entry.position)
@@ -28,15 +33,15 @@ final class CommitFeed: Sendable {
       } else {
         state.batch.entries.append(entry)
       }
-      defer { state.isWoken = true }
-      return state.isWoken
+      let isDue = state.isUrgent || state.bytes > Limits.replicaPipelineBytes
+      return isDue && !exchange(&state.isWoken, with: true)
     }
-    if !wasWoken { wake() }
+    if wakes { wake() }
   }
 
   func next() -> Batch {
     state.withLock { state in
-      defer { state = State() }
+      defer { state = State(isUrgent: state.isUrgent) }
       return state.batch
     }
   }

@@ -98,6 +98,7 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     }
     let mayFailOver = cluster.settings.failoverAfter.nanoseconds > 0
     node.store.observeBeforeSync(plan.sendsBeforeSync(mayFailOver: mayFailOver))
+    feed.setUrgent(isAwaited.value || !plan.slots.isEmpty)
     nextPlan.withLock { $0 = plan }
     update { _ in }
   }
