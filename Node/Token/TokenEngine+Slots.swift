@@ -61,6 +61,13 @@ public enum TokenRows {
     return TenantID(UInt64(bigEndianBytes: key[1..<9]))
   }
 
+  /// A write that changes no row. A quorum that accepts it shows that this node still owns the slot.
+  public static func barrier(_ slot: UInt16) -> WriteSet {
+    var set = WriteSet()
+    set.delete(.tokens, key: [RowKind.tenant] + ranges(slot)[0].from.dropFirst() + [0xff])
+    return set
+  }
+
   /// The beginning of the keys of a tenant's registered channels.
   public static func channels(of tenant: TenantID) -> [UInt8] {
     [RowKind.channel] + bigEndianBytes(tenant.value)

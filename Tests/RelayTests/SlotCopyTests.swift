@@ -159,6 +159,21 @@ struct SlotCopyTests {
     #expect(cluster.nodes[0].context.awaitedCopies === copies)
   }
 
+  @Test("must answer before an owner says that it has no such key")
+  func staleOwner() throws {
+    let cluster = try TestCluster.moving(copies: true)
+    let (org, _) = try tenant(cluster, at: 0)
+    guard case .keys(let keys) = try ask(cluster, 0, .listKeys(org: org)) else {
+      throw Fault(.internal)
+    }
+    var letters = Array(keys[0].id)
+    letters[20] = letters[20] == "a" ? "b" : "a"
+    let revocation = TokenAction.revokeKey(id: String(letters))
+    #expect(#expect(throws: Fault.self) { try cluster.admin(0, revocation) }?.code == .notFound)
+    for place in [1, 2] { cluster.stop(place) }
+    #expect(#expect(throws: Fault.self) { try cluster.admin(0, revocation) }?.code == .unavailable)
+  }
+
   @Test("must have a revocation before its repetition is answered")
   func repeated() throws {
     let cluster = try TestCluster.moving(copies: true)

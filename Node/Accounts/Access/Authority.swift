@@ -269,7 +269,10 @@ package final class Authority: AccountGate, @unchecked Sendable {
       if let copies = node.awaitedCopies, !isReplay(token),
         let tenant = asked.request.tenant(changedBefore: result)
       {
-        return hold([token: result], [tenant.slot], copies, doubt: "the answer cannot be confirmed")
+        // The accounts here are stale if the slot has a new owner.
+        return hold(
+          [token: result], [tenant.slot], copies, after: TokenRows.barrier(tenant.slot),
+          doubt: "the answer cannot be confirmed")
       }
       waiting.removeValue(forKey: token)?.reply(result)
     case .granted(let channel, let tenant, let org):
@@ -309,15 +312,16 @@ package final class Authority: AccountGate, @unchecked Sendable {
     }
   }
 
-  /// Gives the replies once a quorum of each slot's copies has all writes so far, or else a fault that begins with `doubt`.
+  /// Gives the replies once a quorum of each slot's copies has all writes so far and `barrier`, or else a fault that
+  /// begins with `doubt`.
   private func hold(
     _ replies: [UInt64: Result<TokenReply, Fault>], _ slots: [UInt16], _ copies: any QuorumWaiter,
-    doubt: String
+    after barrier: WriteSet? = nil, doubt: String
   ) {
     let tokens = replies.keys.sorted()
     held.merge(replies) { $1 }
     for slot in slots { unconfirmed[slot, default: 0] += 1 }
-    copies.confirm(slots, at: lastWrite) { [self] fault in
+    let release: @Sendable (Fault?) -> Void = { [self] fault in
       loop.post { [self] in
         for slot in slots {
           unconfirmed[slot] = unconfirmed[slot].flatMap { $0 > 1 ? $0 - 1 : nil }
@@ -327,6 +331,13 @@ package final class Authority: AccountGate, @unchecked Sendable {
           guard let reply = held.removeValue(forKey: token) else { continue }
           waiting.removeValue(forKey: token)?.reply(failure.map { .failure($0) } ?? reply)
         }
+      }
+    }
+    guard let barrier else { return copies.confirm(slots, at: lastWrite, release) }
+    node.store.submit(barrier, synced: true) { result in
+      switch result {
+      case .success(let position): copies.confirm(slots, at: position, release)
+      case .failure(let fault): release(fault)
       }
     }
   }
