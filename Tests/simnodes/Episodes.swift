@@ -134,7 +134,7 @@ final class Episodes {
     world.awaitCalm()
     let (node, isDrained) = (world.random.pick(world.nodes), world.random.oneIn(2))
     announce("remove \(node.name), \(isDrained ? "drained" : "killed")")
-    if isDrained { stage(node, as: "draining") } else { node.kill() }
+    if isDrained { stage(node, as: "draining", insists: true) } else { node.kill() }
     world.expect("\(node.name) has no slots") { world.newestMap.load(of: node.id).owned == 0 }
     if isDrained { node.stop() } else { ClusterCheck(in: world).expectBad("members") }
     world.remove(node)
@@ -347,7 +347,7 @@ final class Episodes {
   }
 
   /// Changes the node's state in the ring, as `posthouse node drain` and `node join` do. A drain may be refused.
-  func stage(_ node: SimulatedNode, as state: String) {
+  func stage(_ node: SimulatedNode, as state: String, insists: Bool = false) {
     let request = AdminStageRingRequest(node: node.name, state: state, apply: true)
     var refusal = ""
     let isDone = poll(.seconds(120), every: .milliseconds(300)) {
@@ -358,9 +358,9 @@ final class Episodes {
       } catch {
         refusal = "\(error)"
         world.note("operator", "\(node.name) is not \(state): \(error)")
-        return state == "draining"
+        return state == "draining" && !insists
       }
     }
-    if !isDone { world.fail("\(node.name) cannot join again: \(refusal)") }
+    if !isDone { world.fail("\(node.name) cannot be staged as \(state): \(refusal)") }
   }
 }

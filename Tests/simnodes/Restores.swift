@@ -105,7 +105,8 @@ final class Restores {
     // The replica of a pair follows without a quorum, and may lack the last messages.
     if !keepsBackup { for node in world.nodes { noteHeads(of: node) } }
     if keepsBackup || world.isPair { allowRollback(of: [owner]) }
-    let newest = head(of: channel, on: followers.last!)
+    // The owner's last requests may still reach the replica.
+    let newest = head(of: channel, on: followers.last!)..<nextBase(of: channel)
     let own = world.channels.filter { world.newestMap.owner(of: $0.slot) == owner.id }
     if !keepsBackup { for one in own { one.rolledBack.append(nextBase(of: one)..<UInt64.max) } }
     world.rollbacks.append(began..<Instant.distantFuture)
@@ -124,8 +125,11 @@ final class Restores {
     sleep(.seconds(5))
     let line = ClusterCheck(in: world).expectBad("rollback")
     if !line.advice.contains("backup resolve \(owner.name)") { world.fail("check says \(line)") }
-    if head(of: channel, on: followers.last!) != newest {
-      channel.fail("a newer replica has changed")
+    let preserved = head(of: channel, on: followers.last!)
+    if !newest.contains(preserved) {
+      channel.fail(
+        "the newer replica on \(followers.last!.name) went from \(newest.lowerBound) to \(preserved)"
+      )
     }
     decide(on: owner, keepsBackup ? .backup : .replicas)
     world.expect("the review ends") {
