@@ -39,6 +39,7 @@ struct OpenTasks: Sendable {
 
   func share(of sender: PeerID) -> Usage { shares[sender] ?? Usage() }
   func ids(with peer: PeerID) -> Set<String> { byPeer[peer] ?? [] }
+  func isParked(_ taskID: String) -> Bool { parked[taskID] != nil }
   func hasTasks(with peer: PeerID) -> Bool { byPeer[peer] != nil }
 
   /// Counts the task as active with its present size and peer, or no longer once it has ended.

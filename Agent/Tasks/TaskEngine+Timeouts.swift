@@ -1,4 +1,4 @@
-internal import Base
+public import Base
 internal import P2P
 internal import TaskMessages
 
@@ -14,7 +14,14 @@ extension TaskEngine {
   mutating func admits(
     _ size: Int, from sender: PeerID? = nil, at now: Now, into effects: inout TaskEffects
   ) -> Bool {
-    if fits(size, from: sender) { return true }
+    fits(size, from: sender) || parkSilent(at: now, into: &effects) && fits(size, from: sender)
+  }
+
+  /// Whether the task is open, and counts against no limit of open tasks.
+  public func isParked(_ taskID: String) -> Bool { open.isParked(taskID) }
+
+  /// Parks the tasks that their agents are silent about. Returns false when the last pass was too recent for another.
+  public mutating func parkSilent(at now: Now, into effects: inout TaskEffects) -> Bool {
     // One pass reads every active task.
     guard parkAt <= now.monotonic, !settings.faults.contains(.neverParked) else { return false }
     parkAt = now.monotonic + .milliseconds(Limits.taskParkMilliseconds / 2)
@@ -29,7 +36,7 @@ extension TaskEngine {
       if !open.park(id) { break }
     }
     forgetLingering(at: now, into: &effects)
-    return fits(size, from: sender)
+    return true
   }
 
   private func fits(_ size: Int, from sender: PeerID?) -> Bool {

@@ -123,7 +123,8 @@ private func change(
     #expect(!line.isRead)
   }
 
-  @Test("Callers have room for an eighth of all tasks, and get it back when tasks end")
+  @Test(
+    "Callers have room for an eighth of all tasks, and get it back when tasks end or are parked")
   func room() throws {
     var service = A2AService(hasHooks: false)
     for number in 1..<Limits.a2aOpenTasks {
@@ -137,8 +138,11 @@ private func change(
     #expect(throws: A2AFault.self) { try service.admit(message("")) }
     _ = service.receive(change("t1", .completed), at: at(2))
     #expect(throws: A2AFault.self) { try service.admit(message("")) }
-    _ = service.receive(change("last", .failed), at: at(2))
+    service.release { $0 == "last" }
     _ = try service.admit(message(""))
+    _ = service.receive(change("last", .failed), at: at(2))
+    service.begin("large", contextID: "c", bytes: Limits.a2aOpenBytes, at: at(3))
+    #expect(throws: A2AFault.self) { try service.admit(message("")) }
   }
 
   @Test("A message is a repetition until its sender answers or cancels the task")

@@ -12,6 +12,7 @@ import subprocess
 import sys
 import time
 import traceback
+import uuid
 from collections.abc import Callable
 
 from kit.node import Node as Relay
@@ -20,8 +21,10 @@ from kit.node import Report, _die_with_parent, arguments
 # kit.node switches off grpcio's fork handlers, which has to precede its import.
 # isort: split
 import agentanycast as aa
+import httpx
 from agentanycast import AgentCard, Node, Skill
 from kit.anycast import Daemon
+from kit.fleet import free_port
 
 AUTH_REQUIRED = 110
 # A program that prints the id of each task it gets. `hangs` never reports, and `idle` never subscribes.
@@ -189,10 +192,25 @@ async def raising(s: Scene) -> None:
 
     loop = asyncio.get_running_loop()
     loop.set_exception_handler(lambda _, c: "is down" in str(c.get("exception")) or loop.default_exception_handler(c))
-    await s.worker(s.daemon(), work)
+    port = free_port()
+    await s.worker(s.daemon(BRIDGE_LISTEN=f"127.0.0.1:{port}"), work)
     await asyncio.gather(*[s.send(26, "bad") for _ in range(50)])
     got = await results(await s.send(1), 20)
     s.check("a task is done after 1,300 whose handler raised", got == ["good"], got)
+
+    async with httpx.AsyncClient(trust_env=False, headers={"A2A-Version": "1.0"}) as client:
+
+        async def ask(text: str) -> str:
+            message = {"messageId": uuid.uuid4().hex, "role": "ROLE_USER", **words(text)}
+            body = {"message": message, "configuration": {"returnImmediately": text == "bad"}}
+            return (await client.post(f"http://127.0.0.1:{port}/message:send", json=body)).text
+
+        async def is_done() -> bool:
+            return "TASK_STATE_COMPLETED" in await ask("good")
+
+        for _ in range(1_300):
+            await ask("bad")
+        s.check("so is a task at the A2A port", await until(10, is_done))
 
 
 async def one_home(s: Scene) -> None:

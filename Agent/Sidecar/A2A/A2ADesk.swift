@@ -179,6 +179,12 @@ final class A2ADesk: @unchecked Sendable {
     {
       return rejoin(taskID, sent, started)
     }
+    if !service.hasSpace(for: sent) {
+      _ = tasks.run { engine, now, effects in
+        _ = engine.parkSilent(at: now, into: &effects)
+        service.release(where: engine.isParked)
+      }
+    }
     var sent = try service.admit(sent)
     if sent.contextID.isEmpty { sent.contextID = Text.hex(Random.bytes(16)) }
     var asked = TaskRequest(to: .peer(own), sent.message)

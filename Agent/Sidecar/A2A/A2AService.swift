@@ -22,8 +22,6 @@ struct A2AService {
     /// The agent's whole answer, when it has ended the task at once with words alone.
     var reply: AnycastMessage?
     fileprivate var isNew = true
-    /// Bytes of the caller's messages, while the task is open.
-    fileprivate var openBytes = 0
     /// The fingerprint of the caller's last message; a key of `received` unless nil.
     fileprivate var fingerprint: [UInt8]?
     /// The task is in `keepers`.
@@ -46,8 +44,10 @@ struct A2AService {
   private var keepers: ArraySlice<String> = []
   /// The task of each message that a caller may repeat, by the message's fingerprint.
   private var received: [[UInt8]: String] = [:]
-  /// Taken by open tasks, and by messages that the task engine is about to take.
-  private var open = Room()
+  /// The bytes of the callers' messages in each open task that is not parked, and their sum.
+  private var open: [String: Int] = [:]
+  private var openBytes = 0
+  /// Taken by messages that the task engine is about to take.
   private var asked = Room()
   /// Webhooks may be set.
   let hasHooks: Bool
@@ -65,10 +65,9 @@ struct A2AService {
   func admit(_ message: A2AMessage) throws(A2AFault) -> A2AMessage {
     var message = message
     if message.hook != nil { try checkHooks() }
-    let isTask = message.taskID.isEmpty
-    guard !isTask || open.tasks + asked.tasks < Limits.a2aOpenTasks,
-      open.bytes + asked.bytes + message.message.encodedSize <= Limits.a2aOpenBytes
-    else { throw A2AFault(.busy, "callers have too many open tasks: \(open.tasks)") }
+    guard hasSpace(for: message) else {
+      throw A2AFault(.busy, "callers have too many open tasks: \(open.count)")
+    }
     guard !message.taskID.isEmpty else { return message }
     let entry = try entry(message.taskID)
     if !message.contextID.isEmpty, message.contextID != entry.contextID {
@@ -82,6 +81,16 @@ struct A2AService {
     }
     message.contextID = entry.contextID
     return message
+  }
+
+  func hasSpace(for message: A2AMessage) -> Bool {
+    (!message.taskID.isEmpty || open.count + asked.tasks < Limits.a2aOpenTasks)
+      && openBytes + asked.bytes + message.message.encodedSize <= Limits.a2aOpenBytes
+  }
+
+  /// Stops counting the open tasks that the task engine has parked: their handlers may have raised.
+  mutating func release(where isParked: (String) -> Bool) {
+    for taskID in open.keys.filter(isParked) { release(taskID) }
   }
 
   /// Checks that a task can be followed.
@@ -227,7 +236,6 @@ struct A2AService {
   ) {
     if entries[taskID] != nil { return }
     entries[taskID] = Entry(caller: caller, contextID: contextID, changedAt: wall, change: 0)
-    open.tasks += 1
     count(bytes, for: taskID)
     note(taskID, at: wall)
     forgetEnded()
@@ -267,7 +275,7 @@ struct A2AService {
     }
     entry.isNew = false
     if update.status.isTerminal, !known.isTerminal {
-      close(&entry)
+      release(taskID)
       ended.append(taskID)
     }
     entry.status = update.status
@@ -339,14 +347,12 @@ struct A2AService {
   }
 
   private mutating func count(_ bytes: Int, for taskID: String) {
-    open.bytes += bytes
-    entries[taskID]?.openBytes += bytes
+    open[taskID, default: 0] += bytes
+    openBytes += bytes
   }
 
-  private mutating func close(_ entry: inout Entry) {
-    open.tasks -= 1
-    open.bytes -= entry.openBytes
-    entry.openBytes = 0
+  private mutating func release(_ taskID: String) {
+    openBytes -= open.removeValue(forKey: taskID) ?? 0
   }
 
   /// Forgets ended tasks over the bound, the oldest first. One that somebody follows goes to the end of the line.
