@@ -183,6 +183,7 @@ let package = Package(
 
     // Node: the engines decide, the relay hosts them.
     room("Engine", "Node/Engine", ["Base", "Digest", "Codec"]),
+    room("Queue", "Node/Queue", ["Base", "Codec", "ChannelMessages"]),
     room("Slim", "Node/Slim", ["Base", "Codec"]),
     room("LinkMail", "Node/LinkMail", ["Base", "Codec", "Engine", "Link"]),
     room("Token", "Node/Token", ["Base", "Digest", "Codec", "Json"]),
@@ -216,7 +217,13 @@ let package = Package(
       "DataPlane", "Node/DataPlane",
       [
         "Digest", "BaseCrypto", "ChannelMessages", "Tls", "Http", "Grpc", "Ownership", "Link",
-        "Engine", "Slim", "LinkMail", "Token", "SlotStore", "NodeCore", "PeerRpc",
+        "Engine", "Queue", "Slim", "LinkMail", "Token", "SlotStore", "NodeCore", "PeerRpc",
+      ]),
+    room(
+      "QueueHost", "Node/QueueHost",
+      [
+        "BaseCrypto", "ChannelMessages", "Grpc", "Ownership", "Engine", "Queue", "NodeCore",
+        "DataPlane",
       ]),
     room(
       "ControlPlane", "Node/ControlPlane",
@@ -249,8 +256,8 @@ let package = Package(
       "Operations", "Node/Operations",
       [
         "Digest", "BaseCrypto", "AdminMessages", "ClusterMessages", "Json", "Http", "Grpc",
-        "Membership", "Engine", "Token", "HttpApi", "Checks", "Console", "SlotStore", "NodeCore",
-        "PeerRpc", "DataPlane", "ControlPlane", "Accounts", "RegistryHost",
+        "ChannelMessages", "Membership", "Engine", "Queue", "Token", "HttpApi", "Checks", "Console",
+        "SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane", "Accounts", "RegistryHost",
       ]),
     room(
       "Relay", "Node/Relay",
@@ -259,7 +266,7 @@ let package = Package(
         "GrpcMessages", "RegistryMessages", "SlimMessages", "Tls", "Http", "Grpc", "Quic", "Http3",
         "Registry", "Replication", "Membership", "Engine", "Token", "SlotStore", "NodeCore",
         "PeerRpc", "DataPlane", "ControlPlane", "Accounts", "RegistryHost", "ReplicationHost",
-        "Operations",
+        "Operations", "Queue", "QueueHost",
       ]),
     program(
       "posthoused", "Node/posthoused",
@@ -289,10 +296,11 @@ let package = Package(
       providers: [.apt(["libsqlite3-dev"])]),
     adapter(
       "AgentStore", "Agent/AgentStore", ["Base", "BaseCrypto", "MLSCrypto", "Report", "CSqlite"]),
+    room("Calls", "Agent/Calls", ["Base", "ChannelMessages"]),
     adapter(
       "AgentKit", "Agent/AgentKit",
       [
-        "Base", "BaseCrypto", "Report", "Codec", "ChannelMessages", "GrpcMessages",
+        "Calls", "Base", "BaseCrypto", "Report", "Codec", "ChannelMessages", "GrpcMessages",
         "RegistryMessages", "WellKnownMessages", "Loop", "Tls", "Http", "Grpc", "Http3", "P2P",
         "MLSCrypto", "MLS", "AgentStore",
       ]),
@@ -307,7 +315,7 @@ let package = Package(
     program(
       "agentanycastd", "Agent/agentanycastd",
       ["Base", "Report", "Loop", "Pipes", "Sidecar", "CCommit", "CJanitor"], cold: true),
-    adapter("AgentABI", "Agent/AgentABI", ["AgentKit"]),
+    adapter("AgentABI", "Agent/AgentABI", ["AgentKit", "CSys"]),
     room(
       "Tasks", "Agent/Tasks",
       ["Base", "Digest", "Codec", "TaskMessages", "WellKnownMessages", "P2P"]),
@@ -356,6 +364,8 @@ let package = Package(
     suite("ConsoleTests", ["Console"]),
     suite("MLSTests", ["MLS"]),
     suite("AgentTests", ["AgentTesting", "AgentSim"]),
+    room("QueueSim", "Tests/QueueSim", ["Queue", "Calls", "Seeded"], cold: true),
+    suite("QueueTests", ["QueueSim"]),
     suite("TasksTests", ["TestKit"]),
     suite("SidecarTests", ["Sidecar"]),
     program("example07", "examples/07_swift/Sources/talk", ["AgentKit"], cold: true),
@@ -364,14 +374,14 @@ let package = Package(
     program("mlsbench", "Tests/mlsbench", ["MLS"]),
     program("agentbench", "Tests/agentbench", ["AgentKit"]),
     suite("HouseTests", ["Base"]),
-    program("simulate", "Tests/simulate", ["AgentSim"]),
+    program("simulate", "Tests/simulate", ["AgentSim", "QueueSim"]),
     .target(
       name: "machine", path: "Tests/machine", cSettings: loadSettings,
       linkerSettings: [.unsafeFlags(simulatedCalls.flatMap { ["-Xlinker", "--wrap=\($0)"] })]),
     program("simnodes", "Tests/simnodes", ["Relay", "TestKit", "machine"]),
     program(
       "bench", "Tests/bench", ["TestKit"], cold: true,
-      excluding: ["agent_peer.py", "agent_scale.py", "mls_peer.py"]),
+      excluding: ["agent_peer.py", "agent_scale.py", "calls_peer.py", "mls_peer.py"]),
     loader("loadgen", ["nghttp2"]),
     loader("slimbench", ["crypto"]),
     loader("limitgrpc", ["nghttp2"]),

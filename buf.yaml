@@ -13,11 +13,14 @@ lint:
   ignore_only:
     # Published names: renaming a message changes the code that others generated. RPCs share a message where they answer alike.
     RPC_REQUEST_RESPONSE_UNIQUE: [Proto/schema/posthouse/v1/admin.proto, Proto/schema/posthouse/cluster]
-    RPC_REQUEST_STANDARD_NAME: [Proto/schema/posthouse/v1/admin.proto, Proto/schema/posthouse/cluster]
-    RPC_RESPONSE_STANDARD_NAME: [Proto/schema/posthouse/v1/admin.proto, Proto/schema/posthouse/cluster]
+    # A queue's stream carries all its requests, of which attaching is only the first.
+    RPC_REQUEST_STANDARD_NAME:
+      [Proto/schema/posthouse/v1/admin.proto, Proto/schema/posthouse/cluster, Proto/schema/posthouse/v1/queue.proto]
+    RPC_RESPONSE_STANDARD_NAME:
+      [Proto/schema/posthouse/v1/admin.proto, Proto/schema/posthouse/cluster, Proto/schema/posthouse/v1/queue.proto]
     # The service's name is in the path of every call between nodes.
     SERVICE_SUFFIX: [Proto/schema/posthouse/cluster]
-    # MLS_KIND_NONE says something: a message that is not MLS.
-    ENUM_ZERO_VALUE_SUFFIX: [Proto/schema/posthouse/v1/channel.proto]
+    # MLS_KIND_NONE says something: a message that is not MLS. So does STATE_GONE.
+    ENUM_ZERO_VALUE_SUFFIX: [Proto/schema/posthouse/v1/channel.proto, Proto/schema/posthouse/queue]
 breaking:
   use: [FILE] # also what breaks generated code, not the wire alone

@@ -86,6 +86,7 @@ public enum ControlProgram {
     GossipStatus.self, GossipDigest.self, GossipSync.self, GossipPeerList.self,
     ChannelList.self, ChannelShow.self, ChannelTail.self, ChannelVerify.self, ChannelGrant.self,
     ChannelRevoke.self, ChannelDelete.self,
+    QueueList.self, QueueShow.self, QueueRetry.self, QueuePurge.self, QueueDelete.self,
     BackupCreate.self, BackupRestore.self, BackupResolve.self,
     NodeList.self, NodeShow.self, NodeJoin.self, NodeDrain.self, NodeForget.self, NodeReplace.self,
     RingShow.self, RingOwner.self, RingPlanShow.self, RingDiff.self, RingStage.self, RingApply.self,

@@ -1,7 +1,7 @@
 internal import AgentKit
 internal import FoundationEssentials
 
-// AgentKit for other languages, in eleven functions. A call begins with `posthouse_call` and is waited for in short turns, so
+// AgentKit for other languages, in thirteen functions. A call begins with `posthouse_call` and is waited for in short turns, so
 // that the caller's own runtime can run signal handlers between them. A later version only adds functions, methods
 // and fields.
 //
@@ -19,6 +19,9 @@ internal import FoundationEssentials
 //     int64_t posthouse_take(int64_t channel, int32_t most);
 //     // since version 4:
 //     int64_t posthouse_take_with_members(int64_t channel, int32_t most);
+//     // since version 5; `SkillPort.swift` explains them:
+//     int32_t posthouse_port_send(int32_t port, const uint8_t *frames, size_t count);
+//     size_t  posthouse_port_take(int32_t port, uint8_t **out);
 //
 // `posthouse_wait` gives 0: not yet, 1: done, 2: a fault. `out` is the length of a JSON object (4 bytes, little-endian), the
 // object, and data behind it. Ticket 0 stands for all calls: its answer is `{"tickets": [...]}`, those that have ended since it
@@ -37,7 +40,7 @@ internal import FoundationEssentials
 // an empty one stands for that of the message before it in the same answer. `Members.swift` has the fields of a member.
 
 @_cdecl("posthouse_version")
-public func posthouseVersion() -> Int32 { 4 }
+public func posthouseVersion() -> Int32 { 5 }
 
 @_cdecl("posthouse_call")
 public func posthouseCall(
@@ -99,6 +102,22 @@ public func posthouseTakeWithMembers(_ channel: Int64, _ most: Int32) -> Int64 {
 @_cdecl("posthouse_read")
 public func posthouseRead(_ channel: Int64, _ count: Int32) {
   Calls.shared.read(channel, Int(count))
+}
+
+@_cdecl("posthouse_port_send")
+public func posthousePortSend(_ port: Int32, _ frames: UnsafePointer<UInt8>?, _ count: Int) -> Int32
+{
+  SkillPort.find(port)?.send(UnsafeRawBufferPointer(start: frames, count: count)) == true ? 0 : -1
+}
+
+@_cdecl("posthouse_port_take")
+public func posthousePortTake(
+  _ port: Int32, _ out: UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>
+) -> Int {
+  let frames = SkillPort.find(port)?.take() ?? []
+  out.pointee = frames.isEmpty ? nil : .allocate(capacity: frames.count)
+  out.pointee?.initialize(from: frames, count: frames.count)
+  return frames.count
 }
 
 @_cdecl("posthouse_cancel")

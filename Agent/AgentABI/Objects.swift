@@ -20,9 +20,17 @@ actor Objects {
     switch method {
     case "agent": return try makeAgent(fields)
     case "events": return await events.next()
+    case "locate":
+      let found = try await AgentSettings.locate(
+        try fields.required("url"), apiKey: fields.text("api_key"), identity: "", directory: ".",
+        authority: fields.text("authority"))
+      return Answer(["relay": .string(found.relay), "registry": .string(found.registry)])
+    case "close_port":
+      SkillPort.close(Int32(clamping: fields.id("port")))
+      return Answer()
     case "create", "open", "channels", "connection", "join", "join_added", "offer_packages",
       "welcome", "key_package", "close_agent",
-      "register", "unregister", "current_relay", "trust",
+      "register", "unregister", "current_relay", "trust", "open_port", "tenant", "trust_skill",
       "discover", "next_offer", "accept", "decline":
       guard let agent = agents[fields.id("agent")] else { throw AgentError.noObject }
       return try await run(method, agent, fields, data)
@@ -39,6 +47,7 @@ actor Objects {
       directory: try fields.required("directory"), authority: fields.text("authority"))
     if let registry = fields.text("registry") { settings.registry = registry }
     settings.contact = fields.text("contact")
+    settings.skillSecret = try fields.optional("skill_secret")
     settings.tellsReading = fields.flag("tells_reading") ?? true
     settings.nearest = fields.flag("nearest")
     settings.quic = fields.flag("quic") ?? true
@@ -97,6 +106,12 @@ actor Objects {
       try await agent.trust(
         try fields.required("name"), tenant: try fields.required("tenant"),
         fingerprint: try fields.required("fingerprint"))
+      return Answer()
+    case "open_port": return try await SkillPort.open(for: agent)
+    case "tenant": return Answer(["tenant": .string(try await agent.tenant() ?? "")])
+    case "trust_skill":
+      try await agent.trust(
+        skill: try fields.required("skill"), fingerprint: try fields.required("fingerprint"))
       return Answer()
     case "join_added":
       return keep(try await agent.join(try fields.required("name"), timeout: fields.timeout))

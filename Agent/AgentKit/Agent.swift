@@ -20,7 +20,11 @@ public actor Agent {
   private var channels: [[UInt8]: AgentChannel] = [:]
   /// Channels with a `join` under way.
   private var joining: Set<[UInt8]> = []
-  private var isClosed = false
+  private(set) var isClosed = false
+  let skills: SkillContext
+  var hubs: [SkillHub] = []
+  var madeRouter: CallRouter?
+  var knownTenant: String?
   /// Keeps key packages at the token API.
   var supplier: Task<Void, Never>?
   /// Erases used keys, and has the channels update theirs.
@@ -45,6 +49,7 @@ public actor Agent {
       let link = try RelayLink(settings)
       let registry = try RegistryLink(settings, key, on: link.loop)
       (signatureKey, self.link, self.registry) = (key, link, registry)
+      skills = SkillContext(link, settings, key, store)
       fingerprint = Member.fingerprint(of: key.publicKey)
       contact = try ContactLink.make(settings.contact, registry.peerID, link, store, key)
     } catch {
@@ -404,12 +409,14 @@ public actor Agent {
     }
   }
 
-  /// Ends all channels here as `AgentChannel.close` does, and takes this agent's skills out of the registry. The agent stays a
-  /// member of each channel.
+  /// Ends all channels here as `AgentChannel.close` does, gives up its calls and workers, and takes its skills out of the
+  /// registry. The agent stays a member of each channel.
   /// - Returns: why posted messages were not sent; nil: all were.
   @discardableResult
   public func close(handled: Bool = true, timeout: Duration = .seconds(10)) async -> AgentError? {
     isClosed = true
+    for hub in exchange(&hubs, with: []) { await hub.close() }
+    madeRouter?.close()
     let registry = registry
     try? await within(AgentLimits.farewell, "unregistering") { () async throws(AgentError) in
       try await registry.unregister()

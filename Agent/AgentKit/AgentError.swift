@@ -14,7 +14,8 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible {
   /// A row of the error catalogue, or one of an agent's own: `timeout` and `join_timeout`; `cancelled`; `closed` (here),
   /// `channel_closed` (for everybody), `not_member`, `state_outdated`, `group_replaced`, `commit_void`,
   /// `agent_cloned`, `log_rewound`, `channel_taken`; `messages_lost`, `unconfirmed`, `commit_blocked`; `mls`;
-  /// `not_admin`, `unverified_member`, `unverified_welcome`, `key_changed`.
+  /// `not_admin`, `unverified_member`, `unverified_welcome`, `key_changed`; of calls: `call_failed`, `dead_letter`,
+  /// `call_lost`, `stream_diverged`, `unverified_caller`, `wrong_skill_secret`, `lease_lost`.
   public var code: String
   public var text: String
   /// What to do; empty when nothing helps but waiting.

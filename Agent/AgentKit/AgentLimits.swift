@@ -87,4 +87,15 @@ enum AgentLimits {
   /// Before the next running member takes out one that has left.
   static let removalTurn = Duration.milliseconds(500)
   static let removalTurns = 10
+
+  /// A caller's stream to a queue is closed after so long without a call.
+  static let idleQueue = Interval.minutes(1)
+  /// How long the end of a worker or caller waits for the relay to hear of it.
+  static let queueFarewell = Interval.seconds(2)
+  /// How long a replica waits for a running worker to hand over a queue's secret.
+  static let secretWait = Duration.seconds(30)
+  /// HPKE contexts of callers that a worker remembers; beyond, it forgets them all.
+  static let callSessions = 4_096
+  /// Bytes of a handler's error that its caller gets.
+  static let failureBytes = 8 << 10
 }

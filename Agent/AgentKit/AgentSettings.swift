@@ -35,8 +35,11 @@ public struct AgentSettings: Sendable {
   /// Whether the channels that this agent creates require verified members. It then joins only such channels, and only by a
   /// Welcome that proves an invitation's secret or is signed by a key that `Agent.trust` was given.
   public var requiresVerified = false
-  /// How often the agent commits new keys in each open channel, to a precision of some seconds; nil: never.
+  /// How often the agent commits new keys in each open channel and queue, to a precision of some seconds; nil: never.
   public var keyUpdateInterval: Duration? = .seconds(86_400)
+  /// The secret of this agent's skills and idempotency keys, which its replicas share: any text of 32 characters or more that
+  /// nobody can guess. nil: the one in the directory, `Agent.skillSecret()`.
+  public var skillSecret: String?
   /// Hears of connections, losses, retries and whatever else belongs into the program's log. Called on any thread.
   public var log: (@Sendable (AgentEvent) -> Void)?
 
@@ -104,6 +107,12 @@ public struct AgentSettings: Sendable {
         .auth, "unauthorized",
         "the API key has whitespace, a control character or a letter outside ASCII in it",
         remedy: "copy the key again")
+    }
+    clean.skillSecret = skillSecret?.trimmed
+    if clean.skillSecret?.count ?? .max < 32 {
+      throw AgentError(
+        .runtime, "bad_request", "a skill secret has at least 32 characters",
+        remedy: "copy it again")
     }
     if registration != .open, clean.apiKey == nil {
       throw AgentError(.runtime, "bad_request", "a tenant's registration needs an API key")

@@ -101,7 +101,19 @@ final class RelayLink: Sendable {
   /// The JWT, renewed when less than a third of its life is left.
   func token() async throws(AgentError) -> String { try await jwt.token(api) }
 
-  private func credential() async throws(AgentError) -> [(String, String)] {
+  /// The tenant that the JWT names.
+  func tenant() async throws(AgentError) -> String {
+    struct Claims: Decodable { var org: String }
+    let parts = try await token().split(separator: ".")
+    guard parts.count == 3, let json = Text.base64urlDecode(String(parts[1])),
+      let claims = try? JSONDecoder().decode(Claims.self, from: Data(json))
+    else { throw AgentError(.transport, "internal", "the token API's token names no tenant") }
+    return claims.org
+  }
+
+  func select() -> RelaySelection { selector.select() }
+
+  func credential() async throws(AgentError) -> [(String, String)] {
     guard hasKey else { return [] }
     return [("authorization", "Bearer \(try await token())")]
   }

@@ -9,6 +9,7 @@ struct RelayList: Decodable, Sendable {
     var http: String?
     var httpTls: String?
     var quic: String?
+    var registry: String?
     var available: Bool?
   }
   var relays: [Node]

@@ -1,3 +1,4 @@
+internal import Base
 internal import TaskMessages
 
 /// The programs that take this daemon's tasks, each by the number of its subscription, and the tasks that each one has.

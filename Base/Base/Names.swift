@@ -28,8 +28,62 @@ public struct ChannelName: Hashable, Sendable, CustomStringConvertible {
       service: String(decoding: parts[2], as: UTF8.self))
   }
 
+  /// The name of a queue's log, `org//skill`. No agent can name it, as its namespace is empty.
+  public init(logOf queue: QueueName) {
+    (org, namespace, service) = (queue.tenant, "", queue.skill)
+  }
+
+  /// A name as a node stores it: a channel's, or that of a queue's log.
+  public init?(stored text: String) {
+    guard let name = ChannelName(text) ?? QueueName(log: text).map(ChannelName.init(logOf:)) else {
+      return nil
+    }
+    self = name
+  }
+
   /// The canonical form, which is hashed, stored and shown.
   public var description: String { "\(org)/\(namespace)/\(service)" }
+}
+
+/// The name of a skill's queue, `tenant/skill`. A skill has 1 to 128 letters, digits and `. _ - : @` of ASCII.
+public struct QueueName: Hashable, Comparable, Sendable, CustomStringConvertible {
+  public let tenant: String
+  public let skill: String
+
+  public init?(tenant: String, skill: String) {
+    let isPlain = skill.unicodeScalars.allSatisfy {
+      $0.isASCII
+        && (Character($0).isLetter || Character($0).isNumber || "._-:@".unicodeScalars.contains($0))
+    }
+    guard isOrgName(tenant), isPlain, (1...128).contains(skill.utf8.count) else { return nil }
+    (self.tenant, self.skill) = (tenant, skill)
+  }
+
+  public init?(_ text: String) { self.init(text, separator: "/") }
+  /// From the name of its log.
+  public init?(log text: String) { self.init(text, separator: "//") }
+
+  private init?(_ text: String, separator: String) {
+    let (tenant, bytes) = (text.utf8.prefix { $0 != 0x2f }, text.utf8)
+    guard bytes.count < Limits.channelNameBytes,
+      bytes.dropFirst(tenant.count).starts(with: separator.utf8)
+    else { return nil }
+    let skill = bytes.dropFirst(tenant.count + separator.utf8.count)
+    self.init(
+      tenant: String(decoding: tenant, as: UTF8.self), skill: String(decoding: skill, as: UTF8.self)
+    )
+  }
+
+  public var description: String { "\(tenant)/\(skill)" }
+  public static func < (a: Self, b: Self) -> Bool { (a.tenant, a.skill) < (b.tenant, b.skill) }
+
+  /// The fault for a text that is no such name.
+  public static func fault(_ text: String) -> Fault {
+    Fault(
+      .badRequest,
+      "`\(text.prefix(80))` is not a skill's name: write tenant/skill, with letters, digits and . _ - : @"
+    )
+  }
 }
 
 /// Org names: `[a-z0-9-]{1,63}`.

@@ -332,10 +332,12 @@ public enum NodeStart: Sendable {
     return settings
   }
 
-  /// Variables that `posthouse` reads, or that are read before the settings.
+  /// Variables that `posthouse` or agents read, or that are read before the settings.
   static let otherVariables = [
     "POSTHOUSE_CONFIG", "POSTHOUSE_ADDRESS", "POSTHOUSE_ADMIN_TOKEN", "POSTHOUSE_ADMIN_SOCKET",
-    "POSTHOUSE_DATA", "POSTHOUSE_CONTEXT",
+    "POSTHOUSE_DATA", "POSTHOUSE_CONTEXT", "POSTHOUSE_URL", "POSTHOUSE_API_KEY",
+    "POSTHOUSE_DATA_DIR",
+    "POSTHOUSE_SKILL_SECRET",
   ]
 
   /// Flags that set a key, `--config` and `--set`: shared with `posthouse config show`.

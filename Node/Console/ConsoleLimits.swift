@@ -18,4 +18,7 @@ public enum ConsoleLimits {
   public static let channelsPerTurn = 2_048
   /// Requests that wait for one overview; further ones are refused with `unavailable`.
   public static let waiting = 256
+
+  /// Queues in a node's report, and on the page.
+  public static let queues = 200
 }

@@ -1,4 +1,4 @@
-internal import AdminMessages
+public import AdminMessages
 internal import Base
 public import Checks
 internal import Json
@@ -23,7 +23,8 @@ public struct Overview {
       ("node", .string(health.name)), ("cluster", .string(health.members?.cluster ?? "")),
       ("time_ms", .milliseconds(health.wall.nanoseconds)), ("checks", checks), ("ring", ring),
       ("nodes", nodes), ("channels", channels), ("slow_readers", slowReaders),
-      ("slow_reader_count", .count(slow)), ("tenants", tenants), ("events", events),
+      ("slow_reader_count", .count(slow)), ("tenants", tenants), ("queues", queues),
+      ("events", events),
     ]).bytes
   }
 
@@ -167,6 +168,24 @@ public struct Overview {
         ("channel", .string(reader.channel)), ("node", .string(node)),
         ("reader", .string(reader.reader)), ("behind", .count(reader.behind)),
         ("stalled_ms", .milliseconds(reader.stalledNs)),
+      ]
+    }
+  }
+
+  /// The queues that the page shows: those with the most waiting calls and dead letters.
+  public static func busiest(_ queues: [AdminQueue]) -> [AdminQueue] {
+    Array(
+      queues.sorted { ($1.waiting + $1.dead, $0.name) < ($0.waiting + $0.dead, $1.name) }.prefix(
+        ConsoleLimits.queues))
+  }
+
+  private var queues: JsonValue {
+    .rows(Self.busiest(health.reports.flatMap { $0.activity?.queues ?? [] })) {
+      [
+        ("name", .string($0.name)), ("node", .string($0.node)), ("workers", .count($0.workers)),
+        ("waiting", .count($0.waiting)), ("running", .count($0.running)),
+        ("oldest_ms", .milliseconds($0.oldestWaitingNs)),
+        ("retries", .count($0.retries)), ("dead", .count($0.dead)),
       ]
     }
   }

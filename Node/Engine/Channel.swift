@@ -244,6 +244,8 @@ final class Channel {
   var trim: Trim?
   var retentionBusy = false
   var retention: Retention?
+  /// Set for the log of a queue, which no retention rule shortens: the sequence before which its entries may go.
+  var floor: UInt64?
 
   var deleteToken: UInt64?
   /// Reads and seeks in flight.
@@ -259,6 +261,7 @@ final class Channel {
     self.ref = ref
     slot = ref.id.slot
     org = ChannelRef.orgHash(of: ref.name, ref.family)
+    if QueueName(log: ref.name) != nil { floor = 0 }
   }
 
   /// The sequence of the first entry of the tail.

@@ -53,6 +53,11 @@ extension NodeEngine {
   /// The channels of these orgs, and of no others, refuse new messages from now on.
   public mutating func receiveFull(_ orgs: Set<OrgHash>) { fullOrgs = orgs }
 
+  /// Whether the channel's tenant has reached its limit. A queue's log takes entries even so: they end calls, and free space.
+  public func isFull(_ ref: ChannelRef) -> Bool {
+    !fullOrgs.isEmpty && fullOrgs.contains(ChannelRef.orgHash(of: ref.name, ref.family))
+  }
+
   /// Replaces all tenants' retention; it applies from the next sweep on.
   public mutating func receiveRetention(_ rules: [OrgHash: OrgRetention]) { orgRetention = rules }
 

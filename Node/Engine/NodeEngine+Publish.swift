@@ -141,7 +141,7 @@ extension NodeEngine {
     if !overdueSlots.isEmpty, c.ref.archived, overdueSlots.contains(c.slot) {
       return endWithoutMajority(item, c)
     }
-    if !fullOrgs.isEmpty, c.ref.archived, fullOrgs.contains(c.org) {
+    if !fullOrgs.isEmpty, c.ref.archived, fullOrgs.contains(c.org), c.floor == nil {
       if !isRetry(item, c, at: now) { refuseFull(item, c) }
       return
     }

@@ -21,9 +21,28 @@ extension NodeEngine {
     perform(.delete(token: token, lastRecord: lastRecord), on: c, at: now)
   }
 
+  /// Drops the records of a queue's log that end before `floor`.
+  public mutating func trimLog(_ id: ChannelID, before floor: UInt64, at now: Now) {
+    guard let c = channels[id], c.floor != nil else { return }
+    c.floor = floor
+    examine(c, at: now)
+  }
+
+  /// Stops the trimming of a queue's log. Returns its sequences; nil: a write or a trim is still under way.
+  public mutating func holdLog(_ id: ChannelID) -> Range<UInt64>? {
+    guard let c = channels[id], case .ready = c.phase, c.floor != nil else { return nil }
+    c.floor = 0
+    guard c.isSettled, !c.retentionBusy else { return nil }
+    return c.written.oldest..<max(c.written.oldest, c.written.last + 1)
+  }
+
   // MARK: retention
 
   private func policy(_ c: Channel) -> Retention {
+    if let floor = c.floor {
+      guard floor > c.written.oldest, floor <= c.written.last else { return Retention() }
+      return Retention(messages: c.losses.messages(from: floor, through: c.written.last))
+    }
     let node = c.retention ?? settings.retention
     return orgRetention[c.org]?.of(c.ref.name, within: node) ?? node
   }

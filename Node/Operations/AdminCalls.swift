@@ -307,7 +307,7 @@ final class AdminCalls: @unchecked Sendable {
         }
       }
     }
-    guard family == .skytale else { return erase() }
+    guard family == .skytale, QueueName(log: text) == nil else { return erase() }
     ask(.endChannel(name: text), home) { ended in
       if case .failure(let fault) = ended, fault.code != .notFound {
         reply(.failure(fault))

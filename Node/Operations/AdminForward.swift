@@ -123,6 +123,11 @@ package struct AdminForward: Sendable {
       reply(.success(ClusterOperatorResponse(notOwner: true)))
       return false
     }
+    func isOwn(queue text: String) throws(Fault) -> Bool {
+      guard let name = QueueName(text) else { throw QueueName.fault(text) }
+      return try isOwn(ChannelName(logOf: name).description)
+    }
+    let queues = QueueAdmin(node: node, actor: calls.actor)
     do throws(Fault) {
       switch asked.method {
       case AdminService.getChannel.path:
@@ -135,6 +140,14 @@ package struct AdminForward: Sendable {
         calls.listOwnChannels(try AdminListChannelsRequest(request: asked.request), home) {
           give($0)
         }
+      case AdminService.listQueues.path:
+        queues.listHere(try .init(request: asked.request), home) { give($0) }
+      case AdminService.getQueue.path:
+        let request = try AdminGetQueueRequest(request: asked.request)
+        if try isOwn(queue: request.name) { queues.getHere(request, home) { give($0) } }
+      case AdminService.changeQueue.path:
+        let request = try AdminChangeQueueRequest(request: asked.request)
+        if try isOwn(queue: request.name) { queues.changeHere(request, home) { give($0) } }
       case AdminService.getReports.path:
         // Nobody is asked further, whatever the request says.
         var request = try AdminGetReportsRequest(request: asked.request)

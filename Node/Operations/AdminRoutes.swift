@@ -18,7 +18,7 @@ package struct AdminRoutes {
       AdminService.getChannel, AdminService.listAdminTokens, AdminService.listRegistrations,
       AdminService.getRegistration, AdminService.discoverAgents, AdminService.getGossip,
       AdminService.getRing, AdminService.planRing, AdminService.getRingHistory,
-      AdminService.listNodes,
+      AdminService.listNodes, AdminService.listQueues, AdminService.getQueue,
     ].map(\.path))
 
   package func register(on server: GrpcServer) {
@@ -38,6 +38,11 @@ package struct AdminRoutes {
     unary(server, AdminService.listChannels) { AdminCalls(node: node).listChannels($0, $1, $2) }
     unary(server, AdminService.getChannel) {
       AdminCalls(node: node).getChannel($0, $1, $2)
+    }
+    unary(server, AdminService.listQueues) { QueueAdmin(node: node).list($0, $1, $2) }
+    unary(server, AdminService.getQueue) { QueueAdmin(node: node).get($0, $1, $2) }
+    audited(server, AdminService.changeQueue) {
+      QueueAdmin(node: node, actor: $0.actor).change($1, $2, $3)
     }
     audited(server, AdminService.setLimits) { calls($0).setLimits($1, $2, $3) }
     audited(server, AdminService.deleteChannel) { calls($0).deleteChannel($1, $2, $3) }

@@ -332,6 +332,11 @@ extension NodeHost {
         ReadSession(id: $0, shard: $1, principal: $2, kind: .service, call: call)
       }
     }
+    server.register(QueueService.attach, limits: limits) { call in
+      gate.open(call) {
+        QueueSession(id: $0, shard: $1, principal: $2, kind: .service, call: call)
+      }
+    }
     let groupCalls: [(MethodDescriptor, GroupCallSession.Method, Scopes)] = [
       (ChannelService.getWelcome, .getWelcome, .channels),
       (ChannelService.getGroupInfo, .getGroupInfo, .channels),
@@ -348,7 +353,8 @@ extension NodeHost {
     AdminRoutes(node: self, gate: gate).register(on: server)
     health.register(on: server)
     let services = [
-      DataPlaneService.serviceName, ChannelService.serviceName, AdminService.serviceName,
+      DataPlaneService.serviceName, ChannelService.serviceName, QueueService.serviceName,
+      AdminService.serviceName,
       HealthService.serviceName, ReflectionService.serviceName, ReflectionAlphaService.serviceName,
     ]
     for service in services { health.set(service, .serving) }

@@ -2,6 +2,7 @@ import BaseCrypto
 import DataPlane
 import NodeCore
 import Operations
+import Queue
 import RegistryHost
 import Token
 
@@ -13,6 +14,7 @@ extension NodeHost {
     registerStoreMetrics()
     registerTransportMetrics()
     registerLimitMetrics()
+    registerQueueMetrics()
     if let host = registryHost { registerRegistryMetrics(host) }
     if let cluster { registerClusterMetrics(cluster) }
     peerRelay?.register(in: metrics)
@@ -113,6 +115,38 @@ extension NodeHost {
     metrics.gauge("posthouse_channels_loaded", "Channels in memory") {
       Double(facts.value.channels)
     }
+  }
+
+  private func registerQueueMetrics() {
+    let facts = plane.lastFacts
+    func gauge(_ name: String, _ help: String, _ read: @escaping @Sendable (QueueFacts) -> Int) {
+      metrics.gauge(name, help) { Double(facts.value.queues.reduce(0) { $0 + read($1.facts) }) }
+    }
+    gauge("posthouse_queues", "Queues of skills that this node owns") { _ in 1 }
+    gauge("posthouse_queue_workers", "Workers at those queues") { $0.workers }
+    gauge("posthouse_queue_waiting_calls", "Calls that wait for a worker") { $0.waiting }
+    gauge("posthouse_queue_running_calls", "Calls that a worker has") { $0.running }
+    gauge("posthouse_queue_dead_letters", "Calls that are kept after their last attempt") {
+      $0.dead
+    }
+    metrics.gauge(
+      "posthouse_queue_oldest_waiting_seconds",
+      "The greatest age of a call that is next for a worker"
+    ) {
+      Double(facts.value.queues.map(\.facts.oldestWaitingMilliseconds).max() ?? 0) / 1_000
+    }
+    func counter(
+      _ name: String, _ help: String, _ read: @escaping @Sendable (QueueFacts.Totals) -> Int
+    ) {
+      metrics.counter(name, help) { Double(read(facts.value.calls)) }
+    }
+    counter("posthouse_calls_submitted_total", "Calls that queues have accepted") { $0.submitted }
+    counter("posthouse_calls_completed_total", "Calls that a worker has answered") { $0.completed }
+    counter(
+      "posthouse_calls_failed_total", "Calls that expired, were cancelled or became dead letters"
+    ) { $0.failed }
+    counter("posthouse_call_retries_total", "Attempts that ended without a result and are repeated")
+    { $0.retries }
   }
 
   private func registerStoreMetrics() {

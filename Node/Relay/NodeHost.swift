@@ -9,6 +9,7 @@ import FoundationEssentials
 import Grpc
 public import NodeCore
 public import Operations
+import QueueHost
 package import RegistryHost
 import ReplicationHost
 public import Report
@@ -106,7 +107,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
       if try BackupMark(in: settings.data) != nil { try LimitKeeper.pauseRetention(in: store) }
       context.restoration.value = try Restoration.begin(settings.data, store, log)
     }
-    try plane.open(faults: seams.engineFaults)
+    try plane.open(faults: seams.engineFaults) { QueueHost(shard: $0) }
     authority = try Authority(plane: plane)
     if serving == .all || (try? ClusterRows(store: store).identity() == nil) == true {
       authority.eraser = TenantEraser(authority)

@@ -41,7 +41,7 @@ components:
     Overview:
       type: object
       required: [node, cluster, time_ms, checks, ring, nodes, channels, slow_readers, slow_reader_count, tenants,
-        events]
+        queues, events]
       properties:
         node: {type: string, description: "The node that answers."}
         cluster: {type: string, description: "Empty without a cluster."}
@@ -53,6 +53,7 @@ components:
         slow_readers: {type: array, maxItems: 20, items: {$ref: "#/components/schemas/SlowReader"}}
         slow_reader_count: {type: integer}
         tenants: {type: array, maxItems: 20, items: {$ref: "#/components/schemas/Tenant"}}
+        queues: {type: array, maxItems: 200, items: {$ref: "#/components/schemas/Queue"}}
         events: {type: array, maxItems: 100, items: {$ref: "#/components/schemas/Event"}}
     Check:
       type: object
@@ -149,6 +150,18 @@ components:
         bytes_quota: {type: integer, description: "0 for no limit."}
         stored_bytes: {type: integer, description: "Of the messages in its channels, without replicas."}
         stored_quota: {type: integer, description: "0 for no limit."}
+    Queue:
+      type: object
+      required: [name, node, workers, waiting, running, oldest_ms, retries, dead]
+      properties:
+        name: {type: string, description: "tenant/skill."}
+        node: {type: string}
+        workers: {type: integer}
+        waiting: {type: integer}
+        running: {type: integer}
+        oldest_ms: {type: integer, description: "The age of the call that is next for a worker."}
+        retries: {type: integer, description: "Since the node loaded the queue."}
+        dead: {type: integer}
     Event:
       type: object
       required: [time_ms, kind, node, slots, to]

@@ -110,14 +110,15 @@ extension Emitter {
 
   private func merge(_ fields: [FieldShape], _ oneofs: [Oneof], _ out: inout Source) {
     out.block("public mutating func merge(from r: inout WireReader) throws(WireError)") { out in
-      out.block("while case let tag = try r.nextTag(), tag != 0") { out in
+      // No property begins with an underscore.
+      out.block("while case let _tag = try r.nextTag(), _tag != 0") { out in
         if fields.isEmpty {
-          out.line("try r.skip(tag)")
+          out.line("try r.skip(_tag)")
           return
         }
-        out.block("switch tag") { out in
+        out.block("switch _tag") { out in
           for f in fields { read(f, oneofs, &out) }
-          out.line("default: try r.skip(tag)")
+          out.line("default: try r.skip(_tag)")
         }
       }
     }

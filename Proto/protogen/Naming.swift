@@ -39,6 +39,9 @@ let namingRules: [String: NamingRule] = [
     module: .channel, prefix: "", output: "Channel.swift",
     // The engine has a Durability of its own.
     renamed: ["Durability": "ChannelDurability"]),
+  "posthouse/v1/queue.proto": NamingRule(module: .channel, prefix: "", output: "Queue.swift"),
+  "posthouse/queue/v1/log.proto": NamingRule(
+    module: .channel, prefix: "Queue", output: "QueueLog.swift"),
   "posthouse/v1/admin.proto": NamingRule(module: .admin, prefix: "Admin", output: "Admin.swift"),
   "posthouse/cluster/v1/cluster.proto": NamingRule(
     module: .cluster, prefix: "Cluster", output: "Cluster.swift",

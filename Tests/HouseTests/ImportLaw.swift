@@ -22,6 +22,8 @@ struct ImportLaw {
       ["Base", "Digest", "Codec", "RegistryMessages", "WellKnownMessages", "Registry"]
     ),
     ("Node/Engine", ["Base", "Digest", "Codec"]),
+    ("Node/Queue", ["Base", "Codec", "ChannelMessages"]),
+    ("Agent/Calls", ["Base", "ChannelMessages"]),
     ("Node/Console", ["Base", "Json", "AdminMessages", "Ring", "Checks"]),
     ("Node/Slim", ["Base", "Codec"]),
     ("Node/Token", ["Base", "Digest", "Codec", "Json"]),
@@ -53,6 +55,7 @@ struct ImportLaw {
     ("NodeCore", ["SlotStore"]),
     ("PeerRpc", ["NodeCore"]),
     ("DataPlane", ["SlotStore", "NodeCore", "PeerRpc"]),
+    ("QueueHost", ["NodeCore", "DataPlane"]),
     ("ControlPlane", ["SlotStore", "NodeCore", "PeerRpc", "DataPlane"]),
     ("Accounts", ["SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane"]),
     ("ReplicationHost", ["SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane"]),

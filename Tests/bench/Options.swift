@@ -65,6 +65,7 @@ struct Options {
       cluster   publisher, channel's owner and subscribers on three nodes, beside all on the owner
       mls       an agent's encryption, beside mls-rs and OpenMLS
       agent     agents that talk through one node, beside skytale-sdk and slim-bindings
+      calls     calls of a skill from Python to Python, beside a JetStream work queue with nats-py
       p2p       libp2p over TCP and QUIC, beside go-libp2p (ops/dev/p2p_venv); tasks between two agents
       quic      HTTP/3: messages beside HTTP/2 with TLS, raw bytes beside ngtcp2's server
       all       relay, durable and idle
@@ -118,7 +119,7 @@ struct Options {
   private mutating func take(_ argument: String, _ rest: inout ArraySlice<String>) -> Bool {
     switch argument {
     case "relay", "archive", "durable", "kept", "idle", "registry", "gossip", "cluster", "slim",
-      "slim-idle", "slim-soak", "mls", "agent", "p2p", "copies", "quic":
+      "slim-idle", "slim-soak", "mls", "agent", "calls", "p2p", "copies", "quic":
       commands.append(argument)
     case "all": commands += ["relay", "durable", "idle"]
     case "--quick":

@@ -26,6 +26,7 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
     var mls: [MlsBench.Cell]?
     var agents: [AgentBench.Cell]?
     var agentScale: [AgentBench.Figure]?
+    var calls: [CallsBench.Row]?
     var p2p: [P2pBench.Cell]?
     var quic: [QuicBench.Cell]?
     var tasks: [TaskBench.Cell]?
@@ -134,6 +135,10 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
         let figures = try AgentBench(options: options).measureScale()
         report.agentScale = figures
         tables += [AgentBench.table(cells), AgentBench.table(figures)]
+      case "calls":
+        let rows = try CallsBench(options: options).run()
+        report.calls = rows
+        tables.append(CallsBench.table(rows))
       case "quic":
         let cells = try QuicBench(options: options).run()
         report.quic = cells
@@ -183,6 +188,7 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
     let others = [
       "gossip": [], "mls": ["mlsbench"], "p2p": ["p2ppeer", "agentanycastd", "taskload"],
       "agent": ["agentbench", "libposthouse_agent.so"], "quic": ["httpload", "grpcpeer"],
+      "calls": ["libposthouse_agent.so"],
     ]
     let needed = Set(options.commands.flatMap { others[$0] ?? loaders }).sorted()
     let needsNode = !Set(options.commands).isSubset(of: ["gossip", "mls", "p2p"])

@@ -5,12 +5,14 @@ import TestKit
 /// `simulate gossip [--check NAME] [--seed N] [--seeds M] [--plant NAME]`: registry and gossip.
 /// `simulate tasks [--seed N] [--seeds M] [--plant NAME]`: agents' daemons.
 /// `simulate agents [--seed N] [--seeds M] [--plant NAME] [--trace]`: agents' channels.
+/// `simulate queue [--seed N] [--seeds M] [--plant NAME]`: a skill's queue.
 @main struct Main {
   static func main() {
     let words = Array(CommandLine.arguments.dropFirst())
     if words.first == "gossip" { return GossipRuns(words.dropFirst()).run() }
     if words.first == "tasks" { return TaskRuns(words.dropFirst()).run() }
     if words.first == "agents" { return AgentRuns(words.dropFirst()).run() }
+    if words.first == "queue" { return QueueRuns(words.dropFirst()).run() }
     engine()
   }
 

@@ -163,3 +163,13 @@ groups:
         for: 10m
         annotations:
           summary: "{{ $labels.instance }} refuses node handshakes; the log says which and why (docs/operating/tls.md)"
+      - alert: PosthouseCallsWaiting
+        expr: posthouse_queue_oldest_waiting_seconds > 300
+        for: 5m
+        annotations:
+          summary: "calls at {{ $labels.instance }} wait for a worker for five minutes; run posthouse queue ls"
+      - alert: PosthouseDeadLetters
+        expr: posthouse_queue_dead_letters > 0
+        for: 15m
+        annotations:
+          summary: "queues at {{ $labels.instance }} keep calls that no attempt has answered; run posthouse queue ls"

@@ -5,7 +5,7 @@ import NodeCore
 import SlotStore
 
 /// Scans the heads of the channels that this node owns: their sums correct the `StorageLedger`, and channels that retention may
-/// shorten are loaded, since an engine sweeps only those in memory. On loop 0.
+/// shorten are loaded, since an engine sweeps only those in memory. So are queues, whose calls expire. On loop 0.
 final class StorageScanner: @unchecked Sendable {
   /// The least pause between two scans, in time and in multiples of the last scan's duration: when only channels have changed,
   /// and when slots or retention have.
@@ -17,6 +17,7 @@ final class StorageScanner: @unchecked Sendable {
   private struct Scan {
     var stored: [OrgHash: Int64] = [:]
     var due: [(id: ChannelID, name: String)] = []
+    var queues: [(id: ChannelID, name: QueueName)] = []
   }
 
   private unowned let authority: Authority
@@ -86,6 +87,10 @@ final class StorageScanner: @unchecked Sendable {
       else { return true }
       let org = ChannelRef.orgHash(of: name, family)
       found.stored[org, default: 0] &+= Int64(size.bytes)
+      if let queue = QueueName(log: name) {
+        found.queues.append((id, queue))
+        return true
+      }
       let kept = rules[org]?.of(name, within: nodeRetention) ?? nodeRetention
       if found.due.count < Self.loads, kept.mayDrop(bytes: size.bytes, messages: size.messages),
         cursor.lexicographicallyPrecedes(StateKind.prefix(StateKind.name, id))
@@ -107,6 +112,10 @@ final class StorageScanner: @unchecked Sendable {
       let isCut = scan.due.count == Self.loads
       cursor = isCut ? StateKind.prefix(StateKind.name, scan.due[Self.loads - 1].id) : []
       authority.limitKeeper?.review()
+      for (id, name) in scan.queues {
+        let shard = authority.plane.shard(of: id)
+        shard.loop.post { shard.queues.load(name) }
+      }
       for (id, name) in scan.due {
         let shard = authority.plane.shard(of: id)
         shard.loop.post { shard.applyRetention(to: name, id) }

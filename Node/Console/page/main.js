@@ -28,7 +28,7 @@ let token = stored("sessionStorage", "token");
 /** @type {import("./views.js").Overview | null} */
 let overview = null;
 /** @type {import("./views.js").Memory} */
-const memory = { rates: [], agreeing: [], linksFrom: "" };
+const memory = { rates: [], agreeing: [], linksFrom: "", search: "" };
 let isPaused = false;
 // A newer poll or rendering ends the older one.
 let polls = 0;
@@ -176,6 +176,12 @@ view.addEventListener("click", ({ target }) => {
 });
 view.addEventListener("change", ({ target }) => {
   if (target instanceof HTMLSelectElement) memory.linksFrom = target.value;
+  pages.clear();
+  render();
+});
+view.addEventListener("input", ({ target }) => {
+  if (!(target instanceof HTMLInputElement)) return;
+  memory.search = target.value;
   pages.clear();
   render();
 });

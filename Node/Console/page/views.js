@@ -24,11 +24,13 @@ import { badge, card, html, note, table, visible } from "./dom.js";
  *   subscribers: number}[]} channels
  * @property {{channel: string, node: string, reader: string, behind: number, stalled_ms: number}[]} slow_readers
  * @property {number} slow_reader_count
+ * @property {{name: string, node: string, workers: number, waiting: number, running: number, oldest_ms: number,
+ *   retries: number, dead: number}[]} queues
  * @property {{name: string, state: string, messages_today: number, bytes_today: number, messages_quota: number,
  *   bytes_quota: number, stored_bytes: number, stored_quota: number}[]} tenants
  * @property {(Move & {time_ms: number, kind: string})[]} events
  */
-/** @typedef {{rates: number[], agreeing: number[], linksFrom: string}} Memory state that the page keeps itself */
+/** @typedef {{rates: number[], agreeing: number[], linksFrom: string, search: string}} Memory state that the page keeps itself */
 /** @typedef {(overview: Overview, memory: Memory) => Element} Card */
 
 const UNKNOWN = "–";
@@ -270,6 +272,19 @@ function tenants({ tenants }) {
   return card("tenants", "Tenants by use", "today (UTC)", list);
 }
 
+/** @type {Card} */
+function queues({ queues }, { search }) {
+  const found = queues.filter((queue) => queue.name.toLowerCase().includes(search.trim().toLowerCase()));
+  const heads = ["Skill", "Owner", ">Workers", ">Running", ">Waiting", ">Oldest", ">Retries", ">Dead letters"];
+  const list = table(heads, found, queues.length ? "No skill has this name." : "No skill has a queue.", (queue) => [
+    queue.name, queue.node, queue.waiting && !queue.workers ? badge("warning", "none") : count(queue.workers),
+    count(queue.running), count(queue.waiting), queue.waiting ? `${count(queue.oldest_ms / 1000)} s` : UNKNOWN,
+    count(queue.retries), queue.dead ? badge("warning", count(queue.dead)) : "0",
+  ]);
+  const field = html("input", { type: "search", value: search, placeholder: "Search", "aria-label": "Search skills" });
+  return card("queues", "Queues", html("label", {}, `${plural(found.length, "skill")}, longest first `, field), list);
+}
+
 /**
  * The cards of each view, by the fragment of its address.
  * @type {Record<string, Card[]>}
@@ -278,4 +293,5 @@ export const VIEWS = {
   "#cluster": [figures, health, ring, nodes, events],
   "#network": [figures, matrix, links, gossip],
   "#traffic": [figures, channels, readers, tenants],
+  "#queues": [figures, queues],
 };

@@ -69,7 +69,7 @@ package struct ChannelInventory {
       let ref = SlimChannel.ref(family, name, by: regions)
       return (ref.id, ref.name, family)
     }
-    guard let name = ChannelName(text) else { return nil }
+    guard let name = ChannelName(stored: text) else { return nil }
     return (regions.id(of: name), name.description, .skytale)
   }
 

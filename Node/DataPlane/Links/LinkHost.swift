@@ -31,7 +31,9 @@ package final class LinkHost: @unchecked Sendable {
   let incarnation: UInt64
   let settings: LinkSession<LinkMail>.Settings
   package let loop: EventLoop
-  private let tls: ClusterTlsContext
+  let tls: ClusterTlsContext
+  /// Where the peers listen, for all loops.
+  let endpoints = Guarded<[NodeID: Endpoint]>([:])
   /// The links by index; the first is this node itself. A peer that was removed keeps its place.
   package private(set) var links: [NodeLink] = []
   private var byNode: [NodeID: NodeLink] = [:]
@@ -100,6 +102,9 @@ package final class LinkHost: @unchecked Sendable {
   /// Serves the calls of peers with smaller ids. The server has loop 0 only, and mutual TLS of the cluster.
   package func register(on server: GrpcServer) {
     server.register(Self.path, limits: Self.limits) { [self] call in accept(call) }
+    server.register(QueuePipe.path, limits: QueuePipe.limits) { [self] call in
+      QueuePeerStream(call, on: plane.shards[0], of: self)
+    }
   }
 
   // MARK: peers
@@ -107,6 +112,7 @@ package final class LinkHost: @unchecked Sendable {
   /// From any thread: a node of this cluster, and where it listens, by a numeric address.
   package func setPeer(_ id: NodeID, name: String, endpoint: Endpoint) {
     if id == own || id == .none { return }
+    endpoints.change { $0[id] = endpoint }
     loop.post { [self] in
       guard let link = link(to: id) else { return }
       let isNew = link.endpoint != endpoint
@@ -121,6 +127,7 @@ package final class LinkHost: @unchecked Sendable {
 
   /// From any thread: the node is none of the cluster's any more.
   package func removePeer(_ id: NodeID) {
+    endpoints.change { $0[id] = nil }
     loop.post { [self] in
       guard let link = byNode[id], !link.isOwn else { return }
       link.isPeer = false

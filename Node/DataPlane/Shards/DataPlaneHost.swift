@@ -2,6 +2,7 @@ import BaseCrypto
 import Digest
 package import Engine
 package import NodeCore
+package import Queue
 import Slim
 package import SlotStore
 package import Token
@@ -38,13 +39,15 @@ package final class DataPlaneHost: @unchecked Sendable {
     package var sessions = 0
     package var channels = 0
     package var tenants = 0
+    package var queues: [QueueView] = []
+    package var calls = QueueFacts.Totals()
     package var limitUses: [LimitUse] = []
   }
 
   package init(_ node: NodeContext) { self.node = node }
 
   /// Makes the shards from what the store has.
-  package func open(faults: EngineFaults) throws(Fault) {
+  package func open(faults: EngineFaults, queues: (Shard) -> any ShardQueues) throws(Fault) {
     let heads = try node.store.slotHeads(below: 1 << node.slotBits)
     let losses = SlotLossRows(store: node.store)
     let bases = try losses.bases()
@@ -58,7 +61,9 @@ package final class DataPlaneHost: @unchecked Sendable {
         shard: loop.index, shards: node.shardCount, writer: Random.uint64(), settings: settings,
         slotHeads: heads.filter { Int($0.slot) % node.shardCount == loop.index },
         bases: bases.filter { Int($0.key) % node.shardCount == loop.index })
-      return Shard(loop: loop, plane: self, engine: engine)
+      let shard = Shard(loop: loop, plane: self, engine: engine)
+      shard.queues = queues(shard)
+      return shard
     }
   }
 
@@ -101,6 +106,8 @@ package final class DataPlaneHost: @unchecked Sendable {
         $0.slim = $0.slim + shard.slim.counts
         $0.slimNames += shard.slim.router.names
         $0.sessions += shard.sessions.count
+        $0.queues += shard.queues.views
+        $0.calls += shard.queues.totals
         $0.channels += shard.engine.counters.loadedChannels
       }
       left.step()

@@ -21,6 +21,7 @@ enum Mail: Sendable {
   /// To loop 0: the slot has gone to another node, and with it the cursors of these sessions of
   /// other nodes.
   case disown(UInt16, SlotOverride, [MovedCursor])
+  case queue(QueueMail)
   // SLIM, between all loops.
   /// To the shard that owns a channel: is there something to replay to a session?
   case slimReplay(SessionID, ChannelRef)

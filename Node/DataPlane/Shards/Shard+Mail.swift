@@ -35,6 +35,7 @@ extension Shard {
     case .event(let session, let event, let source):
       sessions.find(session)?.receive(event, from: source)
     case .run(let work): work(self)
+    case .queue(let mail): queueStreams.receive(mail)
     case .disown, .deliverFar: break
     case .slimReplay(let session, let channel): slim.receiveReplay(session, channel)
     case .slimReplayable(let session, let channel): slim.receiveReplayable(session, channel)

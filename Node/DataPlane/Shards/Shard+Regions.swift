@@ -1,4 +1,4 @@
-import Engine
+package import Engine
 import NodeCore
 
 // A loop gives channels their ids by the bindings of the last map that it has.
@@ -15,7 +15,7 @@ extension Shard {
   }
 
   /// False: the channel's id names a slot that its tenant may not use, so nothing may be stored or read under that id.
-  @inline(__always) func admits(_ channel: ChannelRef) -> Bool {
+  @inline(__always) package func admits(_ channel: ChannelRef) -> Bool {
     regions.isEmpty || regions.slots(of: channel)?.contains(channel.id.slot) ?? true
   }
 }

@@ -8,8 +8,8 @@ package final class Shard: @unchecked Sendable {
   package let index: Int
   package let loop: EventLoop
   /// The level of publishes that name none.
-  let durability: Engine.Durability
-  let node: NodeContext
+  package let durability: Engine.Durability
+  package let node: NodeContext
   /// The data plane holds the shards, and outlives their loops.
   @safe unowned(unsafe) let plane: DataPlaneHost
   package var engine: NodeEngine
@@ -61,6 +61,9 @@ package final class Shard: @unchecked Sendable {
   /// SLIM apps of both families.
   package private(set) var slim: SlimHub!
   private(set) var guests: GuestWatch!
+  /// Set once, while the node opens.
+  package internal(set) var queues: (any ShardQueues)!
+  package private(set) var queueStreams: QueueStreams!
   /// The keys that this loop verifies JWTs with.
   package var signingKeys: SigningKeySet
   package var usageMeter = UsageMeter()
@@ -83,6 +86,7 @@ package final class Shard: @unchecked Sendable {
     slimTaken = Array(repeating: 0, count: node.shardCount)
     slim = SlimHub(shard: self, loops: node.shardCount)
     guests = GuestWatch(shard: self)
+    queueStreams = QueueStreams(shard: self)
   }
 
   /// Puts mail for another loop with what leaves at the end of the turn.
@@ -118,12 +122,14 @@ package final class Shard: @unchecked Sendable {
   }
 
   /// The loop that has a channel of this node.
-  @inline(__always) func owner(of channel: ChannelID) -> Int { Int(channel.slot) % node.shardCount }
+  @inline(__always) package func owner(of channel: ChannelID) -> Int {
+    Int(channel.slot) % node.shardCount
+  }
 
   // MARK: channels
 
   /// The channel of a name, made once.
-  func channel(_ name: ChannelName) -> ChannelRef {
+  package func channel(_ name: ChannelName) -> ChannelRef {
     let text = name.description
     if let known = channels[text] { return known }
     if channels.count >= NodeLimits.channelRefs { channels.removeAll(keepingCapacity: true) }
@@ -132,12 +138,12 @@ package final class Shard: @unchecked Sendable {
     return made
   }
 
-  /// The channel that a text names: `org/namespace/service`, or a SLIM name. nil: neither.
+  /// The channel that a text names: `org/namespace/service`, a SLIM name or a queue's log. nil: none.
   package func channel(named text: String) -> ChannelRef? {
     if let (family, name) = SlimChannel.parse(text) {
       return SlimChannel.ref(family, name, by: regions)
     }
-    return ChannelName(text).map { channel($0) }
+    return ChannelName(stored: text).map { channel($0) }
   }
 
   func forgetChannelNames() { channels.removeAll() }
@@ -303,10 +309,11 @@ package final class Shard: @unchecked Sendable {
   func endTurn() {
     sendJoined()
     slim.endTurn()
+    queues.endTurn()
     engine.endTurn(at: loop.now)
     runEffects()
     // Streams that went on meanwhile have published: the next turn comes at once.
-    if joined != nil { loop.post {} }
+    if joined != nil || queues.hasWork { loop.post {} }
     tellTaken()
     reportGrowth()
     if counts.publishedBytes &- checkedBytes > NodeLimits.quotaCheckBytes { askForQuotaCheck() }
@@ -378,7 +385,7 @@ package final class Shard: @unchecked Sendable {
         slim.receive(delivery, of: channel)
       } else if session.isBehindLink {
         gather([session], channel, delivery)
-      } else {
+      } else if !session.isOfQueue {
         post(.deliver(session, channel, delivery), to: session.loop)
       }
     case .deliverRuns(let session, let channel, let runs):
@@ -386,7 +393,7 @@ package final class Shard: @unchecked Sendable {
         deliver(session, channel, runs, from: index)
       } else if session == SlimHub.session {
         slim.receive(runs, of: channel)
-      } else {
+      } else if !session.isOfQueue {
         post(.deliverRuns(session, channel, runs), to: session.loop)
       }
     case .deliverFar(let sessions, let channel, let delivery):
@@ -412,6 +419,7 @@ package final class Shard: @unchecked Sendable {
   }
 
   @inline(__always) private func pass(_ event: SessionEvent<ChannelRef>, to session: SessionID) {
+    if session.isOfQueue { return queues.receive(event, of: session) }
     if case .answer(_, _, _, let outcome) = event { count(outcome) }
     if case .written(let count) = event { counts.answersAccepted &+= count }
     if session.loop == index {
@@ -468,7 +476,7 @@ package final class Shard: @unchecked Sendable {
   }
 
   /// Remembers the tenant whose usage is to be reported.
-  @inline(__always) func meter(_ tenant: TenantID) { usageMeter.note(tenant) }
+  @inline(__always) package func meter(_ tenant: TenantID) { usageMeter.note(tenant) }
 
   // MARK: the end
 
@@ -478,6 +486,7 @@ package final class Shard: @unchecked Sendable {
   package func seal() {
     isSealed = true
     slim.seal()
+    queues.dropAll(Fault(.draining)) { _ in true }
   }
 
   package func retireSessions(finally: Bool) { sessions.forEach { $0.retire(finally: finally) } }

@@ -221,7 +221,9 @@ package final class ReadSession: Session, GrpcHandler {
       end(Fault(.badRequest, "not a ReadRequest: \(error)"))
       return
     }
-    guard let channel = shard.channel(named: request.channel) else {
+    guard QueueName(log: request.channel) == nil,
+      let channel = shard.channel(named: request.channel)
+    else {
       end(Fault(.badChannelName, "\(request.channel.prefix(80))"))
       return
     }

@@ -131,8 +131,11 @@ final class ActivitySurvey: @unchecked Sendable {
   }
 
   private func finish(_ activity: AdminActivity) {
-    latest = activity
-    latest.tenants = tenants
-    for reply in exchange(&waiting, with: []) { reply(latest) }
+    QueueAdmin(node: node).all { [self] queues in
+      latest = activity
+      latest.tenants = tenants
+      latest.queues = Overview.busiest(queues)
+      for reply in exchange(&waiting, with: []) { reply(latest) }
+    }
   }
 }

@@ -29,13 +29,13 @@ public struct AdminMissingNode: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: name = try r.string()
       case 18: nodeID = try r.string()
       case 26: why = try r.string()
       case 34: code = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -77,8 +77,8 @@ public struct AdminGetStatusRequest: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -187,8 +187,8 @@ public struct AdminNodeStatus: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: nodeName = try r.string()
       case 18: version = try r.string()
       case 24: startedUnixNs = try r.int64()
@@ -211,7 +211,7 @@ public struct AdminNodeStatus: ProtoMessage {
       case 160: revocationsSinceUnixNs = try r.int64()
       case 170: advice = try r.string()
       case 178: commit = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -358,12 +358,12 @@ public struct AdminQuota: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: messagesPerDay = try r.uint64()
       case 16: bytesPerDay = try r.uint64()
       case 24: tokensPerDay = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -460,8 +460,8 @@ public struct AdminTenant: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: tenant = try r.string()
       case 18: tenantID = try r.string()
       case 26: state = try r.string()
@@ -482,7 +482,7 @@ public struct AdminTenant: ProtoMessage {
         try r.merge(into: &value)
         limits = value
       case 112: storedBytes = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -594,8 +594,8 @@ public struct AdminTenantLimits: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: storedBytes = try r.uint64()
       case 16: callsPerSecond = try r.uint64()
       case 26:
@@ -603,7 +603,7 @@ public struct AdminTenantLimits: ProtoMessage {
         try r.merge(into: &value)
         retention.append(value)
       case 32: retentionPaused = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -665,13 +665,13 @@ public struct AdminRetentionRule: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: channel = try r.string()
       case 16: ageSeconds = try r.uint64()
       case 24: bytes = try r.uint64()
       case 32: messages = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -748,8 +748,8 @@ public struct AdminSetLimitsRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: tenant = try r.string()
       case 16: storedBytes = try r.uint64()
       case 24: callsPerSecond = try r.uint64()
@@ -758,7 +758,7 @@ public struct AdminSetLimitsRequest: ProtoMessage {
       case 48: retentionBytes = try r.uint64()
       case 56: retentionMessages = try r.uint64()
       case 64: resumeRetention = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -839,13 +839,13 @@ public struct AdminLimitUse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: tenant = try r.string()
       case 18: limit = try r.string()
       case 24: used = try r.uint64()
       case 32: most = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -903,12 +903,12 @@ public struct AdminCreateTenantRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: tenant = try r.string()
       case 16: withoutKey = try r.bool()
       case 24: keepChannels = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -960,15 +960,15 @@ public struct AdminCreateTenantResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = tenant ?? AdminTenant()
         try r.merge(into: &value)
         tenant = value
       case 18: apiKey = try r.string()
       case 26: keyID = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1016,11 +1016,11 @@ public struct AdminTenantRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: tenant = try r.string()
       case 16: confirm = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1067,12 +1067,12 @@ public struct AdminListTenantsRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: after = try r.string()
       case 16: limit = try r.uint32()
       case 24: partial = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1124,8 +1124,8 @@ public struct AdminListTenantsResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = AdminTenant()
         try r.merge(into: &value)
@@ -1135,7 +1135,7 @@ public struct AdminListTenantsResponse: ProtoMessage {
         var value = AdminMissingNode()
         try r.merge(into: &value)
         missing.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1183,14 +1183,14 @@ public struct AdminSetQuotaRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: tenant = try r.string()
       case 18:
         var value = quota ?? AdminQuota()
         try r.merge(into: &value)
         quota = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1261,8 +1261,8 @@ public struct AdminKey: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: keyID = try r.string()
       case 18: tenant = try r.string()
       case 26: label = try r.string()
@@ -1275,7 +1275,7 @@ public struct AdminKey: ProtoMessage {
         var value = binding ?? AdminKeyBinding()
         try r.merge(into: &value)
         binding = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1357,12 +1357,12 @@ public struct AdminKeyBinding: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: agent = try r.string()
       case 18: publish.append(try r.string())
       case 26: read.append(try r.string())
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1410,8 +1410,8 @@ public struct AdminCreateBoundKeyRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = key ?? AdminCreateKeyRequest()
         try r.merge(into: &value)
@@ -1420,7 +1420,7 @@ public struct AdminCreateBoundKeyRequest: ProtoMessage {
         var value = binding ?? AdminKeyBinding()
         try r.merge(into: &value)
         binding = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1471,13 +1471,13 @@ public struct AdminCreateKeyRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: tenant = try r.string()
       case 18: label = try r.string()
       case 26: scopes.append(try r.string())
       case 32: ttlSeconds = try r.int64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1530,14 +1530,14 @@ public struct AdminCreateKeyResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = key ?? AdminKey()
         try r.merge(into: &value)
         key = value
       case 18: apiKey = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1576,13 +1576,13 @@ public struct AdminListKeysResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = AdminKey()
         try r.merge(into: &value)
         keys.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1616,10 +1616,10 @@ public struct AdminRevokeKeyRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: keyID = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1705,8 +1705,8 @@ public struct AdminChannel: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: name = try r.string()
       case 18: channelID = try r.string()
       case 26: family = try r.string()
@@ -1724,7 +1724,7 @@ public struct AdminChannel: ProtoMessage {
         try r.merge(into: &value)
         losses.append(value)
       case 114: node = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1827,11 +1827,11 @@ public struct AdminLoss: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: firstSequence = try r.uint64()
       case 16: lastSequence = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1874,11 +1874,11 @@ public struct AdminChannelRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: name = try r.string()
       case 16: here = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1929,13 +1929,13 @@ public struct AdminListChannelsRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: prefix = try r.string()
       case 18: after = try r.string()
       case 24: limit = try r.uint32()
       case 32: here = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1992,8 +1992,8 @@ public struct AdminListChannelsResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = AdminChannel()
         try r.merge(into: &value)
@@ -2003,7 +2003,7 @@ public struct AdminListChannelsResponse: ProtoMessage {
         var value = AdminMissingNode()
         try r.merge(into: &value)
         missing.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2051,11 +2051,11 @@ public struct AdminGrantChannelRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: name = try r.string()
       case 18: tenant = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2087,8 +2087,8 @@ public struct AdminGrantChannelResponse: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -2116,11 +2116,11 @@ public struct AdminDeleteChannelRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: name = try r.string()
       case 16: confirm = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2159,10 +2159,10 @@ public struct AdminDeleteChannelResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: messages = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2200,11 +2200,11 @@ public struct AdminVerifyChannelsRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: name = try r.string()
       case 16: here = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2263,8 +2263,8 @@ public struct AdminVerifyProgress: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: channels = try r.uint64()
       case 16: records = try r.uint64()
       case 24: messages = try r.uint64()
@@ -2277,7 +2277,7 @@ public struct AdminVerifyProgress: ProtoMessage {
         var value = AdminMissingNode()
         try r.merge(into: &value)
         missing.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2352,14 +2352,14 @@ public struct AdminVerifyFinding: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: channel = try r.string()
       case 16: sequence = try r.uint64()
       case 26: file = try r.string()
       case 34: problem = try r.string()
       case 42: node = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2413,10 +2413,10 @@ public struct AdminCreateBackupRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: directory = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2458,12 +2458,12 @@ public struct AdminBackupProgress: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: bytes = try r.uint64()
       case 16: done = try r.bool()
       case 26: directory = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2515,12 +2515,12 @@ public struct AdminCreateAdminTokenRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: ttlSeconds = try r.int64()
       case 18: name = try r.string()
       case 24: readOnly = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2572,12 +2572,12 @@ public struct AdminCreateAdminTokenResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: token = try r.string()
       case 16: expiresUnixNs = try r.int64()
       case 26: id = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2645,8 +2645,8 @@ public struct AdminTokenInfo: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: id = try r.string()
       case 18: name = try r.string()
       case 24: readOnly = try r.bool()
@@ -2654,7 +2654,7 @@ public struct AdminTokenInfo: ProtoMessage {
       case 40: expiresUnixNs = try r.int64()
       case 48: revokedUnixNs = try r.int64()
       case 58: ancestors.append(try r.string())
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2711,8 +2711,8 @@ public struct AdminListAdminTokensRequest: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -2736,13 +2736,13 @@ public struct AdminListAdminTokensResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = AdminTokenInfo()
         try r.merge(into: &value)
         tokens.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2776,10 +2776,10 @@ public struct AdminRevokeAdminTokenRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: token = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2817,8 +2817,8 @@ public struct AdminRevokeAdminTokenResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = token ?? AdminTokenInfo()
         try r.merge(into: &value)
@@ -2827,7 +2827,7 @@ public struct AdminRevokeAdminTokenResponse: ProtoMessage {
         var value = AdminMissingNode()
         try r.merge(into: &value)
         missing.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2867,10 +2867,10 @@ public struct AdminRotateSigningKeyRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: spareLiveTokens = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2904,10 +2904,10 @@ public struct AdminRotateSigningKeyResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: kid = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2941,10 +2941,10 @@ public struct AdminDrainNodeRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: graceMs = try r.uint32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2982,11 +2982,11 @@ public struct AdminDrainNodeResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: pid = try r.uint32()
       case 16: graceMs = try r.uint32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3033,8 +3033,8 @@ public struct AdminRegisteredSkill: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: skillID = try r.string()
       case 18: description = try r.string()
       case 26:
@@ -3048,7 +3048,7 @@ public struct AdminRegisteredSkill: ProtoMessage {
           }
         }
         tags[key] = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3146,8 +3146,8 @@ public struct AdminRegistration: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: peerID = try r.string()
       case 18: homeRelayID = try r.string()
       case 26: sourceRelayID = try r.string()
@@ -3164,7 +3164,7 @@ public struct AdminRegistration: ProtoMessage {
       case 88: registeredUnixNs = try r.int64()
       case 96: expiresUnixNs = try r.int64()
       case 104: proved = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3274,14 +3274,14 @@ public struct AdminListRegistrationsRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: origin = try r.string()
       case 18: skill = try r.string()
       case 24: withGone = try r.bool()
       case 32: after = try r.uint32()
       case 40: limit = try r.uint32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3339,14 +3339,14 @@ public struct AdminListRegistrationsResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = AdminRegistration()
         try r.merge(into: &value)
         registrations.append(value)
       case 16: next = try r.uint32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3385,10 +3385,10 @@ public struct AdminGetRegistrationRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: peerID = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3434,8 +3434,8 @@ public struct AdminDiscoverAgentsRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: skill = try r.string()
       case 18:
         var key: String = ""
@@ -3450,7 +3450,7 @@ public struct AdminDiscoverAgentsRequest: ProtoMessage {
         tags[key] = value
       case 24: limit = try r.int32()
       case 32: localOnly = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3505,10 +3505,10 @@ public struct AdminPurgeOriginRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: origin = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3542,10 +3542,10 @@ public struct AdminPurgeOriginResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: purged = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3607,8 +3607,8 @@ public struct AdminGossipOrigin: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: relayID = try r.string()
       case 16: incarnation = try r.uint64()
       case 24: sequence = try r.uint64()
@@ -3617,7 +3617,7 @@ public struct AdminGossipOrigin: ProtoMessage {
       case 48: live = try r.uint64()
       case 56: tombstones = try r.uint64()
       case 64: heardAgoNs = try r.int64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3738,8 +3738,8 @@ public struct AdminGossipPeer: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: name = try r.string()
       case 18: address = try r.string()
       case 26: trust = try r.string()
@@ -3754,7 +3754,7 @@ public struct AdminGossipPeer: ProtoMessage {
       case 96: sent = try r.uint64()
       case 104: refused = try r.uint64()
       case 112: repairs = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3846,8 +3846,8 @@ public struct AdminGetGossipRequest: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -3911,8 +3911,8 @@ public struct AdminGossip: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: relayID = try r.string()
       case 16: incarnation = try r.uint64()
       case 24: digest = try r.uint64()
@@ -3930,7 +3930,7 @@ public struct AdminGossip: ProtoMessage {
         peers.append(value)
       case 80: rebuilt = try r.uint64()
       case 88: refused = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -4007,8 +4007,8 @@ public struct AdminSyncGossipRequest: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -4032,10 +4032,10 @@ public struct AdminSyncGossipResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: peers = try r.uint32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -4121,8 +4121,8 @@ public struct AdminRingNode: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: nodeID = try r.string()
       case 18: name = try r.string()
       case 24: weight = try r.uint32()
@@ -4137,7 +4137,7 @@ public struct AdminRingNode: ProtoMessage {
       case 96: copiesWhole = try r.uint32()
       case 104: copiesBehindBytes = try r.uint64()
       case 112: incoming = try r.uint32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -4256,15 +4256,15 @@ public struct AdminRingSlot: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: slot = try r.uint32()
       case 18: owner = try r.string()
       case 26: followers.append(try r.string())
       case 32: epoch = try r.uint64()
       case 42: movingTo = try r.string()
       case 50: region = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -4343,8 +4343,8 @@ public struct AdminRegionBinding: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: tenant = try r.string()
       case 18: region = try r.string()
       case 26: state = try r.string()
@@ -4355,7 +4355,7 @@ public struct AdminRegionBinding: ProtoMessage {
         slots += values
       case 42: nodes.append(try r.string())
       case 50: trouble = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -4429,13 +4429,13 @@ public struct AdminBindTenantRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: tenant = try r.string()
       case 18: region = try r.string()
       case 24: slots = try r.uint32()
       case 32: isNew = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -4492,12 +4492,12 @@ public struct AdminGetRingRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: withSlots = try r.bool()
       case 16: here = try r.bool()
       case 26: name = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -4581,8 +4581,8 @@ public struct AdminRing: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: version = try r.uint64()
       case 16: revision = try r.uint64()
       case 24: slots = try r.uint32()
@@ -4603,7 +4603,7 @@ public struct AdminRing: ProtoMessage {
         var value = AdminRegionBinding()
         try r.merge(into: &value)
         bindings.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -4687,10 +4687,10 @@ public struct AdminPlanRingRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: withMoves = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -4732,12 +4732,12 @@ public struct AdminRingMove: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: slot = try r.uint32()
       case 18: from = try r.string()
       case 26: to = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -4845,8 +4845,8 @@ public struct AdminRingPlan: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: version = try r.uint64()
       case 16: staged = try r.bool()
       case 24: applied = try r.bool()
@@ -4873,7 +4873,7 @@ public struct AdminRingPlan: ProtoMessage {
         var value = AdminRegionBinding()
         try r.merge(into: &value)
         bindings.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -5019,8 +5019,8 @@ public struct AdminStageRingRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: node = try r.string()
       case 16: weight = try r.uint32()
       case 26: zone = try r.string()
@@ -5030,7 +5030,7 @@ public struct AdminStageRingRequest: ProtoMessage {
       case 56: discard = try r.bool()
       case 64: revertTo = try r.uint64()
       case 72: apply = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -5108,11 +5108,11 @@ public struct AdminApplyRingRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: version = try r.uint64()
       case 16: allowLoss = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -5144,8 +5144,8 @@ public struct AdminGetRingHistoryRequest: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -5181,8 +5181,8 @@ public struct AdminRingVersion: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: version = try r.uint64()
       case 16: revision = try r.uint64()
       case 26:
@@ -5190,7 +5190,7 @@ public struct AdminRingVersion: ProtoMessage {
         try r.merge(into: &value)
         nodes.append(value)
       case 32: current = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -5239,13 +5239,13 @@ public struct AdminRingHistory: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = AdminRingVersion()
         try r.merge(into: &value)
         versions.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -5387,8 +5387,8 @@ public struct AdminClusterNode: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: nodeID = try r.string()
       case 18: name = try r.string()
       case 26: zone = try r.string()
@@ -5417,7 +5417,7 @@ public struct AdminClusterNode: ProtoMessage {
       case 208: copiesWhole = try r.uint32()
       case 216: copiesBehindBytes = try r.uint64()
       case 226: commit = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -5579,8 +5579,8 @@ public struct AdminListNodesRequest: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -5620,8 +5620,8 @@ public struct AdminListNodesResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = AdminClusterNode()
         try r.merge(into: &value)
@@ -5633,7 +5633,7 @@ public struct AdminListNodesResponse: ProtoMessage {
         var value = metadata ?? AdminMetadataStatus()
         try r.merge(into: &value)
         metadata = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -5711,8 +5711,8 @@ public struct AdminMetadataStatus: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: store = try r.string()
       case 18: mode = try r.string()
       case 26: trouble = try r.string()
@@ -5723,7 +5723,7 @@ public struct AdminMetadataStatus: ProtoMessage {
         try r.merge(into: &value)
         members.append(value)
       case 58: alarms.append(try r.string())
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -5791,11 +5791,11 @@ public struct AdminMetadataMember: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: node = try r.string()
       case 18: state = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -5834,10 +5834,10 @@ public struct AdminMoveMetadataRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: recover = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -5879,12 +5879,12 @@ public struct AdminForgetNodeRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: node = try r.string()
       case 16: allowLoss = try r.bool()
       case 24: undo = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -5921,8 +5921,8 @@ public struct AdminInitClusterRequest: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -5950,11 +5950,11 @@ public struct AdminInitClusterResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: cluster = try r.string()
       case 16: version = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -5998,11 +5998,11 @@ public struct AdminGetReportsRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: here = try r.bool()
       case 16: withActivity = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -6045,8 +6045,8 @@ public struct AdminGetReportsResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = AdminNodeReport()
         try r.merge(into: &value)
@@ -6055,7 +6055,7 @@ public struct AdminGetReportsResponse: ProtoMessage {
         var value = AdminMissingNode()
         try r.merge(into: &value)
         missing.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -6138,8 +6138,8 @@ public struct AdminNodeReport: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: name = try r.string()
       case 18: nodeID = try r.string()
       case 26:
@@ -6173,7 +6173,7 @@ public struct AdminNodeReport: ProtoMessage {
         var value = replication ?? AdminReplicationReport()
         try r.merge(into: &value)
         replication = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -6271,15 +6271,15 @@ public struct AdminReplicationReport: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = AdminFollowerReport()
         try r.merge(into: &value)
         followers.append(value)
       case 16: slotsWithoutQuorum = try r.uint32()
       case 24: slotsAlone = try r.uint32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -6359,8 +6359,8 @@ public struct AdminFollowerReport: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: nodeID = try r.string()
       case 18: name = try r.string()
       case 24: wanted = try r.uint32()
@@ -6371,7 +6371,7 @@ public struct AdminFollowerReport: ProtoMessage {
       case 66: trouble = try r.string()
       case 72: newer = try r.uint32()
       case 80: tooOld = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -6455,6 +6455,8 @@ public struct AdminActivity: ProtoMessage {
   public var tenants: [AdminTenant] = []
   /// `gossip`, field 8. Of the peers, only those that fail; absent: no registry.
   public var gossip: AdminGossip?
+  /// `queues`, field 9. The 200 with the most waiting calls and dead letters.
+  public var queues: [AdminQueue] = []
 
   public static var fullName: String { "posthouse.v1.Activity" }
 
@@ -6467,7 +6469,8 @@ public struct AdminActivity: ProtoMessage {
     slowReaders: [AdminSlowReader] = [],
     slowReaderCount: UInt64 = 0,
     tenants: [AdminTenant] = [],
-    gossip: AdminGossip? = nil
+    gossip: AdminGossip? = nil,
+    queues: [AdminQueue] = []
   ) {
     self.windowNs = windowNs
     self.messagesPerSecond = messagesPerSecond
@@ -6477,11 +6480,12 @@ public struct AdminActivity: ProtoMessage {
     self.slowReaderCount = slowReaderCount
     self.tenants = tenants
     self.gossip = gossip
+    self.queues = queues
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: windowNs = try r.int64()
       case 17: messagesPerSecond = try r.double()
       case 25: bytesPerSecond = try r.double()
@@ -6502,7 +6506,11 @@ public struct AdminActivity: ProtoMessage {
         var value = gossip ?? AdminGossip()
         try r.merge(into: &value)
         gossip = value
-      default: try r.skip(tag)
+      case 74:
+        var value = AdminQueue()
+        try r.merge(into: &value)
+        queues.append(value)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -6517,6 +6525,7 @@ public struct AdminActivity: ProtoMessage {
     if slowReaderCount != 0 { n &+= 1 &+ WireSize.uint64(slowReaderCount) }
     for value in tenants { n &+= 1 &+ WireSize.message(value) }
     if let value = gossip { n &+= 1 &+ WireSize.message(value) }
+    for value in queues { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -6553,6 +6562,10 @@ public struct AdminActivity: ProtoMessage {
       w.tag(66)
       w.message(value)
     }
+    for value in queues {
+      w.tag(74)
+      w.message(value)
+    }
   }
 }
 
@@ -6587,14 +6600,14 @@ public struct AdminChannelRate: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: name = try r.string()
       case 18: tenant = try r.string()
       case 25: messagesPerSecond = try r.double()
       case 33: bytesPerSecond = try r.double()
       case 40: subscribers = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -6660,13 +6673,13 @@ public struct AdminSlowReader: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: channel = try r.string()
       case 18: reader = try r.string()
       case 24: behind = try r.uint64()
       case 32: stalledNs = try r.int64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -6727,13 +6740,13 @@ public struct AdminTrouble: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: check = try r.string()
       case 16: warning = try r.bool()
       case 26: found = try r.string()
       case 34: cure = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -6815,8 +6828,8 @@ public struct AdminPeerReport: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: nodeID = try r.string()
       case 18: name = try r.string()
       case 24: linked = try r.bool()
@@ -6826,7 +6839,7 @@ public struct AdminPeerReport: ProtoMessage {
       case 56: rttMedianNs = try r.int64()
       case 64: congested = try r.bool()
       case 74: through = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -6912,13 +6925,13 @@ public struct AdminCertificateReport: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: use = try r.string()
       case 18: path = try r.string()
       case 24: endsUnixNs = try r.int64()
       case 32: beginsUnixNs = try r.int64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -6972,11 +6985,11 @@ public struct AdminResolveRestoreRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: node = try r.string()
       case 16: keep = AdminResolveRestoreRequestKeep(rawValue: try r.int32())
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -7047,13 +7060,13 @@ public struct AdminResolveRestoreResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: node = try r.string()
       case 16: slots = try r.uint32()
       case 26: newer.append(try r.string())
       case 34: unheard.append(try r.string())
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -7106,11 +7119,11 @@ public struct AdminReplaceNodeRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: node = try r.string()
       case 16: allowLoss = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -7181,8 +7194,8 @@ public struct AdminReplaceNodeResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: node = try r.string()
       case 16: done = try r.bool()
       case 24: slots = try r.uint32()
@@ -7192,7 +7205,7 @@ public struct AdminReplaceNodeResponse: ProtoMessage {
       case 58: tenants.append(try r.string())
       case 66: silent.append(try r.string())
       case 72: inherited = try r.uint32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -7247,6 +7260,534 @@ public struct AdminReplaceNodeResponse: ProtoMessage {
     if inherited != 0 {
       w.tag(72)
       w.uint32(inherited)
+    }
+  }
+}
+
+/// `posthouse.v1.Queue`. The work queue of a skill.
+public struct AdminQueue: ProtoMessage {
+  /// `name`, field 1. Tenant/skill.
+  public var name: String = ""
+  /// `node`, field 2.
+  public var node: String = ""
+  /// `workers`, field 3.
+  public var workers: UInt64 = 0
+  /// `slots`, field 4. Calls that its workers take at a time.
+  public var slots: UInt64 = 0
+  /// `waiting`, field 5.
+  public var waiting: UInt64 = 0
+  /// `running`, field 6.
+  public var running: UInt64 = 0
+  /// `finished`, field 7. Results and failures that are stored for their callers.
+  public var finished: UInt64 = 0
+  /// `dead`, field 8.
+  public var dead: UInt64 = 0
+  /// `bytes`, field 9.
+  public var bytes: UInt64 = 0
+  /// `oldest_waiting_ns`, field 10.
+  public var oldestWaitingNs: Int64 = 0
+  /// `completed`, field 11. Since its node loaded it, as the next two.
+  public var completed: UInt64 = 0
+  /// `failed`, field 12.
+  public var failed: UInt64 = 0
+  /// `retries`, field 13.
+  public var retries: UInt64 = 0
+  /// `callers`, field 14. Other tenants that may call; "*": all.
+  public var callers: [String] = []
+  /// `max_attempts`, field 15.
+  public var maxAttempts: UInt32 = 0
+  /// `fingerprint`, field 16. Of its identity.
+  public var fingerprint: String = ""
+  /// `dead_letters`, field 17. GetQueue only: the oldest 1,000.
+  public var deadLetters: [AdminDeadLetter] = []
+
+  public static var fullName: String { "posthouse.v1.Queue" }
+
+  public init() {}
+  public init(
+    name: String = "",
+    node: String = "",
+    workers: UInt64 = 0,
+    slots: UInt64 = 0,
+    waiting: UInt64 = 0,
+    running: UInt64 = 0,
+    finished: UInt64 = 0,
+    dead: UInt64 = 0,
+    bytes: UInt64 = 0,
+    oldestWaitingNs: Int64 = 0,
+    completed: UInt64 = 0,
+    failed: UInt64 = 0,
+    retries: UInt64 = 0,
+    callers: [String] = [],
+    maxAttempts: UInt32 = 0,
+    fingerprint: String = "",
+    deadLetters: [AdminDeadLetter] = []
+  ) {
+    self.name = name
+    self.node = node
+    self.workers = workers
+    self.slots = slots
+    self.waiting = waiting
+    self.running = running
+    self.finished = finished
+    self.dead = dead
+    self.bytes = bytes
+    self.oldestWaitingNs = oldestWaitingNs
+    self.completed = completed
+    self.failed = failed
+    self.retries = retries
+    self.callers = callers
+    self.maxAttempts = maxAttempts
+    self.fingerprint = fingerprint
+    self.deadLetters = deadLetters
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: name = try r.string()
+      case 18: node = try r.string()
+      case 24: workers = try r.uint64()
+      case 32: slots = try r.uint64()
+      case 40: waiting = try r.uint64()
+      case 48: running = try r.uint64()
+      case 56: finished = try r.uint64()
+      case 64: dead = try r.uint64()
+      case 72: bytes = try r.uint64()
+      case 80: oldestWaitingNs = try r.int64()
+      case 88: completed = try r.uint64()
+      case 96: failed = try r.uint64()
+      case 104: retries = try r.uint64()
+      case 114: callers.append(try r.string())
+      case 120: maxAttempts = try r.uint32()
+      case 130: fingerprint = try r.string()
+      case 138:
+        var value = AdminDeadLetter()
+        try r.merge(into: &value)
+        deadLetters.append(value)
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !name.isEmpty { n &+= 1 &+ WireSize.string(name) }
+    if !node.isEmpty { n &+= 1 &+ WireSize.string(node) }
+    if workers != 0 { n &+= 1 &+ WireSize.uint64(workers) }
+    if slots != 0 { n &+= 1 &+ WireSize.uint64(slots) }
+    if waiting != 0 { n &+= 1 &+ WireSize.uint64(waiting) }
+    if running != 0 { n &+= 1 &+ WireSize.uint64(running) }
+    if finished != 0 { n &+= 1 &+ WireSize.uint64(finished) }
+    if dead != 0 { n &+= 1 &+ WireSize.uint64(dead) }
+    if bytes != 0 { n &+= 1 &+ WireSize.uint64(bytes) }
+    if oldestWaitingNs != 0 { n &+= 1 &+ WireSize.int64(oldestWaitingNs) }
+    if completed != 0 { n &+= 1 &+ WireSize.uint64(completed) }
+    if failed != 0 { n &+= 1 &+ WireSize.uint64(failed) }
+    if retries != 0 { n &+= 1 &+ WireSize.uint64(retries) }
+    for value in callers { n &+= 1 &+ WireSize.string(value) }
+    if maxAttempts != 0 { n &+= 1 &+ WireSize.uint32(maxAttempts) }
+    if !fingerprint.isEmpty { n &+= 2 &+ WireSize.string(fingerprint) }
+    for value in deadLetters { n &+= 2 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !name.isEmpty {
+      w.tag(10)
+      w.string(name)
+    }
+    if !node.isEmpty {
+      w.tag(18)
+      w.string(node)
+    }
+    if workers != 0 {
+      w.tag(24)
+      w.uint64(workers)
+    }
+    if slots != 0 {
+      w.tag(32)
+      w.uint64(slots)
+    }
+    if waiting != 0 {
+      w.tag(40)
+      w.uint64(waiting)
+    }
+    if running != 0 {
+      w.tag(48)
+      w.uint64(running)
+    }
+    if finished != 0 {
+      w.tag(56)
+      w.uint64(finished)
+    }
+    if dead != 0 {
+      w.tag(64)
+      w.uint64(dead)
+    }
+    if bytes != 0 {
+      w.tag(72)
+      w.uint64(bytes)
+    }
+    if oldestWaitingNs != 0 {
+      w.tag(80)
+      w.int64(oldestWaitingNs)
+    }
+    if completed != 0 {
+      w.tag(88)
+      w.uint64(completed)
+    }
+    if failed != 0 {
+      w.tag(96)
+      w.uint64(failed)
+    }
+    if retries != 0 {
+      w.tag(104)
+      w.uint64(retries)
+    }
+    for value in callers {
+      w.tag(114)
+      w.string(value)
+    }
+    if maxAttempts != 0 {
+      w.tag(120)
+      w.uint32(maxAttempts)
+    }
+    if !fingerprint.isEmpty {
+      w.tag(130)
+      w.string(fingerprint)
+    }
+    for value in deadLetters {
+      w.tag(138)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.v1.DeadLetter`.
+public struct AdminDeadLetter: ProtoMessage {
+  /// `id`, field 1.
+  public var id: String = ""
+  /// `tenant`, field 2. The caller's.
+  public var tenant: String = ""
+  /// `agent`, field 3. That the caller's key is bound to.
+  public var agent: String = ""
+  /// `created_unix_ns`, field 4.
+  public var createdUnixNs: Int64 = 0
+  /// `attempts`, field 5.
+  public var attempts: UInt32 = 0
+  /// `reason`, field 6.
+  public var reason: String = ""
+
+  public static var fullName: String { "posthouse.v1.DeadLetter" }
+
+  public init() {}
+  public init(
+    id: String = "",
+    tenant: String = "",
+    agent: String = "",
+    createdUnixNs: Int64 = 0,
+    attempts: UInt32 = 0,
+    reason: String = ""
+  ) {
+    self.id = id
+    self.tenant = tenant
+    self.agent = agent
+    self.createdUnixNs = createdUnixNs
+    self.attempts = attempts
+    self.reason = reason
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: id = try r.string()
+      case 18: tenant = try r.string()
+      case 26: agent = try r.string()
+      case 32: createdUnixNs = try r.int64()
+      case 40: attempts = try r.uint32()
+      case 50: reason = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !id.isEmpty { n &+= 1 &+ WireSize.string(id) }
+    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
+    if !agent.isEmpty { n &+= 1 &+ WireSize.string(agent) }
+    if createdUnixNs != 0 { n &+= 1 &+ WireSize.int64(createdUnixNs) }
+    if attempts != 0 { n &+= 1 &+ WireSize.uint32(attempts) }
+    if !reason.isEmpty { n &+= 1 &+ WireSize.string(reason) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !id.isEmpty {
+      w.tag(10)
+      w.string(id)
+    }
+    if !tenant.isEmpty {
+      w.tag(18)
+      w.string(tenant)
+    }
+    if !agent.isEmpty {
+      w.tag(26)
+      w.string(agent)
+    }
+    if createdUnixNs != 0 {
+      w.tag(32)
+      w.int64(createdUnixNs)
+    }
+    if attempts != 0 {
+      w.tag(40)
+      w.uint32(attempts)
+    }
+    if !reason.isEmpty {
+      w.tag(50)
+      w.string(reason)
+    }
+  }
+}
+
+/// `posthouse.v1.ListQueuesRequest`.
+public struct AdminListQueuesRequest: ProtoMessage {
+  /// `prefix`, field 1.
+  public var prefix: String = ""
+  /// `after`, field 2.
+  public var after: String = ""
+
+  public static var fullName: String { "posthouse.v1.ListQueuesRequest" }
+
+  public init() {}
+  public init(
+    prefix: String = "",
+    after: String = ""
+  ) {
+    self.prefix = prefix
+    self.after = after
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: prefix = try r.string()
+      case 18: after = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !prefix.isEmpty { n &+= 1 &+ WireSize.string(prefix) }
+    if !after.isEmpty { n &+= 1 &+ WireSize.string(after) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !prefix.isEmpty {
+      w.tag(10)
+      w.string(prefix)
+    }
+    if !after.isEmpty {
+      w.tag(18)
+      w.string(after)
+    }
+  }
+}
+
+/// `posthouse.v1.ListQueuesResponse`.
+public struct AdminListQueuesResponse: ProtoMessage {
+  /// `queues`, field 1. By name, at most 1,000.
+  public var queues: [AdminQueue] = []
+  /// `next`, field 2. Empty: there are no more.
+  public var next: String = ""
+  /// `missing`, field 3.
+  public var missing: [AdminMissingNode] = []
+
+  public static var fullName: String { "posthouse.v1.ListQueuesResponse" }
+
+  public init() {}
+  public init(
+    queues: [AdminQueue] = [],
+    next: String = "",
+    missing: [AdminMissingNode] = []
+  ) {
+    self.queues = queues
+    self.next = next
+    self.missing = missing
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10:
+        var value = AdminQueue()
+        try r.merge(into: &value)
+        queues.append(value)
+      case 18: next = try r.string()
+      case 26:
+        var value = AdminMissingNode()
+        try r.merge(into: &value)
+        missing.append(value)
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in queues { n &+= 1 &+ WireSize.message(value) }
+    if !next.isEmpty { n &+= 1 &+ WireSize.string(next) }
+    for value in missing { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in queues {
+      w.tag(10)
+      w.message(value)
+    }
+    if !next.isEmpty {
+      w.tag(18)
+      w.string(next)
+    }
+    for value in missing {
+      w.tag(26)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.v1.GetQueueRequest`.
+public struct AdminGetQueueRequest: ProtoMessage {
+  /// `name`, field 1.
+  public var name: String = ""
+
+  public static var fullName: String { "posthouse.v1.GetQueueRequest" }
+
+  public init() {}
+  public init(
+    name: String = ""
+  ) {
+    self.name = name
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: name = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !name.isEmpty { n &+= 1 &+ WireSize.string(name) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !name.isEmpty {
+      w.tag(10)
+      w.string(name)
+    }
+  }
+}
+
+/// `posthouse.v1.ChangeQueueRequest`.
+public struct AdminChangeQueueRequest: ProtoMessage {
+  /// `name`, field 1.
+  public var name: String = ""
+  /// `change`, field 2. Retry or purge_dead (dead letters), purge_waiting.
+  public var change: String = ""
+  /// `id`, field 3. Empty: all calls that the change applies to.
+  public var id: String = ""
+
+  public static var fullName: String { "posthouse.v1.ChangeQueueRequest" }
+
+  public init() {}
+  public init(
+    name: String = "",
+    change: String = "",
+    id: String = ""
+  ) {
+    self.name = name
+    self.change = change
+    self.id = id
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: name = try r.string()
+      case 18: change = try r.string()
+      case 26: id = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !name.isEmpty { n &+= 1 &+ WireSize.string(name) }
+    if !change.isEmpty { n &+= 1 &+ WireSize.string(change) }
+    if !id.isEmpty { n &+= 1 &+ WireSize.string(id) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !name.isEmpty {
+      w.tag(10)
+      w.string(name)
+    }
+    if !change.isEmpty {
+      w.tag(18)
+      w.string(change)
+    }
+    if !id.isEmpty {
+      w.tag(26)
+      w.string(id)
+    }
+  }
+}
+
+/// `posthouse.v1.ChangeQueueResponse`.
+public struct AdminChangeQueueResponse: ProtoMessage {
+  /// `calls`, field 1.
+  public var calls: UInt64 = 0
+
+  public static var fullName: String { "posthouse.v1.ChangeQueueResponse" }
+
+  public init() {}
+  public init(
+    calls: UInt64 = 0
+  ) {
+    self.calls = calls
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: calls = try r.uint64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if calls != 0 { n &+= 1 &+ WireSize.uint64(calls) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if calls != 0 {
+      w.tag(8)
+      w.uint64(calls)
     }
   }
 }
@@ -7431,6 +7972,18 @@ public enum AdminService {
   public static let bindTenant = MethodDescriptor(
     path: "/posthouse.v1.AdminService/BindTenant",
     clientStreaming: false, serverStreaming: false)
+  /// `AdminListQueuesRequest -> AdminListQueuesResponse`.
+  public static let listQueues = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/ListQueues",
+    clientStreaming: false, serverStreaming: false)
+  /// `AdminGetQueueRequest -> AdminQueue`.
+  public static let getQueue = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/GetQueue",
+    clientStreaming: false, serverStreaming: false)
+  /// `AdminChangeQueueRequest -> AdminChangeQueueResponse`.
+  public static let changeQueue = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/ChangeQueue",
+    clientStreaming: false, serverStreaming: false)
   public static let methods: [MethodDescriptor] = [
     getStatus,
     createTenant,
@@ -7476,5 +8029,8 @@ public enum AdminService {
     resolveRestore,
     moveMetadata,
     bindTenant,
+    listQueues,
+    getQueue,
+    changeQueue,
   ]
 }

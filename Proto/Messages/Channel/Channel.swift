@@ -52,8 +52,8 @@ public struct PublishRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: channel = try r.string()
       case 18: payload = try r.bytes()
       case 24: producerID = try r.uint64()
@@ -63,7 +63,7 @@ public struct PublishRequest: ProtoMessage {
       case 58: payloadType = try r.string()
       case 66: welcomes.append(try r.bytes())
       case 74: groupInfo = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -149,8 +149,8 @@ public struct PublishResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: producerSequence = try r.uint64()
       case 16: sequence = try r.uint64()
       case 26:
@@ -158,7 +158,7 @@ public struct PublishResponse: ProtoMessage {
         try r.merge(into: &value)
         refusal = value
       case 32: duplicate = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -219,13 +219,13 @@ public struct Refusal: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: code = try r.string()
       case 18: message = try r.string()
       case 24: winningSequence = try r.uint64()
       case 32: retriable = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -286,13 +286,13 @@ public struct ReadRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: channel = try r.string()
       case 16: fromSequence = try r.uint64()
       case 24: follow = try r.bool()
       case 32: limit = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -388,8 +388,8 @@ public struct ReadResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: sequence = try r.uint64()
       case 18: payload = try r.bytes()
       case 24: messageType = try r.uint32()
@@ -402,7 +402,7 @@ public struct ReadResponse: ProtoMessage {
       case 80: mlsKind = MlsKind(rawValue: try r.int32())
       case 88: lostFrom = try r.uint64()
       case 96: voidCommit = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -504,13 +504,13 @@ public struct GetWelcomeRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: channel = try r.string()
       case 18: keyPackageRef = try r.bytes()
       case 24: wait = try r.bool()
       case 32: afterSequence = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -571,13 +571,13 @@ public struct GetWelcomeResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: welcome = try r.bytes()
       case 16: sequence = try r.uint64()
       case 24: epoch = try r.uint64()
       case 32: generation = try r.uint32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -626,10 +626,10 @@ public struct GetGroupInfoRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: channel = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -675,13 +675,13 @@ public struct GetGroupInfoResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: groupInfo = try r.bytes()
       case 16: sequence = try r.uint64()
       case 24: epoch = try r.uint64()
       case 32: generation = try r.uint32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -738,12 +738,12 @@ public struct RepairEpochRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: channel = try r.string()
       case 16: epoch = try r.uint64()
       case 24: sequence = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -791,11 +791,11 @@ public struct RepairEpochResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: sequence = try r.uint64()
       case 16: duplicate = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }

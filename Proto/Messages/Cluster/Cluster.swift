@@ -10,8 +10,8 @@ public struct ClusterEmpty: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -112,8 +112,8 @@ public struct ClusterRelay: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 9: nodeID = try r.fixed64()
       case 18: name = try r.string()
       case 26: zone = try r.string()
@@ -137,7 +137,7 @@ public struct ClusterRelay: ProtoMessage {
       case 146: quic = try r.string()
       case 152: answersAlone = try r.bool()
       case 162: commit = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -294,8 +294,8 @@ public struct ClusterLoad: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: sessions = try r.uint64()
       case 16: channels = try r.uint64()
       case 24: published = try r.uint64()
@@ -304,7 +304,7 @@ public struct ClusterLoad: ProtoMessage {
       case 48: copiesWanted = try r.uint64()
       case 56: copiesWhole = try r.uint64()
       case 64: copiesBehindBytes = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -398,8 +398,8 @@ public struct ClusterSyncRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = relay ?? ClusterRelay()
         try r.merge(into: &value)
@@ -410,7 +410,7 @@ public struct ClusterSyncRequest: ProtoMessage {
       case 40: withLoads = try r.bool()
       case 49: founding = try r.fixed64()
       case 120: knowsRegions = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -474,13 +474,13 @@ public struct ClusterSyncResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = state ?? ClusterState()
         try r.merge(into: &value)
         state = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -539,8 +539,8 @@ public struct ClusterState: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 9: host = try r.fixed64()
       case 18: map = try r.bytes()
       case 26: change = try r.bytes()
@@ -554,7 +554,7 @@ public struct ClusterState: ProtoMessage {
         var value = etcd ?? ClusterEtcd()
         try r.merge(into: &value)
         etcd = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -639,8 +639,8 @@ public struct ClusterEtcd: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: generation = try r.uint64()
       case 17: id = try r.fixed64()
       case 24: revision = try r.uint64()
@@ -650,7 +650,7 @@ public struct ClusterEtcd: ProtoMessage {
         var value = ClusterEtcdMember()
         try r.merge(into: &value)
         members.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -717,12 +717,12 @@ public struct ClusterEtcdMember: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 9: node = try r.fixed64()
       case 17: nonce = try r.fixed64()
       case 24: votes = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -783,8 +783,8 @@ public struct ClusterEtcdReport: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = etcd ?? ClusterEtcd()
         try r.merge(into: &value)
@@ -793,7 +793,7 @@ public struct ClusterEtcdReport: ProtoMessage {
       case 24: canRun = try r.bool()
       case 32: health = ClusterEtcdReportHealth(rawValue: try r.int32())
       case 40: mapRevision = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -901,8 +901,8 @@ public struct ClusterDataDirectory: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 9: id = try r.fixed64()
       case 16: start = try r.uint64()
       case 25: run = try r.fixed64()
@@ -911,7 +911,7 @@ public struct ClusterDataDirectory: ProtoMessage {
       case 48: losses = try r.uint64()
       case 56: isNew = try r.bool()
       case 66: address = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1001,8 +1001,8 @@ public struct ClusterProveRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = relay ?? ClusterRelay()
         try r.merge(into: &value)
@@ -1015,7 +1015,7 @@ public struct ClusterProveRequest: ProtoMessage {
       case 33: founding = try r.fixed64()
       case 40: withState = try r.bool()
       case 48: asks = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1090,8 +1090,8 @@ public struct ClusterProveResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: doubt = ClusterProveResponseDoubt(rawValue: try r.int32())
       case 18:
         var value = known ?? ClusterDataDirectory()
@@ -1106,7 +1106,7 @@ public struct ClusterProveResponse: ProtoMessage {
         var value = state ?? ClusterState()
         try r.merge(into: &value)
         state = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1186,13 +1186,13 @@ public struct ClusterPushRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = state ?? ClusterState()
         try r.merge(into: &value)
         state = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1219,8 +1219,8 @@ public struct ClusterPushResponse: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -1248,14 +1248,14 @@ public struct ClusterMoveRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: step = ClusterMoveRequestStep(rawValue: try r.int32())
       case 18:
         var value = ClusterSlotTry()
         try r.merge(into: &value)
         tries.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1321,11 +1321,11 @@ public struct ClusterSlotTry: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: slot = try r.uint32()
       case 16: attempt = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1364,10 +1364,10 @@ public struct ClusterMoveResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: map = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1402,10 +1402,10 @@ public struct ClusterVacantRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: slots = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1439,10 +1439,10 @@ public struct ClusterVacantResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: slots = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1477,10 +1477,10 @@ public struct ClusterNamesRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: slots = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1518,11 +1518,11 @@ public struct ClusterNamesResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: channels.append(try r.string())
       case 18: tenants.append(try r.string())
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1566,11 +1566,11 @@ public struct ClusterSurveyRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: tenant = try r.string()
       case 16: revision = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1609,13 +1609,13 @@ public struct ClusterSurveyResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = ClusterSurveyedSlot()
         try r.merge(into: &value)
         slots.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1653,11 +1653,11 @@ public struct ClusterSurveyedSlot: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: slot = try r.uint32()
       case 18: channel = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1718,8 +1718,8 @@ public struct ClusterCopyRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 9: run = try r.fixed64()
       case 16: number = try r.uint64()
       case 26:
@@ -1729,7 +1729,7 @@ public struct ClusterCopyRequest: ProtoMessage {
       case 32: synced = try r.bool()
       case 40: incarnation = try r.uint64()
       case 48: after = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1808,15 +1808,15 @@ public struct ClusterCopyStep: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: kind = ClusterCopyStepKind(rawValue: try r.int32())
       case 16: slot = try r.uint32()
       case 24: epoch = try r.uint64()
       case 34: rows = try r.bytes()
       case 40: position = try r.uint64()
       case 48: layout = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1939,8 +1939,8 @@ public struct ClusterCopyResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 9: run = try r.fixed64()
       case 18:
         var value = ClusterCopyHolding()
@@ -1949,7 +1949,7 @@ public struct ClusterCopyResponse: ProtoMessage {
       case 26: passedOver = try r.bytes()
       case 32: declinesSlots = try r.bool()
       case 40: window = try r.uint32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2061,8 +2061,8 @@ public struct ClusterCopyHolding: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: slot = try r.uint32()
       case 16: later = try r.bool()
       case 24: last = try r.uint64()
@@ -2078,7 +2078,7 @@ public struct ClusterCopyHolding: ProtoMessage {
       case 113: digest = try r.fixed64()
       case 120: takesOver = try r.bool()
       case 128: forgotten = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2203,15 +2203,15 @@ public struct ClusterVoteRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 9: owner = try r.fixed64()
       case 16: version = try r.uint64()
       case 24: revision = try r.uint64()
       case 34: slots = try r.bytes()
       case 40: promises = try r.bool()
       case 48: planned = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2274,14 +2274,14 @@ public struct ClusterVoteResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = ClusterVote()
         try r.merge(into: &value)
         votes.append(value)
       case 16: lacksSpace = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2344,8 +2344,8 @@ public struct ClusterVote: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: slot = try r.uint32()
       case 16: epoch = try r.uint64()
       case 24: copyEpoch = try r.uint64()
@@ -2353,7 +2353,7 @@ public struct ClusterVote: ProtoMessage {
       case 40: position = try r.uint64()
       case 48: partial = try r.bool()
       case 56: layout = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2418,10 +2418,10 @@ public struct ClusterReopenRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: version = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2464,12 +2464,12 @@ public struct ClusterSwitchoverRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: slots = try r.bytes()
       case 16: commits = try r.bool()
       case 24: requiresSpace = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2526,13 +2526,13 @@ public struct ClusterSwitchoverResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: slots = try r.bytes()
       case 18: outranked = try r.bytes()
       case 24: revision = try r.uint64()
       case 32: missedVoter = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2590,12 +2590,12 @@ public struct ClusterCopiesRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: slots = try r.bytes()
       case 16: reviews = try r.bool()
       case 24: recovers = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2647,15 +2647,15 @@ public struct ClusterCopiesResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = ClusterCopyHolding()
         try r.merge(into: &value)
         holdings.append(value)
       case 16: reviews = try r.bool()
       case 24: highest = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2703,14 +2703,14 @@ public struct ClusterRecovery: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = ClusterCopyHolding()
         try r.merge(into: &value)
         uncompared.append(value)
       case 16: clean = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2755,14 +2755,14 @@ public struct ClusterYieldRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = ClusterYieldedSlot()
         try r.merge(into: &value)
         slots.append(value)
       case 16: highest = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2813,13 +2813,13 @@ public struct ClusterYieldedSlot: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: slot = try r.uint32()
       case 16: epoch = try r.uint64()
       case 25: heir = try r.fixed64()
       case 32: preserves = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2890,8 +2890,8 @@ public struct ClusterRestoredSlot: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = backup ?? ClusterCopyHolding()
         try r.merge(into: &value)
@@ -2912,7 +2912,7 @@ public struct ClusterRestoredSlot: ProtoMessage {
         newer.append(value)
       case 40: yielding = try r.bool()
       case 48: afterCrash = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2981,14 +2981,14 @@ public struct ClusterNewerReplica: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 9: node = try r.fixed64()
       case 18:
         var value = replica ?? ClusterCopyHolding()
         try r.merge(into: &value)
         replica = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3028,10 +3028,10 @@ public struct ClusterCopiedRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: slots = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3065,10 +3065,10 @@ public struct ClusterCopiedResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: slots = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3107,11 +3107,11 @@ public struct ClusterBookPlace: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 9: epoch = try r.fixed64()
       case 16: after = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3167,8 +3167,8 @@ public struct ClusterBookPage: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 9: epoch = try r.fixed64()
       case 16: after = try r.uint64()
       case 24: through = try r.uint64()
@@ -3177,7 +3177,7 @@ public struct ClusterBookPage: ProtoMessage {
         try r.merge(into: &value)
         notices.append(value)
       case 40: more = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3260,8 +3260,8 @@ public struct ClusterNotice: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: kind = ClusterNoticeKind(rawValue: try r.int32())
       case 16: withdrawn = try r.bool()
       case 25: tenant = try r.fixed64()
@@ -3270,7 +3270,7 @@ public struct ClusterNotice: ProtoMessage {
       case 49: channelHigh = try r.fixed64()
       case 57: channelLow = try r.fixed64()
       case 66: org = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3380,12 +3380,12 @@ public struct ClusterOperatorRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: method = try r.string()
       case 18: request = try r.bytes()
       case 26: actor = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3433,11 +3433,11 @@ public struct ClusterOperatorResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: answer = try r.bytes()
       case 16: notOwner = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3477,10 +3477,10 @@ public struct ClusterPacketResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: unixNs = try r.int64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3519,11 +3519,11 @@ public struct ClusterVerifyRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: run = try r.uint64()
       case 18: request = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3566,11 +3566,11 @@ public struct ClusterVerifyResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: run = try r.uint64()
       case 18: progress = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3618,12 +3618,12 @@ public struct ClusterEraseRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: tenant = try r.string()
       case 16: cutoffUnixNs = try r.int64()
       case 26: after = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3689,15 +3689,15 @@ public struct ClusterEraseResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: erased = try r.uint64()
       case 16: remaining = try r.uint64()
       case 24: newestUnixNs = try r.int64()
       case 32: wallUnixNs = try r.int64()
       case 40: revision = try r.uint64()
       case 50: next = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3765,12 +3765,12 @@ public struct ClusterLimitsRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 9: run = try r.fixed64()
       case 16: limitsAfter = try r.uint64()
       case 24: storedAfter = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3826,8 +3826,8 @@ public struct ClusterLimitsResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 9: run = try r.fixed64()
       case 18:
         var value = ClusterLimitsEntry()
@@ -3838,7 +3838,7 @@ public struct ClusterLimitsResponse: ProtoMessage {
         try r.merge(into: &value)
         stored.append(value)
       case 32: more = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3899,13 +3899,13 @@ public struct ClusterLimitsEntry: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 9: orgHash = try r.fixed64()
       case 16: revision = try r.uint64()
       case 25: tenant = try r.fixed64()
       case 34: limits = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -3962,12 +3962,12 @@ public struct ClusterStoredEntry: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 9: orgHash = try r.fixed64()
       case 16: revision = try r.uint64()
       case 24: bytes = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }

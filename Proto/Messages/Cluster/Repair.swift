@@ -37,15 +37,15 @@ public struct ClusterChainHead: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 9: channelHigh = try r.fixed64()
       case 17: channelLow = try r.fixed64()
       case 24: oldest = try r.uint64()
       case 32: last = try r.uint64()
       case 41: hashHigh = try r.fixed64()
       case 49: hashLow = try r.fixed64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -117,8 +117,8 @@ public struct ClusterRepairRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: table = try r.uint32()
       case 18: low = try r.bytes()
       case 26: end = try r.bytes()
@@ -126,7 +126,7 @@ public struct ClusterRepairRequest: ProtoMessage {
         var value = ClusterChainHead()
         try r.merge(into: &value)
         heads.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -180,14 +180,14 @@ public struct ClusterRepairResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = ClusterRepairRow()
         try r.merge(into: &value)
         rows.append(value)
       case 16: hasHeads = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -230,11 +230,11 @@ public struct ClusterRepairRow: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: key = try r.bytes()
       case 18: value = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -274,13 +274,13 @@ public struct ClusterChainsRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = ClusterChainHead()
         try r.merge(into: &value)
         heads.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -314,13 +314,13 @@ public struct ClusterChainsResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = ClusterChainHead()
         try r.merge(into: &value)
         different.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }

@@ -21,11 +21,11 @@ public struct EtcdResponseHeader: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 16: memberID = try r.uint64()
       case 24: revision = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -64,13 +64,13 @@ public struct EtcdHeaderResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = header ?? EtcdResponseHeader()
         try r.merge(into: &value)
         header = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -124,15 +124,15 @@ public struct EtcdKeyValue: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: key = try r.bytes()
       case 16: createRevision = try r.uint64()
       case 24: modRevision = try r.uint64()
       case 32: version = try r.uint64()
       case 42: value = try r.bytes()
       case 48: lease = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -199,12 +199,12 @@ public struct EtcdRangeRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: key = try r.bytes()
       case 18: rangeEnd = try r.bytes()
       case 24: limit = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -256,8 +256,8 @@ public struct EtcdRangeResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = header ?? EtcdResponseHeader()
         try r.merge(into: &value)
@@ -267,7 +267,7 @@ public struct EtcdRangeResponse: ProtoMessage {
         try r.merge(into: &value)
         kvs.append(value)
       case 24: more = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -319,12 +319,12 @@ public struct EtcdPutRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: key = try r.bytes()
       case 18: value = try r.bytes()
       case 24: lease = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -368,10 +368,10 @@ public struct EtcdDeleteRangeResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 16: deleted = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -429,8 +429,8 @@ public struct EtcdCompare: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: relation = EtcdCompareRelation(rawValue: try r.int32())
       case 16: target = EtcdCompareTarget(rawValue: try r.int32())
       case 26: key = try r.bytes()
@@ -438,7 +438,7 @@ public struct EtcdCompare: ProtoMessage {
       case 40: createRevision = try r.uint64()
       case 48: modRevision = try r.uint64()
       case 58: value = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -556,8 +556,8 @@ public struct EtcdRequestOp: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = range ?? EtcdRangeRequest()
         try r.merge(into: &value)
@@ -570,7 +570,7 @@ public struct EtcdRequestOp: ProtoMessage {
         var value = deleteRange ?? EtcdRangeRequest()
         try r.merge(into: &value)
         deleteRange = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -618,8 +618,8 @@ public struct EtcdResponseOp: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = range ?? EtcdRangeResponse()
         try r.merge(into: &value)
@@ -628,7 +628,7 @@ public struct EtcdResponseOp: ProtoMessage {
         var value = deleteRange ?? EtcdDeleteRangeResponse()
         try r.merge(into: &value)
         deleteRange = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -675,8 +675,8 @@ public struct EtcdTxnRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = EtcdCompare()
         try r.merge(into: &value)
@@ -689,7 +689,7 @@ public struct EtcdTxnRequest: ProtoMessage {
         var value = EtcdRequestOp()
         try r.merge(into: &value)
         failure.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -741,8 +741,8 @@ public struct EtcdTxnResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = header ?? EtcdResponseHeader()
         try r.merge(into: &value)
@@ -752,7 +752,7 @@ public struct EtcdTxnResponse: ProtoMessage {
         var value = EtcdResponseOp()
         try r.merge(into: &value)
         responses.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -796,10 +796,10 @@ public struct EtcdCompactionRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: revision = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -833,13 +833,13 @@ public struct EtcdWatchRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = createRequest ?? EtcdWatchCreateRequest()
         try r.merge(into: &value)
         createRequest = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -881,12 +881,12 @@ public struct EtcdWatchCreateRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: key = try r.bytes()
       case 18: rangeEnd = try r.bytes()
       case 24: startRevision = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -938,15 +938,15 @@ public struct EtcdWatchResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 32: canceled = try r.bool()
       case 40: compactRevision = try r.uint64()
       case 90:
         var value = EtcdEvent()
         try r.merge(into: &value)
         events.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -994,14 +994,14 @@ public struct EtcdEvent: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: deleted = try r.bool()
       case 18:
         var value = kv ?? EtcdKeyValue()
         try r.merge(into: &value)
         kv = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1040,10 +1040,10 @@ public struct EtcdIdRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: id = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1081,11 +1081,11 @@ public struct EtcdLeaseGrantRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: ttl = try r.int64()
       case 16: id = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1132,15 +1132,15 @@ public struct EtcdLeaseResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = header ?? EtcdResponseHeader()
         try r.merge(into: &value)
         header = value
       case 16: id = try r.uint64()
       case 24: ttl = try r.int64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1192,12 +1192,12 @@ public struct EtcdMember: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: id = try r.uint64()
       case 26: peerUrls.append(try r.string())
       case 40: isLearner = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1245,11 +1245,11 @@ public struct EtcdMemberAddRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: peerUrls.append(try r.string())
       case 16: isLearner = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1288,13 +1288,13 @@ public struct EtcdMemberListResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 18:
         var value = EtcdMember()
         try r.merge(into: &value)
         members.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1336,15 +1336,15 @@ public struct EtcdStatusResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = header ?? EtcdResponseHeader()
         try r.merge(into: &value)
         header = value
       case 32: leader = try r.uint64()
       case 66: errors.append(try r.string())
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }

@@ -17,10 +17,10 @@ public struct HealthCheckRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: service = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -54,10 +54,10 @@ public struct HealthCheckResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: status = HealthServingStatus(rawValue: try r.int32())
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -107,8 +107,8 @@ public struct HealthListRequest: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -132,8 +132,8 @@ public struct HealthListResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var key: String = ""
         var value: HealthCheckResponse = HealthCheckResponse()
@@ -145,7 +145,7 @@ public struct HealthListResponse: ProtoMessage {
           }
         }
         statuses[key] = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }

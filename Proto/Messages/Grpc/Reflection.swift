@@ -29,8 +29,8 @@ public struct ReflectionRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: host = try r.string()
       case 26: messageRequest = .fileByFilename(try r.string())
       case 34: messageRequest = .fileContainingSymbol(try r.string())
@@ -41,7 +41,7 @@ public struct ReflectionRequest: ProtoMessage {
         messageRequest = .fileContainingExtension(value)
       case 50: messageRequest = .allExtensionNumbersOfType(try r.string())
       case 58: messageRequest = .listServices(try r.string())
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -110,11 +110,11 @@ public struct ReflectionExtensionRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: containingType = try r.string()
       case 16: extensionNumber = try r.int32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -168,8 +168,8 @@ public struct ReflectionResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: validHost = try r.string()
       case 18:
         var value = originalRequest ?? ReflectionRequest()
@@ -195,7 +195,7 @@ public struct ReflectionResponse: ProtoMessage {
         if case .errorResponse(let earlier)? = messageResponse { value = earlier }
         try r.merge(into: &value)
         messageResponse = .errorResponse(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -260,10 +260,10 @@ public struct ReflectionFileDescriptorResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: fileDescriptorProto.append(try r.bytes())
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -301,15 +301,15 @@ public struct ReflectionExtensionNumberResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: baseTypeName = try r.string()
       case 16: extensionNumber.append(try r.int32())
       case 18:
         var values: [Int32] = []
         try r.packed { r throws(WireError) in values.append(try r.int32()) }
         extensionNumber += values
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -351,13 +351,13 @@ public struct ReflectionListServiceResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = ReflectionServiceResponse()
         try r.merge(into: &value)
         service.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -391,10 +391,10 @@ public struct ReflectionServiceResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: name = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -432,11 +432,11 @@ public struct ReflectionErrorResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: errorCode = try r.int32()
       case 18: errorMessage = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }

@@ -70,8 +70,8 @@ public struct AnycastFederatedRegistration: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: peerID = try r.string()
       case 18: originRelayID = try r.string()
       case 26:
@@ -95,7 +95,7 @@ public struct AnycastFederatedRegistration: ProtoMessage {
       case 829: checksum = try r.fixed32()
       case 834: sourceRelayID = try r.string()
       case 840: proved = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -214,15 +214,15 @@ public struct AnycastVectorElement: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: originRelayID = try r.string()
       case 16: incarnation = try r.uint64()
       case 24: sequence = try r.uint64()
       case 32: horizon = try r.uint64()
       case 40: floor = try r.uint64()
       case 48: beat = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -293,13 +293,13 @@ public struct AnycastCoverage: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: originRelayID = try r.string()
       case 16: incarnation = try r.uint64()
       case 24: from = try r.uint64()
       case 32: through = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -392,8 +392,8 @@ public struct AnycastSyncRegistrationsRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: relayID = try r.string()
       case 18:
         var value = since ?? ProtoTimestamp()
@@ -422,7 +422,7 @@ public struct AnycastSyncRegistrationsRequest: ProtoMessage {
         var value = AnycastCoverage()
         try r.merge(into: &value)
         coverage.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -550,8 +550,8 @@ public struct AnycastSyncRegistrationsResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = AnycastFederatedRegistration()
         try r.merge(into: &value)
@@ -578,7 +578,7 @@ public struct AnycastSyncRegistrationsResponse: ProtoMessage {
         try r.packed { r throws(WireError) in values.append(try r.uint32()) }
         parts += values
       case 864: partsNext = try r.uint32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -676,8 +676,8 @@ public struct AnycastPushRegistrationsRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: relayID = try r.string()
       case 18:
         var value = AnycastFederatedRegistration()
@@ -692,7 +692,7 @@ public struct AnycastPushRegistrationsRequest: ProtoMessage {
         var value = AnycastCoverage()
         try r.merge(into: &value)
         coverage.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -758,8 +758,8 @@ public struct AnycastPushRegistrationsResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: accepted = try r.int32()
       case 16: rejected = try r.int32()
       case 800: `protocol` = try r.uint32()
@@ -767,7 +767,7 @@ public struct AnycastPushRegistrationsResponse: ProtoMessage {
         var value = AnycastVectorElement()
         try r.merge(into: &value)
         vector.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }

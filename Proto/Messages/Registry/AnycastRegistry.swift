@@ -26,8 +26,8 @@ public struct AnycastSkillInfo: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: skillID = try r.string()
       case 18: description = try r.string()
       case 26:
@@ -41,7 +41,7 @@ public struct AnycastSkillInfo: ProtoMessage {
           }
         }
         tags[key] = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -115,8 +115,8 @@ public struct AnycastSkillRegistration: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: peerID = try r.string()
       case 18:
         var value = AnycastSkillInfo()
@@ -133,7 +133,7 @@ public struct AnycastSkillRegistration: ProtoMessage {
         try r.merge(into: &value)
         expiresAt = value
       case 802: homeRelayID = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -209,8 +209,8 @@ public struct AnycastRegisterSkillsRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: peerID = try r.string()
       case 18:
         var value = AnycastSkillInfo()
@@ -218,7 +218,7 @@ public struct AnycastRegisterSkillsRequest: ProtoMessage {
         skills.append(value)
       case 26: agentName = try r.string()
       case 34: agentDescription = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -271,14 +271,14 @@ public struct AnycastRegisterSkillsResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = expiresAt ?? ProtoTimestamp()
         try r.merge(into: &value)
         expiresAt = value
       case 802: tenant = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -330,8 +330,8 @@ public struct AnycastRegisterPrivateSkillsRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: peerID = try r.string()
       case 18:
         var value = AnycastSkillInfo()
@@ -339,7 +339,7 @@ public struct AnycastRegisterPrivateSkillsRequest: ProtoMessage {
         skills.append(value)
       case 26: agentName = try r.string()
       case 34: agentDescription = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -392,14 +392,14 @@ public struct AnycastRegisterPrivateSkillsResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = expiresAt ?? ProtoTimestamp()
         try r.merge(into: &value)
         expiresAt = value
       case 802: tenant = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -442,11 +442,11 @@ public struct AnycastUnregisterSkillsRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: peerID = try r.string()
       case 18: skillIds.append(try r.string())
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -478,8 +478,8 @@ public struct AnycastUnregisterSkillsResponse: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -515,8 +515,8 @@ public struct AnycastDiscoverBySkillRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: skillID = try r.string()
       case 18:
         var key: String = ""
@@ -531,7 +531,7 @@ public struct AnycastDiscoverBySkillRequest: ProtoMessage {
         tags[key] = value
       case 24: limit = try r.int32()
       case 32: federated = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -586,13 +586,13 @@ public struct AnycastDiscoverBySkillResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = AnycastSkillRegistration()
         try r.merge(into: &value)
         agents.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -626,10 +626,10 @@ public struct AnycastHeartbeatRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: peerID = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -663,13 +663,13 @@ public struct AnycastHeartbeatResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = expiresAt ?? ProtoTimestamp()
         try r.merge(into: &value)
         expiresAt = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }

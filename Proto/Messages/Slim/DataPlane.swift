@@ -29,8 +29,8 @@ public struct SlimAMessage: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = SlimASubscribe()
         if case .subscribe(let earlier)? = messageType { value = earlier }
@@ -67,7 +67,7 @@ public struct SlimAMessage: ProtoMessage {
           }
         }
         metadata[key] = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -142,14 +142,14 @@ public struct SlimASubscribe: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = header ?? SlimAHeader()
         try r.merge(into: &value)
         header = value
       case 16: subscriptionID = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -192,14 +192,14 @@ public struct SlimAUnsubscribe: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = header ?? SlimAHeader()
         try r.merge(into: &value)
         header = value
       case 16: subscriptionID = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -246,12 +246,12 @@ public struct SlimASubscriptionAck: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: subscriptionID = try r.uint64()
       case 16: success = try r.bool()
       case 26: error = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -295,13 +295,13 @@ public struct SlimALink: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = negotiation ?? SlimALinkNegotiation()
         try r.merge(into: &value)
         negotiation = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -343,12 +343,12 @@ public struct SlimALinkNegotiation: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: linkID = try r.string()
       case 18: slimVersion = try r.string()
       case 24: isReply = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -400,8 +400,8 @@ public struct SlimAPublish: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = header ?? SlimAHeader()
         try r.merge(into: &value)
@@ -414,7 +414,7 @@ public struct SlimAPublish: ProtoMessage {
         var value = msg ?? SlimAContent()
         try r.merge(into: &value)
         msg = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -486,8 +486,8 @@ public struct SlimAHeader: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = source ?? SlimAName()
         try r.merge(into: &value)
@@ -502,7 +502,7 @@ public struct SlimAHeader: ProtoMessage {
       case 48: forwardTo = try r.uint64()
       case 56: incomingConn = try r.uint64()
       case 64: error = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -575,8 +575,8 @@ public struct SlimAName: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = name ?? SlimAEncodedName()
         try r.merge(into: &value)
@@ -585,7 +585,7 @@ public struct SlimAName: ProtoMessage {
         var value = strName ?? SlimAStringName()
         try r.merge(into: &value)
         strName = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -636,13 +636,13 @@ public struct SlimAEncodedName: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: component0 = try r.uint64()
       case 16: component1 = try r.uint64()
       case 24: component2 = try r.uint64()
       case 32: component3 = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -699,12 +699,12 @@ public struct SlimAStringName: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: strComponent0 = try r.string()
       case 18: strComponent1 = try r.string()
       case 26: strComponent2 = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -760,13 +760,13 @@ public struct SlimASessionHeader: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: sessionType = SlimASessionType(rawValue: try r.int32())
       case 16: sessionMessageType = SlimASessionMessageType(rawValue: try r.int32())
       case 24: sessionID = try r.uint32()
       case 32: messageID = try r.uint32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -822,8 +822,8 @@ public struct SlimAContent: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = SlimAApplicationPayload()
         if case .appPayload(let earlier)? = contentType { value = earlier }
@@ -834,7 +834,7 @@ public struct SlimAContent: ProtoMessage {
         if case .commandPayload(let earlier)? = contentType { value = earlier }
         try r.merge(into: &value)
         contentType = .commandPayload(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -883,11 +883,11 @@ public struct SlimAApplicationPayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: payloadType = try r.string()
       case 18: blob = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -943,8 +943,8 @@ public struct SlimACommandPayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = SlimADiscoveryRequestPayload()
         if case .discoveryRequest(let earlier)? = commandPayloadType { value = earlier }
@@ -1015,7 +1015,7 @@ public struct SlimACommandPayload: ProtoMessage {
         if case .ping(let earlier)? = commandPayloadType { value = earlier }
         try r.merge(into: &value)
         commandPayloadType = .ping(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1120,13 +1120,13 @@ public struct SlimADiscoveryRequestPayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = destination ?? SlimAName()
         try r.merge(into: &value)
         destination = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1153,8 +1153,8 @@ public struct SlimADiscoveryReplyPayload: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -1186,8 +1186,8 @@ public struct SlimAJoinRequestPayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: enableMls = try r.bool()
       case 18:
         var value = timerSettings ?? SlimATimerSettings()
@@ -1197,7 +1197,7 @@ public struct SlimAJoinRequestPayload: ProtoMessage {
         var value = channel ?? SlimAName()
         try r.merge(into: &value)
         channel = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1241,10 +1241,10 @@ public struct SlimAJoinReplyPayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: keyPackage = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1278,13 +1278,13 @@ public struct SlimALeaveRequestPayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = destination ?? SlimAName()
         try r.merge(into: &value)
         destination = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1311,8 +1311,8 @@ public struct SlimALeaveReplyPayload: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -1344,8 +1344,8 @@ public struct SlimAGroupAddPayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = newParticipant ?? SlimAName()
         try r.merge(into: &value)
@@ -1358,7 +1358,7 @@ public struct SlimAGroupAddPayload: ProtoMessage {
         var value = mls ?? SlimAMlsPayload()
         try r.merge(into: &value)
         mls = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1410,8 +1410,8 @@ public struct SlimAGroupRemovePayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = removedParticipant ?? SlimAName()
         try r.merge(into: &value)
@@ -1424,7 +1424,7 @@ public struct SlimAGroupRemovePayload: ProtoMessage {
         var value = mls ?? SlimAMlsPayload()
         try r.merge(into: &value)
         mls = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1472,8 +1472,8 @@ public struct SlimAGroupWelcomePayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = SlimAName()
         try r.merge(into: &value)
@@ -1482,7 +1482,7 @@ public struct SlimAGroupWelcomePayload: ProtoMessage {
         var value = mls ?? SlimAMlsPayload()
         try r.merge(into: &value)
         mls = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1521,13 +1521,13 @@ public struct SlimAGroupClosePayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = SlimAName()
         try r.merge(into: &value)
         participants.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1565,14 +1565,14 @@ public struct SlimAGroupProposalPayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = source ?? SlimAName()
         try r.merge(into: &value)
         source = value
       case 18: mlsProposal = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1604,8 +1604,8 @@ public struct SlimAGroupAckPayload: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -1622,8 +1622,8 @@ public struct SlimAGroupNackPayload: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -1640,8 +1640,8 @@ public struct SlimAPingPayload: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -1669,11 +1669,11 @@ public struct SlimAMlsPayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: commitID = try r.uint32()
       case 18: mlsContent = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1716,11 +1716,11 @@ public struct SlimATimerSettings: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: timeout = try r.uint32()
       case 16: maxRetries = try r.uint32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }

@@ -37,8 +37,8 @@ public struct AnycastAgentCard: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: name = try r.string()
       case 18: description = try r.string()
       case 26: version = try r.string()
@@ -51,7 +51,7 @@ public struct AnycastAgentCard: ProtoMessage {
         var value = p2pExtension ?? AnycastP2PExtension()
         try r.merge(into: &value)
         p2pExtension = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -122,13 +122,13 @@ public struct AnycastSkill: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: id = try r.string()
       case 18: description = try r.string()
       case 26: inputSchema = try r.string()
       case 34: outputSchema = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -206,8 +206,8 @@ public struct AnycastP2PExtension: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: peerID = try r.string()
       case 18: supportedTransports.append(try r.string())
       case 26: relayAddresses.append(try r.string())
@@ -216,7 +216,7 @@ public struct AnycastP2PExtension: ProtoMessage {
       case 50: didDns = try r.string()
       case 58: verifiableCredentials.append(try r.string())
       case 882: unservedSkills.append(try r.string())
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }

@@ -30,8 +30,8 @@ public struct AnycastPeerInfo: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: peerID = try r.string()
       case 18: addresses.append(try r.string())
       case 24: connectionType = AnycastConnectionType(rawValue: try r.int32())
@@ -39,7 +39,7 @@ public struct AnycastPeerInfo: ProtoMessage {
         var value = connectedAt ?? ProtoTimestamp()
         try r.merge(into: &value)
         connectedAt = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -108,8 +108,8 @@ public struct AnycastNodeInfo: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: peerID = try r.string()
       case 18: listenAddresses.append(try r.string())
       case 24: natType = AnycastNATType(rawValue: try r.int32())
@@ -119,7 +119,7 @@ public struct AnycastNodeInfo: ProtoMessage {
         try r.merge(into: &value)
         startedAt = value
       case 50: version = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -186,8 +186,8 @@ public struct AnycastErrorDetail: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: code = try r.string()
       case 18: message = try r.string()
       case 26:
@@ -201,7 +201,7 @@ public struct AnycastErrorDetail: ProtoMessage {
           }
         }
         metadata[key] = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }

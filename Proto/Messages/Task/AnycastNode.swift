@@ -42,8 +42,8 @@ public struct AnycastStartNodeRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = card ?? AnycastAgentCard()
         try r.merge(into: &value)
@@ -54,7 +54,7 @@ public struct AnycastStartNodeRequest: ProtoMessage {
       case 42: logLevel = try r.string()
       case 82: transport = try r.string()
       case 90: namespace = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -118,13 +118,13 @@ public struct AnycastStartNodeResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = nodeInfo ?? AnycastNodeInfo()
         try r.merge(into: &value)
         nodeInfo = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -151,8 +151,8 @@ public struct AnycastGetNodeInfoRequest: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -176,13 +176,13 @@ public struct AnycastGetNodeInfoResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = nodeInfo ?? AnycastNodeInfo()
         try r.merge(into: &value)
         nodeInfo = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -216,13 +216,13 @@ public struct AnycastSetAgentCardRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = card ?? AnycastAgentCard()
         try r.merge(into: &value)
         card = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -249,8 +249,8 @@ public struct AnycastSetAgentCardResponse: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -278,11 +278,11 @@ public struct AnycastConnectPeerRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: peerID = try r.string()
       case 18: addresses.append(try r.string())
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -321,13 +321,13 @@ public struct AnycastConnectPeerResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = peerInfo ?? AnycastPeerInfo()
         try r.merge(into: &value)
         peerInfo = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -354,8 +354,8 @@ public struct AnycastListPeersRequest: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -379,13 +379,13 @@ public struct AnycastListPeersResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = AnycastPeerInfo()
         try r.merge(into: &value)
         peers.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -419,10 +419,10 @@ public struct AnycastGetPeerCardRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: peerID = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -456,13 +456,13 @@ public struct AnycastGetPeerCardResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = card ?? AnycastAgentCard()
         try r.merge(into: &value)
         card = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -523,8 +523,8 @@ public struct AnycastSendTaskRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: target = .peerID(try r.string())
       case 18: target = .skillID(try r.string())
       case 26: target = .url(try r.string())
@@ -546,7 +546,7 @@ public struct AnycastSendTaskRequest: ProtoMessage {
       case 98: transportHint = try r.string()
       case 802: taskID = try r.string()
       case 810: contextID = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -627,13 +627,13 @@ public struct AnycastSendTaskResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = task ?? AnycastTask()
         try r.merge(into: &value)
         task = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -667,10 +667,10 @@ public struct AnycastGetTaskRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: taskID = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -704,13 +704,13 @@ public struct AnycastGetTaskResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = task ?? AnycastTask()
         try r.merge(into: &value)
         task = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -744,10 +744,10 @@ public struct AnycastCancelTaskRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: taskID = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -781,13 +781,13 @@ public struct AnycastCancelTaskResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = task ?? AnycastTask()
         try r.merge(into: &value)
         task = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -821,10 +821,10 @@ public struct AnycastSubscribeTaskUpdatesRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: taskID = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -874,8 +874,8 @@ public struct AnycastSubscribeTaskUpdatesResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: taskID = try r.string()
       case 16: status = AnycastTaskStatus(rawValue: try r.int32())
       case 26:
@@ -887,7 +887,7 @@ public struct AnycastSubscribeTaskUpdatesResponse: ProtoMessage {
         try r.merge(into: &value)
         artifacts.append(value)
       case 880: authRequired = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -934,8 +934,8 @@ public struct AnycastSubscribeIncomingTasksRequest: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -963,8 +963,8 @@ public struct AnycastSubscribeIncomingTasksResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = task ?? AnycastTask()
         try r.merge(into: &value)
@@ -973,7 +973,7 @@ public struct AnycastSubscribeIncomingTasksResponse: ProtoMessage {
         var value = senderCard ?? AnycastAgentCard()
         try r.merge(into: &value)
         senderCard = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1020,15 +1020,15 @@ public struct AnycastUpdateTaskStatusRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: taskID = try r.string()
       case 16: status = AnycastTaskStatus(rawValue: try r.int32())
       case 26:
         var value = message ?? AnycastMessage()
         try r.merge(into: &value)
         message = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1065,8 +1065,8 @@ public struct AnycastUpdateTaskStatusResponse: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -1098,8 +1098,8 @@ public struct AnycastCompleteTaskRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: taskID = try r.string()
       case 18:
         var value = AnycastArtifact()
@@ -1109,7 +1109,7 @@ public struct AnycastCompleteTaskRequest: ProtoMessage {
         var value = message ?? AnycastMessage()
         try r.merge(into: &value)
         message = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1146,8 +1146,8 @@ public struct AnycastCompleteTaskResponse: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -1175,11 +1175,11 @@ public struct AnycastFailTaskRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: taskID = try r.string()
       case 18: errorMessage = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1211,8 +1211,8 @@ public struct AnycastFailTaskResponse: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -1236,10 +1236,10 @@ public struct AnycastSubscribeTaskStreamRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: taskID = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1279,8 +1279,8 @@ public struct AnycastSubscribeTaskStreamResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = AnycastStreamStart()
         if case .streamStart(let earlier)? = event { value = earlier }
@@ -1296,7 +1296,7 @@ public struct AnycastSubscribeTaskStreamResponse: ProtoMessage {
         if case .streamEnd(let earlier)? = event { value = earlier }
         try r.merge(into: &value)
         event = .streamEnd(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1352,8 +1352,8 @@ public struct AnycastSendStreamingArtifactRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = AnycastStreamStart()
         if case .streamStart(let earlier)? = event { value = earlier }
@@ -1369,7 +1369,7 @@ public struct AnycastSendStreamingArtifactRequest: ProtoMessage {
         if case .streamEnd(let earlier)? = event { value = earlier }
         try r.merge(into: &value)
         event = .streamEnd(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1412,8 +1412,8 @@ public struct AnycastSendStreamingArtifactResponse: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -1445,8 +1445,8 @@ public struct AnycastDiscoverRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: skillID = try r.string()
       case 18:
         var key: String = ""
@@ -1460,7 +1460,7 @@ public struct AnycastDiscoverRequest: ProtoMessage {
         }
         tags[key] = value
       case 24: limit = try r.int32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1510,13 +1510,13 @@ public struct AnycastDiscoverResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = AnycastDiscoveredAgent()
         try r.merge(into: &value)
         agents.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1562,8 +1562,8 @@ public struct AnycastDiscoveredAgent: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: peerID = try r.string()
       case 18: agentName = try r.string()
       case 26: agentDescription = try r.string()
@@ -1571,7 +1571,7 @@ public struct AnycastDiscoveredAgent: ProtoMessage {
         var value = AnycastSkillInfo()
         try r.merge(into: &value)
         skills.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }

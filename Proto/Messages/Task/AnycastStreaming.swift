@@ -37,8 +37,8 @@ public struct AnycastStreamStart: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: taskID = try r.string()
       case 18: artifactID = try r.string()
       case 26: artifactName = try r.string()
@@ -55,7 +55,7 @@ public struct AnycastStreamStart: ProtoMessage {
           }
         }
         metadata[key] = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -136,14 +136,14 @@ public struct AnycastStreamChunk: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: taskID = try r.string()
       case 18: artifactID = try r.string()
       case 24: sequence = try r.int32()
       case 34: data = try r.bytes()
       case 40: isLast = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -205,12 +205,12 @@ public struct AnycastStreamEnd: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: taskID = try r.string()
       case 18: artifactID = try r.string()
       case 24: reason = AnycastStreamEndReason(rawValue: try r.int32())
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }

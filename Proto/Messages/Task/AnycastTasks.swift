@@ -54,8 +54,8 @@ public struct AnycastTask: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: taskID = try r.string()
       case 18: contextID = try r.string()
       case 24: status = AnycastTaskStatus(rawValue: try r.int32())
@@ -78,7 +78,7 @@ public struct AnycastTask: ProtoMessage {
       case 66: targetSkillID = try r.string()
       case 74: originatorPeerID = try r.string()
       case 880: authRequired = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -169,8 +169,8 @@ public struct AnycastMessage: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: messageID = try r.string()
       case 16: role = AnycastMessageRole(rawValue: try r.int32())
       case 26:
@@ -181,7 +181,7 @@ public struct AnycastMessage: ProtoMessage {
         var value = createdAt ?? ProtoTimestamp()
         try r.merge(into: &value)
         createdAt = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -245,8 +245,8 @@ public struct AnycastPart: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = AnycastTextPart()
         if case .textPart(let earlier)? = content { value = earlier }
@@ -279,7 +279,7 @@ public struct AnycastPart: ProtoMessage {
           }
         }
         metadata[key] = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -350,10 +350,10 @@ public struct AnycastTextPart: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: text = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -387,13 +387,13 @@ public struct AnycastDataPart: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = data ?? ProtoStruct()
         try r.merge(into: &value)
         data = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -431,11 +431,11 @@ public struct AnycastUrlPart: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: url = try r.string()
       case 18: filename = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -478,11 +478,11 @@ public struct AnycastRawPart: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: data = try r.bytes()
       case 18: filename = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -529,15 +529,15 @@ public struct AnycastArtifact: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: artifactID = try r.string()
       case 18: name = try r.string()
       case 26:
         var value = AnycastPart()
         try r.merge(into: &value)
         parts.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -625,8 +625,8 @@ public struct AnycastEnvelope: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: envelopeID = try r.string()
       case 16: type = AnycastEnvelopeType(rawValue: try r.int32())
       case 26:
@@ -692,7 +692,7 @@ public struct AnycastEnvelope: ProtoMessage {
       case 250: traceState = try r.string()
       case 800: sequence = try r.uint64()
       case 880: attempt = try r.uint32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -829,8 +829,8 @@ public struct AnycastSendTaskPayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: taskID = try r.string()
       case 18: contextID = try r.string()
       case 26:
@@ -838,7 +838,7 @@ public struct AnycastSendTaskPayload: ProtoMessage {
         try r.merge(into: &value)
         message = value
       case 34: targetSkillID = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -903,8 +903,8 @@ public struct AnycastTaskStatusUpdatePayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: taskID = try r.string()
       case 16: status = AnycastTaskStatus(rawValue: try r.int32())
       case 26:
@@ -913,7 +913,7 @@ public struct AnycastTaskStatusUpdatePayload: ProtoMessage {
         message = value
       case 880: authRequired = try r.bool()
       case 888: assignment = AnycastAssignment(rawValue: try r.int32())
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -975,8 +975,8 @@ public struct AnycastTaskCompletePayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: taskID = try r.string()
       case 18:
         var value = AnycastArtifact()
@@ -986,7 +986,7 @@ public struct AnycastTaskCompletePayload: ProtoMessage {
         var value = message ?? AnycastMessage()
         try r.merge(into: &value)
         message = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1038,15 +1038,15 @@ public struct AnycastTaskFailPayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: taskID = try r.string()
       case 18: errorMessage = try r.string()
       case 26:
         var value = message ?? AnycastMessage()
         try r.merge(into: &value)
         message = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1094,11 +1094,11 @@ public struct AnycastTaskCancelPayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: taskID = try r.string()
       case 880: ifUnassigned = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1137,10 +1137,10 @@ public struct AnycastGetTaskPayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: taskID = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1174,13 +1174,13 @@ public struct AnycastGetTaskResponsePayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = task ?? AnycastTask()
         try r.merge(into: &value)
         task = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1214,10 +1214,10 @@ public struct AnycastAckPayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: acknowledgedEnvelopeID = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }

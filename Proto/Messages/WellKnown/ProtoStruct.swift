@@ -17,8 +17,8 @@ public struct ProtoStruct: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var key: String = ""
         var value: ProtoValue = ProtoValue()
@@ -30,7 +30,7 @@ public struct ProtoStruct: ProtoMessage {
           }
         }
         fields[key] = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -79,8 +79,8 @@ public struct ProtoValue: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: kind = .nullValue(ProtoNullValue(rawValue: try r.int32()))
       case 17: kind = .numberValue(try r.double())
       case 26: kind = .stringValue(try r.string())
@@ -95,7 +95,7 @@ public struct ProtoValue: ProtoMessage {
         if case .listValue(let earlier)? = kind { value = earlier }
         try r.merge(into: &value)
         kind = .listValue(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -160,13 +160,13 @@ public struct ProtoListValue: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = ProtoValue()
         try r.merge(into: &value)
         values.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }

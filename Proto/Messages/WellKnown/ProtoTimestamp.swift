@@ -21,11 +21,11 @@ public struct ProtoTimestamp: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: seconds = try r.int64()
       case 16: nanos = try r.int32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }

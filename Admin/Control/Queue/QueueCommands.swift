@@ -1,0 +1,96 @@
+internal import AdminMessages
+internal import Base
+internal import Json
+internal import Settings
+
+enum QueueList: Command {
+  static let form = CommandForm(
+    "queue ls", "List the queues of skills, of all nodes of a cluster.",
+    arguments: [CommandArgument("PREFIX", required: false)], examples: ["posthouse queue ls acme/"])
+
+  static func run(_ call: Call) throws(Fault) {
+    var (rows, missing, after) = ([ViewRow](), MissingNodes(), "")
+    repeat {
+      let page: AdminListQueuesResponse = try call.link().call(
+        AdminService.listQueues, AdminListQueuesRequest(prefix: call.word(0), after: after),
+        timeout: try call.timeout())
+      missing.add(page.missing)
+      rows += page.queues.map(QueueView.row)
+      after = page.next
+    } while !after.isEmpty
+    call.renderer.show(.list(QueueView.columns, rows))
+    missing.tell(call, "queues")
+  }
+}
+
+enum QueueShow: Command {
+  static let form = CommandForm(
+    "queue show", "Show a queue: its workers, calls and dead letters.",
+    arguments: [CommandArgument("QUEUE")],
+    examples: ["posthouse queue show acme/translate"])
+
+  static func run(_ call: Call) throws(Fault) {
+    let queue: AdminQueue = try call.link().call(
+      AdminService.getQueue, AdminGetQueueRequest(name: call.word(0)), timeout: try call.timeout())
+    call.renderer.show(QueueView.record(queue))
+  }
+}
+
+enum QueueRetry: Command {
+  static let form = CommandForm(
+    "queue retry", "Hand a queue's dead letters, or one of them, to its workers again.",
+    arguments: [CommandArgument("QUEUE"), CommandArgument("CALL", required: false)])
+
+  static func run(_ call: Call) throws(Fault) { try call.changeQueue("retry", label: "Retried") }
+}
+
+enum QueuePurge: Command {
+  static let form = CommandForm(
+    "queue purge", "Delete a queue's dead letters, or one of them.",
+    arguments: [CommandArgument("QUEUE"), CommandArgument("CALL", required: false)],
+    options: [
+      CommandOption("--waiting", "Cancel the calls that wait for a worker instead."), Call.yes,
+    ])
+
+  static func run(_ call: Call) throws(Fault) {
+    let isWaiting = call.parsed.has("--waiting")
+    try call.confirm(
+      "Purging \(isWaiting ? "waiting calls" : "dead letters") of \(call.word(0))",
+      name: call.word(0))
+    try call.changeQueue(isWaiting ? "purge_waiting" : "purge_dead", label: "Purged")
+  }
+}
+
+enum QueueDelete: Command {
+  static let form = CommandForm(
+    "queue delete", "Erase a queue with its calls and keys; the next worker makes it anew.",
+    arguments: [CommandArgument("QUEUE")], options: [Call.yes])
+
+  static func run(_ call: Call) throws(Fault) {
+    let text = call.word(0)
+    guard let name = QueueName(text) else { throw QueueName.fault(text) }
+    try call.confirm("Deleting queue \(name)", name: text)
+    let _: AdminDeleteChannelResponse = try call.link().call(
+      AdminService.deleteChannel,
+      AdminDeleteChannelRequest(name: ChannelName(logOf: name).description, confirm: true),
+      timeout: try call.timeout())
+    call.renderer.show(
+      .record([Field("Deleted", text)], .object([JsonMember("queue", .string(text))]), name: text))
+  }
+}
+
+extension Call {
+  fileprivate func changeQueue(_ change: String, label: String) throws(Fault) {
+    // An empty id, as from an unset variable, must not stand for all calls.
+    if parsed.argument(1) == "" { throw Fault(.usage, "the call's id is empty") }
+    let changed: AdminChangeQueueResponse = try link().call(
+      AdminService.changeQueue, AdminChangeQueueRequest(name: word(0), change: change, id: word(1)),
+      timeout: try timeout())
+    renderer.show(
+      .record(
+        [Field("Queue", word(0)), Field(label, "\(changed.calls)")],
+        .object([
+          JsonMember("queue", .string(word(0))), JsonMember("calls", .unsigned(changed.calls)),
+        ]), name: word(0)))
+  }
+}

@@ -1,0 +1,85 @@
+internal import AdminMessages
+internal import Base
+internal import Json
+
+/// A skill's queue in tables and in JSON.
+enum QueueView {
+  static let columns: [Column] = [
+    .left("QUEUE"), .right("WORKERS"), .right("WAITING"), .right("RUNNING"), .right("OLDEST"),
+    .right("RETRIES"),
+    .right("DEAD"), .wide("SIZE", right: true), .wide("NODE"),
+  ]
+  /// Dead letters that a table names; JSON has all that the node sends.
+  private static let shownLetters = 20
+
+  private static func oldest(_ queue: AdminQueue) -> String {
+    queue.waiting == 0 ? "-" : "\(queue.oldestWaitingNs / 1_000_000_000) s"
+  }
+
+  static func row(_ queue: AdminQueue) -> ViewRow {
+    let cells = [
+      queue.name, "\(queue.workers)", "\(queue.waiting)", "\(queue.running)", oldest(queue),
+      "\(queue.retries)",
+      "\(queue.dead)", Shown.size(queue.bytes), queue.node,
+    ]
+    return ViewRow(cells: cells, json: .object(members(queue)), name: queue.name)
+  }
+
+  private static func members(_ queue: AdminQueue) -> [JsonMember] {
+    let counts: [(String, UInt64)] = [
+      ("workers", queue.workers), ("slots", queue.slots), ("waiting", queue.waiting),
+      ("running", queue.running),
+      ("finished", queue.finished), ("dead", queue.dead), ("bytes", queue.bytes),
+      ("completed", queue.completed),
+      ("failed", queue.failed), ("retries", queue.retries),
+      ("oldest_waiting_ms", UInt64(clamping: queue.oldestWaitingNs / 1_000_000)),
+    ]
+    return [JsonMember("queue", .string(queue.name)), JsonMember("node", .string(queue.node))]
+      + counts.map { JsonMember($0, .unsigned($1)) }
+  }
+
+  static func record(_ queue: AdminQueue) -> View {
+    let tenant = String(queue.name.prefix { $0 != "/" })
+    let fields = [
+      Field("Queue", queue.name), Field("Node", queue.node),
+      Field(
+        "Callers",
+        queue.callers.contains("*") ? "all tenants" : Shown.list([tenant] + queue.callers)),
+      Field("Fingerprint", queue.fingerprint),
+      Field("Workers", "\(queue.workers), for \(queue.slots) calls at a time"),
+      Field("Waiting", "\(queue.waiting)"), Field("Oldest", oldest(queue)),
+      Field("Running", "\(queue.running)"),
+      Field("Stored results", "\(queue.finished)"), Field("Dead letters", "\(queue.dead)"),
+      Field("Attempts", "at most \(queue.maxAttempts)"),
+      Field(
+        "Since loading",
+        "\(queue.completed) completed, \(queue.failed) failed, \(queue.retries) retries"),
+      Field("Size", Shown.size(queue.bytes)),
+    ]
+    var notes = queue.deadLetters.prefix(shownLetters).map {
+      Note(
+        "dead letter \($0.id) from \($0.tenant), \(Shown.time($0.createdUnixNs)): \($0.reason)",
+        .bad)
+    }
+    if queue.dead > 0 {
+      notes.append(Note("To run them again: posthouse queue retry \(queue.name)"))
+    }
+    let more = [
+      JsonMember("callers", .array(queue.callers.map { .string($0) })),
+      JsonMember("max_attempts", .unsigned(UInt64(queue.maxAttempts))),
+      JsonMember("fingerprint", .string(queue.fingerprint)),
+      JsonMember("dead_letters", .array(queue.deadLetters.map(json))),
+    ]
+    return .record(fields, .object(members(queue) + more), name: queue.name, notes: notes)
+  }
+
+  private static func json(_ letter: AdminDeadLetter) -> JsonValue {
+    .object([
+      JsonMember("id", .string(letter.id)), JsonMember("tenant", .string(letter.tenant)),
+      JsonMember("agent", .string(letter.agent)),
+      JsonMember("created", Shown.timeJson(letter.createdUnixNs)),
+      JsonMember("attempts", .unsigned(UInt64(letter.attempts))),
+      JsonMember("reason", .string(letter.reason)),
+    ])
+  }
+}

@@ -1,0 +1,46 @@
+internal import Base
+internal import Loop
+
+extension AgentSettings {
+  /// Settings from one address, that of the token API: the relay is asked for its other ports. Several addresses of one cluster
+  /// have commas between them. Channels require verified members.
+  /// - Throws: `unreachable` when no token API answers, `unauthorized`.
+  public static func locate(
+    _ url: String, apiKey: String?, identity: String, directory: String, authority: String? = nil
+  ) async throws(AgentError) -> AgentSettings {
+    var settings = try AgentSettings(
+      relay: url, api: url, apiKey: apiKey, identity: identity, directory: directory,
+      authority: authority
+    ).cleaned()
+    settings.requiresVerified = true
+    let link = try RelayLink(settings)
+    defer { link.close() }
+    let nodes = try await link.api.relays().relays
+    let found = try settings.apis.map { text throws(AgentError) in
+      Self.ports(of: try ServiceAddress(text), among: nodes)
+    }
+    // An address that no node lists is a proxy's, which must carry gRPC too.
+    settings.relays = zip(settings.apis, found).map { $1.relay ?? $0 }
+    settings.registry = found.map(\.registry).joined(separator: ",")
+    return settings
+  }
+
+  /// The host stays the one that the program named, whatever the list says: it gets the agent's credentials.
+  static func ports(of api: ServiceAddress, among nodes: [RelayList.Node]) -> (
+    relay: String?, registry: String
+  ) {
+    func port(_ listed: String?) -> UInt16? {
+      if case .tcp(_, let port)? = listed.flatMap({ Endpoint($0) }) { port } else { nil }
+    }
+    func address(_ port: UInt16, isSecure: Bool) -> String {
+      (isSecure ? "https://" : "http://") + Endpoint.tcp(host: api.host, port: port).description
+    }
+    let same = nodes.filter { port(api.isSecure ? $0.httpTls : $0.http) == api.port }
+    let node =
+      same.first { (api.isSecure ? $0.httpTls : $0.http) == api.endpoint.description } ?? same.first
+    let relay = port(api.isSecure ? node?.grpcTls : node?.grpc).map {
+      address($0, isSecure: api.isSecure)
+    }
+    return (relay, address(port((node ?? nodes.first)?.registry) ?? 50_052, isSecure: false))
+  }
+}

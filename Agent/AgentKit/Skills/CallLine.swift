@@ -1,0 +1,155 @@
+internal import Base
+
+internal import class Report.Lock
+
+/// The Swift API's hub, and who waits for the events of each handle.
+final class CallRouter: Sendable {
+  private struct State {
+    var last: Int64 = 0
+    var lines: [Int64: AsyncStream<SkillEvent>.Continuation] = [:]
+    /// The events of leases that their workers have not opened yet.
+    var leases: [Int64: AsyncStream<SkillEvent>] = [:]
+    /// Called when a lease is lost.
+    var onLoss: [Int64: @Sendable () -> Void] = [:]
+    var isClosed = false
+  }
+  private let state = Lock(State())
+  private let made = Lock<SkillHub?>(nil)
+  var hub: SkillHub { made.withLock { $0! } }
+
+  init(_ context: SkillContext) {
+    made.withLock { $0 = SkillHub(context) { [weak self] in self?.receive($1, for: $0) } }
+  }
+
+  private func receive(_ event: SkillEvent, for handle: Int64) {
+    let loss = state.withLock { state -> (@Sendable () -> Void)? in
+      if case .call(let lease, _) = event {
+        (state.leases[lease], state.lines[lease]) = Self.makeLine()
+      }
+      state.lines[handle]?.yield(event)
+      guard case .failed = event else { return nil }
+      return state.onLoss[handle]
+    }
+    loss?()
+  }
+
+  private static func makeLine() -> (
+    AsyncStream<SkillEvent>?, AsyncStream<SkillEvent>.Continuation?
+  ) {
+    let (stream, continuation) = AsyncStream.makeStream(of: SkillEvent.self)
+    return (stream, continuation)
+  }
+
+  func begin(_ command: SkillCommand) -> CallLine {
+    let (stream, continuation) = AsyncStream.makeStream(of: SkillEvent.self)
+    let handle = state.withLock { state in
+      state.last += 1
+      state.lines[state.last] = continuation
+      if state.isClosed { continuation.yield(.failed(.agentClosed)) }
+      return state.last
+    }
+    hub.send([(handle, command)])
+    return CallLine(handle, stream, self)
+  }
+
+  func open(lease: Int64) -> CallLine? {
+    state.withLock { $0.leases.removeValue(forKey: lease) }.map { CallLine(lease, $0, self) }
+  }
+
+  func watch(lease: Int64, _ onLoss: @escaping @Sendable () -> Void) {
+    state.withLock { if $0.lines[lease] != nil { $0.onLoss[lease] = onLoss } }
+  }
+
+  func forget(_ handle: Int64) {
+    state.withLock { ($0.lines[handle], $0.onLoss[handle]) = (nil, nil) }
+  }
+
+  /// After the hub has closed.
+  func close() {
+    state.withLock { state in
+      state.isClosed = true
+      for line in state.lines.values { line.yield(.failed(.agentClosed)) }
+    }
+  }
+}
+
+/// One handle of a hub: splits payloads into pieces within the window, and joins those that come. It ends the handle when it is
+/// released. SAFETY: one task at a time uses it.
+final class CallLine: @unchecked Sendable {
+  let handle: Int64
+  private let router: CallRouter
+  private var events: AsyncStream<SkillEvent>.Iterator
+  /// Events that came while a piece waited for its turn.
+  private var backlog = Fifo<SkillEvent>()
+  private var unstored = Fifo<Int>()
+  private var unstoredBytes = 0
+  private(set) var hasAll = false
+  /// `receive` has dropped a partial result: the parts before it are void too.
+  var hasRestarted = false
+
+  fileprivate init(_ handle: Int64, _ events: AsyncStream<SkillEvent>, _ router: CallRouter) {
+    (self.handle, self.events, self.router) = (handle, events.makeAsyncIterator(), router)
+  }
+
+  deinit {
+    router.forget(handle)
+    send(.end(after: .zero))
+  }
+
+  func send(_ command: SkillCommand) { router.hub.send([(handle, command)]) }
+
+  /// The next event other than `stored`. Throws `failed`, and `cancelled`.
+  func next() async throws(AgentError) -> SkillEvent {
+    while backlog.isEmpty { try await wait() }
+    return backlog.pop()!
+  }
+
+  private func wait() async throws(AgentError) {
+    switch await events.next() {
+    case nil: throw .cancelled
+    case .failed(let error): throw error
+    case .stored(let pieces): for _ in 0..<pieces { unstoredBytes -= unstored.pop() ?? 0 }
+    case let event?: backlog.append(event)
+    }
+  }
+
+  /// `payload` nil: only the end.
+  func send(_ payload: Payload?, isStreamed: Bool = false, isLast: Bool) async throws(AgentError) {
+    var rest = payload?.data[...] ?? []
+    repeat {
+      while unstoredBytes > Limits.queueCallWindow {
+        // A result, or the word that the call is stored, needs no further request.
+        if handle > 0, !backlog.isEmpty { return }
+        try await wait()
+      }
+      let data = Array(rest.prefix(Limits.queuePieceBytes))
+      rest = rest.dropFirst(data.count)
+      let form =
+        (payload?.kind.rawValue ?? 0) | (isStreamed ? Piece.streamed : 0)
+        | (rest.isEmpty ? 0 : Piece.continued)
+      unstored.append(data.count + Limits.queuePieceCost)
+      unstoredBytes += data.count + Limits.queuePieceCost
+      send(.add(Piece(form: form, data: data, isLast: isLast && rest.isEmpty)))
+    } while !rest.isEmpty
+  }
+
+  /// The next payload; nil: there are no more. Bytes beyond `splitAbove` come in several payloads.
+  func receive(splitAbove: Int, most: Int = .max) async throws(AgentError) -> Payload? {
+    var data: [UInt8] = []
+    while !hasAll {
+      let event = try await next()
+      if case .restart = event { (data, hasRestarted) = ([], true) }
+      guard case .piece(let piece) = event else { continue }
+      if piece.isLast { hasAll = true } else { send(.take) }
+      guard let kind = Payload.Kind(rawValue: piece.form & Piece.kindBits) else { continue }
+      data += piece.data
+      guard data.count <= most else {
+        throw AgentError(.runtime, "too_large", "the request has more than \(most) bytes")
+      }
+      if piece.form & Piece.continued == 0 || kind == .bytes && data.count >= splitAbove {
+        return Payload(data, kind: kind)
+      }
+    }
+    return nil
+  }
+}

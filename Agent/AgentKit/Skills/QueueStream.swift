@@ -1,0 +1,134 @@
+internal import Base
+internal import ChannelMessages
+internal import Codec
+internal import Grpc
+internal import Http
+internal import Loop
+
+/// A caller or a worker, as its stream and its hub see it. On the agent's loop.
+protocol QueueEnd: AnyObject {
+  func receiveOpened()
+  func receive(_ response: QueueResponse)
+  /// `isFinal`: the relay has refused the stream, and another try would not help.
+  func receiveClosed(_ error: AgentError, isFinal: Bool)
+  func tick()
+  /// Sends what has gathered, and reports events.
+  func flush()
+}
+
+/// Keeps one `QueueService/Attach` stream open: opens it again after a failure or a silence.
+/// SAFETY: touched on the agent's loop only.
+final class QueueStream: GrpcClientHandler, @unchecked Sendable {
+  private static let pauses: ClosedRange<Int64> = 20...1_000
+  private static let finalCodes: Set<String> = [
+    "forbidden", "bad_request", "too_large", "unimplemented", "quota_exceeded", "damaged",
+  ]
+
+  private let link: RelayLink
+  weak var end: (any QueueEnd)?
+  /// Why the last stream has ended; nil once the relay answers.
+  private(set) var lastError: AgentError?
+  private var call: GrpcClientCall?
+  private var judge: @Sendable (Bool) -> Void = { _ in }
+  private var isAnswered = false
+  private var isClosed = false
+  private var pause = QueueStream.pauses.lowerBound
+  /// Since when a request has waited without a sign of life, and for how long it may. That doubles with each silence, as the
+  /// cause may be a slow network.
+  private var silentSince: Instant?
+  private var patience = AgentLimits.silence
+  private var now: Instant { link.loop.events.now.monotonic }
+
+  init(_ link: RelayLink) { self.link = link }
+
+  func connect() {
+    if isClosed { return }
+    link.monitor.receiveAttempt()
+    Task { [self] in
+      do throws(AgentError) {
+        let metadata = try await link.credential()
+        link.loop.post { [self] in open(metadata) }
+      } catch {
+        link.loop.post { [self] in fail(error, isFinal: error.kind == .auth) }
+      }
+    }
+  }
+
+  private func open(_ metadata: [(String, String)]) {
+    if isClosed { return }
+    let selection = link.select()
+    (judge, isAnswered, silentSince) = (selection.judge, false, now)
+    call = selection.client().call(QueueService.attach.path, metadata: metadata, self)
+    end?.receiveOpened()
+  }
+
+  func send(_ requests: [QueueRequest]) {
+    for request in requests {
+      call?.send(request.framed())
+      if request.kind == .renew, silentSince == nil { silentSince = now }
+    }
+  }
+
+  func tick() {
+    guard let since = silentSince, now - since > patience, let silent = call.take() else { return }
+    patience = min(Interval(nanoseconds: 2 * patience.nanoseconds), .minutes(2))
+    judge(false)
+    silent.cancel()
+    fail(AgentError(.transport, "unavailable", "the relay does not answer"), isFinal: false)
+  }
+
+  func close() {
+    isClosed = true
+    call.take()?.cancel()
+  }
+
+  func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcClientCall) {
+    guard call === self.call, let response = try? unsafe QueueResponse(decoding: bytes) else {
+      return
+    }
+    if response.kind == .renewed, let since = silentSince, now - since < .seconds(1), isAnswered {
+      patience = AgentLimits.silence
+    }
+    silentSince = nil
+    if !exchange(&isAnswered, with: true) {
+      (lastError, pause) = (nil, Self.pauses.lowerBound)
+      judge(true)
+      link.monitor.receiveConnected(to: link.address)
+    }
+    end?.receive(response)
+  }
+
+  func receiveStatus(_ status: GrpcStatus, _ message: String, on call: GrpcClientCall) {
+    guard call === self.call else { return }
+    self.call = nil
+    let code = call.trailers["posthouse-code"]
+    var error = CallFeed.error(status, message, code)
+    if status == .unimplemented {
+      error = AgentError(
+        .runtime, "unimplemented", "\(link.address) has no queues: \(message)",
+        remedy: "check the address, or upgrade the relay")
+    } else if error.kind == .transport, code == nil || !isAnswered {
+      judge(false)
+    }
+    // A token may have expired: only a second refusal in a row is final.
+    fail(
+      error,
+      isFinal: Self.finalCodes.contains(error.code)
+        || error.kind == .auth && lastError?.kind == .auth)
+  }
+
+  private func fail(_ error: AgentError, isFinal: Bool) {
+    if isClosed { return }
+    let isRepeated = exchange(&lastError, with: error) != nil
+    silentSince = nil
+    end?.receiveClosed(error, isFinal: isFinal)
+    if isClosed { return }
+    let wait = Duration.milliseconds(exchange(&pause, with: min(2 * pause, Self.pauses.upperBound)))
+    Task { [self, moves = link.moves] in
+      // One failure is the usual end of a stream whose queue moves.
+      if isRepeated || error.kind == .auth { _ = await link.noteFailure(error) }
+      await link.rest(wait, begunAt: moves)
+      link.loop.post { [self] in connect() }
+    }
+  }
+}

@@ -1,0 +1,126 @@
+import Base
+package import ChannelMessages
+
+/// The flow control of a client's stream to a queue: sends pieces within the window, repeats those that are not stored when the
+/// stream is opened again, and gives credit for those that come.
+package struct QueueChannel {
+  /// The pieces of one request or result that the relay has not stored, oldest first.
+  private struct Upload {
+    let head: QueueRequest
+    var pieces = Fifo<QueuePiece>()
+    /// The first so many of `pieces` are sent on this stream.
+    var sent = 0
+    var count: UInt32 = 0
+  }
+
+  /// The requests to send, in order. Empty while there is no stream.
+  package var outbox: [QueueRequest] = []
+  package private(set) var isOpen = false
+  private var uploads: [UInt64: Upload] = [:]
+  /// A tag for each piece that is not sent, in the order of sending. May name uploads that have ended.
+  private var line = Fifo<UInt64>()
+  private var unstoredBytes = 0
+  private var owedBytes = 0
+
+  /// `tags`: all uploads, in the order in which they are repeated.
+  mutating func open(with request: QueueRequest, tags: [UInt64]) {
+    (isOpen, outbox, line, unstoredBytes, owedBytes) = (true, [request], Fifo(), 0, 0)
+    for tag in tags {
+      uploads[tag]?.sent = 0
+      for _ in 0..<(uploads[tag]?.pieces.count ?? 0) { line.append(tag) }
+    }
+  }
+
+  mutating func close() { (isOpen, outbox) = (false, []) }
+
+  mutating func send(_ request: QueueRequest) { if isOpen { outbox.append(request) } }
+
+  // MARK: pieces that leave
+
+  /// `head`: the request that each piece is sent in.
+  mutating func beginUpload(_ head: QueueRequest) { uploads[head.tag] = Upload(head: head) }
+
+  mutating func add(_ data: [UInt8], isLast: Bool, to tag: UInt64) {
+    guard let index = uploads[tag]?.count else { return }
+    uploads[tag]!.count += 1
+    uploads[tag]!.pieces.append(QueuePiece(index: index, data: data, last: isLast))
+    line.append(tag)
+  }
+
+  /// Sends the pieces that the window allows. `finish` completes each request.
+  mutating func flush(_ finish: (inout QueueRequest) -> Void = { _ in }) {
+    while isOpen, unstoredBytes < Limits.queueStreamWindow, let tag = line.pop() {
+      guard let sent = uploads[tag]?.sent, sent < uploads[tag]!.pieces.count else { continue }
+      var request = uploads[tag]!.head
+      request.piece = uploads[tag]!.pieces[sent]
+      uploads[tag]!.sent += 1
+      unstoredBytes += request.piece!.cost
+      finish(&request)
+      outbox.append(request)
+    }
+  }
+
+  /// Forgets the pieces before `count`. Returns how many there were, and whether the last piece was among them.
+  mutating func receiveStored(_ count: UInt32, of tag: UInt64) -> (pieces: Int, isLast: Bool) {
+    var stored = (pieces: 0, isLast: false)
+    while let piece = uploads[tag]?.pieces.first, piece.index < count {
+      uploads[tag]!.pieces.pop()
+      if uploads[tag]!.sent > 0 {
+        uploads[tag]!.sent -= 1
+        unstoredBytes -= piece.cost
+      }
+      stored = (stored.pieces + 1, piece.last)
+    }
+    return stored
+  }
+
+  mutating func endUpload(_ tag: UInt64) {
+    _ = receiveStored(.max, of: tag)
+    uploads[tag] = nil
+  }
+
+  // MARK: pieces that come
+
+  mutating func noteReceived(_ piece: QueuePiece) {
+    owedBytes += piece.cost
+    guard owedBytes >= Limits.queueStreamWindow / 4 else { return }
+    send(QueueRequest(kind: .credit, bytes: UInt64(exchange(&owedBytes, with: 0))))
+  }
+}
+
+/// A client's place in the pieces that it reads of one call.
+struct Download {
+  private(set) var next: UInt32 = 0
+  /// The costs of the pieces that the program has not taken, and their sum.
+  private var untaken = Fifo<Int>()
+  private var untakenBytes = 0
+  private var owedBytes = 0
+
+  var hasUntaken: Bool { !untaken.isEmpty }
+
+  mutating func receive(_ piece: QueuePiece) {
+    next = piece.index + 1
+    untaken.append(piece.cost)
+    untakenBytes += piece.cost
+  }
+
+  mutating func restart() { next = 0 }
+
+  /// The program has taken a piece. Returns the credit to give, once that is worth a request.
+  mutating func take() -> UInt64? {
+    let cost = untaken.pop() ?? 0
+    untakenBytes -= cost
+    owedBytes += cost
+    return owedBytes >= Limits.queueCallWindow / 4 ? UInt64(exchange(&owedBytes, with: 0)) : nil
+  }
+
+  /// Returns the credit for a new stream.
+  mutating func reopen() -> UInt64 {
+    owedBytes = 0
+    return UInt64(max(Limits.queueCallWindow - untakenBytes, 0))
+  }
+}
+
+extension QueuePiece {
+  var cost: Int { data.count + Limits.queuePieceCost }
+}

@@ -1,0 +1,53 @@
+// Bounds of the work queues of skills.
+extension Limits {
+  /// Bytes of a request or a result in one piece; larger ones are split. A sealed piece may be `queuePieceSlack` larger.
+  public static let queuePieceBytes = 1 << 20
+  public static let queuePieceSlack = 64 << 10
+  /// Bytes of a request, and of a result, with `queuePieceCost` for each piece; more: `too_large`.
+  public static let queueCallBytes = 1 << 30
+  public static let queuePieceCost = 256
+  /// Calls of one queue, finished ones and dead letters included, and their bytes; more: `quota_exceeded`. Another tenant may
+  /// have a quarter of either.
+  public static let queueCalls = 1_000_000
+  public static let queueBytes = 16 << 30
+  /// Queues of one tenant that a loop has in memory; more: `quota_exceeded`.
+  public static let queuesOfTenant = 1_024
+  /// Bytes of one call that are on their way to a reader, or unread there; beyond, the relay waits for credit.
+  public static let queueCallWindow = 4 << 20
+  /// Bytes on their way in either direction of one stream. A client that sends three times as much is disconnected.
+  public static let queueStreamWindow = 8 << 20
+  /// Bytes of pieces that a queue keeps in memory, for at most so many seconds; others are read from the disk when needed.
+  public static let queueCacheBytes = 8 << 20
+  public static let queueCacheSeconds: Int64 = 2
+  /// Bytes of finished calls that a queue's log may keep beyond the size of its open ones.
+  public static let queueSlackBytes = 16 << 10
+  /// Milliseconds of a lease.
+  public static let queueLeaseMilliseconds: ClosedRange<UInt64> = 1_000...600_000
+  /// Leases of one worker at a time.
+  public static let queueSlots = 4_096
+  public static let queueAttempts: ClosedRange<UInt32> = 1...100
+  /// Milliseconds before the second attempt; each further pause is twice as long, up to the upper bound.
+  public static let queueBackoffMilliseconds: ClosedRange<Int64> = 250...30_000
+  /// Seconds to a call's deadline, for which a keyed result is stored, and for which a dead letter is: 7 days at most.
+  public static let queueKeepSeconds: Int64 = 7 * 86_400
+  /// Seconds past its deadline for which a result without an idempotency key waits for its caller.
+  public static let queueGraceSeconds: Int64 = 60
+  /// Seconds to the new deadline of a dead letter that an operator retries.
+  public static let queueRetrySeconds: Int64 = 3_600
+  /// Keys of a queue; beyond, it rotates none until calls with old keys have ended.
+  public static let queueKeys = 64
+  /// Tenants that a queue names as its callers.
+  public static let queueCallers = 256
+  /// Bytes of the reason that a worker gives for a retry; the rest is cut.
+  public static let queueReasonBytes = 256
+  /// Requests of one client between two commits; more: `rate_limited`.
+  public static let queueUnansweredRequests = 200_000
+  /// Bytes of requests that wait while a queue's log is read; more: `unavailable`.
+  public static let queueLoadingBytes = 64 << 20
+  /// Seconds until a queue that has failed is loaded again without a client asking.
+  public static let queueReloadSeconds: Int64 = 5
+  /// Queues in one list for operators, and dead letters in the view of one queue.
+  public static let queueListRows = 1_000
+  /// Milliseconds between the ticks of queues: the precision of deadlines and leases.
+  public static let queueTickMilliseconds: Int64 = 100
+}

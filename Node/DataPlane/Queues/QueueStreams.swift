@@ -1,0 +1,97 @@
+import ChannelMessages
+import Engine
+import Grpc
+import NodeCore
+import PeerRpc
+import Queue
+import Tls
+
+/// The end of a client's stream that gets its queue's responses.
+protocol QueueReceiver: AnyObject {
+  /// `frame`: a `QueueResponse` with its gRPC prefix.
+  func receiveResponse(_ frame: Bytes)
+  func receiveQueueEnd(_ fault: Fault)
+}
+
+/// The streams of one loop that are attached to queues of this node, and the loop's connections to the queues of other nodes.
+package final class QueueStreams {
+  /// The shard holds it.
+  @safe private unowned(unsafe) let shard: Shard
+  private var attached: [UInt64: (receiver: any QueueReceiver, owner: Int)] = [:]
+  private var last: UInt64 = 0
+  private var peers: [NodeID: (endpoint: Endpoint, client: GrpcClient)] = [:]
+
+  init(shard: Shard) { self.shard = shard }
+
+  /// The loop of a client's stream: the top byte of its number.
+  package static func loop(of client: UInt64) -> Int { Int(client >> 56) }
+
+  /// Returns the client's number. The receiver hears nothing before this returns.
+  func attach(
+    _ receiver: any QueueReceiver, to name: QueueName, as client: QueueClient, _ open: QueueRequest
+  ) -> UInt64 {
+    last += 1
+    let id = UInt64(shard.index) << 56 | last
+    let owner = shard.owner(of: shard.channel(ChannelName(logOf: name)).id)
+    attached[id] = (receiver, owner)
+    send(.attach(id, name, client, open), to: owner)
+    return id
+  }
+
+  /// Throws `bad_request`.
+  func pass(_ bytes: UnsafeRawBufferPointer, from id: UInt64) throws(Fault) {
+    if let owner = attached[id]?.owner {
+      send(.request(id, try unsafe Self.request(bytes)), to: owner)
+    }
+  }
+
+  func detach(_ id: UInt64) {
+    if let owner = attached.removeValue(forKey: id)?.owner { send(.detach(id), to: owner) }
+  }
+
+  package func send(_ mail: QueueMail, to loop: Int) {
+    if loop == shard.index { receive(mail) } else { shard.post(.queue(mail), to: loop) }
+  }
+
+  func receive(_ mail: QueueMail) {
+    switch mail {
+    case .response(let id, let frame): attached[id]?.receiver.receiveResponse(frame)
+    case .end(let id, let fault): attached.removeValue(forKey: id)?.receiver.receiveQueueEnd(fault)
+    case .attach, .request, .detach: shard.queues.receive(mail)
+    }
+  }
+
+  /// Throws `bad_request`.
+  static func request(_ bytes: UnsafeRawBufferPointer) throws(Fault) -> QueueRequest {
+    guard let request = try? unsafe QueueRequest(decoding: bytes) else {
+      throw Fault(.badRequest, "not a QueueRequest")
+    }
+    return request
+  }
+
+  /// Reads a stream's first message. Throws `bad_request`.
+  static func opening(_ bytes: UnsafeRawBufferPointer) throws(Fault) -> (QueueName, QueueRequest) {
+    let open = try unsafe request(bytes)
+    guard open.kind == .open else { throw Fault(.badRequest, "the first request must be OPEN") }
+    guard let name = QueueName(open.queue) else { throw QueueName.fault(open.queue) }
+    return (name, open)
+  }
+
+  /// A client that gives credit and does not read is cut off beyond this many bytes.
+  static let mostQueuedBytes = 4 * Limits.queueStreamWindow
+
+  /// This loop's connection to another node; nil: its address is not known.
+  func client(of node: NodeID) -> GrpcClient? {
+    guard let links = shard.far?.links, let endpoint = links.endpoints.value[node] else {
+      return nil
+    }
+    if let known = peers[node], known.endpoint == endpoint { return known.client }
+    let client = GrpcClient(
+      loop: shard.loop, endpoint: endpoint,
+      tls: { [tls = links.tls] _ in tls.makeClientWire(expecting: node) },
+      settings: .betweenNodes)
+    client.closesWhenIdleFor = .minutes(1)
+    peers.updateValue((endpoint, client), forKey: node)?.client.drain()
+    return client
+  }
+}

@@ -1,0 +1,48 @@
+package import ChannelMessages
+package import Engine
+package import NodeCore
+package import Queue
+
+/// The queues whose logs are channels of one shard. On that shard's loop.
+package protocol ShardQueues: AnyObject, Sendable {
+  func receive(_ mail: QueueMail)
+  /// An event of the shard's engine for a session that `isOfQueue`.
+  func receive(_ event: SessionEvent<ChannelRef>, of session: SessionID)
+  /// Called before the engine's turn ends. `hasWork` afterwards: the next turn must come at once.
+  func endTurn()
+  var hasWork: Bool { get }
+  /// Loads a queue that the store has.
+  func load(_ name: QueueName)
+  func dropAll(_ fault: Fault, where isMeant: (ChannelID) -> Bool)
+
+  var views: [QueueView] { get }
+  /// The events of all queues since the node started.
+  var totals: QueueFacts.Totals { get }
+  func inspect(_ name: QueueName) throws(Fault) -> (view: QueueView, deadLetters: [QueueCall])
+  /// `done` gets the number of calls, once their change is durable.
+  func change(
+    _ name: QueueName, _ change: QueueEngine.Change, id: [UInt8],
+    _ done: @escaping (Result<Int, Fault>) -> Void) throws(Fault)
+}
+
+/// A queue as operators see it.
+package typealias QueueView = (name: QueueName, facts: QueueFacts, config: QueueConfig)
+
+/// Mail between the loop of a client's stream and the loop of its queue. The number names the client.
+package enum QueueMail: Sendable {
+  case attach(UInt64, QueueName, QueueClient, QueueRequest)
+  case request(UInt64, QueueRequest)
+  case detach(UInt64)
+  case response(UInt64, Bytes)
+  case end(UInt64, Fault)
+}
+
+extension SessionID {
+  /// Queues have their sessions at a shard's engine under this loop, from index 1 on.
+  package static var queueLoop: Int { SlimHub.session.loop }
+  @inline(__always) var isOfQueue: Bool { loop == Self.queueLoop && index > 0 }
+}
+
+extension Fault {
+  package static let queueMoves = Fault(.unavailable, "the queue is on its way to another node")
+}

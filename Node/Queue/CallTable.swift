@@ -1,0 +1,117 @@
+import Base
+import ChannelMessages
+
+/// The durable state of a queue: what its log's entries add up to. New entries and those that are read at a start take the same
+/// way in.
+struct CallTable {
+  struct Usage {
+    var calls = 0
+    var bytes = 0
+  }
+
+  var log = QueueLog()
+  private(set) var config = QueueConfig()
+  private var configSerial: Int?
+  private(set) var calls: [[UInt8]: Call] = [:]
+  /// The leased calls, by worker and lease. No table is empty.
+  private(set) var leases: [UInt64: [UInt64: Call]] = [:]
+  private(set) var deadLetters: Set<Call> = []
+  /// The calls whose request is stored, by key; and all calls by their caller's tenant. No entry is zero.
+  private(set) var keyUses: [UInt64: Int] = [:]
+  private(set) var usage: [String: Usage] = [:]
+  private var counts: [QueueCallState: Int] = [:]
+  private var lastNumber = 0
+
+  func count(_ state: QueueCallState) -> Int { counts[state] ?? 0 }
+
+  /// Returns the call that the entry is about.
+  @discardableResult
+  mutating func apply(_ entry: QueueEntry, bytes: Int, at now: Instant) -> Call? {
+    let serial = log.append(bytes: bytes)
+    if let next = entry.config {
+      log.release(exchange(&configSerial, with: serial))
+      log.retain(serial, for: nil)
+      config = next
+    }
+    guard let row = entry.call else { return nil }
+    let call = calls[row.id] ?? makeCall(row.id)
+    index(call, -1)
+    let isNew = row.submission != call.row.submission
+    if isNew || !row.state.keepsInput { drop(.input, of: call) }
+    if isNew || !row.state.keepsOutput || row.lease != call.row.lease { drop(.output, of: call) }
+    log.release(call.serial.take())
+    call.row = row
+    if row.state == .gone {
+      calls[row.id] = nil
+      return call
+    }
+    call.serial = serial
+    log.retain(serial, for: call)
+    if let piece = entry.input { add(piece, to: .input, of: call, serial, at: now) }
+    if let piece = entry.output { add(piece, to: .output, of: call, serial, at: now) }
+    index(call, 1)
+    return call
+  }
+
+  /// Whether the call has every piece that its newest entry counts.
+  func isWhole(_ call: Call) -> Bool {
+    let inputs = call.row.state.keepsInput ? call.row.inputs : 0
+    let outputs = call.row.state.keepsOutput ? call.row.outputs : 0
+    return call.input.count == inputs && call.output.count == outputs
+      && !(call.input + call.output).contains(nil)
+  }
+
+  private mutating func makeCall(_ id: [UInt8]) -> Call {
+    lastNumber += 1
+    let call = Call(number: lastNumber)
+    calls[id] = call
+    return call
+  }
+
+  private mutating func add(
+    _ piece: QueuePiece, to side: Call.Side, of call: Call, _ serial: Int, at now: Instant
+  ) {
+    let at = Int(piece.index)
+    while call[side].count <= at { call[side].append(nil) }
+    if let moved = exchange(&call[side][at], with: serial) {
+      log.release(moved, isPiece: true)
+    } else if side == .input {
+      call.inputBytes += piece.cost
+    } else {
+      call.outputBytes += piece.cost
+    }
+    log.retain(serial, for: call, piece: (side, at))
+    log.cache(piece.data, of: serial, at: now)
+  }
+
+  private mutating func drop(_ side: Call.Side, of call: Call) {
+    for serial in exchange(&call[side], with: []) { log.release(serial, isPiece: true) }
+    if side == .input { call.inputBytes = 0 } else { call.outputBytes = 0 }
+  }
+
+  /// Adds a call to the indexes and counts, or with -1 takes it out.
+  private mutating func index(_ call: Call, _ sign: Int) {
+    let row = call.row
+    if row.state == .gone { return }
+    counts[row.state, default: 0] += sign
+    var share = usage[row.tenant] ?? Usage()
+    share.calls += sign
+    share.bytes += sign * (call.inputBytes + call.outputBytes)
+    usage[row.tenant] = share.calls == 0 ? nil : share
+    if row.state.keepsInput {
+      let uses = (keyUses[row.keyID] ?? 0) + sign
+      keyUses[row.keyID] = uses == 0 ? nil : uses
+    }
+    if row.state == .leased {
+      leases[row.worker, default: [:]][row.lease] = sign > 0 ? call : nil
+      if leases[row.worker]!.isEmpty { leases[row.worker] = nil }
+    } else if row.state == .dead {
+      if sign > 0 { deadLetters.insert(call) } else { deadLetters.remove(call) }
+    }
+  }
+}
+
+extension QueuePiece {
+  /// The bytes that the piece counts in limits and windows.
+  var cost: Int { data.count + Limits.queuePieceCost }
+}

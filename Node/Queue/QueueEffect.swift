@@ -1,0 +1,66 @@
+public import Base
+public import ChannelMessages
+
+/// An order of a `QueueEngine` to its host.
+public enum QueueEffect: Sendable {
+  /// Append an entry to the log. Each is answered by `receiveCommit`, in order. After a failure the engine is discarded.
+  case append([UInt8])
+  case send(QueueResponse, to: UInt64)
+  /// End a client's stream. The engine has forgotten the client.
+  case close(UInt64, Fault)
+  /// Read the log from this sequence on, about a piece's worth; then `receiveRead`.
+  case read(from: UInt64)
+  /// The entries before this sequence may be deleted.
+  case trim(before: UInt64)
+  /// An operator's change of so many calls is durable.
+  case changed(token: UInt64, count: Int)
+}
+
+/// A client, as the node of its stream has authenticated it.
+public struct QueueClient: Sendable, Equatable {
+  public var tenant: String
+  /// The name that its key is bound to; empty: none.
+  public var agent: String
+
+  public init(tenant: String, agent: String = "") { (self.tenant, self.agent) = (tenant, agent) }
+}
+
+/// Bugs that a simulator plants.
+public enum QueueFault: String, CaseIterable, Sendable {
+  case answerBeforeCommit = "answer-before-commit"
+  case renewalNotLogged = "renewal-not-logged"
+  case leasesForgotten = "leases-forgotten"
+  case leaseEndsWithStream = "lease-ends-with-stream"
+  case trimsLiveEntries = "trims-live-entries"
+  case leaseNeverExpires = "lease-never-expires"
+}
+
+/// The figures of a queue.
+public struct QueueFacts: Sendable, Equatable {
+  /// Events since the queue was loaded.
+  public struct Totals: Sendable, Equatable {
+    public var submitted = 0
+    public var completed = 0
+    public var failed = 0
+    public var retries = 0
+    public init() {}
+
+    public static func += (sum: inout Self, more: Self) {
+      sum.submitted += more.submitted
+      sum.completed += more.completed
+      sum.failed += more.failed
+      sum.retries += more.retries
+    }
+  }
+
+  public var workers = 0
+  public var slots = 0
+  public var waiting = 0
+  public var running = 0
+  /// Results and failures that are stored for their callers.
+  public var finished = 0
+  public var dead = 0
+  public var bytes = 0
+  public var oldestWaitingMilliseconds: Int64 = 0
+  public var totals = Totals()
+}

@@ -1,0 +1,172 @@
+import Base
+import ChannelMessages
+
+// Callers submit, follow and cancel calls; a call ends with a result or a failure.
+extension QueueEngine {
+  func mayCall(_ tenant: String) -> Bool {
+    tenant == name.tenant || table.config.callers.contains { $0 == "*" || $0 == tenant }
+  }
+
+  mutating func receive(
+    _ request: QueueRequest, from id: UInt64, _ caller: QueueClient, at now: Now
+  ) throws(Fault) {
+    // This may be a former owner, which cannot say that a call is lost.
+    guard exists || request.kind != .submit && request.kind != .follow else {
+      throw Fault(.unavailable, "the node has no queue \(name)")
+    }
+    let known = table.calls[request.id]
+    // Another caller's call is like one that does not exist.
+    let own = known?.row.tenant == caller.tenant && known?.row.agent == caller.agent ? known : nil
+    switch request.kind {
+    case .renew:
+      emit(
+        .send(
+          QueueResponse(kind: .renewed, stamp: request.stamp, workers: UInt32(workers.count)),
+          to: id))
+    case .submit:
+      guard request.id.count == 16, request.tag != 0, let piece = request.piece else {
+        throw Fault(.badRequest, "SUBMIT requires an id of 16 bytes, a tag and a piece")
+      }
+      do throws(Fault) {
+        if known !== own { throw Fault(.conflict, "another caller has a call with this id") }
+        try submit(request, piece, to: own, from: id, caller, at: now)
+      } catch {
+        sendEnded(request.tag, error.code.rawValue, error.detail, to: id, frees: piece.cost)
+      }
+    case .follow:
+      guard let own else {
+        return sendEnded(request.tag, "not_found", "the queue does not have the call", to: id)
+      }
+      watch(
+        own,
+        Call.Cursor(
+          client: id, tag: request.tag, side: .output, lease: request.lease,
+          next: Int(request.next), credit: request.credit))
+    case .read: if let own { addCredit(request, to: own, of: id) }
+    case .finish, .cancel, .leave:
+      guard let own else { return }
+      unfollow(own) { $0.client == id && $0.tag == request.tag }
+      // A tag of 0 cancels a keyed call whoever has submitted it.
+      if request.kind == .cancel, own.row.state.isOpen,
+        request.tag == 0 || request.tag == own.row.submission
+      {
+        fail(own, "cancelled", "the caller has cancelled the call", at: now)
+      }
+      let isOver = own.row.state == .done || own.row.state == .failed
+      if request.kind != .leave, isOver, !own.row.keyed, own.cursors.isEmpty {
+        remove(own, at: now)
+      }
+    default:
+      throw Fault(.badRequest, "a caller cannot send requests of kind \(request.kind.rawValue)")
+    }
+  }
+
+  private mutating func submit(
+    _ request: QueueRequest, _ piece: QueuePiece, to known: Call?, from id: UInt64,
+    _ caller: QueueClient, at now: Now
+  ) throws(Fault) {
+    let call: Call
+    if let known, known.row.submission == request.tag {
+      call = known
+      if known.row.state == .uploading, piece.index >= known.row.inputs {
+        do throws(Fault) { try add(piece, to: known.row, bytes: known.inputBytes, at: now) } catch {
+          fail(known, error.code.rawValue, error.detail, at: now)
+        }
+      }
+    } else if let known, [.waiting, .leased, .done].contains(known.row.state) {
+      // The idempotency key names an earlier submission. One that has failed, or is incomplete, is replaced instead.
+      call = known
+    } else {
+      guard piece.index == 0 else { throw Fault(.notFound, "the queue does not have the call") }
+      try admit(request, of: caller)
+      if let known, known.row.state == .uploading {
+        fail(
+          known, "conflict", "another call with the idempotency key has replaced this one", at: now)
+      }
+      let timeout = Int64(min(request.milliseconds, UInt64(Limits.queueKeepSeconds) * 1_000))
+      let row = QueueCall(
+        id: request.id, tenant: caller.tenant, agent: caller.agent, submission: request.tag,
+        keyID: request.keyID,
+        keyed: request.keyed, createdUnixMs: now.unixMilliseconds,
+        untilUnixMs: now.unixMilliseconds + timeout)
+      call = try add(piece, to: row, bytes: 0, at: now)
+      totals.submitted += 1
+    }
+    sendStored(call.row.state == .uploading ? call.row.inputs : .max, of: request, to: id)
+    watch(call, Call.Cursor(client: id, tag: request.tag, side: .output))
+  }
+
+  private func admit(_ request: QueueRequest, of caller: QueueClient) throws(Fault) {
+    guard table.config.keys.contains(where: { $0.id == request.keyID }) else {
+      throw Fault(.conflict, "the key that the call is sealed to has been replaced: call again")
+    }
+    if isFull {
+      throw Fault(.quotaExceeded, "tenant \(name.tenant) has reached its limit of stored bytes")
+    }
+    let share = caller.tenant == name.tenant ? 0 : table.usage[caller.tenant]?.calls ?? 0
+    guard table.calls.count < Limits.queueCalls, share < Limits.queueCalls / 4 else {
+      throw Fault(.quotaExceeded, "queue \(name) is full: it has \(table.calls.count) calls")
+    }
+  }
+
+  /// Checks that a call with so many bytes on the piece's side may grow by it.
+  func admit(_ piece: QueuePiece, bytes: Int, of tenant: String) throws(Fault) {
+    guard bytes + piece.cost <= Limits.queueCallBytes else {
+      throw Fault(
+        .tooLarge, "a request, and a result, have at most \(Limits.queueCallBytes >> 20) MiB")
+    }
+    let share = tenant == name.tenant ? 0 : table.usage[tenant]?.bytes ?? 0
+    guard table.log.usedBytes < Limits.queueBytes, share < Limits.queueBytes / 4 else {
+      throw Fault(.quotaExceeded, "queue \(name) is full: it has \(table.log.usedBytes >> 20) MiB")
+    }
+  }
+
+  @discardableResult
+  private mutating func add(_ piece: QueuePiece, to row: QueueCall, bytes: Int, at now: Now)
+    throws(Fault) -> Call
+  {
+    guard piece.index == row.inputs else {
+      throw Fault(.notFound, "the queue has lost a part of the request")
+    }
+    try admit(piece, bytes: bytes, of: row.tenant)
+    var row = row
+    (row.inputs, row.state) = (row.inputs + 1, piece.last ? .waiting : .uploading)
+    return write(row, input: piece, at: now)
+  }
+
+  /// Has a caller follow a call, or tells it how the call has failed.
+  private mutating func watch(_ call: Call, _ cursor: Call.Cursor) {
+    if call.row.state.isOpen || call.row.state == .done { return follow(call, cursor) }
+    sendEnded(cursor.tag, call.row.code, call.row.reason, to: cursor.client)
+  }
+
+  // MARK: outcomes
+
+  /// The end of the retention of a call's outcome.
+  func retention(of row: QueueCall, at now: Now) -> Int64 {
+    row.keyed
+      ? now.unixMilliseconds + Int64(table.config.keepSeconds) * 1_000
+      : max(row.untilUnixMs, now.unixMilliseconds) + Limits.queueGraceSeconds * 1_000
+  }
+
+  /// Ends a call without a result. A dead letter keeps its request.
+  mutating func fail(
+    _ call: Call, _ code: String, _ reason: String, isDead: Bool = false, at now: Now
+  ) {
+    var row = call.row
+    (row.state, row.code, row.reason) = (isDead ? .dead : .failed, code, reason)
+    row.untilUnixMs =
+      isDead ? now.unixMilliseconds + Limits.queueKeepSeconds * 1_000 : retention(of: row, at: now)
+    let before = call.row
+    write(row, at: now)
+    totals.failed += 1
+    if before.state == .leased { revoke(before, of: call, code, reason) }
+    for cursor in call.cursors { sendEnded(cursor.tag, code, reason, to: cursor.client) }
+    unfollow(call) { _ in true }
+  }
+
+  mutating func remove(_ call: Call, at now: Now) {
+    assert(call.cursors.isEmpty, "a call is removed while it is being read")
+    write(QueueCall(id: call.row.id), at: now)
+  }
+}

@@ -1,0 +1,174 @@
+public import Base
+public import ChannelMessages
+
+// Streams of callers and workers, and the pieces that are sent to them.
+extension QueueEngine {
+  /// Takes a stream with its first request. `id` is never used again.
+  public mutating func attach(
+    _ id: UInt64, _ identity: QueueClient, _ open: QueueRequest, at now: Now
+  ) {
+    clients[id] = Client(identity: identity)
+    guard open.worker == 0 ? mayCall(identity.tenant) : identity.tenant == name.tenant else {
+      return close(id, Self.refusal(name, of: identity.tenant, isWorker: open.worker != 0))
+    }
+    // The client may know of changes at a newer owner: it gets no answer before a commit proves that there is none.
+    if exists { write(QueueEntry(), at: now) }
+    if open.worker != 0 { attachWorker(id, open, at: now) }
+    sendConfig(to: id)
+  }
+
+  /// The same whether or not the queue exists.
+  public static func refusal(_ name: QueueName, of tenant: String, isWorker: Bool) -> Fault {
+    Fault(
+      .forbidden,
+      isWorker
+        ? "only agents of \(name.tenant) may serve \(name)"
+        : "no skill \(name) is open to tenant \(tenant)")
+  }
+
+  /// Forgets a stream that has ended. A worker's leases last: it may come back.
+  public mutating func detach(_ id: UInt64, at now: Now) {
+    guard let worker = forget(id)?.worker, fault == .leaseEndsWithStream else { return }
+    for call in leases(of: worker.id) { retry(call, "the worker's stream has ended", at: now) }
+  }
+
+  mutating func close(_ id: UInt64, _ fault: Fault) {
+    if forget(id) != nil { emit(.close(id, fault)) }
+  }
+
+  private mutating func forget(_ id: UInt64) -> Client? {
+    guard let client = clients.removeValue(forKey: id) else { return nil }
+    for call in client.calls { call.cursors.removeAll { $0.client == id } }
+    if client.worker != nil { workers.removeAll { $0 == id } }
+    return client
+  }
+
+  public mutating func receive(_ request: QueueRequest, from id: UInt64, at now: Now) {
+    guard let (identity, worker) = clients[id].map({ ($0.identity, $0.worker) }) else { return }
+    do throws(Fault) {
+      try count(from: id)
+      if let piece = request.piece { try admit(piece, from: id) }
+      switch (request.kind, worker) {
+      case (.credit, _):
+        clients[id]!.credit = min(clients[id]!.credit + request.credit, Limits.queueStreamWindow)
+        for call in exchange(&clients[id]!.starved, with: []).sorted() { markDirty(call) }
+      case (_, let worker?): try receive(request, from: id, worker, at: now)
+      case (_, nil): try receive(request, from: id, identity, at: now)
+      }
+    } catch {
+      close(id, error)
+    }
+  }
+
+  /// Bounds the answers that pile up while nothing is committed.
+  private mutating func count(from id: UInt64) throws(Fault) {
+    let (serial, before) = (table.log.committed, clients[id]!.asked)
+    let isStalled = before.serial == serial && serial < table.log.next
+    clients[id]!.asked = (serial, isStalled ? before.count + 1 : 0)
+    if before.count > Limits.queueUnansweredRequests {
+      throw Fault(.rateLimited, "the client does not wait for answers")
+    }
+  }
+
+  private mutating func admit(_ piece: QueuePiece, from id: UInt64) throws(Fault) {
+    guard piece.data.count <= Limits.queuePieceBytes + Limits.queuePieceSlack else {
+      throw Fault(
+        .tooLarge, "a piece has at most \(Limits.queuePieceBytes + Limits.queuePieceSlack) bytes")
+    }
+    clients[id]!.uncommitted += piece.cost
+    guard clients[id]!.uncommitted <= 3 * Limits.queueStreamWindow else {
+      throw Fault(.rateLimited, "the client does not wait for its pieces to be stored")
+    }
+  }
+
+  // MARK: answers
+
+  /// Answers a request with a piece.
+  mutating func sendStored(_ count: UInt32, of request: QueueRequest, to id: UInt64) {
+    emit(
+      .send(QueueResponse(kind: .stored, tag: request.tag, count: count), to: id),
+      frees: request.piece?.cost ?? 0)
+  }
+
+  mutating func sendEnded(
+    _ tag: UInt64, _ code: String, _ reason: String, to id: UInt64, frees: Int = 0
+  ) {
+    emit(
+      .send(QueueResponse(kind: .ended, tag: tag, code: code, reason: reason), to: id), frees: frees
+    )
+  }
+
+  mutating func sendConfig(to id: UInt64) {
+    guard let client = clients[id] else { return }
+    var shown = table.config
+    if client.worker == nil {
+      shown = QueueConfig(identity: shown.identity, keys: shown.keys.suffix(1))
+      for at in shown.keys.indices { shown.keys[at].wrapped = [] }
+    }
+    emit(.send(QueueResponse(kind: .config, config: shown, workers: UInt32(workers.count)), to: id))
+  }
+
+  // MARK: cursors
+
+  /// Gives a client a cursor, unless it has that one.
+  mutating func follow(_ call: Call, _ cursor: Call.Cursor) {
+    if call.cursors.contains(where: { $0.client == cursor.client && $0.tag == cursor.tag }) {
+      return
+    }
+    if call.cursors.count >= Limits.queueCallers {
+      return sendEnded(
+        cursor.tag, "rate_limited", "too many callers wait for this call", to: cursor.client)
+    }
+    call.cursors.append(cursor)
+    clients[cursor.client]?.calls.insert(call)
+    markDirty(call)
+  }
+
+  mutating func unfollow(_ call: Call, where isGone: (Call.Cursor) -> Bool) {
+    let gone = call.cursors.filter(isGone)
+    call.cursors.removeAll(where: isGone)
+    for cursor in gone where !call.cursors.contains(where: { $0.client == cursor.client }) {
+      clients[cursor.client]?.calls.remove(call)
+      clients[cursor.client]?.starved.remove(call)
+    }
+  }
+
+  mutating func addCredit(_ request: QueueRequest, to call: Call, of id: UInt64) {
+    guard let at = call.cursors.firstIndex(where: { $0.client == id && $0.tag == request.tag })
+    else { return }
+    call.cursors[at].credit = min(call.cursors[at].credit + request.credit, Limits.queueCallWindow)
+    markDirty(call)
+  }
+
+  /// Sends each cursor what it lacks, as far as its credit goes.
+  mutating func pump(_ call: Call) {
+    for at in call.cursors.indices {
+      var cursor = call.cursors[at]
+      defer { call.cursors[at] = cursor }
+      if cursor.side == .output, cursor.lease != call.row.lease {
+        (cursor.lease, cursor.next) = (call.row.lease, 0)
+      }
+      while cursor.next < call[cursor.side].count, cursor.credit > 0 {
+        guard clients[cursor.client]!.credit > 0 else {
+          clients[cursor.client]!.starved.insert(call)
+          break
+        }
+        guard let piece = piece(cursor.next, cursor.side, of: call) else {
+          awaitingRead.append(call)
+          break
+        }
+        cursor.next += 1
+        cursor.credit -= piece.cost
+        clients[cursor.client]!.credit -= piece.cost
+        emit(
+          .send(
+            QueueResponse(kind: .data, tag: cursor.tag, piece: piece, lease: call.row.lease),
+            to: cursor.client))
+      }
+    }
+  }
+}
+
+extension QueueRequest {
+  var credit: Int { Int(min(bytes, UInt64(Limits.queueStreamWindow) * 2)) }
+}

@@ -1,0 +1,51 @@
+public import Base
+public import ChannelMessages
+
+extension QueueEngine {
+  public enum Change: Sendable {
+    /// Dead letters wait again, with all their attempts.
+    case retry
+    /// Dead letters are deleted.
+    case purgeDead
+    /// Calls that no worker has fail.
+    case purgeWaiting
+  }
+
+  /// Changes all the calls that it applies to, or the one with `id`. Answered by `changed`.
+  public mutating func change(_ change: Change, id: [UInt8], token: UInt64, at now: Now) {
+    let among =
+      !id.isEmpty
+      ? table.calls[id].map { [$0] } ?? []
+      : change == .purgeWaiting ? table.calls.values.sorted() : table.deadLetters.sorted()
+    let calls = among.filter { $0.row.state == (change == .purgeWaiting ? .waiting : .dead) }
+    for call in calls {
+      switch change {
+      case .purgeDead: remove(call, at: now)
+      case .purgeWaiting: fail(call, "cancelled", "an operator has purged the call", at: now)
+      case .retry:
+        var row = call.row
+        (row.state, row.attempts, row.code, row.reason) = (.waiting, 0, "", "")
+        row.untilUnixMs = now.unixMilliseconds + Limits.queueRetrySeconds * 1_000
+        write(row, at: now)
+      }
+    }
+    emit(.changed(token: token, count: calls.count))
+  }
+
+  public mutating func facts(at now: Now) -> QueueFacts {
+    QueueFacts(
+      workers: workers.count, slots: workers.reduce(0) { $0 + (clients[$1]?.worker?.slots ?? 0) },
+      waiting: table.count(.waiting) + table.count(.uploading), running: table.count(.leased),
+      finished: table.count(.done) + table.count(.failed), dead: table.count(.dead),
+      bytes: table.log.bytes,
+      oldestWaitingMilliseconds: schedule.first().map {
+        max(now.unixMilliseconds - $0.row.createdUnixMs, 0)
+      } ?? 0,
+      totals: totals)
+  }
+
+  /// The oldest dead letters.
+  public func deadLetters(atMost count: Int) -> [QueueCall] {
+    table.deadLetters.sorted().prefix(count).map(\.row)
+  }
+}

@@ -1,0 +1,269 @@
+public import Base
+public import ChannelMessages
+import Codec
+
+/// The work queue of one skill: decides which worker gets a call, for how long, and what its caller is told.
+///
+/// Its state is a log. A change takes effect in memory at once, and every later output waits until that entry is committed. So
+/// nobody hears of a change that a crash could undo, and an owner without a quorum says nothing.
+///
+/// The host replays the log, calls `begin`, gives inputs, calls `advance` after each batch of them, and carries out `effects`.
+public struct QueueEngine {
+  struct Client {
+    let identity: QueueClient
+    /// Bytes that may be sent to it.
+    var credit = Limits.queueStreamWindow
+    /// Bytes of its pieces that are not committed.
+    var uncommitted = 0
+    /// Its requests since the log was committed up to `serial`.
+    var asked = (serial: 0, count: 0)
+    /// The calls in which it has a cursor, and those that wait for its credit.
+    var calls: Set<Call> = []
+    var starved: Set<Call> = []
+    var worker: Worker?
+  }
+
+  struct Worker {
+    let id: UInt64
+    let leaseMilliseconds: UInt32
+    var slots = 0
+    /// The newest time of its clock.
+    var stamp: UInt64 = 0
+  }
+
+  /// An output that waits until the entries before `serial` are committed.
+  private struct Held {
+    let serial: Int
+    let effect: QueueEffect
+    let frees: Int
+  }
+
+  public let name: QueueName
+  public var effects: [QueueEffect] = []
+  /// The tenant has reached its limit of stored bytes: open calls go on, new ones are refused.
+  public var isFull = false
+  let fault: QueueFault?
+  var table = CallTable()
+  var schedule: CallSchedule
+  var clients: [UInt64: Client] = [:]
+  /// The clients that take leases, and the place of the next one's turn.
+  var workers: [UInt64] = []
+  var turn = 0
+  var lastLease: UInt64
+  var totals = QueueFacts.Totals()
+  /// The calls whose cursors may move, and those that wait for the read under way.
+  private var dirty = Fifo<Call>()
+  var awaitingRead: [Call] = []
+  /// The entry that is being read.
+  private var reading: Int?
+  private var held = Fifo<Held>()
+  private var compactAt = Instant.zero
+  private var isCompacting = false
+
+  /// `firstLease`: random, so that no lease has the number of an earlier one.
+  public init(_ name: QueueName, firstLease: UInt64, at now: Now, fault: QueueFault? = nil) {
+    (self.name, lastLease, self.fault) = (name, firstLease >> 1, fault)
+    schedule = CallSchedule(at: now.monotonic)
+  }
+
+  public var config: QueueConfig { table.config }
+  /// Whether a worker has ever configured the queue. Nothing is written before.
+  public var exists: Bool { !table.config.identity.isEmpty }
+  /// Whether the queue can leave memory without anybody noticing.
+  public var isIdle: Bool {
+    clients.isEmpty && table.calls.isEmpty && table.log.committed == table.log.next
+  }
+
+  // MARK: the log
+
+  /// Takes the next entry of the stored log. Throws `damaged`.
+  public mutating func replay(_ bytes: [UInt8], sequence: UInt64, at now: Now) throws(Fault) {
+    table.apply(try entry(bytes, sequence), bytes: bytes.count, at: now.monotonic)
+    table.log.commit(at: sequence)
+    table.log.evict(at: now.monotonic)
+  }
+
+  private func entry(_ bytes: [UInt8], _ sequence: UInt64) throws(Fault) -> QueueEntry {
+    guard let entry = try? QueueEntry(decoding: bytes),
+      (entry.input ?? entry.output)?.index ?? 0 < Limits.queueCallBytes / Limits.queuePieceCost
+    else { throw Fault(.damaged, "entry \(sequence) in the log of queue \(name) cannot be read") }
+    return entry
+  }
+
+  /// Ends the replay. Each lease lasts in full from here on, as the last owner may have renewed it a moment ago.
+  public mutating func begin(at now: Now) {
+    let calls = table.calls.values.sorted {
+      ($0.row.createdUnixMs, $0.number) < ($1.row.createdUnixMs, $1.number)
+    }
+    for call in calls {
+      guard table.isWhole(call) else {
+        fail(call, "damaged", "a part of the call is missing from the queue's log", at: now)
+        continue
+      }
+      if call.row.state == .leased {
+        call.holdsUntil =
+          now.monotonic + .milliseconds(fault == .leasesForgotten ? 0 : Int64(call.row.leaseMs))
+      }
+      reschedule(call, at: now)
+    }
+  }
+
+  public mutating func receiveCommit(sequence: UInt64) {
+    table.log.commit(at: sequence)
+    while let first = held.first, first.serial <= table.log.committed {
+      held.pop()
+      if case .send(_, let client) = first.effect { clients[client]?.uncommitted -= first.frees }
+      effects.append(first.effect)
+    }
+  }
+
+  /// Answers `read`. Throws `damaged` when the entry that was asked for is missing.
+  public mutating func receiveRead(_ entries: [(sequence: UInt64, bytes: [UInt8])], at now: Now)
+    throws(Fault)
+  {
+    for (sequence, bytes) in entries {
+      guard let serial = table.log.serial(at: sequence), table.log[serial].piece != nil else {
+        continue
+      }
+      let entry = try entry(bytes, sequence)
+      table.log.cache((entry.input ?? entry.output)?.data ?? [], of: serial, at: now.monotonic)
+    }
+    if let asked = reading.take(), asked >= table.log.first, table.log[asked].piece != nil,
+      table.log[asked].data == nil
+    {
+      throw Fault(
+        .damaged, "entry \(table.log[asked].sequence) is missing from the log of queue \(name)")
+    }
+    for call in exchange(&awaitingRead, with: []) { markDirty(call) }
+  }
+
+  /// Appends an entry, and applies it.
+  @discardableResult
+  mutating func write(_ entry: QueueEntry, at now: Now) -> Call? {
+    let bytes = entry.encoded()
+    effects.append(.append(bytes))
+    return table.apply(entry, bytes: bytes.count, at: now.monotonic)
+  }
+
+  /// Changes a call. `holding`: the time for which its lease, or its backoff, lasts.
+  @discardableResult
+  mutating func write(
+    _ row: QueueCall, input: QueuePiece? = nil, output: QueuePiece? = nil, holding: Instant? = nil,
+    at now: Now
+  ) -> Call {
+    let call = write(QueueEntry(call: row, input: input, output: output), at: now)!
+    call.holdsUntil = holding
+    reschedule(call, at: now)
+    markDirty(call)
+    return call
+  }
+
+  /// Gives an effect to the host once all entries so far are committed. `frees`: uncommitted bytes of the receiver.
+  mutating func emit(_ effect: QueueEffect, frees: Int = 0) {
+    if table.log.committed < table.log.next, fault != .answerBeforeCommit {
+      return held.append(Held(serial: table.log.next, effect: effect, frees: frees))
+    }
+    if case .send(_, let client) = effect { clients[client]?.uncommitted -= frees }
+    effects.append(effect)
+  }
+
+  /// Returns a piece, or has it read and returns nil.
+  mutating func piece(_ index: Int, _ side: Call.Side, of call: Call) -> QueuePiece? {
+    guard let serial = call[side][index] else {
+      preconditionFailure("piece \(index) of a call is missing")
+    }
+    guard let data = table.log[serial].data else {
+      if reading == nil {
+        reading = serial
+        effects.append(.read(from: table.log[serial].sequence))
+      }
+      return nil
+    }
+    let isComplete = side == .input ? call.row.state != .uploading : call.row.state == .done
+    return QueuePiece(
+      index: UInt32(index), data: data, last: isComplete && index == call[side].count - 1)
+  }
+
+  // MARK: time
+
+  /// Sets the call's timer, and its place in the line.
+  mutating func reschedule(_ call: Call, at now: Now) {
+    let left = min(
+      max(call.row.untilUnixMs &- now.unixMilliseconds, 0), Limits.queueKeepSeconds * 1_000)
+    let end = min(now.monotonic + .milliseconds(left), call.holdsUntil ?? .distantFuture)
+    schedule.setTimer(of: call, to: call.row.state == .gone ? nil : end)
+    schedule.enqueue(call, waiting: table.count(.waiting))
+  }
+
+  /// Called every `Limits.queueTickMilliseconds`.
+  public mutating func receiveTick(at now: Now) {
+    for call in schedule.takeDue(at: now.monotonic) { expire(call, at: now) }
+    guard now.monotonic >= compactAt else { return }
+    (compactAt, isCompacting) = (now.monotonic + .seconds(1), true)
+    dropUnusedKeys(at: now)
+  }
+
+  private mutating func expire(_ call: Call, at now: Now) {
+    let (state, isHeld) = (call.row.state, call.holdsUntil.map { $0 > now.monotonic } ?? true)
+    if call.row.untilUnixMs <= now.unixMilliseconds {
+      if state.isOpen {
+        let reason =
+          state == .leased
+          ? "the worker has not finished"
+          : state == .waiting ? "no worker has taken the call" : "the request is incomplete"
+        return fail(call, "deadline_exceeded", reason, at: now)
+      }
+      if call.cursors.isEmpty { return remove(call, at: now) }
+      // A caller is still reading.
+      return schedule.setTimer(of: call, to: now.monotonic + .seconds(Limits.queueGraceSeconds))
+    }
+    if !isHeld, state == .leased, fault != .leaseNeverExpires {
+      return retry(call, "the worker's lease has expired", at: now)
+    }
+    if !isHeld { call.holdsUntil = nil }
+    reschedule(call, at: now)
+  }
+
+  // MARK: outputs
+
+  /// Leases calls to workers, sends pieces to those who have credit, and frees space.
+  public mutating func advance(at now: Now) {
+    dispatch(at: now)
+    while let call = dirty.pop() {
+      call.isDirty = false
+      pump(call)
+    }
+    if isCompacting { compact(at: now) }
+    table.log.evict(at: now.monotonic)
+  }
+
+  mutating func markDirty(_ call: Call) {
+    if !call.cursors.isEmpty, !exchange(&call.isDirty, with: true) { dirty.append(call) }
+  }
+
+  /// Trims the log. While most of it is unused, the oldest entries in use are written again, so that they hold nothing back.
+  private mutating func compact(at now: Now) {
+    var (end, moved) = (table.log.dropUnused(), 0)
+    while table.log.bytes > 2 * table.log.usedBytes + Limits.queueSlackBytes,
+      table.log.first < table.log.committed,
+      moved < Limits.queueCallWindow
+    {
+      let oldest = table.log[table.log.first]
+      var entry = QueueEntry(
+        config: oldest.call == nil ? table.config : nil, call: oldest.call?.row)
+      if let (side, index) = oldest.piece, let call = oldest.call {
+        guard let piece = piece(index, side, of: call) else { break }
+        if side == .input { entry.input = piece } else { entry.output = piece }
+      }
+      write(entry, at: now)
+      moved += oldest.bytes
+      end = table.log.dropUnused() ?? end
+    }
+    isCompacting = reading != nil
+    if let end { emit(.trim(before: fault == .trimsLiveEntries ? end + 2 : end)) }
+  }
+}
+
+extension Now {
+  var unixMilliseconds: Int64 { wall.nanoseconds / 1_000_000 }
+}

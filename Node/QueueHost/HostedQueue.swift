@@ -1,0 +1,216 @@
+import BaseCrypto
+import ChannelMessages
+import DataPlane
+import Engine
+import Grpc
+import NodeCore
+import Queue
+
+/// Runs one `QueueEngine` on its log, a channel of this shard. Any failure discards both: the clients attach again, and a new
+/// engine reads the log.
+final class HostedQueue: @unchecked Sendable {
+  private enum Phase {
+    /// The channel is being loaded, or has writes of an earlier engine under way.
+    case waiting(until: Instant)
+    case reading
+    case serving
+    case dropped
+  }
+  private typealias Entries = [(sequence: UInt64, bytes: [UInt8])]
+
+  /// The shard outlives its queues.
+  @safe private unowned(unsafe) let shard: Shard
+  private unowned let host: QueueHost
+  let channel: ChannelRef
+  /// Its session at the shard's engine. The subscription keeps the channel in memory, and tells of its end.
+  let session: SessionID
+  var engine: QueueEngine
+  var clients: Set<UInt64> = []
+  /// `QueueHost` will call `advance` at the end of the turn.
+  var isMarked = false
+  private var phase: Phase
+  /// Mail that waits for `serving`, and its bytes.
+  private var early: [QueueMail] = []
+  private var earlyBytes = 0
+  private var busyAt: Instant
+  /// Operators' changes that are not durable yet.
+  private var changes: [UInt64: (Result<Int, Fault>) -> Void] = [:]
+  private var lastChange: UInt64 = 0
+  private var now: Now { shard.loop.now }
+
+  init(
+    _ name: QueueName, _ channel: ChannelRef, session: SessionID, on shard: Shard,
+    of host: QueueHost
+  ) {
+    (self.shard, self.host, self.channel, self.session) = (shard, host, channel, session)
+    engine = QueueEngine(name, firstLease: Random.uint64(), at: shard.loop.now)
+    busyAt = shard.loop.now.monotonic
+    phase = .waiting(until: busyAt + .seconds(Int64(Limits.publishHoldSeconds)))
+  }
+
+  var isServing: Bool { if case .serving = phase { true } else { false } }
+  private var isDropped: Bool { if case .dropped = phase { true } else { false } }
+  var exists: Bool { engine.exists }
+
+  // MARK: loading
+
+  func begin() {
+    shard.engine.receiveSubscribe(
+      session, kind: .router, principal: .anyone, channel: channel, start: .live, at: now)
+    shard.runEffects()
+  }
+
+  private func readIfSettled() {
+    guard case .waiting = phase, let sequences = shard.engine.holdLog(channel.id) else { return }
+    phase = .reading
+    replay(sequences)
+  }
+
+  private func replay(_ sequences: Range<UInt64>) {
+    if sequences.isEmpty { return serve() }
+    read(from: sequences.lowerBound) { [self] entries throws(Fault) in
+      for (sequence, bytes) in entries { try engine.replay(bytes, sequence: sequence, at: now) }
+      replay(
+        min(
+          (entries.last?.sequence ?? sequences.upperBound) + 1, sequences.upperBound)..<sequences
+          .upperBound)
+    }
+  }
+
+  private func serve() {
+    phase = .serving
+    engine.begin(at: now)
+    for mail in exchange(&early, with: []) { receive(mail) }
+    host.mark(self)
+  }
+
+  private func read(from start: UInt64, _ then: @escaping @Sendable (Entries) throws(Fault) -> Void)
+  {
+    shard.node.readRepairing { [channel] (store) throws(Fault) in
+      var entries: Entries = []
+      for row in try store.records(of: channel.id, from: start, limitBytes: Limits.queuePieceBytes)
+      {
+        do throws(RecordError) {
+          try RecordReader.read(row, channel: channel.id) { sequence, message in
+            if sequence >= start {
+              entries.append(
+                (sequence, message.frame.array(RecordHeader.framePrefix..<message.frame.count)))
+            }
+          }
+        } catch {
+          throw Fault(
+            .damaged, "a record of \(channel.name) from sequence \(start) on is damaged: \(error)")
+        }
+      }
+      return entries
+    } then: { [self, loop = shard.loop] _, entries in
+      loop.post { [self] in
+        if isDropped { return }
+        do throws(Fault) { try then(entries.get()) } catch {
+          shard.node.log.error(
+            "queue's log cannot be read",
+            ["queue": .of(engine.name.description), "why": .of(error)])
+          host.drop(self, error)
+        }
+      }
+    }
+  }
+
+  // MARK: inputs
+
+  func receive(_ mail: QueueMail) {
+    guard isServing else {
+      if case .request(_, let request) = mail {
+        earlyBytes += Limits.queuePieceCost + (request.piece?.data.count ?? 0)
+      }
+      early.append(mail)
+      if earlyBytes > Limits.queueLoadingBytes {
+        host.drop(self, Fault(.unavailable, "the queue is being loaded"))
+      }
+      return
+    }
+    if !isMarked { engine.isFull = shard.engine.isFull(channel) }
+    switch mail {
+    case .attach(let id, _, let client, let open): engine.attach(id, client, open, at: now)
+    case .request(let id, let request): engine.receive(request, from: id, at: now)
+    case .detach(let id): engine.detach(id, at: now)
+    case .response, .end: preconditionFailure("a queue gets mail for a stream")
+    }
+    host.mark(self)
+  }
+
+  func receive(_ event: SessionEvent<ChannelRef>) {
+    switch event {
+    case .answer(_, _, _, .accepted(let sequence, _)):
+      engine.receiveCommit(sequence: sequence)
+      host.mark(self)
+    case .answer(_, _, _, .refused(let fault, _)), .subscribed(_, _, _, let fault?),
+      .end(let fault):
+      host.drop(self, fault)
+    case .subscribed: readIfSettled()
+    default: break
+    }
+  }
+
+  func change(
+    _ change: QueueEngine.Change, id: [UInt8], _ done: @escaping (Result<Int, Fault>) -> Void
+  ) {
+    lastChange += 1
+    changes[lastChange] = done
+    engine.change(change, id: id, token: lastChange, at: now)
+    host.mark(self)
+  }
+
+  func tick() {
+    if case .waiting(let end) = phase {
+      return now.monotonic < end ? readIfSettled() : host.drop(self, NodeEngine.noMajority)
+    }
+    guard isServing else { return }
+    engine.receiveTick(at: now)
+    host.mark(self)
+    if !engine.isIdle { return busyAt = now.monotonic }
+    let life = Int64(engine.config.idleSeconds)
+    guard !exists || life > 0 && now.monotonic - busyAt > .seconds(life) else { return }
+    host.drop(self, .queueMoves, reloads: false)
+    if exists { shard.delete(channel) { _ in } }
+  }
+
+  // MARK: effects
+
+  func advance() {
+    guard isServing else { return }
+    engine.advance(at: now)
+    for effect in exchange(&engine.effects, with: []) where isServing { run(effect) }
+  }
+
+  private func run(_ effect: QueueEffect) {
+    switch effect {
+    case .append(let bytes):
+      let entry = Publication(
+        frame: framed(bytes), hasSuffix: false, type: 0, durability: shard.durability, token: 1)
+      shard.meter(channel.tenant)
+      shard.engine.receivePublish(
+        session, kind: .router, principal: .anyone, channel: channel, entry, at: now)
+      shard.runEffects()
+    case .send(let response, let id):
+      shard.queueStreams.send(.response(id, response.framed()), to: QueueStreams.loop(of: id))
+    case .close(let id, let fault): host.end(id, fault)
+    case .read(let start):
+      read(from: start) { [self] entries throws(Fault) in
+        try engine.receiveRead(entries, at: now)
+        host.mark(self)
+      }
+    case .trim(let floor):
+      shard.engine.trimLog(channel.id, before: floor, at: now)
+      shard.runEffects()
+    case .changed(let token, let count): changes.removeValue(forKey: token)?(.success(count))
+    }
+  }
+
+  /// Called by `QueueHost.drop`.
+  func close(_ fault: Fault) {
+    phase = .dropped
+    shard.engine.receiveClose(session, at: now)
+    for token in changes.keys.sorted() { changes.removeValue(forKey: token)?(.failure(fault)) }
+  }
+}

@@ -1,0 +1,203 @@
+package import ChannelMessages
+package import DataPlane
+package import Engine
+package import NodeCore
+import Ownership
+package import Queue
+
+/// The queues whose logs are channels of one shard. A queue that exists stays in memory while its slot is this node's.
+package final class QueueHost: ShardQueues, @unchecked Sendable {
+  /// The shard holds it.
+  @safe private unowned(unsafe) let shard: Shard
+  private var queues: [QueueName: HostedQueue] = [:]
+  private var byClient: [UInt64: HostedQueue] = [:]
+  /// By the index of their sessions; place 0 is `SlimHub`'s.
+  private var bySession: [HostedQueue?] = [nil]
+  private var freePlaces: [Int] = []
+  private var generation: UInt32 = 0
+  private var ofTenant: [String: Int] = [:]
+  private var marked: [HostedQueue] = []
+  /// Queues that have failed, and when they are loaded again.
+  private var dormant: [QueueName: Instant] = [:]
+  /// The events of the engines that are gone.
+  private var pastTotals = QueueFacts.Totals()
+  private var isTicking = false
+
+  package init(shard: Shard) { self.shard = shard }
+
+  private func route(of channel: ChannelID) -> SlotRoute {
+    shard.isSealed ? .nobody : shard.far?.routes.route(of: channel.slot, for: .sessions) ?? .here
+  }
+
+  /// Nothing is written to a slot that is being handed over, outside a tenant's region, or for a tenant that is suspended or
+  /// being erased.
+  private func mayWrite(to channel: ChannelRef) -> Bool {
+    route(of: channel.id) == .here && shard.admits(channel)
+      && !shard.ended.tenants.contains(channel.tenant)
+  }
+
+  // MARK: loading and dropping
+
+  package func load(_ name: QueueName) {
+    guard queues[name] == nil else { return }
+    let channel = shard.channel(ChannelName(logOf: name))
+    if case .node = route(of: channel.id) { return }
+    guard shard.owner(of: channel.id) == shard.index else { return }
+    if mayWrite(to: channel) { make(name, channel).begin() } else { retryLater(name) }
+  }
+
+  private func make(_ name: QueueName, _ channel: ChannelRef) -> HostedQueue {
+    let place = freePlaces.popLast() ?? bySession.count
+    if place == bySession.count { bySession.append(nil) }
+    generation = (generation + 1) & 0xff_ffff
+    let session = SessionID(loop: SessionID.queueLoop, generation: generation, index: place)
+    let queue = HostedQueue(name, channel, session: session, on: shard, of: self)
+    (queues[name], bySession[place], dormant[name]) = (queue, queue, nil)
+    ofTenant[name.tenant, default: 0] += 1
+    scheduleTick()
+    return queue
+  }
+
+  func drop(_ queue: HostedQueue, _ fault: Fault, reloads: Bool = true) {
+    let name = queue.engine.name
+    guard queues[name] === queue else { return }
+    (queues[name], bySession[queue.session.index]) = (nil, nil)
+    freePlaces.append(queue.session.index)
+    ofTenant[name.tenant] = ofTenant[name.tenant].flatMap { $0 > 1 ? $0 - 1 : nil }
+    pastTotals += queue.engine.facts(at: shard.loop.now).totals
+    queue.close(fault)
+    for id in queue.clients.sorted() { end(id, fault) }
+    if reloads { retryLater(name) }
+  }
+
+  package func dropAll(_ fault: Fault, where isMeant: (ChannelID) -> Bool) {
+    for case let queue? in bySession where isMeant(queue.channel.id) { drop(queue, fault) }
+  }
+
+  private func retryLater(_ name: QueueName) {
+    if shard.isSealed { return }
+    dormant[name] = shard.loop.now.monotonic + .seconds(Limits.queueReloadSeconds)
+    scheduleTick()
+  }
+
+  // MARK: inputs
+
+  package func receive(_ mail: QueueMail) {
+    switch mail {
+    case .attach(let id, let name, let client, let open):
+      do throws(Fault) {
+        let known = try admit(client, to: name, isWorker: open.worker != 0)
+        let queue = known ?? make(name, shard.channel(ChannelName(logOf: name)))
+        byClient[id] = queue
+        queue.clients.insert(id)
+        queue.receive(mail)
+        if known == nil { shard.loop.post { if self.queues[name] === queue { queue.begin() } } }
+      } catch {
+        shard.loop.post { self.end(id, error) }
+      }
+    case .request(let id, _): byClient[id]?.receive(mail)
+    case .detach(let id):
+      byClient[id]?.clients.remove(id)
+      byClient.removeValue(forKey: id)?.receive(mail)
+    case .response, .end: preconditionFailure("a queue gets mail for a stream")
+    }
+  }
+
+  /// Returns the queue if it is in memory.
+  private func admit(_ client: QueueClient, to name: QueueName, isWorker: Bool) throws(Fault)
+    -> HostedQueue?
+  {
+    let channel = shard.channel(ChannelName(logOf: name))
+    guard route(of: channel.id) == .here, shard.owner(of: channel.id) == shard.index else {
+      throw .queueMoves
+    }
+    guard channel.archived else {
+      throw Fault(.unimplemented, "the node has no queues, as its archive is off")
+    }
+    if shard.ended.tenants.contains(channel.tenant) {
+      throw QueueEngine.refusal(name, of: client.tenant, isWorker: isWorker)
+    }
+    guard queues[name] != nil || ofTenant[name.tenant] ?? 0 < Limits.queuesOfTenant else {
+      throw Fault(.quotaExceeded, "tenant \(name.tenant) has too many queues")
+    }
+    return queues[name]
+  }
+
+  func end(_ client: UInt64, _ fault: Fault) {
+    byClient.removeValue(forKey: client)?.clients.remove(client)
+    shard.queueStreams.send(.end(client, fault), to: QueueStreams.loop(of: client))
+  }
+
+  package func receive(_ event: SessionEvent<ChannelRef>, of session: SessionID) {
+    if let queue = bySession[session.index], queue.session == session { queue.receive(event) }
+  }
+
+  // MARK: turns and ticks
+
+  package var hasWork: Bool { !marked.isEmpty }
+
+  func mark(_ queue: HostedQueue) {
+    if !exchange(&queue.isMarked, with: true) { marked.append(queue) }
+  }
+
+  package func endTurn() { if hasWork { advance() } }
+
+  private func advance() {
+    for queue in exchange(&marked, with: []) {
+      queue.isMarked = false
+      if mayWrite(to: queue.channel) { queue.advance() } else { drop(queue, .queueMoves) }
+    }
+  }
+
+  private func scheduleTick() {
+    if exchange(&isTicking, with: true) { return }
+    shard.loop.schedule(after: .milliseconds(Limits.queueTickMilliseconds)) { [self] in
+      for case let queue? in bySession {
+        if mayWrite(to: queue.channel) { queue.tick() } else { drop(queue, .queueMoves) }
+      }
+      for name in dormant.filter({ $0.value <= shard.loop.now.monotonic }).keys.sorted() {
+        dormant[name] = nil
+        load(name)
+      }
+      isTicking = false
+      if !queues.isEmpty || !dormant.isEmpty { scheduleTick() }
+    }
+  }
+
+  // MARK: operators
+
+  private func view(_ queue: HostedQueue) -> QueueView {
+    (
+      name: queue.engine.name, facts: queue.engine.facts(at: shard.loop.now),
+      config: queue.engine.config
+    )
+  }
+
+  package var views: [QueueView] { queues.values.filter { $0.isServing && $0.exists }.map(view) }
+
+  package var totals: QueueFacts.Totals {
+    queues.values.reduce(into: pastTotals) { $0 += $1.engine.facts(at: shard.loop.now).totals }
+  }
+
+  private func served(_ name: QueueName) throws(Fault) -> HostedQueue {
+    if let queue = queues[name], queue.isServing, queue.exists { return queue }
+    guard dormant[name] == nil, queues[name]?.isServing != false else {
+      throw Fault(.unavailable, "queue \(name) is being loaded: try again")
+    }
+    throw Fault(.notFound, "no queue \(name)")
+  }
+
+  package func inspect(_ name: QueueName) throws(Fault) -> (
+    view: QueueView, deadLetters: [QueueCall]
+  ) {
+    let queue = try served(name)
+    return (view(queue), queue.engine.deadLetters(atMost: Limits.queueListRows))
+  }
+
+  package func change(
+    _ name: QueueName, _ change: QueueEngine.Change, id: [UInt8],
+    _ done: @escaping (Result<Int, Fault>) -> Void
+  ) throws(Fault) {
+    try served(name).change(change, id: id, done)
+  }
+}

@@ -1,0 +1,116 @@
+import Base
+import ChannelMessages
+import Queue
+import Seeded
+
+/// The committed entries of a queue's log.
+final class SimLog {
+  private(set) var entries: [(sequence: UInt64, bytes: [UInt8])] = []
+  private var last: UInt64 = 0
+  var bytes: Int { entries.reduce(0) { $0 + $1.bytes.count } }
+
+  func append(_ bytes: [UInt8]) -> UInt64 {
+    last += 1
+    entries.append((last, bytes))
+    return last
+  }
+
+  func trim(before floor: UInt64) { entries.removeAll { $0.sequence < floor } }
+}
+
+/// A client's stream: ordered in both directions, and either end may hear of its break first.
+final class SimStream {
+  let id: UInt64
+  var requests = Fifo<QueueRequest>()
+  var responses = Fifo<QueueResponse>()
+  var isAttached = false
+  var isBroken = false
+  var stalledUntil = Instant.zero
+  var heardAt: Instant
+
+  init(id: UInt64, heardAt: Instant) { (self.id, self.heardAt) = (id, heardAt) }
+
+  /// The responses that reach the client now; nil: the client gives the stream up.
+  func takeResponses(at now: Instant, _ random: inout SimRandom) -> [QueueResponse]? {
+    if now - heardAt > .seconds(5) { isBroken = true }
+    if isBroken { return nil }
+    if now < stalledUntil || responses.isEmpty || random.oneIn(3) { return [] }
+    heardAt = now
+    return (0..<random.within(1...responses.count)).compactMap { _ in responses.pop() }
+  }
+}
+
+/// The host of one run of the engine.
+final class SimOwner {
+  var engine: QueueEngine
+  var streams: [SimStream] = []
+  private(set) var uncommitted = Fifo<[UInt8]>()
+  /// nil: it is deposed, and commits nothing.
+  private var log: SimLog?
+  private var readFrom: UInt64?
+  private var stalledUntil = Instant.zero
+
+  init(_ log: SimLog, firstLease: UInt64, at now: Now, fault: QueueFault?) throws(Fault) {
+    self.log = log
+    engine = QueueEngine(QueueWorld.name, firstLease: firstLease, at: now, fault: fault)
+    for (sequence, bytes) in log.entries { try engine.replay(bytes, sequence: sequence, at: now) }
+    engine.begin(at: now)
+  }
+
+  func depose(keeping count: Int) {
+    for bytes in uncommitted.prefix(count) { _ = log?.append(bytes) }
+    log = nil
+  }
+
+  func crash() { for stream in streams { stream.isBroken = true } }
+
+  /// Returns a violation.
+  func advance(at now: Now, ticks: Bool, isCalm: Bool, _ random: inout SimRandom) -> String? {
+    for stream in streams { receive(from: stream, at: now, &random) }
+    if !isCalm, random.oneIn(300) {
+      stalledUntil = now.monotonic + .milliseconds(Int64(random.below(1_500)))
+    }
+    if let log, now.monotonic >= stalledUntil, !random.oneIn(3) {
+      while !random.oneIn(30), let bytes = uncommitted.pop() {
+        engine.receiveCommit(sequence: log.append(bytes))
+      }
+      if let start = readFrom.take() {
+        let found = log.entries.drop { $0.sequence < start }.prefix(random.within(1...8))
+        do throws(Fault) { try engine.receiveRead(Array(found), at: now) } catch {
+          return "\(error)"
+        }
+      }
+    }
+    if ticks { engine.receiveTick(at: now) }
+    engine.advance(at: now)
+    for effect in exchange(&engine.effects, with: []) {
+      switch effect {
+      case .append(let bytes): uncommitted.append(bytes)
+      case .send(let response, let id): streams.first { $0.id == id }?.responses.append(response)
+      case .close(let id, let fault):
+        if fault.code != .unavailable { return "a stream is refused: \(fault)" }
+        streams.first { $0.id == id }?.isBroken = true
+      case .read(let start): readFrom = start
+      case .trim(let floor): log?.trim(before: floor)
+      case .changed: break
+      }
+    }
+    return nil
+  }
+
+  private func receive(from stream: SimStream, at now: Now, _ random: inout SimRandom) {
+    if stream.isBroken, random.oneIn(10) {
+      engine.detach(stream.id, at: now)
+      return streams.removeAll { $0 === stream }
+    }
+    while now.monotonic >= stream.stalledUntil, !random.oneIn(6),
+      let request = stream.requests.pop()
+    {
+      if exchange(&stream.isAttached, with: true) {
+        engine.receive(request, from: stream.id, at: now)
+      } else {
+        engine.attach(stream.id, QueueClient(tenant: "acme"), request, at: now)
+      }
+    }
+  }
+}
