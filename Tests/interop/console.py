@@ -105,6 +105,24 @@ def signing_in(report: Report, tab: Tab, token: str) -> None:
     report.check("the theme follows the system", tab.page.evaluate(background) != light)
 
 
+def queues(report: Report, a: argparse.Namespace, c: Cluster, tab: Tab, key: str) -> None:
+    os.environ.setdefault("POSTHOUSE_AGENT_LIBRARY", os.path.abspath(f"{a.bin}/libposthouse_agent.so"))
+    sys.path.insert(0, str(ROOT / "python"))
+    from posthouse import BlockingAgent
+
+    settings = {"url": f"http://{c.nodes['n1']['http']}", "api_key": key, "data_dir": f"{c.home}/agent"}
+    with BlockingAgent("worker", **settings) as worker:
+        for skill in ("review", "translate"):
+            worker.skill(skill)(lambda call: None)
+        worker.start()
+    with BlockingAgent("worker", **settings) as caller:
+        caller.submit("translate", key="one")
+    tab.open("Queues")
+    report.check("a call without a worker", tab.shows("#queues", "2 skills", "acme/translate", "none 0 1"))
+    tab.page.get_by_label("Search skills").press_sequentially("REV")
+    report.check("the search", tab.shows("#queues", "1 skill,", "acme/review"))
+
+
 def under_load(report: Report, a: argparse.Namespace, c: Cluster, tab: Tab, key: str) -> None:
     jwt = json.loads(ask(c.nodes["n1"]["http"], "/v1/tokens", key, "POST")[2])["token"]
     c.posthouse("n1", "tenant", "quota", "acme", "--messages", "20000")
@@ -131,6 +149,7 @@ def under_load(report: Report, a: argparse.Namespace, c: Cluster, tab: Tab, key:
         tab.open("Network")
         report.check("links with round trips", tab.shows("#links", "6 links", "n2 n3 up", " ms"))
         report.check("gossip has spread an agent", tab.shows("#gossip", *(f"n{n} converged – 1 0" for n in (1, 2, 3))))
+        queues(report, a, c, tab, key)
         if a.counts == "proof":
             tab.open("Traffic")
             busiest = "#channels td:last-child"
@@ -286,7 +305,7 @@ def cost(report: Report, node: Node, token: str) -> None:
 def speed(report: Report, tab: Tab) -> None:
     tab.open("Cluster")
     tab.page.reload()
-    for view in ("Network", "Traffic", "Cluster"):
+    for view in ("Network", "Traffic", "Queues", "Cluster"):
         tab.page.wait_for_timeout(5_000)
         tab.page.evaluate("(view) => (location.hash = view)", view.lower())
     tab.page.wait_for_timeout(3_000)

@@ -40,6 +40,7 @@ let package = Package(name: "{name}", {rest})
 
 # Lines that each example prints.
 EXAMPLES = {
+    "00_call_a_skill.py": ["the tourist hears: guten Morgen"],
     "01_two_agents.py": ["bob reads: ['Hello Bob']"],
     "02_restart.py": ["bob is back and reads: ['While you were away']"],
     "03_members.py": ["members: ['alice', 'bob', 'carol']", "bob reads: b'for bob'", "carol: MLS engine error"],
@@ -212,10 +213,10 @@ def test_readme(report: Report, a: argparse.Namespace, home: pathlib.Path) -> No
     script = "\n".join(["trap 'kill $(jobs -p); wait' EXIT", began, commands, told, "echo PROGRAM", key, talk])
     said = run(["bash", "-c", script], 120, env=variables, cwd=home).stdout
     before, _, after = said.partition("PROGRAM")
-    judge(report, "its three commands let two agents talk", "bob reads: ['Hello Bob']" in before, said)
+    judge(report, "its three commands let two agents talk", "hears: guten Morgen" in before, said)
     seconds = int((re.findall(r"took (\d+) ms", before) or [1 << 20])[0]) / 1000
     report.check("in under a minute", seconds < 60, f"{seconds:.1f} s")
-    judge(report, "its program does the same", "bob reads: ['Hello Bob']" in after, after)
+    judge(report, "its program does the same", "HELLO" in after, after)
 
 
 # --- Swift
@@ -315,7 +316,7 @@ def test_debian(report: Report, a: argparse.Namespace, home: pathlib.Path) -> No
     must([*inside, "/agents/bin/pip", "install", "--no-index", f"/tmp/{file.name}"])
     with Node(a.bin, keep=a.keep) as node:
         shown = [f"{k}={v}" for k, v in agent_environment(node, home).items() if k.startswith("SKYTALE")]
-        for name in ("01_two_agents.py", "02_restart.py", "03_members.py", "04_asyncio.py"):
+        for name in ("00_call_a_skill.py", "01_two_agents.py", "02_restart.py", "03_members.py", "04_asyncio.py"):
             example(report, name, [*inside, *shown, "/agents/bin/python", f"/tmp/examples/{name}"], 60)
 
 

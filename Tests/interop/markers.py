@@ -13,7 +13,7 @@ import subprocess
 import sys
 import time
 
-from kit.node import Node, Publisher, Report, SkytaleStream, arguments, mls_application
+from kit.node import ROOT, Node, Publisher, Report, SkytaleStream, arguments, mls_application
 from kit.skytale_pair import Peer
 
 PLAINTEXT = "plaintext-marker-7f3a9c51-the-eagle-has-landed"
@@ -84,6 +84,34 @@ def converse(node: Node, key: str, plain: Search, secret: Search) -> None:
     plain.add("plaintext", PLAINTEXT)
 
 
+# In a process of its own: this one has the name `posthouse` for the gRPC stubs.
+CALLS = """
+import sys, posthouse
+url, key, home, marker = sys.argv[1:]
+def answer(call):
+    yield call.input[1]
+    if call.input[0]:
+        raise posthouse.Retry(0.01) if call.input[0] == 1 else ValueError(marker)
+with posthouse.BlockingAgent("marker", url, key, data_dir=home) as agent:
+    agent.skill("echo", attempts=2)(answer)
+    agent.start()
+    ends = [code_of(agent.call, "echo", [way, marker], key=f"{marker}{way}") for way in range(3)]
+    assert ends == ["", "dead_letter", "call_failed"], ends
+    print(agent.skill_secret)
+"""
+
+
+def call(node: Node, key: str, programs: str, secret: Search) -> None:
+    """The marker as a request, a part of a result, an error, an idempotency key and a dead letter."""
+    environment = {"POSTHOUSE_AGENT_LIBRARY": os.path.abspath(f"{programs}/libposthouse_agent.so"), **os.environ,
+                   "PYTHONPATH": f"{ROOT}/python:{ROOT}/Tests/interop"}
+    done = subprocess.run([sys.executable, "-c", CALLS, f"http://{node.http}", key, f"{node.home}/agent", PLAINTEXT],
+                          env=environment, capture_output=True, text=True, timeout=60, check=False)
+    if done.returncode:
+        raise RuntimeError(f"the calls have failed: {done.stderr[-800:]}")
+    secret.add("skill secret", done.stdout.strip())
+
+
 def misuse(node: Node, key: str, token: str, secret: Search) -> list[str]:
     """Every answer the node gives to secrets in wrong places."""
     answers = []
@@ -146,12 +174,13 @@ def main() -> int:
         secret.add_token("JWT", token)
         stream = SkytaleStream(node.grpc, token)
         converse(node, key, plain, secret)
+        call(node, key, a.bin, secret)
         answers = misuse(node, key, token, secret)
         # The forms that `misuse` sent must not come back in an answer either.
         outputs = {"answers to misuse": "\n".join(answers).encode(), "metrics": node.metrics().encode()}
         for words in (["status"], ["tenant", "ls"], ["key", "ls", "acme"], ["channel", "ls"],
                       ["channel", "show", CHANNEL], ["channel", "tail", CHANNEL, "--count", "50", "--hex"],
-                      ["config", "show", "--origin"], ["channel", "verify"]):
+                      ["config", "show", "--origin"], ["channel", "verify"], ["queue", "show", "acme/echo"]):
             for form in ([], ["-o", "json"]):
                 done = node.posthouse(*words, *form, check=False)
                 outputs[f"posthouse {' '.join(words + form)}"] = (done.stdout + done.stderr).encode()

@@ -12,6 +12,7 @@ from kit.package import Case, run_cases, use_package
 
 # The beginnings of all lines that an example prints.
 OUTPUT = {
+    "00_call_a_skill.py": ["the tourist hears: guten Morgen"],
     "01_two_agents.py": ["bob reads: ['Hello Bob']"],
     "02_restart.py": [
         "bob reads: ['Are you there?']",

@@ -45,6 +45,9 @@ TESTS = [
     ("python-tools", ["python_tools.py"], (180, 180), "tools for models: errors as text, senders, restarts"),
     ("python-examples", ["python_examples.py"], (300, 300), "each example three times on the same directories"),
     ("python-bounds", ["python_bounds.py"], (480, 480), "retention, a revoked key, backlogs, 100 agents, 200 channels"),
+    ("skill-calls", ["skill_calls.py"], (240, 240), "Agent: calls, streams, keys, replicas, rights, dead letters, 200 MiB"),
+    ("skill-storm", ["skill_storm.py"], (240, 1200), "calls while workers, callers and nodes are killed: one result each"),
+    ("skill-libraries", ["skill_libraries.py"], (240, 240), "mcp, a2a-sdk and agentanycast over skills; an assistant's tools"),
     ("trust", ["trust.py"], (180, 180), "members' tenants, roles and keys; guests' grants; used keys leave the directory"),
     ("lying-relay", ["lying_relay.py"], (180, 180), "a relay that swaps key packages and Welcomes is refused, or shows"),
     ("agent-failover", ["agent_failover.py"], (180, 180), "agents with three nodes' addresses: one killed, one stopped"),
@@ -154,7 +157,8 @@ TESTS = [
 # The tests of `make test`: one for each published client and the main promises about lost data, then what shows the most in
 # the least time. They need only `ops/dev/setup test`.
 CORE = {"skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peers",
-        "python-delivery", "python-adapters", "python-input", "trust", "lying-relay",
+        "python-delivery", "python-adapters", "python-input", "trust", "lying-relay", "skill-calls", "skill-storm",
+        "skill-libraries",
         "killloop", "powercut", "fsyncgate", "bitflips", "fulldisk",
         "drain", "majority", "restored", "mls-steps", "task-storm",
         "readme", "health", "ops", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
@@ -170,7 +174,8 @@ ALONE = {"readme", "python-calls", "slow-subscriber", "join-million", "badclient
          "slim-slow", "slim-drain", "slim-kill", "p2p-hostile", "proxy_path", "move-stall", "stop-stall"}
 
 # Several nodes under load: one of these at a time.
-HEAVY = {"killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",
+HEAVY = {"skill-storm",
+         "killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",
          "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions",
          "failover", "python-bounds", "tenant-flood", "switchover", "cluster-restore"}
 

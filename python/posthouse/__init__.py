@@ -1,4 +1,6 @@
-"""Encrypted channels for AI agents. The names are those of ``skytale_sdk``: changing the import moves an agent over."""
+"""Encrypted calls and channels for AI agents: begin with ``Agent``.
+
+The ``Skytale`` names are those of ``skytale_sdk``: changing the import moves an agent over."""
 
 from ._connection import ConnectionState
 from ._members import Invitation, Member, MemberEvent, Protection, Role
@@ -6,11 +8,15 @@ from ._message import JsonMessage, TextMessage
 from ._orders import FoundAgent, Readers, Skill
 from ._outbox import Posting, Sent
 from ._version import __version__ as __version__
+from ._worker import Call, Caller, Retry
+from .agent import Agent
+from .blocking import BlockingAgent
 from .channels import SkytaleChannelManager
 from .client import Channel, Message, MessageIterator, Offer, SkytaleClient
 from .envelope import Envelope, Protocol
 from .errors import (
     AuthError,
+    CallError,
     ChannelError,
     MlsError,
     QuotaExceededError,
@@ -20,7 +26,12 @@ from .errors import (
 )
 
 __all__ = [
+    "Agent",
     "AuthError",
+    "BlockingAgent",
+    "Call",
+    "CallError",
+    "Caller",
     "Channel",
     "ChannelError",
     "ConnectionState",
@@ -39,6 +50,7 @@ __all__ = [
     "Protocol",
     "QuotaExceededError",
     "Readers",
+    "Retry",
     "Role",
     "Sent",
     "Skill",

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from .errors import SkytaleError, make_error
 
-VERSION = 4
+VERSION = 5
 # Seconds of one wait in the library: for the main thread, which runs signal handlers between turns, and for others.
 SHORT_TURN = 0.05
 LONG_TURN = 0.5
@@ -61,6 +61,10 @@ def _open() -> None:
     made.posthouse_take_with_members.argtypes = [ctypes.c_int64, ctypes.c_int32]
     made.posthouse_read.restype = None
     made.posthouse_read.argtypes = [ctypes.c_int64, ctypes.c_int32]
+    made.posthouse_port_send.restype = ctypes.c_int32
+    made.posthouse_port_send.argtypes = [ctypes.c_int32, ctypes.c_char_p, ctypes.c_size_t]
+    made.posthouse_port_take.restype = ctypes.c_size_t
+    made.posthouse_port_take.argtypes = [ctypes.c_int32, ctypes.c_void_p]
     _library = made
 
 
@@ -207,3 +211,17 @@ def take(channel: int, most: int, tickets: list[int]) -> None:
 def acknowledger(channel: int) -> Callable[[int], None]:
     """A function that acknowledges so many of the oldest messages that were taken. No signal handler runs before it."""
     return functools.partial(_library.posthouse_read, channel)
+
+
+def send_frames(port: int, frames: bytes) -> None:
+    _library.posthouse_port_send(port, frames, len(frames))
+
+
+def take_frames(port: int) -> bytes:
+    """The events that wait at a port."""
+    out = ctypes.c_void_p()
+    count = _library.posthouse_port_take(port, ctypes.addressof(out))
+    try:
+        return ctypes.string_at(out, count) if count else b""
+    finally:
+        _library.posthouse_free(out)

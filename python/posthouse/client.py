@@ -322,7 +322,7 @@ class SkytaleClient:
     ``key_update_interval``: seconds after which it updates its keys in a channel by itself; None: never.
     ``registration``: "tenant" makes its entry in the registry its tenant's, and "private" also hides it from others;
     both find the tenant's private entries, and send a token to the registry, whose port has no TLS.
-    ``fingerprint`` identifies this agent's key to others."""
+    ``skill_secret``: as for ``Agent``. ``fingerprint`` identifies this agent's key to others."""
 
     def __init__(
         self,
@@ -342,6 +342,7 @@ class SkytaleClient:
         requires_verified: bool = False,
         key_update_interval: float | None = KEY_UPDATE_SECONDS,
         registration: str = "open",
+        skill_secret: str | None = None,
     ) -> None:
         if mock:
             raise SkytaleError(
@@ -372,6 +373,8 @@ class SkytaleClient:
             fields["authority"] = certificates
         if contact:
             fields["contact"] = contact
+        if skill_secret is not None:
+            fields["skill_secret"] = skill_secret
         if nearest is not None:
             fields["nearest"] = bool(nearest)
         call = Call(_library.begin("agent", fields))
@@ -379,6 +382,7 @@ class SkytaleClient:
         answer = call.answer()
         self.peer_id = str(answer.fields["peer_id"])
         self.fingerprint = str(answer.fields["fingerprint"])
+        self.requires_verified = bool(requires_verified)
         self.orders = AgentOrders(Connection(int(answer.fields["agent"]), **addresses))
         self._table = _ChannelTable(self.orders, os.path.realpath(answer.fields["directory"]), self.peer_id)
         self._offers = OfferFeed(self.orders)

@@ -40,6 +40,10 @@ class MlsError(SkytaleError):
     """A message or a change of a group cannot be encrypted, decrypted or accepted."""
 
 
+class CallError(SkytaleError):
+    """A call of a skill has ended without a result: its handler has raised, say, or all its attempts were lost."""
+
+
 _KINDS: dict[str, type[SkytaleError]] = {
     "auth error": AuthError,
     "transport error": TransportError,
@@ -54,6 +58,10 @@ _CODES: dict[str, type[SkytaleError]] = {
     "channel_closed": ChannelError,
     "channel_taken": ChannelError,
     "messages_lost": ChannelError,
+    "call_failed": CallError,
+    "call_lost": CallError,
+    "dead_letter": CallError,
+    "stream_diverged": CallError,
 }
 
 

@@ -133,6 +133,10 @@ class Relay:
             "registry": self.registry,
         }
 
+    def settings(self, name: str) -> dict[str, Any]:
+        """The same for ``Agent`` and ``BlockingAgent``."""
+        return {"name": name, "url": self.api_url, "api_key": self.api_key, "data_dir": self.agent(name)["data_dir"]}
+
     def manager(self, name: str) -> dict[str, Any]:
         """The same for ``SkytaleChannelManager``."""
         return self.agent(name)

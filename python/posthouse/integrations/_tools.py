@@ -29,7 +29,7 @@ MESSAGE_BYTES = 64 << 10
 FAILURES = (SkytaleError, ValueError, TypeError)
 
 
-def _one_line(text: str) -> str:
+def one_line(text: str) -> str:
     """Escapes line breaks of any kind, and characters that do not show."""
     if text.isprintable():
         return text
@@ -37,7 +37,7 @@ def _one_line(text: str) -> str:
 
 
 def _quoted(text: str) -> str:
-    return _one_line(json.dumps(text, ensure_ascii=False))
+    return one_line(json.dumps(text, ensure_ascii=False))
 
 
 def _line(channel: str, message: Message) -> str:
@@ -53,7 +53,7 @@ def explain(error: Exception) -> str:
         "timeout": " The call may still take effect.",
         "messages_lost": " Call the tool again for the messages behind them.",
     }
-    return _one_line(f"Error{f' ({code})' if code else ''}: {error}.{advice.get(code, '')}")
+    return one_line(f"Error{f' ({code})' if code else ''}: {error}.{advice.get(code, '')}")
 
 
 @contextlib.contextmanager
@@ -75,21 +75,23 @@ class ChannelTools:
 
     def receive(self, channel: str, timeout: float = 5.0) -> str:
         seconds = min(_input.seconds(timeout), LONGEST_RECEIVE)
-        return self._show(channel, self.manager._take(channel, seconds, MESSAGES, MESSAGE_BYTES))
+        return self.show(channel, self.manager._take(channel, seconds, MESSAGES, MESSAGE_BYTES))
 
     async def receive_async(self, channel: str, timeout: float = 5.0) -> str:
-        seconds = min(_input.seconds(timeout), LONGEST_RECEIVE)
+        return self.show(channel, await self.take_async(channel, min(_input.seconds(timeout), LONGEST_RECEIVE)))
+
+    async def take_async(self, channel: str, seconds: float) -> list[Message]:
         own = self.manager._channel(channel)
         messages = await own._inbox.take_async(seconds, MESSAGES, MESSAGE_BYTES)
         if not messages:
             self.manager._check_channel(own)
-        return self._show(channel, messages)
+        return messages
 
-    def _show(self, channel: str, messages: list[Message]) -> str:
+    def show(self, channel: str, messages: list[Message]) -> str:
         if not messages:
             now = self.manager.connection_state()
             problem = f" (the relay {now.address} is {now.state}: {now.error})"
-            return _one_line(f"No new messages on {channel}{problem if now.error and now.state != 'connected' else ''}")
+            return one_line(f"No new messages on {channel}{problem if now.error and now.state != 'connected' else ''}")
         lines = [_line(channel, message) for message in messages]
         if len(messages) == MESSAGES or sum(map(len, messages)) >= MESSAGE_BYTES:
             lines.append("More messages may wait: look again.")

@@ -14,10 +14,12 @@ from typing import Any
 from .. import _input
 from .._message import as_json
 from .._orders import FoundAgent, Skill
+from .._skills import run_blocking
 from ..channels import SkytaleChannelManager
 from ..client import Offer
 from ..envelope import Envelope, Protocol
 from ..errors import AuthError, ChannelError, SkytaleError
+from ._task_queues import TaskQueues, as_parts
 
 logger = logging.getLogger(__name__)
 
@@ -34,8 +36,7 @@ FAREWELL = 5.0
 
 
 def _parts(message: dict[str, Any]) -> Parts:
-    parts = message.get("parts")
-    return [part for part in parts if isinstance(part, dict)] if isinstance(parts, list) else []
+    return as_parts(message.get("parts"))
 
 
 def _nobody(reason: str) -> ChannelError:
@@ -102,7 +103,10 @@ class SkytaleA2AAdapter:
     # --- tasks by skill
 
     def send_task(self, skill: str, parts: Parts, timeout: float = 60.0) -> Parts:
-        """Asks an agent with this skill, alone with it in a context of their own; returns the parts of its answer.
+        """Asks an agent with this skill; returns the parts of its answer.
+
+        The task waits in the agent's queue at the relay, and runs again when the agent dies in it. Where either side
+        has no queues, or requires verified members, the two meet in a context of their own.
 
         Raises ``ChannelError`` with the code ``not_found`` when no agent with the skill takes tasks in channels, and
         ``SkytaleError`` with the code ``task_failed`` when the one that worked on it could not."""
@@ -111,6 +115,17 @@ class SkytaleA2AAdapter:
         agents = [agent for agent in found if agent.contact and agent.peer_id != self._manager.peer_id]
         if not agents:
             raise _nobody(f"no agent with the skill {skill!r} takes tasks in channels")
+        queues = TaskQueues(self._manager._client, self._tenant)
+        queued, older = run_blocking(queues.survey(agents, end))
+        if older:
+            try:
+                return self._send_in_context(older, parts, end)
+            except ChannelError as error:
+                if error.code != "not_found" or not queued:
+                    raise
+        return run_blocking(queues.send(queued[0], agents, parts, end))
+
+    def _send_in_context(self, agents: list[FoundAgent], parts: Parts, end: float) -> Parts:
         context = uuid.uuid4().hex
         self.create_context(context, _input.remaining(end))
         try:
@@ -159,7 +174,16 @@ class SkytaleA2AAdapter:
         The manager needs a ``contact``; without one ``ChannelError`` is raised, with the code ``no_contact``. Each task
         has a thread of its own; 64 are worked on at a time. When ``work`` raises, or its answer cannot leave, the task
         fails, and the agent that asked hears the exception's text. A refused key raises ``AuthError``."""
-        self._manager.register(skills, description)
+        self._manager._check_open()
+        worker = run_blocking(TaskQueues(self._manager._client, self._tenant).serve(work, CONTEXTS))
+        try:
+            self._manager.register(skills, description)
+            self._serve_contexts(work)
+        finally:
+            if worker:
+                run_blocking(worker.stop(0))
+
+    def _serve_contexts(self, work: Callable[[Parts], Parts]) -> None:
         free = threading.Semaphore(CONTEXTS)
         while not self._manager.is_closed:
             try:

@@ -1,4 +1,4 @@
-"""An MCP server whose tools are encrypted channels.
+"""An MCP server whose tools are encrypted channels and calls of skills.
 
 SKYTALE_IDENTITY=my-agent python -m posthouse.integrations.mcp
 """
@@ -15,9 +15,10 @@ import threading
 from collections.abc import Awaitable, Callable
 from typing import ParamSpec
 
-from .. import _input
+from .. import _home, _input
 from ..channels import SkytaleChannelManager
 from ..errors import SkytaleError
+from ._call_tools import ANSWER, CALL, WAIT, CallTools
 from ._tools import CHANNELS, RECEIVE, SEND, WAIT_SECONDS, ChannelTools, explained
 
 try:
@@ -45,8 +46,18 @@ def _in_thread(call: Callable[P, str]) -> Callable[P, Awaitable[str]]:
     return run
 
 
+def _explaining(call: Callable[P, Awaitable[str]]) -> Callable[P, Awaitable[str]]:
+    @functools.wraps(call)
+    async def run(*arguments: P.args, **named: P.kwargs) -> str:
+        with explained(ToolError):
+            return await call(*arguments, **named)
+
+    return run
+
+
 def make_server(manager: SkytaleChannelManager) -> Server:
     own = ChannelTools(manager)
+    calls = CallTools(own)
     server = Server("skytale")
 
     def create(channel: str) -> str:
@@ -88,6 +99,9 @@ def make_server(manager: SkytaleChannelManager) -> Server:
         "skytale_send": (_in_thread(own.send), SEND),
         "skytale_receive": (receive, RECEIVE),
         "skytale_channels": (_in_thread(own.channels), CHANNELS),
+        "posthouse_call": (_explaining(calls.call), CALL),
+        "posthouse_wait": (_explaining(calls.wait), WAIT),
+        "posthouse_answer": (_explaining(calls.answer), ANSWER),
     }
     for name, (call, description) in tools.items():
         server.add_tool(call, name=name, description=description)
@@ -106,8 +120,17 @@ def _close_at_sigterm(manager: SkytaleChannelManager) -> None:
     signal.signal(signal.SIGTERM, lambda *_: threading.Thread(target=close, name="posthouse close").start())
 
 
+def _make_manager() -> SkytaleChannelManager:
+    """``POSTHOUSE_URL`` stands for the three addresses of Skytale's variables."""
+    name, key = _input.setting(None, "SKYTALE_IDENTITY", "mcp-agent"), _home.api_key(None)
+    if not (url := _input.setting(None, "POSTHOUSE_URL")):
+        return SkytaleChannelManager(name, api_key=key)
+    relay, registry = _home.locate(url, key).run()
+    return SkytaleChannelManager(name, relay, api_key=key, api_url=url, registry=registry)
+
+
 def main() -> None:
-    with SkytaleChannelManager(_input.setting(None, "SKYTALE_IDENTITY", "mcp-agent")) as manager:
+    with _make_manager() as manager:
         # Invitations of earlier sessions are answered only while their channels are open.
         for name in manager.list_channels():
             try:

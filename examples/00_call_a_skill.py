@@ -1,0 +1,38 @@
+"""One agent serves a skill, and another calls it. The relay queues the calls, and cannot read them.
+
+POSTHOUSE_API_KEY=sk_live_... python 00_call_a_skill.py [serve|call]   # both in one process, or each in its own"""
+
+import asyncio
+import sys
+from collections.abc import AsyncIterator
+
+import posthouse
+
+GERMAN = {"good": "guten", "morning": "Morgen"}
+
+
+async def serve() -> None:
+    async with posthouse.Agent("translator") as agent:
+
+        @agent.skill("translate")
+        async def translate(call: posthouse.Call) -> AsyncIterator[str]:
+            for word in call.input.lower().split():
+                yield GERMAN.get(word, word)
+
+        await agent.serve()
+
+
+async def call() -> None:
+    async with posthouse.Agent("tourist") as agent:
+        words = [word async for word in agent.stream("translate", "Good morning")]
+        print("the tourist hears:", *words)
+
+
+async def both() -> None:
+    async with asyncio.TaskGroup() as group:
+        worker = group.create_task(serve())
+        await call()
+        worker.cancel()
+
+
+asyncio.run({"serve": serve, "call": call, "": both}["".join(sys.argv[1:])]())

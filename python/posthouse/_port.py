@@ -1,0 +1,199 @@
+"""An agent's calls and workers in one event loop: frames to and from the library, as ``SkillPort.swift`` has them."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import struct
+from collections import deque
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+from . import _library
+from ._orders import AgentOrders
+from .errors import SkytaleError, make_error
+
+_HEAD = struct.Struct("<qIIBB?")
+# Codes of commands, and of events.
+CALL, PROBE, SERVE, ADD, TAKE, END, RETRY = range(1, 8)
+PIECE, STORED, RESTART, ACCEPTED, FAILED, QUEUE, SERVING, LEASE, STOPPED = range(1, 10)
+# A piece's form: its kind, and two flags.
+BYTES, TEXT, JSON, FAILURE = range(1, 5)
+KIND, STREAMED, CONTINUED = 0x0F, 0x40, 0x80
+
+PIECE_BYTES = 1 << 20
+# Bytes that a sender may be ahead of the relay, and what a piece counts besides its data.
+WINDOW_BYTES = 4 << 20
+PIECE_COST = 256
+
+
+class Event(NamedTuple):
+    code: int
+    form: int
+    is_last: bool
+    fields: Sequence[str]
+    data: bytes
+
+
+def closed_error() -> SkytaleError:
+    return SkytaleError("runtime error: the agent was closed here", "closed")
+
+
+class Line:
+    """One call, lease or worker. One task at a time waits on it."""
+
+    __slots__ = ("_costs", "_events", "_port", "_unstored", "_waiter", "error", "handle", "is_over", "listener")
+
+    def __init__(self, port: Port, handle: int) -> None:
+        self._port, self.handle = port, handle
+        self._events: deque[Event] = deque()
+        self._waiter: asyncio.Future[None] | None = None
+        # Of the pieces that the relay has not stored.
+        self._costs: deque[int] = deque()
+        self._unstored = 0
+        # The library has forgotten the handle.
+        self.is_over = False
+        self.error: SkytaleError | None = None
+        # Hears of each new lease, with its line, and of the line's failure, with None.
+        self.listener: Callable[[Line | None, Sequence[str]], None] | None = None
+
+    def receive(self, event: Event) -> None:
+        if event.code == STORED:
+            for _ in range(min(int(event.fields[0]), len(self._costs))):
+                self._unstored -= self._costs.popleft()
+        elif event.code == FAILED:
+            kind, code, remedy = event.fields
+            return self.fail(make_error(kind, code, event.data.decode(errors="replace"), remedy))
+        else:
+            self._events.append(event)
+            if event.code in (ACCEPTED, QUEUE, STOPPED) or (event.is_last and self.handle > 0):
+                self._forget()
+        self._wake()
+
+    def fail(self, error: SkytaleError) -> None:
+        self.error = error
+        self._forget()
+        self._wake()
+        if self.listener:
+            self.listener(None, ())
+
+    def _forget(self) -> None:
+        self.is_over = True
+        self._port.lines.pop(self.handle, None)
+
+    def _wake(self) -> None:
+        if self._waiter and not self._waiter.done():
+            self._waiter.set_result(None)
+
+    async def _wait(self) -> None:
+        if self.error:
+            raise self.error
+        self._waiter = self._port.loop.create_future()
+        await self._waiter
+
+    async def next(self) -> Event:
+        """The next event; raises the failure behind the last one."""
+        while not self._events:
+            await self._wait()
+        event = self._events.popleft()
+        if event.code == PIECE and not event.is_last:
+            self.command(TAKE)
+        return event
+
+    def command(self, code: int, *fields: object) -> None:
+        if not self.is_over:
+            self._port.send(self.handle, code, fields)
+
+    def end(self, code: int = END, milliseconds: int = 0) -> None:
+        """Gives up the call, or gives back the lease."""
+        self.command(code, milliseconds)
+        self._forget()
+
+    async def send(self, form: int, data: bytes, is_last: bool) -> None:
+        """Sends a payload in pieces; waits while the relay is a window behind. Does nothing once the line is over."""
+        for start in range(0, len(data) or 1, PIECE_BYTES):
+            while self._unstored > WINDOW_BYTES and not self.is_over:
+                await self._wait()
+            if self.is_over:
+                return
+            piece, is_end = data[start : start + PIECE_BYTES], start + PIECE_BYTES >= len(data)
+            self._costs.append(len(piece) + PIECE_COST)
+            self._unstored += len(piece) + PIECE_COST
+            self._port.send(self.handle, ADD, (), form if is_end else form | CONTINUED, piece, is_last and is_end)
+        if is_last and self.handle < 0:
+            self._forget()
+
+
+class Port:
+    """Commands of one turn of the event loop leave together. The port closes itself when its agent is closed."""
+
+    def __init__(self, number: int, descriptor: int) -> None:
+        self.loop = asyncio.get_running_loop()
+        self.lines: dict[int, Line] = {}
+        self.is_closed = False
+        self._number, self._descriptor = number, descriptor
+        self._handles = itertools.count(1)
+        self._frames: list[bytes] = []
+        self.loop.add_reader(descriptor, self._read)
+
+    @classmethod
+    async def open(cls, orders: AgentOrders) -> Port:
+        fields = await orders.order("open_port", lambda answer: answer.fields).run_async()
+        return cls(int(fields["port"]), int(fields["fd"]))
+
+    def begin(self, code: int, *fields: object) -> Line:
+        _library.check_fork()
+        if self.is_closed:
+            raise closed_error()
+        if asyncio.get_running_loop() is not self.loop:
+            raise RuntimeError("an agent is used in the event loop that has opened it; BlockingAgent is for threads")
+        line = Line(self, next(self._handles))
+        self.send(line.handle, code, fields)
+        self.lines[line.handle] = line
+        return line
+
+    def send(
+        self, handle: int, code: int, fields: Sequence[object], form: int = 0, data: bytes = b"", is_last: bool = False
+    ) -> None:
+        text = "\0".join(map(str, fields)).encode() if fields else b""
+        if fields and text.count(0) >= len(fields):
+            raise ValueError("a name or a key has a NUL character in it")
+        if not self._frames:
+            self.loop.call_soon(self.flush)
+        self._frames += (_HEAD.pack(handle, len(text), len(data), code, form, is_last), text, data)
+
+    def flush(self) -> None:
+        frames, self._frames = self._frames, []
+        if frames:
+            _library.send_frames(self._number, b"".join(frames))
+
+    def _read(self) -> None:
+        frames, at = _library.take_frames(self._number), 0
+        while at < len(frames):
+            handle, text_bytes, data_bytes, code, form, is_last = _HEAD.unpack_from(frames, at)
+            text, data = at + _HEAD.size, at + _HEAD.size + text_bytes
+            at = data + data_bytes
+            fields = frames[text:data].decode(errors="replace").split("\0") if text_bytes else ()
+            line = self.lines.get(handle)
+            if code == LEASE:
+                self._lease(line, fields)
+            elif line:
+                line.receive(Event(code, form, is_last, fields, frames[data:at]))
+            elif handle == 0:
+                self.close()
+
+    def _lease(self, worker: Line | None, fields: Sequence[str]) -> None:
+        lease = self.lines[int(fields[0])] = Line(self, int(fields[0]))
+        if worker and worker.listener:
+            worker.listener(lease, fields[1:])
+        else:
+            lease.end()
+
+    def close(self) -> None:
+        if self.is_closed:
+            return
+        self.is_closed = True
+        self.loop.remove_reader(self._descriptor)
+        _library.Call(_library.begin("close_port", {"port": self._number})).cancel()
+        for line in list(self.lines.values()):
+            line.fail(closed_error())

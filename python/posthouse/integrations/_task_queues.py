@@ -1,0 +1,123 @@
+"""``send_task`` and ``serve_tasks`` over queues. Each worker has a queue of its own, so workers share no secret."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import weakref
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from .. import _input
+from .._orders import FoundAgent
+from .._skills import Skills
+from .._worker import Call, Terms, Worker
+from ..client import SkytaleClient
+from ..errors import CallError, SkytaleError, TransportError
+
+logger = logging.getLogger("posthouse")
+
+Parts = list[dict[str, Any]]
+
+# Seconds until the relay deletes the queue of a worker that is gone.
+IDLE_SECONDS = 3_600.0
+# Seconds between two looks at whether the chosen worker is still there.
+WATCH_SECONDS = 2.0
+START_SECONDS = 10.0
+
+_opened: weakref.WeakKeyDictionary[SkytaleClient, asyncio.Task[Skills]] = weakref.WeakKeyDictionary()
+
+
+def as_parts(value: object) -> Parts:
+    return [part for part in value if isinstance(part, dict)] if isinstance(value, list) else []
+
+
+class TaskQueues:
+    """Runs in the loop of ``run_blocking``."""
+
+    def __init__(self, client: SkytaleClient, tenant: str) -> None:
+        self._client, self._tenant = client, tenant
+
+    async def _skills(self) -> Skills:
+        if self._client not in _opened:
+            _opened[self._client] = asyncio.create_task(Skills.open(self._client.orders))
+        return await asyncio.shield(_opened[self._client])
+
+    def _name(self, peer_id: str) -> str:
+        return f"{self._tenant}/tasks.{peer_id}"
+
+    async def workers(self, agent: FoundAgent, end: float) -> int | None:
+        """None: the agent takes tasks only in channels, or this one may ask it only there."""
+        # A queue's key is pinned on first use, which is less than such an agent asks for.
+        if self._client.requires_verified:
+            return None
+        try:
+            exists, count = await (await self._skills()).probe(self._name(agent.peer_id), _input.remaining(end))
+        except SkytaleError as error:
+            if isinstance(error, TransportError) or error.code == "closed":
+                raise
+            return None
+        return count if exists else None
+
+    async def survey(self, agents: Sequence[FoundAgent], end: float) -> tuple[list[FoundAgent], list[FoundAgent]]:
+        """The first agent whose queue has a worker, alone; else all that have a queue, and all that have none."""
+        away: list[FoundAgent] = []
+        older: list[FoundAgent] = []
+        for agent in agents:
+            if count := await self.workers(agent, end):
+                return [agent], []
+            (older if count is None else away).append(agent)
+        return away, older
+
+    async def send(self, agent: FoundAgent, others: Sequence[FoundAgent], parts: Parts, end: float) -> Parts:
+        """Waits for the agent, and turns to another one while that is there and this one is not."""
+        while True:
+            call = asyncio.create_task(
+                (await self._skills()).call(self._name(agent.peer_id), list(parts), _input.remaining(end))
+            )
+            try:
+                if other := await self._watch(call, agent, others, end):
+                    agent = other
+                    continue
+                return as_parts(await call)
+            except CallError as error:
+                reason = str(error).partition("has failed: ")[2].removeprefix("TaskFailed: ")
+                raise SkytaleError(f"runtime error: the task failed: {reason}", "task_failed") from None
+            finally:
+                call.cancel()
+
+    async def _watch(
+        self, call: asyncio.Task[Any], agent: FoundAgent, others: Sequence[FoundAgent], end: float
+    ) -> FoundAgent | None:
+        while len(others) > 1 and not (await asyncio.wait([call], timeout=WATCH_SECONDS))[0]:
+            if await self.workers(agent, end) == 0:
+                for other in others:
+                    if await self.workers(other, end) and not call.done() and other is not agent:
+                        return other
+        return None
+
+    async def serve(self, work: Callable[[Parts], Parts], concurrency: int) -> Worker | None:
+        """None: tasks can come only in channels."""
+        if self._client.requires_verified:
+            return None
+
+        def answer(call: Call) -> Parts:
+            try:
+                return work(as_parts(call.input))
+            except Exception as error:
+                raise TaskFailed(str(error) or type(error).__name__) from error
+
+        terms = Terms(concurrency=concurrency, idle_life=IDLE_SECONDS)
+        worker = await (await self._skills()).serve(self._name(self._client.peer_id), answer, terms)
+        try:
+            await asyncio.wait_for(worker.wait_until_serving(), START_SECONDS)
+        except TimeoutError:
+            pass
+        except SkytaleError as error:
+            logger.info("tasks come in channels only: %s", error)
+            return None
+        return worker
+
+
+class TaskFailed(Exception):
+    """Carries the text of a worker's exception without its type."""
