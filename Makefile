@@ -25,7 +25,7 @@ install: $(if $(BIN)$(SUDO_USER),,build) ## Install under PREFIX (/usr/local); t
 	@ops/package/install "$(programs)"
 uninstall: ## Remove the files of make install; keeps configuration and data
 	@ops/package/install --uninstall
-demo: ## Three nodes form a cluster; two real agents talk from node to node
+demo: ## Three nodes form a cluster; agents call a skill and talk from node to node
 	@ops/dev/demo $(if $(KEEP),--keep)
 quick: ## Lint of changed files, tests of changed targets and their dependants; takes BASE=commit
 	@ops/dev/quick $(if $(BASE),--base '$(BASE)')

@@ -29,8 +29,8 @@ public struct SlimBMessage: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = SlimBSubscribe()
         if case .subscribe(let earlier)? = messageType { value = earlier }
@@ -67,7 +67,7 @@ public struct SlimBMessage: ProtoMessage {
           }
         }
         metadata[key] = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -142,14 +142,14 @@ public struct SlimBSubscribe: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = header ?? SlimBHeader()
         try r.merge(into: &value)
         header = value
       case 16: subscriptionID = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -192,14 +192,14 @@ public struct SlimBUnsubscribe: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = header ?? SlimBHeader()
         try r.merge(into: &value)
         header = value
       case 16: subscriptionID = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -246,12 +246,12 @@ public struct SlimBSubscriptionAck: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: subscriptionID = try r.uint64()
       case 16: success = try r.bool()
       case 26: error = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -295,13 +295,13 @@ public struct SlimBLink: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = negotiation ?? SlimBLinkNegotiation()
         try r.merge(into: &value)
         negotiation = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -363,8 +363,8 @@ public struct SlimBLinkNegotiation: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: linkID = try r.string()
       case 18: slimVersion = try r.string()
       case 24: isReply = try r.bool()
@@ -373,7 +373,7 @@ public struct SlimBLinkNegotiation: ProtoMessage {
       case 50: nodeID = try r.string()
       case 58: deploymentName = try r.string()
       case 66: kemPayload = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -450,8 +450,8 @@ public struct SlimBPublish: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = header ?? SlimBHeader()
         try r.merge(into: &value)
@@ -464,7 +464,7 @@ public struct SlimBPublish: ProtoMessage {
         var value = msg ?? SlimBContent()
         try r.merge(into: &value)
         msg = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -552,8 +552,8 @@ public struct SlimBHeader: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = source ?? SlimBName()
         try r.merge(into: &value)
@@ -572,7 +572,7 @@ public struct SlimBHeader: ProtoMessage {
       case 80: error = try r.bool()
       case 90: headerMac = try r.bytes()
       case 98: e2eHeaderSig = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -665,8 +665,8 @@ public struct SlimBName: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = name ?? SlimBEncodedName()
         try r.merge(into: &value)
@@ -675,7 +675,7 @@ public struct SlimBName: ProtoMessage {
         var value = strName ?? SlimBStringName()
         try r.merge(into: &value)
         strName = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -726,8 +726,8 @@ public struct SlimBEncodedName: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: component0 = try r.uint64()
       case 16: component1 = try r.uint64()
       case 24: component2 = try r.uint64()
@@ -735,7 +735,7 @@ public struct SlimBEncodedName: ProtoMessage {
         var value = nameID ?? SlimBNameId()
         try r.merge(into: &value)
         nameID = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -788,11 +788,11 @@ public struct SlimBNameId: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: high = try r.uint64()
       case 16: low = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -839,12 +839,12 @@ public struct SlimBStringName: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: strComponent0 = try r.string()
       case 18: strComponent1 = try r.string()
       case 26: strComponent2 = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -900,13 +900,13 @@ public struct SlimBSessionHeader: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: sessionType = SlimBSessionType(rawValue: try r.int32())
       case 16: sessionMessageType = SlimBSessionMessageType(rawValue: try r.int32())
       case 24: sessionID = try r.uint32()
       case 32: messageID = try r.uint32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -962,8 +962,8 @@ public struct SlimBContent: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = SlimBApplicationPayload()
         if case .appPayload(let earlier)? = contentType { value = earlier }
@@ -974,7 +974,7 @@ public struct SlimBContent: ProtoMessage {
         if case .commandPayload(let earlier)? = contentType { value = earlier }
         try r.merge(into: &value)
         contentType = .commandPayload(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1023,11 +1023,11 @@ public struct SlimBApplicationPayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: payloadType = try r.string()
       case 18: blob = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1085,8 +1085,8 @@ public struct SlimBCommandPayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = SlimBEmpty()
         if case .discoveryRequest(let earlier)? = commandPayloadType { value = earlier }
@@ -1167,7 +1167,7 @@ public struct SlimBCommandPayload: ProtoMessage {
         if case .rejoinReply(let earlier)? = commandPayloadType { value = earlier }
         try r.merge(into: &value)
         commandPayloadType = .rejoinReply(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1275,8 +1275,8 @@ public struct SlimBEmpty: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -1312,8 +1312,8 @@ public struct SlimBJoinRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = timerSettings ?? SlimBTimerSettings()
         try r.merge(into: &value)
@@ -1330,7 +1330,7 @@ public struct SlimBJoinRequest: ProtoMessage {
         var value = mlsSettings ?? SlimBMlsSettings()
         try r.merge(into: &value)
         mlsSettings = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1383,11 +1383,11 @@ public struct SlimBTimerSettings: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: timeout = try r.uint32()
       case 16: maxRetries = try r.uint32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1427,10 +1427,10 @@ public struct SlimBMlsSettings: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: headerIntegrityPercent = try r.uint32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1468,14 +1468,14 @@ public struct SlimBJoinReply: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10: keyPackage = try r.bytes()
       case 18:
         var value = participant ?? SlimBParticipant()
         try r.merge(into: &value)
         participant = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1522,8 +1522,8 @@ public struct SlimBParticipant: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = name ?? SlimBName()
         try r.merge(into: &value)
@@ -1533,7 +1533,7 @@ public struct SlimBParticipant: ProtoMessage {
         try r.merge(into: &value)
         settings = value
       case 24: status = SlimBParticipantState(rawValue: try r.int32())
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1581,11 +1581,11 @@ public struct SlimBParticipantSettings: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: sendsData = try r.bool()
       case 16: receivesData = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1636,8 +1636,8 @@ public struct SlimBGroupUpdate: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: op = SlimBGroupUpdateOp(rawValue: try r.int32())
       case 18:
         var value = participant ?? SlimBParticipant()
@@ -1651,7 +1651,7 @@ public struct SlimBGroupUpdate: ProtoMessage {
         var value = mls ?? SlimBMlsPayload()
         try r.merge(into: &value)
         mls = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1704,11 +1704,11 @@ public struct SlimBMlsPayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: commitID = try r.uint32()
       case 18: mlsContent = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1751,8 +1751,8 @@ public struct SlimBGroupWelcome: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = SlimBParticipant()
         try r.merge(into: &value)
@@ -1761,7 +1761,7 @@ public struct SlimBGroupWelcome: ProtoMessage {
         var value = mls ?? SlimBMlsPayload()
         try r.merge(into: &value)
         mls = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1800,13 +1800,13 @@ public struct SlimBGroupClose: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = SlimBName()
         try r.merge(into: &value)
         participants.append(value)
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1844,14 +1844,14 @@ public struct SlimBGroupProposal: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = source ?? SlimBName()
         try r.merge(into: &value)
         source = value
       case 18: mlsProposal = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1890,10 +1890,10 @@ public struct SlimBHeartbeat: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: epoch = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1935,15 +1935,15 @@ public struct SlimBUpdateParticipantState: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = participant ?? SlimBName()
         try r.merge(into: &value)
         participant = value
       case 16: newState = SlimBParticipantState(rawValue: try r.int32())
       case 24: epoch = try r.uint64()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -1991,14 +1991,14 @@ public struct SlimBRejoinRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = participant ?? SlimBName()
         try r.merge(into: &value)
         participant = value
       case 18: keyPackage = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -2041,11 +2041,11 @@ public struct SlimBRejoinReply: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: commitID = try r.uint32()
       case 18: mlsContent = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }

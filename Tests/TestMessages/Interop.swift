@@ -10,8 +10,8 @@ public struct InteropEmpty: ProtoMessage {
   public init() {}
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      try r.skip(tag)
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
     }
   }
 
@@ -35,10 +35,10 @@ public struct InteropBoolValue: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: value = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -76,11 +76,11 @@ public struct InteropPayload: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: type = InteropPayloadType(rawValue: try r.int32())
       case 18: body = try r.bytes()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -123,11 +123,11 @@ public struct InteropEchoStatus: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: code = try r.int32()
       case 18: message = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -202,8 +202,8 @@ public struct InteropSimpleRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: responseType = InteropPayloadType(rawValue: try r.int32())
       case 16: responseSize = try r.int32()
       case 26:
@@ -226,7 +226,7 @@ public struct InteropSimpleRequest: ProtoMessage {
         expectCompressed = value
       case 72: fillServerID = try r.bool()
       case 80: fillGrpclbRouteType = try r.bool()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -325,8 +325,8 @@ public struct InteropSimpleResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = payload ?? InteropPayload()
         try r.merge(into: &value)
@@ -336,7 +336,7 @@ public struct InteropSimpleResponse: ProtoMessage {
       case 34: serverID = try r.string()
       case 40: grpclbRouteType = InteropGrpclbRouteType(rawValue: try r.int32())
       case 50: hostname = try r.string()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -399,8 +399,8 @@ public struct InteropStreamingInputCallRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = payload ?? InteropPayload()
         try r.merge(into: &value)
@@ -409,7 +409,7 @@ public struct InteropStreamingInputCallRequest: ProtoMessage {
         var value = expectCompressed ?? InteropBoolValue()
         try r.merge(into: &value)
         expectCompressed = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -448,10 +448,10 @@ public struct InteropStreamingInputCallResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: aggregatedPayloadSize = try r.int32()
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -493,15 +493,15 @@ public struct InteropResponseParameters: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: size = try r.int32()
       case 16: intervalUs = try r.int32()
       case 26:
         var value = compressed ?? InteropBoolValue()
         try r.merge(into: &value)
         compressed = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -557,8 +557,8 @@ public struct InteropStreamingOutputCallRequest: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 8: responseType = InteropPayloadType(rawValue: try r.int32())
       case 18:
         var value = InteropResponseParameters()
@@ -572,7 +572,7 @@ public struct InteropStreamingOutputCallRequest: ProtoMessage {
         var value = responseStatus ?? InteropEchoStatus()
         try r.merge(into: &value)
         responseStatus = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
@@ -621,13 +621,13 @@ public struct InteropStreamingOutputCallResponse: ProtoMessage {
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let tag = try r.nextTag(), tag != 0 {
-      switch tag {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
       case 10:
         var value = payload ?? InteropPayload()
         try r.merge(into: &value)
         payload = value
-      default: try r.skip(tag)
+      default: try r.skip(_tag)
       }
     }
   }
