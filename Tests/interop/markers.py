@@ -87,6 +87,7 @@ def converse(node: Node, key: str, plain: Search, secret: Search) -> None:
 # In a process of its own: this one has the name `posthouse` for the gRPC stubs.
 CALLS = """
 import sys, posthouse
+from kit.package import code_of
 url, key, home, marker = sys.argv[1:]
 def answer(call):
     yield call.input[1]
