@@ -30,7 +30,7 @@ struct SkillCallTests {
         return nil
       }
     }
-    let large = Payload(Random.bytes(6 << 20))
+    let large = Payload((0..<6 << 20).map { UInt8($0 % 251) })
     #expect(try await caller.call("work", large) == large)
     var parts: [String] = []
     let options = CallOptions(trace: TraceContext(traceparent: "00-1"))

@@ -158,7 +158,6 @@ TESTS = [
 # the least time. They need only `ops/dev/setup test`.
 CORE = {"skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peers",
         "python-delivery", "python-adapters", "python-input", "trust", "lying-relay", "skill-calls", "skill-storm",
-        "skill-libraries",
         "killloop", "powercut", "fsyncgate", "bitflips", "fulldisk",
         "drain", "majority", "restored", "mls-steps", "task-storm",
         "readme", "health", "ops", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
