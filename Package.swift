@@ -138,7 +138,7 @@ let package = Package(
 
     // Proto: the wire.
     room("Codec", "Proto/Codec", ["Base"]),
-    room("AdminMessages", "Proto/Messages/Admin", ["Codec"], cold: true),
+    room("AdminMessages", "Proto/Messages/Admin", ["Codec", "TrustMessages"], cold: true),
     room("ChannelMessages", "Proto/Messages/Channel", ["Codec"]),
     room("ClusterMessages", "Proto/Messages/Cluster", ["Codec"]),
     room("EtcdMessages", "Proto/Messages/Etcd", ["Codec"], cold: true),
@@ -148,6 +148,7 @@ let package = Package(
     room("SlimMessages", "Proto/Messages/Slim", ["Codec"], cold: true),
     room(
       "TaskMessages", "Proto/Messages/Task", ["Codec", "RegistryMessages", "WellKnownMessages"]),
+    room("TrustMessages", "Proto/Messages/Trust", ["Codec"], cold: true),
     room("WellKnownMessages", "Proto/Messages/WellKnown", ["Codec"]),
     room("Json", "Proto/Json", ["Base"]),
     program("protogen", "Proto/protogen", ["Base", "Codec"], cold: true),
@@ -186,12 +187,16 @@ let package = Package(
     room("Queue", "Node/Queue", ["Base", "Codec", "ChannelMessages"]),
     room("Slim", "Node/Slim", ["Base", "Codec"]),
     room("LinkMail", "Node/LinkMail", ["Base", "Codec", "Engine", "Link"]),
-    room("Token", "Node/Token", ["Base", "Digest", "Codec", "Json"]),
+    room(
+      "Trust", "Node/Trust", ["Base", "Digest", "BaseCrypto", "Codec", "Json", "TrustMessages"],
+      cold: true),
+    room("Token", "Node/Token", ["Base", "Digest", "Codec", "Json", "Trust"]),
     room(
       "HttpApi", "Node/HttpApi", ["Base", "Report", "Settings", "Json", "Loop", "Http", "Token"]),
     room("Checks", "Node/Checks", ["Base", "Report", "AdminMessages"], cold: true),
     room(
-      "Console", "Node/Console", ["Base", "Json", "AdminMessages", "Ring", "Checks"], cold: true,
+      "Console", "Node/Console", ["Base", "Json", "AdminMessages", "Ring", "Checks", "Trust"],
+      cold: true,
       embedding: [
         "page/index.html", "page/style.css", "page/icon.svg", "page/main.js", "page/dom.js",
         "page/views.js", "page/charts.js",
@@ -278,7 +283,7 @@ let package = Package(
       [
         "Base", "BaseCrypto", "Report", "Settings", "Codec", "AdminMessages", "ChannelMessages",
         "GrpcMessages", "SlimMessages", "Loop", "Tls", "Grpc", "Http", "Json", "Store", "Checks",
-        "Pipes",
+        "Pipes", "Trust",
       ], cold: true),
     program("posthouse", "Admin/posthouse", ["Control", "CCommit"], cold: true),
 

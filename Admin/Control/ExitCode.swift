@@ -17,7 +17,7 @@ public enum ExitCode: Int32, Sendable {
       case .usage, .badSetting, .badRequest, .badChannelName: .usage
       case .notFound, .retentionPassed: .notFound
       case .unauthorized, .forbidden, .quotaExceeded, .registryFull, .rateLimited, .tooLarge,
-        .diskFull,
+        .diskFull, .tokenRefused,
         .tenantSuspended, .keyRevoked, .revoked, .notConfirmed, .clientOutdated, .welcomesFull:
         .refused
       case .unreachable, .unavailable, .draining: .unreachable

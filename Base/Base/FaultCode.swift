@@ -17,6 +17,7 @@ public enum FaultCode: String, Sendable, CaseIterable {
   case draining = "draining"
   case tenantSuspended = "tenant_suspended"
   case keyRevoked = "key_revoked"
+  case tokenRefused = "token_refused"
   case epochTaken = "epoch_taken"
   case commitVoid = "commit_void"
   case groupInfoStale = "group_info_stale"
@@ -55,6 +56,7 @@ public enum FaultCode: String, Sendable, CaseIterable {
     case .draining: .unavailable
     case .tenantSuspended: .permissionDenied
     case .keyRevoked: .unauthenticated
+    case .tokenRefused: .failedPrecondition
     case .epochTaken: .aborted
     case .commitVoid: .aborted
     case .groupInfoStale: .failedPrecondition
@@ -94,6 +96,7 @@ public enum FaultCode: String, Sendable, CaseIterable {
     case .draining: 503
     case .tenantSuspended: 403
     case .keyRevoked: 401
+    case .tokenRefused: 422
     case .epochTaken: 409
     case .commitVoid: 409
     case .groupInfoStale: 409
@@ -133,6 +136,7 @@ public enum FaultCode: String, Sendable, CaseIterable {
     case .draining: true
     case .tenantSuspended: false
     case .keyRevoked: false
+    case .tokenRefused: false
     case .epochTaken: false
     case .commitVoid: false
     case .groupInfoStale: false
@@ -172,6 +176,7 @@ public enum FaultCode: String, Sendable, CaseIterable {
     case .draining: "The node is shutting down."
     case .tenantSuspended: "The operator has suspended this tenant."
     case .keyRevoked: "The API key was revoked or has expired."
+    case .tokenRefused: "The tested token would not be exchanged."
     case .epochTaken: "Another commit won this MLS epoch."
     case .commitVoid: "This commit was declared void, and its epoch opened again."
     case .groupInfoStale: "The channel's last commit came without a GroupInfo: the one before tells of an earlier epoch."
@@ -211,6 +216,7 @@ public enum FaultCode: String, Sendable, CaseIterable {
     case .draining: "Connect again; another node or the restarted one will answer."
     case .tenantSuspended: "Talk to the operator."
     case .keyRevoked: "Use another key."
+    case .tokenRefused: "Compare its claims with the tenant's rules: posthouse issuer ls TENANT."
     case .epochTaken: "Process the winning commit, then commit again in the next epoch."
     case .commitVoid: "Drop the commit, read the channel on, then commit again."
     case .groupInfoStale: "Have a member commit with a GroupInfo, or join by a Welcome."

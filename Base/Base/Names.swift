@@ -45,7 +45,7 @@ public struct ChannelName: Hashable, Sendable, CustomStringConvertible {
   public var description: String { "\(org)/\(namespace)/\(service)" }
 }
 
-/// The name of a skill's queue, `tenant/skill`. A skill has 1 to 128 letters, digits and `. _ - : @` of ASCII.
+/// The name of a skill's queue, `tenant/skill`. A skill has 1 to 128 letters, digits and `. _ - :` of ASCII.
 public struct QueueName: Hashable, Comparable, Sendable, CustomStringConvertible {
   public let tenant: String
   public let skill: String
@@ -53,7 +53,7 @@ public struct QueueName: Hashable, Comparable, Sendable, CustomStringConvertible
   public init?(tenant: String, skill: String) {
     let isPlain = skill.unicodeScalars.allSatisfy {
       $0.isASCII
-        && (Character($0).isLetter || Character($0).isNumber || "._-:@".unicodeScalars.contains($0))
+        && (Character($0).isLetter || Character($0).isNumber || "._-:".unicodeScalars.contains($0))
     }
     guard isOrgName(tenant), isPlain, (1...128).contains(skill.utf8.count) else { return nil }
     (self.tenant, self.skill) = (tenant, skill)
@@ -75,13 +75,15 @@ public struct QueueName: Hashable, Comparable, Sendable, CustomStringConvertible
   }
 
   public var description: String { "\(tenant)/\(skill)" }
+  /// The channel as which a key's patterns know the skill: to call is to publish, to serve is to read.
+  public var asChannel: String { "\(tenant)/skills/\(skill)" }
   public static func < (a: Self, b: Self) -> Bool { (a.tenant, a.skill) < (b.tenant, b.skill) }
 
   /// The fault for a text that is no such name.
   public static func fault(_ text: String) -> Fault {
     Fault(
       .badRequest,
-      "`\(text.prefix(80))` is not a skill's name: write tenant/skill, with letters, digits and . _ - : @"
+      "`\(text.prefix(80))` is not a skill's name: write tenant/skill, with letters, digits and . _ - :"
     )
   }
 }

@@ -15,6 +15,14 @@ extension ChannelID {
 }
 
 extension TenantID {
-  /// XXH64 of the UTF-8 of the org name.
-  public init(org: String) { self.init(xxh64(utf8: org)) }
+  /// XXH64 of the UTF-8 of the org name. The accounts of peers, `@cluster`, all lie in slot 0, so that one node has them.
+  public init(org: String) {
+    let hash = xxh64(utf8: org)
+    self.init(org.utf8.first == UInt8(ascii: "@") ? hash >> UInt64(Limits.slotBits) : hash)
+  }
+}
+
+extension Principal {
+  /// The account that has its key and its limits: its tenant's, or its cluster's.
+  public var account: TenantID { isOfPeer ? TenantID(org: accountName(of: org)) : tenant }
 }

@@ -86,6 +86,7 @@ public struct NodeSettings: Sendable {
   public var allowRedacted: Bool
   public var tokenTTL: Interval
   public var tokenMaxTTL: Interval
+  public var allowedIssuers: [String] = []
   public var archiveEnabled: Bool
   public var durability: Durability
   public var acceptTornTail: Bool
@@ -145,6 +146,9 @@ public struct NodeSettings: Sendable {
     allowRedacted = s.flag("allow_redacted")
     tokenTTL = s.duration("token.ttl")
     tokenMaxTTL = s.duration("token.max_ttl")
+    if case .list(let urls) = s["issuer.allow"].value {
+      allowedIssuers = urls.filter { !$0.isEmpty }
+    }
     archiveEnabled = s.flag("archive.enabled")
     durability = Durability(rawValue: s.text("archive.durability")) ?? .written
     acceptTornTail = s.flag("archive.accept_torn_tail")
@@ -229,6 +233,14 @@ public struct NodeSettings: Sendable {
     }
     if tokenMaxTTL.wholeSeconds > Int64(Limits.jwtMaxSeconds) {
       throw Fault(.badSetting, "token.max_ttl is at most \(Limits.jwtMaxSeconds / 86_400)d")
+    }
+    for url in allowedIssuers {
+      let parts = url.split(separator: "/", omittingEmptySubsequences: false)
+      guard parts.count > 2, ["https:", "http:"].contains(parts[0]), parts[1].isEmpty,
+        !parts[2].isEmpty, !url.contains("*")
+      else {
+        throw Fault(.badSetting, "issuer.allow: \(url) is no URL such as https://login.example.org")
+      }
     }
     if stallTimeout.wholeSeconds < 1 { throw Fault(.badSetting, "stall_timeout is at least 1s") }
     // The path goes into a sockaddr_un of 108 bytes with its terminator.

@@ -97,6 +97,9 @@ extension SettingSchema {
     SettingKey(
       "token.max_ttl", .duration, "\(Limits.jwtMaxSeconds / 86_400)d",
       "Longest life a request may ask for."),
+    SettingKey(
+      "issuer.allow", .list, "", "URLs under which the keys of tenants' issuers may be fetched.",
+      flag: "--issuer-allow", placeholder: "URL,..."),
   ]
 
   private static let archiveKeys = [

@@ -3,6 +3,8 @@ internal import Base
 public import Checks
 internal import Json
 public import Ring
+internal import Trust
+internal import TrustMessages
 
 /// Merges the reports of all nodes into the document that the page shows. `Proto/openapi/console.yaml`
 /// describes the document. Its size does not depend on the number of channels or tenants.
@@ -24,7 +26,7 @@ public struct Overview {
       ("time_ms", .milliseconds(health.wall.nanoseconds)), ("checks", checks), ("ring", ring),
       ("nodes", nodes), ("channels", channels), ("slow_readers", slowReaders),
       ("slow_reader_count", .count(slow)), ("tenants", tenants), ("queues", queues),
-      ("events", events),
+      ("federation", federation), ("events", events),
     ]).bytes
   }
 
@@ -35,6 +37,20 @@ public struct Overview {
         ("found", .string($0.text)), ("do", .string($0.advice)), ("nodes", .strings($0.nodes)),
       ]
     }
+  }
+
+  private var federation: JsonValue {
+    let found = health.reports.lazy.compactMap(\.federation).first ?? TrustPeers()
+    let guests = JsonValue.rows(found.guests) {
+      [
+        ("name", .string($0.name)), ("revoked", .bool($0.revoked)),
+        ("last_seen_ms", .milliseconds($0.lastSeenUnixNs)),
+      ]
+    }
+    return .object([
+      ("name", .string(found.cluster)), ("peers", .rows(found.peers) { $0.members }),
+      ("guests", guests),
+    ])
   }
 
   // MARK: the ring

@@ -113,8 +113,10 @@ final class Subscription {
 
 /// The publisher of a message: the part of its principal that is needed once its right is known.
 struct Author {
-  /// The tenant whose usage it is: the principal's, or the channel's for an anonymous one.
+  /// The principal's tenant, or the channel's for an anonymous one.
   var tenant: TenantID
+  /// The tenant whose usage it is.
+  var payer: TenantID
   /// 0 with no tenant: anonymous.
   var key: RecordID
   var anonymous: Bool

@@ -11,6 +11,7 @@ extension NodeEngine {
       publication: publication, session: session,
       author: Author(
         tenant: principal.anonymous ? ref.tenant : principal.tenant,
+        payer: principal.payer(in: ref.tenant),
         key: principal.anonymous ? RecordID(0) : principal.key, anonymous: principal.anonymous))
     guard publication.frame.count >= Publication.leastBytes(publication.hasSuffix) else {
       answer(item, ref, .refused(Fault(.badRequest, "frame without payload"), winner: 0))
@@ -355,9 +356,9 @@ extension NodeEngine {
   }
 
   mutating func meter(_ item: Item, _ c: Channel, day: UInt32, messages: UInt64, bytes: UInt64) {
-    if item.author.tenant == .none { return }
+    if item.author.payer == .none { return }
     usage.add(
-      UsageTable.Key(tenant: item.author.tenant, day: day), messages: messages, bytes: bytes)
+      UsageTable.Key(tenant: item.author.payer, day: day), messages: messages, bytes: bytes)
   }
 
   /// Counts what a tenant sent that this engine did not order.

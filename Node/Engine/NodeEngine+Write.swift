@@ -188,7 +188,7 @@ extension NodeEngine {
   ) {
     let p = item.publication
     let (messages, bytes) = (UInt64(p.count), UInt64(item.payloadBytes))
-    let key = UsageTable.Key(tenant: item.author.tenant, day: UsageRow.day(part.wall))
+    let key = UsageTable.Key(tenant: item.author.payer, day: UsageRow.day(part.wall))
     if let last = charges.last, last.key == key {
       charges[charges.count - 1].messages += messages
       charges[charges.count - 1].bytes += bytes

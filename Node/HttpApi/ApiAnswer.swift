@@ -89,6 +89,7 @@ struct ApiAnswer {
         members.append(("welcome", .string(StandardBase64.encode(welcome))))
       }
       body = .object(members)
+    case .trust(let answer): body = answer.json
     case .usage(let org, let days): body = Self.usage(org, days)
     case .agent, .agents, .keyPackagesAdded, .keyPackage, .keyPackages:
       self = ApiAnswer(ofAgents: reply, wall: wall)

@@ -30,6 +30,7 @@ struct ApiRouter {
     case agentKeys(String)
     case keyPackages(String)
     case takeKeyPackage(String)
+    case trust(TrustRoute)
 
     /// In the order they stand in an `allow` header.
     var methods: [String] {
@@ -42,6 +43,7 @@ struct ApiRouter {
       case .agentGrant: ["PUT", "DELETE"]
       case .agent: ["GET", "PUT", "DELETE"]
       case .keyPackages: ["GET", "POST", "DELETE"]
+      case .trust(let route): route.methods
       }
     }
 
@@ -60,6 +62,7 @@ struct ApiRouter {
       case .agent: ["display_name", "capabilities", "endpoint", "metadata", "public"]
       case .keyPackages: ["key_packages", "last_resort"]
       case .takeKeyPackage: ["tenant", "cipher_suite"]
+      case .trust(let route): route.members
       default: []
       }
     }
@@ -93,7 +96,7 @@ struct ApiRouter {
     case ("agents", 3): return parts[2] == "key-packages" ? .keyPackages(parts[1]) : nil
     case ("agents", 4):
       return parts[2] == "key-packages" && parts[3] == "take" ? .takeKeyPackage(parts[1]) : nil
-    default: return nil
+    default: return TrustRoute(parts).map(Route.trust)
     }
   }
 
@@ -124,6 +127,7 @@ struct ApiRouter {
     let members = try RequestBody(post || method == "PUT" ? body : [], known: route.members)
     switch route {
     case .openapi, .relays: return nil
+    case .trust(let route): return .trust(try route.request(method, query, members))
     case .account: return .account(org: nil)
     case .tokens:
       return .issueToken(

@@ -14,7 +14,7 @@ info:
     Accounts, API keys, JWTs, channels, invites, the join handshake, and the directory of agents and their MLS key
     packages of a Posthouse node.
 
-    Every call but this document carries `Authorization: Bearer` and an API key (`sk_live_...`) or a JWT of
+    Every call but this document and `/v1/cluster` carries `Authorization: Bearer` and an API key (`sk_live_...`) or a JWT of
     `POST /v1/tokens`. Whatever is refused answers a JSON object with `error` (a sentence) and `code` (a
     name from the catalogue of faults). Times are RFC 3339 in UTC, days `YYYY-MM-DD` in UTC. Members that are
     not known are ignored, in requests and in answers; but a request is refused when a member looks like a known one
@@ -49,6 +49,8 @@ tags:
   - name: joins
   - name: agents
   - name: key packages
+  - name: issuers
+  - name: peers
 paths:
   /openapi.yaml:
     get:
@@ -121,11 +123,15 @@ paths:
     post:
       operationId: issueToken
       tags: [tokens]
-      summary: Exchange the API key for a JWT
+      summary: Exchange the API key, or an issuer's or a peer's token, for a JWT
       description: |
         Needs the scope `tokens` and the API key itself. The JWT is signed with HS256 (`iss` skytale-api, `sub`
         the id of the key, `org`, `scope`, `iat`, `exp`) and opens gRPC streams. That of a bound key has `iss`
         posthouse-bound, and also `agent`, `publish` and `read`. The body may be left out.
+
+        With `tenant`, the bearer is the JWT of an issuer that this tenant trusts, or a peer's assertion. The new token (`iss`
+        posthouse-exchanged) is bound to an agent, and expires with the bearer, after an hour at the latest; a guest's after five
+        minutes. Its streams close then, unless a later exchange has named it in `renews`.
       requestBody:
         required: false
         content:
@@ -144,6 +150,8 @@ paths:
                   maxLength: 128
                   pattern: "^((channels|invites|keys|tokens|usage)( (channels|invites|keys|tokens|usage))*)?$"
                   description: Scopes between single spaces; those of the key when left out or empty.
+                tenant: {description: "A string, for an exchange only. A guest's is `tenant@cluster`."}
+                renews: {description: "A string, for an exchange only: the earlier token, whose streams are to stay open."}
       responses:
         "200":
           description: The token.
@@ -1218,6 +1226,293 @@ paths:
         "415": {$ref: "#/components/responses/NotJson"}
         "429": {$ref: "#/components/responses/TooMany"}
         "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/issuers:
+    get:
+      operationId: listRules
+      tags: [issuers]
+      summary: The tenant's issuers and rules
+      description: >-
+        Needs the scope `keys` and an API key that is not bound to an agent.
+      responses:
+        "200":
+          description: The rules, in the order in which they apply.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Rules"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    post:
+      operationId: addRule
+      tags: [issuers]
+      summary: Trust an issuer by a rule
+      description: >-
+        Needs the scope `keys` and an API key that is not bound to an agent. A tenant has at most 100 rules of 4 KiB each. A rule that exists
+        stays as it is. `jwks`, `jwks_url` and `authority` replace the source of keys for all rules of the issuer; without them a new
+        issuer's keys are found by discovery. Keys are fetched only under the URLs of the node's setting `issuer.allow`.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [issuer, audience, claims]
+              properties:
+                issuer: {type: string, description: Equal to the claim `iss`.}
+                audience: {type: string}
+                claims: {type: object, additionalProperties: {type: string}, description: "1 to 16, by name or JSON pointer; a value may end in `*`."}
+                agent: {type: string, description: "Here and in patterns, `{CLAIM}` stands for a claim; `{sub}` when left out."}
+                scopes: {type: array, items: {type: string}, description: "Of `channels`, `invites` and `usage`; the first two when left out."}
+                publish: {type: array, items: {type: string}}
+                read: {type: array, items: {type: string}}
+                jwks: {type: object, description: "The keys, which are then never fetched."}
+                jwks_url: {type: string}
+                authority: {type: string, description: "The CA of the issuer's server, as PEM."}
+      responses:
+        "200":
+          description: The rule.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Rules"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "413": {$ref: "#/components/responses/TooLarge"}
+        "415": {$ref: "#/components/responses/NotJson"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/issuers/test:
+    post:
+      operationId: testToken
+      tags: [issuers]
+      summary: Try a token without exchanging it
+      description: >-
+        Needs the scope `keys` and an API key that is not bound to an agent.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [token]
+              properties:
+                token: {type: string}
+      responses:
+        "200":
+          description: The rule that applies, with the token's claims filled in.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Rules"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "413": {$ref: "#/components/responses/TooLarge"}
+        "415": {$ref: "#/components/responses/NotJson"}
+        "422": {$ref: "#/components/responses/TokenRefused"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/issuers/{issuer}:
+    delete:
+      operationId: removeRules
+      tags: [issuers]
+      summary: Remove an issuer or a rule
+      description: >-
+        Needs the scope `keys` and an API key that is not bound to an agent. Open invites are revoked, and streams close within 5 seconds.
+      parameters:
+        - {name: issuer, in: path, required: true, description: "A rule's id, or an issuer's URL, percent-encoded.", schema: {type: string, minLength: 1}}
+      responses:
+        "200":
+          description: The removed rules.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Rules"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/exports:
+    get:
+      operationId: listExports
+      tags: [peers]
+      summary: The tenant's exported skills
+      description: >-
+        Needs the scope `invites`.
+      responses:
+        "200":
+          description: The exports.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Exports"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    post:
+      operationId: exportSkill
+      tags: [peers]
+      summary: Export a skill to a peer
+      description: >-
+        Needs the scope `invites`, and of a bound key the right to serve the skill. Replaces an earlier export of the skill to that peer.
+        A tenant has at most 200 exports to a peer, of 4 KiB and 16 tags each.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [skill, peer]
+              properties:
+                skill: {type: string, description: "`tenant/skill`."}
+                peer: {type: string}
+                callers: {type: array, items: {type: string}, description: Tenants of the peer; all when left out.}
+                description: {type: string}
+                tags: {type: object, additionalProperties: {type: string}}
+      responses:
+        "200":
+          description: The export.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Exports"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "413": {$ref: "#/components/responses/TooLarge"}
+        "415": {$ref: "#/components/responses/NotJson"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/exports/{peer}/{skill}:
+    delete:
+      operationId: unexportSkill
+      tags: [peers]
+      summary: Withdraw a skill from a peer
+      description: >-
+        Needs the rights of an export. Its callers' streams close within 5 seconds.
+      parameters:
+        - {name: peer, in: path, required: true, description: "The peer's name.", schema: {type: string, minLength: 1}}
+        - {name: skill, in: path, required: true, description: "`tenant/skill`, percent-encoded.", schema: {type: string, minLength: 1}}
+      responses:
+        "200":
+          description: The export as it was.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Exports"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/peers:
+    get:
+      operationId: listPeers
+      tags: [peers]
+      summary: The peer clusters, and their skills of one name
+      description: >-
+        Needs the scope `channels`. Counts as a poll.
+      parameters:
+        - {name: skill, in: query, description: "A skill without its tenant; no skills are listed when left out.", schema: {type: string}}
+      responses:
+        "200":
+          description: The peers.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Peers"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/assertions:
+    post:
+      operationId: assert
+      tags: [peers]
+      summary: A token that proves an agent to a peer
+      description: >-
+        Needs the scope `channels`; a key with patterns needs one that ends in `@peer`. Counts as a poll. The agent exchanges the token
+        by `POST /v1/tokens` at one of the `urls`, within five minutes.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [peer, agent]
+              properties:
+                peer: {type: string}
+                agent: {type: string}
+      responses:
+        "200":
+          description: The assertion.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Assertion"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "413": {$ref: "#/components/responses/TooLarge"}
+        "415": {$ref: "#/components/responses/NotJson"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/cluster:
+    get:
+      operationId: getCard
+      tags: [peers]
+      summary: This cluster's name, card and public keys
+      description: >-
+        Open to everybody; 404 while the cluster has no name. The answer is also a JWKS.
+      security: []
+      responses:
+        "200":
+          description: The card.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Card"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "501": {$ref: "#/components/responses/OlderNode"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/catalog:
+    get:
+      operationId: getCatalog
+      tags: [peers]
+      summary: The skills that are exported to the calling peer
+      description: >-
+        For the nodes of a peer, whose bearer is a JWT that their cluster has signed for this one.
+      responses:
+        "200":
+          description: The exports.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Exports"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
+        "503": {$ref: "#/components/responses/Unavailable"}
 components:
   securitySchemes:
     bearer:
@@ -1287,6 +1582,11 @@ components:
       content:
         application/json:
           schema: {$ref: "#/components/schemas/Error"}
+    TokenRefused:
+      description: The tested token would not be exchanged (`token_refused`); `error` says why.
+      content:
+        application/json:
+          schema: {$ref: "#/components/schemas/Error"}
     TooMany:
       description: Too many calls (`rate_limited`), or the day's quota is used (`quota_exceeded`).
       headers:
@@ -1309,6 +1609,63 @@ components:
         application/json:
           schema: {$ref: "#/components/schemas/Error"}
   schemas:
+    Rule:
+      type: object
+      required: [id, issuer, audience, claims, agent, scopes, publish, read, key_source, key_ids, key_error]
+      properties:
+        id: {type: string}
+        issuer: {type: string}
+        audience: {type: string}
+        claims: {type: object, additionalProperties: {type: string}}
+        agent: {type: string}
+        scopes: {type: array, items: {type: string}}
+        publish: {type: array, items: {type: string}}
+        read: {type: array, items: {type: string}}
+        key_source: {type: string, description: "`fixed`, `discovery` or a URL."}
+        key_ids: {type: array, items: {type: string}}
+        key_error: {type: string, description: Of the last fetch; empty when there is none.}
+    Rules:
+      type: object
+      required: [rules]
+      properties:
+        rules: {type: array, items: {$ref: "#/components/schemas/Rule"}}
+    Export:
+      type: object
+      required: [skill, peer, callers, description, tags]
+      properties:
+        skill: {type: string}
+        peer: {type: string}
+        callers: {type: array, items: {type: string}}
+        description: {type: string}
+        tags: {type: object, additionalProperties: {type: string}}
+    Exports:
+      type: object
+      required: [exports]
+      properties:
+        exports: {type: array, items: {$ref: "#/components/schemas/Export"}}
+    Peers:
+      type: object
+      required: [cluster, peers, skills]
+      properties:
+        cluster: {type: string, description: "This cluster's name; empty without one."}
+        peers: {type: array, items: {type: string}}
+        skills: {type: array, items: {$ref: "#/components/schemas/Export"}}
+    Assertion:
+      type: object
+      required: [token, tenant, urls, authority]
+      properties:
+        token: {type: string}
+        tenant: {type: string, description: "`tenant@cluster`, for the exchange."}
+        urls: {type: array, items: {type: string}}
+        authority: {type: string, description: "The peer's CAs as PEM; empty for the system's."}
+    Card:
+      type: object
+      required: [name, urls, card, keys]
+      properties:
+        name: {type: string}
+        urls: {type: array, items: {type: string}}
+        card: {type: string}
+        keys: {type: array, items: {type: object}}
     Relays:
       type: object
       required: [relays]
@@ -1453,7 +1810,7 @@ components:
         type: string
         maxLength: 256
         x-max-bytes: 256
-        pattern: "^[a-z0-9-]{1,63}/([*]|[^/*\\x00-\\x20\\x7f]+/([*]|[^*\\x00-\\x20\\x7f]+))$"
+        pattern: "^[a-z0-9-]{1,63}/([*](@[a-z0-9.-]+)?|[^/*\\x00-\\x20\\x7f]+/([*](@[a-z0-9.-]+)?|[^*\\x00-\\x20\\x7f]+))$"
         examples: ["acme/*", "acme/team/*", acme/team/general]
     Channel:
       type: object

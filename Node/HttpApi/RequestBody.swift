@@ -1,6 +1,7 @@
 import Base
 import Json
 import Settings
+import Trust
 
 /// The members of a JSON request body, taken by name and type. Refusals name the member.
 struct RequestBody {
@@ -88,6 +89,14 @@ struct RequestBody {
     guard let value = members[name] else { return nil }
     guard case .object = value else { throw Fault(.badRequest, "`\(name)` is not an object") }
     return String(decoding: value.bytes, as: UTF8.self)
+  }
+
+  func texts(_ name: String) throws(Fault) -> [String: String] {
+    guard let value = members[name] else { return [:] }
+    guard let texts = value.texts else {
+      throw Fault(.badRequest, "`\(name)` is not an object of strings")
+    }
+    return texts
   }
 
   func strings(_ name: String) throws(Fault) -> [String] {

@@ -61,8 +61,11 @@ public final class TokenApi {
     _ route: ApiRouter.Route, _ request: HttpRequest, _ responder: HttpResponder
   ) throws(Fault) {
     let text = ApiRouter.credential(request.header("authorization")) ?? ""
-    if text.isEmpty, route != .tokens || tokenForAnyone == nil { throw Fault(.unauthorized) }
     let peer = Self.host(request.peer.text)
+    if let foreign = try TrustRoute.foreignRequest(route, credential: text, body: request.body) {
+      return run(TokenRequest(.foreign(text, peer: peer), .trust(foreign)), responder)
+    }
+    if text.isEmpty, route != .tokens || tokenForAnyone == nil { throw Fault(.unauthorized) }
     let caller: TokenCaller =
       allowRedacted && text == JWT.hiddenKey ? .redacted(peer: peer) : .bearer(text, peer: peer)
     if route == .relays { return listRelays(caller, responder) }
@@ -85,13 +88,17 @@ public final class TokenApi {
       refuse(ApiAnswer(error, wall: responder.loop.now.wall), caller, responder)
       return
     }
-    submit(TokenRequest(caller, action)) { [self] result in
+    run(TokenRequest(caller, action), responder)
+  }
+
+  private func run(_ request: TokenRequest, _ responder: HttpResponder) {
+    submit(request) { [self] result in
       let wall = responder.loop.now.wall
       do throws(Fault) {
         let reply: TokenReply
         switch result {
         case .success(let done): reply = done
-        case .failure(let fault): reply = try answerStranger(action, fault)
+        case .failure(let fault): reply = try answerStranger(request, fault)
         }
         respond(ApiAnswer(reply, wall: wall), responder)
       } catch {
@@ -101,9 +108,10 @@ public final class TokenApi {
   }
 
   /// Somebody this node does not know: gets a token where streams need none, and nothing that is a tenant's.
-  private func answerStranger(_ action: TokenAction, _ fault: Fault) throws(Fault) -> TokenReply {
+  private func answerStranger(_ request: TokenRequest, _ fault: Fault) throws(Fault) -> TokenReply {
+    if case .foreign = request.caller { throw fault }
     guard let tokenForAnyone, fault.code == .unauthorized else { throw fault }
-    if case .issueToken(let seconds, _) = action { return try tokenForAnyone(seconds) }
+    if case .issueToken(let seconds, _) = request.action { return try tokenForAnyone(seconds) }
     throw Fault(
       .unauthorized,
       "\(fault.detail.isEmpty ? "no valid credential" : fault.detail); streams need none here (--auth open), "

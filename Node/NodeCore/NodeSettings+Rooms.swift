@@ -1,6 +1,7 @@
 import BaseCrypto
 package import Engine
 package import Token
+import Trust
 
 /// The node's settings as each room takes them.
 extension NodeSettings {
@@ -43,6 +44,7 @@ extension NodeSettings {
     out.limits.storedBytes = quota.storedBytes
     out.limits.callsPerSecond = quota.callsPerSecond
     out.clockAllowanceSeconds = clockAllowance
+    out.allowedIssuers = AllowedUrls(allowedIssuers)
     out.expectsStrangers = auth == .open
     return out
   }

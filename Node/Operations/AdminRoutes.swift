@@ -19,6 +19,9 @@ package struct AdminRoutes {
       AdminService.getRegistration, AdminService.discoverAgents, AdminService.getGossip,
       AdminService.getRing, AdminService.planRing, AdminService.getRingHistory,
       AdminService.listNodes, AdminService.listQueues, AdminService.getQueue,
+      AdminService.listIssuerRules,
+      AdminService.testIssuerToken, AdminService.getCard, AdminService.listPeers,
+      AdminService.listExports, AdminService.listGuests,
     ].map(\.path))
 
   package func register(on server: GrpcServer) {
@@ -63,6 +66,13 @@ package struct AdminRoutes {
       cluster.loop.post {
         let objection = cluster.etcd.objectionToStop
         home.post { if let objection { reply(.failure(objection)) } else { drain() } }
+      }
+    }
+    for method in TrustAdmin.methods {
+      guarded(server, method.descriptor) { caller in
+        unaryCall { call, bytes, reply in
+          TrustAdmin(calls: calls(caller), home: call.loop, reply: reply).serve(method, bytes)
+        }
       }
     }
     registerTokens(on: server)

@@ -94,10 +94,10 @@ struct CallTable {
     let row = call.row
     if row.state == .gone { return }
     counts[row.state, default: 0] += sign
-    var share = usage[row.tenant] ?? Usage()
+    var share = usage[accountName(of: row.tenant)] ?? Usage()
     share.calls += sign
     share.bytes += sign * (call.inputBytes + call.outputBytes)
-    usage[row.tenant] = share.calls == 0 ? nil : share
+    usage[accountName(of: row.tenant)] = share.calls == 0 ? nil : share
     if row.state.keepsInput {
       let uses = (keyUses[row.keyID] ?? 0) + sign
       keyUses[row.keyID] = uses == 0 ? nil : uses

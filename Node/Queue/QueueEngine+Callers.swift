@@ -3,8 +3,10 @@ import ChannelMessages
 
 // Callers submit, follow and cancel calls; a call ends with a result or a failure.
 extension QueueEngine {
+  /// The node of its stream has checked a peer's agent against the skill's exports.
   func mayCall(_ tenant: String) -> Bool {
-    tenant == name.tenant || table.config.callers.contains { $0 == "*" || $0 == tenant }
+    tenant == name.tenant || tenant.contains("@")
+      || table.config.callers.contains { $0 == "*" || $0 == tenant }
   }
 
   mutating func receive(
@@ -103,7 +105,8 @@ extension QueueEngine {
     if isFull {
       throw Fault(.quotaExceeded, "tenant \(name.tenant) has reached its limit of stored bytes")
     }
-    let share = caller.tenant == name.tenant ? 0 : table.usage[caller.tenant]?.calls ?? 0
+    let share =
+      caller.tenant == name.tenant ? 0 : table.usage[accountName(of: caller.tenant)]?.calls ?? 0
     guard table.calls.count < Limits.queueCalls, share < Limits.queueCalls / 4 else {
       throw Fault(.quotaExceeded, "queue \(name) is full: it has \(table.calls.count) calls")
     }
@@ -115,7 +118,7 @@ extension QueueEngine {
       throw Fault(
         .tooLarge, "a request, and a result, have at most \(Limits.queueCallBytes >> 20) MiB")
     }
-    let share = tenant == name.tenant ? 0 : table.usage[tenant]?.bytes ?? 0
+    let share = tenant == name.tenant ? 0 : table.usage[accountName(of: tenant)]?.bytes ?? 0
     guard table.log.usedBytes < Limits.queueBytes, share < Limits.queueBytes / 4 else {
       throw Fault(.quotaExceeded, "queue \(name) is full: it has \(table.log.usedBytes >> 20) MiB")
     }

@@ -39,6 +39,9 @@ final class TenantRegistryHost: @unchecked Sendable {
     let (back, isOpen) = (OnLoop(done), host.node.settings.auth == .open)
     host.authority.submit(request, from: host.loop) { result in
       switch result {
+      case .success(.proven(let caller)) where caller.principal.isOfPeer:
+        back.done(
+          .failure(Fault(.forbidden, "an agent of another cluster uses the registry of its own")))
       case .success(.proven(let caller)) where caller.scopes.contains(.channels):
         back.done(.success(Registrant(org: caller.principal.org, agent: caller.binding?.agent)))
       case .success: back.done(.failure(Fault(.forbidden, "the token lacks the scope `channels`")))

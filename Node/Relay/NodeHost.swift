@@ -139,6 +139,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     if serving == .all {
       console = ConsoleHost(node: self)
       authority.limitKeeper = LimitKeeper(authority)
+      authority.keyFetcher = KeyFetcher(authority)
     }
     registerMetrics()
     registryHost?.start()
@@ -240,6 +241,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     links?.stop()
     for loop in loops { loop.stop() }
     for loop in loops { loop.join() }
+    authority?.keyFetcher?.stop()
     registryHost?.stop()
     cluster?.stop()
     peerRelay?.stop()

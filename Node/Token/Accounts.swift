@@ -1,4 +1,5 @@
 internal import Base
+internal import Digest
 
 /// A registered channel as its tenant sees it.
 struct ChannelState {
@@ -22,6 +23,9 @@ struct Account {
 
   var record: TenantRecord
   var keys: [RecordID: KeyRecord] = [:]
+  /// The keys with a role, by its `lookupName`. A key that is not revoked has precedence.
+  var named: [[UInt8]: RecordID] = [:]
+  var renewals = Renewals()
   var channels: [ChannelID: ChannelState] = [:]
   var names = SortedNames()
   var invites: [RecordID: InviteRecord] = [:]
@@ -40,6 +44,10 @@ struct Account {
 
   func used(_ day: UInt32) -> UsageCount { usage[day]?.sum ?? UsageCount() }
 
+  func invites(madeBy key: RecordID) -> [RecordID] {
+    invites.values.filter { $0.maker == key }.map(\.id).sorted()
+  }
+
   /// Over its messages or bytes of the day.
   func isOverQuota(_ day: UInt32) -> Bool {
     let used = used(day)
@@ -54,6 +62,8 @@ struct Account {
 struct Accounts {
   private(set) var byID: [TenantID: Account] = [:]
   private(set) var orgs = SortedNames()
+  /// The names of the accounts of peers, also of removed ones. They are not in `orgs`.
+  private(set) var peers: Set<String> = []
   /// Grants by who has them: channel -> tenant that owns it.
   private(set) var granted: [TenantID: [ChannelID: TenantID]] = [:]
   /// Deleted tenants whose erasure is pending.
@@ -143,7 +153,11 @@ struct Accounts {
       byID[tenant]!.calls = CallBudget()
       limitsRevision += 1
     case .putKey(let tenant, let record): putKey(tenant, record, at: now)
-    case .dropKey(let tenant, let id): byID[tenant]?.keys[id] = nil
+    case .dropKey(let tenant, let id):
+      guard let name = byID[tenant]?.keys.removeValue(forKey: id)?.role?.lookupName,
+        byID[tenant]!.named[name] == id
+      else { return }
+      byID[tenant]!.named[name] = nil
     case .putChannel(let tenant, let record):
       if byID[tenant] == nil { return }
       if byID[tenant]!.channels[record.id] != nil {
@@ -210,6 +224,10 @@ struct Accounts {
       return
     }
     byID[record.id] = Account(record: record)
+    guard record.isTenant else {
+      if record.id != .federation { peers.insert(record.org) }
+      return
+    }
     if loading { orgs.append(record.org) } else { orgs.insert(record.org) }
   }
 
@@ -220,10 +238,15 @@ struct Accounts {
       record.calls = old.calls
       record.polls = old.polls
       record.lastUsed = old.lastUsed
+      record.contact = old.contact
     } else if let expires = record.expires, record.isActive(now.wall) {
       pushDue(expires, .key, tenant, record.id, at: now)
     }
     byID[tenant]!.keys[record.id] = record
+    if let name = record.role?.lookupName, record.revoked == nil || byID[tenant]!.named[name] == nil
+    {
+      byID[tenant]!.named[name] = record.id
+    }
   }
 
   private mutating func putJoin(_ tenant: TenantID, _ record: JoinRecord, at now: Now) {
@@ -263,10 +286,25 @@ struct Accounts {
     }
   }
 
+  /// The grants that a tenant has, or all tenants of a peer.
+  func grants(to account: TenantID) -> [(owner: TenantID, grant: GrantRecord)] {
+    let grantees = account.slot == TenantID.federation.slot ? Array(granted.keys) : [account]
+    let all = grantees.flatMap { tenant in
+      (granted[tenant] ?? [:]).compactMap { channel, owner in
+        byID[owner]?.channels[channel]?.grants[tenant].map { (owner: owner, grant: $0) }
+      }
+    }
+    return all.filter { TenantID(org: accountName(of: $0.grant.org)) == account }.sorted {
+      ($0.grant.channel.high, $0.grant.channel.low, $0.grant.tenant) < (
+        $1.grant.channel.high, $1.grant.channel.low, $1.grant.tenant
+      )
+    }
+  }
+
   /// Its slot is another node's now.
   mutating func forget(_ tenant: TenantID) {
     guard let gone = byID.removeValue(forKey: tenant) else { return }
-    orgs.remove(gone.record.org)
+    if gone.record.isTenant { orgs.remove(gone.record.org) } else { peers.remove(gone.record.org) }
     erasing.remove(tenant)
     limitsRevision += 1
     for state in gone.channels.values {

@@ -4,6 +4,7 @@ internal import Json
 
 /// The claims of a JWT of ours.
 public struct TokenClaims: Hashable, Sendable {
+  /// The account that has its key: for a guest, that of its cluster.
   public var tenant: TenantID
   public var org: String
   /// The API key it was issued for; `sub` is its address as text.
@@ -14,6 +15,10 @@ public struct TokenClaims: Hashable, Sendable {
   public var expiresAt: Int64
   /// Its key's: a stream is held to it without asking the tenant's node.
   public var binding: KeyBinding?
+  /// The same for an exchanged token and its renewals; nil: the token is an API key's.
+  public var session: UInt64?
+
+  public var principal: Principal { Principal(tenant: TenantID(org: org), org: org, key: key) }
 
   public init(
     tenant: TenantID, org: String, key: RecordID, scopes: Scopes, issuedAt: Int64, expiresAt: Int64,
@@ -35,12 +40,16 @@ public enum JWT {
   static let issuer = "skytale-api"
   /// The issuer of a bound key's tokens, which a node that cannot enforce the binding therefore refuses.
   static let boundIssuer = "posthouse-bound"
+  /// The same for tokens that were exchanged for an issuer's or a peer's, whose streams close at their expiry.
+  static let exchangedIssuer = "posthouse-exchanged"
 
   public static func sign(_ claims: TokenClaims, with keys: SigningKeySet) -> String {
     let subject = RecordAddress(tenant: claims.tenant, record: claims.key)
-    let issuer = claims.binding == nil ? issuer : boundIssuer
+    let issuer =
+      claims.session != nil ? exchangedIssuer : claims.binding == nil ? issuer : boundIssuer
     var payload = Array(#"{"iss":"\#(issuer)","sub":"\#(subject)","org":"#.utf8)
     payload += JsonValue.string(claims.org).bytes
+    if let session = claims.session { payload += Array(#","sid":"\#(session)""#.utf8) }
     if let binding = claims.binding {
       let lists = [binding.publish, binding.read].map {
         $0.map(\.description).joined(separator: " ")
@@ -95,13 +104,17 @@ public enum JWT {
     guard let fields = FlatJSON.parse(header), fields["alg"] == .string("HS256"),
       fields["typ"] == nil || fields["typ"] == .string("JWT"), fields["crit"] == nil,
       case .string(let kid)? = fields["kid"]
-    else { throw refusal("the token's header is not ours") }
+    else {
+      throw refusal(
+        "the token's header is not ours; POST /v1/tokens exchanges an issuer's token, given its `tenant`"
+      )
+    }
     guard let secret = keys.secret(kid) else { throw refusal("unknown signing key") }
     let wanted = signature(of: "\(parts[0]).\(parts[1])", secret: secret)
     guard constantTimeEqual(wanted, given) else { throw refusal("the signature does not match") }
     let claims = try read(payload)
     let seconds = wall.nanoseconds / 1_000_000_000
-    if claims.expiresAt <= seconds - allowance {
+    if claims.expiresAt <= seconds - (claims.session == nil ? allowance : 0) {
       throw refusal(
         "the token has expired, \(span(seconds - claims.expiresAt)) ago by this node's clock; if it was made just now, "
           + "the clock of the node that made it is behind, or this one's ahead")
@@ -142,18 +155,23 @@ public enum JWT {
         "the token is nobody's: a node with --auth open made it, this one wants a tenant's")
     }
     guard let members = parsed,
-      members["iss"] == .string(issuer) || members["iss"] == .string(boundIssuer),
+      [issuer, boundIssuer, exchangedIssuer].contains(members["iss"]?.text),
+      case let session = members["sid"]?.text.flatMap({ UInt64($0) }),
+      (session != nil) == (members["iss"] == .string(exchangedIssuer)),
       case .string(let subject)? = members["sub"], case .string(let org)? = members["org"],
       case .string(let scope)? = members["scope"], case .integer(let issued)? = members["iat"],
       case .integer(let expires)? = members["exp"],
       let address = RecordAddress(subject), let scopes = Scopes(claim: scope), !scope.isEmpty,
-      isOrgName(org), TenantID(org: org) == address.tenant,
+      session == nil ? isOrgName(org) : isTenantName(org),
+      TenantID(org: accountName(of: org)) == address.tenant,
       issued >= 0, issued < expires, expires <= issued + Int64(Limits.jwtMaxSeconds)
     else { throw refusal("the token's claims are not ours") }
     if members["nbf"] != nil { throw refusal("the token's claims are not ours") }
-    return TokenClaims(
+    var claims = TokenClaims(
       tenant: address.tenant, org: org, key: address.record, scopes: scopes, issuedAt: issued,
       expiresAt: expires, binding: members["iss"] == .string(issuer) ? nil : try binding(members))
+    claims.session = session
+    return claims
   }
 
   private static func binding(_ members: JsonValue) throws(Fault) -> KeyBinding {

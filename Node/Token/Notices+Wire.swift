@@ -54,7 +54,7 @@ extension Notice: WireValue {
     switch try r.byte() {
     case 1: try r.make(Self.keyEnded)
     case 2: try r.make(Self.tenant)
-    case 3: try .granted(r.get(), r.get(), org: r.countedUTF8(atMost: Limits.nodeLabelBytes))
+    case 3: try .granted(r.get(), r.get(), org: r.countedUTF8(atMost: Limits.channelNameBytes))
     case 4: try r.make(Self.slow)
     default: throw .malformed
     }

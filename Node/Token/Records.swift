@@ -1,4 +1,5 @@
 internal import Base
+internal import TrustMessages
 
 // Records of a tenant, one row each in table `tokens`: kind byte, tenant (8), then what the record
 // is named by. A value begins with its format version. Fields marked `memory` are not written.
@@ -27,6 +28,10 @@ struct KeyRecord {
   var lastUsed: Instant?
   /// nil: not bound to an agent.
   var binding: KeyBinding?
+  /// nil: an API key. See `TrustRecords`.
+  var role: TrustRecord.Kind?
+  /// memory
+  var contact = Contact()
   /// memory
   var calls = RateBucket()
   /// memory
@@ -34,6 +39,11 @@ struct KeyRecord {
 
   func isActive(_ wall: Instant) -> Bool {
     revoked == nil && (expires.map { wall < $0 } ?? true)
+  }
+
+  /// Returns the expiry of a token, which is no later than the key's but in its last second. Seconds since 1970.
+  func capping(_ expiry: Int64, issued: Int64) -> Int64 {
+    max(min(expiry, expires?.unixSeconds ?? .max), issued + 1)
   }
 }
 

@@ -1,4 +1,5 @@
 internal import Base
+internal import TrustMessages
 
 // The rows of table `tokens` as bytes. Version 1 of every value; integers big-endian, instants as wall
 // nanoseconds (0: none), texts and bytes with a u32 length before them.
@@ -8,6 +9,8 @@ let rowVersion: UInt8 = 1
 private let federationVersion: UInt8 = 2
 /// Version of a bound key's row: a node that cannot enforce the binding reads the row as damaged, and does not know the key.
 private let boundVersion: UInt8 = 3
+/// Version of the row of a key with a role, for the same reason.
+private let roleVersion: UInt8 = 4
 
 extension Mutation {
   /// Appends the row, or its removal.
@@ -115,9 +118,9 @@ extension Mutation {
     let times = [k.created, k.expires, k.revoked, k.lastUsedWritten].flatMap {
       wireBytes($0 ?? .zero)
     }
-    let rest = wireBytes(Sized(k.label)) + (k.binding.map { wireBytes($0) } ?? [])
-    return [k.binding == nil ? rowVersion : boundVersion] + k.digest + [k.scopes.rawValue] + times
-      + rest
+    let common = k.digest + [k.scopes.rawValue] + times + wireBytes(Sized(k.label))
+    if let role = k.role { return [roleVersion] + common + wireBytes(role) }
+    return k.binding.map { [boundVersion] + common + wireBytes($0) } ?? [rowVersion] + common
   }
 
   private func value(_ live: LiveTokens) -> [UInt8] {
@@ -156,7 +159,7 @@ extension Mutation {
     let version = try v.byte()
     guard
       version == rowVersion || version == federationVersion && kind == RowKind.invite
-        || version == boundVersion && kind == RowKind.key
+        || (version == boundVersion || version == roleVersion) && kind == RowKind.key
     else {
       throw .malformed
     }
@@ -171,7 +174,7 @@ extension Mutation {
         TenantRecord(
           id: tenant, org: try v.text(), state: state, generation: generation, created: created,
           quota: quota))
-    case RowKind.key: return try .putKey(tenant, key(k.get(), isBound: version == boundVersion, &v))
+    case RowKind.key: return try .putKey(tenant, key(k.get(), version: version, &v))
     case RowKind.channel:
       let (id, created, name) = try (k.get(ChannelID.self), v.get(Instant.self), v.text())
       if k.atEnd { return .putChannel(tenant, ChannelRecord(id: id, name: name, created: created)) }
@@ -222,14 +225,15 @@ extension Mutation {
   }
 
   private static func key(
-    _ id: RecordID, isBound: Bool, _ v: inout ByteReader
+    _ id: RecordID, version: UInt8, _ v: inout ByteReader
   ) throws(ReadError) -> KeyRecord {
     let (digest, scopes, created) = try (v.array(32), v.get(Scopes.self), v.get(Instant.self))
     let (expires, revoked, lastUsed) = try (v.storedInstant(), v.storedInstant(), v.storedInstant())
     return KeyRecord(
       id: id, digest: digest, label: try v.text(), scopes: scopes, created: created,
       expires: expires, revoked: revoked, lastUsedWritten: lastUsed, lastUsed: lastUsed,
-      binding: isBound ? try v.get(KeyBinding.self) : nil)
+      binding: version == boundVersion ? try v.get(KeyBinding.self) : nil,
+      role: version == roleVersion ? try v.get(TrustRecord.Kind.self) : nil)
   }
 }
 

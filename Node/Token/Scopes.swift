@@ -1,3 +1,5 @@
+internal import Base
+
 /// The rights of a key or JWT for its tenant. A key without scopes has all of them.
 public struct Scopes: OptionSet, Hashable, Sendable {
   public let rawValue: UInt8
@@ -39,6 +41,18 @@ public struct Scopes: OptionSet, Hashable, Sendable {
 
   /// The `scope` claim: names between single spaces.
   public var claim: String { names.joined(separator: " ") }
+
+  /// The scopes of a token for which these of its key's are asked; empty: all. Throws `bad_request`, `forbidden`.
+  func narrowed(to claim: String) throws(Fault) -> Scopes {
+    if claim.isEmpty { return self }
+    guard let asked = Scopes(claim: claim) else {
+      throw Fault(.badRequest, "scope is some of: \(Scopes.all.claim)")
+    }
+    guard isSuperset(of: asked) else {
+      throw Fault(.forbidden, "the key has not all of these scopes")
+    }
+    return asked
+  }
 
   /// Reads a `scope` claim or request member; nil when it is not names between single spaces.
   public init?(claim: String) {

@@ -1,3 +1,5 @@
+internal import Trust
+
 /// The HS256 keys of the cluster: the current one signs, all of them verify. The host keeps an old key in
 /// the set until the longest token it may have signed has expired (`Limits.jwtMaxSeconds`).
 public struct SigningKeySet: Sendable, CustomStringConvertible, CustomReflectable {
@@ -15,6 +17,11 @@ public struct SigningKeySet: Sendable, CustomStringConvertible, CustomReflectabl
 
   func secret(_ kid: String) -> [UInt8]? { secrets[kid] }
   var currentSecret: [UInt8] { secrets[current]! }
+  var clusterSigner: ClusterSigner {
+    ClusterSigner(
+      secrets: [currentSecret]
+        + secrets.filter { $0.key != current }.sorted { $0.key < $1.key }.map(\.value))
+  }
 
   public var description: String { "<signing keys, current \(current)>" }
   public var customMirror: Mirror { Mirror(self, children: []) }

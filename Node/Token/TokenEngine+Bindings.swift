@@ -31,7 +31,7 @@ extension KeyBinding {
       }
     // These name a record or a list, and are checked against it.
     case .createKey, .createBoundKey, .listKeys, .revokeKey, .listChannels, .revokeInvite,
-      .putWelcome, .putWelcomes, .refuseJoin, .getWelcome, .awaitWelcome:
+      .putWelcome, .putWelcomes, .refuseJoin, .getWelcome, .awaitWelcome, .trust:
       break
     // As for any key of the tenant.
     case .account, .authenticate, .prove, .issueToken, .usage, .listAgents, .getAgent: break

@@ -1,5 +1,7 @@
 internal import Base
 internal import Digest
+internal import Trust
+internal import TrustMessages
 
 /// The caller that a request acts for, once it is known.
 struct Caller {
@@ -17,6 +19,13 @@ struct Caller {
   var binding: KeyBinding?
 
   var isAdmin: Bool { principal == nil }
+
+  static func actor(_ principal: Principal, _ binding: KeyBinding?) -> String {
+    guard principal.isOfPeer else {
+      return "key:\(RecordAddress(tenant: principal.tenant, record: principal.key))"
+    }
+    return "guest:" + TrustGuest(tenant: principal.org, agent: binding?.agent ?? "").name
+  }
 }
 
 extension TokenEngine {
@@ -24,7 +33,16 @@ extension TokenEngine {
   mutating func admit(_ request: TokenRequest, at now: Now) throws(Fault) {
     let peer: String
     switch request.caller {
-    case .proven: return
+    case .proven(let proven): return try chargeHost(of: request, by: proven.principal, at: now)
+    case .foreign(let text, let from):
+      let verified: Verified?
+      do throws(Fault) {
+        verified = try verify(text, for: request.action, at: now)
+      } catch {
+        throw error.code == .unavailable ? error : countFailure(error, of: from, at: now)
+      }
+      if let verified { try charge(verified, at: now) }
+      return
     case .admin:
       // The node asks this for each stream that opens with a JWT.
       guard case .checkPrincipal(let principal) = request.action else { return }
@@ -36,48 +54,66 @@ extension TokenEngine {
       guard let known = try caller(request.caller, at: now).principal else { return }
       principal = known
     } catch {
-      if !settings.expectsStrangers, !failures.count(peer, at: now.monotonic) {
-        // The agent library tells this from a key's budget by its text.
-        throw Fault(.rateLimited, "too many failed authentications")
-      }
-      throw error
+      throw countFailure(error, of: peer, at: now)
     }
-    guard accounts[principal.tenant]?.keys[principal.key] != nil else { return }
-    accounts[principal.tenant]!.keys[principal.key]!.lastUsed = now.wall
+    let account = principal.account
+    guard accounts[account]?.keys[principal.key] != nil else { return }
+    accounts[account]!.keys[principal.key]!.lastUsed = now.wall
     let admitted =
       request.action.isPoll
-      ? accounts[principal.tenant]!.keys[principal.key]!.polls.take(
+      ? accounts[account]!.keys[principal.key]!.polls.take(
         at: now.monotonic, perSecond: settings.pollsPerSecond, burst: settings.pollsBurst)
-      : accounts[principal.tenant]!.keys[principal.key]!.calls.take(
+      : accounts[account]!.keys[principal.key]!.calls.take(
         at: now.monotonic, perSecond: settings.callsPerSecond, burst: settings.callsBurst)
     if !admitted { throw Fault(.rateLimited, "more calls of this key than its budget") }
     try charge(request.action.isPoll ? .poll : .request, to: principal, at: now)
+    try chargeHost(of: request, by: principal, at: now)
+  }
+
+  /// Returns the refusal for a failed authentication.
+  private mutating func countFailure(_ fault: Fault, of peer: String, at now: Now) -> Fault {
+    if settings.expectsStrangers || failures.count(peer, at: now.monotonic) { return fault }
+    // The agent library tells this from a key's budget by its text.
+    return Fault(.rateLimited, "too many failed authentications")
+  }
+
+  /// Counts the call of a peer's agent against the tenant that it is about, if that has let its tenant in.
+  private mutating func chargeHost(of request: TokenRequest, by principal: Principal, at now: Now)
+    throws(Fault)
+  {
+    guard principal.isOfPeer, case .tenant(let host) = request.subject,
+      accounts.granted[principal.tenant]?.values.contains(host) == true
+    else { return }
+    try charge(request.action.isPoll ? .poll : .request, to: host, at: now)
   }
 
   func caller(_ caller: TokenCaller, at now: Now) throws(Fault) -> Caller {
     switch caller {
     case .admin(let actor): return Caller(principal: nil, scopes: .all, actor: actor)
     case .bearer(let text, _): return try identify(text, wall: now.wall)
+    case .foreign: throw Fault(.unauthorized)
     case .proven(let proven):
       let own = proven.principal
       return Caller(
         principal: own, scopes: proven.scopes, viaToken: proven.viaToken,
-        actor: "key:\(RecordAddress(tenant: own.tenant, record: own.key))",
+        actor: Caller.actor(own, proven.binding),
         isOverQuota: proven.isOverQuota, binding: proven.binding)
     case .redacted:
       guard let (account, key) = onlyKey() else {
         throw Fault(.unauthorized, "a hidden key works on a node with one tenant only")
       }
       try check(account.record, key, wall: now.wall)
-      return self.caller(account.record, key, scopes: key.scopes, viaToken: false)
+      return self.caller(account.record, key)
     }
   }
 
   /// The oldest unrevoked key of the only tenant.
   func onlyKey() -> (account: Account, key: KeyRecord)? {
-    let alive = accounts.byID.values.lazy.filter { $0.record.state != .deleted }.prefix(2)
+    let alive = accounts.byID.values.lazy.filter {
+      $0.record.state != .deleted && $0.record.isTenant
+    }.prefix(2)
     guard let account = alive.first, alive.count == 1 else { return nil }
-    let keys = account.keys.values.filter { $0.revoked == nil }
+    let keys = account.keys.values.filter { $0.revoked == nil && $0.isApiKey }
     return keys.min { ($0.created, $0.id) < ($1.created, $1.id) }.map { (account, $0) }
   }
 
@@ -87,27 +123,28 @@ extension TokenEngine {
     if text.utf8.starts(with: Credential.Kind.apiKey.rawValue.utf8) {
       guard let credential = Credential(.apiKey, text),
         let account = accounts[credential.address.tenant],
-        let key = account.keys[credential.address.record], credential.matches(key.digest)
+        let key = account.keys[credential.address.record], key.isApiKey,
+        credential.matches(key.digest)
       else { throw Fault(.unauthorized, "unknown API key") }
       try check(account.record, key, wall: wall)
-      return caller(account.record, key, scopes: key.scopes, viaToken: false)
+      return caller(account.record, key)
     }
     let claims = try JWT.verify(
       text, keys: signingKeys, wall: wall, allowance: settings.clockAllowanceSeconds)
-    guard let account = accounts[claims.tenant], account.record.org == claims.org,
-      let key = account.keys[claims.key]
+    guard let account = accounts[claims.tenant], account.record.org == accountName(of: claims.org),
+      let key = account.keys[claims.key], key.isApiKey == (claims.session == nil)
     else { throw Fault(.unauthorized, "the token's key is gone") }
     try check(account.record, key, wall: wall)
-    return caller(
-      account.record, key, scopes: claims.scopes.intersection(key.scopes), viaToken: true)
+    let binding = key.isApiKey ? key.binding : claims.binding
+    return Caller(
+      principal: claims.principal, scopes: claims.scopes.intersection(key.scopes), viaToken: true,
+      actor: Caller.actor(claims.principal, binding), binding: binding)
   }
 
-  private func caller(
-    _ tenant: TenantRecord, _ key: KeyRecord, scopes: Scopes, viaToken: Bool
-  ) -> Caller {
-    Caller(
-      principal: Principal(tenant: tenant.id, org: tenant.org, key: key.id), scopes: scopes,
-      viaToken: viaToken, actor: "key:\(RecordAddress(tenant: tenant.id, record: key.id))",
+  private func caller(_ tenant: TenantRecord, _ key: KeyRecord) -> Caller {
+    let principal = Principal(tenant: tenant.id, org: tenant.org, key: key.id)
+    return Caller(
+      principal: principal, scopes: key.scopes, actor: Caller.actor(principal, nil),
       binding: key.binding)
   }
 
@@ -134,7 +171,7 @@ extension TokenEngine {
   func account(named org: String) throws(Fault) -> Account {
     guard let account = accounts[TenantID(org: org)], account.record.org == org,
       account.record.state != .deleted
-    else { throw Fault(.notFound, "no tenant of that name") }
+    else { throw .noAccount(org) }
     return account
   }
 
@@ -169,7 +206,7 @@ extension TokenEngine {
       if over { throw Fault(.quotaExceeded) }
       return
     }
-    guard let own = caller.principal, let account = accounts[own.tenant] else { return }
+    guard let own = caller.principal, let account = accounts[own.account] else { return }
     if account.isOverQuota(UsageRow.day(now.wall)) { throw Fault(.quotaExceeded) }
   }
 
@@ -186,5 +223,11 @@ extension TokenEngine {
   func id(of name: String, _ tenant: TenantID) -> ChannelID {
     let hashed = ChannelID(family: .skytale, name: name)
     return channelSlots[tenant]?.place(hashed) ?? hashed
+  }
+}
+
+extension Fault {
+  static func noAccount(_ name: String) -> Fault {
+    Fault(.notFound, "no \(name.hasPrefix("@") ? "peer" : "tenant") of that name")
   }
 }

@@ -191,22 +191,27 @@ extension TokenEngine {
 
   /// A tenant was deleted elsewhere: it may use nothing of the tenants here any more.
   func dropGrantee(
-    _ tenant: TenantID, _ before: Instant?, _ caller: Caller
+    _ tenant: TenantID, _ before: Instant?, _ caller: Caller, at now: Now
   ) throws(Fault) -> Decision {
     try requireAdmin(caller)
-    let granted = (accounts.granted[tenant] ?? [:]).filter { channel, owner in
-      guard let grant = accounts[owner]?.channels[channel]?.grants[tenant] else { return false }
-      return before.map { grant.created < $0 } ?? true
-    }.sorted { $0.key.bytes.lexicographicallyPrecedes($1.key.bytes) }
-    if granted.isEmpty { return .answer(.grantsDropped(0)) }
-    var change = Change(mutations: [], reply: .grantsDropped(granted.count))
-    for (channel, owner) in granted {
-      change.mutations.append(.dropGrant(owner, channel, tenant))
-      change.effects.append(.grantRevoked(channel, tenant))
-    }
+    var change = withdrawal(of: tenant, before: before, at: now)
+    if change.mutations.isEmpty { return .answer(.grantsDropped(0)) }
+    change.reply = .grantsDropped(change.mutations.count)
     let name = Text.hex(bigEndianBytes(tenant.value))
     change.effects.append(audit("channel.revoke", caller, "every channel from tenant \(name)"))
     return .change(change)
+  }
+
+  /// Drops what other accounts here have of a tenant or a peer: its grants and its exports.
+  func withdrawal(of account: TenantID, before: Instant?, at now: Now) -> Change {
+    var change = Change(mutations: [])
+    for (owner, grant) in accounts.grants(to: account)
+    where grant.created < before ?? .distantFuture {
+      change.mutations.append(.dropGrant(owner, grant.channel, grant.tenant))
+      change.effects.append(.grantRevoked(grant.channel, grant.tenant))
+    }
+    revokeExports(of: account, before: before, into: &change, at: now)
+    return change
   }
 
   func listGrants(_ text: String, _ caller: Caller) throws(Fault) -> TokenReply {

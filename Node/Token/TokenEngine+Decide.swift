@@ -6,9 +6,17 @@ extension TokenEngine {
   mutating func decide(
     _ request: TokenRequest, entropy: [UInt8], at now: Now
   ) throws(Fault) -> Decision {
+    if case .foreign(let text, _) = request.caller {
+      return try decideForeign(text, request.action, entropy: entropy, at: now)
+    }
     let caller = try caller(request.caller, at: now)
+    if caller.principal?.isOfPeer == true, !request.action.isOpenToPeers {
+      throw Fault(
+        .forbidden, "an agent of another cluster may only join channels and call exported skills")
+    }
     try caller.binding?.require(request.action)
     switch request.action {
+    case .trust(let request): return try decideTrust(request, caller, entropy: entropy, at: now)
     case .createTenant, .listTenants, .suspendTenant, .resumeTenant, .deleteTenant, .setQuota,
       .account, .recreateTenant, .limits, .changeLimits:
       return try decideTenant(request.action, caller, entropy: entropy, at: now)
@@ -87,7 +95,7 @@ extension TokenEngine {
     case .listKeys(let org):
       try require(.keys, caller)
       let account = try subject(org, caller)
-      let keys = account.keys.values.filter(caller.manages).sorted {
+      let keys = account.keys.values.filter { $0.isApiKey && caller.manages($0) }.sorted {
         ($0.created, $0.id) < ($1.created, $1.id)
       }
       return .answer(.keys(keys.map { view(account, $0) }))
@@ -105,13 +113,14 @@ extension TokenEngine {
         .proven(
           ProvenCaller(
             principal: principal, scopes: caller.scopes, viaToken: caller.viaToken,
-            isOverQuota: isOverQuota(principal.tenant, wall: now.wall), binding: caller.binding)))
+            isOverQuota: isOverQuota(principal.account, wall: now.wall), binding: caller.binding)))
     case .liveTokens(let kid): return .answer(try liveTokens(kid, caller, at: now))
     case .issueToken(let ttl, let scope):
       return try issueToken(ttlSeconds: ttl, scope: scope, caller, at: now)
     case .checkPrincipal(let principal):
       try requireAdmin(caller)
-      guard let account = accounts[principal.tenant], account.record.org == principal.org,
+      guard let account = accounts[principal.account],
+        account.record.org == accountName(of: principal.org),
         let key = account.keys[principal.key]
       else { throw Fault(.unauthorized, "the key is gone") }
       try check(account.record, key, wall: now.wall)
@@ -139,12 +148,14 @@ extension TokenEngine {
     case .grant(let name, let org):
       try requireAdmin(caller)
       _ = try account(named: channelID(name).0.org)
-      return try grant(name, org, account(named: org).record.id, caller, at: now)
+      _ = try account(named: accountName(of: org))
+      fallthrough
     case .grantKnown(let name, let org):
       try requireAdmin(caller)
-      guard isOrgName(org) else { throw Fault(.notFound, "no tenant of that name") }
+      guard isTenantName(org) else { throw Fault(.notFound, "no tenant of that name") }
       return try grant(name, org, TenantID(org: org), caller, at: now)
-    case .dropGrantee(let tenant, let before): return try dropGrantee(tenant, before, caller)
+    case .dropGrantee(let tenant, let before):
+      return try dropGrantee(tenant, before, caller, at: now)
     case .listGrants(let name): return .answer(try listGrants(name, caller))
     case .revokeGrant(let name, let org): return try revokeGrant(name, org, caller)
     case .grantAgent(let name, let org, let agent, let isAdmin, let isKnown):

@@ -59,7 +59,8 @@ extension TokenEngine {
     try check(agent: agent.name)
     let (owner, grantee) = (account.record.id, TenantID(org: org))
     if grantee == owner { throw Fault(.badRequest, "the channel is its own") }
-    if !isKnown { _ = try self.account(named: org) }
+    guard isTenantName(org) else { throw .noAccount("") }
+    if !isKnown { _ = try self.account(named: accountName(of: org)) }
     let old = account.channels[id]?.grants[grantee]
     var grant =
       old.map(account.confirming)

@@ -22,7 +22,7 @@ extension TokenEngine {
     guard (1...Int64(Limits.inviteMaxSeconds)).contains(ttlSeconds) else {
       throw Fault(.badRequest, "ttl_seconds is 1 to \(Limits.inviteMaxSeconds)")
     }
-    if let tenant = federation, !tenant.isEmpty, !isOrgName(tenant) {
+    if let tenant = federation, !tenant.isEmpty, !isTenantName(tenant) {
       throw Fault(.badRequest, "`tenant` is no name of a tenant")
     }
     try requireQuota(caller, at: now)

@@ -34,6 +34,7 @@ extension TokenEngine {
     try require(.keys, caller)
     if caller.viaToken { throw Fault(.forbidden, "a JWT makes no keys: present the API key") }
     let account = try subject(org, caller)
+    guard account.record.isTenant else { throw Fault(.badRequest, "a peer has no API keys") }
     guard label.utf8.count <= Limits.keyLabelBytes,
       label.unicodeScalars.allSatisfy({ $0.value >= 0x20 && $0.value != 0x7f })
     else { throw Fault(.badRequest, "a label has at most \(Limits.keyLabelBytes) bytes of text") }
@@ -53,15 +54,7 @@ extension TokenEngine {
       throw Fault(.badRequest, "ttl_seconds is 1 to 315360000, or absent for a key without end")
     }
     try requireQuota(caller, at: now)
-    var change = Change(mutations: [])
-    if account.keys.count >= Limits.keysPerTenant {
-      // A dead key is dead without its row too.
-      let dead = account.keys.values.filter { !$0.isActive(now.wall) }
-      guard let oldest = dead.min(by: { ($0.created, $0.id) < ($1.created, $1.id) }) else {
-        throw Fault(.conflict, "the tenant has \(Limits.keysPerTenant) keys: revoke one")
-      }
-      change.mutations.append(.dropKey(account.record.id, oldest.id))
-    }
+    var change = Change(mutations: try account.spaceForKey(at: now))
     // A key expires no later than the key that makes it.
     let maker = caller.principal.flatMap { account.keys[$0.key] }
     let expires = [ttlSeconds.map { now.wall + .seconds($0) }, maker?.expires].compactMap(\.self)
@@ -93,14 +86,14 @@ extension TokenEngine {
     try require(.keys, caller)
     guard let address = RecordAddress(id), let account = accounts[address.tenant],
       caller.isAdmin || caller.principal?.tenant == address.tenant,
-      var key = account.keys[address.record], caller.manages(key)
+      var key = account.keys[address.record], caller.manages(key), key.isApiKey || caller.isAdmin
     else { throw Fault(.notFound, "no such key") }
     if key.revoked != nil { return .answer(.key(view(account, key))) }
     key.revoked = now.wall
     var change = Change(
       mutations: [.putKey(address.tenant, key)], reply: .key(view(account, key)),
       effects: [.keyEnded(address.tenant, address.record), audit("key.revoke", caller, id)])
-    let invites = account.invites.values.filter { $0.maker == key.id }.map(\.id).sorted()
+    let invites = account.invites(madeBy: key.id)
     change.mutations += invites.map { .dropInvite(address.tenant, $0) }
     if !invites.isEmpty {
       change.effects.append(audit("invite.revoke", caller, "\(invites.count) of key \(id)"))
@@ -115,41 +108,42 @@ extension TokenEngine {
     try require(.tokens, caller)
     if caller.viaToken { throw Fault(.forbidden, "a JWT makes no JWT: present the API key") }
     let account = try account(own.tenant)
-    guard var key = account.keys[own.key] else { throw Fault(.unauthorized) }
+    guard let key = account.keys[own.key] else { throw Fault(.unauthorized) }
     let ttl = try settings.tokenLife(ttlSeconds)
-    guard var scopes = Scopes(claim: scope ?? "") else {
-      throw Fault(.badRequest, "scope is some of: \(Scopes.all.claim)")
-    }
-    if scope?.isEmpty ?? true { scopes = caller.scopes }
-    guard caller.scopes.isSuperset(of: scopes) else {
-      throw Fault(.forbidden, "the key has not all of these scopes")
-    }
-    let day = UsageRow.day(now.wall)
-    let quota = account.record.quota.tokensPerDay
+    let scopes = try caller.scopes.narrowed(to: scope ?? "")
+    try requireTokenQuota(account, at: now)
+    let issued = now.wall.unixSeconds
+    let claims = TokenClaims(
+      tenant: own.tenant, org: own.org, key: own.key, scopes: scopes, issuedAt: issued,
+      expiresAt: key.capping(issued + ttl, issued: issued), binding: key.binding)
+    return .change(issue(claims, key, in: account, at: now))
+  }
+
+  func requireTokenQuota(_ account: Account, at now: Now) throws(Fault) {
+    let (day, quota) = (UsageRow.day(now.wall), account.record.quota.tokensPerDay)
     if account.isOverQuota(day) || (quota > 0 && account.used(day).tokens >= quota) {
       throw Fault(.quotaExceeded)
     }
-    let issued = now.wall.nanoseconds / 1_000_000_000
-    var expires = issued + ttl
-    if let end = key.expires { expires = min(expires, end.nanoseconds / 1_000_000_000) }
-    // A key in its last second.
-    expires = max(expires, issued + 1)
-    let claims = TokenClaims(
-      tenant: own.tenant, org: own.org, key: own.key, scopes: scopes, issuedAt: issued,
-      expiresAt: expires, binding: key.binding)
+  }
+
+  /// Signs a token and counts it. A key that was never used is written with it.
+  func issue(_ claims: TokenClaims, _ key: KeyRecord, in account: Account, at now: Now) -> Change {
+    let day = UsageRow.day(now.wall)
     let issuedToday = account.usage[day]?.tokens ?? 0
     var change = Change(mutations: [
-      .putTokens(own.tenant, day: day, writer: settings.writer, issuedToday + 1)
+      .putTokens(claims.tenant, day: day, writer: settings.writer, issuedToday + 1)
     ])
     change.mutations += tally(account, claims)
     if isHourOld(key, now.wall) {
-      key.lastUsedWritten = now.wall
-      change.mutations.append(.putKey(own.tenant, key))
+      var used = key
+      used.lastUsedWritten = now.wall
+      change.mutations.append(.putKey(claims.tenant, used))
     }
     change.reply = .token(
-      JWT.sign(claims, with: signingKeys), expiresAt: Instant(nanoseconds: expires * 1_000_000_000),
-      scopes)
-    return .change(change)
+      JWT.sign(claims, with: signingKeys),
+      expiresAt: Instant(nanoseconds: claims.expiresAt * 1_000_000_000),
+      claims.scopes)
+    return change
   }
 
   /// The written time of use is brought up to date when a token is issued, once an hour.

@@ -1,4 +1,5 @@
 public import Base
+internal import Digest
 
 /// A tenant that is near a limit, or has reached it.
 public struct LimitUse: Equatable, Sendable {
@@ -90,10 +91,15 @@ extension TokenEngine {
   mutating func charge(
     _ kind: CallBudget.Kind, to principal: Principal, at now: Now
   ) throws(Fault) {
-    guard let rate = accounts[principal.tenant]?.limits.callsPerSecond, rate > 0,
-      accounts[principal.tenant]!.keys[principal.key]?.isActive(now.wall) == true
-    else { return }
-    if !accounts[principal.tenant]!.calls.take(kind, perSecond: Int(rate), at: now.monotonic) {
+    guard accounts[principal.account]?.keys[principal.key]?.isActive(now.wall) == true else {
+      return
+    }
+    try charge(kind, to: principal.account, at: now)
+  }
+
+  mutating func charge(_ kind: CallBudget.Kind, to account: TenantID, at now: Now) throws(Fault) {
+    guard let rate = accounts[account]?.limits.callsPerSecond, rate > 0 else { return }
+    if !accounts[account]!.calls.take(kind, perSecond: Int(rate), at: now.monotonic) {
       throw Fault(.rateLimited, "more calls of this tenant than its limit of \(rate) a second")
     }
   }

@@ -89,6 +89,9 @@ extension TokenEngine {
         case .answer(let reply, _): effects.append(.reply(token: token, .success(reply)))
         case .change: preconditionFailure("a parked call decided a change")
         }
+      } catch  where error.code == .unauthorized {
+        // Its token has expired during the wait. The caller asks again, with the renewed one.
+        effects.append(.reply(token: token, .success(call.request.action.emptyReply!)))
       } catch {
         effects.append(.reply(token: token, .failure(error)))
       }

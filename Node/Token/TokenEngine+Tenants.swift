@@ -7,7 +7,7 @@ extension TokenEngine {
     return TenantView(
       org: tenant.org, id: tenant.id, state: tenant.state, generation: tenant.generation,
       created: tenant.created, quota: tenant.quota,
-      keys: account.keys.values.count { $0.isActive(now.wall) },
+      keys: account.keys.values.count { $0.isApiKey && $0.isActive(now.wall) },
       channels: tenant.state == .deleted ? account.erasing.channels : account.channels.count,
       today: account.used(UsageRow.day(now.wall)))
   }
@@ -25,6 +25,31 @@ extension TokenEngine {
     guard isOrgName(org) else {
       throw Fault(.badRequest, "a tenant's name is 1 to 63 of a-z, 0-9 and -")
     }
+    var (change, tenant) = try openAccount(org, keepsChannels: keepsChannels, at: now)
+    let id = tenant.id
+    change.effects.append(audit("tenant.create", caller, org))
+    var key: KeyRecord?
+    var text: String?
+    if withKey {
+      let made = makeKey(tenant, label: "first", scopes: .all, expires: nil, entropy, at: now)
+      key = made.key
+      text = made.text
+      change.mutations.append(.putKey(id, made.key))
+      change.effects.append(
+        audit("key.create", caller, "\(RecordAddress(tenant: id, record: made.key.id))"))
+    }
+    // As it will be: its rows are written together.
+    var account = Account(record: tenant)
+    if let key { account.keys[key.id] = key }
+    change.reply = .tenantCreated(
+      view(account, at: now), key.map { view(account, $0) }, apiKey: text)
+    return .change(change)
+  }
+
+  /// The rows of a new account, or of one under the name of a deleted one.
+  func openAccount(_ org: String, keepsChannels: Bool, at now: Now) throws(Fault) -> (
+    Change, TenantRecord
+  ) {
     let id = TenantID(org: org)
     var tenant = TenantRecord(
       id: id, org: org, state: .active, generation: 1, created: now.wall, quota: settings.quota)
@@ -43,23 +68,7 @@ extension TokenEngine {
     }
     // A count may have arrived after the erasure.
     if tenant.generation > 1 { change.mutations.append(.clearUsage(id)) }
-    change.effects.append(audit("tenant.create", caller, org))
-    var key: KeyRecord?
-    var text: String?
-    if withKey {
-      let made = makeKey(tenant, label: "first", scopes: .all, expires: nil, entropy, at: now)
-      key = made.key
-      text = made.text
-      change.mutations.append(.putKey(id, made.key))
-      change.effects.append(
-        audit("key.create", caller, "\(RecordAddress(tenant: id, record: made.key.id))"))
-    }
-    // As it will be: its rows are written together.
-    var account = Account(record: tenant)
-    if let key { account.keys[key.id] = key }
-    change.reply = .tenantCreated(
-      view(account, at: now), key.map { view(account, $0) }, apiKey: text)
-    return .change(change)
+    return (change, tenant)
   }
 
   func listTenants(_ after: String, _ limit: Int, at now: Now) -> TokenReply {
@@ -102,26 +111,26 @@ extension TokenEngine {
   /// channels (`pendingErasures`); until that is done, the tenant can be deleted again.
   func deleteTenant(_ org: String, _ caller: Caller, at now: Now) throws(Fault) -> Decision {
     let id = TenantID(org: org)
-    guard let account = accounts[id], account.record.org == org, account.record.erasure != .done
-    else { throw Fault(.notFound, "no tenant of that name") }
-    var change = Change(mutations: [])
+    guard let account = accounts[id], account.record.org == org, account.record.erasure != .done,
+      id != .federation
+    else { throw .noAccount(org) }
+    var change = withdrawal(of: id, before: nil, at: now)
     for state in account.channels.values {
       for grantee in state.grants.keys.sorted() {
         change.mutations.append(.dropGrant(id, state.record.id, grantee))
         change.effects.append(.grantRevoked(state.record.id, grantee))
       }
     }
-    for (channel, owner) in accounts.granted[id] ?? [:] {
-      change.mutations.append(.dropGrant(owner, channel, id))
-      change.effects.append(.grantRevoked(channel, id))
-    }
     var tenant = account.record
     tenant.state = .deleted
     let erasure: Erasure =
       caller.actor == Self.restorer ? .kept : .pending(cutoff: now.wall + Erasure.margin)
-    tenant.quota = erasure.quota
+    // A peer has no channels.
+    tenant.quota = (tenant.isTenant ? erasure : .done).quota
     change.mutations += [.clear(id), .putTenant(tenant)]
-    change.effects += [.tenantEnded(id), audit("tenant.delete", caller, org)]
+    change.effects += [
+      .tenantEnded(id), audit(tenant.isTenant ? "tenant.delete" : "peer.remove", caller, org),
+    ]
     var left = Account(record: tenant)
     left.usage = account.usage
     change.reply = .tenant(view(left, at: now))

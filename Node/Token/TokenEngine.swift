@@ -137,7 +137,7 @@ public struct TokenEngine {
 
   /// Tenants that are not deleted.
   public var tenantCount: Int {
-    accounts.byID.values.count { $0.record.state != .deleted }
+    accounts.byID.values.count { $0.record.state != .deleted && $0.record.isTenant }
   }
 
   /// False while a write or a waiting request is left: for tests and draining.
@@ -271,13 +271,15 @@ public struct TokenEngine {
     case .all: exclusive = false
     case .tenant(let tenant): busy.remove(tenant)
     }
+    // Every tenant has waited behind an exclusive job, also behind one that ends without a write.
+    let freed = exclusiveQueue.isEmpty ? lock : .all
     while busy.isEmpty && !exclusive && !exclusiveQueue.isEmpty {
       let job = exclusiveQueue.removeFirst()
       queued -= 1
       run(job, locked: .all, at: now, into: &effects)
     }
     if exclusive || !exclusiveQueue.isEmpty { return }
-    switch lock {
+    switch freed {
     case .all: for tenant in queues.keys.sorted() { drain(tenant, at: now, into: &effects) }
     case .tenant(let tenant): drain(tenant, at: now, into: &effects)
     }
@@ -322,6 +324,7 @@ public struct TokenEngine {
     case .revokeKey(let id), .revokeInvite(let id):
       return .tenant(RecordAddress(id)?.tenant ?? .none)
     case .issueToken: return .tenant(own)
+    case .trust(let request): return request.lock(own: own)
     case .grant(let channel, _), .grantKnown(let channel, _), .registerChannel(let channel),
       .endChannel(let channel), .claimChannel(let channel, _, _), .releaseChannel(let channel),
       .revokeGrant(let channel, _), .createInvite(let channel, _, _),

@@ -1,4 +1,5 @@
 public import Base
+public import TrustMessages
 
 /// The outcome of a request. All instants are wall clock.
 public enum TokenReply: Sendable {
@@ -46,6 +47,7 @@ public enum TokenReply: Sendable {
   case keyPackagesAdded(Int, refused: [KeyPackageRefusal], KeyPackageStock)
   case keyPackage(KeyPackageView)
   case keyPackages(KeyPackageStock)
+  case trust(TrustAnswer.Kind)
 }
 
 public enum TenantState: UInt8, Sendable {

@@ -16,6 +16,7 @@ extension TokenAction {
   /// Whether the caller relies on a lasting effect.
   fileprivate var isChange: Bool {
     switch self {
+    case .trust(let request): request.isChange
     case .createTenant, .suspendTenant, .resumeTenant, .deleteTenant, .setQuota, .grant,
       .grantKnown, .createKey, .revokeKey, .registerChannel, .endChannel, .revokeGrant,
       .createInvite, .createFederationInvite, .revokeInvite, .join, .putWelcome, .registerAgent,

@@ -1,4 +1,6 @@
 public import Base
+public import Trust
+public import TrustMessages
 
 /// The credential that a request came with.
 public enum TokenCaller: Sendable {
@@ -12,6 +14,8 @@ public enum TokenCaller: Sendable {
   case admin(actor: String)
   /// Found good, and counted, by the node that has its tenant. Never from outside the cluster.
   case proven(ProvenCaller)
+  /// The token of an issuer or of another cluster; empty for a call that is open to everybody.
+  case foreign(String, peer: String)
 }
 
 /// One call of the token API, or of an operator.
@@ -129,6 +133,9 @@ public enum TokenAction: Sendable {
   case countKeyPackages(did: String)
   /// No package of the agent is given out any more.
   case endKeyPackages(did: String)
+
+  /// Issuers, peers and guests: the folder `Trust`.
+  case trust(TrustRequest.Kind)
 }
 
 /// The most that a tenant may use in a day (UTC). 0: no limit.
@@ -164,6 +171,7 @@ public struct TokenSettings: Sendable {
   public var limits = TenantLimits.unlimited
   /// `--auth open`: strangers are let in elsewhere, so their attempts here are not counted against their address.
   public var expectsStrangers = false
+  public var allowedIssuers = AllowedUrls()
 
   public init(writer: UInt64) { self.writer = writer }
 

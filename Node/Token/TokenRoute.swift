@@ -1,5 +1,6 @@
 public import Base
 internal import Digest
+internal import TrustMessages
 
 // Which tenants a request is about. In a cluster the node that owns a tenant's slot decides what is about
 // that tenant; every node works out the same owner from the ids in the request.
@@ -48,7 +49,7 @@ extension TokenRequest {
 
   /// The caller's own tenant, unchecked; nil: an operator or a hidden key.
   var own: TenantID? {
-    if case .proven(let proven) = caller { return proven.principal.tenant }
+    if case .proven(let proven) = caller { return proven.principal.account }
     return home
   }
 }
@@ -73,7 +74,8 @@ extension TokenAction {
     case .authenticate, .prove, .issueToken, .registerAgent, .changeAgent, .endAgent,
       .addKeyPackages, .countKeyPackages, .endKeyPackages, .putWelcomes:
       return .local
-    case .checkPrincipal(let principal): return .tenant(principal.tenant)
+    case .checkPrincipal(let principal): return .tenant(principal.account)
+    case .trust(let request): return request.account.map { .tenant($0) } ?? .local
     case .grant(let channel, _), .grantKnown(let channel, _), .registerChannel(let channel),
       .getChannel(let channel), .endChannel(let channel), .listGrants(let channel),
       .revokeGrant(let channel, _), .createInvite(let channel, _, _),
@@ -95,7 +97,9 @@ extension TokenAction {
   /// Polls have a budget of their own.
   public var isPoll: Bool {
     switch self {
-    case .pending, .getWelcome, .awaitPending, .awaitWelcome: true
+    case .pending, .getWelcome, .awaitPending, .awaitWelcome, .trust(.listImports),
+      .trust(.assertion):
+      true
     case .prove(let polling): polling
     default: false
     }

@@ -1,4 +1,5 @@
 public import Base
+internal import TrustMessages
 
 /// The answer of the asked node. Its own refusals are answers too, and reach the caller unchanged.
 public enum TokenAnswer: Sendable {
@@ -73,6 +74,7 @@ extension TokenReply: WireValue {
     case .limits(let limits): w.put(kind: 60, limits)
     case .joinRefused(let id): w.put(kind: 70, id)
     case .guests(let agents): w.put(kind: 71, agents)
+    case .trust(let answer): w.put(kind: 80, answer)
     // Nodes that know no federation invites read only the first form of each.
     case .inviteCreated(let invite, let token) where invite.federation == nil:
       w.put(kind: 14, invite, token)
@@ -118,6 +120,7 @@ extension TokenReply: WireValue {
     case 60: try r.make(Self.limits)
     case 70: try r.make(Self.joinRefused)
     case 71: try r.make(Self.guests)
+    case 80: try r.make(Self.trust)
     case 14: try r.make(Self.inviteCreated)
     case 15: try r.make(Self.invites)
     case 16: try r.make(Self.invite)

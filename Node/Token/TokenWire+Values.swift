@@ -1,4 +1,6 @@
 public import Base
+internal import Codec
+public import TrustMessages
 
 // The values inside requests and replies between nodes. Fields that are missing here travel as details (`TokenWire+Details`).
 
@@ -174,5 +176,37 @@ extension KeyPackageView: WireValue {
   }
   public static func get(from r: inout ByteReader) throws(ReadError) -> Self {
     try r.make(Self.init)
+  }
+}
+
+extension TrustRecord.Kind: WireValue {
+  public func put(into w: inout ByteWriter) { w.put(TrustRecord(kind: self).encoded()) }
+  public static func get(from r: inout ByteReader) throws(ReadError) -> Self {
+    try r.oneOf(\TrustRecord.kind)
+  }
+}
+
+extension TrustRequest.Kind: WireValue {
+  public func put(into w: inout ByteWriter) { w.put(TrustRequest(kind: self).encoded()) }
+  public static func get(from r: inout ByteReader) throws(ReadError) -> Self {
+    try r.oneOf(\TrustRequest.kind)
+  }
+}
+
+extension TrustAnswer.Kind: WireValue {
+  public func put(into w: inout ByteWriter) { w.put(TrustAnswer(kind: self).encoded()) }
+  public static func get(from r: inout ByteReader) throws(ReadError) -> Self {
+    try r.oneOf(\TrustAnswer.kind)
+  }
+}
+
+extension ByteReader {
+  /// Reads a protobuf message, and returns the case of its `oneof`. An unknown case is malformed.
+  fileprivate mutating func oneOf<Message: ProtoMessage, Kind>(_ kind: (Message) -> Kind?)
+    throws(ReadError) -> Kind
+  {
+    let bytes: [UInt8] = try get()
+    guard let found = (try? Message(decoding: bytes)).flatMap(kind) else { throw .malformed }
+    return found
   }
 }

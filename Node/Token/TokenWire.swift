@@ -1,4 +1,5 @@
 public import Base
+internal import TrustMessages
 
 // Requests of the token API between nodes of a cluster: a version, a kind, then the case's values as `WireValue`s.
 // Kinds are never used anew; what a node does not know it refuses as a whole.
@@ -42,6 +43,7 @@ extension TokenCaller: WireValue {
     case .redacted(let peer): w.put(kind: 2, peer)
     case .admin(let actor): w.put(kind: 3, actor)
     case .proven(let proven): w.put(kind: 4, proven)
+    case .foreign(let text, let peer): w.put(kind: 5, text, peer)
     }
   }
 
@@ -51,6 +53,7 @@ extension TokenCaller: WireValue {
     case 2: try r.make(Self.redacted)
     case 3: try r.make(Self.admin)
     case 4: try r.make(Self.proven)
+    case 5: try r.make(Self.foreign)
     default: throw .malformed
     }
   }
@@ -122,6 +125,7 @@ extension TokenAction: WireValue {
     case .createBoundKey(let org, let label, let scopes, let ttl, let agent, let publish, let read):
       w.put(kind: 73, label, agent, org, ttl, scopes, publish, read)
     case .checkGuests(let channel, let tenant, let agents): w.put(kind: 74, channel, tenant, agents)
+    case .trust(let request): w.put(kind: 80, request)
     }
   }
 
@@ -190,6 +194,7 @@ extension TokenAction: WireValue {
           org: $2, label: $0, scopes: $4, ttlSeconds: $3, agent: $1, publish: $5, read: $6)
       }
     case 74: try r.make(Self.checkGuests)
+    case 80: try r.make(Self.trust)
     default: throw .malformed
     }
   }

@@ -41,7 +41,7 @@ components:
     Overview:
       type: object
       required: [node, cluster, time_ms, checks, ring, nodes, channels, slow_readers, slow_reader_count, tenants,
-        queues, events]
+        queues, federation, events]
       properties:
         node: {type: string, description: "The node that answers."}
         cluster: {type: string, description: "Empty without a cluster."}
@@ -54,7 +54,39 @@ components:
         slow_reader_count: {type: integer}
         tenants: {type: array, maxItems: 20, items: {$ref: "#/components/schemas/Tenant"}}
         queues: {type: array, maxItems: 200, items: {$ref: "#/components/schemas/Queue"}}
+        federation: {$ref: "#/components/schemas/Federation"}
         events: {type: array, maxItems: 100, items: {$ref: "#/components/schemas/Event"}}
+    Federation:
+      type: object
+      required: [name, peers, guests]
+      properties:
+        name: {type: string, description: "This cluster's among its peers; empty without one."}
+        peers:
+          type: array
+          maxItems: 64
+          items:
+            type: object
+            required: [name, urls, state, error, exports, imports, guests, messages_today, bytes_today]
+            properties:
+              name: {type: string}
+              urls: {type: array, items: {type: string}}
+              state: {enum: [up, down, unknown, suspended]}
+              error: {type: string}
+              exports: {type: integer}
+              imports: {type: integer}
+              guests: {type: integer, description: "Seen in the last five minutes."}
+              messages_today: {type: integer}
+              bytes_today: {type: integer}
+        guests:
+          type: array
+          maxItems: 20
+          items:
+            type: object
+            required: [name, revoked, last_seen_ms]
+            properties:
+              name: {type: string}
+              revoked: {type: boolean}
+              last_seen_ms: {type: integer, description: "Unix time; 0: never."}
     Check:
       type: object
       required: [check, result, found, do, nodes]

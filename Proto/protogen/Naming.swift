@@ -10,6 +10,7 @@ enum MessageModule: String, CaseIterable {
   case task = "Task"
   /// Messages that no shipped program uses.
   case test = "Test"
+  case trust = "Trust"
   case wellKnown = "WellKnown"
 
   var name: String { rawValue + "Messages" }
@@ -42,6 +43,8 @@ let namingRules: [String: NamingRule] = [
   "posthouse/v1/queue.proto": NamingRule(module: .channel, prefix: "", output: "Queue.swift"),
   "posthouse/queue/v1/log.proto": NamingRule(
     module: .channel, prefix: "Queue", output: "QueueLog.swift"),
+  "posthouse/trust/v1/trust.proto": NamingRule(
+    module: .trust, prefix: "Trust", output: "Trust.swift"),
   "posthouse/v1/admin.proto": NamingRule(module: .admin, prefix: "Admin", output: "Admin.swift"),
   "posthouse/cluster/v1/cluster.proto": NamingRule(
     module: .cluster, prefix: "Cluster", output: "Cluster.swift",

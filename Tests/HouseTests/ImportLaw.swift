@@ -8,7 +8,9 @@ struct ImportLaw {
   static let pure: [(room: String, may: Set<String>)] = [
     ("Base/Base", []),
     ("Proto/Codec", ["Base"]),
-    ("Proto/Messages", ["Base", "Codec", "RegistryMessages", "WellKnownMessages"]),
+    (
+      "Proto/Messages", ["Base", "Codec", "RegistryMessages", "TrustMessages", "WellKnownMessages"]
+    ),
     ("Proto/Json", ["Base"]),
     ("Transport/P2P", ["Base", "Digest", "BaseCrypto", "Codec"]),
     ("Registry/Registry", ["Base", "Digest", "Codec"]),
@@ -24,9 +26,12 @@ struct ImportLaw {
     ("Node/Engine", ["Base", "Digest", "Codec"]),
     ("Node/Queue", ["Base", "Codec", "ChannelMessages"]),
     ("Agent/Calls", ["Base", "ChannelMessages"]),
-    ("Node/Console", ["Base", "Json", "AdminMessages", "Ring", "Checks"]),
+    (
+      "Node/Console", ["Base", "Json", "AdminMessages", "Ring", "Checks", "Trust", "TrustMessages"]
+    ),
     ("Node/Slim", ["Base", "Codec"]),
-    ("Node/Token", ["Base", "Digest", "Codec", "Json"]),
+    ("Node/Trust", ["Base", "Digest", "BaseCrypto", "Codec", "Json", "TrustMessages"]),
+    ("Node/Token", ["Base", "Digest", "Codec", "Json", "Trust", "TrustMessages"]),
     ("Agent/MLS", ["Base", "BaseCrypto", "MLSCrypto"]),
     ("Agent/Tasks", ["Base", "Digest", "Codec", "TaskMessages", "WellKnownMessages", "P2P"]),
   ]

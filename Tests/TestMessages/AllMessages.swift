@@ -9,6 +9,7 @@ import GrpcMessages
 import RegistryMessages
 import SlimMessages
 import TaskMessages
+import TrustMessages
 import WellKnownMessages
 
 /// Every message type, in the order of its Swift name.
@@ -403,4 +404,31 @@ public let allMessages: [any ProtoMessage.Type] = [
   SlimBTimerSettings.self,
   SlimBUnsubscribe.self,
   SlimBUpdateParticipantState.self,
+  TrustAnswer.self,
+  TrustAssertion.self,
+  TrustAssertionRequest.self,
+  TrustCallQuery.self,
+  TrustCard.self,
+  TrustCardText.self,
+  TrustExchange.self,
+  TrustExport.self,
+  TrustExports.self,
+  TrustFetchedKeys.self,
+  TrustFilter.self,
+  TrustGuest.self,
+  TrustGuests.self,
+  TrustImports.self,
+  TrustIssuer.self,
+  TrustKey.self,
+  TrustNewRule.self,
+  TrustPeer.self,
+  TrustPeers.self,
+  TrustRecord.self,
+  TrustRenewalQuery.self,
+  TrustRequest.self,
+  TrustRule.self,
+  TrustRuleQuery.self,
+  TrustRuleView.self,
+  TrustRules.self,
+  TrustSignedCard.self,
 ]

@@ -15,6 +15,8 @@ public struct WebRequest: Sendable {
   public var answerBytes: Int
   /// Judges the addresses that the server's name leads to; nil: all are dialled.
   public var addressFilter: AddressFilter?
+  /// CA certificates in DER, which this call trusts instead of the client's.
+  public var authorities: [[UInt8]] = []
   public init(
     _ method: String, _ address: WebAddress, headers: [(String, String)] = [],
     body: [UInt8] = [], timeout: Interval, answerBytes: Int
@@ -83,7 +85,8 @@ public final class WebClient: Sendable {
         // Proxies commonly allow CONNECT to port 443 only, and forward plaintext requests themselves.
         exchange.forwarder = address.isSecure ? nil : proxy
         _ = try Connection.dial(
-          exchange.forwarder?.endpoint ?? address.endpoint, on: loop, wire: try wire(for: address),
+          exchange.forwarder?.endpoint ?? address.endpoint, on: loop,
+          wire: try wire(for: address, request.authorities),
           driver: exchange, through: address.isSecure ? proxy : nil,
           only: proxy == nil ? request.addressFilter : nil)
         exchange.watch(loop)
@@ -105,13 +108,16 @@ public final class WebClient: Sendable {
   }
 
   /// nil: the address is one in the clear.
-  private func wire(for address: WebAddress) throws(SocketError) -> Wire? {
+  private func wire(for address: WebAddress, _ authorities: [[UInt8]]) throws(SocketError) -> Wire?
+  {
     guard address.isSecure else { return nil }
     let context = try tls.withLock { held in
       Result { () throws(TlsError) -> TlsClientContext in
-        if let held { return held }
-        let made = try TlsClientContext(TlsTrust(authority: authority), protocols: [.http11])
-        held = made
+        if let held, authorities.isEmpty { return held }
+        var trust = TlsTrust(authority: authority)
+        trust.authorities = authorities
+        let made = try TlsClientContext(trust, protocols: [.http11])
+        if authorities.isEmpty { held = made }
         return made
       }.mapError { SocketError("TLS: \($0)") }
     }.get()

@@ -74,6 +74,12 @@ extension ContextHandle {
     } catch {
       throw TlsError(description: error.description)
     }
+    return try believe(all, from: path, namingIt: namingIt)
+  }
+
+  func believe(_ all: [Certificate], from path: String, namingIt: Bool = false) throws(TlsError)
+    -> CertificateInUse
+  {
     for one in all {
       let isTaken = withX509(one) {
         X509_STORE_add_cert(SSL_CTX_get_cert_store(context), $0) == 1

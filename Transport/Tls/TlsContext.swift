@@ -92,6 +92,8 @@ public final class TlsServerContext: Sendable {
 public struct TlsTrust: Sendable {
   /// PEM file of authorities. nil: those of the system.
   public var authority: String?
+  /// CA certificates in DER, in the place of that file.
+  public var authorities: [[UInt8]] = []
   /// False accepts any certificate: for tests against self-made ones only.
   public var verifies: Bool
   /// Certificate and key this side presents, PEM.
@@ -134,7 +136,12 @@ public final class TlsClientContext: Sendable {
     _ = posthouse_ssl_min_version(raw, TLS1_2_VERSION)
     _ = posthouse_ssl_modes(raw)
     var inUse: [CertificateInUse] = []
-    if let authority = trust.authority {
+    if !trust.authorities.isEmpty {
+      guard let all = try? trust.authorities.map({ try Certificate(der: $0) }) else {
+        throw TlsError(description: "a CA certificate cannot be read")
+      }
+      inUse.append(try handle.believe(all, from: "in memory"))
+    } else if let authority = trust.authority {
       inUse.append(try handle.believe(authority))
     } else {
       handle.trust(.current)

@@ -174,7 +174,7 @@ extension AdminTokens {
     if fault.code == .tooLarge { TransportCounts.shared.tooLarge.increment() }
     let peer: String
     switch caller {
-    case .bearer(_, let from), .redacted(let from): peer = from
+    case .bearer(_, let from), .redacted(let from), .foreign(_, let from): peer = from
     default: return
     }
     node.refusals.note(

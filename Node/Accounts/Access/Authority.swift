@@ -1,10 +1,12 @@
 import BaseCrypto
 package import ControlPlane
 package import DataPlane
+import Digest
 import Engine
 package import NodeCore
 import SlotStore
 package import Token
+package import TrustMessages
 
 /// The token engine's host: accounts, keys, invites and joins of this node, on loop 0. Requests come
 /// from the HTTP API, the admin service and streams that open on any loop.
@@ -20,6 +22,7 @@ package final class Authority: AccountGate, @unchecked Sendable {
   package var eraser: TenantEraser?
   /// nil: only the admin socket is served.
   package var limitKeeper: LimitKeeper?
+  package var keyFetcher: KeyFetcher?
   let loop: EventLoop
   private var engine: TokenEngine
   private var effects: [TokenEffect] = []
@@ -106,7 +109,16 @@ package final class Authority: AccountGate, @unchecked Sendable {
   /// Decides by the accounts that are here.
   package func submitHere(_ request: TokenRequest, _ reply: @escaping Reply) {
     switch request.action {
-    case .usage, .account, .listTenants:
+    case .trust(.exchange), .trust(.testToken):
+      let isHeld = keyFetcher?.holds(request) { [self] in
+        // The account may have begun to move meanwhile.
+        if cluster?.decidesHere(request) == false {
+          return reply(.failure(Fault(.unavailable, "the tenant moves to another node")))
+        }
+        run(request, reply)
+      }
+      if isHeld != true { run(request, reply) }
+    case .usage, .account, .listTenants, .trust(.listPeers):
       // Counts of the last second still stand with the shards.
       collectUsage { [self] in run(request, reply) }
     case .deleteTenant:
@@ -146,7 +158,9 @@ package final class Authority: AccountGate, @unchecked Sendable {
 
   private func receiveDone(_ action: TokenAction, _ reply: TokenReply) {
     switch action {
-    case .createTenant, .recreateTenant, .resumeTenant, .suspendTenant, .deleteTenant: break
+    case .createTenant, .recreateTenant, .resumeTenant, .suspendTenant, .deleteTenant,
+      .trust(.addPeer):
+      break
     case .changeLimits: limitKeeper?.review()
     default: return
     }
@@ -164,10 +178,10 @@ package final class Authority: AccountGate, @unchecked Sendable {
   func letBack(_ tenant: TenantID) { plane.eachShard { $0.ended.tenants.remove(tenant) } }
 
   func end(_ tenant: TenantID) {
-    refuseParked(Fault(.tenantSuspended)) { $0.tenant == tenant }
+    refuseParked(Fault(.tenantSuspended)) { $0.account == tenant }
     plane.eachShard { shard in
       shard.ended.tenants.insert(tenant)
-      shard.endSessions(Fault(.tenantSuspended)) { $0.tenant == tenant && !$0.anonymous }
+      shard.endSessions(Fault(.tenantSuspended)) { $0.account == tenant && !$0.anonymous }
     }
   }
 
@@ -233,6 +247,7 @@ package final class Authority: AccountGate, @unchecked Sendable {
     adminTokens.tick()
     eraser?.tick()
     limitKeeper?.tick()
+    keyFetcher?.tick()
   }
 
   // MARK: effects
@@ -364,6 +379,15 @@ package final class Authority: AccountGate, @unchecked Sendable {
   func receive(_ pass: ErasurePass, of tenant: TenantID) {
     engine.receive(pass, of: tenant, at: loop.now, into: &effects)
     runEffects()
+  }
+
+  // MARK: issuers and peers
+
+  /// nil: another node has the peers' accounts, or the cluster has no name. On loop 0.
+  package var peers: TrustPeers? { engine.knows(.federation) ? engine.peers(at: loop.now) : nil }
+
+  func receive(_ fetched: Result<[TrustExport], Fault>, from origin: RecordAddress) {
+    engine.receive(fetched, from: origin, at: loop.now)
   }
 
   // MARK: signing keys

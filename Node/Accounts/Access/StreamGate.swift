@@ -1,8 +1,10 @@
 package import DataPlane
+import Digest
 package import Grpc
 import HttpApi
 package import NodeCore
 package import Token
+import TrustMessages
 
 /// Decides whether a stream opens, and for whom.
 package struct StreamGate {
@@ -16,8 +18,7 @@ package struct StreamGate {
   /// The caller that opens a stream, as far as the request tells.
   private enum Opener {
     case anyone
-    /// By a JWT, which was made then.
-    case tenant(Principal, issued: Instant, KeyBinding?)
+    case tenant(TokenClaims)
     /// By an API key: the authority knows whose it is.
     case key(String)
   }
@@ -43,14 +44,17 @@ package struct StreamGate {
       if let text = bearer(header), Credential(.apiKey, text) != nil { return .key(text) }
       return .anyone
     }
-    let principal = Principal(tenant: claims.tenant, org: claims.org, key: claims.key)
+    let principal = claims.principal
+    if principal.isOfPeer, !call.path.hasPrefix("/posthouse.v1.") {
+      throw Fault(
+        .forbidden, "an agent of another cluster uses ChannelService and QueueService only")
+    }
     if let fault = shard.ended.fault(principal) { throw fault }
     try StreamGate.check(claims.scopes, needed)
     guard shard.streamBudget.take(principal.key, at: shard.loop.now.monotonic) else {
       throw Fault(.rateLimited, "this key opens streams too fast")
     }
-    return .tenant(
-      principal, issued: Instant(nanoseconds: claims.issuedAt * 1_000_000_000), claims.binding)
+    return .tenant(claims)
   }
 
   private static func check(_ scopes: Scopes, _ needed: Scopes) throws(Fault) {
@@ -125,7 +129,7 @@ package struct StreamGate {
       return nil
     }
     var principal = Principal.anyone
-    if case .tenant(let known, _, _) = opener { principal = known }
+    if case .tenant(let claims) = opener { principal = claims.principal }
     let session = make(shard.sessions.nextID(), shard, principal)
     if case .anyone = opener { session.auditedAs = actor(of: call) }
     call.forgetMetadata()
@@ -134,9 +138,14 @@ package struct StreamGate {
     if call.userData is OpeningStream { session.pause(by: Session.openingPause) }
     switch opener {
     case .anyone: break
-    case .tenant(_, let issued, let binding):
-      session.bound = binding.map { BoundAccess($0) }
-      confirm(session, issued, shard)
+    case .tenant(let claims):
+      session.bound = claims.binding.map { BoundAccess($0) }
+      confirm(session, Instant(nanoseconds: claims.issuedAt * 1_000_000_000), shard)
+      if let exchanged = claims.session {
+        let token = TrustRenewalQuery(tenant: claims.org, session: exchanged)
+        ExpiryWatch(gate: self, shard: shard, stream: session.id, token: token).watch(
+          until: claims.expiresAt)
+      }
     case .key(let text): identify(session, text, shard, needed)
     }
     return session
@@ -158,7 +167,7 @@ package struct StreamGate {
         let age = shard.loop.now.wall - issued
         let isRecent =
           age <= .seconds(Int64(Limits.jwtSeconds) + node.settings.clockAllowance)
-          && issued >= shard.ended.recreated[session.principal.tenant] ?? .zero
+          && issued >= shard.ended.recreated[session.principal.account] ?? .zero
         if fault.code == .unavailable, authority.host != nil, isOpen || isRecent {
           session.resume(by: Session.checkPause)
         } else if fault.code == .unauthorized, isOpen {

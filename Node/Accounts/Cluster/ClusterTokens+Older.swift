@@ -35,7 +35,9 @@ extension ClusterTokens {
   func refusal(of request: TokenRequest, by peer: NodeID, _ fault: Fault) -> Fault? {
     guard fault.code == .badRequest else { return nil }
     switch request.action {
-    case .changeLimits, .grantAgent, .revokeAgent, .refuseJoin, .createBoundKey, .checkGuests: break
+    case .changeLimits, .grantAgent, .revokeAgent, .refuseJoin, .createBoundKey, .checkGuests,
+      .trust:
+      break
     default:
       guard case .proven(let proven) = request.caller, proven.binding != nil else { return nil }
     }

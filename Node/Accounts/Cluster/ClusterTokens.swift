@@ -55,7 +55,9 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     }
     serve(.usage) { $0.usage.serveUsage($2, $3) }
     serve(.keys) { $0.signing.serveKeys($2, from: $1, $3) }
-    serve(BinaryCall(ClusterService.boundKeys)) { _, _, _, reply in reply(.success([])) }
+    for feature in Feature.allCases {
+      serve(BinaryCall(feature.method)) { _, _, _, reply in reply(.success([])) }
+    }
     serve(BinaryCall(ClusterService.keysChanged)) { tokens, from, _, reply in
       reply(.success([]))
       tokens.signing.fetchKeys(announcedBy: from)
@@ -119,6 +121,10 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     links.home.routes.route(of: tenant.slot, for: .accounts)
   }
 
+  func decidesHere(_ request: TokenRequest) -> Bool {
+    if case .tenant(let tenant) = request.subject { route(tenant) == .here } else { true }
+  }
+
   // MARK: time
 
   private func tick() {
@@ -148,13 +154,13 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     case .everyNode: askAll(request, wait, reply)
     case .tenant(let tenant):
       if case .grant(let channel, let org) = request.action,
-        owner(TenantID(org: org)) != owner(tenant)
+        owner(TenantID(org: accountName(of: org))) != owner(tenant)
       {
         grantElsewhere(channel, org, request, of: tenant, wait, reply)
       } else if case .grantAgent = request.action {
         grantAgent(request, of: tenant, wait, reply)
-      } else if case .createBoundKey = request.action {
-        requireBoundKeys(for: request, wait) { [self] fault in
+      } else if let feature = Feature(requiredBy: request.action) {
+        require(feature, for: request, wait) { [self] fault in
           if let fault { reply(.failure(fault)) } else { ask(request, of: tenant, wait, reply) }
         }
       } else {
@@ -169,8 +175,8 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     _ wait: TokenWait, _ reply: @escaping Reply
   ) {
     guard case .admin = request.caller else { return ask(request, of: tenant, wait, reply) }
-    let account = TokenRequest(request.caller, .account(org: org))
-    ask(account, of: TenantID(org: org), wait) { [self] found in
+    let account = TokenRequest(request.caller, .account(org: accountName(of: org)))
+    ask(account, of: TenantID(org: accountName(of: org)), wait) { [self] found in
       if case .failure(let fault) = found { return reply(.failure(fault)) }
       let grant = TokenRequest(request.caller, .grantKnown(channel: channel, org: org))
       ask(grant, of: tenant, wait, reply)
@@ -184,8 +190,8 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     guard case .grantAgent(let channel, let org, let agent, let isAdmin, _) = request.action else {
       preconditionFailure("not a grant for an agent")
     }
-    let lookup = TokenRequest(.admin(actor: "cluster"), .account(org: org))
-    send(lookup, of: TenantID(org: org), wait) { [self] found in
+    let lookup = TokenRequest(.admin(actor: "cluster"), .account(org: accountName(of: org)))
+    send(lookup, of: TenantID(org: accountName(of: org)), wait) { [self] found in
       if case .failure(let fault) = found, fault.code != .notFound { return reply(.failure(fault)) }
       let action = TokenAction.grantAgent(
         channel: channel, org: org, agent: agent, isAdmin: isAdmin,
@@ -418,6 +424,7 @@ extension TokenAction {
       .dropGrantee, .revokeKey, .endChannel, .revokeGrant, .join, .recreateTenant, .grantAgent,
       .revokeAgent, .refuseJoin:
       true
+    case .trust(let request): request.isChange
     default: false
     }
   }

@@ -1,5 +1,6 @@
 import NodeCore
 import Token
+import TrustMessages
 
 /// How long a request may wait for other nodes, all of them together. The time that it asks to be parked comes on top.
 struct TokenWait {
@@ -11,7 +12,10 @@ struct TokenWait {
   /// the API get a longer timeout.
   func timeout(_ action: TokenAction, at now: Instant) -> Interval? {
     var most = Interval.seconds(5)
-    if case .checkPrincipal = action { most = .seconds(2) }
+    switch action {
+    case .checkPrincipal, .trust(.checkRenewal), .trust(.checkCall): most = .seconds(2)
+    default: break
+    }
     guard now < until else { return nil }
     let parked = Interval.seconds(Int64(action.waitSeconds))
     return Interval(nanoseconds: min(most, until - now).nanoseconds + parked.nanoseconds)

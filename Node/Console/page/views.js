@@ -26,6 +26,8 @@ import { badge, card, html, note, table, visible } from "./dom.js";
  * @property {number} slow_reader_count
  * @property {{name: string, node: string, workers: number, waiting: number, running: number, oldest_ms: number,
  *   retries: number, dead: number}[]} queues
+ * @property {{name: string, guests: {name: string, revoked: boolean, last_seen_ms: number}[], peers: {name: string,
+ *   state: string, error: string, exports: number, imports: number, guests: number, messages_today: number}[]}} federation
  * @property {{name: string, state: string, messages_today: number, bytes_today: number, messages_quota: number,
  *   bytes_quota: number, stored_bytes: number, stored_quota: number}[]} tenants
  * @property {(Move & {time_ms: number, kind: string})[]} events
@@ -285,6 +287,25 @@ function queues({ queues }, { search }) {
   return card("queues", "Queues", html("label", {}, `${plural(found.length, "skill")}, longest first `, field), list);
 }
 
+/** @type {Card} */
+function peers({ federation }) {
+  const heads = ["Cluster", "State", ">Exports", ">Imports", ">Guests", ">Messages today", "Error"];
+  const list = table(heads, federation.peers, "This cluster has no peers.", (peer) => [
+    peer.name, badge(peer.state === "up" ? "ok" : "warning", peer.state), count(peer.exports), count(peer.imports),
+    count(peer.guests), count(peer.messages_today), peer.error,
+  ]);
+  return card("peers", "Peer clusters", federation.name && `of ${federation.name}`, list);
+}
+
+/** @type {Card} */
+function guests({ federation, time_ms }) {
+  const list = table(["Guest", "State", ">Last seen"], federation.guests, "No agent of a peer has signed in.", (guest) => [
+    guest.name, guest.revoked ? badge("warning", "revoked") : "admitted",
+    guest.last_seen_ms ? `${count(Math.max(0, time_ms - guest.last_seen_ms) / 1000)} s ago` : UNKNOWN,
+  ]);
+  return card("guests", "Guests", "last seen first", list);
+}
+
 /**
  * The cards of each view, by the fragment of its address.
  * @type {Record<string, Card[]>}
@@ -294,4 +315,5 @@ export const VIEWS = {
   "#network": [figures, matrix, links, gossip],
   "#traffic": [figures, channels, readers, tenants],
   "#queues": [figures, queues],
+  "#peers": [figures, peers, guests],
 };

@@ -423,7 +423,7 @@ package struct RingAdmin {
     if let (channel, _, _) = ChannelInventory.identity(name, by: map.regions) {
       return map.slot(of: channel)
     }
-    guard isOrgName(name) else {
+    guard isOrgName(name) || QualifiedName(name)?.name == "" else {
       throw Fault(
         .badRequest,
         "\"\(name)\" names no channel (org/namespace/service, or a SLIM name) and no org")

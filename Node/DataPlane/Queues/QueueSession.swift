@@ -1,4 +1,5 @@
 import ChannelMessages
+import Digest
 import Engine
 package import Grpc
 import Http
@@ -6,6 +7,7 @@ package import NodeCore
 import Ownership
 import Queue
 import Token
+import TrustMessages
 
 /// `posthouse.v1.QueueService/Attach` at the node that the client has reached: checks its key, and leads the stream to the
 /// queue's owner.
@@ -21,6 +23,11 @@ package final class QueueSession: Session, GrpcHandler, QueueReceiver {
     guard call.isOpen else { return }
     // A worker that is slowed would lose its leases.
     if !isWorker, isOverQuota, unsafe !passesThrottle(bytes) { return }
+    if bound != nil, principal.isOfPeer,
+      let piece = (try? unsafe QueueStreams.request(bytes))?.piece
+    {
+      meterPeer(piece.data.count)
+    }
     do throws(Fault) {
       switch way {
       case nil: try unsafe open(bytes)
@@ -40,8 +47,12 @@ package final class QueueSession: Session, GrpcHandler, QueueReceiver {
   private func open(_ bytes: UnsafeRawBufferPointer) throws(Fault) {
     let (name, open) = try unsafe QueueStreams.opening(bytes)
     isWorker = open.worker != 0
-    // A key's patterns know a skill as a channel: to call is to publish, to serve is to read.
-    try bound?.binding.require(isWorker ? .read : .publish, "\(name.tenant)/skills/\(name.skill)")
+    try bound?.binding.require(isWorker ? .read : .publish, name.asChannel)
+    if principal.isOfPeer, bound?.hosts.isEmpty != false {
+      held = unsafe Bytes(bytes)
+      pause(by: Session.grantPause)
+      return watchExport(of: name, after: .seconds(0))
+    }
     let client = QueueClient(
       tenant: principal.anonymous ? name.tenant : principal.org, agent: bound?.binding.agent ?? "")
     let slot = shard.channel(ChannelName(logOf: name)).id.slot
@@ -52,6 +63,31 @@ package final class QueueSession: Session, GrpcHandler, QueueReceiver {
     let pipe = QueuePipe(for: self, client, over: connection)
     way = .far(pipe)
     unsafe pipe.send(bytes)
+  }
+
+  /// Asks whether the skill is exported to this agent of a peer: before it attaches, and then periodically.
+  private func watchExport(of name: QueueName, after pause: Interval) {
+    let query = TrustCallQuery(tenant: principal.org, skill: name.description)
+    shard.loop.schedule(after: pause) { [shard, id] in
+      shard.plane.accounts.submit(
+        TokenRequest(.admin(actor: "stream"), .trust(.checkCall(query))), from: shard.loop
+      ) {
+        (shard.sessions.find(id) as? QueueSession)?.receiveExport(of: name, $0)
+      }
+    }
+  }
+
+  /// Without an answer an attached stream stays, as all open streams do.
+  private func receiveExport(of name: QueueName, _ result: Result<TokenReply, Fault>) {
+    guard call.isOpen, !call.isFinished else { return }
+    switch result {
+    case .success(.trust(.done(true))): bound?.hosts = [TenantID(org: name.tenant)]
+    case .success:
+      return receiveQueueEnd(Fault(.forbidden, "no skill \(name) is exported to \(principal.org)"))
+    case .failure(let fault): if way == nil { return end(fault) }
+    }
+    watchExport(of: name, after: GuestWatch.period)
+    resume(by: Session.grantPause)
   }
 
   func receiveResponse(_ frame: Bytes) {

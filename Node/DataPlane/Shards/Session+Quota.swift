@@ -1,3 +1,5 @@
+import Digest
+import Engine
 import Grpc
 import Http
 import NodeCore
@@ -6,12 +8,26 @@ import Token
 // A tenant over its quota is throttled before its messages are stored: neither more streams nor larger messages get it more.
 extension Session {
   @inline(__always) final var isOverQuota: Bool {
-    !shard.slowTenants.isEmpty && shard.slowTenants.contains(principal.tenant)
+    !shard.slowTenants.isEmpty && slowAccount != nil
+  }
+
+  /// The account whose quota slows this stream: its own, or for a peer's agent also that of a tenant whose guest it is.
+  private var slowAccount: TenantID? {
+    shard.slowTenants.contains(principal.account)
+      ? principal.account : bound?.hosts.first(where: shard.slowTenants.contains)
+  }
+
+  /// Counts a message of a peer's agent against that peer. The channel's owner counts it against the channel's tenant.
+  final func meterPeer(_ bytes: Int) {
+    guard principal.isOfPeer else { return }
+    shard.meter(principal.account)
+    shard.engine.receiveUsage(
+      principal.account, messages: 1, bytes: UInt64(bytes), at: shard.loop.now)
   }
 
   /// Charges a publish to the tenant's throttle. False: the stream is paused, and `takeHeld` gets the message later.
   final func passesThrottle(_ message: UnsafeRawBufferPointer) -> Bool {
-    let (tenant, now) = (principal.tenant, shard.loop.now.monotonic)
+    let (tenant, now) = (slowAccount ?? principal.tenant, shard.loop.now.monotonic)
     var passes = false
     shard.node.throttle.change { passes = $0.take(message.count, tenant, at: now) }
     if passes { return true }
@@ -26,7 +42,7 @@ extension Session {
       [shard, id] in
       guard let session = shard.sessions.find(id), session.call.isOpen else { return }
       let now = shard.loop.now.monotonic
-      if session.isOverQuota, !shard.node.throttle.value.isOpen(session.principal.tenant, at: now) {
+      if let slow = session.slowAccount, !shard.node.throttle.value.isOpen(slow, at: now) {
         return session.awaitThrottle()
       }
       session.resume(by: Session.quotaPause)

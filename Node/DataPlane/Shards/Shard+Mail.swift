@@ -16,7 +16,7 @@ extension Shard {
   private func receive(_ mail: Mail, from sender: Int) {
     switch mail {
     case .request(let session, let principal, let kind, let channel, .publish(let publication)):
-      meter(principal.anonymous ? channel.tenant : principal.tenant)
+      meter(principal.payer(in: channel.tenant))
       if channel.family != .skytale { slim.attach(channel) }
       engine.receivePublish(
         session, kind: kind, principal: principal, channel: channel, publication, at: loop.now)

@@ -202,7 +202,7 @@ package final class Shard: @unchecked Sendable {
     if to == index {
       let principal = session.principal
       if channel.family != .skytale { slim.attach(channel) }
-      meter(principal.anonymous ? channel.tenant : principal.tenant)
+      meter(principal.payer(in: channel.tenant))
       engine.receivePublish(
         session.id, kind: session.kind, principal: principal, channel: channel, publication,
         at: loop.now)
@@ -452,7 +452,7 @@ package final class Shard: @unchecked Sendable {
 
   /// Slows an over-quota tenant's stream to a few messages a second; it is never dropped.
   func brake(_ session: Session) {
-    guard !slowTenants.isEmpty, slowTenants.contains(session.principal.tenant) else { return }
+    guard session.isOverQuota else { return }
     session.pause(by: Session.quotaPause)
     let id = session.id
     loop.schedule(after: .milliseconds(NodeLimits.overQuotaPauseMilliseconds)) { [self] in

@@ -1,3 +1,4 @@
+import Digest
 package import NodeCore
 
 /// The keys and tenants that may not open a stream although a JWT of theirs may still be in date.
@@ -10,7 +11,7 @@ package struct RevokedPrincipals: Sendable {
   /// Why this one may not; nil: it may.
   package func fault(_ principal: Principal) -> Fault? {
     if keys.contains(principal.key) { return Fault(.keyRevoked) }
-    if tenants.contains(principal.tenant) { return Fault(.tenantSuspended) }
+    if tenants.contains(principal.account) { return Fault(.tenantSuspended) }
     return nil
   }
 

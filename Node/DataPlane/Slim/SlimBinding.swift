@@ -10,11 +10,12 @@ struct SlimBinding {
   private let agent: [UInt64]
 
   init(_ binding: KeyBinding) {
-    func hashes(_ pattern: ChannelPattern) -> [UInt64] {
-      pattern.components.map { componentHash($0) }
+    func hashes(_ pattern: ChannelPattern) -> [UInt64]? {
+      pattern.peer == nil ? pattern.components.map { componentHash($0) } : nil
     }
     patterns =
-      binding.coversAllChannels ? nil : (binding.publish.map(hashes), binding.read.map(hashes))
+      binding.coversAllChannels
+      ? nil : (binding.publish.compactMap(hashes), binding.read.compactMap(hashes))
     let parts = ChannelName(binding.agent).map { [$0.org, $0.namespace, $0.service] }
     agent = (parts ?? [binding.agent]).map { componentHash($0) }
   }

@@ -10,6 +10,8 @@ package final class BoundAccess {
   let slim: SlimBinding
   /// Channels of other tenants whose grants admit the agent. `GuestWatch` ends the stream when one no longer does.
   var admitted: Set<ChannelID> = []
+  /// For an agent of a peer: the tenants whose channels and skills it uses.
+  var hosts: Set<TenantID> = []
   /// The channel of the held message, when its grant was just found not to admit the agent. Holds for that message only.
   fileprivate var refused: ChannelID?
 
@@ -33,6 +35,10 @@ extension Session {
     _ right: KeyBinding.Right, _ channel: ChannelRef, for message: UnsafeRawBufferPointer
   ) throws(Fault) -> Bool {
     guard let bound else { return true }
+    if principal.isOfPeer, channel.family != .skytale || channel.org == principal.org {
+      throw noted(
+        Fault(.forbidden, "an agent of another cluster uses only channels that it was let into"))
+    }
     if channel.family != .skytale {
       guard let name = SlimChannel.parse(channel.name)?.name, bound.slim.allows(right, name) else {
         throw noted(bound.binding.refusal(right, channel.name))
@@ -51,6 +57,7 @@ extension Session {
     pause(by: Session.grantPause)
     shard.guests.ask(for: self, channel.name, channel.id) { [self] isAdmitted in
       if !isAdmitted { bound.refused = channel.id }
+      if isAdmitted, principal.isOfPeer { bound.hosts.insert(channel.tenant) }
       resume(by: Session.grantPause)
     }
     return false

@@ -91,6 +91,7 @@ package final class PublishSession: Session, GrpcHandler {
         return
       }
     }
+    if bound != nil { meterPeer(request.payload.count) }
     shard.publish(self, channel, publication)
     shard.brake(self)
   }

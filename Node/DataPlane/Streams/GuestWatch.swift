@@ -7,7 +7,7 @@ import Token
 /// node of the channel's tenant knows which agents they name: it is asked at a stream's first use, and then periodically.
 final class GuestWatch: @unchecked Sendable {
   /// Between two questions about one grant, however many streams use it.
-  private static let period = Interval.seconds(2)
+  static let period = Interval.seconds(2)
 
   private struct Users {
     var channel: String

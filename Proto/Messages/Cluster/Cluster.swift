@@ -4079,6 +4079,8 @@ public enum ClusterService {
   /// `ClusterEmpty -> ClusterEmpty`. A tenant's owner to every node: succeeds where keys' bindings
   /// are enforced.
   public static let boundKeys = Method<ClusterEmpty, ClusterEmpty>("BoundKeys")
+  /// `ClusterEmpty -> ClusterEmpty`. The same for the tokens of issuers and guests.
+  public static let exchangedTokens = Method<ClusterEmpty, ClusterEmpty>("ExchangedTokens")
   /// `ClusterEmpty -> ClusterEmpty`. The metadata's host to every node: the signing keys have
   /// changed.
   public static let keysChanged = Method<ClusterEmpty, ClusterEmpty>("KeysChanged")

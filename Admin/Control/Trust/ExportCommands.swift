@@ -1,0 +1,64 @@
+internal import AdminMessages
+internal import Base
+internal import Settings
+internal import Trust
+internal import TrustMessages
+
+enum SkillExport: Command {
+  static let form = CommandForm(
+    "federation export", "Let the agents of a peer find and call a skill.",
+    arguments: [CommandArgument("QUEUE"), CommandArgument("PEER")],
+    options: [
+      CommandOption(
+        "--caller", value: "NAME",
+        "Only this tenant of the peer; may be given again. Default: all.", repeats: true),
+      CommandOption("--description", value: "TEXT", "What those who find it are told."),
+      CommandOption(
+        "--tag", value: "NAME=VALUE", "A tag to find it by; may be given again.", repeats: true),
+    ],
+    examples: ["posthouse federation export acme/translate relay.globex.example --caller globex"])
+
+  static func run(_ call: Call) throws(Fault) {
+    let export = TrustExport(
+      skill: call.word(0), peer: call.word(1), callers: call.parsed.values("--caller"),
+      description: call.parsed.value("--description") ?? "", tags: try call.pairs("--tag"))
+    call.list(try call.ask(AdminService.exportSkill, export))
+  }
+}
+
+enum SkillUnexport: Command {
+  static let form = CommandForm(
+    "federation unexport", "Withdraw a skill from a peer; its callers' streams close.",
+    arguments: [CommandArgument("QUEUE"), CommandArgument("PEER")])
+
+  static func run(_ call: Call) throws(Fault) {
+    call.list(
+      try call.ask(AdminService.unexportSkill, TrustExport(skill: call.word(0), peer: call.word(1)))
+    )
+  }
+}
+
+enum SkillExportList: Command {
+  static let form = CommandForm(
+    "federation exports", "List the skills that are exported to peers.",
+    arguments: [CommandArgument("TENANT", required: false)])
+
+  static func run(_ call: Call) throws(Fault) {
+    call.list(try call.ask(AdminService.listExports, TrustFilter(name: call.word(0))))
+  }
+}
+
+extension Call {
+  fileprivate func list(_ found: TrustExports) {
+    let rows = found.exports.map {
+      let callers = $0.callers.isEmpty ? "all" : $0.callers.joined(separator: ",")
+      return ViewRow(
+        cells: [$0.skill, $0.peer, callers, Shown.pairs($0.tags), Shown.orDash($0.description)],
+        json: $0.json, name: $0.skill)
+    }
+    renderer.show(
+      .list(
+        [.left("SKILL"), .left("PEER"), .left("CALLERS"), .wide("TAGS"), .wide("DESCRIPTION")], rows
+      ))
+  }
+}

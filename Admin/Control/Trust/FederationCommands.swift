@@ -1,0 +1,106 @@
+internal import AdminMessages
+internal import Base
+internal import Json
+internal import Settings
+internal import Trust
+internal import TrustMessages
+
+enum FederationCard: Command {
+  static let form = CommandForm(
+    "federation card",
+    "Print this cluster's card for the operators of its peers; the first time, name it.",
+    arguments: [CommandArgument("CLUSTER", required: false)],
+    options: [
+      CommandOption(
+        "--url", value: "URL",
+        "A public address of the token API; may be given again. At first: each node's.",
+        repeats: true),
+      CommandOption(
+        "--authority", value: "FILE",
+        "The CA of the certificates there, or `system`. At first: system."),
+    ],
+    examples: ["posthouse federation card relay.example.org --url https://relay.example.org:8443"])
+
+  static func run(_ call: Call) throws(Fault) {
+    var card = TrustCard(
+      name: call.word(0),
+      urls: call.parsed.values("--url").map { $0.hasSuffix("/") ? String($0.dropLast()) : $0 })
+    if let path = call.parsed.value("--authority") {
+      card.authorities = path == "system" ? [[]] : try Authorities.read(call.file(path))
+    }
+    let made: TrustCardText =
+      card == TrustCard()
+      ? try call.ask(AdminService.getCard, TrustFilter())
+      : try call.ask(AdminService.nameCluster, card)
+    call.renderer.show(.text(made.text, member: "card"))
+  }
+}
+
+enum FederationAdd: Command {
+  static let form = CommandForm(
+    "federation add", "Make another cluster a peer, from its card or a file with it.",
+    arguments: [CommandArgument("CARD")],
+    examples: ["posthouse federation add globex.card"])
+
+  static func run(_ call: Call) throws(Fault) {
+    let given = call.word(0)
+    let text = given.firstRange(of: TrustCard.prefix) == nil ? try call.word(in: given) : given
+    let card = try TrustCard(text: text)
+    let all: TrustPeers = try call.ask(AdminService.addPeer, TrustCardText(text: text))
+    let export = call.again("posthouse federation export TENANT/SKILL \(card.name)")
+    call.renderer.show(
+      .record(
+        [
+          Field("Peer", card.name), Field("URLs", card.urls.joined(separator: ",")),
+          Field("CA", card.authorities.isEmpty ? "the system's" : "its own"),
+        ], (all.peers.first { $0.name == card.name } ?? TrustPeer(card: card)).json,
+        name: card.name,
+        notes: [
+          Note("Its operator has to add the card of \(all.cluster). To offer it a skill: \(export)")
+        ]))
+  }
+}
+
+enum FederationList: Command {
+  static let form = CommandForm("federation ls", "List the peer clusters and their state.")
+
+  static func run(_ call: Call) throws(Fault) {
+    let all: TrustPeers = try call.ask(AdminService.listPeers, TrustFilter())
+    let columns: [Column] = [
+      .left("PEER"), .left("STATE"), .right("EXPORTS"), .right("IMPORTS"), .right("GUESTS"),
+      .right("TODAY"),
+      .wide("LAST CONTACT"), .wide("URLS"), .left("ERROR"),
+    ]
+    let rows = all.peers.map {
+      ViewRow(
+        cells: [
+          $0.name, $0.state, "\($0.exports)", "\($0.imports)", "\($0.guests)",
+          Shown.size($0.bytesToday),
+          Shown.time($0.lastContactUnixNs), $0.card?.urls.joined(separator: ",") ?? "",
+          Shown.orDash($0.error),
+        ], json: $0.json, name: $0.name)
+    }
+    call.renderer.show(.list(columns, rows))
+  }
+}
+
+enum FederationRemove: Command {
+  static let form = CommandForm(
+    "federation rm", "Remove a peer with its exports and grants; its agents' streams close.",
+    arguments: [CommandArgument("PEER")], options: [Call.yes])
+
+  static func run(_ call: Call) throws(Fault) {
+    let name = call.word(0)
+    try call.confirm("Removing peer \(name)", name: name)
+    let _: AdminTenant = try call.ask(
+      AdminService.deleteTenant, AdminTenantRequest(tenant: "@" + name))
+    call.renderer.show(
+      .record([Field("Removed", name)], .object([("name", .string(name))]), name: name))
+  }
+}
+
+extension TrustPeer {
+  fileprivate var json: JsonValue {
+    .object(members + [("last_contact", Shown.timeJson(lastContactUnixNs))])
+  }
+}

@@ -1,0 +1,61 @@
+internal import AdminMessages
+internal import Base
+internal import Json
+internal import Settings
+internal import Trust
+internal import TrustMessages
+
+enum GuestList: Command {
+  static let form = CommandForm(
+    "federation guests", "List the agents of peers that have signed in or are revoked.",
+    arguments: [CommandArgument("PEER", required: false)])
+
+  static func run(_ call: Call) throws(Fault) {
+    call.list(try call.ask(AdminService.listGuests, TrustFilter(name: call.word(0))))
+  }
+}
+
+enum GuestRevoke: Command {
+  static let form = CommandForm(
+    "federation revoke",
+    "Shut out an agent of a peer, or a whole tenant of it; their streams close.",
+    arguments: [CommandArgument("GUEST")],
+    examples: [
+      "posthouse federation revoke globex/bob@relay.globex.example",
+      "posthouse federation revoke globex@relay.globex.example",
+    ])
+
+  static func run(_ call: Call) throws(Fault) { try call.setGuest(revoked: true) }
+}
+
+enum GuestAdmit: Command {
+  static let form = CommandForm(
+    "federation admit", "Let a revoked guest sign in again.", arguments: [CommandArgument("GUEST")])
+
+  static func run(_ call: Call) throws(Fault) { try call.setGuest(revoked: false) }
+}
+
+extension Call {
+  fileprivate func setGuest(revoked: Bool) throws(Fault) {
+    guard var guest = TrustGuest(name: word(0)) else {
+      throw Fault(
+        .usage, "a guest is named tenant/agent@cluster or tenant@cluster, not \"\(word(0))\"")
+    }
+    guest.revoked = revoked
+    list(try ask(AdminService.setGuest, guest))
+  }
+
+  fileprivate func list(_ found: TrustGuests) {
+    let rows = found.guests.map {
+      let state = $0.revoked ? "revoked" : "admitted"
+      return ViewRow(
+        cells: [$0.name, state, $0.lastSeenUnixNs == 0 ? "never" : Shown.time($0.lastSeenUnixNs)],
+        json: .object([
+          ("guest", .string($0.name)), ("state", .string(state)),
+          ("last_seen", Shown.timeJson($0.lastSeenUnixNs)),
+        ]),
+        name: $0.name)
+    }
+    renderer.show(.list([.left("GUEST"), .left("STATE"), .left("LAST SEEN")], rows))
+  }
+}

@@ -1,0 +1,128 @@
+internal import AdminMessages
+internal import Base
+internal import Settings
+internal import Trust
+internal import TrustMessages
+
+enum IssuerAdd: Command {
+  static let form = CommandForm(
+    "issuer add", "Let the tokens of an OIDC issuer sign agents in to a tenant, by a rule.",
+    arguments: [CommandArgument("TENANT"), CommandArgument("ISSUER")],
+    options: [
+      CommandOption("--audience", value: "TEXT", "The audience that tokens must have. Required."),
+      CommandOption(
+        "--claim", value: "NAME=VALUE",
+        "A claim that they must have; VALUE may end in *. Required; may be given again.",
+        repeats: true),
+      CommandOption(
+        "--agent", value: "NAME", "The agent's name; {CLAIM} stands for a claim. Default: {sub}."),
+      CommandOption(
+        "--scope", value: "SCOPE", "Default: channels and invites; may be given again.",
+        repeats: true),
+      CommandOption(
+        "--publish", value: "PATTERN",
+        "Channels that the agent may publish to; may be given again.", repeats: true),
+      CommandOption(
+        "--read", value: "PATTERN", "Channels that it may read and join; may be given again.",
+        repeats: true),
+      CommandOption("--jwks", value: "FILE", "The issuer's keys, which are then never fetched."),
+      CommandOption("--jwks-url", value: "URL", "Fetch the keys from here. Default: by discovery."),
+      CommandOption(
+        "--authority", value: "FILE", "The CA of the issuer's server. Default: the system's."),
+    ],
+    examples: [
+      "posthouse issuer add acme https://token.actions.githubusercontent.com --audience relay.example.org --claim repository=acme/bots --agent ci"
+    ])
+
+  static func run(_ call: Call) throws(Fault) {
+    let given = call.parsed
+    guard let audience = given.value("--audience"), !given.values("--claim").isEmpty else {
+      throw Fault(.usage, "a rule requires --audience and at least one --claim")
+    }
+    let rule = TrustRule(
+      issuer: call.word(1), audience: audience, claims: try call.pairs("--claim"),
+      agent: given.value("--agent") ?? "",
+      scopes: given.values("--scope"), publish: given.values("--publish"),
+      read: given.values("--read"))
+    let new = try TrustNewRule(
+      tenant: call.word(0), rule: rule, jwks: given.value("--jwks").map(call.file) ?? [],
+      jwksUrl: given.value("--jwks-url") ?? "",
+      authority: given.value("--authority").map(call.file) ?? [])
+    let hint = call.again("posthouse issuer test \(call.word(0)) TOKEN-FILE")
+    call.show(try call.ask(AdminService.addIssuerRule, new), note: Note("To try a token: \(hint)"))
+  }
+}
+
+enum IssuerList: Command {
+  static let form = CommandForm(
+    "issuer ls", "List a tenant's issuers and rules, in the order in which they apply.",
+    arguments: [CommandArgument("TENANT")])
+
+  static func run(_ call: Call) throws(Fault) {
+    call.list(try call.ask(AdminService.listIssuerRules, TrustRuleQuery(tenant: call.word(0))))
+  }
+}
+
+enum IssuerRemove: Command {
+  static let form = CommandForm(
+    "issuer rm", "Remove an issuer, or one rule by its id; their agents' streams close.",
+    arguments: [CommandArgument("TENANT"), CommandArgument("ISSUER")])
+
+  static func run(_ call: Call) throws(Fault) {
+    call.list(
+      try call.ask(
+        AdminService.removeIssuerRules, TrustRuleQuery(tenant: call.word(0), rule: call.word(1))))
+  }
+}
+
+enum IssuerTest: Command {
+  static let form = CommandForm(
+    "issuer test", "Show the agent that a token would sign in, or why it is refused.",
+    arguments: [CommandArgument("TENANT"), CommandArgument("FILE")],
+    examples: ["posthouse issuer test acme /var/run/secrets/posthouse/token"])
+
+  static func run(_ call: Call) throws(Fault) {
+    let query = TrustRuleQuery(tenant: call.word(0), token: try call.word(in: call.word(1)))
+    call.show(
+      try call.ask(AdminService.testIssuerToken, query), note: Note("The token is accepted.", .good)
+    )
+  }
+}
+
+extension TrustRuleView {
+  fileprivate var fields: [Field] {
+    let rule = rule ?? TrustRule()
+    let channels = [rule.publish, rule.read].map {
+      (rule.publish + rule.read).isEmpty ? "all" : Shown.orDash($0.joined(separator: ","))
+    }
+    return [
+      Field("Rule", id), Field("Issuer", rule.issuer), Field("Audience", rule.audience),
+      Field("Claims", Shown.pairs(rule.claims)),
+      Field("Agent", rule.agent),
+      Field("Keys", "\(keyIds.count) (\(error.isEmpty ? keySource : error))"),
+      Field("Scopes", Shown.list(rule.scopes), wide: true),
+      Field("Publish", channels[0], wide: true),
+      Field("Read", channels[1], wide: true),
+    ]
+  }
+}
+
+extension Call {
+  fileprivate func show(_ found: TrustRules, note: Note) {
+    for rule in found.rules {
+      renderer.show(
+        .record(
+          rule.fields.map { Field($0.label, $0.text) }, rule.json, name: rule.id, notes: [note]))
+    }
+  }
+
+  fileprivate func list(_ found: TrustRules) {
+    let columns = TrustRuleView().fields.map {
+      Column(title: $0.label.uppercased(), isWide: $0.isWide)
+    }
+    renderer.show(
+      .list(
+        columns,
+        found.rules.map { ViewRow(cells: $0.fields.map(\.text), json: $0.json, name: $0.id) }))
+  }
+}

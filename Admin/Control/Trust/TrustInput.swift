@@ -1,0 +1,50 @@
+internal import Base
+internal import BaseCrypto
+internal import Codec
+internal import Settings
+
+// The input that the commands of issuers and peers share.
+extension Call {
+  func ask<Response: ProtoMessage>(_ method: MethodDescriptor, _ request: some ProtoMessage)
+    throws(Fault) -> Response
+  {
+    try link().call(method, request, timeout: try timeout())
+  }
+
+  /// The content of a small file that is not empty; `-` is the standard input.
+  func file(_ path: String) throws(Fault) -> [UInt8] {
+    guard let bytes = try CertificateFile.read(path == "-" ? "/dev/stdin" : path) else {
+      throw Fault(.notFound, "there is no file \(path.prefix(200))")
+    }
+    if bytes.isEmpty { throw Fault(.usage, "the file \(path) is empty") }
+    return bytes
+  }
+
+  /// A file of one word, in any encoding that editors save, without its whitespace.
+  func word(in path: String) throws(Fault) -> String {
+    String(decoding: SavedText.utf8(try file(path)) ?? [], as: UTF8.self).filter {
+      !$0.isWhitespace
+    }
+  }
+
+  /// The values of a repeated option `NAME=VALUE`.
+  func pairs(_ option: String) throws(Fault) -> [String: String] {
+    var found: [String: String] = [:]
+    for text in parsed.values(option) {
+      let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
+      guard parts.count == 2 else {
+        throw Fault(.usage, "\(option) requires NAME=VALUE, not \"\(text)\"")
+      }
+      if found.updateValue(parts[1], forKey: parts[0]) != nil {
+        throw Fault(.usage, "\(option) names \(parts[0]) twice")
+      }
+    }
+    return found
+  }
+}
+
+extension Shown {
+  static func pairs(_ pairs: [String: String]) -> String {
+    orDash(pairs.map { "\($0)=\($1)" }.sorted().joined(separator: ","))
+  }
+}

@@ -1,0 +1,162 @@
+import Json
+import NodeCore
+import Token
+import Trust
+import TrustMessages
+
+/// Fetches the keys of the issuers and peers whose accounts are here, and the peers' catalogs. On loop 0.
+package final class KeyFetcher: @unchecked Sendable {
+  /// How long a request waits for keys: less than another node waits for this one.
+  private static let longestWait = Interval.seconds(3)
+  /// Requests that wait for one origin; further ones are decided by the stored keys.
+  private static let mostWaiting = 1_024
+  private typealias Done = @Sendable (Result<[TrustExport], Fault>) -> Void
+
+  private struct State {
+    var schedule = FetchSchedule()
+    var waiting: [() -> Void] = []
+    var timer = TimerID.none
+    /// Chooses among a peer's URLs: the one that answered last is asked first.
+    var urlIndex = 0
+  }
+
+  private unowned let authority: Authority
+  private let loop: EventLoop
+  private let web: DocumentClient
+  private let allowed: AllowedUrls
+  private var states: [RecordAddress: State] = [:]
+
+  package init(_ authority: Authority) {
+    (self.authority, loop) = (authority, authority.loop)
+    web = DocumentClient(answeringOn: loop)
+    allowed = AllowedUrls(authority.node.settings.allowedIssuers)
+  }
+
+  package func stop() { web.close() }
+
+  /// Once a second.
+  func tick() {
+    states = states.filter { !$0.value.schedule.isSpent(at: loop.now.monotonic) }
+    for origin in authority.accounts.peerOrigins { fetch(origin) }
+  }
+
+  /// Holds a request whose keys have to be fetched first, and calls `resume` once. False: it can be decided at once.
+  func holds(_ request: TokenRequest, _ resume: @escaping () -> Void) -> Bool {
+    loop.assertCurrent()
+    guard let (origin, hasKey) = authority.accounts.origin(for: request) else { return false }
+    let address = origin.address
+    let need = states[address, default: State()].schedule.need(
+      hasKey: hasKey, at: loop.now.monotonic)
+    if need != .none { fetch(origin) }
+    guard need == .wait, let count = states[address]?.waiting.count, count < Self.mostWaiting else {
+      return false
+    }
+    states[address]!.waiting.append(resume)
+    if count > 0 { return true }
+    states[address]!.timer = loop.schedule(after: Self.longestWait) { [self] in
+      release(
+        address,
+        .failure(Fault(.unavailable, "no answer within \(Self.longestWait.wholeSeconds) s")))
+    }
+    return true
+  }
+
+  private func release(_ address: RecordAddress, _ result: Result<[TrustExport], Fault>) {
+    authority.receive(result, from: address)
+    loop.cancel(states[address]!.timer)
+    for resume in exchange(&states[address]!.waiting, with: []) { resume() }
+  }
+
+  private func fetch(_ origin: KeyOrigin) {
+    guard
+      let pause = states[origin.address, default: State()].schedule.begin(at: loop.now.monotonic)
+    else { return }
+    loop.schedule(after: pause) { [self] in
+      switch origin.source {
+      case .issuer(let issuer, let tenant):
+        fetch(issuer, of: tenant) { self.finish(origin.address, issuer.url, $0) }
+      case .peer(let card):
+        poll(card, origin.address, tries: card.urls.count) {
+          self.finish(origin.address, card.name, $0)
+        }
+      }
+    }
+  }
+
+  private func finish(
+    _ address: RecordAddress, _ name: String, _ result: Result<[TrustExport], Fault>
+  ) {
+    let hadFailed = states[address]!.schedule.hasFailed
+    if let fault = result.fault, !hadFailed {
+      authority.node.log.warn(
+        "cannot fetch from an issuer or peer", ["name": .of(name), "why": .of(fault)])
+    } else if hadFailed, result.fault == nil {
+      authority.node.log.info("an issuer or peer answers again", ["name": .of(name)])
+    }
+    states[address]!.schedule.end(hasFailed: result.fault != nil, at: loop.now.monotonic)
+    release(address, result)
+  }
+
+  // MARK: issuers
+
+  private func fetch(
+    _ issuer: TrustIssuer, of tenant: String, from found: String? = nil, _ done: @escaping Done
+  ) {
+    let url = found ?? issuer.firstUrl
+    do throws(Fault) { try allowed.require(url) } catch { return done(.failure(error)) }
+    web.get(url, trusting: issuer.authorities, or: { done(.failure($0)) }) {
+      [self] body throws(Fault) in
+      if found == nil, issuer.jwksUrl.isEmpty {
+        return fetch(issuer, of: tenant, from: try issuer.jwksUrl(inConfiguration: body), done)
+      }
+      var fetched = issuer
+      fetched.keys = try KeySet.parse(body)
+      store(.storeKeys(TrustFetchedKeys(tenant: tenant, issuer: fetched)), or: done) {
+        done(.success([]))
+      }
+    }
+  }
+
+  private func store(
+    _ request: TrustRequest.Kind, or done: @escaping Done, then next: @escaping () -> Void
+  ) {
+    authority.submit(TokenRequest(.admin(actor: "node"), .trust(request))) {
+      if let fault = $0.fault { done(.failure(fault)) } else { next() }
+    }
+  }
+
+  // MARK: peers
+
+  /// The card is public, so that two clusters that rotate their keys at once can still follow each other.
+  private func poll(_ card: TrustCard, _ address: RecordAddress, tries: Int, _ done: @escaping Done)
+  {
+    let url = card.urls[states[address]!.urlIndex % card.urls.count]
+    let next: Done = { [self] result in
+      guard result.fault != nil, tries > 1 else { return done(result) }
+      states[address]!.urlIndex += 1
+      poll(card, address, tries: tries - 1, done)
+    }
+    web.get(url + "/v1/cluster", trusting: card.authorities, or: { next(.failure($0)) }) {
+      [self] body throws(Fault) in
+      let text = JsonValue(parsing: body)?["card"]?.text ?? ""
+      if try card.renewed(by: TrustCard(text: text)) == card {
+        return readCatalog(of: card, at: url, next)
+      }
+      store(.renewCard(TrustCardText(text: text)), or: done) { [self] in
+        readCatalog(of: card, at: url, next)
+      }
+    }
+  }
+
+  private func readCatalog(of card: TrustCard, at url: String, _ done: @escaping Done) {
+    do throws(Fault) {
+      web.get(
+        url + "/v1/catalog", trusting: card.authorities,
+        bearer: try authority.accounts.catalogToken(for: card.name, at: loop.now),
+        most: 2 * TrustLimits.exports * TrustLimits.recordBytes,
+        reading: { body throws(Fault) in try TrustExport.catalog(body, of: card.name) }, done)
+    } catch {
+      done(.failure(error))
+    }
+  }
+}

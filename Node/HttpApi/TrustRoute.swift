@@ -1,0 +1,130 @@
+import Base
+import Json
+import Token
+import Trust
+import TrustMessages
+
+/// The routes of issuers and peers. Pure.
+enum TrustRoute: Equatable {
+  case cluster, catalog, peers, assertions, issuers, issuerTest, exports
+  /// By a rule's id or an issuer's URL.
+  case issuer(String)
+  case export(peer: String, skill: String)
+
+  /// `parts`: the path behind `/v1`.
+  init?(_ parts: [String]) {
+    switch (parts[0], parts.count) {
+    case ("cluster", 1): self = .cluster
+    case ("catalog", 1): self = .catalog
+    case ("peers", 1): self = .peers
+    case ("assertions", 1): self = .assertions
+    case ("issuers", 1): self = .issuers
+    case ("issuers", 2): self = parts[1] == "test" ? .issuerTest : .issuer(parts[1])
+    case ("exports", 1): self = .exports
+    case ("exports", 3): self = .export(peer: parts[1], skill: parts[2])
+    default: return nil
+    }
+  }
+
+  var methods: [String] {
+    switch self {
+    case .cluster, .catalog, .peers: ["GET"]
+    case .assertions, .issuerTest: ["POST"]
+    case .issuers, .exports: ["GET", "POST"]
+    case .issuer, .export: ["DELETE"]
+    }
+  }
+
+  var members: [String] {
+    switch self {
+    case .assertions: ["peer", "agent"]
+    case .issuerTest: ["token"]
+    case .issuers:
+      [
+        "issuer", "audience", "claims", "agent", "scopes", "publish", "read", "jwks", "jwks_url",
+        "authority",
+      ]
+    case .exports: ["skill", "peer", "callers", "description", "tags"]
+    default: []
+    }
+  }
+
+  func request(_ method: String, _ query: ApiQuery, _ body: RequestBody) throws(Fault)
+    -> TrustRequest.Kind
+  {
+    switch self {
+    case .cluster: .getCard(TrustFilter())
+    case .catalog: .catalog(TrustFilter())
+    case .peers: .listImports(TrustFilter(name: query["skill"] ?? ""))
+    case .assertions:
+      try .assertion(TrustAssertionRequest(peer: body.string("peer"), agent: body.string("agent")))
+    case .issuers where method == "POST": try .addRule(Self.rule(body))
+    case .issuers: .listRules(TrustRuleQuery())
+    case .issuer(let rule): .removeRules(TrustRuleQuery(rule: rule))
+    case .issuerTest: try .testToken(TrustRuleQuery(token: body.string("token")))
+    case .exports where method == "POST":
+      try .export(
+        TrustExport(
+          skill: body.string("skill"), peer: body.string("peer"), callers: body.strings("callers"),
+          description: body.optionalString("description") ?? "", tags: body.texts("tags")))
+    case .exports: .listExports(TrustFilter())
+    case .export(let peer, let skill): .unexport(TrustExport(skill: skill, peer: peer))
+    }
+  }
+
+  private static func rule(_ body: RequestBody) throws(Fault) -> TrustNewRule {
+    let rule = try TrustRule(
+      issuer: body.string("issuer"), audience: body.string("audience"),
+      claims: body.texts("claims"),
+      agent: body.optionalString("agent") ?? "", scopes: body.strings("scopes"),
+      publish: body.strings("publish"),
+      read: body.strings("read"))
+    return try TrustNewRule(
+      rule: rule, jwks: Array((body.optionalObject("jwks") ?? "").utf8),
+      jwksUrl: body.optionalString("jwks_url") ?? "",
+      authority: Array((body.optionalString("authority") ?? "").utf8))
+  }
+
+  /// The request of a caller without a credential of this cluster; nil: the call is of another kind.
+  static func foreignRequest(_ route: ApiRouter.Route, credential: String, body: [UInt8])
+    throws(Fault) -> TrustRequest.Kind?
+  {
+    switch route {
+    case .trust(.cluster): return .getCard(TrustFilter())
+    case .trust(.catalog): return .catalog(TrustFilter())
+    // A JWT has dots, and an API key has none.
+    case .tokens
+    where credential.contains(".") && (try? RequestBody(body, known: []))?.has("tenant") == true:
+      let members = try RequestBody(body, known: route.members + ["tenant", "renews"])
+      return try .exchange(
+        TrustExchange(
+          tenant: members.string("tenant"), ttlSeconds: members.optionalInteger("ttl_seconds"),
+          scope: members.optionalString("scope") ?? "",
+          renews: members.optionalString("renews") ?? ""))
+    default: return nil
+    }
+  }
+}
+
+extension TrustAnswer.Kind {
+  /// `null` for the answers to operators and nodes, which do not come by HTTP.
+  var json: JsonValue {
+    switch self {
+    case .rules(let list): .object([("rules", .array(list.rules.map(\.json)))])
+    case .exports(let list): .object([("exports", .array(list.exports.map(\.json)))])
+    case .card(let card): (try? TrustCard(text: card.text))?.json(text: card.text) ?? .null
+    case .imports(let found):
+      .object([
+        ("cluster", .string(found.cluster)), ("peers", .strings(found.peers)),
+        ("skills", .array(found.skills.map(\.json))),
+      ])
+    case .assertion(let made):
+      .object([
+        ("token", .string(made.token)), ("tenant", .string(made.tenant)),
+        ("urls", .strings(made.peer?.urls ?? [])),
+        ("authority", .string(Authorities.pem(made.peer?.authorities ?? []))),
+      ])
+    case .peers, .guests, .expiresUnix, .done: .null
+    }
+  }
+}

@@ -1,0 +1,94 @@
+import AdminMessages
+import Json
+import NodeCore
+import Token
+import Trust
+import TrustMessages
+
+/// One call of an operator about issuers or peers. `reply` runs on `home`.
+struct TrustAdmin: Sendable {
+  struct Method: Sendable {
+    let descriptor: MethodDescriptor
+    fileprivate let read: @Sendable ([UInt8]) throws(Fault) -> TrustRequest.Kind
+
+    init<Request: ProtoMessage>(
+      _ descriptor: MethodDescriptor, _ kind: @escaping @Sendable (Request) -> TrustRequest.Kind
+    ) {
+      self.descriptor = descriptor
+      read = { bytes throws(Fault) in kind(try Request(request: bytes)) }
+    }
+  }
+
+  static let methods = [
+    Method(AdminService.addIssuerRule) { .addRule($0) },
+    Method(AdminService.listIssuerRules) { .listRules($0) },
+    Method(AdminService.removeIssuerRules) { .removeRules($0) },
+    Method(AdminService.testIssuerToken) { .testToken($0) },
+    Method(AdminService.getCard) { .getCard($0) },
+    Method(AdminService.nameCluster) { .nameCluster($0) },
+    Method(AdminService.addPeer) { .addPeer($0) },
+    Method(AdminService.listPeers) { .listPeers($0) },
+    Method(AdminService.exportSkill) { .export($0) },
+    Method(AdminService.unexportSkill) { .unexport($0) },
+    Method(AdminService.listExports) { .listExports($0) },
+    Method(AdminService.listGuests) { .listGuests($0) },
+    Method(AdminService.setGuest) { .setGuest($0) },
+  ]
+
+  let calls: AdminCalls
+  let home: EventLoop
+  let reply: @Sendable (Result<[UInt8], Fault>) -> Void
+
+  func serve(_ method: Method, _ bytes: [UInt8]) {
+    do throws(Fault) {
+      switch try method.read(bytes) {
+      case .export(let export):
+        try export.check()
+        // The node of the peers does not know which tenants exist.
+        ask(.account(org: export.tenant)) { _ in answer(.export(export)) }
+      case .addPeer(let card):
+        ask(.trust(.addPeer(card))) { _ in answer(.listPeers(TrustFilter())) }
+      case .nameCluster(let card) where card.urls.isEmpty: name(card)
+      case let request: answer(request)
+      }
+    } catch {
+      reply(.failure(error))
+    }
+  }
+
+  /// A cluster's first card has the addresses that agents get for its nodes.
+  private func name(_ card: TrustCard) {
+    calls.ask(.trust(.getCard(TrustFilter())), home) { earlier in
+      guard earlier.fault?.code == .notFound else { return answer(.nameCluster(card)) }
+      ClusterAdmin.relays(calls.node) { list in
+        let urls = (JsonValue(parsing: list)?["relays"]?.items ?? []).compactMap { node in
+          node["http_tls"]?.text.map { "https://" + $0 }
+            ?? node["http"]?.text.map { "http://" + $0 }
+        }
+        let first = TrustCard(
+          name: card.name, urls: Array(urls.prefix(TrustLimits.items)),
+          authorities: card.authorities)
+        home.post { answer(.nameCluster(first)) }
+      }
+    }
+  }
+
+  private func ask(_ action: TokenAction, then next: @escaping @Sendable (TokenReply) -> Void) {
+    calls.ask(action, home) { result in
+      do throws(Fault) { next(try result.get()) } catch { reply(.failure(error)) }
+    }
+  }
+
+  private func answer(_ request: TrustRequest.Kind) {
+    ask(.trust(request)) { answer in
+      switch answer {
+      case .trust(.rules(let message)): reply(.success(message.encoded()))
+      case .trust(.exports(let message)): reply(.success(message.encoded()))
+      case .trust(.card(let message)): reply(.success(message.encoded()))
+      case .trust(.peers(let message)): reply(.success(message.encoded()))
+      case .trust(.guests(let message)): reply(.success(message.encoded()))
+      default: reply(.failure(Fault(.internal, "an answer of the wrong shape")))
+      }
+    }
+  }
+}

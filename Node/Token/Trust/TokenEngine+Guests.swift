@@ -1,0 +1,87 @@
+internal import Base
+internal import Json
+internal import Trust
+internal import TrustMessages
+
+// Agents of peers. Each has a key in its peer's account from its first sign-in on; while that is revoked, it gets no token.
+extension TokenEngine {
+  /// The key and the rights of the agent that a verified assertion names.
+  func guest(
+    for token: ForeignToken, of tenant: String, in account: Account, id: RecordID, at now: Now
+  ) throws(Fault) -> (KeyRecord, TrustRule) {
+    guard let own = token.claims["tenant"]?.text, isOrgName(own),
+      tenant == own + account.record.org,
+      let agent = token.claims["sub"]?.text
+    else { throw Fault(.unauthorized, "the token is not for an agent of tenant \(quoted(tenant))") }
+    let guest = TrustGuest(tenant: tenant, agent: agent)
+    for one in [TrustGuest(tenant: tenant), guest]
+    where account.record(like: .guest(one))?.revoked != nil {
+      throw Fault(.keyRevoked, "the guest \(quoted(one.name)) is revoked at this cluster")
+    }
+    var key = account.record(like: .guest(guest)) ?? KeyRecord(id, .guest(guest), at: now)
+    key.lastUsed = now.wall
+    let lists = ["publish", "read"].map { token.claims[$0]?.items.map { $0.text ?? "" } ?? [] }
+    return (key, TrustRule(agent: agent, publish: lists[0], read: lists[1]))
+  }
+
+  /// `peer` empty: of all.
+  func listGuests(of peer: String) throws(Fault) -> TrustGuests {
+    let all = try (peer.isEmpty ? peerAccounts : [self.peer(peer).account]).flatMap(\.guests)
+    return TrustGuests(guests: all.sorted { ($0.tenant, $0.agent) < ($1.tenant, $1.agent) })
+  }
+
+  /// Revokes a guest or all guests of a tenant, also before their first sign-in; or admits them again.
+  func setGuest(_ asked: TrustGuest, _ caller: Caller, entropy: [UInt8], at now: Now) throws(Fault)
+    -> Decision
+  {
+    guard let home = QualifiedName(asked.tenant), isOrgName(home.name),
+      asked.agent.utf8.count <= Limits.identityBytes
+    else {
+      throw Fault(.badRequest, "a guest is named tenant/agent@cluster, or tenant@cluster")
+    }
+    let account = try peer(home.cluster).account
+    let role = TrustRecord.Kind.guest(TrustGuest(tenant: asked.tenant, agent: asked.agent))
+    let own = account.record(like: role)
+    let meant =
+      asked.agent.isEmpty
+      ? account.keys.values.filter { $0.guest?.tenant == asked.tenant }.sorted { $0.id < $1.id }
+      : [own].compactMap(\.self)
+    var shown = asked
+    shown.lastSeenUnixNs = meant.compactMap(\.lastUsed).max()?.nanoseconds ?? 0
+    let answer = TrustAnswer.Kind.guests(TrustGuests(guests: [shown]))
+    var change = Change(answer)
+    if asked.revoked {
+      // An operator's order is never refused for lack of space.
+      let added = own == nil ? [KeyRecord(recordID(entropy, at: 0), role, at: now)] : []
+      for key in meant + added where key.revoked == nil {
+        change.revoke(key, of: account.record.id, at: now)
+      }
+    } else {
+      guard let since = own?.revoked else { throw Fault(.notFound, "\(asked.name) is not revoked") }
+      if !asked.agent.isEmpty, account.record(like: .guest(TrustGuest(tenant: asked.tenant))) != nil
+      {
+        throw Fault(.conflict, "all of \(asked.tenant) is revoked: admit that first")
+      }
+      // An agent that was revoked by itself stays so when its tenant is admitted.
+      change.mutations = meant.filter { $0.revoked == since }.map {
+        .dropKey(account.record.id, $0.id)
+      }
+    }
+    if change.mutations.isEmpty { return .trust(answer) }
+    change.effects.append(audit(asked.revoked ? "guest.revoke" : "guest.admit", caller, asked.name))
+    return .change(change)
+  }
+}
+
+extension Account {
+  /// In no order.
+  var guests: [TrustGuest] {
+    keys.values.compactMap { key in
+      key.guest.map {
+        TrustGuest(
+          tenant: $0.tenant, agent: $0.agent, revoked: key.revoked != nil,
+          lastSeenUnixNs: key.lastUsed?.nanoseconds ?? 0)
+      }
+    }
+  }
+}

@@ -1,0 +1,122 @@
+public import Base
+internal import Digest
+internal import Trust
+internal import TrustMessages
+
+// Issuers, rules, cards, exports and guests are keys without a secret. So they are stored, replicated, revoked on every node,
+// and revoked again after a restore, as API keys are. A tenant's account has its issuers and rules. The account `@` has this
+// cluster's card; `@cluster` has a peer's card, the exports to it, and its guests.
+
+/// The result of the last fetch from an issuer or a peer. Not persisted.
+struct Contact {
+  /// Empty: it has answered, or was not asked yet.
+  var error = ""
+  /// Wall clock.
+  var answeredAt: Instant?
+  /// A peer's exports to this cluster.
+  var catalog: [TrustExport] = []
+}
+
+extension TenantID {
+  /// The account of this cluster's card. Its node has the accounts of all peers.
+  public static let federation = TenantID(org: "@")
+}
+
+extension TenantRecord {
+  /// False for the accounts of this cluster and of its peers.
+  var isTenant: Bool { !org.hasPrefix("@") }
+}
+
+extension Instant {
+  var unixSeconds: Int64 { nanoseconds / 1_000_000_000 }
+}
+
+extension KeyRecord {
+  /// No secret has its digest.
+  init(_ id: RecordID, _ role: TrustRecord.Kind, scopes: Scopes = .channels, at now: Now) {
+    self.init(
+      id: id, digest: [UInt8](repeating: 0, count: 32), label: "", scopes: scopes,
+      created: now.wall, role: role)
+  }
+
+  var isApiKey: Bool { role == nil }
+  var issuer: TrustIssuer? { if case .issuer(let value) = role { value } else { nil } }
+  var rule: TrustRule? { if case .rule(let value) = role { value } else { nil } }
+  var card: TrustCard? { if case .card(let value) = role { value } else { nil } }
+  var export: TrustExport? { if case .export(let value) = role { value } else { nil } }
+  var guest: TrustGuest? { if case .guest(let value) = role { value } else { nil } }
+}
+
+extension TrustRecord.Kind {
+  /// The name under which an account has at most one such record that counts; nil: a rule, which has none.
+  var lookupName: [UInt8]? {
+    switch self {
+    case .rule: nil
+    case .card: []
+    case .issuer(let issuer): Array("issuer \(issuer.url)".utf8)
+    case .export(let export): Array("export \(export.skill)".utf8)
+    case .guest(let guest): Array("guest \(guest.tenant) \(guest.agent)".utf8)
+    }
+  }
+}
+
+extension Account {
+  /// The record of the same name as this one, also when it is revoked.
+  func record(like role: TrustRecord.Kind) -> KeyRecord? {
+    role.lookupName.flatMap { named[$0] }.flatMap { keys[$0] }
+  }
+
+  var cardRecord: KeyRecord? { record(like: .card(TrustCard())) }
+  func issuerRecord(_ url: String) -> KeyRecord? { record(like: .issuer(TrustIssuer(url: url))) }
+
+  /// The active records of one kind, oldest first.
+  func all<Value>(_ kind: (KeyRecord) -> Value?, at now: Now) -> [(key: KeyRecord, value: Value)] {
+    keys.values.compactMap { key in key.isActive(now.wall) ? kind(key).map { (key, $0) } : nil }
+      .sorted { ($0.key.created, $0.key.id) < ($1.key.created, $1.key.id) }
+  }
+
+  /// The changes that make space for one more key: a dead key is dead without its row too, but a revoked guest is not.
+  func spaceForKey(at now: Now) throws(Fault) -> [Mutation] {
+    let most = record.isTenant ? Limits.keysPerTenant : TrustLimits.recordsOfPeer
+    if keys.count < most { return [] }
+    let spare = keys.values.lazy.filter { key in
+      guard key.guest != nil else { return !key.isActive(now.wall) }
+      return key.revoked == nil
+        && now.wall - (key.lastUsed ?? key.created) > .seconds(TrustLimits.guestIdleSeconds)
+    }
+    if let oldest = spare.min(by: { ($0.created, $0.id) < ($1.created, $1.id) }) {
+      return [.dropKey(record.id, oldest.id)]
+    }
+    throw record.isTenant
+      ? Fault(.conflict, "the tenant has \(most) keys: revoke one")
+      : Fault(.quotaExceeded, "peer \(record.org.dropFirst()) has \(most) guests and exports")
+  }
+}
+
+extension TokenEngine.Change {
+  init(_ answer: TrustAnswer.Kind) { self.init(mutations: [], reply: .trust(answer)) }
+
+  /// Revokes a key, and has its streams closed.
+  mutating func revoke(_ key: KeyRecord, of account: TenantID, at now: Now) {
+    var key = key
+    key.revoked = now.wall
+    mutations.append(.putKey(account, key))
+    effects.append(.keyEnded(account, key.id))
+  }
+}
+
+/// The latest expiry of each exchanged token that was renewed. Not persisted: after a failover, streams close at the expiry
+/// that their nodes know, and are opened again.
+struct Renewals {
+  private var expiries: [UInt64: Int64] = [:]
+  private var prunedAt: Int64 = 0
+
+  subscript(session: UInt64) -> Int64 { expiries[session] ?? 0 }
+
+  mutating func renew(_ session: UInt64, until expiry: Int64, at now: Int64) {
+    if abs(now - prunedAt) > 60 { (expiries, prunedAt) = (expiries.filter { $0.value > now }, now) }
+    if expiries.count < TrustLimits.renewals || expiries[session] != nil {
+      expiries[session] = max(self[session], expiry)
+    }
+  }
+}

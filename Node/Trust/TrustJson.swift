@@ -1,0 +1,108 @@
+public import Base
+public import Json
+public import TrustMessages
+
+// The JSON of the token API, of the command line and of the console.
+
+extension JsonValue {
+  fileprivate init(_ texts: [String: String]) {
+    self = .object(texts.sorted { $0.key < $1.key }.map { ($0.key, .string($0.value)) })
+  }
+
+  /// nil for anything but an object of strings.
+  public var texts: [String: String]? {
+    guard case .object(let members) = self else { return nil }
+    let pairs = members.compactMap { member in member.value.text.map { (member.name, $0) } }
+    return pairs.count == members.count ? Dictionary(pairs) { first, _ in first } : nil
+  }
+}
+
+extension TrustRuleView {
+  public var json: JsonValue {
+    let rule = rule ?? TrustRule()
+    return .object([
+      ("id", .string(id)), ("issuer", .string(rule.issuer)), ("audience", .string(rule.audience)),
+      ("claims", JsonValue(rule.claims)), ("agent", .string(rule.agent)),
+      ("scopes", .strings(rule.scopes)),
+      ("publish", .strings(rule.publish)), ("read", .strings(rule.read)),
+      ("key_source", .string(keySource)),
+      ("key_ids", .strings(keyIds)), ("key_error", .string(error)),
+    ])
+  }
+}
+
+extension TrustExport {
+  public var json: JsonValue {
+    .object([
+      ("skill", .string(skill)), ("peer", .string(peer)), ("callers", .strings(callers)),
+      ("description", .string(description)), ("tags", JsonValue(tags)),
+    ])
+  }
+
+  /// Reads the answer of a peer's `GET /v1/catalog`. Each skill is that peer's, whatever it says. Throws `bad_request`.
+  public static func catalog(_ bytes: [UInt8], of peer: String) throws(Fault) -> [TrustExport] {
+    guard
+      case .array(let items)? = JsonValue(parsing: bytes, within: JsonBounds(values: 1 << 20))?[
+        "exports"],
+      items.count <= TrustLimits.exports
+    else {
+      throw Fault(
+        .badRequest, "the catalog is not a list of at most \(TrustLimits.exports) exports")
+    }
+    return try items.map { item throws(Fault) in
+      let export = TrustExport(
+        skill: item["skill"]?.text ?? "", peer: peer,
+        callers: item["callers"]?.items.map { $0.text ?? "" } ?? [],
+        description: item["description"]?.text ?? "", tags: item["tags"]?.texts ?? [:])
+      try export.check()
+      return export
+    }
+  }
+}
+
+extension TrustCard {
+  /// Also a JWKS.
+  public func json(text: String) -> JsonValue {
+    let jwks = verifyingKeys.map {
+      JsonValue([
+        "kty": "OKP", "crv": "Ed25519", "use": "sig", "alg": $0.algorithm, "kid": $0.id,
+        "x": Text.base64url($0.key),
+      ])
+    }
+    return .object([
+      ("name", .string(name)), ("urls", .strings(urls)), ("card", .string(text)),
+      ("keys", .array(jwks)),
+    ])
+  }
+}
+
+extension TrustPeer {
+  public var name: String { card?.name ?? "" }
+
+  /// Without the time, which each reader writes in its own form.
+  public var members: [JsonMember] {
+    [
+      ("name", .string(name)), ("urls", .strings(card?.urls ?? [])), ("state", .string(state)),
+      ("error", .string(error)),
+      ("exports", .count(exports)), ("imports", .count(imports)), ("guests", .count(guests)),
+      ("messages_today", .count(messagesToday)), ("bytes_today", .count(bytesToday)),
+    ]
+  }
+}
+
+extension TrustGuest {
+  /// `tenant/agent@cluster`, or `tenant@cluster` for all its agents.
+  public var name: String {
+    guard !agent.isEmpty, let home = QualifiedName(tenant) else { return tenant }
+    return "\(home.name)/\(agent)@\(home.cluster)"
+  }
+
+  /// From its `name`.
+  public init?(name: String) {
+    guard let whole = QualifiedName(name) else { return nil }
+    let parts = whole.name.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
+      .map(String.init)
+    guard isOrgName(parts[0]), parts.last != "" else { return nil }
+    self.init(tenant: "\(parts[0])@\(whole.cluster)", agent: parts.count == 2 ? parts[1] : "")
+  }
+}

@@ -1,0 +1,30 @@
+/// The bounds of issuers, peers and guests. A request beyond one is refused, and the error names it.
+public enum TrustLimits {
+  /// Rules of a tenant. An exchange looks at each.
+  public static let rules = 100
+  /// Claims that one rule matches, tags of an export, and URLs, keys and CAs of a card.
+  public static let items = 16
+  /// Bytes of a rule, and of an export.
+  public static let recordBytes = 4_096
+  /// Keys of an issuer; large providers publish about ten.
+  public static let keys = 64
+  /// Bytes of a discovery document, a JWKS, a card and a list of CAs.
+  public static let documentBytes = 256 << 10
+  /// Peers of a cluster. One node polls them all.
+  public static let peers = 64
+  /// Exports to one peer, and those of one tenant among them.
+  public static let exports = 2_000
+  public static let exportsOfTenant = 200
+  /// Records of one peer, most of them guests. A guest that was not seen for `guestIdleSeconds` makes way.
+  public static let recordsOfPeer = 10_000
+  /// Twice the period in which a guest's last use is stored.
+  public static let guestIdleSeconds: Int64 = 7_200
+  /// The longest life of an exchanged token.
+  public static let tokenSeconds: Int64 = 3_600
+  /// The longest life of an assertion and of a guest's token: the time until a revocation at its own cluster counts here.
+  public static let guestSeconds: Int64 = 300
+  /// How far an issuer's clock may be ahead. An expired token gets no such allowance.
+  public static let clockSeconds: Int64 = 60
+  /// Renewed tokens of one account. The streams of further ones close at their expiry, and are opened again.
+  public static let renewals = 100_000
+}

@@ -1,0 +1,248 @@
+import Base
+import Digest
+import Json
+import Testing
+import TrustMessages
+
+@testable import Token
+@testable import Trust
+
+@Suite("Issuers and peers", .timeLimit(.minutes(10))) struct TrustTests {
+  private static let room = "acme/team/room"
+  private static func signer(_ seeds: UInt8...) -> ClusterSigner {
+    ClusterSigner(secrets: seeds.map { [UInt8](repeating: $0, count: 32) })
+  }
+  private static func card(_ name: String) -> TrustCard {
+    TrustCard(name: name, urls: ["https://\(name)"])
+  }
+
+  private var bench = TokenBench()
+  private let acme: TokenCaller
+  private var seconds: Int64 { bench.now.wall.unixSeconds }
+
+  /// The cluster `host`, with the peer `away`.
+  init() throws {
+    acme = try bench.tenant("acme")
+    _ = try bench.admin(.trust(.nameCluster(Self.card("host"))))
+    try addPeer()
+  }
+
+  private mutating func addPeer() throws {
+    _ = try bench.admin(
+      .trust(.addPeer(TrustCardText(text: Self.signer(1).sign(Self.card("away"), at: seconds)))))
+  }
+
+  private func assertion(_ agent: String = "bob", of tenant: String = "globex", life: Int64 = 300)
+    -> TokenCaller
+  {
+    let claims: [JsonMember] = [("tenant", .string(tenant)), ("sub", .string(agent))]
+    return .foreign(
+      Self.signer(1).assert(claims, by: "away", to: "host", at: seconds, seconds: life),
+      peer: "10.0.0.2")
+  }
+
+  private func exchange(_ tenant: String = "globex@away") -> TokenAction {
+    .trust(.exchange(TrustExchange(tenant: tenant)))
+  }
+
+  private mutating func signIn(_ proof: TokenCaller, as tenant: String = "globex@away") throws
+    -> TokenCaller
+  {
+    guard case .token(let text, _, _) = try bench.ask(proof, exchange(tenant)) else {
+      throw TokenBench.Unexpected()
+    }
+    return bench.bearer(text)
+  }
+
+  private mutating func set(_ name: String, revoked: Bool) throws {
+    var guest = try #require(TrustGuest(name: name))
+    guest.revoked = revoked
+    bench.pass(.seconds(1))
+    _ = try bench.admin(.trust(.setGuest(guest)))
+  }
+
+  private mutating func export(to callers: [String] = []) throws {
+    _ = try bench.ask(
+      acme, .trust(.export(TrustExport(skill: "acme/x", peer: "away", callers: callers))))
+  }
+
+  private var mayCall: Bool {
+    bench.engine.mayCall(TrustCallQuery(tenant: "globex@away", skill: "acme/x"))
+  }
+
+  /// Trusts the key of `away` as an issuer's.
+  private mutating func addRule(by caller: TokenCaller) throws {
+    let text = Self.signer(1).sign(Self.card("away"), at: 0)
+    let rule = TrustRule(issuer: "away", audience: "host", claims: ["sub": "b*"])
+    _ = try bench.ask(
+      caller,
+      .trust(.addRule(TrustNewRule(rule: rule, jwks: TrustCard(text: text).json(text: "").bytes))))
+  }
+
+  @Test("A peer speaks for its own tenants only")
+  mutating func speaksForItself() throws {
+    for (claimed, asked) in [
+      ("acme", "acme"), ("globex", "other@away"), ("globex", "globex@third"),
+      ("a@third", "a@third@away"), ("", "@away"),
+    ] {
+      #expect(try bench.fault(assertion(of: claimed), exchange(asked)) == .unauthorized, "\(asked)")
+    }
+    #expect(try bench.fault(assertion(), .trust(.catalog(TrustFilter()))) == .unauthorized)
+    #expect(try bench.fault(assertion(), .listKeys(org: "acme")) == .unauthorized)
+  }
+
+  @Test(
+    "A guest's token ends with its assertion, and after five minutes",
+    arguments: [(20, 20), (9_000, 300)] as [(Int64, Int64)])
+  mutating func shortTokens(asserted: Int64, life: Int64) throws {
+    (bench.settings.tokenSeconds, bench.settings.clockAllowanceSeconds) = (9_000, 900)
+    bench.restart()
+    let guest = try signIn(assertion(life: asserted))
+    bench.pass(.seconds(life - 1))
+    #expect(try bench.fault(guest, .authenticate) == nil)
+    bench.pass(.seconds(1))
+    #expect(try bench.fault(guest, .authenticate) == .unauthorized)
+  }
+
+  @Test("An agent's revocation outlasts a restart, and that of its tenant")
+  mutating func revocations() throws {
+    try set("globex/bob@away", revoked: true)
+    _ = try signIn(assertion("cy"))
+    try set("globex@away", revoked: true)
+    bench.restart()
+    #expect(try bench.fault(assertion("new"), exchange()) == .keyRevoked)
+    try set("globex@away", revoked: false)
+    #expect(try bench.fault(assertion("bob"), exchange()) == .keyRevoked)
+    #expect(try bench.fault(assertion("cy"), exchange()) == nil)
+  }
+
+  @Test("A restore brings back no rule, export or guest that was revoked since")
+  mutating func restore() throws {
+    try addRule(by: acme)
+    try export()
+    let tokens = [try signIn(assertion()), try signIn(assertion(), as: "acme")]
+    let backup = bench.disk
+    try export(to: ["other"])
+    try set("globex/bob@away", revoked: true)
+    _ = try bench.ask(acme, .trust(.removeRules(TrustRuleQuery(rule: "away"))))
+    let lines = bench.engine.notices(wall: bench.now.wall).map { NoticeLine($0, stands: true) }
+    bench.disk = backup
+    bench.restart()
+    #expect(mayCall)
+    for action in bench.engine.endings(lines, wall: bench.now.wall) { _ = try bench.admin(action) }
+    #expect(!mayCall)
+    for token in tokens { #expect(try bench.fault(token, .authenticate) == .keyRevoked) }
+  }
+
+  @Test("The latest of a skill's exports counts, in whatever order the rows are read")
+  mutating func replacedExports() throws {
+    for callers in [["a"], [], ["b"], ["globex"], ["c"], []] {
+      try export(to: callers)
+      bench.restart()
+      #expect(mayCall == (callers.isEmpty || callers == ["globex"]))
+    }
+  }
+
+  @Test("A later tenant or peer of the same name inherits nothing", arguments: [false, true])
+  mutating func successors(isOfAnotherNode: Bool) throws {
+    func deletion(_ name: String) -> TokenAction {
+      isOfAnotherNode ? .dropGrantee(TenantID(org: name), before: nil) : .deleteTenant(org: name)
+    }
+    _ = try bench.admin(.grant(channel: Self.room, org: "globex@away"))
+    var guest = try signIn(assertion())
+    #expect(try bench.fault(guest, .getChannel(name: Self.room)) == nil)
+    _ = try bench.admin(deletion("@away"))
+    try addPeer()
+    guest = try signIn(assertion())
+    #expect(try bench.fault(guest, .getChannel(name: Self.room)) == .forbidden)
+    try export()
+    _ = try bench.admin(deletion("acme"))
+    #expect(!mayCall)
+  }
+
+  @Test("A rule has no more than the key that makes it")
+  mutating func ruleOfAKey() throws {
+    guard
+      case .keyCreated(_, let brief) = try bench.ask(
+        acme, .createKey(org: nil, label: "", scopes: [], ttlSeconds: 10)),
+      case .keyCreated(_, let narrow) = try bench.ask(
+        acme, .createKey(org: nil, label: "", scopes: ["keys"], ttlSeconds: nil))
+    else { throw TokenBench.Unexpected() }
+    #expect(throws: Fault.self) { try addRule(by: bench.bearer(narrow)) }
+    try addRule(by: bench.bearer(brief))
+    _ = try signIn(assertion(), as: "acme")
+    bench.pass(.seconds(10))
+    #expect(try bench.fault(assertion(), exchange("acme")) == .unauthorized)
+  }
+
+  @Test("A tenant's change does not stay behind an exclusive one that writes nothing")
+  mutating func exclusiveWithoutWrite() throws {
+    let other = try bench.tenant("other")
+    bench.holdsWrites = true
+    bench.send(acme, .registerChannel(name: Self.room))
+    bench.send(TokenBench.admin, .deleteTenant(org: "nobody"))
+    let waiting = bench.send(other, .registerChannel(name: "other/a/b"))
+    bench.finishWrites()
+    #expect(bench.replies[waiting] != nil)
+  }
+
+  @Test("Only a known key renews a card, and only its keys")
+  func renewedCards() throws {
+    func card(_ signer: ClusterSigner, at time: Int64, url: String = "https://away") throws
+      -> TrustCard
+    {
+      try TrustCard(text: signer.sign(TrustCard(name: "away", urls: [url]), at: time))
+    }
+    let first = try card(Self.signer(1), at: 1)
+    let second = try first.renewed(by: card(Self.signer(2, 1), at: 2, url: "https://elsewhere"))
+    #expect(second.keys.count == 2 && second.urls == first.urls)
+    #expect(try second.renewed(by: first) == second)
+    #expect(throws: Fault.self) { try first.renewed(by: card(Self.signer(3, 2), at: 3)) }
+  }
+
+  @Test("A peer's catalog has skills of that peer only")
+  func catalogs() throws {
+    func read(_ item: String) throws -> [TrustExport] {
+      try TrustExport.catalog(Array(#"{"exports":[\#(item)]}"#.utf8), of: "away")
+    }
+    #expect(try read(#"{"skill":"a/b","peer":"third"}"#).map(\.peer) == ["away"])
+    #expect(throws: Fault.self) { try read(#"{"skill":"a/b@third"}"#) }
+  }
+
+  @Test("Keys are fetched under the allowed URLs only")
+  func allowedUrls() {
+    let allowed = AllowedUrls(["https://A.example:443", "https://b.example/id/"])
+    for url in ["https://a.example", "https://a.example/keys", "https://b.example:443/id/keys"] {
+      #expect((try? allowed.require(url)) != nil, "\(url)")
+    }
+    for rest in [
+      "a.example.org/", "a.example:444/", "a.example@c/", "b.example/idx", "b.example/id/../x",
+      "b.example/id/%2E%2e/x",
+    ] {
+      #expect((try? allowed.require("https://" + rest)) == nil, "\(rest)")
+    }
+  }
+
+  @Test("A key's pattern holds at one cluster, and a key that it makes has no other")
+  func patterns() throws {
+    let (here, there) = (
+      try KeyBinding(agent: "a", read: ["acme/*"]),
+      try KeyBinding(agent: "a", read: ["acme/*@away"])
+    )
+    #expect(!there.allows(.read, Self.room) && !here.contains(there) && !there.contains(here))
+    #expect(try !here.contains(KeyBinding(agent: "a", read: [Self.room + "@away"])))
+  }
+
+  @Test("Fetches are a second apart, and nobody waits for an issuer that is down")
+  func schedule() {
+    var (schedule, now) = (FetchSchedule(), bench.now.monotonic)
+    #expect([schedule.begin(at: now), schedule.begin(at: now)] == [.seconds(0), nil])
+    schedule.end(hasFailed: false, at: now)
+    #expect(
+      [299, 300].map { schedule.need(hasKey: true, at: now + .seconds($0)) } == [.none, .wait])
+    #expect([schedule.begin(at: now)] == [.seconds(1)])
+    schedule.end(hasFailed: true, at: now)
+    #expect(
+      [9, 10].map { schedule.need(hasKey: true, at: now + .seconds($0)) } == [.none, .background])
+  }
+}
