@@ -2,22 +2,29 @@ internal import AgentKit
 
 internal import class Report.Lock
 
-/// The log lines of all agents of this process, until the caller takes them.
+/// Log lines or requests of all agents of this process, until the caller takes them.
 final class EventQueue: Sendable {
   private struct State {
     var lines: [JSONValue] = []
     var takers: [CheckedContinuation<Void, Never>] = []
   }
   /// Lines that wait; the oldest go first when nobody takes them.
-  private static let most = 256
+  private let most: Int
   private let state = Lock(State())
 
+  init(most: Int = 256) { self.most = most }
+
   func add(_ event: AgentEvent, of agent: String) {
-    let line = JSONValue.object([
-      "level": .string(event.level.rawValue), "agent": .string(agent), "text": .string(event.text),
-    ])
+    add(
+      .object([
+        "level": .string(event.level.rawValue), "agent": .string(agent),
+        "text": .string(event.text),
+      ]))
+  }
+
+  func add(_ line: JSONValue) {
     wake { state in
-      if state.lines.count == EventQueue.most { state.lines.removeFirst() }
+      if state.lines.count == most { state.lines.removeFirst() }
       state.lines.append(line)
     }
   }

@@ -10,6 +10,7 @@ actor Objects {
   /// By agent.
   private var offers: [Int64: OfferReader] = [:]
   private let events = EventQueue()
+  private let tokens = TokenRequests()
   private var last: Int64 = 0
 
   nonisolated func channel(_ number: Int64) -> OpenChannel? { channels.withLock { $0[number] } }
@@ -20,9 +21,15 @@ actor Objects {
     switch method {
     case "agent": return try makeAgent(fields)
     case "events": return await events.next()
+    case "token_requests": return await tokens.queue.next()
+    case "token_answer":
+      tokens.answer(fields)
+      return Answer()
     case "locate":
       let found = try await AgentSettings.locate(
-        try fields.required("url"), apiKey: fields.text("api_key"), identity: "", directory: ".",
+        try fields.required("url"), apiKey: fields.text("api_key"),
+        issuerToken: try tokens.issuerToken(fields), identity: fields.text("identity") ?? "",
+        directory: ".",
         authority: fields.text("authority"))
       return Answer(["relay": .string(found.relay), "registry": .string(found.registry)])
     case "close_port":
@@ -46,6 +53,7 @@ actor Objects {
       apiKey: fields.text("api_key"), identity: try fields.required("identity"),
       directory: try fields.required("directory"), authority: fields.text("authority"))
     if let registry = fields.text("registry") { settings.registry = registry }
+    settings.issuerToken = try tokens.issuerToken(fields)
     settings.contact = fields.text("contact")
     settings.skillSecret = try fields.optional("skill_secret")
     settings.tellsReading = fields.flag("tells_reading") ?? true

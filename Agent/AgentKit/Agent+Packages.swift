@@ -51,12 +51,14 @@ extension Agent {
   ) async throws(AgentError) -> AgentChannel {
     if let known = try await open(name), await known.fault == nil { return known }
     return try await link.bounded(timeout, "joining \(name)") { () async throws(AgentError) in
+      let name = try await self.links.resolve(name)
+      let link = try self.links.link(of: name)
       for package in try await self.offered() {
         var request = GetWelcomeRequest()
-        request.channel = name
+        request.channel = link.localName(name)
         request.keyPackageRef = package
         do throws(AgentError) {
-          let found: GetWelcomeResponse = try await self.link.ask("GetWelcome", request)
+          let found: GetWelcomeResponse = try await link.ask("GetWelcome", request)
           return try await self.join(name, welcome: found.welcome)
         } catch {
           if error.code != "not_found" { throw error }
@@ -83,6 +85,11 @@ extension AgentChannel {
     let membership = engine.group.membership
     guard membership.isAdmin else { throw AgentError.notAdmin(name, "add members to") }
     let wanted = MemberName(tenant: tenant ?? membership.home, name: other)
+    guard QualifiedName(wanted.tenant) == nil else {
+      throw AgentError(
+        .runtime, "not_found", "the directory has no agents of other clusters",
+        remedy: "give the agent an invitation")
+    }
     guard membership.leaves(replacedBy: wanted, key: []).isEmpty else {
       throw AgentError(.runtime, "conflict", "\(other) is in \(name) already")
     }

@@ -40,6 +40,7 @@ extension Agent {
   }
 
   /// Finds agents with this skill, those of federated relays too: at most `limit` (1 to 1,000) that have all these tags.
+  /// The skills that peer clusters export come last; the `name` of each is the one to call.
   /// - Throws: `bad_request` for an empty skill, `unavailable` when no registry answers, `timeout`.
   public func discover(
     _ skill: String, tags: [String: String] = [:], limit: Int = 100,
@@ -49,8 +50,24 @@ extension Agent {
       skillID: skill, tags: tags, limit: Int32(clamping: limit), federated: true)
     let registry = await registryForCalls()
     return try await within(timeout, "discovering at \(settings.registry)") {
-      () async throws(AgentError) in
-      try await registry.discover(request)
+      [links] () async throws(AgentError) in
+      let exported = await links.exportedSkills(skill, within: timeout / 2).filter { found in
+        tags.allSatisfy { found.skills[0].tags[$0] == $1 }
+      }
+      if exported.isEmpty { return try await registry.discover(request) }
+      var registered: [FoundAgent] = []
+      do throws(AgentError) {
+        registered = try await within(
+          min(ClusterLinks.shortWait, timeout / 3), "asking the registry"
+        ) { () async throws(AgentError) in
+          try await registry.discover(request)
+        }
+      } catch {
+        // The registry's port has no TLS, and may be closed to this agent.
+        guard error.kind == .transport else { throw error }
+        links.home.monitor.warn("only the skills of peer clusters are found: \(error)")
+      }
+      return Array((registered + exported).prefix(limit > 0 ? limit : .max))
     }
   }
 

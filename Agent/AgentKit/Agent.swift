@@ -7,10 +7,12 @@ internal import MLSCrypto
 /// An agent: a name, its keys, and its channels at a relay. Everything it needs after a restart is in its directory.
 ///
 /// Calls that wait take a `timeout`, which bounds the whole call: it then throws `timeout`. Names of channels are
-/// `org/namespace/service`, at most 256 bytes; another one throws `bad_channel_name`.
+/// `org/namespace/service`, at most 256 bytes; another one throws `bad_channel_name`. Channels and skills of a peer cluster
+/// end in `@cluster`.
 public actor Agent {
   public nonisolated let settings: AgentSettings
   let link: RelayLink
+  let links: ClusterLinks
   let registry: RegistryLink
   /// Where others ask for this agent.
   let contact: ContactLink?
@@ -49,7 +51,8 @@ public actor Agent {
       let link = try RelayLink(settings)
       let registry = try RegistryLink(settings, key, on: link.loop)
       (signatureKey, self.link, self.registry) = (key, link, registry)
-      skills = SkillContext(link, settings, key, store)
+      links = ClusterLinks(link, settings, store)
+      skills = SkillContext(links, settings, key, store)
       fingerprint = Member.fingerprint(of: key.publicKey)
       contact = try ContactLink.make(settings.contact, registry.peerID, link, store, key)
     } catch {
@@ -112,7 +115,10 @@ public actor Agent {
       if channels[Array(name.utf8)] === known { channels[Array(name.utf8)] = nil }
     }
     if isClosed { throw AgentError.closed }
-    guard let group = try ChannelGroup.load(name, store) else { return nil }
+    guard let group = try ChannelGroup.load(name, store) else {
+      guard let stored = try await links.storedName(behind: name) else { return nil }
+      return try await open(stored)
+    }
     return try await start(name, group)
   }
 
@@ -139,7 +145,14 @@ public actor Agent {
     }
   }
 
-  private func createNow(_ name: String, replacing: Bool) async throws(AgentError) -> AgentChannel {
+  private func createNow(_ given: String, replacing: Bool) async throws(AgentError) -> AgentChannel
+  {
+    let name = try await links.resolve(given)
+    if let peer = try links.link(of: name).peer {
+      throw AgentError(
+        .auth, "forbidden", "only agents of \(peer) create \(name)",
+        remedy: "join it with an invitation")
+    }
     let claim = try await link.api.claim(name, creator: settings.identity, replacing: replacing)
     if case .taken(let creator) = claim { throw AgentError.taken(name, by: creator) }
     let package = try makePackage()
@@ -190,7 +203,7 @@ public actor Agent {
       }
     } catch {
       if error.code == "timeout" {
-        throw link.explain(
+        throw try links.link(of: name).explain(
           AgentError(
             .transport, "join_timeout", "nobody let this agent into \(name) in time",
             remedy:
@@ -209,9 +222,19 @@ public actor Agent {
     var requiresVerified: Bool
   }
 
-  private func joinNow(_ name: String, _ token: String, _ terms: JoinTerms) async throws(AgentError)
+  private func joinNow(_ given: String, _ invitation: String, _ terms: JoinTerms)
+    async throws(AgentError)
     -> AgentChannel
   {
+    let name = try await links.resolve(given)
+    let (link, home) = (try links.link(of: name), QualifiedName(invitation))
+    let token = home?.name ?? invitation
+    // An invitation goes to no other cluster than its own.
+    if let cluster = home?.cluster, try await links.link(to: cluster) !== link {
+      throw AgentError(
+        .runtime, "bad_request", "the invitation is for a channel at \(cluster)",
+        remedy: "join \(QualifiedName(given)?.name ?? given)@\(cluster)")
+    }
     // One call at a time: a second request would take the seat that the first one got.
     while !joining.insert(Array(name.utf8)).inserted {
       do { try await Task.sleep(for: .milliseconds(20)) } catch { throw .cancelled }
@@ -240,7 +263,7 @@ public actor Agent {
   private func askToJoin(_ name: String, _ token: String, _ secret: InvitationSecret?)
     async throws(AgentError) -> String
   {
-    let row = "join " + name
+    let (row, link) = ("join " + name, try links.link(of: name))
     // The row has the request's id, then that of the secret which it proves.
     let proved = secret.map { Text.hex($0.id) } ?? ""
     if let kept = try withStore({ () throws(Fault) in try store.value(.pending, row) }) {
@@ -257,12 +280,13 @@ public actor Agent {
       }
     }
     let proof = secret?.joinProof(
-      group: ChannelGroup.id(name), name: Array(settings.identity.utf8), key: signatureKey.publicKey
+      group: ChannelGroup.id(link.localName(name)), name: Array(settings.identity.utf8),
+      key: signatureKey.publicKey
     )
     let package = KeptPackage(try makePackage(proof: proof))
     try keep([package])
     let request = try await link.api.join(
-      name, token, package: package.message, identity: settings.identity
+      link.localName(name), token, package: package.message, identity: settings.identity
     ).requestId
     try withStore { () throws(Fault) in
       try store.write([.put(.pending, row, Secret(Array("\(request) \(proved)".utf8)))])
@@ -290,7 +314,8 @@ public actor Agent {
     _ name: String, _ group: sending ChannelGroup
   ) async throws(AgentError) -> AgentChannel {
     precondition(channels[Array(name.utf8)] == nil, "\(name) is open")
-    let channel = try AgentChannel(name, group, link, store, tellsReading: settings.tellsReading)
+    let channel = try AgentChannel(
+      name, group, links.link(of: name), store, tellsReading: settings.tellsReading)
     channels[Array(name.utf8)] = channel
     await channel.begin()
     upkeep =
@@ -349,7 +374,8 @@ public actor Agent {
   ///   `unverified_welcome`.
   public func join(_ name: String, welcome bytes: [UInt8]) async throws(AgentError) -> AgentChannel
   {
-    try await join(name, welcome: bytes, JoinTerms(requiresVerified: settings.requiresVerified))
+    try await join(
+      links.resolve(name), welcome: bytes, JoinTerms(requiresVerified: settings.requiresVerified))
   }
 
   private func join(
@@ -367,13 +393,14 @@ public actor Agent {
         try ChannelGroup(joining: name, welcome, package)
       }
       // Other libraries may give a group an id of their own; one of another length is no hash of a name.
-      let id = ChannelGroup.id(name)
+      let link = try links.link(of: name)
+      let id = ChannelGroup.id(link.localName(name))
       guard group.mls.id == id || group.mls.id.count != id.count else {
         throw AgentError(
           .mls, "mls", "the Welcome is for another channel than \(name)",
           remedy: "join under the name of the channel that this agent was added to")
       }
-      let pins = Pins(store: store)
+      let pins = Pins(store: store, cluster: link.peer)
       let isProved = group.receiveWelcome(package.package, secret: terms.secret) { signer in
         let named = MemberName(tenant: signer.tenant ?? "", name: signer.name)
         let finding = try? pins.check(named, key: signer.key, pinsFirstUse: false)
@@ -433,7 +460,7 @@ public actor Agent {
       failure = failure ?? error
     }
     channels = [:]
-    link.close()
+    links.close()
     store.end()
     return failure
   }

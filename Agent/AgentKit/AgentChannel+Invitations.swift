@@ -18,6 +18,7 @@ extension AgentChannel {
 
   /// An invitation whose holder is verified, whatever the relay does. It admits agents of one `tenant` (nil: the channel's) in
   /// one `role` (nil: admin for that tenant, member for others). Removing or demoting a verified admin ends all open ones.
+  /// For `tenant@cluster` the token ends in `@` and the name of this cluster.
   /// - Throws: `not_admin`, `unverified_member` when this agent is not verified itself, and what `invite` throws.
   public func inviteVerified(
     tenant: String? = nil, role: Role? = nil, uses: Int = 1, seconds: Int = 3_600,
@@ -39,7 +40,15 @@ extension AgentChannel {
     _ wanted: String?, _ role: Role?, _ uses: Int, _ seconds: Int
   ) async throws(AgentError) -> Invitation {
     let home = engine.group.membership.home
-    let tenant = try AgentChannel.checked(tenant: wanted ?? home)
+    var (tenant, ending) = (try AgentChannel.checked(tenant: wanted ?? home), "")
+    if let guest = QualifiedName(tenant) {
+      let peers = try await link.api.peers()
+      if try peers.isOwn(guest.cluster) {
+        tenant = guest.name
+      } else {
+        ending = "@" + peers.cluster
+      }
+    }
     // The token API checks the uses and the seconds.
     let invite = try await makeInvite(uses, seconds)
     let secret = InvitationSecret(key: Secret.random(InvitationSecret.bytes))
@@ -49,13 +58,14 @@ extension AgentChannel {
       expires: Wall.seconds + UInt64(UInt32(clamping: seconds)))
     _ = try await change(.invite(terms, secret))
     let requiresVerified = engine.group.membership.roster.requiresVerified
-    return Invitation(token: invite.token, secret: secret.text(requiresVerified: requiresVerified))
+    return Invitation(
+      token: invite.token + ending, secret: secret.text(requiresVerified: requiresVerified))
   }
 
   private func makeInvite(_ uses: Int, _ seconds: Int) async throws(AgentError) -> TokenApi.Invite {
     _ = try await change(.announce)
     guard engine.group.membership.isAdmin else { throw AgentError.notAdmin(name, "invite to") }
-    let invite = try await link.api.invite(name, uses: uses, seconds: seconds)
+    let invite = try await link.api.invite(localName, uses: uses, seconds: seconds)
     try check()
     try engine.becomeOwner()
     return invite
@@ -76,7 +86,7 @@ extension AgentChannel {
   func admit() async {
     await retrying("cannot admit agents to \(name)") { () throws(AgentError) in
       guard engine.group.membership.isAdmin else { return true }
-      let found = try await link.api.awaitJoinRequests(name) { await self.isTurnToAdmit() }
+      let found = try await link.api.awaitJoinRequests(localName) { await self.isTurnToAdmit() }
       let requests = found.compactMap { request in
         let message = StandardBase64.decode(request.keyPackage).flatMap {
           try? MLSMessage(decoding: $0)

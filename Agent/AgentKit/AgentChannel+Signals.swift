@@ -88,7 +88,7 @@ extension AgentChannel {
 
   /// Lets an agent of any name create the channel again. A guest's key cannot, and the next creator then needs `replacing`.
   private func releaseName() async {
-    let (api, name) = (link.api, name)
+    let (api, name) = (link.api, localName)
     try? await within(AgentLimits.farewell, "releasing") { () async throws(AgentError) in
       try await api.release(name)
     }

@@ -47,7 +47,7 @@ extension AgentChannel {
 
   private func request(_ publish: Publish) -> PublishRequest {
     var request = PublishRequest()
-    request.channel = name
+    request.channel = localName
     request.payload = publish.payload
     request.messageType = publish.isCommit ? 11 : 1
     request.welcomes = publish.welcomes
@@ -67,7 +67,7 @@ extension AgentChannel {
     if Task.isCancelled { return }
     streams.moves = link.moves
     var request = ReadRequest()
-    (request.channel, request.fromSequence, request.follow) = (name, read.from, read.follows)
+    (request.channel, request.fromSequence, request.follow) = (localName, read.from, read.follows)
     do throws(AgentError) {
       let feed = try await link.read(request)
       defer { feed.cancel() }
@@ -125,7 +125,7 @@ extension AgentChannel {
 
   private func repair(_ commit: BadCommits.Commit) async {
     var request = RepairEpochRequest()
-    (request.channel, request.epoch, request.sequence) = (name, commit.epoch, commit.sequence)
+    (request.channel, request.epoch, request.sequence) = (localName, commit.epoch, commit.sequence)
     var failure: AgentError?
     do throws(AgentError) {
       let _: RepairEpochResponse = try await link.ask("RepairEpoch", request)

@@ -18,6 +18,8 @@ public actor AgentChannel {
   public nonisolated let messages: AgentMessages
   let engine: ChannelEngine
   let link: RelayLink
+  /// The name at the cluster that has the channel.
+  let localName: String
   let pins: Pins
   let outbox = Outbox()
   let posts = Posts()
@@ -39,11 +41,12 @@ public actor AgentChannel {
   ) throws(AgentError) {
     self.name = name
     self.link = link
-    pins = Pins(store: store)
+    localName = link.localName(name)
+    pins = Pins(store: store, cluster: link.peer)
     let reading = tellsReading ? ReadingMark() : nil
     self.reading = reading
     let rows = try ChannelStore(name, store) { reading?.note($0) }
-    messages = AgentMessages(inbox: rows.inbox)
+    messages = AgentMessages(inbox: rows.inbox, peer: link.peer)
     engine = ChannelEngine(group, rows, producer: Random.uint64() | 1)
   }
 

@@ -7,6 +7,13 @@ public struct AgentMessage: Sendable, Equatable {
   public var data: [UInt8]
   /// The sender when the message was read from the log; nil: an older version has stored the message.
   public var member: Member?
+
+  fileprivate func qualified(at peer: String?) -> AgentMessage {
+    peer == nil
+      ? self
+      : AgentMessage(
+        sequence: sequence, sender: sender, data: data, member: member?.qualified(at: peer))
+  }
 }
 
 // An inbox stores a loss in order among its messages: as a message with the top bit of its sequence set, and the error's text.
@@ -32,6 +39,8 @@ extension AgentMessage {
 /// for as long as it is refused.
 public struct AgentMessages: AsyncSequence, Sendable {
   let inbox: Inbox
+  /// The channel's cluster; nil: the agent's own.
+  var peer: String?
 
   public struct Iterator: AsyncIteratorProtocol {
     /// The message that the program has, for as long as the iterator lives.
@@ -42,8 +51,9 @@ public struct AgentMessages: AsyncSequence, Sendable {
       deinit { if let number { inbox.abandon(number) } }
     }
     private let hold: Hold
+    private let peer: String?
 
-    init(_ inbox: Inbox) { hold = Hold(inbox) }
+    init(_ inbox: Inbox, peer: String?) { (hold, self.peer) = (Hold(inbox), peer) }
 
     public mutating func next(
       isolation actor: isolated (any Actor)? = #isolation
@@ -53,10 +63,10 @@ public struct AgentMessages: AsyncSequence, Sendable {
       try inbox.finish(last)
       guard let taken = try await inbox.nextMessage() else { return nil }
       hold.number = taken.number
-      return taken.message
+      return taken.message.qualified(at: peer)
     }
   }
-  public func makeAsyncIterator() -> Iterator { Iterator(inbox) }
+  public func makeAsyncIterator() -> Iterator { Iterator(inbox, peer: peer) }
 
   /// Gives each message to the handler until the channel is closed. A message counts as read when the handler has returned. If
   /// the handler throws, this call throws the same, and the message is the next one again, in this run and after a restart.
@@ -67,7 +77,7 @@ public struct AgentMessages: AsyncSequence, Sendable {
     try inbox.finish(nil)
     while let taken = try await inbox.nextMessage() {
       do {
-        try await handler(taken.message)
+        try await handler(taken.message.qualified(at: peer))
       } catch {
         inbox.putBack(taken.message, taken.number)
         throw error
@@ -80,20 +90,20 @@ public struct AgentMessages: AsyncSequence, Sendable {
 
   /// The next messages, if some are here. A loss is thrown, and counts as one message.
   package func takeReady(atMost most: Int) throws(AgentError) -> [AgentMessage]? {
-    try AgentMessages.messages(try inbox.take(atMost: most))
+    try messages(try inbox.take(atMost: most))
   }
 
   /// Waits for the next messages; nil: the channel was closed.
   package func take(atMost most: Int) async throws(AgentError) -> [AgentMessage]? {
-    try AgentMessages.messages(try await inbox.next(atMost: most))
+    try messages(try await inbox.next(atMost: most))
   }
 
   /// The oldest so many of those that were taken count as read.
   package func acknowledge(_ count: Int) throws(AgentError) { try inbox.finish(oldest: count) }
 
-  private static func messages(_ taken: Inbox.Taken?) throws(AgentError) -> [AgentMessage]? {
+  private func messages(_ taken: Inbox.Taken?) throws(AgentError) -> [AgentMessage]? {
     if let loss = taken?.messages[0].loss { throw loss }
-    return taken?.messages
+    return peer == nil ? taken?.messages : taken?.messages.map { $0.qualified(at: peer) }
   }
 }
 

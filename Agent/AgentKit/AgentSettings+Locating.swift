@@ -6,13 +6,14 @@ extension AgentSettings {
   /// have commas between them. Channels require verified members.
   /// - Throws: `unreachable` when no token API answers, `unauthorized`.
   public static func locate(
-    _ url: String, apiKey: String?, identity: String, directory: String, authority: String? = nil
+    _ url: String, apiKey: String? = nil, issuerToken: IssuerToken? = nil, identity: String,
+    directory: String, authority: String? = nil
   ) async throws(AgentError) -> AgentSettings {
     var settings = try AgentSettings(
       relay: url, api: url, apiKey: apiKey, identity: identity, directory: directory,
       authority: authority
     ).cleaned()
-    settings.requiresVerified = true
+    (settings.issuerToken, settings.requiresVerified) = (issuerToken, true)
     let link = try RelayLink(settings)
     defer { link.close() }
     let nodes = try await link.api.relays().relays

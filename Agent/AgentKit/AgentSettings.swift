@@ -10,6 +10,8 @@ public struct AgentSettings: Sendable {
   public var apis: [String]
   /// nil: the relay takes agents without one (`--auth open`).
   public var apiKey: String?
+  /// In the place of `apiKey`. The agent exchanges it for a token of the relay, and renews that by itself.
+  public var issuerToken: IssuerToken?
   /// The agent's name in its channels.
   public var identity: String
   /// The agent's state: keys of groups, and how far it has read. One process at a time uses it.
@@ -114,7 +116,11 @@ public struct AgentSettings: Sendable {
         .runtime, "bad_request", "a skill secret has at least 32 characters",
         remedy: "copy it again")
     }
-    if registration != .open, clean.apiKey == nil {
+    if issuerToken != nil, clean.apiKey != nil {
+      throw AgentError(
+        .runtime, "bad_request", "an agent has an API key or an issuer's token, not both")
+    }
+    if registration != .open, clean.apiKey == nil, issuerToken == nil {
       throw AgentError(.runtime, "bad_request", "a tenant's registration needs an API key")
     }
     if let keyUpdateInterval, !AgentLimits.keyUpdateIntervals.contains(keyUpdateInterval) {

@@ -1,7 +1,6 @@
 internal import Base
 internal import ChannelMessages
 internal import Codec
-internal import FoundationEssentials
 internal import Grpc
 internal import Loop
 
@@ -12,8 +11,8 @@ final class RelayLink: Sendable {
   let monitor: ConnectionMonitor
   private let selector: any RelaySelector
   private let publishPatience: Interval?
-  private let hasKey: Bool
-  private let jwt = TokenKeeper()
+  /// The cluster at which the agent is a guest; nil: the link is to its own.
+  let peer: String?
 
   init(_ settings: AgentSettings) throws(AgentError) {
     let relays = try ServicePlace.list(settings.relays, "relay", pinned: settings.authority)
@@ -21,8 +20,8 @@ final class RelayLink: Sendable {
     let loop = try AgentLoop(settings)
     self.loop = loop
     publishPatience = relays.count > 1 ? AgentLimits.answer : nil
-    hasKey = settings.apiKey != nil
-    api = TokenApi(loop: loop, places: apis, key: settings.apiKey)
+    peer = nil
+    api = TokenApi(loop: loop, places: apis, SignIn(settings))
     if settings.nearest ?? (relays.count == 1) {
       let policy = RelayPolicy(
         relays: relays, apis: apis, trustsNetwork: settings.nearest == true, usesQuic: settings.quic
@@ -34,6 +33,16 @@ final class RelayLink: Sendable {
     let monitor = ConnectionMonitor(log: settings.log)
     self.monitor = monitor
     api.observer = { monitor.receiveApiResult($0) }
+  }
+
+  /// A link to a peer cluster, on the loop of the agent's own link.
+  init(guestAt cluster: String, _ signIn: SignIn, _ settings: AgentSettings, beside home: RelayLink)
+  {
+    (peer, loop, publishPatience) = (cluster, AgentLoop(home.loop.events), AgentLimits.answer)
+    api = TokenApi(loop: loop, places: [], signIn)
+    selector = PeerRelays(cluster, usesQuic: settings.quic, on: loop)
+    monitor = ConnectionMonitor(log: settings.log)
+    api.observer = { [monitor] in monitor.receiveApiResult($0) }
   }
 
   var address: String { selector.address }
@@ -67,7 +76,7 @@ final class RelayLink: Sendable {
 
   /// Notes a failed call of a channel. Returns the error with the address that it comes from.
   func noteFailure(_ error: AgentError) async -> AgentError {
-    if error.kind == .auth { await jwt.drop() }
+    if error.kind == .auth { await api.dropToken() }
     var named = error
     // The token API's errors name its own address.
     if error.kind == .transport, error.code != "unreachable" {
@@ -98,24 +107,26 @@ final class RelayLink: Sendable {
     }
   }
 
-  /// The JWT, renewed when less than a third of its life is left.
-  func token() async throws(AgentError) -> String { try await jwt.token(api) }
+  func token() async throws(AgentError) -> String { try await api.token() }
 
   /// The tenant that the JWT names.
-  func tenant() async throws(AgentError) -> String {
-    struct Claims: Decodable { var org: String }
-    let parts = try await token().split(separator: ".")
-    guard parts.count == 3, let json = Text.base64urlDecode(String(parts[1])),
-      let claims = try? JSONDecoder().decode(Claims.self, from: Data(json))
-    else { throw AgentError(.transport, "internal", "the token API's token names no tenant") }
-    return claims.org
+  func tenant() async throws(AgentError) -> String { try RelayClaims(of: await token()).org }
+
+  /// A channel's name as this link's cluster knows it.
+  func localName(_ channel: String) -> String {
+    peer == nil ? channel : QualifiedName(channel)?.name ?? channel
   }
 
+  /// - Precondition: `credential` has succeeded.
   func select() -> RelaySelection { selector.select() }
 
   func credential() async throws(AgentError) -> [(String, String)] {
-    guard hasKey else { return [] }
-    return [("authorization", "Bearer \(try await token())")]
+    guard api.hasKey else { return [] }
+    let token = try await token()
+    if let site = api.site, let relays = selector as? PeerRelays {
+      try await relays.locate(site, by: api)
+    }
+    return [("authorization", "Bearer \(token)")]
   }
 
   func read(_ request: ReadRequest) async throws(AgentError) -> CallFeed {
@@ -164,41 +175,5 @@ final class RelayLink: Sendable {
     let feed = CallFeed(loop: loop, patience: patience, judge: selection.judge)
     feed.begin { selection.client().call(path, metadata: metadata, feed) }
     return feed
-  }
-}
-
-/// Keeps one JWT; calls that want one at the same time share an exchange.
-private actor TokenKeeper {
-  private static let seconds = 3_600
-  /// The API counts refusals against the caller's address, so the channels of an agent share one for this long.
-  private static let refusalLife = Duration.seconds(5)
-  private var token = ""
-  private var refusal: (error: AgentError, until: ContinuousClock.Instant)?
-  private var renewAt = ContinuousClock.now
-  private var exchange: Task<Result<String, AgentError>, Never>?
-
-  func drop() { token = "" }
-
-  func token(_ api: TokenApi) async throws(AgentError) -> String {
-    if !token.isEmpty, ContinuousClock.now < renewAt { return token }
-    if let refusal, ContinuousClock.now < refusal.until { throw refusal.error }
-    let running =
-      exchange
-      ?? Task { () -> Result<String, AgentError> in
-        do throws(AgentError) {
-          return .success(try await api.token(seconds: TokenKeeper.seconds).token)
-        } catch {
-          return .failure(error)
-        }
-      }
-    exchange = running
-    let result = await running.value
-    exchange = nil
-    if case .failure(let error) = result, error.kind == .auth {
-      refusal = (error, .now + TokenKeeper.refusalLife)
-    }
-    token = try result.get()
-    renewAt = ContinuousClock.now + .seconds(TokenKeeper.seconds * 2 / 3)
-    return token
   }
 }

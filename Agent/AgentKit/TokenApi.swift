@@ -5,9 +5,8 @@ internal import FoundationEssentials
 final class TokenApi: Sendable {
   private let calls: TokenCalls
 
-  /// - Precondition: there is a place.
-  init(loop: AgentLoop, places: [ServicePlace], key: String?) {
-    calls = TokenCalls(loop: loop, places: places, key: key)
+  init(loop: AgentLoop, places: [ServicePlace], _ signIn: SignIn) {
+    calls = TokenCalls(loop: loop, places: places, signIn)
   }
 
   /// On the loop.
@@ -16,7 +15,9 @@ final class TokenApi: Sendable {
   /// Sets the address that is tried when the named ones fail: the API of the listed node in use. On the loop.
   func setSpare(_ place: ServicePlace?) { calls.setSpare(place) }
 
-  var hasKey: Bool { calls.key != nil }
+  /// Whether the agent has any credential.
+  var hasKey: Bool { if case .anonymous = calls.signIn { false } else { true } }
+  var site: PeerSite? { calls.site }
 
   /// The cause of the latest failed attempt, with the address; nil after an answer. An attempt fails when no token API answers
   /// it, or the answer is "not now" (`rate_limited`, 502, 503, 504). Any other refusal is an answer.
@@ -30,10 +31,6 @@ final class TokenApi: Sendable {
 
   // MARK: calls
 
-  struct Token: Decodable {
-    var token: String
-    var expiresAt: String?
-  }
   struct Invite: Decodable {
     var token: String
     var id: String?
@@ -57,9 +54,9 @@ final class TokenApi: Sendable {
     var available: Int?
   }
 
-  func token(seconds: Int) async throws(AgentError) -> Token {
-    try await ask("POST", "/v1/tokens", ["ttl_seconds": seconds])
-  }
+  /// A JWT for streams.
+  func token() async throws(AgentError) -> String { try await calls.keeper.token(calls) }
+  func dropToken() async { await calls.keeper.drop() }
   func relays() async throws(AgentError) -> RelayList {
     try await ask("GET", "/v1/relays", String?.none)
   }
@@ -72,6 +69,36 @@ final class TokenApi: Sendable {
     try await ask(
       "POST", "/v1/channels/invites",
       InviteBody(channel: channel, maxUses: uses, ttlSeconds: seconds))
+  }
+
+  // MARK: peer clusters
+
+  struct Assertion: Decodable {
+    var token: String
+    var tenant: String
+    var urls: [String]
+    var authority: String
+  }
+  private struct MaybePeers: Decodable {
+    var list: PeerList?
+    init(from decoder: any Decoder) { list = try? PeerList(from: decoder) }
+  }
+
+  func assertion(for agent: String, to peer: String) async throws(AgentError) -> Assertion {
+    try await ask("POST", "/v1/assertions", ["peer": peer, "agent": agent])
+  }
+
+  /// None without a credential, and at an older relay.
+  func peers(withSkill skill: String = "") async throws(AgentError) -> PeerList {
+    if !hasKey { return PeerList() }
+    var call = TokenCall("GET", "/v1/peers?skill=\(Text.urlComponent(skill))")
+    call.answerStatus = 404
+    do throws(AgentError) {
+      return try await (calls.ask(call) as MaybePeers).list ?? PeerList()
+    } catch {
+      guard error.code == "unimplemented" else { throw error }
+      return PeerList()
+    }
   }
 
   // MARK: the creator of a channel

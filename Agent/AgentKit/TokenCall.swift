@@ -12,6 +12,8 @@ struct TokenCall: Sendable {
   var waits = false
   /// An error status whose body is an answer, if it has the answer's form.
   var answerStatus: Int?
+  /// The credential of this call; nil: the agent's.
+  var bearer: String?
   var notFoundRemedy = "check the name"
 
   init(_ method: String, _ path: String, _ body: (some Encodable)? = String?.none) {
@@ -72,6 +74,8 @@ struct TokenCall: Sendable {
     switch answer.status {
     case 401, 403:
       let code = told?.code ?? (answer.status == 401 ? "unauthorized" : "forbidden")
+      // The remedy would speak of an API key.
+      if bearer != nil { return .refused(AgentError(.auth, code, "\(address): \(text)")) }
       return .refused(error(.auth, code, "\(address): \(text)"))
     // A node says this in place of a 401 to an address that has had many.
     case 429 where text.contains("failed authentications"):

@@ -7,28 +7,36 @@ internal import class Report.Lock
 
 /// Carries calls of the token API: chooses the address, repeats what may be repeated, and keeps the last failure.
 final class TokenCalls: Sendable {
-  let key: String?
+  let signIn: SignIn
+  let keeper = TokenKeeper()
   private let loop: AgentLoop
-  private let named: [ApiConnections]
   private let state: Lock<State>
 
   private struct State {
     /// The named addresses, then the spare if there is one.
     var addresses: [ApiConnections]
+    var namedCount: Int
     var choice: AddressChoice
+    /// The source of a guest's named addresses.
+    var site: PeerSite?
     var lastFailure: AgentError?
     var observer: (@Sendable (AgentError?) -> Void)?
     var isClosed = false
   }
 
-  /// - Precondition: there is a place.
-  init(loop: AgentLoop, places: [ServicePlace], key: String?) {
+  /// - Precondition: there is a place, or each proof of `signIn` names a site.
+  init(loop: AgentLoop, places: [ServicePlace], _ signIn: SignIn) {
     self.loop = loop
-    self.key = key
-    named = places.map { ApiConnections($0, of: places.count, on: loop.events) }
-    state = Lock(State(addresses: named, choice: AddressChoice(count: places.count)))
+    self.signIn = signIn
+    let named = places.map { ApiConnections($0, of: places.count, on: loop.events) }
+    state = Lock(
+      State(
+        addresses: named, namedCount: named.count,
+        choice: AddressChoice(count: max(1, places.count))))
   }
 
+  var isClosed: Bool { state.withLock { $0.isClosed } }
+  var site: PeerSite? { state.withLock { $0.site } }
   var lastFailure: AgentError? { state.withLock { $0.lastFailure } }
   var observer: (@Sendable (AgentError?) -> Void)? {
     get { state.withLock { $0.observer } }
@@ -43,16 +51,44 @@ final class TokenCalls: Sendable {
 
   /// Sets the address that is tried when the named ones fail. On the loop.
   func setSpare(_ place: ServicePlace?) {
-    let spare = place.map { [ApiConnections($0, of: named.count + 1, on: loop.events)] } ?? []
-    let old = state.withLock { $0.addresses }.dropFirst(named.count)
-    if old.isEmpty, spare.isEmpty { return }
-    state.withLock {
-      $0.addresses = named + spare
-      $0.choice = AddressChoice(count: named.count + spare.count)
+    state.withLock { state in
+      let spare =
+        place.map { [ApiConnections($0, of: state.namedCount + 1, on: loop.events)] } ?? []
+      if !spare.isEmpty || state.addresses.count > state.namedCount {
+        replace(from: state.namedCount, with: spare, in: &state)
+      }
     }
+  }
+
+  /// Takes the addresses of a peer.
+  func move(to site: PeerSite) throws(AgentError) {
+    if self.site == site { return }
+    let places = try ServicePlace.list(site.urls, "token API", pinned: site.authority)
+    state.withLock { state in
+      (state.site, state.namedCount) = (site, places.count)
+      replace(
+        from: 0, with: places.map { ApiConnections($0, of: places.count, on: loop.events) },
+        in: &state)
+    }
+  }
+
+  private func replace(from first: Int, with others: [ApiConnections], in state: inout State) {
     // Calls under way get their time: a join cannot be repeated.
-    for address in old {
-      loop.events.schedule(after: .seconds(AgentLimits.apiSeconds)) { address.close() }
+    for old in state.addresses[first...] {
+      loop.events.post { [events = loop.events] in
+        events.schedule(after: .seconds(AgentLimits.apiSeconds)) { old.close() }
+      }
+    }
+    state.addresses[first...] = others[...]
+    state.choice = AddressChoice(count: state.addresses.count)
+  }
+
+  private func bearer(for call: TokenCall) async throws(AgentError) -> String? {
+    if let own = call.bearer { return own }
+    return switch signIn {
+    case .anonymous: nil
+    case .apiKey(let key): key
+    case .exchange: try await keeper.token(self)
     }
   }
 
@@ -62,9 +98,11 @@ final class TokenCalls: Sendable {
     // The time that a call spends parked is not part of its retry period.
     var end = call.waits ? nil : ContinuousClock.now + AgentLimits.apiPatience
     var (failures, limits) = (0, 0)
+    var mayRenew = signIn.isExchange && call.bearer == nil
     while true {
+      let bearer = try await bearer(for: call)
       let address = state.withLock { $0.addresses[$0.choice.pick(at: .now)] }
-      let result = try await attempt(call, at: address)
+      let result = try await attempt(call, bearer, at: address)
       let outcome: TokenCall.Outcome<Answer> = call.outcome(of: result, from: address.name)
       let pause: Duration
       let failure: AgentError
@@ -74,7 +112,11 @@ final class TokenCalls: Sendable {
         return answer
       case .refused(let error):
         note(nil, at: address, isWell: true)
-        throw error
+        // An exchanged token may expire on its way, and another rule may follow one that is removed.
+        guard ["unauthorized", "key_revoked"].contains(error.code), exchange(&mayRenew, with: false)
+        else { throw error }
+        await keeper.drop(bearer)
+        continue
       case .failed(let error):
         note(error, at: address, isWell: false)
         throw error
@@ -121,14 +163,14 @@ final class TokenCalls: Sendable {
   /// One request and its answer. Cancelling the task resets the stream.
   /// - Throws: `cancelled`, `closed`.
   private func attempt(
-    _ call: TokenCall, at address: ApiConnections
+    _ call: TokenCall, _ bearer: String?, at address: ApiConnections
   ) async throws(AgentError) -> Result<HttpAnswer, HttpFailure> {
     if Task.isCancelled { throw .cancelled }
     AgentStep.pass(.tell("\(call.method) \(call.path)"))
     let parked = call.waits ? address.reserveParked() : nil
     defer { if let parked { address.releaseParked(parked) } }
     let race = Race<Result<HttpAnswer, HttpFailure>>()
-    let stream = begin(call, on: parked ?? address.first, isParked: parked != nil, race)
+    let stream = begin(call, bearer, on: parked ?? address.first, isParked: parked != nil, race)
     do throws(AgentError) {
       let result = try await race.result(within: nil, call.path)
       if case .failure = result, state.withLock({ $0.isClosed }) { throw AgentError.closed }
@@ -145,10 +187,10 @@ final class TokenCalls: Sendable {
   }
 
   private func begin(
-    _ call: TokenCall, on client: HttpClient, isParked: Bool,
+    _ call: TokenCall, _ bearer: String?, on client: HttpClient, isParked: Bool,
     _ race: Race<Result<HttpAnswer, HttpFailure>>
   ) -> Stream {
-    let headers = key.map { [("authorization", "Bearer \($0)")] } ?? []
+    let headers = bearer.map { [("authorization", "Bearer \($0)")] } ?? []
     let isAlone = state.withLock { $0.addresses.count == 1 }
     let wait = isParked ? TokenApiLimits.waitSeconds : 0
     let timeout = Interval.seconds(

@@ -16,7 +16,7 @@ private func withApi(_ settings: AgentSettings, _ body: (TokenApi) async throws 
   let loop = try AgentLoop(settings)
   let api = TokenApi(
     loop: loop, places: try ServicePlace.list(settings.apis, "API", pinned: nil),
-    key: settings.apiKey)
+    SignIn(settings))
   defer { loop.close { api.close() } }
   try await body(api)
 }
@@ -113,7 +113,7 @@ struct TokenApiTests {
       for wait in waits.dropLast() {
         #expect(await failure { _ = try await wait.value } == .cancelled)
       }
-      _ = try await api.token(seconds: 60)
+      _ = try await api.token()
       #expect(
         began.duration(to: .now) < .seconds(TokenApiLimits.waitSeconds - 5)
           && api.lastFailure == nil)
@@ -150,7 +150,7 @@ struct TokenApiTests {
     let script = try ScriptedApi([(status, body)])
     defer { script.end() }
     try await withApi(script.settings) { api in
-      let error = try #require(await failure { _ = try await api.token(seconds: 60) })
+      let error = try #require(await failure { _ = try await api.token() })
       #expect(error.kind == kind && error.description.contains(words), "\(error)")
       #expect(
         (api.lastFailure != nil) == (kind == .transport)

@@ -170,6 +170,18 @@ class Walk:
             "refusal": "no proof",
             "publish": [CHANNEL],
             "read": [CHANNEL],
+            "renews": "",
+            "issuer": "https://issuer",
+            "audience": "relay",
+            "claims": {"sub": "*"},
+            "jwks": {"keys": []},
+            "jwks_url": "https://issuer/keys",
+            "authority": "",
+            "skill": "acme/chat",
+            "peer": "other",
+            "callers": ["bob"],
+            "description": "a skill",
+            "tags": {"a": "b"},
         }[name]
 
     def check(self, where: str, name: str, schema: Schema, send: Send) -> None:

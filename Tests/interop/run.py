@@ -46,6 +46,10 @@ TESTS = [
     ("python-examples", ["python_examples.py"], (300, 300), "each example three times on the same directories"),
     ("python-bounds", ["python_bounds.py"], (480, 480), "retention, a revoked key, backlogs, 100 agents, 200 channels"),
     ("skill-calls", ["skill_calls.py"], (240, 240), "Agent: calls, streams, keys, replicas, rights, dead letters, 200 MiB"),
+    ("issuers", ["issuers.py"], (120, 120), "an OIDC issuer's tokens: refusals, rules, rotated keys, expiry and renewal"),
+    ("issuer-kubernetes", ["issuer_kubernetes.py"], (600, 600), "a service account of a real kube-apiserver signs in"),
+    ("peers", ["peers.py"], (120, 120), "two peer clusters: exports, names, guests' rights, limits and revocations"),
+    ("peer-clusters", ["peer_clusters.py"], (600, 600), "three clusters in one channel, with failover and partitions (root)"),
     ("skill-storm", ["skill_storm.py"], (240, 1200), "calls while workers, callers and nodes are killed: one result each"),
     ("skill-libraries", ["skill_libraries.py"], (240, 240), "mcp, a2a-sdk and agentanycast over skills; an assistant's tools"),
     ("trust", ["trust.py"], (180, 180), "members' tenants, roles and keys; guests' grants; used keys leave the directory"),
@@ -156,7 +160,7 @@ TESTS = [
 
 # The tests of `make test`: one for each published client and the main promises about lost data, then what shows the most in
 # the least time. They need only `ops/dev/setup test`.
-CORE = {"skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peers",
+CORE = {"issuers", "peers", "skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peers",
         "python-delivery", "python-adapters", "python-input", "trust", "lying-relay", "skill-calls", "skill-storm",
         "killloop", "powercut", "fsyncgate", "bitflips", "fulldisk",
         "drain", "majority", "restored", "mls-steps", "task-storm",
@@ -176,7 +180,7 @@ ALONE = {"readme", "python-calls", "slow-subscriber", "join-million", "badclient
 HEAVY = {"skill-storm",
          "killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",
          "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions",
-         "failover", "python-bounds", "tenant-flood", "switchover", "cluster-restore"}
+         "failover", "python-bounds", "tenant-flood", "switchover", "cluster-restore", "peer-clusters"}
 
 # The tests of --http3. docs/quic.md says why others are not among them.
 OVER_HTTP3 = {"health", "skytale", "python", "python-calls", "agent-failover", "mls-talk", "mls-steps", "mls-race",

@@ -3,6 +3,7 @@
 The ``Skytale`` names are those of ``skytale_sdk``: changing the import moves an agent over."""
 
 from ._connection import ConnectionState
+from ._issuer import IssuerToken
 from ._members import Invitation, Member, MemberEvent, Protection, Role
 from ._message import JsonMessage, TextMessage
 from ._orders import FoundAgent, Readers, Skill
@@ -38,6 +39,7 @@ __all__ = [
     "Envelope",
     "FoundAgent",
     "Invitation",
+    "IssuerToken",
     "JsonMessage",
     "Member",
     "MemberEvent",

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import logging
 import threading
+from collections.abc import Iterator
+from typing import Any
 
 from . import _library
 from ._library import Call
@@ -21,11 +23,16 @@ def start() -> None:
         threading.Thread(target=_forward, name="posthouse events", daemon=True).start()
 
 
-def _forward() -> None:
+def each(method: str) -> Iterator[dict[str, Any]]:
+    """The events of one of the library's queues, without end."""
     while True:
-        call = Call(_library.begin("events", {}))
+        call = Call(_library.begin(method, {}))
         while not call.wait(TURN_SECONDS):
             pass
-        for event in call.answer().fields["events"]:
-            level = _LEVELS.get(event["level"], logging.WARNING)
-            logger.log(level, "%s: %s", event["agent"], event["text"], extra={"agent": event["agent"]})
+        yield from call.answer().fields["events"]
+
+
+def _forward() -> None:
+    for event in each("events"):
+        level = _LEVELS.get(event["level"], logging.WARNING)
+        logger.log(level, "%s: %s", event["agent"], event["text"], extra={"agent": event["agent"]})

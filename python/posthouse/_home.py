@@ -10,8 +10,9 @@ import secrets
 import tempfile
 from collections.abc import Callable
 
-from . import _input
+from . import _input, _issuer
 from ._connection import Connection
+from ._issuer import IssuerToken
 from ._orders import Order
 from .client import API, SkytaleClient
 from .errors import ChannelError
@@ -21,13 +22,13 @@ def url(given: str | None) -> str:
     return _input.setting(given, "POSTHOUSE_URL") or _input.setting(None, "SKYTALE_API_URL", API)
 
 
-def api_key(given: str | None) -> str:
-    return _input.setting(given, "POSTHOUSE_API_KEY") or _input.setting(None, "SKYTALE_API_KEY")
+def api_key(given: str | IssuerToken | None) -> str | IssuerToken:
+    return _issuer.credential(given, "POSTHOUSE_API_KEY", "SKYTALE_API_KEY")
 
 
-def locate(address: str, key: str, authority: str = "") -> Order[tuple[str, str]]:
+def locate(address: str, key: str | IssuerToken, authority: str = "", name: str = "") -> Order[tuple[str, str]]:
     """Asks the token API for the addresses of the relay and of the registry."""
-    fields = {"url": address, "api_key": key or None, "authority": authority or None}
+    fields = {"url": address, "authority": authority or None, "identity": name, **_issuer.fields(key)}
     return Order(Connection(api=address), "locate", fields, lambda a: (a.fields["relay"], a.fields["registry"]))
 
 

@@ -10,6 +10,7 @@ from types import TracebackType
 from typing import Self, TypeVar
 
 from . import _home, _input, aio
+from ._issuer import IssuerToken
 from ._members import Invitation
 from ._orders import FoundAgent, Skill
 from ._payload import Value
@@ -38,7 +39,7 @@ class AgentBase:
         self,
         name: str,
         url: str | None = None,
-        api_key: str | None = None,
+        api_key: str | IssuerToken | None = None,
         *,
         data_dir: _input.Path | None = None,
         skill_secret: str | None = None,
@@ -52,7 +53,9 @@ class AgentBase:
         """``url`` is the token API's address, or several with commas; ``relay`` and ``registry`` override the ports
         that it names. Defaults come from ``POSTHOUSE_URL``, ``POSTHOUSE_API_KEY``, ``POSTHOUSE_DATA_DIR`` and
         ``POSTHOUSE_SKILL_SECRET``. Agents of one name are replicas: each takes a directory of its own under
-        ``data_dir``, and all need one ``skill_secret``. ``SkytaleClient`` explains the other arguments."""
+        ``data_dir``, and all need one ``skill_secret``. ``SkytaleClient`` explains the other arguments.
+
+        Without an API key, ``POSTHOUSE_TENANT`` and ``POSTHOUSE_TOKEN_FILE`` make an ``IssuerToken``."""
         self.name = _input.word(name, "an agent's name")
         # The fingerprints of the skills that are being served, by their full names.
         self.fingerprints: dict[str, str] = {}
@@ -133,7 +136,7 @@ class AgentBase:
             return
         relay, registry = self._relay, self._registry
         if not relay:
-            relay, listed = await _home.locate(self._url, self._key, self._authority).run_async()
+            relay, listed = await _home.locate(self._url, self._key, self._authority, self.name).run_async()
             registry = registry or listed
         secret = self.skill_secret
 
@@ -215,7 +218,9 @@ class Agent(AgentBase):
 
     A skill's name is ``tenant/skill``, or ``skill`` in the agent's own tenant. A request or a result is bytes, text,
     or any value of JSON. ``timeout`` is the call's deadline in seconds: it waits so long for a worker, and for the
-    relay. Cancelling a task cancels its call, unless that has an idempotency ``key``."""
+    relay. Cancelling a task cancels its call, unless that has an idempotency ``key``.
+
+    The skills, channels and tenants of a peer cluster end in ``@cluster``."""
 
     async def open(self) -> Self:
         await self._open()

@@ -11,6 +11,7 @@ from . import _input, _library
 from ._closing import FLUSH_SECONDS
 from ._connection import ConnectionState
 from ._inbox import BATCH, BATCH_BYTES
+from ._issuer import IssuerToken
 from ._members import Invitation, Member, MemberEvent, Protection, Role
 from ._message import Message, as_envelope, as_text
 from ._orders import FoundAgent, Skill
@@ -39,7 +40,7 @@ class SkytaleChannelManager:
         identity: bytes | str,
         endpoint: str | None = None,
         data_dir: str | os.PathLike[str] | None = None,
-        api_key: str | None = None,
+        api_key: str | IssuerToken | None = None,
         api_url: str | None = None,
         mock: bool = False,
         registry: str | None = None,

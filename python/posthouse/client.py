@@ -12,7 +12,7 @@ import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import TracebackType
 
-from . import _closing, _events, _holder, _input, _library
+from . import _closing, _events, _holder, _input, _issuer, _library
 from ._closing import FLUSH_SECONDS, ChannelState, Closing
 from ._connection import Connection, ConnectionState
 from ._feed import OfferFeed
@@ -329,7 +329,7 @@ class SkytaleClient:
         endpoint: str = "",
         data_dir: str | os.PathLike[str] = "",
         identity: bytes | str = b"",
-        api_key: str | None = None,
+        api_key: str | _issuer.IssuerToken | None = None,
         api_url: str | None = None,
         mock: bool = False,
         mock_group: str | None = None,
@@ -367,8 +367,8 @@ class SkytaleClient:
             "key_update_seconds": _input.interval(key_update_interval, "key_update_interval"),
             "registration": str(registration),
         }
-        if key := _input.setting(api_key, "SKYTALE_API_KEY"):
-            fields["api_key"] = key
+        credential = _issuer.credential(api_key, "SKYTALE_API_KEY")
+        fields |= _issuer.fields(credential)
         if certificates := _input.path(authority):
             fields["authority"] = certificates
         if contact:
@@ -384,6 +384,7 @@ class SkytaleClient:
         self.fingerprint = str(answer.fields["fingerprint"])
         self.requires_verified = bool(requires_verified)
         self.orders = AgentOrders(Connection(int(answer.fields["agent"]), **addresses))
+        _issuer.keep_alive(credential, self.orders.connection)
         self._table = _ChannelTable(self.orders, os.path.realpath(answer.fields["directory"]), self.peer_id)
         self._offers = OfferFeed(self.orders)
         _events.start()

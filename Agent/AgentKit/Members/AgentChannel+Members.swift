@@ -4,7 +4,7 @@ internal import MLS
 // Members, their roles and their keys, for programs.
 extension AgentChannel {
   /// The members, this agent among them.
-  public var roster: [Member] { engine.group.membership.list }
+  public var roster: [Member] { engine.group.membership.list.map { $0.qualified(at: link.peer) } }
   public var protection: Protection { engine.group.membership.protection }
 
   /// The events with numbers above `after`, of the last 256. Waits for the first for `timeout` (nil: without end), and then
@@ -21,7 +21,11 @@ extension AgentChannel {
         if error.code != "timeout" { throw error }
       }
     }
-    return engine.group.membership.events.filter { $0.number > number }
+    return engine.group.membership.events.filter { $0.number > number }.map {
+      MemberEvent(
+        number: $0.number, kind: $0.kind, member: $0.member?.qualified(at: link.peer),
+        detail: $0.detail)
+    }
   }
 
   private func waitForEvent(after number: UInt64) async throws(AgentError) {
@@ -134,10 +138,10 @@ extension AgentChannel {
   /// An older relay, or a key without the scope `invites`, gives no grant. One that the guest's tenant has already is enough.
   private func grant(_ guest: Joiner) async throws(AgentError) {
     do throws(AgentError) {
-      try await link.api.grant(name, to: guest.name, isAdmin: guest.role == .admin)
+      try await link.api.grant(localName, to: guest.name, isAdmin: guest.role == .admin)
     } catch {
       guard error.kind != .transport,
-        (try? await link.api.guestTenants(of: name))?.contains(guest.tenant) == true
+        (try? await link.api.guestTenants(of: localName))?.contains(guest.tenant) == true
       else { throw error }
     }
   }
@@ -149,9 +153,9 @@ extension AgentChannel {
       let role = role(of: guest)
       do throws(AgentError) {
         if let role {
-          try await link.api.grant(name, to: guest, isAdmin: role == .admin)
+          try await link.api.grant(localName, to: guest, isAdmin: role == .admin)
         } else {
-          try await link.api.revokeGrant(name, of: guest)
+          try await link.api.revokeGrant(localName, of: guest)
         }
       } catch {
         if error.isRetriable || Task.isCancelled { throw error }

@@ -8,6 +8,7 @@ public enum Role: String, Sendable, CaseIterable {
 
 /// A member of a channel, as one agent sees it.
 public struct Member: Sendable, Equatable {
+  /// Ends in `@cluster` for a guest from a peer, and for all members of a peer's channel.
   /// nil: an older SDK added the member, and nobody recorded its tenant.
   public var tenant: String?
   public var name: String
@@ -25,6 +26,17 @@ public struct Member: Sendable, Equatable {
   public var fingerprint: String { Member.fingerprint(of: key) }
 
   static func fingerprint(of key: [UInt8]) -> String { Text.hex(ChannelEngine.suite.hash(key)) }
+
+  /// A roster names tenants as the channel's cluster does. Those of a peer must not pass for the agent's own.
+  static func qualified(_ tenant: String, at peer: String?) -> String {
+    peer.map { tenant.contains("@") ? tenant : "\(tenant)@\($0)" } ?? tenant
+  }
+
+  func qualified(at peer: String?) -> Member {
+    var member = self
+    member.tenant = tenant.map { Member.qualified($0, at: peer) }
+    return member
+  }
 
   /// A fingerprint as people paste it: in either case, with blanks or colons.
   static func fingerprint(pasted text: String) throws(AgentError) -> String {

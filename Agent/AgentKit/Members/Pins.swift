@@ -15,8 +15,12 @@ struct Pins: Sendable {
   }
 
   let store: AgentStore
+  /// The peer cluster in whose terms tenants are named; nil: the agent's own.
+  var cluster: String?
 
-  private func row(_ agent: MemberName) -> String { "/pin/\(agent.tenant)\n\(agent.name)" }
+  private func row(_ agent: MemberName) -> String {
+    "/pin/\(Member.qualified(agent.tenant, at: cluster))\n\(agent.name)"
+  }
 
   func pin(_ agent: MemberName, fingerprint: String, isVerified: Bool) throws(AgentError) {
     let value = Secret([isVerified ? 1 : 0] + Array(fingerprint.utf8))

@@ -146,9 +146,10 @@ extension Agent {
 
   /// Pins a skill's fingerprint, which must not come by way of the relay. Without this, the first one seen is pinned.
   public func trust(skill: String, fingerprint: String) async throws(AgentError) {
-    let queue = try QueueName(checking: try await queueName(skill))
-    try skills.trust(queue, fingerprint: fingerprint)
-    for hub in hubs { hub.recheck(queue) }
+    var address = try SkillAddress(checking: try await queueName(skill))
+    address.cluster = try await links.link(to: address.cluster).peer
+    try skills.trust(address, fingerprint: fingerprint)
+    for hub in hubs { hub.recheck(address.queue) }
   }
 
   /// The tenant of this agent's API key; nil: it has none.

@@ -24,7 +24,10 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
     "forbidden", "bad_request", "too_large", "unimplemented", "quota_exceeded", "damaged",
   ]
 
-  private let link: RelayLink
+  private let links: ClusterLinks
+  private let cluster: String?
+  /// That of the agent's own cluster, until `cluster` is known to be a peer.
+  private(set) var link: RelayLink
   weak var end: (any QueueEnd)?
   /// Why the last stream has ended; nil once the relay answers.
   private(set) var lastError: AgentError?
@@ -39,17 +42,24 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
   private var patience = AgentLimits.silence
   private var now: Instant { link.loop.events.now.monotonic }
 
-  init(_ link: RelayLink) { self.link = link }
+  init(_ links: ClusterLinks, at cluster: String? = nil) {
+    (self.links, self.cluster, link) = (links, cluster, links.home)
+  }
 
   func connect() {
     if isClosed { return }
-    link.monitor.receiveAttempt()
     Task { [self] in
       do throws(AgentError) {
-        let metadata = try await link.credential()
-        link.loop.post { [self] in open(metadata) }
+        let found = try await links.link(to: cluster)
+        found.loop.post { [self] in link = found }
+        found.monitor.receiveAttempt()
+        let metadata = try await found.credential()
+        found.loop.post { [self] in open(metadata) }
       } catch {
-        link.loop.post { [self] in fail(error, isFinal: error.kind == .auth) }
+        let isFinal =
+          error.kind == .auth
+          || cluster != nil && ["not_found", "quota_exceeded"].contains(error.code)
+        links.home.loop.post { [self] in fail(error, isFinal: isFinal) }
       }
     }
   }
@@ -124,7 +134,7 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
     end?.receiveClosed(error, isFinal: isFinal)
     if isClosed { return }
     let wait = Duration.milliseconds(exchange(&pause, with: min(2 * pause, Self.pauses.upperBound)))
-    Task { [self, moves = link.moves] in
+    Task { [self, link, moves = link.moves] in
       // One failure is the usual end of a stream whose queue moves.
       if isRepeated || error.kind == .auth { _ = await link.noteFailure(error) }
       await link.rest(wait, begunAt: moves)

@@ -20,7 +20,7 @@ final class SkillCaller: QueueEnd {
   }
 
   private unowned let hub: SkillHub
-  private let queue: QueueName
+  private let skill: SkillAddress
   private let stream: QueueStream
   private var engine: CallerEngine
   /// By tag.
@@ -38,9 +38,11 @@ final class SkillCaller: QueueEnd {
   private var hasWarned = false
   private var now: Instant { hub.now.monotonic }
 
-  init(_ queue: QueueName, in hub: SkillHub) {
-    (self.hub, self.queue, usedAt) = (hub, queue, hub.now.monotonic)
-    (engine, stream) = (CallerEngine(queue), QueueStream(hub.context.link))
+  init(_ skill: SkillAddress, in hub: SkillHub) {
+    (self.hub, self.skill, usedAt) = (hub, skill, hub.now.monotonic)
+    (engine, stream) = (
+      CallerEngine(skill.queue), QueueStream(hub.context.links, at: skill.cluster)
+    )
     stream.end = self
     stream.connect()
   }
@@ -49,7 +51,7 @@ final class SkillCaller: QueueEnd {
 
   /// Returns the call's tag.
   func begin(_ handle: Int64, _ order: CallOrder) throws(AgentError) -> UInt64 {
-    let (id, resultKey) = try hub.context.identify(callTo: queue, key: order.options.idempotencyKey)
+    let (id, resultKey) = try hub.context.identify(callTo: skill, key: order.options.idempotencyKey)
     let timeout = min(order.options.timeout.wholeMilliseconds, Limits.queueKeepSeconds * 1_000)
     let tag = Random.uint64() | 1
     calls[tag] = Call(
@@ -92,7 +94,7 @@ final class SkillCaller: QueueEnd {
   }
 
   func cancel(key: String) throws(AgentError) {
-    engine.cancel(try hub.context.identify(callTo: queue, key: key).id)
+    engine.cancel(try hub.context.identify(callTo: skill, key: key).id)
   }
 
   /// Answers the handle with `queue`, once the relay has taken all that was sent before.
@@ -135,14 +137,17 @@ final class SkillCaller: QueueEnd {
   }
 
   private func makeSession(_ identity: [UInt8], _ key: QueueKey) throws(AgentError) -> CallSession {
-    guard key.isSigned(by: identity, for: queue) else {
+    guard key.isSigned(by: identity, for: skill.queue) else {
       throw AgentError(
-        .auth, "key_changed", "the relay shows a key for \(queue) that the skill has not signed")
+        .auth, "key_changed", "the relay shows a key for \(skill) that the skill has not signed")
     }
-    try hub.context.check(identity: identity, of: queue)
+    // A skill of the agent's own cluster has one pin, with or without that cluster's name.
+    var pinned = skill
+    pinned.cluster = stream.link.peer
+    try hub.context.check(identity: identity, of: pinned)
     guard
       let session = try? CallSession(
-        to: key, of: queue, by: hub.context.settings.identity, hub.context.signer)
+        to: key, of: skill.queue, by: hub.context.settings.identity, hub.context.signer)
     else { throw .sealing }
     return session
   }
@@ -186,7 +191,7 @@ final class SkillCaller: QueueEnd {
     stream.close()
     for call in exchange(&calls, with: [:]).values { hub.end(call.handle, .failed(error)) }
     for probe in exchange(&probes, with: []) { hub.end(probe.handle, .failed(error)) }
-    hub.forget(self, of: queue)
+    hub.forget(self, of: skill)
   }
 
   func abandonAll(_ error: AgentError) { for tag in calls.keys { abandon(tag, error) } }
@@ -210,7 +215,7 @@ final class SkillCaller: QueueEnd {
       !exchange(&hasWarned, with: true)
     {
       hub.context.link.monitor.warn(
-        "calls wait for the first worker of \(queue): is the skill's name right?")
+        "calls wait for the first worker of \(skill): is the skill's name right?")
     }
     if calls.isEmpty, probes.isEmpty, engine.isIdle {
       return now - usedAt > AgentLimits.idleQueue ? close(.closed) : ()
@@ -246,7 +251,7 @@ final class SkillCaller: QueueEnd {
         if restarts { hub.emit(handle, .restart) }
         guard let piece else { return take(from: tag) }
         if piece.form & Piece.kindBits == Piece.failure {
-          throw AgentError(failure: piece.data, of: queue)
+          throw AgentError(failure: piece.data, of: skill)
         }
         hub.emit(handle, .piece(piece))
         if piece.isLast { abandon(tag, nil) }
@@ -257,7 +262,7 @@ final class SkillCaller: QueueEnd {
   }
 
   private func failure(_ code: String, _ reason: String) -> AgentError {
-    let text = "the call of \(queue) has failed: \(reason)"
+    let text = "the call of \(skill) has failed: \(reason)"
     guard code == "deadline_exceeded" else {
       return AgentError(code == "forbidden" ? .auth : .runtime, code, text)
     }
@@ -313,13 +318,13 @@ extension AgentError {
   static let sealing = AgentError(.mls, "mls", "the call cannot be encrypted")
 
   /// From a worker's failure: a code, a blank and a text.
-  fileprivate init(failure: [UInt8], of queue: QueueName) {
+  fileprivate init(failure: [UInt8], of skill: SkillAddress) {
     let code = String(decoding: failure.prefix { $0 != 0x20 }, as: UTF8.self)
     let text = String(
       decoding: failure.drop { $0 != 0x20 }.dropFirst().prefix(AgentLimits.failureBytes),
       as: UTF8.self)
     let known = ["unverified_caller", "too_large"].contains(code) ? code : "call_failed"
     self.init(
-      known == "unverified_caller" ? .auth : .runtime, known, "\(queue) has failed: \(text)")
+      known == "unverified_caller" ? .auth : .runtime, known, "\(skill) has failed: \(text)")
   }
 }

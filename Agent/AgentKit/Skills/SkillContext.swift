@@ -8,14 +8,17 @@ internal import class Report.Lock
 /// What an agent's calls and workers share: its identity, its skill secret and its pins.
 final class SkillContext: Sendable {
   private static let suite = ChannelEngine.suite
-  let link: RelayLink
+  let links: ClusterLinks
+  var link: RelayLink { links.home }
   let settings: AgentSettings
   let signer: SignatureKey
   private let store: AgentStore
   private let root = Lock<Secret?>(nil)
 
-  init(_ link: RelayLink, _ settings: AgentSettings, _ signer: SignatureKey, _ store: AgentStore) {
-    (self.link, self.settings, self.signer, self.store) = (link, settings, signer, store)
+  init(
+    _ links: ClusterLinks, _ settings: AgentSettings, _ signer: SignatureKey, _ store: AgentStore
+  ) {
+    (self.links, self.settings, self.signer, self.store) = (links, settings, signer, store)
   }
 
   // MARK: secrets
@@ -54,7 +57,7 @@ final class SkillContext: Sendable {
   }
 
   /// The id and the result's key of a call. With an idempotency key they are the same for all replicas of this agent.
-  func identify(callTo queue: QueueName, key: String?) throws(AgentError) -> (
+  func identify(callTo queue: SkillAddress, key: String?) throws(AgentError) -> (
     id: [UInt8], resultKey: [UInt8]
   ) {
     let bytes =
@@ -76,17 +79,19 @@ final class SkillContext: Sendable {
   // MARK: pins
 
   /// No tenant has a colon in its name.
-  private func pinName(_ queue: QueueName) -> MemberName {
-    MemberName(tenant: "skill:" + queue.tenant, name: queue.skill)
+  private func pinName(_ skill: SkillAddress) -> MemberName {
+    MemberName(
+      tenant: "skill:" + Member.qualified(skill.queue.tenant, at: skill.cluster),
+      name: skill.queue.skill)
   }
 
-  func trust(_ queue: QueueName, fingerprint: String) throws(AgentError) {
+  func trust(_ queue: SkillAddress, fingerprint: String) throws(AgentError) {
     try Pins(store: store).pin(
       pinName(queue), fingerprint: try Member.fingerprint(pasted: fingerprint), isVerified: true)
   }
 
   /// Pins a queue's identity on first use. Throws `key_changed`.
-  func check(identity: [UInt8], of queue: QueueName) throws(AgentError) {
+  func check(identity: [UInt8], of queue: SkillAddress) throws(AgentError) {
     guard
       case .changed(let pinned) = try Pins(store: store).check(
         pinName(queue), key: identity, pinsFirstUse: true)
@@ -99,11 +104,24 @@ final class SkillContext: Sendable {
   }
 
   func isVerified(_ name: String, tenant: String, key: [UInt8]) -> Bool {
-    guard isOrgName(tenant) else { return false }
+    guard isTenantName(tenant) else { return false }
     let finding = try? Pins(store: store).check(
       MemberName(tenant: tenant, name: name), key: key, pinsFirstUse: false)
     return if case .verified? = finding { true } else { false }
   }
+}
+
+/// A skill as its caller names it: `tenant/skill`, or `tenant/skill@cluster`.
+struct SkillAddress: Hashable, CustomStringConvertible {
+  let queue: QueueName
+  var cluster: String?
+
+  init(checking text: String) throws(AgentError) {
+    let qualified = QualifiedName(text)
+    (queue, cluster) = (try QueueName(checking: qualified?.name ?? text), qualified?.cluster)
+  }
+
+  var description: String { queue.description + (cluster.map { "@" + $0 } ?? "") }
 }
 
 extension QueueName {

@@ -72,7 +72,7 @@ package final class SkillHub: @unchecked Sendable {
   let context: SkillContext
   private let sink: @Sendable (Int64, SkillEvent) -> Void
   private var targets: [Int64: Target] = [:]
-  private var callers: [QueueName: SkillCaller] = [:]
+  private var callers: [SkillAddress: SkillCaller] = [:]
   private var workers: [Int64: SkillWorker] = [:]
   /// Those who take the events of the hub's own handles, which are negative.
   private var listeners: [Int64: (SkillEvent) -> Void] = [:]
@@ -148,7 +148,7 @@ package final class SkillHub: @unchecked Sendable {
 
   private func caller(of name: String) throws(AgentError) -> SkillCaller {
     if closing != nil { throw .agentClosed }
-    let queue = try QueueName(checking: name)
+    let queue = try SkillAddress(checking: name)
     let caller = callers[queue] ?? SkillCaller(queue, in: self)
     callers[queue] = caller
     scheduleTick()
@@ -158,7 +158,9 @@ package final class SkillHub: @unchecked Sendable {
 
   /// From any thread.
   func recheck(_ queue: QueueName) {
-    context.link.loop.post { [self] in callers[queue]?.recheck() }
+    context.link.loop.post { [self] in
+      for (skill, caller) in callers where skill.queue == queue { caller.recheck() }
+    }
   }
 
   // MARK: for callers and workers
@@ -175,7 +177,7 @@ package final class SkillHub: @unchecked Sendable {
     if closing != nil, targets.isEmpty { finishClosing() }
   }
 
-  func forget(_ caller: SkillCaller, of queue: QueueName) {
+  func forget(_ caller: SkillCaller, of queue: SkillAddress) {
     if callers[queue] === caller { callers[queue] = nil }
   }
 

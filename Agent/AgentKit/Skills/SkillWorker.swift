@@ -53,7 +53,7 @@ final class SkillWorker: QueueEnd {
     engine = WorkerEngine(
       queue, id: Random.uint64() | 1, leaseMilliseconds: UInt64(options.lease.wholeMilliseconds),
       slots: options.concurrency)
-    stream = QueueStream(hub.context.link)
+    stream = QueueStream(hub.context.links)
     stream.end = self
     stream.connect()
   }
@@ -260,7 +260,7 @@ final class SkillWorker: QueueEnd {
     let head = try piece.takeHead()
     let before = known.session.head
     try known.session.admit(head, pair.publicKey, of: queue)
-    guard isOrgName(lease.tenant),
+    guard isTenantName(lease.tenant),
       lease.agent.isEmpty || lease.agent.utf8.elementsEqual(head.agent.utf8)
     else { throw .notAuthentic }
     if known.session.head != before || known.caller?.tenant != lease.tenant || head.wantsSecret
@@ -338,7 +338,7 @@ extension ServeOptions {
       ),
       (
         callers.allSatisfy { $0 == "*" || isOrgName($0) },
-        "a skill's callers are names of tenants, or * for all"
+        "a skill's callers are names of tenants, or * for all; to a peer cluster it is exported"
       ),
     ]
     if let broken = rules.first(where: { !$0.0 }) {

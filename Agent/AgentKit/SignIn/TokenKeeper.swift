@@ -1,0 +1,118 @@
+internal import Base
+internal import FoundationEssentials
+
+/// The claims of a relay's JWT that an agent reads.
+struct RelayClaims: Decodable {
+  var org: String
+  var agent: String?
+
+  init(of token: String) throws(AgentError) {
+    let parts = token.split(separator: ".")
+    guard parts.count == 3, let json = Text.base64urlDecode(String(parts[1])),
+      let claims = try? JSONDecoder().decode(Self.self, from: Data(json))
+    else { throw AgentError(.transport, "internal", "the token API's token names no tenant") }
+    self = claims
+  }
+}
+
+/// Keeps one JWT; calls that want one at the same time share a request. An exchanged token is renewed in the background after
+/// half of its life, as its streams would close at its expiry.
+actor TokenKeeper {
+  /// The life of an API key's token. A new one is fetched on demand, after two thirds of it.
+  private static let seconds = 3_600
+  /// The API counts refusals against the caller's address, so the channels of an agent share one for this long.
+  private static let refusalLife = Duration.seconds(5)
+  /// Between renewals, which come ever sooner while they fail or the issuer's token stays the same.
+  private static let shortestPause = Duration.milliseconds(500)
+
+  private struct Issued: Decodable {
+    var token: String
+    var expiresIn: Int?
+  }
+
+  private var token = ""
+  private var usableUntil = ContinuousClock.now
+  private var refusal: (error: AgentError, until: ContinuousClock.Instant)?
+  private var request: Task<Result<String, AgentError>, Never>?
+  private var renewal: Task<Void, Never>?
+
+  deinit { renewal?.cancel() }
+
+  /// `refused`: only if it is that one. The next token renews it all the same.
+  func drop(_ refused: String? = nil) { if refused ?? token == token { usableUntil = .now } }
+
+  func token(_ calls: TokenCalls) async throws(AgentError) -> String {
+    if ContinuousClock.now < usableUntil { return token }
+    if let refusal, ContinuousClock.now < refusal.until { throw refusal.error }
+    return try await refresh(calls).get()
+  }
+
+  private func refresh(_ calls: TokenCalls) async -> Result<String, AgentError> {
+    if let request { return await request.value }
+    let running = Task { () -> Result<String, AgentError> in
+      defer {
+        request = nil
+        if calls.signIn.isExchange { scheduleRenewal(calls) }
+      }
+      do throws(AgentError) {
+        (token, usableUntil) = try await fetch(calls)
+        refusal = nil
+        return .success(token)
+      } catch {
+        if error.kind == .auth { refusal = (error, .now + Self.refusalLife) }
+        return .failure(error)
+      }
+    }
+    request = running
+    return await running.value
+  }
+
+  private func fetch(_ calls: TokenCalls) async throws(AgentError) -> (
+    String, ContinuousClock.Instant
+  ) {
+    guard case .exchange(let agent, let prove) = calls.signIn else {
+      let issued: Issued = try await calls.ask(
+        TokenCall("POST", "/v1/tokens", ["ttl_seconds": Self.seconds]))
+      return (issued.token, .now + .seconds(Self.seconds * 2 / 3))
+    }
+    var proof = try await prove()
+    var issued: Issued
+    do throws(AgentError) {
+      issued = try await exchange(proof, calls)
+    } catch {
+      // The proof may have expired while the token API was out of reach.
+      guard error.code == "unauthorized", error.text.contains("has expired") else { throw error }
+      proof = try await prove()
+      issued = try await exchange(proof, calls)
+    }
+    guard let name = try RelayClaims(of: issued.token).agent, agent.isEmpty || name == agent else {
+      throw AgentError(
+        .auth, "forbidden",
+        "the token is for agent \(try RelayClaims(of: issued.token).agent ?? "-"), not for \(agent)",
+        remedy: "give the agent that name, or change the issuer's rule")
+    }
+    return (issued.token, .now + .seconds(max(0, min(issued.expiresIn ?? 0, Self.seconds))))
+  }
+
+  private func exchange(_ proof: SignIn.Proof, _ calls: TokenCalls) async throws(AgentError)
+    -> Issued
+  {
+    if let site = proof.site { try calls.move(to: site) }
+    var call = TokenCall("POST", "/v1/tokens", ["tenant": proof.tenant, "renews": token])
+    call.bearer = proof.token
+    return try await calls.ask(call)
+  }
+
+  private func scheduleRenewal(_ calls: TokenCalls) {
+    renewal?.cancel()
+    let left = ContinuousClock.now.duration(to: usableUntil)
+    guard left > .zero else { return }
+    renewal = Task { [weak self, weak calls] in
+      try? await Task.sleep(for: max(left / 2, Self.shortestPause))
+      guard !Task.isCancelled, let calls, !calls.isClosed,
+        case .failure(let error)? = await self?.refresh(calls)
+      else { return }
+      if !calls.isClosed { calls.observer?(error) }
+    }
+  }
+}

@@ -1,0 +1,103 @@
+"""Signing in with an issuer's token: from a file, or from a callback that the library asks for each renewal."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import itertools
+import os
+import threading
+import weakref
+from collections.abc import Awaitable, Callable
+
+from . import _events, _input, _library
+from ._library import Call
+
+TokenCallback = Callable[[], str | Awaitable[str]]
+
+_numbers = itertools.count(1)
+_sources: weakref.WeakValueDictionary[int, IssuerToken] = weakref.WeakValueDictionary()
+_started = threading.Lock()
+
+
+class IssuerToken:
+    """Stands in for an API key: the token of an issuer that ``tenant`` trusts.
+
+    ``source`` is a file with the token, or a function that returns it; either is used again for each renewal. A plain
+    function runs in a thread, an ``async`` one in the event loop in which the agent was opened."""
+
+    def __init__(self, tenant: str, source: _input.Path | TokenCallback) -> None:
+        self.tenant = _input.word(tenant, "tenant")
+        self._source = source if callable(source) else _file(source)
+        self._number = next(_numbers)
+        self._loop: asyncio.AbstractEventLoop | None = None
+
+    def _fields(self) -> dict[str, object]:
+        if not callable(self._source):
+            return {"tenant": self.tenant, "token_file": self._source}
+        self._loop = asyncio._get_running_loop() or self._loop
+        _sources[self._number] = self
+        if _started.acquire(blocking=False):
+            threading.Thread(target=_serve, name="posthouse tokens", daemon=True).start()
+        return {"tenant": self.tenant, "token_source": self._number}
+
+    def _fetch(self) -> str:
+        assert callable(self._source)
+        token = self._source()
+        if inspect.isawaitable(token):
+            work, loop = asyncio.wait_for(token, None), self._loop
+            if loop and loop.is_running():
+                token = asyncio.run_coroutine_threadsafe(work, loop).result()
+            else:
+                token = asyncio.run(work)
+        return _input.text(token, "the token")
+
+
+def _file(source: _input.Path) -> str:
+    path = _input.path(source)
+    # An error about a missing file would put the token into the log.
+    if not path or (path.startswith("eyJ") and path.count(".") == 2):
+        raise ValueError("an issuer's token comes from a file or a function, so that it can be renewed")
+    return os.path.abspath(os.path.expanduser(path))
+
+
+def credential(given: str | IssuerToken | None, *variables: str) -> str | IssuerToken:
+    """The given one, else an API key from the first variable that is set, else the environment's token file."""
+    if isinstance(given, IssuerToken):
+        return given
+    for variable in variables:
+        if key := _input.setting(given, variable):
+            return key
+    if not (file := _input.setting(None, "POSTHOUSE_TOKEN_FILE")):
+        return ""
+    if not (tenant := _input.setting(None, "POSTHOUSE_TENANT")):
+        raise ValueError("POSTHOUSE_TOKEN_FILE requires POSTHOUSE_TENANT, the tenant that trusts the token's issuer")
+    return IssuerToken(tenant, file)
+
+
+def fields(given: str | IssuerToken) -> dict[str, object]:
+    """A credential as the library takes it."""
+    if isinstance(given, IssuerToken):
+        return given._fields()
+    return {"api_key": given} if given else {}
+
+
+def keep_alive(given: str | IssuerToken, user: object) -> None:
+    """Keeps a callback for as long as the object that an agent's channels and calls share."""
+    if isinstance(given, IssuerToken):
+        weakref.finalize(user, id, given)
+
+
+def _serve() -> None:
+    for event in _events.each("token_requests"):
+        threading.Thread(target=_answer, args=(int(event["source"]), event["request"]), daemon=True).start()
+
+
+def _answer(source: int, request: float) -> None:
+    try:
+        answer = {"token": _sources[source]._fetch()}
+    except Exception as error:
+        answer = {"error": ascii(error)}
+    call = Call(_library.begin("token_answer", {"request": request, **answer}))
+    call.finish(None)
+    call.answer()
