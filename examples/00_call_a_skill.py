@@ -1,6 +1,6 @@
 """One agent serves a skill, and another calls it. The relay queues the calls, and cannot read them.
 
-POSTHOUSE_API_KEY=sk_live_... python 00_call_a_skill.py [serve|call]   # both in one process, or each in its own"""
+POSTHOUSE_API_KEY=sk_live_... python 00_call_a_skill.py [serve | call [SKILL]]   # both in one process, or one"""
 
 import asyncio
 import sys
@@ -22,9 +22,9 @@ async def serve() -> None:
         await agent.serve()
 
 
-async def call() -> None:
+async def call(skill: str = "translate") -> None:
     async with posthouse.Agent("tourist") as agent:
-        words = [word async for word in agent.stream("translate", "Good morning")]
+        words = [word async for word in agent.stream(skill, "Good morning")]
         print("the tourist hears:", *words)
 
 
@@ -35,4 +35,4 @@ async def both() -> None:
         worker.cancel()
 
 
-asyncio.run({"serve": serve, "call": call, "": both}["".join(sys.argv[1:])]())
+asyncio.run({"serve": serve, "call": call, "": both}["".join(sys.argv[1:2])](*sys.argv[2:]))
