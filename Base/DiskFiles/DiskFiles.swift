@@ -31,6 +31,17 @@ public func listDirectory(_ path: String, dotted: Bool = false) -> [String] {
   return names
 }
 
+/// Whether a file may hold a secret. Kubernetes opens every file of a volume to the pod's `fsGroup`, so access for a group
+/// of this process is accepted, and removed where that is possible: a Secret's files are root's, and read-only.
+private func makePrivate(_ fd: Int32, _ facts: stat) -> Bool {
+  if facts.st_mode & 0o077 == 0 { return true }
+  var groups = [gid_t](repeating: getegid(), count: Int(max(0, getgroups(0, nil))) + 1)
+  _ = getgroups(Int32(groups.count - 1), &groups)
+  guard facts.st_mode & 0o007 == 0, groups.contains(facts.st_gid) else { return false }
+  if facts.st_uid == geteuid() { fchmod(fd, facts.st_mode & 0o700) }
+  return true
+}
+
 /// The whole of a file, nil when it is missing. `limit` in bytes. `isPrivate`: refuses a file that others can read.
 public func readWhole(_ path: String, limit: Int, isPrivate: Bool = false) throws(Fault) -> [UInt8]?
 {
@@ -42,7 +53,7 @@ public func readWhole(_ path: String, limit: Int, isPrivate: Bool = false) throw
   defer { close(fd) }
   var facts = stat()
   guard fstat(fd, &facts) == 0 else { throw systemFault("examine", path) }
-  if isPrivate, facts.st_mode & 0o077 != 0 {
+  if isPrivate, !makePrivate(fd, facts) {
     throw Fault(.internal, "\(path) can be read by others; run: chmod 600 \(path)")
   }
   guard facts.st_size <= limit else {

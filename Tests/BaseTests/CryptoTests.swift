@@ -108,6 +108,21 @@ import Testing
     }
   }
 
+  @Test("A private file that fsGroup has opened to the process's group is read, and closed again")
+  func groupAccess() throws {
+    try withDirectory { directory in
+      let path = directory + "/secret"
+      try PrivateFile.write(path, [7])
+      chmod(path, 0o660)
+      #expect(try PrivateFile.read(path, limit: 1) == [7])
+      var facts = stat()
+      #expect(stat(path, &facts) == 0 && facts.st_mode & 0o777 == 0o600)
+      // Only root can give a file to a group that it is not in.
+      chmod(path, chown(path, geteuid(), 54_321) == 0 ? 0o660 : 0o664)
+      #expect(throws: Fault.self) { try PrivateFile.read(path, limit: 1) }
+    }
+  }
+
   @Test("A signing-key file that others can read, or that is malformed, is refused by name")
   func refused() throws {
     try withDirectory { directory in
