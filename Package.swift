@@ -278,7 +278,7 @@ let package = Package(
       [
         "Base", "BaseCrypto", "Report", "Settings", "Codec", "AdminMessages", "ChannelMessages",
         "GrpcMessages", "SlimMessages", "Loop", "Tls", "Grpc", "Http", "Json", "Store", "Checks",
-        "Pipes",
+        "Pipes", "Digest",
       ], cold: true),
     program("posthouse", "Admin/posthouse", ["Control", "CCommit"], cold: true),
 
@@ -352,7 +352,7 @@ let package = Package(
     suite("RingTests", ["Ownership", "Seeded"], excluding: ["transcripts"]),
     suite("ReplicationTests", ["Replication", "Seeded"]),
     suite("MetadataTests", ["Metadata", "Seeded"]),
-    suite("MembershipTests", ["Membership"], excluding: ["transcripts"]),
+    suite("MembershipTests", ["Membership", "Seeded"], excluding: ["transcripts"]),
     suite("StoreTests", ["TestKit"]),
     suite("EngineTests", ["TestKit"]),
     suite("SlimTests", ["Slim", "Seeded"]),

@@ -221,3 +221,45 @@ private func object(_ text: String) throws -> [String: Any] {
     #expect(try openssl("pkey -in \(out)/node.key -noout -check").contains("Key is valid"))
   }
 }
+
+@Suite struct TlsClusterTests {
+  private let place = Place()
+
+  private func cluster(_ options: String, ca: String = "ca") -> ExitCode {
+    run("tls cluster --dir \(place.path)/\(ca) --out \(place.path)/out \(options)").code
+  }
+
+  private func certificate(_ name: String) throws -> Certificate {
+    let path = "\(place.path)/out/\(name)"
+    return try KeyedChain(certificate: path + ".pem", key: path + ".key").certificates[0]
+  }
+
+  @Test(
+    "A second run issues only what is missing, damaged or past half of its life, and keeps the ids")
+  func again() throws {
+    #expect(cluster("--nodes a,b,c") == .done)
+    let (a, b) = (try certificate("a"), try certificate("b"))
+    try place.write("out/b.pem", [])
+    let made = try CertificateFiles.authority(place.path + "/ca").0.issue(
+      node: NodeID(7), name: "c", days: 1, at: a.notBefore + .seconds(-81_000))
+    try place.write("out/c.pem", made.certificatePem)
+    try PrivateFile.write(place.path + "/out/c.key", made.keyPem)
+    #expect(cluster("--nodes a,b,c,d") == .done)
+    #expect(try certificate("a") == a && certificate("d").subject == "d")
+    #expect(try certificate("b").node?.node == b.node?.node)
+    #expect(try certificate("c") != made.certificate && certificate("c").node?.node == NodeID(7))
+    #expect(cluster("--nodes a --host {node}.example.org") == .done)
+    #expect(try certificate("a").hosts == ["a.example.org"])
+  }
+
+  @Test("Wrong names, another cluster's name and a lost CA change nothing")
+  func refusals() throws {
+    #expect(cluster("--nodes a") == .done)
+    let before = try place.text("out/ca.pem") + place.text("out/a.pem")
+    for names in ["a,a", "a,,b", "ca", "../a"] { #expect(cluster("--nodes \(names)") == .usage) }
+    #expect(cluster("--nodes a", ca: "out") == .usage)
+    #expect(cluster("--nodes a --name other") == .conflict)
+    #expect(cluster("--nodes a", ca: "lost") == .conflict)
+    #expect(try place.text("out/ca.pem") + place.text("out/a.pem") == before)
+  }
+}

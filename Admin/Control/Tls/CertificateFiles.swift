@@ -41,6 +41,12 @@ enum CertificateFiles {
     return Int(clamping: days)
   }
 
+  static func hosts(_ call: Call) -> [String] {
+    call.parsed.values("--host").flatMap {
+      $0.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
+    }
+  }
+
   /// Everything here is given as an option.
   static func required(_ call: Call, _ option: String, _ placeholder: String) throws(Fault)
     -> String

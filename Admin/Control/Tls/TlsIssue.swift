@@ -32,9 +32,7 @@ enum TlsIssue: Command {
     let name = try CertificateFiles.required(call, "--node", "NODE_NAME")
     let out = try CertificateFiles.required(call, "--out", "CERTDIR")
     let days = try CertificateFiles.days(call, orElse: Limits.certificateDays)
-    let hosts = call.parsed.values("--host").flatMap {
-      $0.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
-    }
+    let hosts = CertificateFiles.hosts(call)
     let (authority, authorityPem) = try CertificateFiles.authority(directory)
     if CertificateFiles.exists("\(out)/\(ClusterFiles.authorityKey)") {
       throw Fault(

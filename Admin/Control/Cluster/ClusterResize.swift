@@ -1,0 +1,92 @@
+internal import AdminMessages
+internal import Base
+internal import Loop
+internal import Report
+internal import Settings
+
+/// Carries out a `ResizePlan`.
+enum ClusterResize: Command {
+  static let form = CommandForm(
+    "cluster resize",
+    "Make these the cluster's nodes: readmit them if needed, drain all others, and wait until those may stop.",
+    arguments: [CommandArgument("NODES")],
+    options: [
+      CommandOption("--forget", "Also wait until the others have stopped, and forget them."),
+      CommandOption("--wait", value: "DURATION", "The longest time for all of it. Default: 1h."),
+      Call.yes,
+    ],
+    examples: [
+      "posthouse cluster resize n1,n2,n3 --yes", "posthouse cluster resize n1,n2,n3 --forget --yes",
+    ])
+
+  /// Nodes report their replicas every few seconds, so a drain counts as done when it has looked so for this long.
+  private static let reportAge = Interval.seconds(8)
+
+  static func run(_ call: Call) throws(Fault) {
+    let names = call.word(0).split(separator: ",", omittingEmptySubsequences: false).map(
+      String.init)
+    guard names.allSatisfy(isNodeName), Set(names).count == names.count else {
+      throw Fault(.usage, "NODES names each node once, with commas between them: n1,n2,n3")
+    }
+    let plan = ResizePlan(wanted: names, forgets: call.parsed.has("--forget"))
+    let limit = try call.seconds("--wait") ?? 3_600
+    let leavers = plan.leavers(in: try NodeView.list(call)).map(\.name)
+    if !leavers.isEmpty {
+      try call.confirm(question: "This drains \(leavers.joined(separator: ", "))", name: "resize")
+    }
+    let began = Timestamp.monotonic()
+    var (lastBusy, said) = (began, "")
+    while true {
+      let (state, now) = (try advance(plan, call), Timestamp.monotonic())
+      if let state {
+        if state != said { call.renderer.note(state) }
+        (lastBusy, said) = (now, state)
+        if (now - began).wholeSeconds >= limit {
+          throw Fault(.deadlineExceeded, "the resize is not finished (\(state)): run it again")
+        }
+      } else if leavers.isEmpty || plan.forgets || now - lastBusy >= reportAge {
+        return try NodeList.run(call)
+      }
+      _ = Handoff<Bool>().take(timeout: .seconds(1))
+    }
+  }
+
+  /// Takes the next step, and returns its description; nil: none is left.
+  private static func advance(_ plan: ResizePlan, _ call: Call) throws(Fault) -> String? {
+    let (link, timeout) = (try call.link(), try call.timeout())
+    func stage(_ node: String, _ state: String) throws(Fault) {
+      var request = AdminStageRingRequest()
+      (request.node, request.state, request.apply) = (node, state, true)
+      let _: AdminRingPlan = try link.call(AdminService.stageRing, request, timeout: timeout)
+    }
+    func forget(_ node: String, undo: Bool) throws(Fault) {
+      let request = AdminForgetNodeRequest(node: node, undo: undo)
+      let _: AdminRingPlan = try link.call(AdminService.forgetNode, request, timeout: timeout)
+    }
+    do throws(Fault) {
+      let step = try plan.next(try NodeView.list(call)) { () throws(Fault) in
+        try link.call(AdminService.getRing, AdminGetRingRequest(), timeout: timeout)
+      }
+      switch step {
+      case .readmit(let node):
+        try forget(node, undo: true)
+        return "readmitted \(node)"
+      case .undrain(let node):
+        try stage(node, "serving")
+        return "\(node) gets slots again"
+      case .drain(let node):
+        try stage(node, "draining")
+        return "draining \(node)"
+      case .forget(let node):
+        try forget(node, undo: false)
+        return "forgot \(node)"
+      case .wait(let why): return "waiting: \(why)"
+      case .done: return nil
+      }
+    } catch {
+      // etcd holds elections while its members move.
+      guard error.code == .unavailable else { throw error }
+      return "waiting: \(error)"
+    }
+  }
+}

@@ -1,0 +1,71 @@
+internal import AdminMessages
+internal import Base
+
+/// Decides the next step towards a cluster of the wanted nodes, from its present state alone: a run may be cut off and repeated.
+struct ResizePlan {
+  enum Step: Equatable {
+    case readmit(String)
+    case undrain(String)
+    case drain(String)
+    case forget(String)
+    case wait(String)
+    case done
+  }
+
+  let wanted: [String]
+  /// The other nodes are forgotten once they are empty and have stopped.
+  let forgets: Bool
+
+  func leavers(in list: AdminListNodesResponse) -> [AdminClusterNode] {
+    list.nodes.filter { !$0.forgotten && !wanted.contains($0.name) }
+  }
+
+  func next(_ list: AdminListNodesResponse, _ ring: () throws(Fault) -> AdminRing) throws(Fault)
+    -> Step
+  {
+    let staying = list.nodes.filter { !$0.forgotten && wanted.contains($0.name) }
+    let leavers = leavers(in: list)
+    for name in wanted where !staying.contains(where: { $0.name == name }) {
+      if list.nodes.contains(where: { $0.name == name }) { return .readmit(name) }
+      // A mistyped name must not drain the node that was meant.
+      if !leavers.isEmpty {
+        throw Fault(.notFound, "no node \(name): it must have joined before others are removed")
+      }
+    }
+    if let node = staying.first(where: { $0.ring == "draining" }) { return .undrain(node.name) }
+    guard let first = leavers.first else { return .done }
+    if list.metadata?.store == "embedded", let host = leavers.first(where: \.hostsMetadata) {
+      throw Fault(.conflict, "\(host.name) hosts the metadata: it cannot be removed")
+    }
+    if let node = staying.first(where: { !Self.isUp($0) || !$0.held.isEmpty }) {
+      return .wait("\(node.name) is to stay, and does not serve")
+    }
+    if let node = leavers.first(where: { ["serving", "joining"].contains($0.ring) }) {
+      return .drain(node.name)
+    }
+    if let obstacle = obstacle(list, try ring()) { return .wait(obstacle) }
+    if !forgets { return .done }
+    return Self.isUp(first) ? .wait("\(first.name) is still running") : .forget(first.name)
+  }
+
+  /// The reason why the drained nodes are still needed.
+  private func obstacle(_ list: AdminListNodesResponse, _ ring: AdminRing) -> String? {
+    for node in ring.nodes where !wanted.contains(node.name) && node.copies > 0 {
+      return "\(node.name) has \(node.owned) slots and \(node.copies - node.owned) replicas"
+    }
+    for node in ring.nodes where wanted.contains(node.name) && node.copiesWhole < node.copiesWanted
+    {
+      return "\(node.copiesWanted - node.copiesWhole) replicas of \(node.name) are out of sync"
+    }
+    let members = list.metadata?.members ?? []
+    let drained = members.filter { !wanted.contains($0.node) }
+    let voters = members.count { wanted.contains($0.node) && $0.state != "learner" }
+    // Two nodes keep a third voter until it is forgotten.
+    if wanted.count == 2, voters == 2, drained.count == 1 { return nil }
+    return drained.first.map { "\($0.node) is a member of etcd" }
+  }
+
+  private static func isUp(_ node: AdminClusterNode) -> Bool {
+    ["self", "alive", "suspect"].contains(node.member)
+  }
+}
