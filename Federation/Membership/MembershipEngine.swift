@@ -73,7 +73,7 @@ public struct MembershipEngine: Sendable {
   /// 0: healthy, to `Limits.memberHealth`: this node misses packets that others do not. Stretches its intervals.
   public internal(set) var localHealth = 0
 
-  let seeds: [String]
+  private(set) var seeds: [String]
   var peers: [NodeID: Peer] = [:]
   var gossip = GossipQueue()
   var random: MemberRandom
@@ -133,6 +133,14 @@ public struct MembershipEngine: Sendable {
   var size: Int { peers.values.count { $0.member.state <= .suspect } + 1 }
 
   // MARK: inputs
+
+  /// Replaces the seeds: all members may have restarted at other addresses. A member that is alone asks the new ones at once.
+  public mutating func receiveSeeds(_ addresses: [String], into effects: inout [MembershipEffect]) {
+    let before = seeds
+    seeds = Array(addresses.filter { $0 != me.address }.prefix(Limits.memberSeeds))
+    guard phase == .member, size == 1 else { return }
+    for seed in seeds where !before.contains(seed) { sendAll(to: seed, answer: true, &effects) }
+  }
 
   /// Takes a packet of a member, or of any other sender that has the cluster's key.
   public mutating func receive(
