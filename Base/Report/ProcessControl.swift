@@ -1,4 +1,5 @@
 internal import CSys
+internal import Glibc
 
 /// The signals a node answers to, taken one by one on the main thread.
 public struct Signals: Sendable {
@@ -14,6 +15,14 @@ public struct Signals: Sendable {
     case 2: .interrupt
     default: .terminate
     }
+  }
+
+  /// Waits for the next one; nil: none has come in time.
+  public func next(withinSeconds seconds: Int) -> Kind? {
+    let kinds: [Int32: Kind] = [SIGHUP: .hangUp, SIGINT: .interrupt, SIGTERM: .terminate]
+    var (set, limit) = (sigset_t(), timespec(tv_sec: seconds, tv_nsec: 0))
+    for number in kinds.keys { sigaddset(&set, number) }
+    return kinds[sigtimedwait(&set, nil, &limit)]
   }
 
   /// True when the process has been told to end and `next` has not yet said so.

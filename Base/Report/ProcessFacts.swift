@@ -1,4 +1,5 @@
 internal import Base
+internal import CSys
 internal import Glibc
 
 /// Figures of this process from the kernel, read at each scrape.
@@ -69,4 +70,11 @@ public enum ProcessFacts {
 public func fileIdentity(_ path: String) -> String? {
   var facts = stat()
   return stat(path, &facts) == 0 ? "\(facts.st_dev):\(facts.st_ino)" : nil
+}
+
+/// A text that changes when the file behind a path is replaced, written or given another mode; nil: there is none.
+public func fileVersion(_ path: String) -> String? {
+  var facts = stat()
+  guard stat(path, &facts) == 0 else { return nil }
+  return "\(facts.st_ino):\(facts.st_size):\(facts.st_ctim.tv_sec):\(facts.st_ctim.tv_nsec)"
 }

@@ -8,6 +8,8 @@ extension NodeSettings {
     /// The address that other nodes are told; nil: `listen`.
     public var advertise: HostPort?
     public var seeds: [HostPort]
+    /// The number of nodes that elect one to bootstrap the cluster; 0: a node without seeds does it.
+    public var expect: Int
     public var zone: String
     public var region: String
     /// 0: owns no slots.
@@ -38,7 +40,10 @@ extension NodeSettings.Cluster {
   init?(_ s: Settings) throws(Fault) {
     guard let listen = s.address("cluster.listen") else { return nil }
     self.listen = listen
-    advertise = s.address("cluster.advertise")
+    if let given = s.address("cluster.advertise") {
+      advertise = try s.dialable(given, "cluster.advertise")
+    }
+    expect = Int(s.integer("cluster.expect"))
     seeds = []
     if case .list(let texts) = s["cluster.seeds"].value {
       for text in texts where !text.isEmpty {
@@ -91,14 +96,17 @@ extension NodeSettings.Cluster {
     where text.utf8.count > Limits.nodeLabelBytes {
       throw Fault(.badSetting, "cluster.\(name) is at most \(Limits.nodeLabelBytes) bytes")
     }
-    let address = advertise ?? listen
-    if !address.isNumeric {
+    if expect > 1, seeds.isEmpty {
+      throw Fault(
+        .badSetting, "cluster.expect = \(expect) requires cluster.seeds that lead to all nodes")
+    }
+    if advertise == nil, !listen.isNumeric {
       throw Fault(
         .badSetting,
-        "\(advertise == nil ? "cluster.listen" : "cluster.advertise") = \(address): other nodes are told an "
-          + "address, not a name")
+        "cluster.listen = \(listen) requires an address, not a name: a name belongs in cluster.advertise"
+      )
     }
-    if address.host == "0.0.0.0" || address.host == "::" {
+    if advertise == nil, listen.isWildcard {
       throw Fault(
         .badSetting,
         "cluster.listen = \(listen) is every address of this machine: say in cluster.advertise which one "
@@ -108,6 +116,9 @@ extension NodeSettings.Cluster {
 }
 
 extension HostPort {
+  /// True for the address that stands for all of this machine.
+  public var isWildcard: Bool { host == "0.0.0.0" || host == "::" }
+
   /// True for an IP address, false for a name.
   public var isNumeric: Bool {
     if host.contains(":") {

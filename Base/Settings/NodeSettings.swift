@@ -78,6 +78,8 @@ public struct NodeSettings: Sendable {
   /// nil: a node of its own.
   public var cluster: Cluster?
   public var tls: Tls?
+  public var `public`: Public
+  public var probes: Probes
   public var adminSocket: String
   public var auth: Auth
   public var insecure: Bool
@@ -102,7 +104,8 @@ public struct NodeSettings: Sendable {
   public var diskMinFreeBytes: UInt64
   public var stallTimeout: Interval
   public var tailBytes: Int
-  public var shardTailBytes: Int
+  /// nil: the default, which follows the memory limit.
+  public var shardTailBytes: Int?
   public var quota: Quota
   public var requestRate: Rate
   public var pollRate: Rate
@@ -134,6 +137,8 @@ public struct NodeSettings: Sendable {
     registry = try Registry(s)
     p2p = try PeerRelay(s)
     cluster = try Cluster(s)
+    `public` = try Public(s)
+    probes = try Probes(s)
     let certificate = s.text("tls.cert")
     let key = s.text("tls.key")
     tls = certificate.isEmpty && key.isEmpty ? nil : Tls(certificate: certificate, key: key)
@@ -171,7 +176,9 @@ public struct NodeSettings: Sendable {
     diskMinFreeBytes = UInt64(s.integer("disk.min_free"))
     stallTimeout = s.duration("stall_timeout")
     tailBytes = Int(s.integer("tail.bytes"))
-    shardTailBytes = Int(s.integer("tail.shard_bytes"))
+    if s["tail.shard_bytes"].origin != .standard {
+      shardTailBytes = Int(s.integer("tail.shard_bytes"))
+    }
     quota = Quota(
       messages: UInt64(s.integer("quota.messages")), bytes: UInt64(s.integer("quota.bytes")),
       tokens: UInt64(s.integer("quota.tokens")), storedBytes: UInt64(s.integer("quota.stored")),

@@ -32,7 +32,8 @@ extension SettingSchema {
   /// The keys of `posthoused`. `data` and `node_name` have defaults of the machine.
   public static func node(data: String, nodeName: String) -> SettingSchema {
     SettingSchema(
-      identityKeys(data: data, nodeName: nodeName) + listenerKeys + accessKeys + archiveKeys
+      identityKeys(data: data, nodeName: nodeName) + listenerKeys + frontKeys + accessKeys
+        + archiveKeys
         + streamKeys + registryKeys + federationKeys + peerKeys + clusterKeys
         + tenantKeys + processKeys)
   }
@@ -64,7 +65,7 @@ extension SettingSchema {
       "quic", .address, "off", "gRPC and token API over HTTP/3 (UDP); wants a certificate.",
       flag: "--quic", placeholder: "HOST:PORT"),
     SettingKey(
-      "tls.cert", .string, "", "Certificate chain (PEM), read again on SIGHUP.", flag: "--cert",
+      "tls.cert", .string, "", "Certificate chain (PEM), reloaded when it changes.", flag: "--cert",
       placeholder: "FILE"),
     SettingKey(
       "tls.key", .string, "", "Its private key (PEM).", flag: "--key", placeholder: "FILE"),
@@ -72,6 +73,29 @@ extension SettingSchema {
       "admin_socket", .string, "",
       "Unix socket for operators; empty: admin.sock in the data directory.",
       flag: "--admin-socket", placeholder: "PATH"),
+  ]
+
+  private static let frontKeys = [
+    SettingKey(
+      "public.host", .string, "",
+      "Host that /v1/relays lists for listeners off loopback; {node} is node_name. Empty: their own."
+    ),
+    SettingKey("public.grpc", .address, "off", "Address that /v1/relays lists for grpc."),
+    SettingKey("public.grpc_tls", .address, "off", "Address that /v1/relays lists for grpc_tls."),
+    SettingKey("public.http", .address, "off", "Address that /v1/relays lists for http."),
+    SettingKey("public.http_tls", .address, "off", "Address that /v1/relays lists for http_tls."),
+    SettingKey("public.quic", .address, "off", "Address that /v1/relays lists for quic."),
+    SettingKey(
+      "public.registry", .address, "off", "Address that /v1/relays lists for the registry."),
+    SettingKey(
+      "probes.listen", .address, "off",
+      "Probes alone, without TLS or credential; open before the node is in its cluster.",
+      flag: "--probes", placeholder: "HOST:PORT"),
+    SettingKey(
+      "probes.metrics", .boolean, "false", "Serve /metrics on probes.listen, without a credential."),
+    SettingKey(
+      "probes.catch_up", .duration, "10m",
+      "The longest time for which /startupz waits for the node's replicas and slots."),
   ]
 
   private static let accessKeys = [
@@ -143,7 +167,7 @@ extension SettingSchema {
       "Recent messages kept in memory per channel."),
     SettingKey(
       "tail.shard_bytes", .bytes, SettingText.sizeText(Int64(Limits.shardTailBytes)),
-      "Recent messages kept in memory per loop."),
+      "Recent messages kept in memory per loop; the default shrinks under a memory limit."),
   ]
 
   private static let tenantKeys = [
@@ -263,12 +287,16 @@ extension SettingSchema {
       flag: "--cluster", placeholder: "HOST:PORT"),
     SettingKey(
       "cluster.advertise", .address, "off",
-      "What other nodes are told instead of cluster.listen; a number, not a name.",
+      "What other nodes are told instead of cluster.listen: an address or a host name; {node} is node_name.",
       flag: "--cluster-advertise", placeholder: "HOST:PORT"),
     SettingKey(
       "cluster.seeds", .list, "",
       "Nodes to ask when this one knows none; none, or only itself: it founds the cluster.",
       flag: "--seeds", placeholder: "HOST:PORT,..."),
+    SettingKey(
+      "cluster.expect", .integer(0...Int64(Limits.ringNodes)), "0",
+      "Number of nodes: when so many find each other by the seeds and none has a cluster, they bootstrap one.",
+      flag: "--expect", placeholder: "N"),
     SettingKey(
       "cluster.zone", .string, "",
       "Failure domain, such as a rack: replicas and etcd members are spread over zones.",
@@ -281,7 +309,8 @@ extension SettingSchema {
       "The node's share of slots, when it joins; later `posthouse ring stage` says it.",
       flag: "--weight", placeholder: "N"),
     SettingKey(
-      "cluster.cert_dir", .string, "", "Directory with ca.pem, node.pem and node.key of this node.",
+      "cluster.cert_dir", .string, "",
+      "Directory with ca.pem, and node.pem and node.key or NODE_NAME.pem and NODE_NAME.key.",
       flag: "--cert-dir", placeholder: "DIR"),
     SettingKey(
       "cluster.metadata", .string, "auto",
@@ -322,7 +351,9 @@ extension SettingSchema {
   ]
 
   private static let processKeys = [
-    SettingKey("loops", .integer(0...Int64(Limits.loops)), "0", "Event loops; 0: one per core."),
+    SettingKey(
+      "loops", .integer(0...Int64(Limits.loops)), "0",
+      "Event loops; 0: one per core, within the CPU limit."),
     SettingKey(
       "loop_block", .integer(1...1_000_000), "\(Limits.loopBlock)",
       "Connections that come one after the other and share a loop while it is not busy."),

@@ -18,9 +18,22 @@ public struct NodeAddresses: Sendable {
   public var federation = ""
   public var cluster = ""
   public var p2p = ""
+  public var probes = ""
   public var admin = ""
 
   package init() {}
+
+  /// These addresses as clients are told them.
+  package func shown(as names: NodeSettings.Public) -> NodeAddresses {
+    var out = self
+    out.grpc = names.address(of: .grpc, bound: grpc)
+    out.http = names.address(of: .http, bound: http)
+    out.grpcTls = names.address(of: .grpcTls, bound: grpcTls)
+    out.httpTls = names.address(of: .httpTls, bound: httpTls)
+    out.quic = names.address(of: .quic, bound: quic)
+    out.registry = names.address(of: .registry, bound: registry)
+    return out
+  }
 }
 
 /// The shared state of a node: settings, log, loops, store, and values that any thread may read. Variables are set while
@@ -42,7 +55,7 @@ package final class NodeContext: @unchecked Sendable {
   package var repair: (any FileRepairer)?
   package let refusals: CallerRefusals
   package let startedWall = Instant(nanoseconds: Timestamp.now().nanoseconds)
-  /// Where the node listens, once it does.
+  /// Where clients reach the node, once all its listeners are open.
   package let publicAddresses = Guarded(NodeAddresses())
   package let readiness = Readiness()
   /// nil: the data never was a backup, or only the admin socket is served.
@@ -59,29 +72,40 @@ package final class NodeContext: @unchecked Sendable {
   package let metrics = Metrics()
 
   /// Threads look for work that is about to come before they sleep: not where each has to wait for the only processor.
-  package static let looksBeforeSleep =
-    ProcessInfo.processInfo.activeProcessorCount > 1 && !hasOneProcessorsTime
+  package static let looksBeforeSleep = processors > 1
 
-  /// A container may have no more than one processor's time (cgroup v2: quota and period, or "max").
-  private static var hasOneProcessorsTime: Bool {
-    let text = try? String(contentsOfFile: "/sys/fs/cgroup/cpu.max", encoding: .utf8)
-    let words = (text ?? "").split(whereSeparator: \.isWhitespace).compactMap { Int($0) }
-    return words.count == 2 && words[0] <= words[1]
+  static let limits = ResourceLimits { path in
+    readFile(path, limit: 64 << 10).map { String(decoding: $0, as: UTF8.self) }
   }
+  static let processors = max(
+    1, min(ProcessInfo.processInfo.activeProcessorCount, limits.processors ?? .max))
 
   /// Starts the loops.
   package init(settings: NodeSettings, log: Log, slotBits: Int) throws(Fault) {
     (self.settings, self.log, self.slotBits) = (settings, log, slotBits)
     refusals = CallerRefusals(log)
-    shardCount =
-      settings.loops > 0
-      ? settings.loops
-      : min(max(1, ProcessInfo.processInfo.activeProcessorCount), Limits.loops)
+    shardCount = settings.loopCount
     do {
       loops = try (0..<shardCount).map { try EventLoop.start(index: $0) }
     } catch {
       throw Fault(.unavailable, "\(error)")
     }
+  }
+
+  /// Shrinks the store's memory under a limit. The cache gets an eighth, the six segments of the log a tenth, and the memtables
+  /// a tenth. With the tails' eighth, more than half is left for connections, etcd and the page cache.
+  package func fitToLimits(_ options: inout StoreOptions) {
+    let limits = Self.limits
+    guard limits != ResourceLimits() else { return }
+    options.blockCacheBytes = limits.fit(options.blockCacheBytes, parts: 8)
+    options.logSegmentBytes = limits.fit(options.logSegmentBytes, parts: 64)
+    options.memtableBytes = limits.fit(options.memtableBytes, parts: 64)
+    log.info(
+      "sized for the limits of the control group",
+      [
+        "loops": .of(shardCount), "cache_bytes": .of(options.blockCacheBytes),
+        "tail_bytes_per_loop": .of(settings.engineSettings.shardTailBytes),
+      ])
   }
 
   /// Opens the store, the signing keys and the audit log.

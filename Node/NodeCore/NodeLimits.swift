@@ -19,6 +19,17 @@ package enum NodeLimits {
   package static let successorMilliseconds: Int64 = 10_000
   /// The time that the running node has to answer a successor; beyond, the takeover fails.
   package static let takeoverAnswer = Interval.seconds(5)
+  /// The pause between two polls of a node that waits to bootstrap a cluster.
+  package static let bootstrapPollPause = Interval.milliseconds(300)
+  /// How long a node waits for the addresses of its seeds; beyond, it uses the last ones.
+  package static let seedLookupWait = Interval.seconds(1)
+  /// Rounds in a row, a second apart, that must find a node caught up: an owner's figures may be from before its restart.
+  package static let startupRounds = 2
+  /// The same while another node does not answer, which may be starting too.
+  package static let startupSilentRounds = 10
+  /// The least time between two looks at the certificates' files, and the time until a failed reload is repeated.
+  package static let certificateLookPause = Interval.milliseconds(900)
+  package static let certificateRetryPause = Interval.minutes(1)
   /// Lines that tell of refused callers in a period; beyond, they are only counted.
   static let refusalLines = 20
   static let refusalPeriod = Interval.seconds(10)

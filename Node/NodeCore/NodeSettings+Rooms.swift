@@ -4,6 +4,8 @@ package import Token
 
 /// The node's settings as each room takes them.
 extension NodeSettings {
+  var loopCount: Int { loops > 0 ? loops : min(NodeContext.processors, Limits.loops) }
+
   package var storeOptions: StoreOptions {
     var options = StoreOptions()
     options.acceptTornTail = acceptTornTail
@@ -24,7 +26,8 @@ extension NodeSettings {
     out.reportsGrowth = true
     out.stallTimeout = stallTimeout
     out.tailBytes = tailBytes
-    out.shardTailBytes = shardTailBytes
+    out.shardTailBytes =
+      shardTailBytes ?? NodeContext.limits.fit(Limits.shardTailBytes, parts: 8 * loopCount)
     return out
   }
 

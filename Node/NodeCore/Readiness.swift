@@ -6,7 +6,7 @@ package final class Readiness: Sendable {
     var draining = false
     var moving = false
     var starting = true
-    var trouble: String?
+    var trouble: Fault?
     var waiting: String?
     var forgotten: String?
     var restored: String?
@@ -33,9 +33,10 @@ package final class Readiness: Sendable {
       return s.diskFull != full
     }
   }
+  package var isDiskFull: Bool { state.withLock { $0.diskFull || $0.trouble?.code == .diskFull } }
   package func setDiskHung(_ hung: Bool) { state.withLock { $0.diskHung = hung } }
   package var isDiskHung: Bool { state.withLock { $0.diskHung } }
-  package func setTrouble(_ trouble: String?) { state.withLock { $0.trouble = trouble } }
+  package func setTrouble(_ trouble: Fault?) { state.withLock { $0.trouble = trouble } }
   /// Notes the condition that must be met before the node serves at all; nil: none.
   package func setWaiting(_ waiting: String?) { state.withLock { $0.waiting = waiting } }
   /// The cluster has forgotten this node: no stream opens.
@@ -57,18 +58,22 @@ package final class Readiness: Sendable {
     }
   }
   package func setServing() { state.withLock { $0.starting = false } }
+  package var isStarting: Bool { state.withLock { $0.starting } }
   /// Up, and not on the way down.
   package var isServing: Bool { state.withLock { !$0.starting && !$0.draining } }
   package var isDraining: Bool { state.withLock { $0.draining } }
   /// Draining while another node is about to serve.
   package var isMoving: Bool { state.withLock { $0.moving } }
 
-  package var reasons: [String] {
+  package var reasons: [String] { reasons(forWrites: true) }
+
+  /// A full disk is no reason against reads.
+  package func reasons(forWrites: Bool) -> [String] {
     state.withLock { s in
       var out: [String] = []
       if s.starting { out.append("starting") }
       if s.draining { out.append("draining") }
-      if s.diskFull { out.append("disk below disk.min_free: new messages are refused") }
+      if s.diskFull, forWrites { out.append("disk below disk.min_free: new messages are refused") }
       if s.diskHung {
         out.append("the disk hangs: a write has not returned for \(Limits.publishHoldSeconds) s")
       }
@@ -76,7 +81,9 @@ package final class Readiness: Sendable {
       if let forgotten = s.forgotten { out.append(forgotten) }
       if let restored = s.restored { out.append(restored) }
       if let held = s.held { out.append(held.why) }
-      if let trouble = s.trouble { out.append(trouble) }
+      if let trouble = s.trouble, forWrites || trouble.code != .diskFull {
+        out.append("store: \(trouble)")
+      }
       return out
     }
   }

@@ -35,17 +35,18 @@ package final class HttpFront: HttpHandler, @unchecked Sendable {
 
   package func receive(_ request: HttpRequest, _ responder: HttpResponder) {
     if let alternative, request.isSecure { responder.addHeader("alt-svc", alternative) }
+    if let reasons = node.probe(request.path) {
+      return Self.answerProbe(request, responder, reasons)
+    }
     switch request.path {
-    case "/livez": probe(request, responder, [])
-    case "/readyz": probe(request, responder, node.readiness.reasons)
-    case "/metrics": if isRead(request, responder) { node.answerMetrics(request, responder) }
+    case "/metrics": if Self.isRead(request, responder) { node.answerMetrics(request, responder) }
     case let path where path == "/console" || path.hasPrefix("/console/"):
-      if isRead(request, responder) { node.answerConsole(request, responder) }
+      if Self.isRead(request, responder) { node.answerConsole(request, responder) }
     default: api.receive(request, responder)
     }
   }
 
-  private func probe(_ request: HttpRequest, _ responder: HttpResponder, _ reasons: [String]) {
+  static func answerProbe(_ request: HttpRequest, _ responder: HttpResponder, _ reasons: [String]) {
     guard isRead(request, responder) else { return }
     let text = reasons.isEmpty ? "ok\n" : reasons.map { "\($0)\n" }.joined()
     responder.respond(
@@ -55,7 +56,7 @@ package final class HttpFront: HttpHandler, @unchecked Sendable {
         body: Array(text.utf8)))
   }
 
-  private func isRead(_ request: HttpRequest, _ responder: HttpResponder) -> Bool {
+  static func isRead(_ request: HttpRequest, _ responder: HttpResponder) -> Bool {
     if request.method == "GET" || request.method == "HEAD" { return true }
     responder.respond(
       HttpResponse(
@@ -73,6 +74,11 @@ extension OperatedNode {
       let fault = Fault(.forbidden, adminTokens.operatorRule)
       return responder.respond(.refusal(fault.code.http, code: fault.code.rawValue, "\(fault)"))
     }
+    sendMetrics(responder)
+  }
+
+  func sendMetrics(_ responder: HttpResponder) {
+    let home = responder.loop
     plane.gatherFacts { [self] facts in
       let isSealed = shards[0].isSealed
       if !isSealed { plane.lastFacts.value = facts }

@@ -175,6 +175,11 @@ package final class ClusterCalls: @unchecked Sendable {
     strangers = [:]
   }
 
+  /// Closes the connection to an address that is no seed any more. On the cluster's loop.
+  package func leaveStranger(at address: HostPort) {
+    strangers.removeValue(forKey: address)?.close()
+  }
+
   /// On the cluster's loop.
   package func stop() {
     isStopped = true

@@ -16,7 +16,8 @@ extension NodeContext {
     }
     // One that was there before keeps the name that others know.
     guard try ClusterRows(store: store).identity() == nil,
-      let tls = try? ClusterTlsContext(ClusterTlsContext.Files(directory: cluster.certDir)),
+      let tls = try? ClusterTlsContext(
+        ClusterTlsContext.Files(directory: cluster.certDir, node: settings.nodeName)),
       !tls.own.name.isEmpty
     else { return settled }
     var set = WriteSet()

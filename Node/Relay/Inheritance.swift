@@ -158,7 +158,7 @@ extension NodeSettings {
       ("grpc", grpc), ("grpc_tls", grpcTls), ("http", http), ("http_tls", httpTls),
       ("registry.listen", registryAddress), ("registry.api", registryApi),
       ("federation.listen", federationAddress), ("cluster.listen", cluster?.listen),
-      ("p2p.listen", p2p?.listen),
+      ("p2p.listen", p2p?.listen), ("probes.listen", probes.listen),
     ]
     let peers = p2p.flatMap { $0.takesQuic ? $0.listen : nil }
     return streams.map { ListenPlace(name: $0, place: $1) } + [

@@ -22,7 +22,8 @@ extension NodeHost {
         found += context.certificates
       }
       if let cluster = settings.cluster {
-        let context = try ClusterTlsContext(ClusterTlsContext.Files(directory: cluster.certDir))
+        let context = try ClusterTlsContext(
+          ClusterTlsContext.Files(directory: cluster.certDir, node: settings.nodeName))
         found += context.certificates
         found += try EtcdHost.tls(cluster.metadata)?.certificates ?? []
       }
@@ -65,7 +66,7 @@ extension NodeHost {
       if let why = one.refusal(at: wall) {
         log.error(
           "a certificate is invalid: clients that check it refuse this node",
-          ["why": .of(why), "then": "replace the file and send SIGHUP"])
+          ["why": .of(why), "then": "replace the file"])
       } else if one.certificate.age(at: wall) == .endsSoon {
         log.warn("a certificate expires soon", ["which": .of(NodeHost.endsSoon(one))])
       }
@@ -77,13 +78,20 @@ extension NodeHost {
       + Timestamp.text(one.certificate.notAfter)
   }
 
-  /// SIGHUP: new connections get the certificates that are in the files now.
+  /// Reloads the certificates if their files have changed. For the thread that opened the node, about once a second.
+  public func reloadChangedCertificates() {
+    if certificateWatch.isDue(at: Timestamp.monotonic()) { reloadCertificates() }
+  }
+
+  /// New connections get the certificates that are in the files now.
   public func reloadCertificates() {
+    certificateWatch.beginReload()
     if let cluster {
       do {
         try cluster.tls.reload()
         log.info("certificate of the cluster reloaded")
       } catch {
+        certificateWatch.noteFailure(at: Timestamp.monotonic())
         log.error("the certificate of the cluster stays as it was", ["why": .of("\(error)")])
       }
     }
@@ -100,6 +108,7 @@ extension NodeHost {
       try act()
       log.info("certificate reloaded")
     } catch {
+      certificateWatch.noteFailure(at: Timestamp.monotonic())
       log.error("the certificate stays as it was", ["why": .of("\(error)")])
     }
   }

@@ -98,7 +98,7 @@ extension NodeHost {
   }
 
   private var webServers: [HttpServer] {
-    [listeners.http, listeners.registryApi].compactMap { $0 }
+    [listeners.http, listeners.registryApi, listeners.probes].compactMap { $0 }
   }
 
   /// Open calls get a moment to end by themselves; agents' streams never do.

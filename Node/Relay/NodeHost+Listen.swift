@@ -33,6 +33,7 @@ struct Listeners {
   var quic: QuicFront?
   var registry: GrpcServer?
   var registryApi: HttpServer?
+  var probes: HttpServer?
   package var cluster: GrpcServer?
   var adminListener: Listener?
   /// By the names of their settings, in the order in which a successor gets them.
@@ -44,11 +45,15 @@ extension NodeHost {
   func listen(_ serving: Serving, _ goOnWaiting: () -> Bool) throws(Fault) {
     do {
       try listenAdmin()
+      if serving == .all { try listenProbes() }
       if serving == .all, let cluster {
         readiness.setWaiting("not in the cluster yet")
         authority.cluster?.recovery.withholdUntilAsked()
         try listenCluster(cluster)
-        try cluster.waitForMap(goOnWaiting)
+        try cluster.waitForMap {
+          reloadChangedCertificates()
+          return goOnWaiting()
+        }
         authority.cluster?.recovery.recover(goOnWaiting)
         authority.cluster?.signing.waitForKeys(goOnWaiting)
         readiness.setWaiting(nil)
@@ -66,7 +71,7 @@ extension NodeHost {
     } catch {
       throw Fault(.unavailable, "\(error)")
     }
-    context.publicAddresses.value = addresses
+    context.publicAddresses.value = addresses.shown(as: settings.public)
     if serving == .all { store.noteServing() }
   }
 
@@ -87,6 +92,14 @@ extension NodeHost {
       })
     listeners.admin = server
     addresses.admin = settings.adminSocket
+  }
+
+  private func listenProbes() throws {
+    guard let place = settings.probes.listen else { return }
+    let front = ProbeFront(node: self)
+    let server = HttpServer(loops: [loops[0]], turnedAway: context.turnedAway) { _ in front }
+    addresses.probes = try listen("probes.listen", place) { server.listen($0) }
+    listeners.probes = server
   }
 
   /// For a node that waits for its directory: what accepts agents the moment it has it, before the database in it is
@@ -145,7 +158,8 @@ extension NodeHost {
     // The token engine lives on loop 0, and so do the HTTP connections that ask it.
     let datagrams = try settings.quic.map { try socket("quic", $0) }
     addresses.quic = datagrams?.endpoint.description ?? ""
-    let front = HttpFront(node: self, quicPort: HostPort(addresses.quic)?.port)
+    let front = HttpFront(
+      node: self, quicPort: HostPort(addresses.shown(as: settings.public).quic)?.port)
     let place = addresses.grpc.isEmpty ? addresses.grpcTls : addresses.grpc
     let server = HttpServer(
       loops: [loops[0]],

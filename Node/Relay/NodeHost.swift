@@ -39,6 +39,8 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
   /// On loop 0.
   private var hangWatch = HangWatch()
   private var fileLimitWatch = FileLimitWatch()
+  /// On the thread that opened the node.
+  var certificateWatch: CertificateWatch
   let health = HealthServer()
   var listeners = Listeners()
   /// Sockets that another process bound and passed on.
@@ -75,6 +77,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     self.seams = seams
     self.inheritance = inheritance
     self.askForDrain = askForDrain
+    certificateWatch = CertificateWatch(settings)
     prepareProcessForSockets()
     context = try NodeContext(settings: settings, log: log, slotBits: seams.slotBits)
     plane = DataPlaneHost(context)
@@ -96,6 +99,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     options.createIfMissing = serving == .all
     options.logSegmentBytes = seams.logSegmentBytes
     options.blockCacheBytes = seams.blockCacheBytes
+    context.fitToLimits(&options)
     options.onNote = { [log] in log.warn("store: \($0)") }
     if inheritance.mayWait {
       options.whenInUse = waitForDirectory(settings.takeoverWait, log, goOnWaiting)
@@ -208,7 +212,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
       }
     }
     let trouble = store.writeTrouble()
-    readiness.setTrouble(trouble.map { "store: \($0)" })
+    readiness.setTrouble(trouble)
     if let cluster, let switchover = slots?.switchover {
       cluster.loop.post {
         switchover.receiveDisk(free: free, isRefusing: trouble?.code == .diskFull)

@@ -13,6 +13,7 @@ package import Store
 ///     cs   the nodes and who hosts the metadata, as `ClusterState` without a map
 ///     ce   the etcd that holds the metadata, as `ClusterEtcd`
 ///     cf   empty; there while this node is forgotten, and serves nothing
+///     cv   u64, the node that this one has voted for to bootstrap the cluster
 ///     cx   empty; the cluster here was bootstrapped by mistake, and is forgotten with the next start
 package struct ClusterRows {
   package let store: Store
@@ -23,6 +24,7 @@ package struct ClusterRows {
   package static let stateKey = Array("cs".utf8)
   static let etcdKey = Array("ce".utf8)
   package static let forgottenKey = Array("cf".utf8)
+  static let voteKey = Array("cv".utf8)
   static let leavingKey = Array("cx".utf8)
 
   package struct Identity: Equatable {
@@ -99,6 +101,17 @@ package struct ClusterRows {
     } catch {
       throw Fault(.damaged, "the map in \(store.path) cannot be read (\(error))")
     }
+  }
+
+  /// `.none`: this node has not voted.
+  package func vote() throws(Fault) -> NodeID {
+    guard let row = try store.get(.meta, key: ClusterRows.voteKey) else { return .none }
+    guard row.count == 8 else { throw Fault(.damaged, "the vote in \(store.path) cannot be read") }
+    return NodeID(UInt64(bigEndianBytes: row))
+  }
+
+  package func keep(vote: NodeID) throws(Fault) {
+    try put(ClusterRows.voteKey, bigEndianBytes(vote.value))
   }
 
   package func isForgotten() throws(Fault) -> Bool {

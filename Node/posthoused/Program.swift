@@ -5,7 +5,7 @@ import Relay
 import Report
 import Settings
 
-/// The node's program: reads its settings, serves until SIGTERM or SIGINT, reloads certificates on SIGHUP.
+/// The node's program: reads its settings, serves until SIGTERM or SIGINT, and reloads certificates.
 @main struct Program {
   static func main() {
     keepStandardStreamNumbers()
@@ -108,7 +108,8 @@ import Settings
         "data": .of(node.data),
       ])
     while true {
-      switch signals.next() {
+      switch signals.next(withinSeconds: 1) {
+      case nil: host.reloadChangedCertificates()
       case .hangUp: host.reloadCertificates()
       case .terminate, .interrupt:
         // A second signal skips the hand-over of slots.
@@ -129,6 +130,7 @@ import Settings
     if !addresses.federation.isEmpty { line += " federation=\(addresses.federation)" }
     if !addresses.cluster.isEmpty { line += " cluster=\(addresses.cluster)" }
     if !addresses.p2p.isEmpty { line += " p2p=\(addresses.p2p)" }
+    if !addresses.probes.isEmpty { line += " probes=\(addresses.probes)" }
     return StandardStream.output.write(line + "\n")
   }
 

@@ -368,3 +368,33 @@ private func fault(_ body: () throws -> Void) -> Fault? {
     #expect(word?.detail == "unexpected word \"serve\": posthoused takes options only")
   }
 }
+
+@Suite struct SharedSettingsTests {
+  private func node(_ pairs: String...) throws -> NodeSettings {
+    let usual = [
+      "cluster.listen=0.0.0.0:7000", "cluster.cert_dir=c", "cluster.advertise={node}.x:7",
+    ]
+    return try read(arguments: (usual + pairs).flatMap { ["--set", $0] }).0
+  }
+
+  @Test("One configuration gives each node its own names")
+  func names() throws {
+    let node = try node("public.host={node}.example.org", "public.http_tls=[::2]:443")
+    #expect(node.cluster?.advertise?.description == "n1.x:7")
+    #expect(node.public.address(of: .grpcTls, bound: "0.0.0.0:5443") == "n1.example.org:5443")
+    #expect(node.public.address(of: .httpTls, bound: "") == "[::2]:443")
+    #expect(node.public.address(of: .grpc, bound: "127.0.0.1:5000") == "127.0.0.1:5000")
+    #expect(node.public.address(of: .quic, bound: "") == "")
+  }
+
+  @Test(
+    "A setting that cannot work is refused by its name",
+    arguments: [
+      "cluster.expect=3", "cluster.advertise={name}.x:7", "cluster.advertise=0.0.0.0:7",
+      "public.host=10.0.0.1:443", "public.host=https://x", "public.grpc=x:0", "probes.metrics=true",
+    ])
+  func refused(pair: String) {
+    let found = fault { _ = try node(pair) }
+    #expect(found?.detail.hasPrefix(String(pair.prefix { $0 != "=" })) == true)
+  }
+}

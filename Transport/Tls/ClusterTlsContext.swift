@@ -23,11 +23,16 @@ public final class ClusterTlsContext: Sendable {
       self.key = key
     }
 
-    /// The files that `posthouse tls issue --out` wrote into a directory.
-    public init(directory: String) {
+    /// The files that `posthouse tls issue --out` wrote into a directory. In one of `posthouse tls cluster`, those of `node`.
+    public init(directory: String, node: String = "") {
       authority = "\(directory)/\(ClusterFiles.authority)"
       certificate = "\(directory)/\(ClusterFiles.node)"
       key = "\(directory)/\(ClusterFiles.nodeKey)"
+      if !node.isEmpty, fileIdentity(authority) != nil, fileIdentity(certificate) == nil,
+        fileIdentity(key) == nil
+      {
+        (certificate, key) = ("\(directory)/\(node).pem", "\(directory)/\(node).key")
+      }
     }
   }
 
@@ -136,13 +141,16 @@ public final class ClusterTlsContext: Sendable {
     guard let certificate = Certificate(of: x509) else {
       throw TlsError(description: "certificate \(files.certificate) cannot be read")
     }
+    var intermediates: OpaquePointer?
+    SSL_CTX_ctrl(context, SSL_CTRL_GET_CHAIN_CERTS, 0, &intermediates)
     for purpose in [X509_PURPOSE_SSL_SERVER, X509_PURPOSE_SSL_CLIENT] {
       guard let check = X509_STORE_CTX_new() else { throw failure("TLS could not start") }
       defer {
         X509_STORE_CTX_free(check)
         ERR_clear_error()
       }
-      guard X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(context), x509, nil) == 1 else {
+      guard X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(context), x509, intermediates) == 1
+      else {
         throw failure("certificate \(files.certificate)")
       }
       X509_STORE_CTX_set_purpose(check, purpose)

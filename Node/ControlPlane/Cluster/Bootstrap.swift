@@ -12,9 +12,11 @@ package final class Bootstrap: ClusterPart, @unchecked Sendable {
   /// Bootstraps when it fires: nobody has called with a map until then.
   private var timer = TimerID.none
   /// Other nodes are being asked for their map and nodes.
-  private var isLearning = false
+  private(set) var isLearning = false
   /// The node has asked about its data directory, and listens to what others say of a cluster.
   private(set) var isOpen = false
+  /// This run has begun to bootstrap the cluster.
+  private(set) var isFirstNode = false
 
   func open() { isOpen = true }
 
@@ -124,7 +126,7 @@ package final class Bootstrap: ClusterPart, @unchecked Sendable {
   /// anybody has. `isOther`: the node has bootstrapped a cluster of its own meanwhile.
   private func takeBackMetadata(_ first: ClusterState, isOther: Bool) {
     for relay in first.relays where NodeID(relay.nodeID) != own && !relay.forgotten {
-      guard let place = HostPort(relay.address), place.isNumeric else { continue }
+      guard let place = HostPort(relay.address) else { continue }
       calls.setAddress(NodeID(relay.nodeID), place)
     }
     let others = first.relays.filter { !$0.forgotten }.map { NodeID($0.nodeID) }
@@ -249,6 +251,7 @@ package final class Bootstrap: ClusterPart, @unchecked Sendable {
   package func found(_ done: @escaping (Fault?) -> Void) {
     node.log.info("bootstrapping a cluster", ["cluster": .of(cluster.clusterName)])
     loop.cancel(timer)
+    isFirstNode = true
     roster.setHost(own)
     roster.persistState()
     cluster.metadata.takeUpMetadata(nil) { done(nil) }

@@ -26,6 +26,8 @@ package protocol SlotHolder: AnyObject, Sendable {
   /// Whether the slot's replica here is from a backup, and no owner has claimed it.
   func isUnclaimedAfterRestore(_ slot: UInt16) -> Bool
   func describe(in load: inout ClusterLoad)
+  /// The number of replicas of this node's slots on another node that could not take over now.
+  func lag(of id: NodeID) -> Int
   func stop()
 }
 
@@ -78,6 +80,9 @@ package final class ClusterHost: @unchecked Sendable {
   package private(set) var proof: DirectoryProver!
   package private(set) var witness: DirectoryWitness!
   package private(set) var bootstrap: Bootstrap!
+  private(set) var seeds: Seeds!
+  private(set) var poll: BootstrapPoll!
+  package private(set) var startup: StartupWatch!
   package private(set) var syncer: SyncHost!
   package private(set) var admission: Admission!
   private(set) var metadata: KeeperHost!
@@ -125,7 +130,7 @@ package final class ClusterHost: @unchecked Sendable {
     let refusals = RefusalLog(node.log)
     do {
       tls = try ClusterTlsContext(
-        ClusterTlsContext.Files(directory: settings.certDir),
+        ClusterTlsContext.Files(directory: settings.certDir, node: plane.node.settings.nodeName),
         onRefusal: { refusals.receive($0) })
     } catch {
       throw Fault(.badCertificate, "cluster.cert_dir = \(settings.certDir): \(error)")
@@ -157,6 +162,7 @@ package final class ClusterHost: @unchecked Sendable {
     (proof, witness) = (DirectoryProver(self, on: directory), DirectoryWitness(self))
     (bootstrap, syncer, admission) = (Bootstrap(self), SyncHost(self), Admission(self))
     (metadata, exile, inquiry) = (KeeperHost(self), Exile(self), SlotInquiry(self))
+    (seeds, poll, startup) = (Seeds(self), BootstrapPoll(self), StartupWatch(self))
     if try rows.isLeaving() { try bootstrap.dropOwnCluster() }
     if let stored = try rows.map() { maps.reset(to: stored) }
     if try rows.isForgotten() { exile.begin() }
@@ -164,6 +170,8 @@ package final class ClusterHost: @unchecked Sendable {
     if let state = try rows.state() { roster.recall(state) }
     etcd = try EtcdHost(cluster: self)
     syncer.serveCalls()
+    poll.serveCalls()
+    startup.serveCalls()
     maps.serveCalls()
     members.serveCalls()
     witness.serveCalls()
@@ -252,16 +260,14 @@ package final class ClusterHost: @unchecked Sendable {
       bootstrap.lookForNewerMap(answers) { [self] newer in
         metadata.takeUpMetadata(newer) { [self] in beginSeconds() }
       }
-    } else if maps.newest.version == 0, isFirstNode {
+    } else if maps.newest.version == 0, settings.expect > 0, !seeds.isEmpty || settings.expect > 1 {
+      poll.begin()
+      beginSeconds()
+    } else if maps.newest.version == 0, seeds.isEmpty {
       bootstrap.waitToBootstrap()
     } else {
       beginSeconds()
     }
-  }
-
-  /// Nobody else is named that could know of a cluster.
-  private var isFirstNode: Bool {
-    settings.seeds.allSatisfy { $0 == roster.advertised || $0 == settings.listen }
   }
 
   /// Waits until this node has a map. Not on a loop. Throws what keeps it from ever getting one, and `draining` when
@@ -290,6 +296,8 @@ package final class ClusterHost: @unchecked Sendable {
     }
     etcd.everySecond()
     proof.showInTurn()
+    proof.findMovedNodes()
+    startup.everySecond()
     witness.admitLearners()
     slots?.everySecond(seconds)
     if seconds % Limits.clusterKnownSeconds == 0 { witness.persistProgress() }

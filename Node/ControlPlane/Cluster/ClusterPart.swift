@@ -30,5 +30,6 @@ package class ClusterPart: @unchecked Sendable {
   final var proof: DirectoryProver { cluster.proof }
   final var witness: DirectoryWitness { cluster.witness }
   final var bootstrap: Bootstrap { cluster.bootstrap }
+  final var seeds: Seeds { cluster.seeds }
   final var exile: Exile { cluster.exile }
 }

@@ -70,14 +70,17 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
   /// Addresses to ask besides the nodes that are known: seeds, and where this node was.
   private func places(_ last: HostPort?) -> [HostPort] {
     let own = [roster.advertised, settings.listen]
-    var out = settings.seeds.filter { !own.contains($0) }
-    if let last, last.isNumeric, !own.contains(last), !out.contains(last) { out.append(last) }
+    var out = Array(seeds.addresses.prefix(Limits.memberSeeds))
+    if let last, !own.contains(last), !out.contains(last) { out.append(last) }
     return out
   }
 
   /// Asks everybody who may know this node's directory; nothing is served meanwhile. `last`: where an earlier run was.
   func askForProof(last: HostPort? = nil, _ done: @escaping ([ProofAnswer]) -> Void) {
-    let places = places(last)
+    seeds.refresh { [self] in askForProof(at: places(last), done) }
+  }
+
+  private func askForProof(at places: [HostPort], _ done: @escaping ([ProofAnswer]) -> Void) {
     show(to: roster.linked.keys.sorted(), at: places, asks: true) { [self] answers in
       lookForTwin(answers, asked: places) { [self] answers in
         learnPlaces(answers)
@@ -93,7 +96,7 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
     var places: Set<HostPort> = []
     for answer in answers where answer.node != own {
       guard let known = answer.response?.known, known.run != dataDirectory.run,
-        let place = HostPort(known.address), place.isNumeric, place != roster.advertised,
+        let place = HostPort(known.address), place != roster.advertised,
         !asked.contains(place)
       else { continue }
       places.insert(place)
@@ -300,6 +303,22 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
     show(to: some, at: places, asks: isHeld) { [self] answers in
       isAsking = false
       if !isSealed { receiveTurn(answers) }
+    }
+  }
+
+  /// Looks for nodes that are down at the seeds' addresses. When all nodes restart at new addresses, a seed name may list
+  /// these only after each node has started.
+  func findMovedNodes() {
+    guard seeds.hasNames, maps.newest.version > 0, !isAside, cluster.seconds % 2 == 0,
+      roster.linked.contains(where: {
+        $0.value.isNumeric && members.membership?.member($0.key)?.state != .alive
+      })
+    else { return }
+    seeds.refresh { [self] in
+      let unknown = Set(seeds.addresses).subtracting(roster.linked.values).shuffled()
+      show(to: [], at: Array(unknown.prefix(Limits.memberSeeds)), asks: true) { [self] in
+        if !isSealed { learnPlaces($0) }
+      }
     }
   }
 

@@ -158,7 +158,7 @@ package final class MapReceiver: ClusterPart, @unchecked Sendable {
     with relay: ClusterRelay, _ reply: @escaping ClusterCalls.Answer<ClusterSyncResponse>
   ) {
     let peer = NodeID(relay.nodeID)
-    if let address = HostPort(relay.address), address.isNumeric { calls.setAddress(peer, address) }
+    if let address = HostPort(relay.address) { calls.setAddress(peer, address) }
     catchUp(peer) { [name] _ in
       reply(
         .failure(Fault(.unavailable, "\(name) was put back from a backup, and takes the newer map"))

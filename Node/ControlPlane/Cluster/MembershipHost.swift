@@ -15,8 +15,6 @@ package final class MembershipHost: ClusterPart, @unchecked Sendable {
   func beginMembership() {
     guard membership == nil, !isSealed, !proof.isAside else { return }
     var effects: [MembershipEffect] = []
-    let others = roster.relays.filter { $0.key != own && !$0.value.forgotten }
-    let seeds = roster.linked.filter { others[$0.key] != nil }.values.map(\.description).sorted()
     let profile: MembershipProfile =
       switch settings.profile {
       case .local: .local
@@ -27,8 +25,21 @@ package final class MembershipHost: ClusterPart, @unchecked Sendable {
       me: Member(
         id: own, address: roster.advertised.description,
         incarnation: max(cluster.incarnation, exile.state.incarnation)),
-      profile: profile, seeds: seeds, random: Random.uint64(), at: loop.now.monotonic,
+      profile: profile, seeds: addresses, random: Random.uint64(), at: loop.now.monotonic,
       into: &effects)
+    carry(out: effects)
+  }
+
+  private var addresses: [String] {
+    roster.linked.filter { roster.relays[$0.key]?.forgotten == false }.values.map(\.description)
+      .sorted()
+  }
+
+  /// Some nodes have other addresses than before.
+  func receiveMoves() {
+    if isSealed { return }
+    var effects: [MembershipEffect] = []
+    membership?.receiveSeeds(addresses, into: &effects)
     carry(out: effects)
   }
 

@@ -226,8 +226,7 @@ package final class Roster: ClusterPart, @unchecked Sendable {
     calls.bar(Set(relays.filter { $0.value.forgotten }.keys))
     var wanted: [NodeID: HostPort] = [:]
     for (id, relay) in relays where id != own && !relay.forgotten {
-      guard let address = HostPort(seenMembers[id]?.address ?? relay.address), address.isNumeric
-      else {
+      guard let address = HostPort(seenMembers[id]?.address ?? relay.address) else {
         continue
       }
       wanted[id] = address
@@ -243,7 +242,9 @@ package final class Roster: ClusterPart, @unchecked Sendable {
       cluster.slots?.updateCalls { $0.remove(id) }
       if let links = cluster.links { node.loops[0].post { links.removePeer(id) } }
     }
+    let haveMoved = wanted.contains { linked[$0.key] ?? $0.value != $0.value }
     linked = wanted
+    if haveMoved { members.receiveMoves() }
     updateDetours()
   }
 
@@ -263,7 +264,7 @@ package final class Roster: ClusterPart, @unchecked Sendable {
   /// host of the metadata. The certificate has proved who the sender is.
   func noteAddress(_ sender: Member) {
     guard let relay = relays[sender.id], !relay.forgotten, sender.id != own,
-      HostPort(sender.address)?.isNumeric == true
+      HostPort(sender.address) != nil
     else { return }
     if sender.address == seenMembers[sender.id]?.address ?? relay.address {
       if seenMembers[sender.id] != nil { seenMembers[sender.id] = sender }

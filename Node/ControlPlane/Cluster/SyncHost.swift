@@ -14,9 +14,11 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
   private var unanswered = 0
   /// The host of the metadata that a seed named, so that calls know its address.
   private var introduced = NodeID.none
-  private var isSyncing = false
+  private(set) var isSyncing = false
   package private(set) var hasJoined = false
   private var hasTriedDuty = false
+  /// Counts the calls to seeds, which take turns.
+  private var turn = 0
 
   func setJoined(_ hasJoined: Bool) { self.hasJoined = hasJoined }
   func receiveNewHost() { unanswered = 0 }
@@ -28,7 +30,8 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
   /// Asks for news, the first time for a place in the map.
   func sync() {
     loop.assertCurrent()
-    if isSyncing || isSealed { return }
+    // A node that is bootstrapping must not join meanwhile.
+    if isSyncing || isSealed || (bootstrap.isFirstNode && cluster.keeper == nil) { return }
     if maps.newest.version == 0, !checkUnused() { return }
     var request = ClusterSyncRequest()
     request.relay = roster.shown()
@@ -47,7 +50,6 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
       asked == roster.host && (cluster.seconds % 5 == 1 || (usesEtcd && roster.relays.count <= 16))
     isSyncing = true
     exile.noteAsked()
-    let seeds = settings.seeds.filter { $0 != roster.advertised && $0 != settings.listen }
     // All nodes may have other addresses than the last time: then a seed says where the host is.
     let isLost = unanswered >= 2 && cluster.seconds % 2 == 0 && !seeds.isEmpty
     if let asked, !isLost {
@@ -59,11 +61,20 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
       }
       return
     }
-    guard !seeds.isEmpty else {
-      isSyncing = false
-      return
+    // A node does not vote while it asks, so during an election it asks only those that have a cluster.
+    if cluster.poll.isOn { return ask(oneOf: cluster.poll.inCluster, request) }
+    seeds.refresh { [self] in
+      if seeds.addresses.isEmpty, maps.newest.version == 0, let why = seeds.failure {
+        reportWaiting(Fault(.unreachable, why), settings.seeds.first)
+      }
+      ask(oneOf: seeds.addresses, request)
     }
-    let seed = seeds[cluster.seconds % seeds.count]
+  }
+
+  private func ask(oneOf places: [HostPort], _ request: ClusterSyncRequest) {
+    guard !places.isEmpty else { return isSyncing = false }
+    turn += 1
+    let seed = places[turn % places.count]
     calls.ask(at: seed, ClusterService.sync, request, timeout: cluster.callTimeout) {
       [self] result, node in
       isSyncing = false
@@ -74,7 +85,7 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
   }
 
   /// A directory with messages of its own cannot join: they would be in slots of others.
-  private func checkUnused() -> Bool {
+  func checkUnused() -> Bool {
     if hasTriedDuty { return true }
     do throws(Fault) {
       if try rows.isUnused() {
@@ -154,7 +165,7 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
   /// The seed named the host of the metadata.
   private func redirect(_ state: ClusterState) {
     guard let relay = state.relays.first(where: { $0.nodeID == state.host }),
-      let address = HostPort(relay.address), address.isNumeric, NodeID(state.host) != own
+      let address = HostPort(relay.address), NodeID(state.host) != own
     else { return }
     (introduced, unanswered) = (NodeID(state.host), 0)
     roster.introduce(relay, at: address)

@@ -39,6 +39,14 @@ extension EtcdHost {
         + "it. SIGTERM stops it regardless")
   }
 
+  /// This node's member does not vote yet, or the nodes' etcd is about to get another.
+  var isMemberDue: Bool {
+    guard let record, !record.external else { return false }
+    let runsMember = record.members.contains { $0.node == cluster.own.value }
+    return (runsMember && health != .follows && health != .leads)
+      || record.members.contains { !$0.votes } || roster.next != nil
+  }
+
   /// Spares etcd an election when this node, which is about to stop, runs its leader. Calls `done` in time, and maybe again.
   package func resign(_ done: @escaping @Sendable () -> Void) {
     let followers = Set(reports.filter { $0.value.health == .follows }.keys.map(\.value))

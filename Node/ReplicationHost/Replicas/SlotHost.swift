@@ -180,6 +180,11 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
     load.copiesBehindBytes = UInt64(facts.waitingBytes)
   }
 
+  package func lag(of id: NodeID) -> Int {
+    guard let follower = leader.facts.value.followers[id] else { return 0 }
+    return follower.wanted - (follower.isAway ? 0 : follower.inSync)
+  }
+
   package func stop() {
     moves.stop()
     follower.refresh()

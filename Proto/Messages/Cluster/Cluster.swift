@@ -32,7 +32,7 @@ public struct ClusterRelay: ProtoMessage {
   public var region: String = ""
   /// `weight`, field 5.
   public var weight: UInt32 = 0
-  /// `address`, field 6. HOST:PORT for other nodes; the host is a number.
+  /// `address`, field 6. HOST:PORT for other nodes; before 0.2.0 the host is an IP address.
   public var address: String = ""
   /// `incarnation`, field 7. Which start of the node.
   public var incarnation: UInt64 = 0
@@ -495,6 +495,110 @@ public struct ClusterSyncResponse: ProtoMessage {
     if let value = state {
       w.tag(10)
       w.message(value)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.Ballot`.
+public struct ClusterBallot: ProtoMessage {
+  /// `has_cluster`, field 1.
+  public var hasCluster: Bool = false
+  /// `run`, field 2. As in DataDirectory.
+  public var run: UInt64 = 0
+  /// `expected`, field 3. Cluster.expect; 0: the node does not vote now.
+  public var expected: UInt32 = 0
+  /// `vote`, field 4. The node that is to bootstrap; 0: none yet.
+  public var vote: UInt64 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.Ballot" }
+
+  public init() {}
+  public init(
+    hasCluster: Bool = false,
+    run: UInt64 = 0,
+    expected: UInt32 = 0,
+    vote: UInt64 = 0
+  ) {
+    self.hasCluster = hasCluster
+    self.run = run
+    self.expected = expected
+    self.vote = vote
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: hasCluster = try r.bool()
+      case 17: run = try r.fixed64()
+      case 24: expected = try r.uint32()
+      case 33: vote = try r.fixed64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if hasCluster { n &+= 1 &+ WireSize.bool(hasCluster) }
+    if run != 0 { n &+= 1 &+ WireSize.fixed64(run) }
+    if expected != 0 { n &+= 1 &+ WireSize.uint32(expected) }
+    if vote != 0 { n &+= 1 &+ WireSize.fixed64(vote) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if hasCluster {
+      w.tag(8)
+      w.bool(hasCluster)
+    }
+    if run != 0 {
+      w.tag(17)
+      w.fixed64(run)
+    }
+    if expected != 0 {
+      w.tag(24)
+      w.uint32(expected)
+    }
+    if vote != 0 {
+      w.tag(33)
+      w.fixed64(vote)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.LagResponse`.
+public struct ClusterLagResponse: ProtoMessage {
+  /// `replicas`, field 1.
+  public var replicas: UInt32 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.LagResponse" }
+
+  public init() {}
+  public init(
+    replicas: UInt32 = 0
+  ) {
+    self.replicas = replicas
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: replicas = try r.uint32()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if replicas != 0 { n &+= 1 &+ WireSize.uint32(replicas) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if replicas != 0 {
+      w.tag(8)
+      w.uint32(replicas)
     }
   }
 }
@@ -4011,6 +4115,12 @@ public enum ClusterService {
   /// `ClusterPushRequest -> ClusterPushResponse`. The metadata's host to every node: a change of
   /// the map or the nodes.
   public static let push = Method<ClusterPushRequest, ClusterPushResponse>("Push")
+  /// `ClusterEmpty -> ClusterBallot`. A node without a map to every address of its seeds: who has a
+  /// cluster, or is to bootstrap one.
+  public static let elect = Method<ClusterEmpty, ClusterBallot>("Elect")
+  /// `ClusterEmpty -> ClusterLagResponse`. A node that has started to every node: how far its
+  /// replicas of that node's slots are.
+  public static let lag = Method<ClusterEmpty, ClusterLagResponse>("Lag")
   /// `ClusterEmpty -> ClusterState`. A restored node to every node: the newest map and nodes.
   public static let known = Method<ClusterEmpty, ClusterState>("Known")
   /// `ClusterProveRequest -> ClusterProveResponse`. Every node to its witnesses: the data directory
