@@ -254,7 +254,14 @@ def test_container(report: Report, f: Fixture) -> None:
     run(*buildah, "from", "--name", "empty", "scratch")
     run(*buildah, "add", "empty", f.base, "/")
     run(*buildah, "commit", "--rm", "empty", "docker.io/library/debian:12-slim")
-    options = ["--isolation=chroot", "--pull-never", "--format=docker", "-t", "posthouse"]
+    options = [
+        "--isolation=chroot",
+        "--pull-never",
+        "--format=docker",
+        "--build-arg=PACKAGE=prebuilt",
+        "-t",
+        "posthouse",
+    ]
     run(*buildah, "build", *options, "-f", ROOT / "ops/package/Containerfile", f.package().parent)
     image = json.loads(run(*buildah, "inspect", "--type=image", "posthouse").stdout)["Docker"]["config"]
     run(*buildah, "from", "--pull-never", "--name", "node", "posthouse")
