@@ -135,6 +135,11 @@ TESTS = [
     ("cluster-restore", ["cluster_restore.py"], (900, 900), "restores end in sync; newer replicas win, or await a decision"),
     ("directories", ["directories.py"], (180, 180), "nodes on empty, old, copied and other nodes' directories"),
     ("second-bootstrap", ["second_bootstrap.py"], (400, 400), "a node that bootstraps by mistake brings nothing along"),
+    ("scheduled", ["scheduled.py"], (120, 120), "probes, public addresses, changed certificates, fsGroup, cgroup limits"),
+    ("helm-chart", ["helm_chart.py"], (1200, 1200), "the chart on a real API server: values, certificates, evictions (root)"),
+    ("helm-starts", ["helm_starts.py"], (2400, 2400), "20 cold starts, empty volumes, new addresses: one cluster (root)"),
+    ("helm-changes", ["helm_changes.py"], (2400, 2400), "a rolling upgrade and 3 to 5 to 3 pods lose nothing (root)"),
+    ("compose", ["compose.py"], (400, 400), "the compose file's services form a cluster, and keep it (root)"),
     ("check-outages", ["check_outages.py"], (600, 600), "check and its remedies: no quorum, a node down, a restore"),
     ("manual-cluster", ["manual_cluster.py"], (180, 180), "the manual's commands for lost disks, machines, addresses"),
     ("copies", ["copies.py"], (180, 600), "lost disks: nodes go on from copies on others"),
@@ -159,7 +164,7 @@ TESTS = [
 CORE = {"skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peers",
         "python-delivery", "python-adapters", "python-input", "trust", "lying-relay", "skill-calls", "skill-storm",
         "killloop", "powercut", "fsyncgate", "bitflips", "fulldisk",
-        "drain", "majority", "restored", "mls-steps", "task-storm",
+        "drain", "majority", "restored", "mls-steps", "task-storm", "scheduled",
         "readme", "health", "ops", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
 
 # Only with --counts proof, or when --only names them.
@@ -173,7 +178,7 @@ ALONE = {"readme", "python-calls", "slow-subscriber", "join-million", "badclient
          "slim-slow", "slim-drain", "slim-kill", "p2p-hostile", "proxy_path", "move-stall", "stop-stall"}
 
 # Several nodes under load: one of these at a time.
-HEAVY = {"skill-storm",
+HEAVY = {"skill-storm", "helm-chart", "helm-starts", "helm-changes",
          "killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",
          "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions",
          "failover", "python-bounds", "tenant-flood", "switchover", "cluster-restore"}

@@ -1,5 +1,5 @@
-"""A real kube-apiserver with its own etcd on loopback, and kubectl and helm for it. No controller, scheduler or
-kubelet runs: objects are validated, defaulted and stored, and service account tokens are issued."""
+"""A real kube-apiserver with its own etcd on loopback, and kubectl and helm for it. It validates, defaults and
+stores objects, and issues service account tokens. kit/kubelet.py adds what runs pods."""
 
 import contextlib
 import json
@@ -37,7 +37,12 @@ class ApiServer:
     `url` is the server's address and the default issuer. `ca` is the file that verifies its certificate."""
 
     def __init__(
-        self, *, issuer: str = "", signing_key: str = "", verification_keys: Sequence[str] = (), flags: Sequence[str] = ()
+        self,
+        *,
+        issuer: str = "",
+        signing_key: str = "",
+        verification_keys: Sequence[str] = (),
+        flags: Sequence[str] = (),
     ) -> None:
         self._folder = tempfile.TemporaryDirectory(prefix="posthouse-kubernetes-")
         self.home = pathlib.Path(self._folder.name)
@@ -47,7 +52,7 @@ class ApiServer:
         self.signing_key = signing_key or self.new_key()
         self.verification_keys = list(verification_keys)
         self.flags = list(flags)
-        self.ca, self._certificate, self._key = certificates(str(self.home))
+        self.ca, self.certificate, self.key = certificates(str(self.home))
         self.admin_token = secrets.token_hex(16)
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         (self.home / "tokens.csv").write_text(f"{self.admin_token},admin,admin,system:masters\n")
@@ -82,6 +87,7 @@ class ApiServer:
         return self
 
     def __exit__(self, *_: object) -> None:
+        self._kill("kube-controller-manager")
         self.stop()
         self._kill("etcd")
         self._folder.cleanup()
@@ -90,7 +96,9 @@ class ApiServer:
         """The path of a new private key that signs with RS256 or ES256."""
         kind, option = {"RS256": ("RSA", "rsa_keygen_bits:2048"), "ES256": ("EC", "ec_paramgen_curve:P-256")}[algorithm]
         path = self.home / f"{secrets.token_hex(4)}.key"
-        key = subprocess.run(["openssl", "genpkey", "-algorithm", kind, "-pkeyopt", option], check=True, capture_output=True)
+        key = subprocess.run(
+            ["openssl", "genpkey", "-algorithm", kind, "-pkeyopt", option], check=True, capture_output=True
+        )
         # The server reads an EC verification key in the SEC 1 form only.
         subprocess.run(["openssl", "pkey", "-traditional", "-out", path], input=key.stdout, check=True)
         return str(path)
@@ -104,19 +112,28 @@ class ApiServer:
             "--endpoint-reconciler-type=none",  # the reconciler refuses a loopback address
             f"--secure-port={self.port}",
             "--permit-address-sharing",
-            f"--tls-cert-file={self._certificate}",
-            f"--tls-private-key-file={self._key}",
+            f"--tls-cert-file={self.certificate}",
+            f"--tls-private-key-file={self.key}",
             f"--token-auth-file={self.home}/tokens.csv",
             "--authorization-mode=RBAC",
             "--service-cluster-ip-range=10.96.0.0/16",
             f"--service-account-issuer={self.issuer}",
             f"--service-account-signing-key-file={self.signing_key}",
-            *(f"--service-account-key-file={key}" for key in dict.fromkeys([self.signing_key, *self.verification_keys])),
+            *(
+                f"--service-account-key-file={key}"
+                for key in dict.fromkeys([self.signing_key, *self.verification_keys])
+            ),
             *self.flags,
         )
         process = self._processes["kube-apiserver"]
         if not poll(180, lambda: process.poll() is not None or self._is_ready(), 0.25) or process.poll() is not None:
-            raise RuntimeError("kube-apiserver does not start: " + (self.home / "kube-apiserver.log").read_text()[-2000:])
+            raise RuntimeError(
+                "kube-apiserver does not start: " + (self.home / "kube-apiserver.log").read_text()[-2000:]
+            )
+
+    def start_controllers(self, names: str) -> None:
+        flags = f"--kubeconfig={self.kubeconfig} --root-ca-file={self.ca} --leader-elect=false --secure-port=0"
+        self._spawn("kube-controller-manager", f"--controllers={names}", *flags.split())
 
     def stop(self) -> None:
         """Stops the API server. Its etcd keeps the objects for `start`."""
@@ -131,12 +148,15 @@ class ApiServer:
     def request(self, method: str, path: str, body: object = None, *, token: str | None = None) -> tuple[int, Any]:
         """(status, JSON or text) of a call as the administrator, or with `token`; an empty token calls anonymously."""
         token = self.admin_token if token is None else token
-        headers = {"Content-Type": "application/json"} | ({"Authorization": f"Bearer {token}"} if token else {})
+        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        headers = {"Content-Type": kind} | ({"Authorization": f"Bearer {token}"} if token else {})
         data = None if body is None else json.dumps(body).encode()
         tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.ca))
         direct = urllib.request.build_opener(urllib.request.ProxyHandler({}), tls)
         try:
-            with direct.open(urllib.request.Request(self.url + path, data, headers, method=method), timeout=60) as answer:
+            with direct.open(
+                urllib.request.Request(self.url + path, data, headers, method=method), timeout=60
+            ) as answer:
                 status, text = answer.status, answer.read().decode()
         except urllib.error.HTTPError as error:
             status, text = error.code, error.read().decode()
@@ -156,7 +176,9 @@ class ApiServer:
         accounts = f"/api/v1/namespaces/{namespace}/serviceaccounts"
         self.create("/api/v1/namespaces", {"metadata": {"name": namespace}})
         self.create(accounts, {"metadata": {"name": name}})
-        issued = self.create(f"{accounts}/{name}/token", {"spec": {"audiences": [audience], "expirationSeconds": seconds}})
+        issued = self.create(
+            f"{accounts}/{name}/token", {"spec": {"audiences": [audience], "expirationSeconds": seconds}}
+        )
         return str(issued["status"]["token"])
 
     def allow_anonymous_discovery(self) -> None:
@@ -173,10 +195,18 @@ class ApiServer:
     def run(self, program: str, *words: str, stdin: str = "", check: bool = True) -> subprocess.CompletedProcess[str]:
         """Runs `kubectl` or `helm` against this server, as the administrator."""
         done = subprocess.run(
-            [program, *words], env=self._environment(), input=stdin, capture_output=True, text=True, timeout=300, check=False
+            [program, *words],
+            env=self._environment(),
+            input=stdin,
+            capture_output=True,
+            text=True,
+            timeout=600,
+            check=False,
         )
         if check and done.returncode != 0:
-            raise RuntimeError(f"{program} {' '.join(words)}: exit {done.returncode}: {done.stdout[-800:]}{done.stderr[-1500:]}")
+            raise RuntimeError(
+                f"{program} {' '.join(words)}: exit {done.returncode}: {done.stdout[-800:]}{done.stderr[-1500:]}"
+            )
         return done
 
     def _environment(self) -> dict[str, str]:

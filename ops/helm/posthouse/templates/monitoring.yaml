@@ -1,0 +1,38 @@
+{{- if .Values.serviceMonitor.enabled }}
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  {{- include "posthouse.metadata" (list . "") | nindent 2 }}
+    {{- with .Values.serviceMonitor.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+spec:
+  jobLabel: app.kubernetes.io/name
+  selector:
+    matchLabels:
+      {{- include "posthouse.selector" . | nindent 6 }}
+  endpoints:
+    - port: http-probes
+      path: /metrics
+      interval: {{ .Values.serviceMonitor.interval }}
+      # A pod's address changes at every restart.
+      relabelings:
+        - {action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}
+{{- end }}
+{{- if .Values.alerts.enabled }}
+{{- if not .Values.serviceMonitor.enabled }}{{ fail "alerts.enabled requires serviceMonitor.enabled" }}{{ end }}
+{{- /* Each metric is limited to this release, as some alerts compare the nodes of a cluster. */}}
+{{- $scoped := printf "${1}{namespace=%q,service=\"%s-nodes\",${3}}" .Release.Namespace (include "posthouse.name" .) }}
+{{- $rules := .Files.Get "files/rules.yml" | fromYaml }}
+{{- range $rules.groups }}
+{{- range .rules }}
+{{- $_ := set . "expr" (regexReplaceAll `\b(posthouse_\w+|up)\b(\{([^}]*)\})?` .expr $scoped | replace ",}" "}") }}
+{{- end }}
+{{- end }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  {{- include "posthouse.metadata" (list . "") | nindent 2 }}
+    {{- with .Values.alerts.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+spec:
+  {{- toYaml $rules | nindent 2 }}
+{{- end }}

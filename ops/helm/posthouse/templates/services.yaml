@@ -1,0 +1,30 @@
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "posthouse.metadata" (list . "-nodes") | nindent 2 }}
+    app.kubernetes.io/component: node
+spec:
+  clusterIP: None
+  # Nodes must find each other to become ready.
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "posthouse.selector" . | nindent 4 }}
+  ports:
+    - {name: tls-cluster, port: 7000, targetPort: tls-cluster}
+    - {name: http-probes, port: 8081, targetPort: http-probes}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "posthouse.metadata" (list . "") | nindent 2 }}
+  {{- with .Values.service.annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
+spec:
+  type: {{ .Values.service.type }}
+  selector:
+    {{- include "posthouse.selector" . | nindent 4 }}
+  ports:
+    {{- range include "posthouse.ports" . | fromYamlArray }}
+    - {name: {{ .name }}, port: {{ .port }}, protocol: {{ .protocol }}, targetPort: {{ .name }}}
+    {{- end }}
