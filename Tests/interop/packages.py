@@ -254,17 +254,13 @@ def test_container(report: Report, f: Fixture) -> None:
     run(*buildah, "from", "--name", "empty", "scratch")
     run(*buildah, "add", "empty", f.base, "/")
     run(*buildah, "commit", "--rm", "empty", "docker.io/library/debian:12-slim")
-    options = [
-        "--isolation=chroot",
-        "--pull-never",
-        "--format=docker",
-        "--build-arg=PACKAGE=prebuilt",
-        "-t",
-        "posthouse",
-    ]
+    options = ["--isolation=chroot", "--pull-never", "--format=docker", "-t", "posthouse"]
+    options.append(f"--build-context=package={f.package().parent}")
     run(*buildah, "build", *options, "-f", ROOT / "ops/package/Containerfile", f.package().parent)
     image = json.loads(run(*buildah, "inspect", "--type=image", "posthouse").stdout)["Docker"]["config"]
     run(*buildah, "from", "--pull-never", "--name", "node", "posthouse")
+    # Buildah 1.28 chooses at random between the image's own volume and a mount at the same path.
+    run(*buildah, "config", "--volume=/var/lib/posthouse-", "node")
     # Like an engine, fill the volume from the image.
     run("cp", "-a", run(*buildah, "mount", "node").stdout.strip() + "/var/lib/posthouse", f.home / "volume")
     tls = f.home / "tls"
