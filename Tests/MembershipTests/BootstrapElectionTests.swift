@@ -77,15 +77,18 @@ private func ballot(_ node: UInt64, run: UInt64 = 1, expected: Int = 3, vote: UI
     "There are never two clusters, and one once the faults end",
     arguments: [(3, 3, true), (2, 2, true), (3, 2, false), (5, 3, false)])
   func oneCluster(count: Int, expected: Int, losesDisks: Bool) throws {
-    for seed in 0..<UInt64(150) {
+    for seed in 0..<UInt64(400) {
       var world = World(count: count, expected: expected, seed: seed)
       let all = Set(0..<count)
       var views = Array(repeating: all, count: count)
+      // In half of the runs, the two best candidates never reach each other while the faults last.
+      let apart: Set = seed % 2 == 0 ? [0, 1] : []
       for _ in 0..<120 {
         let index = world.random.below(count)
         if world.random.oneIn(2) {
           views[index] = Set((0..<count).filter { _ in !world.random.oneIn(3) })
         }
+        if apart.contains(index) { views[index].subtract(apart) }
         if world.random.oneIn(8) {
           world.restart(index, losingDisk: losesDisks && world.random.oneIn(2))
         }
