@@ -76,7 +76,10 @@ enum Qpack {
     let raw = nghttp3_rcbuf_get_buf(field.value)
     let value = UnsafeRawBufferPointer(start: raw.base, count: raw.len)
     // nghttp3's check of values also refuses blanks around them, which the HTTP/2 side allows.
+    // nghttp3 1.8 accepts upper case in a name, which RFC 9114 section 4.2 forbids.
+    let upperCase = UInt8(ascii: "A")...UInt8(ascii: "Z")
     guard nghttp3_check_header_name(name.base, name.len) != 0,
+      !UnsafeBufferPointer(start: name.base, count: name.len).contains(where: upperCase.contains),
       value.allSatisfy({ $0 == 9 || ($0 >= 0x20 && $0 != 0x7F) })
     else { throw .messageError }
     section.isTooLarge = !section.fields.hasRoom(for: name.len + value.count)

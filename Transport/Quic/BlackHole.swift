@@ -1,7 +1,7 @@
 internal import Base
 internal import CNgtcp2
 
-extension ngtcp2_conn_stat {
+extension quic_recovery {
   /// True when the path may drop long packets (RFC 8899 section 4.3): nothing is acknowledged, or, while short packets are,
   /// losses have brought the congestion window close to its minimum of two packets.
   var suggestsBlackHole: Bool {

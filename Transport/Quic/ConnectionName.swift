@@ -53,10 +53,11 @@ struct AcceptedPacket {
   init(_ head: ngtcp2_pkt_hd) { self.head = head }
 
   var destination: ConnectionName { ConnectionName(head.dcid) }
+  private var token: ngtcp2_vec { quic_token(head) }
 
   /// False also for a token from a NEW_TOKEN frame, which another server at this address may have issued.
   var hasRetryToken: Bool {
-    head.token.len > 0 && head.token.base[0] == UInt8(NGTCP2_CRYPTO_TOKEN_MAGIC_RETRY)
+    token.len > 0 && token.base[0] == UInt8(NGTCP2_CRYPTO_TOKEN_MAGIC_RETRY)
   }
 
   /// An Initial packet that closes the connection with a transport error.
@@ -73,7 +74,7 @@ struct AcceptedPacket {
     var first = ngtcp2_cid()
     let code = from.withSocketAddress { address, count in
       ngtcp2_crypto_verify_retry_token(
-        &first, head.token.base, head.token.len, secret, secret.count, head.version,
+        &first, token.base, token.len, secret, secret.count, head.version,
         address.assumingMemoryBound(to: sockaddr.self), ngtcp2_socklen(count), &head.dcid,
         10_000_000_000, time)
     }

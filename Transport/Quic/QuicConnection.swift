@@ -36,6 +36,7 @@ public final class QuicConnection {
   private var farewells = 0
   private var repeatPolicy = RepeatPolicy()
   private var pacer = Pacer()
+  private var recovery = quic_recovery()
   /// Room for one packet.
   private var packetBytes: Int
   /// The costly part of the handshake is done.
@@ -162,7 +163,7 @@ public final class QuicConnection {
   /// Asks the peer to send no more on a stream (STOP_SENDING).
   public func stopReading(_ id: Int64, code: UInt64) {
     guard state == .open else { return }
-    ngtcp2_conn_shutdown_stream_read(core, id, code)
+    quic_shutdown_stream_read(core, id, code)
     endpoint.markDirty(self)
   }
 
@@ -181,7 +182,7 @@ public final class QuicConnection {
   /// Gives a stream up, in both directions.
   public func reset(_ id: Int64, code: UInt64 = 0) {
     guard state == .open, streams[id] != nil else { return }
-    ngtcp2_conn_shutdown_stream(core, id, code)
+    quic_shutdown_stream(core, id, code)
     stopOutput(id)
     endpoint.markDirty(self)
   }
@@ -196,9 +197,8 @@ public final class QuicConnection {
 
   /// Ends the connection and all of its streams.
   public func close(_ reason: String = "closed here", code: UInt64? = nil) {
-    var error = ngtcp2_connection_close_error()
-    ngtcp2_connection_close_error_set_application_error(
-      &error, code ?? profile.closeCode, nil, 0)
+    var error = ngtcp2_ccerr()
+    ngtcp2_ccerr_set_application_error(&error, code ?? profile.closeCode, nil, 0)
     end(reason, telling: &error)
   }
 
@@ -266,18 +266,17 @@ public final class QuicConnection {
       return finish("not a connection")
     default: break
     }
-    var error = ngtcp2_connection_close_error()
+    var error = ngtcp2_ccerr()
     ending = code == NGTCP2_ERR_CRYPTO ? .tlsFailure : .protocolError
     if code == NGTCP2_ERR_CRYPTO {
-      ngtcp2_connection_close_error_set_transport_error_tls_alert(
-        &error, ngtcp2_conn_get_tls_alert(core), nil, 0)
+      ngtcp2_ccerr_set_tls_alert(&error, ngtcp2_conn_get_tls_alert(core), nil, 0)
     } else {
-      ngtcp2_connection_close_error_set_transport_error_liberr(&error, code, nil, 0)
+      ngtcp2_ccerr_set_liberr(&error, code, nil, 0)
     }
     end(refusal ?? QuicFault(doing, ngtcp2: code).description, telling: &error)
   }
 
-  private func end(_ reason: String, telling error: inout ngtcp2_connection_close_error) {
+  private func end(_ reason: String, telling error: inout ngtcp2_ccerr) {
     guard state == .open || state == .handshaking else { return }
     var info = ngtcp2_pkt_info()
     var packet = [UInt8](repeating: 0, count: 1_500)
@@ -318,7 +317,7 @@ public final class QuicConnection {
       let code = ngtcp2_conn_handle_expiry(core, endpoint.time)
       if code != 0 { return receive(fault: code, "waiting for the peer") }
     }
-    let before = statistics
+    let before = updateRecovery()
     // ngtcp2 never lowers a path's MTU.
     if before.suggestsBlackHole { packetBytes = Limits.quicSafePacketBytes }
     // During the handshake ngtcp2 pads packets to the room that it is given.
@@ -335,7 +334,8 @@ public final class QuicConnection {
       if count == 0 { break }
       let newRoute = takeNewRoute()
       // Copies must not add to the bytes that an address gets before it is validated.
-      if isLossy, route.remote == validated, statistics.bytes_in_flight <= RepeatPolicy.flightBytes
+      if isLossy, route.remote == validated,
+        updateRecovery().bytes_in_flight <= RepeatPolicy.flightBytes
       {
         copies.append(Array(batch.free[..<count]))
       }
@@ -343,7 +343,7 @@ public final class QuicConnection {
       pacer.spend(count)
     }
     batch.send()
-    let after = statistics
+    let after = updateRecovery()
     if state == .open, profile.repeatsPackets {
       repeatPackets(copies, before.bytes_in_flight, after)
     }
@@ -360,19 +360,16 @@ public final class QuicConnection {
     return next
   }
 
-  private var statistics: ngtcp2_conn_stat {
-    var stat = ngtcp2_conn_stat()
-    ngtcp2_conn_get_conn_stat_versioned(core, NGTCP2_CONN_STAT_VERSION, &stat)
-    return stat
+  private func updateRecovery() -> quic_recovery {
+    quic_update_recovery(&recovery, core, heldBytes > 0, endpoint.time)
+    return recovery
   }
 
   /// Tells the policy of the last loss, and sends the copies of a flush if the policy wants them.
-  private func repeatPackets(_ copies: [[UInt8]], _ flightBefore: UInt64, _ stat: ngtcp2_conn_stat)
-  {
-    // ngtcp2 counts no losses, but each loss begins a recovery period or falls into one.
-    if stat.congestion_recovery_start_ts != .max, stat.min_rtt != .max {
+  private func repeatPackets(_ copies: [[UInt8]], _ flightBefore: UInt64, _ stat: quic_recovery) {
+    if stat.loss_ts != 0, stat.min_rtt != .max {
       repeatPolicy.receiveLoss(
-        at: Instant(nanoseconds: Int64(stat.congestion_recovery_start_ts)),
+        at: Instant(nanoseconds: Int64(stat.loss_ts)),
         roundTrip: Interval(nanoseconds: Int64(stat.min_rtt)))
     }
     guard !copies.isEmpty,
@@ -504,6 +501,7 @@ public final class QuicConnection {
     heldBytes -= stream.heldBytes
     if stream.noteAcknowledged(upTo: offset) { events.append(.writable(id)) }
     heldBytes += stream.heldBytes
+    quic_note_stream_losses(&recovery, core, id, &stream.lostPackets, endpoint.time)
   }
 
   func noteRoom(_ id: Int64) {

@@ -16,6 +16,28 @@ func quicConnection(_ session: gnutls_session_t?) -> QuicConnection {
   return quicConnection(reference?.pointee.user_data)
 }
 
+/// The callback `path_validation` of ngtcp2 0.12.
+private func notePathValidation(
+  _: OpaquePointer?, _: UInt32, _ path: UnsafePointer<ngtcp2_path>?,
+  _ result: ngtcp2_path_validation_result, _ user: UnsafeMutableRawPointer?
+) -> Int32 {
+  if result == NGTCP2_PATH_VALIDATION_RESULT_SUCCESS,
+    let path = path.flatMap({ DatagramPath($0.pointee) })
+  {
+    quicConnection(user).noteValidated(path)
+  }
+  return 0
+}
+
+/// The same for 1.x, which also passes the old path.
+private func notePathValidation(
+  _ core: OpaquePointer?, _ flags: UInt32, _ path: UnsafePointer<ngtcp2_path>?,
+  _: UnsafePointer<ngtcp2_path>?, _ result: ngtcp2_path_validation_result,
+  _ user: UnsafeMutableRawPointer?
+) -> Int32 {
+  notePathValidation(core, flags, path, result, user)
+}
+
 /// Makes the C libraries' handles of a connection.
 enum QuicSetup {
   static func make(
@@ -34,11 +56,11 @@ enum QuicSetup {
           &callbacks, NGTCP2_SETTINGS_VERSION, &settings, NGTCP2_TRANSPORT_PARAMS_VERSION,
           &parameters, QuicMemory.allocator, user)
       }
-      parameters.original_dcid = first?.original ?? head.dcid
+      quic_set_original_dcid(&parameters, first?.original ?? head.dcid)
       if first?.original != nil {
         parameters.retry_scid = head.dcid
         parameters.retry_scid_present = 1
-        settings.token = head.token
+        quic_set_retry_token(&settings, quic_token(head))
       }
       let hasToken = withUnsafeMutableBytes(of: &parameters.stateless_reset_token) {
         endpoint.reset.write(for: &own, to: $0.baseAddress?.assumingMemoryBound(to: UInt8.self))
@@ -115,24 +137,17 @@ enum QuicSetup {
     }
     calls.recv_crypto_data = { core, level, offset, bytes, count, user in
       // A server has freed its TLS session after the handshake: clients have nothing more to say in TLS (RFC 9001 section 6).
-      if level == NGTCP2_CRYPTO_LEVEL_APPLICATION, ngtcp2_conn_is_server(core) != 0 {
+      if quic_is_1rtt(level), ngtcp2_conn_is_server(core) != 0 {
         return NGTCP2_ERR_CRYPTO
       }
       guard ngtcp2_conn_get_tls_native_handle(core) != nil else { return NGTCP2_ERR_CRYPTO }
       return ngtcp2_crypto_recv_crypto_data_cb(core, level, offset, bytes, count, user)
     }
     calls.recv_tx_key = { _, level, user in
-      if level == NGTCP2_CRYPTO_LEVEL_HANDSHAKE { quicConnection(user).hasExchangedKeys = true }
+      if quic_is_handshake(level) { quicConnection(user).hasExchangedKeys = true }
       return 0
     }
-    calls.path_validation = { _, _, path, result, user in
-      if result == NGTCP2_PATH_VALIDATION_RESULT_SUCCESS,
-        let path = path.flatMap({ DatagramPath($0.pointee) })
-      {
-        quicConnection(user).noteValidated(path)
-      }
-      return 0
-    }
+    calls.path_validation = notePathValidation
     calls.encrypt = ngtcp2_crypto_encrypt_cb
     calls.decrypt = ngtcp2_crypto_decrypt_cb
     calls.hp_mask = ngtcp2_crypto_hp_mask_cb

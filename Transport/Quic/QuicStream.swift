@@ -28,6 +28,8 @@ final class QuicStream {
   var awaitsCredit = false
   /// In the connection's list of senders.
   var isListed = false
+  /// For `quic_note_stream_losses`.
+  var lostPackets = 0
   /// The block at which the search for unsent bytes begins, and its offset in the stream.
   private var cursor: (block: Int, offset: UInt64) = (0, 0)
   private static let smallBlockBytes = 1 << 10
