@@ -1,46 +1,10 @@
 internal import AgentKit
 internal import FoundationEssentials
 
-// AgentKit for other languages, in thirteen functions. A call begins with `posthouse_call` and is waited for in short turns, so
-// that the caller's own runtime can run signal handlers between them. A later version only adds functions, methods
-// and fields.
-//
-//     int32_t posthouse_version(void);
-//     int64_t posthouse_call(const char *method, const char *json, const uint8_t *data, size_t count);
-//     int32_t posthouse_wait(int64_t ticket, int32_t milliseconds, uint8_t **out, size_t *count);
-//     void    posthouse_cancel(int64_t ticket);
-//     void    posthouse_free(uint8_t *out);
-//     // since version 2:
-//     int64_t posthouse_post(int64_t channel, const uint8_t *data, size_t count, int32_t synced);
-//     int32_t posthouse_places(const int64_t *tickets, int32_t count, int64_t *places);
-//     int64_t posthouse_messages(int64_t channel, int32_t most);
-//     void    posthouse_read(int64_t channel, int32_t count);
-//     // since version 3:
-//     int64_t posthouse_take(int64_t channel, int32_t most);
-//     // since version 4:
-//     int64_t posthouse_take_with_members(int64_t channel, int32_t most);
-//     // since version 5; `SkillPort.swift` explains them:
-//     int32_t posthouse_port_send(int32_t port, const uint8_t *frames, size_t count);
-//     size_t  posthouse_port_take(int32_t port, uint8_t **out);
-//
-// `posthouse_wait` gives 0: not yet, 1: done, 2: a fault. `out` is the length of a JSON object (4 bytes, little-endian), the
-// object, and data behind it. Ticket 0 stands for all calls: its answer is `{"tickets": [...]}`, those that have ended since it
-// was last asked for; one thread can so wait for many.
-//
-// `posthouse_post` is the method `send` for many messages: they go out in the order of its calls, and the caller bounds how
-// many have no answer yet. `posthouse_places` takes the answers of the first of these tickets that were sent, and returns how
-// many. `posthouse_messages` is the method `next` for several messages: the data is, of each, its place (8 bytes), its sender's
-// name and its own data, with 4 bytes of length before both, little-endian. `posthouse_read` says that the program has dealt with
-// so many more of them, the oldest first; the next `posthouse_messages` or `next` says it of all. `posthouse_take` is the same
-// without that. Whatever was not dealt with comes again after a close or a crash. The fault `messages_lost` stands among the
-// messages, and counts as one of them.
-//
-// `posthouse_take_with_members` is `posthouse_take` with other data: of each message its place (8 bytes), the lengths of its
-// origin and of its data (4 bytes each), its origin and its data. An origin is the JSON object `{"sender": ..., "member": ...}`;
-// an empty one stands for that of the message before it in the same answer. `Members.swift` has the fields of a member.
+// AgentKit for other languages. `include/posthouse.h` documents every function, method and frame.
 
 @_cdecl("posthouse_version")
-public func posthouseVersion() -> Int32 { 5 }
+public func posthouseVersion() -> Int32 { 6 }
 
 @_cdecl("posthouse_call")
 public func posthouseCall(
@@ -118,6 +82,22 @@ public func posthousePortTake(
   out.pointee = frames.isEmpty ? nil : .allocate(capacity: frames.count)
   out.pointee?.initialize(from: frames, count: frames.count)
   return frames.count
+}
+
+@_cdecl("posthouse_port_notify")
+public func posthousePortNotify(
+  _ port: Int32, _ function: CallbackFunction?, _ context: UnsafeMutableRawPointer?
+) {
+  SkillPort.find(port)?.notify(
+    function.map { Callback(function: $0, context: context, number: Int64(port)) })
+}
+
+@_cdecl("posthouse_notify")
+public func posthouseNotify(
+  _ ticket: Int64, _ function: CallbackFunction?, _ context: UnsafeMutableRawPointer?
+) {
+  Calls.shared.notify(
+    ticket, function.map { Callback(function: $0, context: context, number: ticket) })
 }
 
 @_cdecl("posthouse_cancel")

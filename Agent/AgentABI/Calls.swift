@@ -89,6 +89,8 @@ final class Calls: @unchecked Sendable {
   private let mutex = UnsafeMutablePointer<pthread_mutex_t>.allocate(capacity: 1)
   /// Callers that wait, by ticket.
   private var bells: [Int64: Bell] = [:]
+  /// Only for wanted tickets that have no answer yet.
+  private var callbacks: [Int64: Callback] = [:]
   private var answers: [Int64: Answer] = [:]
   private var tasks: [Int64: Task<Void, Never>] = [:]
   /// Calls whose answers somebody wants.
@@ -200,10 +202,18 @@ final class Calls: @unchecked Sendable {
       tasks[ticket] = nil
       guard wanted.contains(ticket) else { return }
       answers[ticket] = answer
+      callbacks.removeValue(forKey: ticket)?.run()
       if let bell = bells[ticket] { pthread_cond_broadcast(bell.changed) }
       if ended == nil { return }
       ended?.append(ticket)
       if let bell = bells[Calls.all] { pthread_cond_broadcast(bell.changed) }
+    }
+  }
+
+  func notify(_ ticket: Int64, _ callback: Callback?) {
+    locked {
+      guard wanted.contains(ticket) else { return }
+      if answers[ticket] == nil { callbacks[ticket] = callback } else { callback?.run() }
     }
   }
 
@@ -256,6 +266,7 @@ final class Calls: @unchecked Sendable {
   func cancel(_ ticket: Int64) {
     let task = locked {
       answers[ticket] = nil
+      callbacks[ticket] = nil
       wanted.remove(ticket)
       return tasks.removeValue(forKey: ticket)
     }

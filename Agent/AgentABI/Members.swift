@@ -2,26 +2,7 @@ internal import AgentKit
 
 internal import class Report.Lock
 
-// Members, roles and verified invitations. Fields in brackets may be absent or null.
-//
-//     method            fields                                        answer
-//     agent             [requires_verified] [key_update_seconds]      fingerprint
-//                       [registration]: open, tenant, private
-//     trust             agent, name, tenant, fingerprint
-//     join              [secret]
-//     add, add_agent    [tenant] [role] [fingerprint]
-//     invite_verified   channel, [tenant] [role] [max_uses] [ttl]     token, secret
-//     roster            channel                                       members
-//     protection        channel                                       enforces_roles, requires_verified, older_members
-//     require_verified  channel
-//     set_role          channel, member, role
-//     verify            channel, member, fingerprint
-//     member_events     channel, [after] [timeout]                    events: number, kind, member, detail
-//     next                                                            member
-//
-// `agent`, `join`, `add`, `add_agent` and `next` are listed with their fields on this topic only. A `key_update_seconds` of 0
-// means never. A member in an answer is null, or has `tenant` (or null), `name`, `label`, `key` (hex), `fingerprint`, `role`,
-// `is_verified` and `enforces_roles`.
+// The methods for members, roles and verified invitations.
 extension AgentChannel {
   /// nil: the method is not about members.
   nonisolated func runOnMembers(

@@ -4,27 +4,7 @@ internal import Glibc
 
 internal import class Report.Lock
 
-// Calls and workers for other languages: batches of frames in both directions, and a descriptor for the program's event loop.
-//
-// The method `open_port` returns a port and its `fd`, which is readable while events wait. `posthouse_port_take` returns them
-// all, in memory for `posthouse_free`. `posthouse_port_send` returns -1 for a closed port or a malformed frame. `close_port`
-// closes the descriptor, after `close_agent`.
-//
-// A frame, little-endian: handle (8 bytes), the lengths of its fields and of its data (4 bytes each), its code, a piece's form
-// and whether the piece is the last (1 byte each), the fields, the data. Fields are UTF-8 with a NUL between them; times are
-// whole milliseconds. `SkillCommand`, `SkillEvent` and `Piece` in AgentKit say what each frame means.
-//
-//     commands                                                   events
-//     1 call   queue, mode, timeout, key, traceparent, tracestate  1 piece
-//     2 probe  queue, timeout, key to cancel                       2 stored    pieces
-//     3 serve  queue, concurrency, attempts, lease, keep,          3 restart
-//              idle life, verified only, callers...                4 accepted
-//     4 add    (a piece)                                           5 failed    kind, code, remedy; the message as data
-//     5 take                                                       6 queue     exists, workers
-//     6 end    time                                                7 serving   fingerprint
-//     7 retry  time                                                8 call      handle, id, name, tenant, fingerprint, verified,
-//                                                                              attempt, timeout, traceparent, tracestate
-//                                                                  9 stopped
+/// Calls and workers for other languages: batches of frames in both directions, as `include/posthouse.h` lays them out.
 final class SkillPort: Sendable {
   private static let ports = Lock<(last: Int32, open: [Int32: SkillPort])>((0, [:]))
   private static let headBytes = 19
@@ -34,6 +14,7 @@ final class SkillPort: Sendable {
   let descriptor: Int32
   private let hub = Lock<SkillHub?>(nil)
   private let events = Lock<[UInt8]>([])
+  private let callback = Lock<Callback?>(nil)
 
   private init(descriptor: Int32) { self.descriptor = descriptor }
   deinit { Glibc.close(descriptor) }
@@ -119,6 +100,13 @@ final class SkillPort: Sendable {
 
   // MARK: events
 
+  func notify(_ new: Callback?) {
+    callback.withLock {
+      $0 = new
+      if events.withLock({ !$0.isEmpty }) { new?.run() }
+    }
+  }
+
   func take() -> [UInt8] {
     var count: UInt64 = 0
     // Before the frames are taken: a later event must find the descriptor empty.
@@ -171,7 +159,9 @@ final class SkillPort: Sendable {
       frames += piece.data
       return isFirst
     }
+    guard isFirst else { return }
     var one: UInt64 = 1
-    if isFirst { _ = write(descriptor, &one, 8) }
+    _ = write(descriptor, &one, 8)
+    callback.withLock { $0?.run() }
   }
 }

@@ -1,4 +1,4 @@
-"""An agent's calls and workers in one event loop: frames to and from the library, as ``SkillPort.swift`` has them."""
+"""An agent's calls and workers in one event loop: frames to and from the library, as ``posthouse.h`` has them."""
 
 from __future__ import annotations
 

@@ -1,0 +1,224 @@
+// The C interface of libposthouse_agent.so: encrypted calls and channels for agents in any language.
+// SPDX-License-Identifier: Apache-2.0
+//
+// A request returns a ticket at once, and the library's threads do the work. Each ticket has one answer, which the library
+// holds until posthouse_wait or posthouse_places takes it, or posthouse_cancel gives it up.
+//
+// Any thread may call any function. Arguments are copied before the function returns. Text is UTF-8, and integers in byte
+// layouts are little-endian. The library must not be unloaded, nor used in the child of a fork. A later version only adds
+// functions, methods and fields.
+#ifndef POSTHOUSE_H
+#define POSTHOUSE_H
+
+#include <stddef.h>
+#include <stdint.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+#define POSTHOUSE_VERSION 6
+
+/// Returns the version of the library's interface. It must be at least POSTHOUSE_VERSION.
+int32_t posthouse_version(void);
+
+// --- Requests
+
+/// Begins a method and returns its ticket, which is positive. `json` is an object with the method's fields; `data` may be NULL.
+///
+/// Fields in brackets are optional, DATA stands for the bytes, and times are seconds. A method without a `timeout` waits out an
+/// outage of the relay until it is cancelled.
+///
+///     method            fields                                          answer
+///     locate            url [api_key] [authority]                       relay, registry
+///     agent             relay, api, identity, directory [api_key]       agent, peer_id, directory, fingerprint
+///                       [authority] [registry] [contact] [nearest]
+///                       [quic] [tells_reading] [skill_secret]
+///                       [requires_verified] [key_update_seconds]
+///                       [registration]: open, tenant or private
+///     events            waits for log lines of all agents               events: level, agent, text
+///     close_port        port
+///
+/// With the field `agent`:
+///
+///     connection                                                        state, address, error, code, kind
+///     current_relay                                                     address
+///     tenant                                                            tenant
+///     channels                                                          channels
+///     create            name [replace]                                  channel, name
+///     open              name                                            channel, name
+///     join              name, token [secret] [timeout]                  channel, name
+///     key_package                                                       DATA
+///     welcome           name, DATA                                      channel, name
+///     offer_packages    [public]
+///     join_added        name [timeout]                                  channel, name
+///     next_offer                                                        offer, channel, name, peer_id; or end
+///     accept            offer [timeout]                                 channel, name
+///     decline           offer
+///     register          skills: id, description, tags; [description]
+///     unregister
+///     discover          skill [tags] [limit]                            agents: peer_id, name, description, skills, relay,
+///                                                                       contact
+///     trust             name, tenant, fingerprint
+///     trust_skill       skill, fingerprint
+///     open_port                                                         port, fd
+///     close_agent       [timeout] for posted messages
+///
+/// With the field `channel`:
+///
+///     send              DATA [durability]: written or synced            sequence
+///     next              acknowledges all earlier messages               sequence, sender, member, DATA; or end
+///     readers           sequence                                        read, telling, others
+///     wait_for_readers  sequence [count] [timeout] [unbounded]          read, telling, others
+///     invite            [max_uses] [ttl]                                token
+///     invite_verified   [tenant] [role] [max_uses] [ttl]                token, secret
+///     invite_agent      peer_id, name, contact [timeout]
+///     add               DATA [tenant] [role] [fingerprint]              DATA: the Welcome for that key package
+///     add_agent         name [tenant] [role] [fingerprint]
+///     members                                                           members: their labels
+///     roster                                                            members
+///     member_events     [after] [timeout]                               events: number, kind, member, detail
+///     protection                                                        enforces_roles, requires_verified, older_members
+///     require_verified
+///     set_role          member, role: admin or member
+///     verify            member, fingerprint
+///     remove            member
+///     rotate
+///     leave
+///     close_for_all
+///     close             [timeout] for posted messages
+///
+/// `authority` is a file of CA certificates. A `key_update_seconds` of 0 means never. A member in a request is its label. In an
+/// answer it is null, or has tenant (or null), name, label, key (hex), fingerprint, role, is_verified and enforces_roles.
+int64_t posthouse_call(const char *method, const char *json, const uint8_t *data, size_t count);
+
+enum { POSTHOUSE_PENDING = 0, POSTHOUSE_DONE = 1, POSTHOUSE_FAULT = 2 };
+
+/// Waits at most `milliseconds` for an answer, and returns one of the values above. An unknown ticket is pending for ever.
+///
+/// The answer is put into `*out`, for posthouse_free: the length of a JSON object (4 bytes), the object without a NUL, then the
+/// data. A fault's object has kind, code, message and remedy.
+///
+/// Ticket 0 lets one thread of a process wait for all requests. Its answer is {"tickets": [...]}: those that have ended since
+/// the last wait for ticket 0.
+int32_t posthouse_wait(int64_t ticket, int32_t milliseconds, uint8_t **out, size_t *count);
+
+/// Wakes an event loop; `number` is the ticket or the port. It runs on any thread, with a lock of the library held: it must
+/// neither block nor call the library.
+typedef void (*posthouse_callback)(void *context, int64_t number);
+
+/// Calls `callback` once when the ticket has its answer, and at once if it has. It replaces the ticket's earlier callback, and
+/// does not run after posthouse_cancel has returned. Since version 6.
+void posthouse_notify(int64_t ticket, posthouse_callback callback, void *context);
+
+/// Gives a request up; it may have had its effect. Do not cancel a request for messages while the channel is open: it may have
+/// taken some.
+void posthouse_cancel(int64_t ticket);
+
+/// Frees an answer or a port's events. Accepts NULL.
+void posthouse_free(uint8_t *out);
+
+// --- Messages in bulk (since version 2)
+
+/// The method `send`, in the order of the calls. The caller bounds how many have no answer yet.
+int64_t posthouse_post(int64_t channel, const uint8_t *data, size_t count, int32_t synced);
+
+/// Takes the answers of posted messages up to the first that waits or has failed. Writes their sequence numbers to `places`,
+/// and returns how many.
+int32_t posthouse_places(const int64_t *tickets, int32_t count, int64_t *places);
+
+/// Requests the next 1 to `most` messages. The answer is {"end": true} once the channel is closed. Otherwise its data has, for
+/// each message, the sequence number (8 bytes), the sender's label and the payload, both behind their length (4 bytes).
+/// The fault `messages_lost` stands among the messages and counts as one. Since version 3.
+int64_t posthouse_take(int64_t channel, int32_t most);
+
+/// posthouse_take with other data: the sequence number (8 bytes), the lengths of the origin and of the payload (4 bytes each),
+/// the origin, the payload. An origin is {"sender": ..., "member": ...}; an empty one repeats the one before. Since version 4.
+int64_t posthouse_take_with_members(int64_t channel, int32_t most);
+
+/// Acknowledges the oldest `count` messages that were taken. All others come again after a close or a crash.
+void posthouse_read(int64_t channel, int32_t count);
+
+/// Acknowledges all messages that were taken, then does what posthouse_take does.
+int64_t posthouse_messages(int64_t channel, int32_t most);
+
+// --- Calls of skills (since version 5)
+//
+// A port carries frames: commands to the library, and events back. The `fd` of `open_port` is readable while events wait; do not
+// read or close it. Call `close_port` after `close_agent`.
+//
+// A frame is a handle (8 bytes), the lengths of its fields and of its data (4 bytes each), its code, a piece's form and whether
+// the piece is the last (1 byte each), the fields, the data. Fields are text with a NUL between them; missing ones are empty.
+// Times are whole milliseconds, flags 0 or 1, and a queue is "tenant/skill". The program numbers its calls, probes and workers
+// from 1. A lease, which is a call at its worker, has a negative handle.
+
+enum { POSTHOUSE_FRAME_HEAD_BYTES = 19, POSTHOUSE_PIECE_BYTES = 1 << 20 };
+
+enum posthouse_command {
+  /// queue, mode, timeout, idempotency key, traceparent, tracestate. The request's pieces follow. Mode 0 collects the result
+  /// and accepts a restart, 1 streams it, 2 waits only until the request is stored.
+  POSTHOUSE_COMMAND_CALL = 1,
+  /// queue, timeout, the key of a call to cancel.
+  POSTHOUSE_COMMAND_PROBE,
+  /// queue, concurrency, attempts, lease time, time to keep results, idle life of the queue or 0, verified callers only, then
+  /// the other tenants that may call. The agent needs a `skill_secret`.
+  POSTHOUSE_COMMAND_SERVE,
+  /// The next piece of a call's request or a lease's result. Stay within 4 MiB of what is stored.
+  POSTHOUSE_COMMAND_ADD,
+  /// The program is done with a piece. Send one for each but the last: it is the flow control.
+  POSTHOUSE_COMMAND_TAKE,
+  /// time. Gives up a call, gives back a lease, or stops a worker with this grace period.
+  POSTHOUSE_COMMAND_END,
+  /// time, or 0 for the queue's backoff. Has the lease's call attempted again.
+  POSTHOUSE_COMMAND_RETRY
+};
+
+/// A handle ends with ACCEPTED, FAILED, QUEUE, STOPPED, or the last piece of the result.
+enum posthouse_event {
+  /// The next piece of a call's result or a lease's request.
+  POSTHOUSE_EVENT_PIECE = 1,
+  /// count. The relay has stored so many further pieces.
+  POSTHOUSE_EVENT_STORED,
+  /// The result begins again: drop its pieces so far.
+  POSTHOUSE_EVENT_RESTART,
+  /// The request of mode 2 is stored.
+  POSTHOUSE_EVENT_ACCEPTED,
+  /// kind, code, remedy; the message is the data.
+  POSTHOUSE_EVENT_FAILED,
+  /// exists, workers. Answers a probe.
+  POSTHOUSE_EVENT_QUEUE,
+  /// The skill's fingerprint.
+  POSTHOUSE_EVENT_SERVING,
+  /// For a worker: the lease's handle, the call's id, the caller's name, tenant, fingerprint and whether it is verified, the
+  /// attempt, timeout, traceparent, tracestate.
+  POSTHOUSE_EVENT_LEASE,
+  /// The worker has stopped. For handle 0: the agent is closed, and no event follows.
+  POSTHOUSE_EVENT_STOPPED
+};
+
+/// A piece's form is a kind and two flags. Kind 0 has no payload, and ends a stream.
+enum posthouse_form {
+  POSTHOUSE_FORM_BYTES = 1,
+  POSTHOUSE_FORM_TEXT,
+  POSTHOUSE_FORM_JSON,
+  /// A handler's error, as its last piece: "call_failed", a space, the text.
+  POSTHOUSE_FORM_FAILURE,
+  /// The payload is one part of a stream.
+  POSTHOUSE_FORM_STREAMED = 0x40,
+  /// The payload goes on in the next piece.
+  POSTHOUSE_FORM_CONTINUED = 0x80
+};
+
+/// Sends whole frames and returns 0. For a closed port or a malformed frame it sends none and returns -1.
+int32_t posthouse_port_send(int32_t port, const uint8_t *frames, size_t count);
+
+/// Takes all events that wait, for posthouse_free, and returns their length. It does not wait.
+size_t posthouse_port_take(int32_t port, uint8_t **out);
+
+/// Calls `callback` whenever the port goes from no events to some, and at once if some wait. NULL removes it. Since version 6.
+void posthouse_port_notify(int32_t port, posthouse_callback callback, void *context);
+
+#ifdef __cplusplus
+}
+#endif
+#endif
