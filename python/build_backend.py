@@ -1,7 +1,7 @@
 """What pip calls to make the wheel of a checkout, or of a git URL. It works on a copy: the checkout stays as it is.
 
 The agent library in it is built from Swift source, or taken from the folder in `--config-settings library=FOLDER`
-(as `ops/dev/wheel --library FOLDER` fills it)."""
+(as `ops/dev/library FOLDER` fills it). A build from source uses the TLS libraries of its machine."""
 
 from __future__ import annotations
 
@@ -39,11 +39,13 @@ def _copy() -> Iterator[pathlib.Path]:
 
 
 def get_requires_for_build_wheel(settings: Settings = None) -> list[str]:
-    """Nothing more than pyproject.toml says; this is the first call, where a missing tool is told of."""
+    """This is the first call, so it reports a missing tool."""
     if not (settings or {}).get("library"):
         done = subprocess.run([MAKER, "--missing"], stderr=subprocess.PIPE, text=True)
         if done.returncode != 0:
             sys.exit(done.stderr.strip())
+        if not shutil.which("patchelf"):
+            return ["patchelf"]
     return []
 
 
@@ -58,7 +60,7 @@ def build_wheel(folder: str, settings: Settings = None, metadata: str | None = N
         if not library.exists():
             subprocess.run([MAKER, "--library", library], check=True)
         for file in library.iterdir():
-            shutil.copy(file, copy / "posthouse" if ".so" in file.suffixes else copy)
+            shutil.copy(file, copy if file.name.startswith(("LICENSE", "NOTICE", "PLATFORM")) else copy / "posthouse")
         return build_meta.build_wheel(folder)
 
 

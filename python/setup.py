@@ -1,5 +1,7 @@
 """The wheel has a library for one kind of machine in it, and works with every Python from 3.11 on."""
 
+import pathlib
+
 from setuptools import Distribution, setup
 from setuptools.command.bdist_wheel import bdist_wheel
 
@@ -11,7 +13,9 @@ class Binary(Distribution):
 
 class AnyPython(bdist_wheel):
     def get_tag(self) -> tuple[str, str, str]:
-        return "py3", "none", super().get_tag()[2]
+        # ops/dev/library writes this file for a library that meets a manylinux policy.
+        platform = pathlib.Path("PLATFORM")
+        return "py3", "none", platform.read_text().strip() if platform.exists() else super().get_tag()[2]
 
 
 setup(distclass=Binary, cmdclass={"bdist_wheel": AnyPython})

@@ -1,12 +1,14 @@
 #!/usr/bin/env python3
 """The agent's side as others install it, outside this checkout. Each part is a word of --parts:
 
-wheel    its size, what it needs of the system; every numbered example of examples/ runs with it
+wheel    its size, its manylinux tag, its bundled libraries; every numbered example of examples/ runs with it
 readme   the first screen of the README, word by word, in under a minute
 swift    a package beside ones with well-known target names depends on this repository by its git URL; with
          --counts proof it is built, and its agents talk
 git      pip install git+URL: what it says without Swift; with --counts proof it builds
-debian   the wheel in a Debian 12 that has Python and nothing of Swift (--counts proof; root, debootstrap)"""
+debian   the wheel in a Debian 12 that has Python and nothing of Swift (--counts proof; root, debootstrap)
+debian13 the same in a Debian 13
+conda    the wheel under conda-forge's Python (--counts proof; micromamba)"""
 
 import argparse
 import functools
@@ -24,14 +26,28 @@ import zipfile
 from typing import Any
 
 from kit.node import ROOT, Node, Report, arguments
+from kit.secure_node import SecureNode
 
-WHEEL_BYTES = 12 << 20
-# What Debian's Python needs itself, the C library, and GnuTLS, which apt needs.
-SYSTEM = {
-    "libc.so.6", "libm.so.6", "libdl.so.2", "libpthread.so.0", "ld-linux-x86-64.so.2", "ld-linux-aarch64.so.1",
-    "libssl.so.3", "libcrypto.so.3", "libsqlite3.so.0", "libstdc++.so.6", "libgcc_s.so.1", "libz.so.1",
-    "libgnutls.so.30",
-}  # fmt: skip
+WHEEL_BYTES = 15_000_000
+PLATFORM = rf"manylinux_2_\d+_{os.uname().machine}"
+
+# Arguments: the relay, the token API, the CA. With it, the wheel's OpenSSL and SQLite work beside Python's.
+OVER_QUIC = """
+import sqlite3, ssl, sys, time, posthouse
+with posthouse.SkytaleClient(sys.argv[1], identity="far", api_url=sys.argv[2], authority=sys.argv[3]) as agent:
+    channel = agent.create_channel("acme/team/far")
+    while not agent.current_relay().startswith("quic://"):
+        time.sleep(0.05)
+    channel.send(b"over QUIC")
+"""
+# Prints the file that has libcurl's nghttp2, in a process that has loaded the agent library first.
+LATER_CURL = """
+import ctypes, posthouse
+posthouse.SkytaleClient(identity="early").close()
+info = (ctypes.c_char_p * 4)()
+ctypes.CDLL(None).dladdr(ctypes.CDLL("libcurl.so.4").nghttp2_version, info)
+print(info[0].decode())
+"""
 
 MANIFEST = """// swift-tools-version: 6.0
 import PackageDescription
@@ -130,27 +146,30 @@ def make_wheel() -> pathlib.Path:
     return next((ROOT / "build/wheel").glob("*.whl"))
 
 
-def check_wheel(report: Report) -> pathlib.Path:
+def check_wheel(report: Report, home: pathlib.Path) -> pathlib.Path:
     file = make_wheel()
-    report.check(
-        "the wheel is for any Python 3", file.name.endswith(f"-py3-none-linux_{os.uname().machine}.whl"), file.name
-    )
+    tag = re.search(rf"-py3-none-({PLATFORM})\.whl$", file.name)
+    report.check("the wheel is for any Python 3 on manylinux", tag, file.name)
     size = file.stat().st_size
-    report.check("the wheel has at most 12 MB", size <= WHEEL_BYTES, f"{size / 1e6:.1f} MB")
-    with tempfile.TemporaryDirectory() as folder:
-        zipfile.ZipFile(file).extractall(folder)
-        needs = set()
-        for library in (pathlib.Path(folder) / "posthouse").glob("*.so*"):
-            needs |= set(re.findall(r"NEEDED.*\[(.+)\]", must(["readelf", "-d", library])))
-            needs -= {other.name for other in library.parent.glob("*.so*")}
-    report.check(
-        "its library needs no more than Debian's Python and apt", needs <= SYSTEM, ", ".join(sorted(needs - SYSTEM))
-    )
+    report.check("the wheel has at most 15 MB", size <= WHEEL_BYTES, f"{size / 1e6:.1f} MB")
+    must([sys.executable, "-m", "venv", home / "audit"])
+    must([home / "audit/bin/pip", "install", "--quiet", "auditwheel==6.8.2"])
+    said = " ".join(must([home / "audit/bin/auditwheel", "show", file]).split())
+    # The oldest policy that the wheel meets.
+    met = re.search(rf'is consistent with the following platform tag: "({PLATFORM})"', said)
+    report.check("auditwheel accepts its tag", tag and met and met[1] <= tag[1], met[1] if met else said)
+    with zipfile.ZipFile(file) as wheel:
+        paths = {path.rpartition("/")[2]: path for path in wheel.namelist()}
+        notice = wheel.read(paths["NOTICE"]).decode() if "NOTICE" in paths else ""
+    bundled = {name for name in paths if ".so." in name}
+    listed = set(re.findall(r"^(\S+-posthouse-\S+) \S+=", notice, re.M))
+    judge(report, "bundled libraries have own names and a listed source", bundled == listed, str(bundled ^ listed))
+    report.check("it has the C header", "posthouse.h" in paths)
     return file
 
 
 def test_wheel(report: Report, a: argparse.Namespace, home: pathlib.Path) -> None:
-    file = check_wheel(report)
+    file = check_wheel(report, home)
     numbered = {path.name for path in (ROOT / "examples").glob("[0-9]*")}
     report.check("every numbered example is run here", numbered == set(EXAMPLES), " ".join(numbered ^ set(EXAMPLES)))
     must([sys.executable, "-m", "venv", home / "agents"])
@@ -163,6 +182,8 @@ def test_wheel(report: Report, a: argparse.Namespace, home: pathlib.Path) -> Non
         for name in EXAMPLES:
             words = [python, ROOT / "examples" / name] if name.endswith(".py") else [swift]
             example(report, name, words, 60, env=variables, cwd=home)
+        used = must([python, "-c", LATER_CURL], env=variables).strip()
+        report.check("a libcurl that is loaded later has the system's nghttp2", used.startswith(("/lib", "/usr")), used)
 
 
 # --- the README
@@ -297,41 +318,72 @@ def test_git(report: Report, a: argparse.Namespace, home: pathlib.Path) -> None:
     report.check("nothing was built in the checkout", "build" not in state and "egg-info" not in state, state)
 
 
-# --- a bare Debian
+# --- other systems
 
 
-def test_debian(report: Report, a: argparse.Namespace, home: pathlib.Path) -> None:
+def run_agents(report: Report, a: argparse.Namespace, home: pathlib.Path, enter: list[object], python: object) -> None:
+    """Runs agents under another Python. `enter` ends with an `env` whose working directory is `home`."""
+    shutil.copytree(ROOT / "examples", home / "examples")
+    with SecureNode(a, home) as node:
+        variables = [f"{k}={v}" for k, v in agent_environment(node, home).items() if k.startswith("SKYTALE")]
+        words = [*enter, *variables, python]
+        for name in ("00_call_a_skill.py", "01_two_agents.py", "02_restart.py", "03_members.py", "04_asyncio.py"):
+            example(report, name, [*words, f"examples/{name}"], 60)
+        done = run([*words, "-c", OVER_QUIC, f"https://{node.grpc_tls}", node.tls_url, "ca.pem"], 60)
+        report.check("an agent uses TLS and QUIC", done.returncode == 0, end(done))
+
+
+def test_conda(report: Report, a: argparse.Namespace, home: pathlib.Path) -> None:
+    must(
+        ["micromamba", "create", "--yes", "--prefix", home / "conda", "--channel", "conda-forge", "python", "pip"], 900
+    )
+    python = home / "conda/bin/python"
+    shown = must([python, "-VV"]).strip()
+    report.check("conda-forge's Python", "conda-forge" in shown, shown)
+    must([python, "-m", "pip", "install", "--no-index", make_wheel()])
+    run_agents(report, a, home, ["env", "-i", "-C", home, f"HOME={home}"], python)
+
+
+def test_debian(suite: str, report: Report, a: argparse.Namespace, home: pathlib.Path) -> None:
     file = make_wheel()
     root = home / "debian"
     include = "--include=python3,python3-venv"
-    must(["debootstrap", "--variant=minbase", include, "bookworm", root, "http://deb.debian.org/debian"], 900)
+    must(["debootstrap", "--variant=minbase", include, suite, root, "http://deb.debian.org/debian"], 900)
     shutil.copy(file, root / "tmp")
-    shutil.copytree(ROOT / "examples", root / "tmp/examples")
     # With /proc, as every container has it: Swift's thread pool reads there. The mount ends with its command.
-    enter = 'mount -t proc proc "$0/proc" && exec chroot "$0" /usr/bin/env -i PATH=/usr/bin:/bin HOME=/root "$@"'
+    enter = (
+        'mount -t proc proc "$0/proc" && exec chroot "$0" /usr/bin/env -i -C /tmp PATH=/usr/bin:/bin HOME=/root "$@"'
+    )
     inside = ["unshare", "--mount", "--propagation", "private", "sh", "-c", enter, root]
     shown = must([*inside, "python3", "--version"]).strip()
-    report.check("a bare Debian 12", not list(root.rglob("libswift*")), shown)
+    report.check(f"a bare Debian {suite}", not list(root.rglob("libswift*")), shown)
     must([*inside, "python3", "-m", "venv", "/agents"])
     must([*inside, "/agents/bin/pip", "install", "--no-index", f"/tmp/{file.name}"])
-    with Node(a.bin, keep=a.keep) as node:
-        shown = [f"{k}={v}" for k, v in agent_environment(node, home).items() if k.startswith("SKYTALE")]
-        for name in ("00_call_a_skill.py", "01_two_agents.py", "02_restart.py", "03_members.py", "04_asyncio.py"):
-            example(report, name, [*inside, *shown, "/agents/bin/python", f"/tmp/examples/{name}"], 60)
+    run_agents(report, a, root / "tmp", inside, "/agents/bin/python")
 
 
-PARTS = {"wheel": test_wheel, "readme": test_readme, "swift": test_swift, "git": test_git, "debian": test_debian}
+OTHER_SYSTEMS = {
+    "debian": functools.partial(test_debian, "bookworm"),
+    "debian13": functools.partial(test_debian, "trixie"),
+    "conda": test_conda,
+}
+PARTS = {"wheel": test_wheel, "readme": test_readme, "swift": test_swift, "git": test_git, **OTHER_SYSTEMS}
 
 
 def main() -> int:
     a = arguments(__doc__, parts="")
     report = Report("installed outside")
-    chosen = a.parts.split(",") if a.parts else [part for part in PARTS if part != "debian" or a.counts == "proof"]
+    chosen = (
+        a.parts.split(",") if a.parts else [part for part in PARTS if part not in OTHER_SYSTEMS or a.counts == "proof"]
+    )
     if unknown := set(chosen) - set(PARTS):
         sys.exit(f"no such part: {', '.join(sorted(unknown))}; there are {', '.join(PARTS)}")
     for part in chosen:
-        if part == "debian" and os.geteuid() != 0:
-            report.skip_part("debian (needs root)")
+        if part.startswith("debian") and os.geteuid() != 0:
+            report.skip_part(f"{part} (needs root)")
+            continue
+        if part == "conda" and not shutil.which("micromamba"):
+            report.skip_part("conda (needs micromamba)")
             continue
         began = time.monotonic()
         with tempfile.TemporaryDirectory(prefix="posthouse-outside-") as home:
