@@ -1,20 +1,23 @@
 # Two commands matter: `make demo` shows Posthouse at work, `make test` checks it.
 .DEFAULT_GOAL := help
-.PHONY: help setup build python deb install uninstall demo quick test test-all proof bench check sanitize fuzz clean
+.PHONY: help setup build python node deb install uninstall demo quick test test-all proof bench check sanitize fuzz clean
 
 # BIN names a folder of built programs to package or install instead of the release build.
 programs = $(or $(BIN),$(or $(POSTHOUSE_SCRATCH),.build)$(if $(POSTHOUSE_UNOPTIMISED),/unoptimised)/release)
 
 help: ## This list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
-setup: ## Install what TIER (everything) needs; other targets install their own (Debian 12; root or sudo)
+setup: ## Install what TIER (everything) needs; other targets install their own (Debian 12 or 13; root or sudo)
 	@ops/dev/setup $(TIER)
 build: ## Release build of posthoused, posthouse and agentanycastd
 	@ops/dev/setup build
 	@ops/dev/build
-python: ## Wheel of the Python package, for any Debian 12: build/wheel/
+python: ## Wheel of the Python package for manylinux: build/wheel/; takes SYSTEM_TLS=1
 	@ops/dev/setup wheel
-	@ops/dev/wheel
+	@ops/dev/wheel $(if $(SYSTEM_TLS),--system-tls)
+node: ## Tarball of the Node.js package, with the C header: build/node/; takes SYSTEM_TLS=1
+	@ops/dev/setup node
+	@ops/dev/node $(if $(SYSTEM_TLS),--system-tls)
 deb: $(if $(BIN),,build) ## Debian package: build/deb/posthouse_VERSION_ARCH.deb
 	@$(if $(BIN),,ops/dev/setup --quiet deb)
 	@package=$$(ops/package/deb "$(programs)" build/deb) && echo "$$package" \

@@ -381,7 +381,9 @@ let package = Package(
     program("simnodes", "Tests/simnodes", ["Relay", "TestKit", "machine"]),
     program(
       "bench", "Tests/bench", ["TestKit"], cold: true,
-      excluding: ["agent_peer.py", "agent_scale.py", "calls_peer.py", "mls_peer.py"]),
+      excluding: [
+        "agent_peer.js", "agent_peer.py", "agent_scale.py", "calls_peer.py", "mls_peer.py",
+      ]),
     loader("loadgen", ["nghttp2"]),
     loader("slimbench", ["crypto"]),
     loader("limitgrpc", ["nghttp2"]),

@@ -56,11 +56,24 @@ struct AgentBench {
         name: "AgentKit", program: options.tools.appendingPathComponent("agentbench"),
         arguments: []),
       package("posthouse (Python)", "posthouse", options.python),
+      try nodeKind(),
       package("skytale-sdk 0.3.0", "skytale_sdk", options.python),
     ]
       + (try options.peers.map { peer in
         package("slim-bindings \(peer)", "slim_bindings", try SlimPeer.python(peer))
       })
+  }
+
+  /// The package that `make node` has built.
+  private func nodeKind() throws -> Kind {
+    let folder = AgentBench.script.deletingLastPathComponent()
+    let package = folder.appendingPathComponent("../../build/node/package").standardized.path
+    guard FileManager.default.fileExists(atPath: package) else {
+      throw BenchTrouble("there is no \(package): run 'make node'")
+    }
+    return Kind(
+      name: "posthouse (Node.js)", program: URL(fileURLWithPath: "/usr/bin/env"),
+      arguments: ["node", folder.appendingPathComponent("agent_peer.js").path, package])
   }
 
   /// Makes child processes import this checkout's Python package, with the library of this build.

@@ -25,6 +25,7 @@ SUITE_INPUTS = {
 # The same for end-to-end tests.
 TEST_INPUTS = {
     "ops": ("ops/config/", "ops/prometheus/", "ops/systemd/"),
+    "nodejs": ("nodejs/", "include/", "examples/c/", "ops/dev/node", "ops/dev/library"),
     "readme": ("docs/start.md",),
     **dict.fromkeys(PYTHON_TESTS, ("python/posthouse/", "Tests/interop/kit/")),
 }

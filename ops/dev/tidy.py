@@ -12,9 +12,9 @@ GENERATED = re.compile(
     r"^(Proto/Messages/|Tests/TestMessages/|Base/Base/FaultCode\.swift|Node/HttpApi/OpenApiText\.swift"
     r"|LICENSE$|docs/reference/errors\.md)")
 TEXT = re.compile(
-    r"(\.(swift|c|cpp|h|modulemap|proto|json|ya?ml|py|sh|md|toml|service|txt|supp)$"
+    r"(\.(swift|c|cpp|h|modulemap|proto|json|ya?ml|py|m?ts|m?js|sh|md|toml|service|txt|supp)$"
     r"|^(Makefile|LICENSE|\.ci/run|\.gitignore|ops/dev/[a-z]+)$)")
-CODE = re.compile(r"\.(swift|c|cpp|h|py)$")
+CODE = re.compile(r"\.(swift|c|cpp|h|py|m?ts|mjs)$")
 # Written in pieces so that this file does not find itself.
 MARKERS = re.compile(r"\b(" + "|".join(["TO" + "DO", "FIX" + "ME", "X" + "XX", "HA" + "CK"]) + r")\b")
 CONFLICT = re.compile(r"^(<{7}|>{7}|={7})( |$)")

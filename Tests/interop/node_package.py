@@ -1,0 +1,188 @@
+#!/usr/bin/env python3
+"""The Node.js package and the C header, outside this checkout. Each part is a word of --parts:
+
+tarball    npm installs the tarball of `make node` offline; without this part the package is built in place
+python     skills and a channel between Node.js, Python and C
+header     posthouse.h has the library's functions and methods
+suite      the tests of Tests/nodejs
+jemalloc   the same with that allocator preloaded
+examples   tsc --strict accepts examples/nodejs and the manual's code; the examples run twice"""
+
+import argparse
+import json
+import logging
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+
+from kit.node import ROOT, Report, arguments
+from kit.package import SOON, raised
+from kit.secure_node import SecureNode
+
+EXAMPLES = {
+    "skill": "the tourist hears: guten\nthe tourist hears: Morgen\nthe tourist gets: call_failed\n",
+    "channel": "bob reads: Hello Bob from alice\nbob reads: Goodbye from alice\n",
+}
+
+
+class Project:
+    """A user's folder that has the package, with a relay and a home of its own."""
+
+    def __init__(self, report: Report, folder: pathlib.Path, node: SecureNode) -> None:
+        self.report, self.folder, self.node = report, folder, node
+        self.library = folder.parent / "node_modules/posthouse/lib"
+        self.url, self.key = f"http://{node.http}", node.create_tenant("acme")
+        self.variables = {
+            "PATH": os.environ["PATH"],
+            "HOME": str(folder),
+            "POSTHOUSE_URL": self.url,
+            "POSTHOUSE_API_KEY": self.key,
+            "TEST_RELAY_PID": str(node.pid),
+            "TEST_TLS_URL": node.tls_url,
+            "TEST_AUTHORITY": node.authority,
+        }
+
+    def run(self, what: str, *words: object, prints: str | None = None) -> str:
+        """Checks that the command succeeds, and returns its output."""
+        done = subprocess.run(
+            list(map(str, words)), cwd=self.folder, env=self.variables, capture_output=True, text=True, timeout=240
+        )
+        good = done.returncode == 0 and prints in (None, done.stdout)
+        said = f"exit {done.returncode}: {done.stdout[-1500:]} {done.stderr[-1500:]}"
+        self.report.check(what, good, "" if good else said)
+        return done.stdout
+
+
+def install(report: Report, a: argparse.Namespace, home: pathlib.Path, packs: bool) -> None:
+    scratch = str(pathlib.Path(a.bin).resolve().parent)
+    build = os.environ | {"POSTHOUSE_BUILT": "1", "POSTHOUSE_SCRATCH": scratch, "POSTHOUSE_UNOPTIMISED": ""}
+    if not packs:
+        (home / "node_modules").mkdir()
+        subprocess.run([ROOT / "ops/dev/node", "--folder", home / "node_modules/posthouse"], env=build, check=True)
+        return
+    subprocess.run([ROOT / "ops/dev/node"], env=build, check=True)
+    (tarball,) = (ROOT / "build/node").glob("*.tgz")
+    (home / "package.json").write_text("{}")
+    options = ["--offline", "--ignore-scripts", "--no-audit", "--no-update-notifier", f"--cache={home}/cache"]
+    subprocess.run(["npm", "install", *options, tarball], cwd=home, check=True, stdout=subprocess.DEVNULL)
+    installed = list(json.loads((home / "package-lock.json").read_text())["packages"])
+    report.check("npm installs the tarball offline, and nothing else", installed == ["", "node_modules/posthouse"])
+    report.number(f"tarball {tarball.stat().st_size / 1e6:.1f} MB")
+
+
+def test_python(p: Project) -> None:
+    os.environ["POSTHOUSE_AGENT_LIBRARY"] = str(p.node.programs / "libposthouse_agent.so")
+    sys.path.insert(0, str(ROOT / "python"))
+    import posthouse
+
+    # One handler is meant to fail.
+    logging.disable()
+    with posthouse.BlockingAgent("python", p.url, p.key, data_dir=p.folder / "python") as agent:
+        agent.skill("python-echo")(lambda call: call.input)
+        agent.skill("python-words")(lambda call: iter([call.caller.name, *call.input.split()]))
+        agent.start()
+        channel = agent.create_channel("acme/team/both")
+        invitation = channel.invite_verified()
+        words = ["node", "peer.mjs", channel.name, invitation.token, invitation.secret]
+        peer = subprocess.Popen(words, cwd=p.folder, env=p.variables, stdout=subprocess.PIPE)
+        try:
+            if not p.report.check("Python reads a message of Node.js", channel.receive(SOON) == b"ready"):
+                return
+            for value in ("grüße 🙂", os.urandom(2_500_000), {"a": [1, 2.5, None, True]}, None):
+                what = f"Python calls Node.js, which calls Python: {type(value).__name__}"
+                p.report.check(what, agent.call("forward", value) == value)
+            parts = list(agent.stream("forward-parts", "one two"))
+            p.report.check("a stream crosses both ways", parts == ["javascript", "one", "two"], parts)
+            error = raised(agent.call, "forward-parts", 5)
+            p.report.check("so does an error", isinstance(error, posthouse.CallError) and "'split'" in str(error))
+            call_from_c(p)
+            channel.send(b"goodbye")
+            said = peer.communicate(timeout=SOON)[0]
+            p.report.check("Node.js reads a message of Python, and exits", (said, peer.returncode) == (b"goodbye\n", 0))
+        finally:
+            peer.kill()
+            peer.wait()
+
+
+def call_from_c(p: Project) -> None:
+    flags = ["-Wall", "-Wextra", "-Werror", f"-I{p.library}", f"-L{p.library}", f"-Wl,-rpath,{p.library}"]
+    p.run("examples/c builds", "gcc", ROOT / "examples/c/call.c", *flags, "-lposthouse_agent", "-o", "call")
+    words = ["./call", f"http://{p.node.grpc}", p.url, "acme/forward-parts", "from C"]
+    p.run("C calls Node.js", *words, prints="javascript\nfrom\nC\n")
+
+
+def test_header(p: Project) -> None:
+    file = p.library / "posthouse.h"
+    header = file.read_text()
+    p.run("the header is C99", "gcc", "-std=c99", "-pedantic-errors", "-fsyntax-only", file)
+    p.run("and C++", "g++", "-pedantic-errors", "-fsyntax-only", file)
+    exported = subprocess.check_output(["nm", "-Dj", "--defined-only", p.library / "libposthouse_agent.so"], text=True)
+    differ = set(exported.split()) ^ set(re.findall(r"^\w+ (posthouse_\w+)\(", header, re.M))
+    p.report.check("it declares the library's functions", not differ, " ".join(differ))
+    source = "".join(path.read_text() for path in (ROOT / "Agent/AgentABI").glob("*.swift"))
+    methods = set(re.findall(r"\w+", " ".join(re.findall(r'case ("[\w\s",]+):', source))))
+    differ = methods ^ set(re.findall(r"^/// {5}(?!method)(\w+)", header, re.M))
+    p.report.check("it lists the library's methods", methods and not differ, " ".join(differ))
+    missing = set(re.findall(r'fields\.\w+\("(\w+)"\)', source)) - set(re.findall(r"\w+", header))
+    p.report.check("and their fields", not missing, " ".join(missing))
+
+
+def test_suite(p: Project) -> None:
+    said = p.run("the suite ends by itself", "node", "--test-reporter=tap", "all.mjs")
+    results = re.findall(r"^(ok|not ok) \d+ - (.*)\n((?: .*\n)*)", said, re.M)
+    for verdict, title, detail in results:
+        p.report.check(title, verdict == "ok", "" if verdict == "ok" else detail[:1500])
+    written = sum(len(re.findall(r"^test\(", path.read_text(), re.M)) for path in p.folder.glob("*.mjs"))
+    p.report.check("every test has run", len(results) == written > 0, f"{len(results)} of {written}")
+
+
+def test_jemalloc(p: Project) -> None:
+    p.variables["LD_PRELOAD"] = "libjemalloc.so.2"
+    p.run("jemalloc is installed (ops/dev/setup everything)", "grep", "-q", "jemalloc", "/proc/self/maps")
+    test_suite(p)
+
+
+def test_examples(p: Project) -> None:
+    shutil.copytree(ROOT / "examples/nodejs", p.folder, dirs_exist_ok=True)
+    p.report.check("every example is run here", {path.stem for path in p.folder.glob("*.mts")} == set(EXAMPLES))
+    for page in (ROOT / "docs/nodejs.md", ROOT / "nodejs/README.md"):
+        (p.folder / f"{page.stem}.mts").write_text("".join(re.findall(r"```ts\n(.*?)```", page.read_text(), re.S)))
+    wrong = 'import { Agent } from "posthouse";\n// @ts-expect-error\nAgent.open("a", { apikey: "k" });\n'
+    (p.folder / "wrong.cts").write_text(wrong)
+    options = ["--strict", "--target", "es2022", "--module", "node16"]
+    p.run("tsc --strict accepts the examples, and no wrong option", "tsc", *options, *p.folder.glob("*.[cm]ts"))
+    for name, lines in [*EXAMPLES.items()] * 2:
+        p.run(f"examples/nodejs/{name}.mts", "node", f"{name}.mjs", prints=lines)
+    p.run("the package's README", "node", "README.mjs", prints="HELLO\n")
+
+
+PARTS = {
+    "python": test_python,
+    "header": test_header,
+    "suite": test_suite,
+    "jemalloc": test_jemalloc,
+    "examples": test_examples,
+}
+
+
+def main() -> int:
+    a = arguments(__doc__, parts=",".join(["tarball", *PARTS]))
+    chosen = a.parts.split(",")
+    if unknown := set(chosen) - {"tarball", *PARTS}:
+        sys.exit(f"no such part: {', '.join(sorted(unknown))}; there are tarball, {', '.join(PARTS)}")
+    report = Report("Node.js")
+    with tempfile.TemporaryDirectory(prefix="posthouse-nodejs-") as home:
+        install(report, a, pathlib.Path(home), "tarball" in chosen)
+        for part in [part for part in PARTS if part in chosen]:
+            folder = shutil.copytree(ROOT / "Tests/nodejs", pathlib.Path(home, part))
+            with SecureNode(a, folder) as node:
+                PARTS[part](Project(report, folder, node))
+    return report.finish()
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,91 @@
+import assert from "node:assert/strict";
+import { abortAfter, open, own, pair, program, stalled, test, until } from "./kit.mjs";
+
+test("posted and sent messages keep their order, awaited or not", async () => {
+  const { alice, hers, his } = await pair();
+  const texts = [...Array(600).keys()].map(String);
+  const sending = Promise.all(texts.map((text, n) => (n % 100 ? hers.post(text) : hers.send(Buffer.from(text)))));
+  for (const text of texts) assert.equal((await his.receive())?.text, text);
+  await sending;
+  const sequence = await hers.send("", { durability: "synced" });
+  const last = await his.receive();
+  assert.deepEqual([last?.sequence, last?.sender, last?.member?.fingerprint], [sequence, alice.name, alice.fingerprint]);
+  his.acknowledge();
+  assert.equal((await hers.waitForReaders(sequence)).read, 1);
+});
+
+test("a wait that is given up loses no message, and a close ends the others", async () => {
+  const { bob, hers, his } = await pair();
+  await assert.rejects(his.receive({ timeoutMs: 5 }), { code: "timeout" });
+  await assert.rejects(his.receive({ signal: abortAfter(5) }), { name: "TimeoutError" });
+  await Promise.all([hers.send("one"), hers.send("two")]);
+  assert.deepEqual((await Promise.all([his.receive(), his.receive()])).map((message) => message?.text).sort(), ["one", "two"]);
+  assert.equal(await bob.openChannel(his.name), his);
+  const [message, event] = await Promise.all([his.messages().next(), his.memberEvents({ after: 99 }).next(), his.close()]);
+  assert.ok(message.done && event.done);
+  await assert.rejects(his.send("late"), { code: "closed" });
+});
+
+test("the message in hand comes again after an exception or a kill, and no other", async () => {
+  const { bob, hers, his } = await pair();
+  for (const text of "abcd") await hers.send(text);
+  await assert.rejects(async () => {
+    for await (const message of his) assert.equal(message.text, "a");
+  });
+  await bob.close();
+  const said = await program(`for await (const { text } of await (await Agent.open("${bob.name}")).openChannel("${his.name}")) {
+    console.log(text);
+    if (text === "c") process.kill(process.pid, "SIGKILL");
+  }`);
+  assert.equal(said, "SIGKILL b\nc");
+  const back = await open("bob");
+  for (const text of "cd") {
+    const channel = await back.openChannel(his.name);
+    assert.equal((await channel.receive())?.text, text);
+    channel.acknowledge();
+    void channel.close();
+  }
+});
+
+test("a posted message that fails is reported once, and a full window holds the sender back", async () => {
+  const { hers } = await pair();
+  await hers.post(Buffer.alloc(5 << 20));
+  await assert.rejects(hers.flush(), { code: "too_large" });
+  await hers.flush();
+  await stalled(async () => {
+    for (let count = 1; count < 256; count++) await hers.post("x");
+    await assert.rejects(hers.post("x", { timeoutMs: 10 }), { code: "timeout", message: /relay .* is / });
+    await assert.rejects(hers.close({ timeoutMs: 10 }), { code: "timeout", message: /posted messages/ });
+  });
+});
+
+test("members are invited, get roles, are removed and join again", async () => {
+  const [alice, bob] = [await open("alice"), await open("bob")];
+  const hers = await alice.createChannel(own("acme/tests/room"));
+  const his = await bob.joinChannel(hers.name, await hers.inviteVerified({ role: "member" }));
+  assert.deepEqual(await his.protection(), { enforcesRoles: true, requiresVerified: true, olderMembers: [] });
+  await assert.rejects(his.removeMember(alice.name), { code: "not_admin" });
+  await assert.rejects(hers.verifyMember(bob.name, alice.fingerprint), { code: "key_changed" });
+  await his.rotateKeys();
+  await hers.setRole(bob.name, "admin");
+  for await (const event of his.memberEvents()) if (event.kind === "role_changed") break;
+  assert.deepEqual((await his.roster()).map((member) => member.role), ["admin", "admin"]);
+  await hers.removeMember(bob.name);
+  await assert.rejects(his.receive(), { code: "not_member" });
+  const again = await bob.joinChannel(hers.name, await hers.inviteVerified());
+  await hers.post("welcome back");
+  await hers.closeForAll();
+  assert.equal((await again.receive())?.text, "welcome back");
+  await assert.rejects(again.receive(), { code: "channel_closed" });
+  await again.leave();
+  assert.deepEqual(await bob.channelNames(), []);
+});
+
+test("TLS and QUIC work beside the OpenSSL, nghttp2 and ngtcp2 of Node.js", async () => {
+  const url = process.env.TEST_TLS_URL;
+  const { alice, hers, his } = await pair({ url, authority: process.env.TEST_AUTHORITY });
+  await until(async () => (await alice.connectionState()).address.startsWith("quic://"));
+  await hers.send("over QUIC");
+  assert.equal((await his.receive())?.text, "over QUIC");
+  await assert.rejects(open("wary", { url }), /certificate/);
+});

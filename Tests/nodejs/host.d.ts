@@ -1,0 +1,13 @@
+// What the tests use of Node.js besides nodejs/src/host.d.ts. Its other modules are not checked.
+declare module "node:*";
+interface CpuUsage {
+  user: number;
+  system: number;
+}
+interface Process {
+  argv: string[];
+  execPath: string;
+  stdin: unknown;
+  cpuUsage(since?: CpuUsage): CpuUsage;
+  kill(pid: number, signal: string): void;
+}

@@ -1,0 +1,89 @@
+// What the tests share. Tests/interop/node_package.py starts the relay, and runs all.mjs where the package is installed.
+import { execFile } from "node:child_process";
+import { readdirSync, readFileSync } from "node:fs";
+import { test as nodeTest } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Agent, setLogger } from "posthouse";
+
+/** @type {import("posthouse").LogEvent[]} */
+export const logged = [];
+setLogger((event) => logged.push(event));
+
+/** @type {Agent[]} */
+const agents = [];
+let number = 0;
+
+/** Makes a name the running test's own.
+ * @param {string} name */
+export const own = (name) => `${name}${number}`;
+
+/** Closes the test's agents at its end.
+ * @param {string} title @param {() => Promise<void>} body */
+export function test(title, body) {
+  nodeTest(title, { timeout: 90_000 }, async () => {
+    number += 1;
+    await body().finally(() => Promise.all(agents.splice(0).map((agent) => agent.close({ graceMs: 0 }))));
+  });
+}
+
+/** @param {string} name @param {import("posthouse").AgentOptions} [options] */
+export async function open(name, options) {
+  const agent = await Agent.open(own(name), options);
+  agents.push(agent);
+  return agent;
+}
+
+/** A worker that serves the handler, and a caller.
+ * @param {import("posthouse").Handler<any>} handler @param {import("posthouse").SkillOptions} [options] */
+export async function served(handler, options) {
+  const [worker, caller, skill] = [await open("worker"), await open("caller"), own("skill")];
+  await worker.skill(skill, handler, options).start();
+  return { worker, caller, skill };
+}
+
+/** Two agents in a channel.
+ * @param {import("posthouse").AgentOptions} [options] */
+export async function pair(options) {
+  const [alice, bob] = [await open("alice", options), await open("bob", options)];
+  const hers = await alice.createChannel(own("acme/tests/room"));
+  const welcome = await hers.addMember(await bob.keyPackage(), { fingerprint: bob.fingerprint });
+  await bob.trust(alice.name, "acme", alice.fingerprint);
+  return { alice, bob, hers, his: await bob.joinWithWelcome(hers.name, welcome) };
+}
+
+/** Debian 12's TypeScript does not know AbortSignal.timeout.
+ * @type {(timeMs: number) => AbortSignal} */
+export const abortAfter = Reflect.get(AbortSignal, "timeout");
+
+/** @param {() => unknown} condition */
+export async function until(condition) {
+  for (const end = Date.now() + 60_000; !(await condition()); await sleep(5)) {
+    if (Date.now() > end) throw new Error(`never true: ${condition}`);
+  }
+}
+
+/** Runs a module that has `Agent` in a process of its own. Resolves to its exit status or signal, a space, and its output.
+ * @param {string} text @param {Record<string, string>} [variables] @returns {Promise<string>} */
+export function program(text, variables) {
+  const words = ["--input-type=module", "--eval", `import { Agent } from "posthouse"; ${text}`];
+  return new Promise((resolve) => {
+    /** @param {{signal?: string, code?: number} | null} error @param {string} out @param {string} errors */
+    const done = (error, out, errors) => resolve(`${error?.signal ?? error?.code ?? 0} ${out}${errors}`.trim());
+    execFile(process.execPath, words, { timeout: 60_000, env: { ...process.env, ...variables } }, done);
+  });
+}
+
+/** Stops the test's relay during the work.
+ * @param {() => Promise<void>} work */
+export async function stalled(work) {
+  const pid = Number(process.env.TEST_RELAY_PID);
+  /** @param {string} thread */
+  const isStopped = (thread) => readFileSync(`/proc/${pid}/task/${thread}/stat`, "utf8").includes(") T ");
+  process.kill(pid, "SIGSTOP");
+  try {
+    await until(() => readdirSync(`/proc/${pid}/task`).every(isStopped));
+    await work();
+  } finally {
+    process.kill(pid, "SIGCONT");
+  }
+}

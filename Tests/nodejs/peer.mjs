@@ -1,0 +1,15 @@
+// The Node.js side of node_package.py's talk with Python.   node peer.mjs CHANNEL TOKEN SECRET
+import { Agent, setLogger } from "posthouse";
+
+// One handler is meant to fail.
+setLogger(() => {});
+const [name, token, secret] = process.argv.slice(2);
+const agent = await Agent.open("javascript");
+agent.skill("forward", (call) => agent.call("python-echo", call.input));
+agent.skill("forward-parts", (call) => agent.stream("python-words", call.input));
+await agent.start();
+
+const channel = await agent.joinChannel(name, { token, secret });
+await channel.send("ready");
+console.log((await channel.receive())?.text);
+await agent.close();

@@ -1,0 +1,72 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { readdirSync, readFileSync, statSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { inspect } from "node:util";
+import { Worker } from "node:worker_threads";
+import { logged, open, own, pair, program, served, test, until } from "./kit.mjs";
+
+test("a program ends by itself, after its posted messages", async () => {
+  const { alice, his } = await pair();
+  await alice.close();
+  const text = `const channel = await (await Agent.open("${alice.name}")).openChannel("${his.name}");
+    await channel.receive({ timeoutMs: 1 }).catch(() => {});
+    for (let n = 0; n < 20; n++) channel.post(String(n));`;
+  assert.equal(await program(text), "0");
+  for (let n = 0; n < 20; n++) assert.equal((await his.receive({ timeoutMs: 20_000 }))?.text, String(n));
+});
+
+test("process.exit in the middle of calls gives its status", async () => {
+  const text = `const agent = await Agent.open("${own("busy")}");
+    await agent.skill("${own("skill")}", (call) => call.input === 30 && process.exit(7)).start();
+    for (let n = 0; n < 200; n++) agent.call("${own("skill")}", n);`;
+  assert.equal(await program(text), "7");
+});
+
+test("a terminated worker thread gives up its calls and its directory", async () => {
+  const text = `require("posthouse").Agent.open("${own("worker")}").then((agent) => agent.skill("${own("skill")}", () => {
+    require("node:worker_threads").parentPort.postMessage(agent.fingerprint);
+    return new Promise(() => {});
+  }).start());`;
+  const thread = new Worker(text, { eval: true });
+  const result = (await open("caller")).call(own("skill"));
+  const [fingerprint] = await once(thread, "message");
+  await thread.terminate();
+  const { worker } = await served(() => "taken over");
+  assert.equal(worker.fingerprint, fingerprint);
+  assert.equal(await result, "taken over");
+});
+
+test("waiting does not wake the event loop", async () => {
+  const { his } = await pair();
+  await served(() => 1);
+  void his.receive();
+  const wakeUps = () => Number(/^voluntary_ctxt_switches:\s*(\d+)/m.exec(readFileSync("/proc/thread-self/status", "utf8"))?.[1]);
+  await until(async () => {
+    const before = wakeUps();
+    await sleep(250);
+    return [1, 2].includes(wakeUps() - before);
+  });
+});
+
+test("closed agents leave no descriptor open", async () => {
+  const descriptors = () => readdirSync("/proc/self/fd").length;
+  const { skill } = await served(() => 1);
+  const before = descriptors();
+  for (let round = 0; round < 8; round++) {
+    const agent = await open("passing");
+    await agent.call(skill);
+    await agent.close();
+  }
+  await until(() => descriptors() < before + 4);
+});
+
+test("the directory may be in ~, the secret stays private, and the library's events are logged", async () => {
+  const agent = await open("homely", { dataDir: "~/a folder" });
+  assert.equal(statSync(`${process.env.HOME}/a folder/skill-secret`).mode & 0o777, 0o600);
+  assert.ok(!inspect(agent, { depth: 9 }).includes(agent.skillSecret));
+  await (await agent.createChannel(own("acme/tests/room"))).send("x");
+  await until(() => logged.some((event) => event.agent === agent.name));
+  await agent.close();
+  await assert.rejects(open("other", { dataDir: "~/a folder" }), /belongs to agent/);
+});

@@ -1,0 +1,141 @@
+// Where an agent finds its relay, its directory and its skill secret. The Python package has the same rules and files.
+
+import { randomBytes } from "node:crypto";
+import { link, mkdir, open, readFile, rm, writeFile } from "node:fs/promises";
+import { homedir } from "node:os";
+import { codeOf } from "./errors";
+import { checkOptions, Rules, seconds, WAIT, WaitOptions } from "./input";
+import { request } from "./waiting";
+
+export interface AgentOptions extends WaitOptions {
+  /** The token API, or several with commas; else `POSTHOUSE_URL`, else `http://127.0.0.1:8080`. */
+  url?: string;
+  /** Else `POSTHOUSE_API_KEY`. */
+  apiKey?: string;
+  /** Else `POSTHOUSE_DATA_DIR`, else under `~/.local/state/posthouse/agents`. Further processes take `replicas/N` in it. */
+  dataDir?: string;
+  /** What all replicas of a worker share; else `POSTHOUSE_SKILL_SECRET`, else the file `skill-secret` in the directory. */
+  skillSecret?: string;
+  /** A file with the CA certificates to trust. */
+  authority?: string;
+  /** These two override the addresses that the token API names. */
+  relay?: string;
+  registry?: string;
+  /** Who finds the skills in the registry. By default `private` with an `http://` URL, and nobody with `https://`. */
+  registration?: "open" | "tenant" | "private";
+  /** Whether the agent's channels require verified members; true. */
+  requiresVerified?: boolean;
+  /** Time after which the agent updates its keys in a channel; a day. `Infinity`: never. */
+  keyUpdateMs?: number;
+}
+
+const AGENT: Rules<AgentOptions> = {
+  ...WAIT,
+  url: "text",
+  apiKey: "text",
+  dataDir: "text",
+  skillSecret: "text",
+  authority: "text",
+  relay: "text",
+  registry: "text",
+  registration: ["open", "tenant", "private"],
+  requiresVerified: "flag",
+  keyUpdateMs: "time",
+};
+
+/** @internal An agent that is open in the library. */
+export interface Opened {
+  id: number;
+  port: number;
+  fingerprint: string;
+  skillSecret: string;
+  isListed: boolean;
+}
+
+/** The option, else the first variable that is set. Blank is unset. */
+function setting(given: string | undefined, ...variables: string[]): string | undefined {
+  return [given, ...variables.map((name) => process.env[name])].map((value) => value?.trim()).find(Boolean);
+}
+
+/** The same with `~` expanded. */
+function pathSetting(given: string | undefined, ...variables: string[]): string | undefined {
+  return setting(given, ...variables)?.replace(/^~(?=\/|$)/, () => homedir());
+}
+
+function defaultDirectory(name: string): string {
+  const state = pathSetting(undefined, "XDG_STATE_HOME") ?? `${homedir()}/.local/state`;
+  return `${state}/posthouse/agents/${Buffer.from(name).toString("hex")}`;
+}
+
+async function sync(path: string): Promise<void> {
+  const file = await open(path);
+  await file.sync().finally(() => file.close());
+}
+
+/** Of replicas that start at once, one makes the file: a link fails if its name exists. */
+async function storedSecret(directory: string): Promise<string> {
+  const path = `${directory}/skill-secret`;
+  try {
+    return (await readFile(path, "utf8")).trim();
+  } catch (error) {
+    if (codeOf(error) !== "ENOENT") throw error;
+  }
+  const draft = `${path}.${randomBytes(8).toString("hex")}`;
+  await mkdir(directory, { recursive: true, mode: 0o700 });
+  try {
+    await writeFile(draft, `phs_${randomBytes(32).toString("hex")}\n`, { mode: 0o600 });
+    await sync(draft);
+    await link(draft, path);
+  } catch (error) {
+    if (codeOf(error) !== "EEXIST") throw error;
+  } finally {
+    await rm(draft, { force: true });
+  }
+  await sync(directory);
+  return (await readFile(path, "utf8")).trim();
+}
+
+/** Opens the directory, or the first of its replicas that no process uses. */
+async function openReplica(home: string, fields: object): Promise<{ agent: number; fingerprint: string }> {
+  for (let number = 1; ; number++) {
+    try {
+      return (await request("agent", { ...fields, directory: number === 1 ? home : `${home}/replicas/${number}` })).fields;
+    } catch (error) {
+      if (codeOf(error) !== "conflict" || String(error).includes("belongs to agent")) throw error;
+    }
+  }
+}
+
+/** @internal */
+export async function openAgent(name: string, options: AgentOptions): Promise<Opened> {
+  const { requiresVerified = true, keyUpdateMs = 86_400_000 } = checkOptions(options, AGENT);
+  if (keyUpdateMs <= 0) throw new TypeError("keyUpdateMs must be positive, or Infinity for never");
+  const url = setting(options.url, "POSTHOUSE_URL", "SKYTALE_API_URL") ?? "http://127.0.0.1:8080";
+  const credential = { api_key: setting(options.apiKey, "POSTHOUSE_API_KEY", "SKYTALE_API_KEY") };
+  const access = { ...credential, authority: pathSetting(options.authority) };
+  const relay = setting(options.relay);
+  const found = relay ? { relay } : (await request("locate", { url, ...access }, options)).fields;
+  const directory = pathSetting(options.dataDir, "POSTHOUSE_DATA_DIR") ?? defaultDirectory(name);
+  const skillSecret = setting(options.skillSecret, "POSTHOUSE_SKILL_SECRET") ?? (await storedSecret(directory));
+  // A tenant's entry sends a token to the registry, whose port has no TLS.
+  const isPrivate = Object.values(credential).some(Boolean) && !/https:/i.test(url);
+  const registration = options.registration ?? (isPrivate ? "private" : undefined);
+  const { agent, fingerprint } = await openReplica(directory, {
+    ...access,
+    identity: name,
+    api: url,
+    relay: found.relay,
+    registry: setting(options.registry) ?? setting(found.registry, "SKYTALE_REGISTRY"),
+    registration,
+    skill_secret: skillSecret,
+    requires_verified: requiresVerified,
+    key_update_seconds: keyUpdateMs === Infinity ? 0 : seconds(keyUpdateMs),
+  });
+  try {
+    const { port } = (await request("open_port", { agent })).fields;
+    return { id: agent, port, fingerprint, skillSecret, isListed: registration !== undefined };
+  } catch (error) {
+    await request("close_agent", { agent });
+    throw error;
+  }
+}

@@ -1,0 +1,10 @@
+export { Agent } from "./agent";
+export type { CallOptions, ConnectionState, DiscoverOptions, FoundAgent } from "./agent";
+export type { AddOptions, Channel, InviteOptions, MemberOptions, SendOptions } from "./channel";
+export { PosthouseError, Retry } from "./errors";
+export type { AgentOptions } from "./home";
+export type { WaitOptions } from "./input";
+export { setLogger } from "./log";
+export type { LogEvent } from "./log";
+export type { Invitation, Member, MemberEvent, Message, Protection, Readers, Role } from "./members";
+export type { Call, Caller, Handler, SkillOptions } from "./skill";

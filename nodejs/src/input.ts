@@ -1,0 +1,83 @@
+// Checks what programs pass. The library takes a field of a wrong type as absent, which could switch a check off.
+
+/** Limits a wait. */
+export interface WaitOptions {
+  signal?: AbortSignal;
+  /** Rejects with the code `timeout` after this time; `Infinity`: never. */
+  timeoutMs?: number;
+}
+
+/** A NUL separates the fields of a frame, and a lone surrogate has no UTF-8. */
+function isText(value: unknown): value is string {
+  return typeof value === "string" && !/[\0\p{Surrogate}]/u.test(value);
+}
+
+function isWord(value: unknown): boolean {
+  return isText(value) && value.trim() !== "";
+}
+
+function isRecord(value: unknown): value is Record<string, unknown> {
+  return Object.prototype.toString.call(value) === "[object Object]";
+}
+
+type Kind = "text" | "word" | "words" | "tags" | "flag" | "count" | "time" | "signal" | "function";
+/** A kind of value, or the values that are allowed. */
+type Rule = Kind | readonly string[];
+export type Rules<T> = { readonly [name in keyof T]-?: Rule };
+
+const KINDS: Record<Kind, [string, (value: unknown) => boolean]> = {
+  text: ["a string of Unicode without NUL", isText],
+  word: ["a string of Unicode without NUL, and not blank", isWord],
+  words: ["an array of strings", (value) => Array.isArray(value) && value.every(isWord)],
+  tags: ["an object of strings", (value) => isRecord(value) && Object.entries(value).flat().every(isText)],
+  flag: ["true or false", (value) => typeof value === "boolean"],
+  count: ["a whole number, 0 or more", (value) => Number.isSafeInteger(value) && (value as number) >= 0],
+  time: ["a number of milliseconds", (value) => typeof value === "number" && !Number.isNaN(value)],
+  signal: ["an AbortSignal", (value) => typeof (value as AbortSignal | null)?.throwIfAborted === "function"],
+  function: ["a function", (value) => typeof value === "function"],
+};
+
+export const WAIT: Rules<WaitOptions> = { signal: "signal", timeoutMs: "time" };
+/** Stands for options that were left out. */
+export const NONE = Object.freeze({});
+
+/** Returns the value. The error does not show it, as it may be a secret. */
+export function check<T>(value: T, rule: Rule, name: string): T {
+  if (typeof rule === "string" ? KINDS[rule][1](value) : rule.includes(value as string)) return value;
+  throw new TypeError(`${name} must be ${typeof rule === "string" ? KINDS[rule][0] : `one of ${rule.join(", ")}`}`);
+}
+
+/** Refuses unknown options and wrong types, and throws the reason of a signal that is aborted already. */
+export function checkOptions<T extends object>(options: T, rules: Rules<T>): T {
+  if (options === NONE) return options;
+  if (!isRecord(options)) throw new TypeError("options must be an object");
+  for (const [name, value] of Object.entries(options)) {
+    if (!Object.hasOwn(rules, name)) throw new TypeError(`unknown option ${name}; there are ${Object.keys(rules).join(", ")}`);
+    if (value !== undefined) check(value, rules[name as keyof T], name);
+  }
+  (options as WaitOptions).signal?.throwIfAborted();
+  return options;
+}
+
+/** Whole milliseconds from 0 to about three years, which fits every clock of the library. */
+export function milliseconds(time: number): number {
+  return Math.ceil(Math.max(0, Math.min(time, 1e11)));
+}
+
+export function seconds(timeMs: number): number {
+  return milliseconds(timeMs) / 1000;
+}
+
+/** Returns a view of binary data, and undefined for any other value. */
+export function asBytes(value: unknown): Uint8Array | undefined {
+  if (value instanceof Uint8Array) return value;
+  if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
+  return value instanceof ArrayBuffer ? new Uint8Array(value) : undefined;
+}
+
+/** Text becomes UTF-8. */
+export function toBytes(value: Uint8Array | string, name: string): Uint8Array {
+  const bytes = typeof value === "string" ? Buffer.from(value) : asBytes(value);
+  if (!bytes) throw new TypeError(`${name} must be a Uint8Array or a string`);
+  return bytes;
+}

@@ -1,0 +1,96 @@
+// Loads the addon, and turns the library's tickets into promises.
+
+import { constants } from "node:os";
+import { PosthouseError } from "./errors";
+
+/** The functions of addon/addon.c. None waits for the network. */
+interface Addon {
+  /** The listener gets a ticket that has its answer, or the negated number of a port that has events. */
+  listen(listener: (id: number) => void): void;
+  keepAlive(isOn: 0 | 1): void;
+  /** `method` and `json` end with a NUL. */
+  call(method: Uint8Array, json: Uint8Array, data: Uint8Array): number;
+  answer(ticket: number): (Buffer & { fault?: 1 }) | undefined;
+  notify(ticket: number): void;
+  cancel(ticket: number): void;
+  post(channel: number, data: Uint8Array, synced: 0 | 1): number;
+  /** Takes the answer of a message that was sent; 0 if it waits or has failed. */
+  place(ticket: number): number;
+  take(channel: number, most: number): number;
+  read(channel: number, count: number): void;
+  /** Reports the port's events, and closes the agent if this thread ends before `detach`. */
+  attach(agent: number, port: number): void;
+  detach(port: number): void;
+  sendFrames(port: number, frames: Uint8Array): number;
+  takeFrames(port: number): Buffer | undefined;
+}
+
+export interface Answer {
+  /** posthouse.h lists them. */
+  fields: any;
+  data: Buffer;
+}
+
+function load(): Addon {
+  const module = { exports: {} };
+  try {
+    // Node.js exports its own OpenSSL, nghttp2 and ngtcp2. Without RTLD_DEEPBIND the library would call those other versions.
+    process.dlopen(module, `${__dirname}/../lib/posthouse.node`, constants.dlopen.RTLD_NOW | constants.dlopen.RTLD_DEEPBIND);
+  } catch (cause) {
+    throw new Error(`posthouse cannot load its library, which needs Linux with glibc 2.35 or newer: ${cause}`, { cause });
+  }
+  return module.exports as Addon;
+}
+
+export const addon = load();
+export const EMPTY = Buffer.alloc(0);
+/** By the ids of `Addon.listen`. */
+export const listeners = new Map<number, () => void>();
+
+addon.listen((id) => {
+  const listener = listeners.get(id);
+  if (id > 0) listeners.delete(id);
+  listener?.();
+});
+
+let holds = 0;
+
+/** Keeps the process alive until `release`. An idle agent holds nothing. */
+export function hold(): void {
+  if (holds++ === 0) addon.keepAlive(1);
+}
+
+export function release(): void {
+  if (--holds === 0) addon.keepAlive(0);
+}
+
+/** Calls the listener from the event loop once the ticket has its answer. */
+export function watch(ticket: number, listener: () => void): void {
+  listeners.set(ticket, listener);
+  addon.notify(ticket);
+}
+
+export function cancel(ticket: number): void {
+  listeners.delete(ticket);
+  addon.cancel(ticket);
+}
+
+export function begin(method: string, fields: object, data: Uint8Array = EMPTY): number {
+  return addon.call(Buffer.from(`${method}\0`), Buffer.from(`${JSON.stringify(fields)}\0`), data);
+}
+
+/** Returns undefined while the ticket has no answer. */
+export function takeAnswer(ticket: number): Answer | PosthouseError | undefined {
+  const raw = addon.answer(ticket);
+  if (!raw) return undefined;
+  const end = 4 + raw.readUInt32LE(0);
+  const fields = end > "....{}".length ? JSON.parse(raw.toString("utf8", 4, end)) : {};
+  return raw.fault ? new PosthouseError(fields.message, fields.code, fields.remedy) : { fields, data: raw.subarray(end) };
+}
+
+export async function answerOf(ticket: number): Promise<Answer> {
+  await new Promise<void>((resolve) => watch(ticket, resolve));
+  const answer = takeAnswer(ticket)!;
+  if (answer instanceof PosthouseError) throw answer;
+  return answer;
+}

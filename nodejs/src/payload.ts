@@ -1,0 +1,97 @@
+// Requests and results: bytes stay bytes, text stays text, and any other value travels as JSON.
+
+import { PosthouseError } from "./errors";
+import { asBytes } from "./input";
+import { EMPTY } from "./native";
+import { Event, Form, Line, WINDOW_BYTES } from "./port";
+import { isTurnOver, nextTurn } from "./waiting";
+
+/** What a part in memory counts besides its data. */
+const PART_COST = 64;
+
+function encode(value: unknown): [Form, Uint8Array] {
+  if (typeof value === "string") return [Form.Text, Buffer.from(value)];
+  const bytes = asBytes(value);
+  if (bytes) return [Form.Bytes, bytes];
+  // JSON.stringify would turn each of these into {}.
+  const isOpaque = value instanceof Promise || value instanceof Map || value instanceof Set || value instanceof Blob;
+  const json = isOpaque ? undefined : JSON.stringify(value ?? null);
+  if (!json) throw new TypeError(`a payload is bytes, text or a value of JSON, not ${Object.prototype.toString.call(value)}`);
+  return [Form.Json, Buffer.from(json)];
+}
+
+function decode(kind: Form, data: Buffer): unknown {
+  if (kind === Form.Text) return data.toString();
+  return kind === Form.Json ? JSON.parse(data.toString()) : data;
+}
+
+/** An array is one value; a generator or a readable stream has parts. */
+function isStream(value: unknown): value is AsyncIterable<unknown> | Iterable<unknown> {
+  if (typeof value !== "object" || value === null) return false;
+  return Symbol.asyncIterator in value || (Symbol.iterator in value && "next" in value);
+}
+
+/** Sends a whole request or result. */
+export async function sendPayload(line: Line, value: unknown): Promise<void> {
+  if (!isStream(value)) return line.send(...encode(value), true);
+  for await (const part of value) {
+    const [kind, data] = encode(part);
+    await line.send(kind | Form.Streamed, data, false);
+    if (line.isOver) return;
+    if (isTurnOver()) await nextTurn();
+  }
+  await line.send(Form.Streamed, EMPTY, true);
+}
+
+/** Joins pieces to parts. Throws `too_large` beyond `mostBytes` in memory. */
+export class PayloadReader {
+  private hasAll = false;
+  private isStreamed = false;
+  /** The parts that `whole` has gathered, and their cost. */
+  private gathered: unknown[] = [];
+  private heldBytes = 0;
+
+  constructor(
+    private readonly line: Line,
+    private readonly mostBytes = Infinity,
+  ) {}
+
+  /** More than 4 MiB of bytes come as several parts. */
+  async *parts(): AsyncGenerator<unknown, void, undefined> {
+    for (let part; (part = await this.next(false)) !== undefined; ) yield part;
+  }
+
+  /** The one payload, or the array of a stream's parts. `joins`: parts of bytes, or of text, become one. */
+  async whole(joins: boolean): Promise<unknown> {
+    for (let part; (part = await this.next(true)) !== undefined; ) this.gathered.push(part);
+    const parts = this.gathered;
+    if (parts.length > 0 && !this.isStreamed) return parts[0];
+    if (joins && parts.every((part) => part instanceof Uint8Array)) return Buffer.concat(parts as Uint8Array[]);
+    return joins && parts.every((part) => typeof part === "string") ? parts.join("") : parts;
+  }
+
+  /** Returns undefined, which no payload decodes to, at the end. */
+  private async next(gathers: boolean): Promise<unknown> {
+    let pieces: Buffer[] = [];
+    let size = 0;
+    while (!this.hasAll) {
+      const { code, form, isLast, data } = await this.line.next();
+      if (code === Event.Restart) [pieces, size, this.gathered, this.heldBytes] = [[], 0, [], 0];
+      if (code !== Event.Piece) continue;
+      this.hasAll = isLast;
+      this.isStreamed = (form & Form.Streamed) !== 0;
+      const kind = form & Form.Kind;
+      if (kind === 0) continue;
+      pieces.push(data);
+      size += data.length;
+      if (this.heldBytes + size > this.mostBytes) {
+        throw new PosthouseError(`the request has more than ${this.mostBytes} bytes`, "too_large");
+      }
+      if (!(form & Form.Continued) || (!gathers && kind === Form.Bytes && size >= WINDOW_BYTES)) {
+        if (gathers) this.heldBytes += size + PART_COST;
+        return decode(kind, Buffer.concat(pieces));
+      }
+    }
+    return undefined;
+  }
+}

@@ -1,0 +1,188 @@
+// An agent's calls and workers: frames to and from the library, as posthouse.h lays them out.
+
+import { closedError, PosthouseError } from "./errors";
+import { addon, begin, cancel, EMPTY, hold, listeners, release } from "./native";
+import { Condition, isTurnOver, nextTurn } from "./waiting";
+
+export const enum Command { Call = 1, Probe, Serve, Add, Take, End, Retry }
+export const enum Event { Piece = 1, Stored, Restart, Accepted, Failed, Queue, Serving, Lease, Stopped }
+export const enum Form { Bytes = 1, Text, Json, Failure, Kind = 0x0f, Streamed = 0x40, Continued = 0x80 }
+
+const HEAD_BYTES = 19;
+const PIECE_BYTES = 1 << 20;
+/** Bytes that a sender may be ahead of the relay, and what a piece counts besides its data. */
+export const WINDOW_BYTES = 4 << 20;
+const PIECE_COST = 256;
+
+export interface Frame {
+  code: Event;
+  form: number;
+  isLast: boolean;
+  fields: string[];
+  data: Buffer;
+}
+
+/** One call, lease or worker. It keeps the process alive until it is over. */
+export class Line {
+  /** The library has forgotten the handle, or was told to. */
+  isOver = false;
+  onLease?: (lease: Line, fields: string[]) => void;
+  onFailure?: (error: unknown) => void;
+  private failure?: { error: unknown };
+  private frames: Frame[] = [];
+  private readonly changed = new Condition();
+  /** The costs of the pieces that the relay has not stored, and their sum. */
+  private readonly costs: number[] = [];
+  private unstored = 0;
+
+  constructor(
+    private readonly port: Port,
+    private readonly handle: number,
+  ) {
+    port.lines.set(handle, this);
+    hold();
+  }
+
+  receive(frame: Frame): void {
+    const { code, fields } = frame;
+    if (code === Event.Failed) return this.fail(new PosthouseError(frame.data.toString(), fields[1], fields[2]));
+    if (code === Event.Stored) {
+      for (const cost of this.costs.splice(0, Number(fields[0]))) this.unstored -= cost;
+    } else {
+      this.frames.push(frame);
+      const endsResult = frame.isLast && this.handle > 0;
+      if (endsResult || code === Event.Accepted || code === Event.Queue || code === Event.Stopped) this.forget();
+    }
+    this.changed.notify();
+  }
+
+  /** `next` throws the error behind the frames that have come. */
+  fail(error: unknown): void {
+    this.failure ??= { error };
+    this.forget();
+    this.onFailure?.(error);
+  }
+
+  /** Gives the call up; `next` throws the error at once. */
+  abort(error: unknown): void {
+    this.frames = [];
+    this.end();
+    this.fail(error);
+  }
+
+  async next(): Promise<Frame> {
+    if (isTurnOver()) await nextTurn();
+    while (this.frames.length === 0) {
+      if (this.isOver) throw this.failure ? this.failure.error : closedError();
+      await this.changed.wait();
+    }
+    const frame = this.frames.shift()!;
+    if (frame.code === Event.Piece && !frame.isLast) this.command(Command.Take);
+    return frame;
+  }
+
+  command(code: Command, timeMs = 0): void {
+    if (!this.isOver) this.port.send(this.handle, code, String(timeMs));
+  }
+
+  /** Gives up the call, or gives back the lease. */
+  end(code = Command.End, timeMs = 0): void {
+    this.command(code, timeMs);
+    this.forget();
+  }
+
+  /** Sends a payload in pieces, and waits while the relay is a window behind. Does nothing once the line is over. */
+  async send(form: number, data: Uint8Array, isLast: boolean): Promise<void> {
+    for (let start = 0, isEnd = false; !isEnd; start += PIECE_BYTES) {
+      while (this.unstored > WINDOW_BYTES && !this.isOver) await this.changed.wait();
+      if (this.isOver) return;
+      const piece = data.subarray(start, start + PIECE_BYTES);
+      isEnd = start + PIECE_BYTES >= data.length;
+      this.costs.push(piece.length + PIECE_COST);
+      this.unstored += piece.length + PIECE_COST;
+      this.port.send(this.handle, Command.Add, "", isEnd ? form : form | Form.Continued, piece, isLast && isEnd);
+    }
+    if (isLast && this.handle < 0) this.forget();
+  }
+
+  private forget(): void {
+    if (this.isOver) return;
+    this.isOver = true;
+    this.port.lines.delete(this.handle);
+    this.changed.notify();
+    release();
+  }
+}
+
+/** The commands of one tick leave together. */
+export class Port {
+  readonly lines = new Map<number, Line>();
+  private lastHandle = 0;
+  private output: Buffer[] = [];
+  private isClosed = false;
+
+  constructor(
+    agent: number,
+    private readonly port: number,
+  ) {
+    listeners.set(-port, () => this.read());
+    addon.attach(agent, port);
+  }
+
+  /** No field may have a NUL. */
+  begin(code: Command, fields: readonly (string | number)[]): Line {
+    if (this.isClosed) throw closedError();
+    this.send(++this.lastHandle, code, fields.join("\0"));
+    return new Line(this, this.lastHandle);
+  }
+
+  /** Copies the data: a producer may use its buffer again. */
+  send(handle: number, code: Command, fields: string, form = 0, data: Uint8Array = EMPTY, isLast = false): void {
+    const textBytes = Buffer.byteLength(fields);
+    const frame = Buffer.allocUnsafe(HEAD_BYTES + textBytes + data.length);
+    frame.writeUInt32LE(handle >>> 0, 0);
+    frame.writeInt32LE(Math.floor(handle / 2 ** 32), 4);
+    frame.writeUInt32LE(textBytes, 8);
+    frame.writeUInt32LE(data.length, 12);
+    frame.set([code, form, Number(isLast)], 16);
+    frame.write(fields, HEAD_BYTES);
+    frame.set(data, HEAD_BYTES + textBytes);
+    if (this.output.push(frame) === 1) process.nextTick(() => this.flush());
+  }
+
+  flush(): void {
+    const frames = this.output;
+    this.output = [];
+    if (frames.length === 0 || this.isClosed) return;
+    if (addon.sendFrames(this.port, Buffer.concat(frames)) !== 0) throw new Error("posthouse: the library has refused a frame");
+  }
+
+  /** Follows the close of the agent. */
+  close(): void {
+    this.read();
+    this.isClosed = true;
+    listeners.delete(-this.port);
+    addon.detach(this.port);
+    cancel(begin("close_port", { port: this.port }));
+    for (const line of this.lines.values()) line.fail(closedError());
+  }
+
+  private read(): void {
+    const input = addon.takeFrames(this.port) ?? EMPTY;
+    for (let at = 0, end = 0; at < input.length; at = end) {
+      const line = this.lines.get(input.readUInt32LE(at) + input.readInt32LE(at + 4) * 2 ** 32);
+      const text = at + HEAD_BYTES;
+      const data = text + input.readUInt32LE(at + 8);
+      end = data + input.readUInt32LE(at + 12);
+      const code = input[at + 16];
+      const fields = data > text ? input.toString("utf8", text, data).split("\0") : [];
+      if (code === Event.Lease) {
+        const lease = new Line(this, Number(fields[0]));
+        if (line?.onLease) line.onLease(lease, fields.slice(1));
+        else lease.end();
+      } else {
+        line?.receive({ code, form: input[at + 17], isLast: input[at + 18] !== 0, fields, data: input.subarray(data, end) });
+      }
+    }
+  }
+}
