@@ -56,6 +56,9 @@ TESTS = [
     ("networks", ["networks.py"], (240, 240), "names with many addresses, proxies, CA stores, a changed IP address (root)"),
     ("agent-loss", ["agent_loss.py"], (600, 600), "agents' delays at 40 ms and 2 % loss, over QUIC and over HTTP/2"),
     ("outside", ["install_outside.py"], (300, 5400), "wheel, git URLs, a Swift package, every example: elsewhere"),
+    ("nodejs", ["node_package.py", "--parts", "python,header"], (180, 180), "Node.js, Python and C call each other"),
+    ("nodejs-tarball", ["node_package.py"], (600, 600), "the Node.js package from its tarball: its suite, examples, jemalloc"),
+    ("debian13", ["debian13.py"], (5400, 5400), "a build in a bare Debian 13: the demo, QUIC, the packages (root)"),
     ("packages", ["packages.py"], (180, 1800), "make install, the Debian package; in a bare Debian: service and image"),
     ("completions", ["completions.py"], (120, 120), "Tab in bash, zsh and fish: commands, nodes, tenants, channels"),
     ("mls-peers", ["mls_peers.py"], (60, 60), "our MLS in groups with mls-rs, OpenMLS and mlspp"),
@@ -156,7 +159,7 @@ TESTS = [
 
 # The tests of `make test`: one for each published client and the main promises about lost data, then what shows the most in
 # the least time. They need only `ops/dev/setup test`.
-CORE = {"skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peers",
+CORE = {"skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peers", "nodejs",
         "python-delivery", "python-adapters", "python-input", "trust", "lying-relay", "skill-calls", "skill-storm",
         "killloop", "powercut", "fsyncgate", "bitflips", "fulldisk",
         "drain", "majority", "restored", "mls-steps", "task-storm",
@@ -164,7 +167,7 @@ CORE = {"skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peer
 
 # Only with --counts proof, or when --only names them.
 PROOF = {"slim-versions", "cluster-cut", "p2p-peers", "p2p-relay", "upgrade", "etcd-members", "etcd-moves",
-         "etcd-leader", "agent-loss", "grpc-http3", "cluster-power", "join-million", "p2p-hostile", "slim-slow",
+         "etcd-leader", "agent-loss", "grpc-http3", "debian13", "cluster-power", "join-million", "p2p-hostile", "slim-slow",
          "slim-windows", "cluster-moves", "move-stall", "stop-stall"}
 
 # They measure rates or delays, or bind the ports of the documents, or are about the milliseconds in which an app has no

@@ -11,14 +11,42 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 HEAVY = {"chromium", "zsh", "fish", "haproxy", "nginx-light"}
 
 
-def dry_run(tier):
+def dry_run(tier, system="debian-12"):
     with tempfile.TemporaryDirectory() as folder:
         # Both fail: no package is installed, and no size is known.
         for name in ("dpkg-query", "apt-get"):
             os.symlink("/bin/false", f"{folder}/{name}")
-        environment = os.environ | {"PATH": f"{folder}:{os.environ['PATH']}"}
+        environment = os.environ | {"PATH": f"{folder}:{os.environ['PATH']}", "POSTHOUSE_SYSTEM": system}
         command = [ROOT / "ops/dev/setup", "--dry-run", tier]
         return subprocess.run(command, env=environment, capture_output=True, text=True)
+
+
+def set_up_elsewhere(missing_header):
+    """Runs setup on an unknown system whose compiler lacks this header."""
+    scripts = {"c++": f"! grep -qF '<{missing_header}>'", "swift": "echo Swift version 6.2", "apt-get": "exit 1"}
+    with tempfile.TemporaryDirectory() as folder:
+        for name, text in scripts.items():
+            pathlib.Path(folder, name).write_text(f"#!/bin/sh\n{text}\n")
+            os.chmod(f"{folder}/{name}", 0o755)
+        environment = {"PATH": f"{folder}:{os.environ['PATH']}", "POSTHOUSE_SYSTEM": "fedora-42"}
+        return subprocess.run([ROOT / "ops/dev/setup", "build"], env=environment, capture_output=True, text=True)
+
+
+class Systems(unittest.TestCase):
+    def test_each_debian_gets_its_own_package_names(self):
+        for system, curl in [("debian-12", "libcurl4"), ("debian-13", "libcurl4t64")]:
+            with self.subTest(system):
+                self.assertEqual(re.findall(r"libcurl\S*", dry_run("build", system).stdout), [curl])
+
+    def test_another_system_with_all_libraries_goes_on(self):
+        done = set_up_elsewhere("none.h")
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertRegex(done.stdout, r"found +RocksDB")
+
+    def test_another_system_hears_which_library_it_lacks(self):
+        done = set_up_elsewhere("sodium.h")
+        self.assertEqual(done.returncode, 1)
+        self.assertEqual(re.findall(r"\((.*)\)", done.stderr), ["sodium.h"])
 
 
 class Tiers(unittest.TestCase):
