@@ -24,6 +24,7 @@ a = parser.parse_args()
 # The published Linux wheels of 0.3.0 panic when the native client is given an API key, so the key goes to
 # the HTTP part only and the stream carries none: the node must run with --auth open. With a package
 # without that defect: SkytaleChannelManager(identity=..., endpoint=..., api_key=..., api_url=...).
+os.environ.pop("SKYTALE_API_KEY", None)
 manager = SkytaleChannelManager(identity=b"alice", endpoint=f"http://{a.grpc}",
                                 data_dir=f"/tmp/skytale-alice-{time.time_ns()}")
 manager._api = SkytaleAPI(f"http://{a.http}", a.api_key)

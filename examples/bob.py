@@ -22,6 +22,7 @@ parser.add_argument("--count", type=int, default=1, help="messages to answer bef
 a = parser.parse_args()
 
 # See alice.py for why the key is attached this way.
+os.environ.pop("SKYTALE_API_KEY", None)
 manager = SkytaleChannelManager(identity=b"bob", endpoint=f"http://{a.grpc}",
                                 data_dir=f"/tmp/skytale-bob-{time.time_ns()}")
 manager._api = SkytaleAPI(f"http://{a.http}", a.api_key)
