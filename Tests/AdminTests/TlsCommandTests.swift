@@ -207,7 +207,7 @@ private func object(_ text: String) throws -> [String: Any] {
         "verify -x509_strict -purpose \(purpose) -CAfile \(out)/ca.pem \(out)/node.pem")
       #expect(verified.contains("node.pem: OK"))
     }
-    let node = try openssl("x509 -in \(out)/node.pem -noout -text")
+    let node = try openssl("x509 -in \(out)/node.pem -noout -text -nameopt oneline")
     for words in [
       "Version: 3", "Issuer: O = Posthouse cluster CA, CN = prod", "Subject: CN = n1",
       "URI:posthouse://prod/node/00000000000000ab, DNS:a.example.org, IP Address:10.0.0.1",

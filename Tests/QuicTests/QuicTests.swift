@@ -86,7 +86,8 @@ private final class Question: QuicDriver {
   }
 }
 
-/// Tells when it is connected, and why it no longer is.
+/// Tells when it is connected, and why it no longer is. It waits for an echo: until the server has confirmed the handshake, a
+/// client's datagrams begin with a long header, and those get no stateless reset.
 private final class Witness: QuicDriver, @unchecked Sendable {
   private let tell: (String) -> Void
   init(_ tell: @escaping (String) -> Void) { self.tell = tell }
@@ -95,7 +96,10 @@ private final class Witness: QuicDriver, @unchecked Sendable {
 
   override func receive(_ events: [QuicEvent]) {
     for event in events {
-      if case .ready = event { tell("ready") }
+      if case .ready = event, let id = try? connection?.openStream() {
+        _ = [0].withUnsafeBytes { connection?.write($0, to: id) }
+      }
+      if case .bytes = event { tell("ready") }
       if case .closed(let reason) = event { tell(reason) }
     }
   }
