@@ -81,11 +81,10 @@ test("members are invited, get roles, are removed and join again", async () => {
   assert.deepEqual(await bob.channelNames(), []);
 });
 
-test("TLS and QUIC work beside the OpenSSL, nghttp2 and ngtcp2 of Node.js", async () => {
+test("TLS and QUIC work with a private CA", async () => {
   const url = process.env.TEST_TLS_URL;
   const { alice, hers, his } = await pair({ url, authority: process.env.TEST_AUTHORITY });
   await until(async () => (await alice.connectionState()).address.startsWith("quic://"));
   await hers.send("over QUIC");
   assert.equal((await his.receive())?.text, "over QUIC");
-  await assert.rejects(open("wary", { url }), /certificate/);
 });

@@ -49,6 +49,26 @@ test("waiting does not wake the event loop", async () => {
   });
 });
 
+test("a loop over a backlog lets the event loop run", async () => {
+  const { hers, his } = await pair();
+  for (let n = 0; n < 700; n++) await hers.post("x");
+  await hers.flush();
+  // A commit needs all of the log, so the backlog is in the reader's directory afterwards.
+  await his.rotateKeys();
+  let hasRun = false;
+  setImmediate(() => (hasRun = true));
+  for (let n = 0; n < 700; n++) await his.receive();
+  assert.ok(hasRun);
+});
+
+test("the library calls its own OpenSSL and nghttp2, not those of Node.js", async () => {
+  assert.equal(await program("", { LD_DEBUG: "bindings", LD_DEBUG_OUTPUT: "bindings" }), "0");
+  const log = readFileSync(readdirSync(".").find((/** @type {string} */ name) => name.startsWith("bindings.")), "utf8");
+  const bindings = [...log.matchAll(/libposthouse_agent\.so .* to (\S+) .*symbol `(?:SSL|EVP|nghttp|ngtcp2|sqlite3)/g)];
+  assert.ok(bindings.length > 100);
+  for (const [, library] of bindings) assert.match(library, /-posthouse-/);
+});
+
 test("closed agents leave no descriptor open", async () => {
   const descriptors = () => readdirSync("/proc/self/fd").length;
   const { skill } = await served(() => 1);

@@ -5,7 +5,7 @@ import { log } from "./log";
 import { Invitation, Member, MemberEvent, Message, Protection, Readers, readMember, Role } from "./members";
 import { addon, Answer } from "./native";
 import { Outbox } from "./outbox";
-import { isTurnOver, Limits, nextTurn, request } from "./waiting";
+import { Limits, nextTurn, request } from "./waiting";
 
 export interface SendOptions extends WaitOptions {
   /** `synced`: the relay answers once the message is on its disk. The default is `written`. */
@@ -38,6 +38,8 @@ const INVITE: Rules<InviteOptions> = { ...WAIT, maxUses: "count", ttlMs: "time" 
 const MEMBER: Rules<MemberOptions> = { ...WAIT, tenant: "word", role: ROLES };
 const ADD: Rules<AddOptions> = { ...MEMBER, fingerprint: "word" };
 const FLUSH_MS = 10_000;
+/** A loop of posts that never finds the window full lets the event loop run after so many. */
+const POSTS_PER_TURN = 256;
 
 function inviteFields({ maxUses = 1, ttlMs = 3_600_000 }: InviteOptions): object {
   return { max_uses: maxUses, ttl: Math.ceil(seconds(ttlMs)) };
@@ -52,6 +54,7 @@ export class Channel implements AsyncIterable<Message> {
   private readonly inbox: Inbox;
   private readonly outbox: Outbox;
   private readonly onClose: () => void;
+  private posts = 0;
   private closing?: Promise<void>;
 
   /** @internal */
@@ -78,7 +81,7 @@ export class Channel implements AsyncIterable<Message> {
   async post(data: Uint8Array | string, options: SendOptions = NONE): Promise<void> {
     this.outbox.throwFailure();
     if (!this.outbox.add(this.enqueue(data, options))) await this.outbox.waitForRoom(new Limits(options, "post", this.agent));
-    if (isTurnOver()) await nextTurn();
+    if (++this.posts % POSTS_PER_TURN === 0) await nextTurn();
   }
 
   /** Waits until the relay has all that was posted. */

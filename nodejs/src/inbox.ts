@@ -1,15 +1,18 @@
 import { PosthouseError } from "./errors";
-import { WaitOptions } from "./input";
+import { NONE, WaitOptions } from "./input";
 import { Member, Message, readMember } from "./members";
-import { addon, cancel, takeAnswer, watch } from "./native";
-import { Condition, isTurnOver, Limits, nextTurn } from "./waiting";
+import { addon, cancel, hold, release, takeAnswer, watch } from "./native";
+import { Condition, Limits, nextTurn } from "./waiting";
 
 /** Messages that one request takes from the library. */
 const BATCH = 256;
 
-/** A channel's incoming messages. Those in `batch` are unacknowledged, so they come again after a close or a crash. */
+/** A channel's incoming messages. Those in `batch` from `next` on are unacknowledged: they come again after a close. */
 export class Inbox {
   private batch: Message[] = [];
+  private next = 0;
+  /** Messages since the inbox last let the event loop run: a backlog never has to wait. */
+  private sinceTurn = 0;
   /** The request under way, or 0. It outlives a wait that is given up, as it may have taken messages. */
   private ticket = 0;
   /** Messages that the program has got and not acknowledged. */
@@ -24,16 +27,9 @@ export class Inbox {
     private readonly channel: number,
   ) {}
 
-  async receive(options: WaitOptions): Promise<Message | undefined> {
+  receive(options: WaitOptions): Promise<Message | undefined> {
     this.acknowledge();
-    let limits: Limits | undefined;
-    if (isTurnOver()) await nextTurn();
-    while (this.batch.length === 0) {
-      if (this.isClosed) return undefined;
-      if (!this.fetch()) await this.changed.waitWithin((limits ??= new Limits(options, "a message", this.agent)));
-    }
-    this.handed += 1;
-    return this.batch.shift();
+    return this.next < this.batch.length ? Promise.resolve(this.handOut()) : this.refill(options);
   }
 
   acknowledge(): void {
@@ -48,8 +44,35 @@ export class Inbox {
     this.changed.notify();
   }
 
+  private handOut(): Message {
+    this.handed += 1;
+    return this.batch[this.next++];
+  }
+
+  private async refill(options: WaitOptions): Promise<Message | undefined> {
+    const limits = options === NONE ? undefined : new Limits(options, "a message", this.agent);
+    if (this.sinceTurn >= BATCH) {
+      this.sinceTurn = 0;
+      await nextTurn();
+    }
+    while (this.next >= this.batch.length) {
+      if (this.isClosed) return undefined;
+      if (this.fetch()) continue;
+      if (limits) {
+        await this.changed.waitWithin(limits);
+      } else {
+        hold();
+        await this.changed.wait();
+        release();
+      }
+    }
+    return this.handOut();
+  }
+
   /** Returns false if the library has no answer yet; then `changed` follows. */
   private fetch(): boolean {
+    this.batch = [];
+    this.next = 0;
     const isNew = this.ticket === 0;
     if (isNew) this.ticket = addon.take(this.channel, BATCH);
     const answer = takeAnswer(this.ticket);
@@ -65,20 +88,25 @@ export class Inbox {
     }
     if (answer.fields.end) this.close();
     else this.parse(answer.data);
+    this.sinceTurn += this.batch.length;
     return true;
   }
 
+  /** This is the hot path, so it avoids Buffer's checked methods. */
   private parse(input: Buffer): void {
-    for (let at = 0, end = 0; at < input.length; at = end) {
-      const data = at + 16 + input.readUInt32LE(at + 8);
-      end = data + input.readUInt32LE(at + 12);
+    const { buffer, byteOffset, length } = input;
+    const view = new DataView(buffer, byteOffset, length);
+    for (let at = 0, end = 0; at < length; at = end) {
+      const data = at + 16 + view.getUint32(at + 8, true);
+      end = data + view.getUint32(at + 12, true);
       const json = data > at + 16 ? input.toString("utf8", at + 16, data) : this.origin.json;
       if (json !== this.origin.json) {
         const { sender, member } = JSON.parse(json);
         this.origin = { json, sender, member: readMember(member) };
       }
-      const sequence = input.readUInt32LE(at) + input.readUInt32LE(at + 4) * 2 ** 32;
-      this.batch.push(new Message(sequence, this.origin.sender, this.origin.member, input.subarray(data, end)));
+      const sequence = view.getUint32(at, true) + view.getUint32(at + 4, true) * 2 ** 32;
+      const payload = new Uint8Array(buffer, byteOffset + data, end - data);
+      this.batch.push(new Message(sequence, this.origin.sender, this.origin.member, payload));
     }
   }
 }

@@ -34,7 +34,7 @@ export interface Answer {
 function load(): Addon {
   const module = { exports: {} };
   try {
-    // Node.js exports its own OpenSSL, nghttp2 and ngtcp2. Without RTLD_DEEPBIND the library would call those other versions.
+    // Node.js exports its own OpenSSL and nghttp2. Without RTLD_DEEPBIND the library would call those other versions.
     process.dlopen(module, `${__dirname}/../lib/posthouse.node`, constants.dlopen.RTLD_NOW | constants.dlopen.RTLD_DEEPBIND);
   } catch (cause) {
     throw new Error(`posthouse cannot load its library, which needs Linux with glibc 2.35 or newer: ${cause}`, { cause });

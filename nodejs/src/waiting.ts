@@ -11,25 +11,25 @@ const TURN_MS = 10;
 
 /** Lets any number of tasks wait for a change. */
 export class Condition {
-  private readonly waiters = new Set<() => void>();
+  private waiters: (() => void)[] = [];
 
   /** Resolves at the next `notify`. */
   wait(): Promise<void> {
-    return new Promise((resolve) => this.waiters.add(resolve));
+    return new Promise((resolve) => this.waiters.push(resolve));
   }
 
   /** The same within limits. A wait that is given up leaves nothing behind. */
   waitWithin(limits: Limits): Promise<void> {
     return limits.run((resolve) => {
-      this.waiters.add(resolve);
-      return () => this.waiters.delete(resolve);
+      this.waiters.push(resolve);
+      return () => (this.waiters = this.waiters.filter((waiter) => waiter !== resolve));
     });
   }
 
   notify(): void {
-    if (this.waiters.size === 0) return;
-    for (const waiter of this.waiters) waiter();
-    this.waiters.clear();
+    const { waiters } = this;
+    this.waiters = [];
+    waiters.forEach((waiter) => waiter());
   }
 }
 
