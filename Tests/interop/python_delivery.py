@@ -95,7 +95,7 @@ elif __name__ == "__main__":
 
 def exits(case: Case) -> None:
     (room,) = case.channels()
-    for method, fails in (("", False), ("", True), ("fork", False), ("spawn", True)):
+    for method, fails in (("", False), ("", True), ("fork", False), ("fork", True), ("spawn", True)):
         room.send(b"job")
         said = case.program(f"METHOD, FAILS = {method!r}, {fails}" + EXITS).stderr
         how = f"an exit without close ({method or 'main'} process, {'by an exception' if fails else 'clean'})"

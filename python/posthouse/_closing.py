@@ -7,8 +7,10 @@ import atexit
 import logging
 import os
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
+from types import FrameType
 
 from . import _holder, _input, _library, _watch
 from ._inbox import Inbox
@@ -146,6 +148,14 @@ class Closing:
 # Every channel that is not closed.
 open_channels: set[ChannelState] = set()
 _finalized_process = 0
+# In a worker of ``multiprocessing``: the frame that runs its target.
+_worker_frame: FrameType | None = None
+
+
+def _exit_error() -> BaseException | None:
+    """Python 3.13 has dropped a worker's exception before any exit handler runs; only its exit code is left."""
+    code = _worker_frame.f_locals.get("exitcode") if _worker_frame else 0
+    return sys.exception() or (ChildProcessError(f"exit code {code}") if code else None)
 
 
 def _at_exit() -> None:
@@ -155,7 +165,7 @@ def _at_exit() -> None:
     channels, end, closer = list(open_channels), time.monotonic() + FLUSH_SECONDS, _holder.current()
     for pause in _handler_waits(channels, end, closer):
         time.sleep(pause)
-    if failure := _flush(channels, end, sys.exception(), closer):
+    if failure := _flush(channels, end, _exit_error(), closer):
         logger.error("posted messages are not confirmed at exit: %s", failure)
 
 
@@ -163,9 +173,9 @@ atexit.register(_at_exit)
 
 
 def watch_worker_exit() -> None:
-    """A worker of ``multiprocessing`` catches its target's exception, and after a fork runs no ``atexit`` handler. Its
-    finalizers run in either case, while that exception is still under way."""
-    global _finalized_process
+    """A worker of ``multiprocessing`` catches its target's exception, and after a fork may run no ``atexit`` handler.
+    Its finalizers run in either case; in Python 3.11, while that exception is still under way."""
+    global _finalized_process, _worker_frame
     multiprocessing = sys.modules.get("multiprocessing")
     if multiprocessing is None or multiprocessing.parent_process() is None or _finalized_process == os.getpid():
         return
@@ -177,4 +187,7 @@ def watch_worker_exit() -> None:
             atexit.unregister(_at_exit)
 
     _finalized_process = os.getpid()
+    _worker_frame = sys._current_frames().get(threading.main_thread().ident or 0)
+    while _worker_frame and _worker_frame.f_code.co_qualname != "BaseProcess._bootstrap":
+        _worker_frame = _worker_frame.f_back
     Finalize(None, at_worker_exit, exitpriority=0)
