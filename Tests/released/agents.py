@@ -12,6 +12,7 @@ interface lists the names and signatures of the Python package and the flags of 
 
 import asyncio
 import contextlib
+import enum
 import importlib
 import inspect
 import json
@@ -128,6 +129,9 @@ async def one_task(programs: str, home: pathlib.Path) -> list[str]:
 
 def parameters(thing: object) -> list[Parameter]:
     """Empty for what cannot be called, or has no signature."""
+    if isinstance(thing, enum.EnumType):
+        # Python 3.13 shows `*values` for an enum, though it is called as before.
+        thing = enum.EnumType.__call__.__get__(thing)
     try:
         signature = inspect.signature(thing)
     except (TypeError, ValueError):
