@@ -30,14 +30,19 @@ int32_t posthouse_version(void);
 /// outage of the relay until it is cancelled.
 ///
 ///     method            fields                                          answer
-///     locate            url [api_key] [authority]                       relay, registry
+///     locate            url [api_key] [authority] [identity]            relay, registry
 ///     agent             relay, api, identity, directory [api_key]       agent, peer_id, directory, fingerprint
 ///                       [authority] [registry] [contact] [nearest]
 ///                       [quic] [tells_reading] [skill_secret]
 ///                       [requires_verified] [key_update_seconds]
 ///                       [registration]: open, tenant or private
 ///     events            waits for log lines of all agents               events: level, agent, text
+///     token_requests    waits until agents need an issuer's token       events: source, request
+///     token_answer      request, and token or error
 ///     close_port        port
+///
+/// In place of `api_key`, `locate` and `agent` take a `tenant` with a `token_file`, or with a `token_source`: a number of the
+/// program's choice, which `token_requests` gives back as `source`.
 ///
 /// With the field `agent`:
 ///

@@ -5,7 +5,8 @@ tarball    npm installs the tarball of `make node` offline; without this part th
 python     skills and a channel between Node.js, Python and C
 header     posthouse.h has the library's functions and methods
 suite      the tests of Tests/nodejs
-jemalloc   the same with that allocator preloaded
+issuer     those for signing in with an issuer's token
+jemalloc   the suite with that allocator preloaded
 examples   tsc --strict accepts examples/nodejs and the manual's code; the examples run twice"""
 
 import argparse
@@ -19,6 +20,7 @@ import subprocess
 import sys
 import tempfile
 
+from kit.issuer import AUDIENCE, Issuer
 from kit.node import ROOT, Report, arguments
 from kit.package import SOON, raised
 from kit.secure_node import SecureNode
@@ -131,13 +133,23 @@ def test_header(p: Project) -> None:
     p.report.check("and their fields", not missing, " ".join(missing))
 
 
-def test_suite(p: Project) -> None:
-    said = p.run("the suite ends by itself", "node", "--test-reporter=tap", "all.mjs")
+def test_suite(p: Project, entry: str = "all.mjs") -> None:
+    said = p.run("the suite ends by itself", "node", "--test-reporter=tap", entry)
     results = re.findall(r"^(ok|not ok) \d+ - (.*)\n((?: .*\n)*)", said, re.M)
     for verdict, title, detail in results:
         p.report.check(title, verdict == "ok", "" if verdict == "ok" else detail[:1500])
-    written = sum(len(re.findall(r"^test\(", path.read_text(), re.M)) for path in p.folder.glob("*.mjs"))
+    files = [entry, *re.findall(r'^import "(.*)"', (p.folder / entry).read_text(), re.M)]
+    written = sum(len(re.findall(r"^test\(", (p.folder / file).read_text(), re.M)) for file in files)
     p.report.check("every test has run", len(results) == written > 0, f"{len(results)} of {written}")
+
+
+def test_issuer(p: Project) -> None:
+    with Issuer() as issuer:
+        (p.folder / "keys").write_text(json.dumps(issuer.jwks()))
+        (p.folder / "token").write_text(issuer.token())
+        rule = ["--audience", AUDIENCE, "--claim", "team=red", "--jwks", str(p.folder / "keys")]
+        p.node.posthouse("issuer", "add", "acme", issuer.url, *rule)
+        test_suite(p, "issuer.mjs")
 
 
 def test_jemalloc(p: Project) -> None:
@@ -164,6 +176,7 @@ PARTS = {
     "python": test_python,
     "header": test_header,
     "suite": test_suite,
+    "issuer": test_issuer,
     "jemalloc": test_jemalloc,
     "examples": test_examples,
 }

@@ -1,5 +1,8 @@
 // What the tests use of Node.js besides nodejs/src/host.d.ts. Its other modules are not checked.
 declare module "node:*";
+declare module "node:worker_threads" {
+  const Worker: any;
+}
 interface CpuUsage {
   user: number;
   system: number;

@@ -2,6 +2,7 @@ import { Channel } from "./channel";
 import { closedError } from "./errors";
 import { AgentOptions, openAgent, Opened } from "./home";
 import { check, checkOptions, milliseconds, NONE, Rules, seconds, toBytes, WAIT, WaitOptions } from "./input";
+import { dropCredential } from "./issuer";
 import { forwardEvents, log } from "./log";
 import { Invitation } from "./members";
 import { Answer, begin } from "./native";
@@ -60,7 +61,7 @@ export class Agent {
   readonly fingerprint: string;
   /** The fingerprints of the skills that are served, by their full names. */
   readonly fingerprints = new Map<string, string>();
-  /** Hidden from `console.log`: it has the skill secret. */
+  /** Hidden from `console.log`: it has secrets. */
   readonly #opened: Opened;
   private readonly port: Port;
   private readonly skills = new Map<string, [Handler, SkillOptions]>();
@@ -244,7 +245,10 @@ export class Agent {
     await this.stop(graceMs);
     const closed = await Promise.allSettled([...this.channels.values()].map((channel) => channel.close()));
     this.port.flush();
-    await this.request("close_agent", {}).finally(() => this.port.close());
+    await this.request("close_agent", {}).finally(() => {
+      this.port.close();
+      dropCredential(this.#opened.credential);
+    });
     for (const one of closed) if (one.status === "rejected") throw one.reason;
   }
 

@@ -34,3 +34,12 @@ export function closedError(): PosthouseError {
 export function codeOf(error: unknown): unknown {
   return (error as { code?: unknown } | null | undefined)?.code;
 }
+
+/** @internal A program may throw a value that has no text. */
+export function describe(error: unknown): string {
+  try {
+    return String(error);
+  } catch {
+    return typeof error;
+  }
+}

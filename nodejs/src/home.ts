@@ -4,14 +4,13 @@ import { randomBytes } from "node:crypto";
 import { link, mkdir, open, readFile, rm, writeFile } from "node:fs/promises";
 import { homedir } from "node:os";
 import { codeOf } from "./errors";
-import { checkOptions, Rules, seconds, WAIT, WaitOptions } from "./input";
+import { checkOptions, pathSetting, Rules, seconds, setting, WAIT, WaitOptions } from "./input";
+import { Credential, CredentialOptions, dropCredential, makeCredential } from "./issuer";
 import { request } from "./waiting";
 
-export interface AgentOptions extends WaitOptions {
+export interface AgentOptions extends CredentialOptions, WaitOptions {
   /** The token API, or several with commas; else `POSTHOUSE_URL`, else `http://127.0.0.1:8080`. */
   url?: string;
-  /** Else `POSTHOUSE_API_KEY`. */
-  apiKey?: string;
   /** Else `POSTHOUSE_DATA_DIR`, else under `~/.local/state/posthouse/agents`. Further processes take `replicas/N` in it. */
   dataDir?: string;
   /** What all replicas of a worker share; else `POSTHOUSE_SKILL_SECRET`, else the file `skill-secret` in the directory. */
@@ -33,6 +32,9 @@ const AGENT: Rules<AgentOptions> = {
   ...WAIT,
   url: "text",
   apiKey: "text",
+  tokenFile: "text",
+  token: "function",
+  tenant: "text",
   dataDir: "text",
   skillSecret: "text",
   authority: "text",
@@ -49,17 +51,8 @@ export interface Opened {
   port: number;
   fingerprint: string;
   skillSecret: string;
+  credential: Credential;
   isListed: boolean;
-}
-
-/** The option, else the first variable that is set. Blank is unset. */
-function setting(given: string | undefined, ...variables: string[]): string | undefined {
-  return [given, ...variables.map((name) => process.env[name])].map((value) => value?.trim()).find(Boolean);
-}
-
-/** The same with `~` expanded. */
-function pathSetting(given: string | undefined, ...variables: string[]): string | undefined {
-  return setting(given, ...variables)?.replace(/^~(?=\/|$)/, () => homedir());
 }
 
 function defaultDirectory(name: string): string {
@@ -108,11 +101,18 @@ async function openReplica(home: string, fields: object): Promise<{ agent: numbe
 
 /** @internal */
 export async function openAgent(name: string, options: AgentOptions): Promise<Opened> {
-  const { requiresVerified = true, keyUpdateMs = 86_400_000 } = checkOptions(options, AGENT);
+  const credential = makeCredential(checkOptions(options, AGENT));
+  return openWith(credential, name, options).catch((error) => {
+    dropCredential(credential);
+    throw error;
+  });
+}
+
+async function openWith(credential: Credential, name: string, options: AgentOptions): Promise<Opened> {
+  const { requiresVerified = true, keyUpdateMs = 86_400_000 } = options;
   if (keyUpdateMs <= 0) throw new TypeError("keyUpdateMs must be positive, or Infinity for never");
   const url = setting(options.url, "POSTHOUSE_URL", "SKYTALE_API_URL") ?? "http://127.0.0.1:8080";
-  const credential = { api_key: setting(options.apiKey, "POSTHOUSE_API_KEY", "SKYTALE_API_KEY") };
-  const access = { ...credential, authority: pathSetting(options.authority) };
+  const access = { ...credential, identity: name, authority: pathSetting(options.authority) };
   const relay = setting(options.relay);
   const found = relay ? { relay } : (await request("locate", { url, ...access }, options)).fields;
   const directory = pathSetting(options.dataDir, "POSTHOUSE_DATA_DIR") ?? defaultDirectory(name);
@@ -122,7 +122,6 @@ export async function openAgent(name: string, options: AgentOptions): Promise<Op
   const registration = options.registration ?? (isPrivate ? "private" : undefined);
   const { agent, fingerprint } = await openReplica(directory, {
     ...access,
-    identity: name,
     api: url,
     relay: found.relay,
     registry: setting(options.registry) ?? setting(found.registry, "SKYTALE_REGISTRY"),
@@ -133,7 +132,7 @@ export async function openAgent(name: string, options: AgentOptions): Promise<Op
   });
   try {
     const { port } = (await request("open_port", { agent })).fields;
-    return { id: agent, port, fingerprint, skillSecret, isListed: registration !== undefined };
+    return { id: agent, port, fingerprint, skillSecret, credential, isListed: registration !== undefined };
   } catch (error) {
     await request("close_agent", { agent });
     throw error;

@@ -30,6 +30,12 @@ declare module "node:os" {
   const constants: { dlopen: { RTLD_NOW: number; RTLD_DEEPBIND: number } };
   function homedir(): string;
 }
+declare module "node:path" {
+  function resolve(path: string): string;
+}
+declare module "node:worker_threads" {
+  const isMainThread: boolean;
+}
 declare module "node:crypto" {
   function randomBytes(count: number): Buffer;
 }

@@ -4,6 +4,7 @@ export type { AddOptions, Channel, InviteOptions, MemberOptions, SendOptions } f
 export { PosthouseError, Retry } from "./errors";
 export type { AgentOptions } from "./home";
 export type { WaitOptions } from "./input";
+export type { CredentialOptions, TokenSource } from "./issuer";
 export { setLogger } from "./log";
 export type { LogEvent } from "./log";
 export type { Invitation, Member, MemberEvent, Message, Protection, Readers, Role } from "./members";

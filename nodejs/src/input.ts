@@ -1,5 +1,7 @@
 // Checks what programs pass. The library takes a field of a wrong type as absent, which could switch a check off.
 
+import { homedir } from "node:os";
+
 /** Limits a wait. */
 export interface WaitOptions {
   signal?: AbortSignal;
@@ -80,4 +82,14 @@ export function toBytes(value: Uint8Array | string, name: string): Uint8Array {
   const bytes = typeof value === "string" ? Buffer.from(value) : asBytes(value);
   if (!bytes) throw new TypeError(`${name} must be a Uint8Array or a string`);
   return bytes;
+}
+
+/** The option, else the first variable that is set. Blank is unset. */
+export function setting(given: string | undefined, ...variables: string[]): string | undefined {
+  return [given, ...variables.map((name) => process.env[name])].map((value) => value?.trim()).find(Boolean);
+}
+
+/** The same with `~` expanded. */
+export function pathSetting(given: string | undefined, ...variables: string[]): string | undefined {
+  return setting(given, ...variables)?.replace(/^~(?=\/|$)/, () => homedir());
 }

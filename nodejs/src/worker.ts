@@ -1,6 +1,6 @@
 // Runs a skill's handler for each call that the relay leases to this agent.
 
-import { codeOf, Retry } from "./errors";
+import { codeOf, describe, Retry } from "./errors";
 import { milliseconds, Rules } from "./input";
 import { log } from "./log";
 import { PayloadReader, sendPayload } from "./payload";
@@ -22,15 +22,6 @@ export const SKILL: Rules<SkillOptions> = {
   streamInput: "flag",
   maxInput: "count",
 };
-
-/** A handler may throw a value that has no text. */
-function describe(error: unknown): string {
-  try {
-    return String(error);
-  } catch {
-    return typeof error;
-  }
-}
 
 export class Worker {
   /** The skill's fingerprint; undefined if the worker was stopped first. */
