@@ -117,6 +117,11 @@ package actor RegistryLink {
 
   package func close() {
     heart?.cancel()
+    disconnect()
+  }
+
+  /// Closes the connections. The next call, or the retry of an open one, connects again.
+  package nonisolated func disconnect() {
     loop.post { [clients] in for client in clients { client.close() } }
   }
 

@@ -165,6 +165,11 @@ final class Directory: @unchecked Sendable {
 
   // MARK: the own agent
 
+  /// A connection from an address that is gone gets no reset, so calls on it would time out until its keepalive fails.
+  func receiveAddressChange() {
+    for registry in registries { registry.disconnect() }
+  }
+
   /// Removes what a daemon that was killed has left in the registries, unless an agent registers in time.
   func withdrawStale() {
     mayBeRegistered = true

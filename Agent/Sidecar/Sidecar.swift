@@ -160,12 +160,13 @@ public final class Sidecar: @unchecked Sendable {
       tasks.begin()
     }
     try listen(settings)
-    _ = loop.call { [neighbours, tasks, log] in
+    _ = loop.call { [neighbours, tasks, directory, log] in
       neighbours?.begin()
       bootstrap.begin()
       AddressWatch(on: book.host.loop) {
         log.info("the IP addresses of this machine have changed")
         book.host.tellPeers()
+        directory.receiveAddressChange()
         calls.refresh()
         neighbours?.receiveAddressChange()
         tasks.receiveAddressChange()
