@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Three clusters with CAs of their own, in network namespaces behind delays. Globex and Initech are peers of Acme, and
-not of each other. The manual's commands lead to a call; agents of all three talk in one.is_verified channel through a
+not of each other. The manual's commands lead to a call; agents of all three talk in one verified channel through a
 failover and partitions; revocations reach every node. Needs root."""
 
 import json

@@ -31,7 +31,7 @@ enum IssuerAdd: Command {
         "--authority", value: "FILE", "The CA of the issuer's server. Default: the system's."),
     ],
     examples: [
-      "posthouse issuer add acme https://token.actions.githubusercontent.com --audience relay.example.org --claim repository=acme/bots --agent ci"
+      "posthouse issuer add acme https://id.example.org --audience relay.example.org --claim sub=builder --agent ci"
     ])
 
   static func run(_ call: Call) throws(Fault) {

@@ -4,8 +4,8 @@ import NodeCore
 import PeerRpc
 import Token
 
-// A node that cannot enforce the rules of a credential refuses it. So that a credential works at every node, none is issued before
-// every node has said that it enforces them. On loop 0.
+// A node that cannot enforce the rules of a credential refuses it. So that a credential works at every node, none is issued
+// before every node has said that it enforces them. On loop 0.
 extension ClusterTokens {
   enum Feature: String, CaseIterable {
     case boundKeys = "bound keys"

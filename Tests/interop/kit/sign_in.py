@@ -7,7 +7,6 @@ import threading
 import time
 
 import grpc
-
 from kit.node import ROOT, bearer, dial
 
 FOLLOW = bytes([3 << 3, 1])
