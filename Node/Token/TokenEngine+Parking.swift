@@ -1,4 +1,5 @@
 public import Base
+internal import Digest
 
 // Long polling. A call that finds nothing is parked, and is decided again, from its credential on, when a write may concern it,
 // when a lease runs out and at its deadline. Only its arrival counts against the key's rate.
@@ -89,11 +90,14 @@ extension TokenEngine {
         case .answer(let reply, _): effects.append(.reply(token: token, .success(reply)))
         case .change: preconditionFailure("a parked call decided a change")
         }
-      } catch  where error.code == .unauthorized {
-        // Its token has expired during the wait. The caller asks again, with the renewed one.
-        effects.append(.reply(token: token, .success(call.request.action.emptyReply!)))
       } catch {
-        effects.append(.reply(token: token, .failure(error)))
+        let hasKey = call.wait.principal.flatMap { accounts[$0.account]?.keys[$0.key] } != nil
+        if error.code == .unauthorized, hasKey {
+          // Its token has expired during the wait. The caller asks again, with the renewed one.
+          effects.append(.reply(token: token, .success(call.request.action.emptyReply!)))
+        } else {
+          effects.append(.reply(token: token, .failure(error)))
+        }
       }
     }
   }
