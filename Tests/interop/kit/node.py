@@ -354,7 +354,7 @@ class Stubs:
             atexit.register(shutil.rmtree, folder, ignore_errors=True)
             schema = ROOT / "Proto/schema"
             files = ["dataplane/proto/v1/data_plane.proto", "posthouse/v1/channel.proto",
-                     "posthouse/v1/admin.proto"]
+                     "posthouse/v1/admin.proto", "posthouse/trust/v1/trust.proto"]
             status = protoc.main(["protoc", f"-I{schema}", f"--python_out={folder}",
                                   f"--grpc_python_out={folder}", *files])
             if status != 0:
