@@ -88,7 +88,7 @@ final class TokenApi: Sendable {
     try await ask("POST", "/v1/assertions", ["peer": peer, "agent": agent])
   }
 
-  /// None without a credential, and at an older relay.
+  /// The list is empty without a credential, and at an older relay.
   func peers(withSkill skill: String = "") async throws(AgentError) -> PeerList {
     if !hasKey { return PeerList() }
     var call = TokenCall("GET", "/v1/peers?skill=\(Text.urlComponent(skill))")

@@ -5,7 +5,7 @@ extension NodeSettings {
   public struct Probes: Sendable, Equatable {
     /// nil: off.
     public var listen: HostPort?
-    /// That listener serves `/metrics` without a credential.
+    /// The probe listener serves `/metrics` without a credential.
     public var servesMetrics: Bool
     /// The longest time for which `/startupz` waits for the node to catch up.
     public var catchUp: Interval

@@ -35,7 +35,7 @@ final class ClusterLinks: Sendable {
 
   // MARK: links
 
-  /// Nothing is sent before the link's first call.
+  /// The link sends nothing before its first call.
   private func guest(at cluster: String) -> RelayLink {
     guests.withLock { guests in
       if let known = guests.links[cluster] { return known }

@@ -2,7 +2,7 @@ internal import class Report.Lock
 
 /// Where a peer cluster is, by the word of the agent's own cluster. A guest's credentials go nowhere else.
 struct PeerSite: Equatable, Sendable {
-  /// Of its token API.
+  /// The URLs of the peer's token API.
   var urls: [String]
   /// A PEM file with its CAs; nil: the system's.
   var authority: String?

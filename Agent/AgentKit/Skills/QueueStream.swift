@@ -26,7 +26,7 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
 
   private let links: ClusterLinks
   private let cluster: String?
-  /// That of the agent's own cluster, until `cluster` is known to be a peer.
+  /// The link leads to the agent's own cluster until `cluster` is known to be a peer.
   private(set) var link: RelayLink
   weak var end: (any QueueEnd)?
   /// Why the last stream has ended; nil once the relay answers.

@@ -8,7 +8,7 @@ import PeerRpc
 package final class StartupWatch: ClusterPart, @unchecked Sendable {
   /// The reason why the node has not caught up; nil for good once it has.
   private let obstacle = Guarded<String?>("asking the other nodes")
-  /// Nothing is asked before the first probe.
+  /// The watch asks nothing before the first probe.
   private let isWanted = Guarded(false)
   private var isAsking = false
   private var goodRounds = 0
