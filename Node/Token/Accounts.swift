@@ -154,10 +154,7 @@ struct Accounts {
       limitsRevision += 1
     case .putKey(let tenant, let record): putKey(tenant, record, at: now)
     case .dropKey(let tenant, let id):
-      guard let name = byID[tenant]?.keys.removeValue(forKey: id)?.role?.lookupName,
-        byID[tenant]!.named[name] == id
-      else { return }
-      byID[tenant]!.named[name] = nil
+      if let key = byID[tenant]?.keys.removeValue(forKey: id) { forgetName(of: key, tenant) }
     case .putChannel(let tenant, let record):
       if byID[tenant] == nil { return }
       if byID[tenant]!.channels[record.id] != nil {
@@ -239,6 +236,7 @@ struct Accounts {
       record.polls = old.polls
       record.lastUsed = old.lastUsed
       record.contact = old.contact
+      forgetName(of: old, tenant)
     } else if let expires = record.expires, record.isActive(now.wall) {
       pushDue(expires, .key, tenant, record.id, at: now)
     }
@@ -247,6 +245,11 @@ struct Accounts {
     {
       byID[tenant]!.named[name] = record.id
     }
+  }
+
+  private mutating func forgetName(of key: KeyRecord, _ tenant: TenantID) {
+    guard let name = key.role?.lookupName, byID[tenant]!.named[name] == key.id else { return }
+    byID[tenant]!.named[name] = nil
   }
 
   private mutating func putJoin(_ tenant: TenantID, _ record: JoinRecord, at now: Now) {

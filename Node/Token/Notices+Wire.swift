@@ -43,7 +43,8 @@ extension NoticeLine: WireValue {
 extension Notice: WireValue {
   public func put(into w: inout ByteWriter) {
     switch self {
-    case .keyEnded(let tenant, let key): w.put(kind: 1, tenant, key)
+    case .keyEnded(let tenant, let key, ""): w.put(kind: 1, tenant, key)
+    case .keyEnded(let tenant, let key, let guest): w.put(kind: 5, tenant, key, guest)
     case .tenant(let tenant, let state, let created): w.put(kind: 2, tenant, state, created)
     case .granted(let channel, let tenant, let org): w.put(kind: 3, channel, tenant, org)
     case .slow(let tenant): w.put(kind: 4, tenant)
@@ -52,10 +53,11 @@ extension Notice: WireValue {
 
   public static func get(from r: inout ByteReader) throws(ReadError) -> Self {
     switch try r.byte() {
-    case 1: try r.make(Self.keyEnded)
+    case 1: try .keyEnded(r.get(), r.get())
     case 2: try r.make(Self.tenant)
-    case 3: try .granted(r.get(), r.get(), org: r.countedUTF8(atMost: Limits.channelNameBytes))
+    case 3: try .granted(r.get(), r.get(), org: r.countedUTF8(atMost: tenantBytes))
     case 4: try r.make(Self.slow)
+    case 5: try .keyEnded(r.get(), r.get(), guest: r.countedUTF8(atMost: guestBytes))
     default: throw .malformed
     }
   }

@@ -7,8 +7,9 @@ public import Base
 
 /// Something a tenant's owner says to all nodes until it takes it back.
 public enum Notice: Hashable, Sendable {
-  /// A key was revoked or has expired: no stream may live by it.
-  case keyEnded(TenantID, RecordID)
+  /// A key was revoked or has expired: no stream may live by it. `guest` names the guest that is revoked with it, as a backup
+  /// may lack the key.
+  case keyEnded(TenantID, RecordID, guest: String = "")
   /// A tenant is not active, or its name was deleted and made again: what was granted to it before `created`
   /// (wall clock) was granted to another.
   case tenant(TenantID, TenantState, created: Instant)
@@ -16,6 +17,10 @@ public enum Notice: Hashable, Sendable {
   case granted(ChannelID, TenantID, org: String)
   /// A tenant has used up its day: its streams are slowed.
   case slow(TenantID)
+
+  /// The bounds of names. A reader refuses a whole page for a longer one, so they cover `tenant/agent@cluster`.
+  static let tenantBytes = Limits.channelNameBytes
+  static let guestBytes = tenantBytes + Limits.identityBytes
 
   /// The subject of a notice: a later notice with the same subject replaces it.
   public enum Subject: Hashable, Sendable {
@@ -27,7 +32,7 @@ public enum Notice: Hashable, Sendable {
 
   public var subject: Subject {
     switch self {
-    case .keyEnded(let tenant, let key): .key(key, tenant)
+    case .keyEnded(let tenant, let key, _): .key(key, tenant)
     case .tenant(let tenant, _, _): .tenant(tenant)
     case .granted(let channel, let tenant, _): .grant(channel, tenant)
     case .slow(let tenant): .slow(tenant)
@@ -69,8 +74,11 @@ public struct NoticePage: Hashable, Sendable {
   public var isWellFormed: Bool {
     (more ? to > from : to >= from) && lines.count <= NoticeBook.pageLines
       && lines.allSatisfy { line in
-        guard case .granted(_, _, let org) = line.notice else { return true }
-        return org.utf8.count <= Limits.nodeLabelBytes
+        switch line.notice {
+        case .granted(_, _, let org): org.utf8.count <= Notice.tenantBytes
+        case .keyEnded(_, _, let guest): guest.utf8.count <= Notice.guestBytes
+        case .tenant, .slow: true
+        }
       }
   }
 }

@@ -8,11 +8,13 @@ extension TokenEngine {
   public func endings(_ lines: [NoticeLine], wall: Instant) -> [TokenAction] {
     lines.compactMap { line in
       switch line.notice {
-      case .keyEnded(let tenant, let key):
+      case .keyEnded(let tenant, let key, ""):
         guard line.stands, let known = accounts[tenant]?.keys[key], known.isActive(wall) else {
           return nil
         }
         return .revokeKey(id: RecordAddress(tenant: tenant, record: key).description)
+      case .keyEnded(let peer, let key, let guest):
+        return line.stands ? accounts[peer]?.revocation(ofGuest: guest, by: key) : nil
       case .tenant(let tenant, let state, let created):
         guard line.stands, let record = accounts[tenant]?.record else { return nil }
         return ending(record, state, created)

@@ -89,6 +89,7 @@ extension TokenEngine {
       var key = account.keys[address.record], caller.manages(key), key.isApiKey || caller.isAdmin
     else { throw Fault(.notFound, "no such key") }
     if key.revoked != nil { return .answer(.key(view(account, key))) }
+    key = key.withoutGuest
     key.revoked = now.wall
     var change = Change(
       mutations: [.putKey(address.tenant, key)], reply: .key(view(account, key)),

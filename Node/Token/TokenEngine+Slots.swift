@@ -14,7 +14,7 @@ extension TokenEngine {
         out.append(.tenant(tenant, record.state, created: record.created))
       }
       for key in account.keys.values where !key.isActive(wall) {
-        out.append(.keyEnded(tenant, key.id))
+        out.append(.keyEnded(tenant, key.id, guest: key.guestName))
       }
       for state in account.channels.values {
         for grant in state.grants.values {

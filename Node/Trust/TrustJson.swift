@@ -100,8 +100,8 @@ extension TrustGuest {
   /// From its `name`.
   public init?(name: String) {
     guard let whole = QualifiedName(name) else { return nil }
-    let parts = whole.name.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
-      .map(String.init)
+    let parts = whole.name.unicodeScalars
+      .split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false).map { String($0) }
     guard isOrgName(parts[0]), parts.last != "" else { return nil }
     self.init(tenant: "\(parts[0])@\(whole.cluster)", agent: parts.count == 2 ? parts[1] : "")
   }

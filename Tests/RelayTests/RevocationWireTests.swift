@@ -33,7 +33,7 @@ import Token
     arguments: RevocationWire.allCases)
   func malformed(_ wire: RevocationWire) {
     let slow = NoticeLine(.slow(Self.tenant), stands: true)
-    let org = String(repeating: "a", count: Limits.nodeLabelBytes + 1)
+    let org = String(repeating: "a", count: Limits.channelNameBytes + 1)
     let long = NoticeLine(.granted(ChannelID(high: 1, low: 2), Self.tenant, org: org), stands: true)
     let crowd = Array(repeating: slow, count: NoticeBook.pageLines + 1)
     for page in [
@@ -44,6 +44,17 @@ import Token
     ] {
       #expect(wire.page(wire.encode(page)) == nil)
     }
+  }
+
+  @Test("Guests' names arrive, but not at a released node") func guests() {
+    let org = String(repeating: "a", count: 63) + "@relay.example.org"
+    let lines = [
+      Notice.keyEnded(Self.tenant, RecordID(7), guest: org),
+      .granted(ChannelID(high: 1, low: 2), Self.tenant, org: org),
+    ].map { NoticeLine($0, stands: true) }
+    let page = NoticePage(epoch: 1, from: 0, to: 2, lines: lines, more: false)
+    let read = [RevocationWire.messages, .released].map { $0.page($0.encode(page))?.lines }
+    #expect(read == [lines, [NoticeLine(.keyEnded(Self.tenant, RecordID(7)), stands: true)]])
   }
 
   @Test("A notice of a later version is passed over, and the reader moves on")

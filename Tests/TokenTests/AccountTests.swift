@@ -73,7 +73,7 @@ import Testing
     let address = try #require(RecordAddress(key.id))
     #expect(
       bench.effects.contains {
-        if case .keyEnded(let tenant, let record) = $0 {
+        if case .keyEnded(let tenant, let record, _) = $0 {
           tenant == address.tenant && record == address.record
         } else {
           false

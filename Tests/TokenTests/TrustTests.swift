@@ -57,7 +57,6 @@ import TrustMessages
   private mutating func set(_ name: String, revoked: Bool) throws {
     var guest = try #require(TrustGuest(name: name))
     guest.revoked = revoked
-    bench.pass(.seconds(1))
     _ = try bench.admin(.trust(.setGuest(guest)))
   }
 
@@ -116,6 +115,57 @@ import TrustMessages
     #expect(try bench.fault(assertion("cy"), exchange()) == nil)
   }
 
+  @Test(
+    "An agent that is revoked during its tenant's revocation stays so, and no old token returns")
+  mutating func revokedDuringTenant() throws {
+    let tokens = [try signIn(assertion("bob")), try signIn(assertion("cy"))]
+    try set("globex@away", revoked: true)
+    bench.pass(.seconds(1))
+    try set("globex/bob@away", revoked: true)
+    try set("globex@away", revoked: false)
+    for _ in 0..<2 {
+      #expect(try bench.fault(assertion("bob"), exchange()) == .keyRevoked)
+      #expect(try bench.fault(assertion("cy"), exchange()) == nil)
+      for token in tokens { #expect(try bench.fault(token, .authenticate) != nil) }
+      bench.restart()
+    }
+  }
+
+  /// The standing notices, as another node reads them.
+  private func notices() throws -> [NoticeLine] {
+    let lines = bench.engine.notices(wall: bench.now.wall).map { NoticeLine($0, stands: true) }
+    let page = NoticePage(epoch: 1, from: 0, to: 1, lines: lines, more: false)
+    return try NoticePage(decoding: page.encoded).lines
+  }
+
+  @Test(
+    "A restore repeats a guest's revocation, unless it was admitted again",
+    arguments: ["globex/bob@away", "globex@away"],
+    [(false, false), (false, true), (true, false), (true, true)])
+  mutating func restoredGuests(name: String, guest: (isInBackup: Bool, isAdmitted: Bool)) throws {
+    if guest.isInBackup { _ = try signIn(assertion()) }
+    let backup = bench.disk
+    try set(name, revoked: true)
+    if guest.isAdmitted { try set(name, revoked: false) }
+    let lines = try notices()
+    bench.disk = backup
+    bench.restart()
+    for action in bench.engine.endings(lines, wall: bench.now.wall) { _ = try bench.admin(action) }
+    #expect(bench.engine.endings(lines, wall: bench.now.wall).isEmpty)
+    #expect(try bench.fault(assertion(), exchange()) == (guest.isAdmitted ? nil : .keyRevoked))
+    if !guest.isAdmitted { try set(name, revoked: false) }
+    #expect(try bench.fault(assertion(), exchange()) == nil)
+  }
+
+  @Test("The longest names of guests leave the revocation log readable")
+  mutating func longNames() throws {
+    let tenant = String(repeating: "t", count: 63)
+    let agent = String(repeating: "a", count: Limits.identityBytes)
+    _ = try bench.admin(.grant(channel: Self.room, org: "\(tenant)@away"))
+    try set("\(tenant)/\(agent)@away", revoked: true)
+    #expect(try notices().count == 2)
+  }
+
   @Test("A restore brings back no rule, export or guest that was revoked since")
   mutating func restore() throws {
     try addRule(by: acme)
@@ -125,7 +175,7 @@ import TrustMessages
     try export(to: ["other"])
     try set("globex/bob@away", revoked: true)
     _ = try bench.ask(acme, .trust(.removeRules(TrustRuleQuery(rule: "away"))))
-    let lines = bench.engine.notices(wall: bench.now.wall).map { NoticeLine($0, stands: true) }
+    let lines = try notices()
     bench.disk = backup
     bench.restart()
     #expect(mayCall)

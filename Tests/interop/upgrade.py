@@ -47,6 +47,9 @@ def upgrade(r: Report, c: Cluster, new: str) -> None:
         started = c.run("start", node, programs=new)
         r.check(f"all channels go on after the upgrade of {node}", started.returncode == 0 and go_on(producers))
         c.a.bin = new
+        if node == "n1":
+            refused = c.posthouse("n1", "federation", "card", "relay.example.org", "--url", "https://relay.example.org")
+            r.check("no peering while a node is old", "n3 runs an older version" in refused.stderr, refused.stderr)
         if node == "n1" and is_embedded:
             refused = c.posthouse("n1", "metadata", "move")
             r.check("the metadata stays while a node is old", refused.returncode == 5 and "n3" in refused.stderr)

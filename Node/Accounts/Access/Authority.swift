@@ -296,9 +296,9 @@ package final class Authority: AccountGate, @unchecked Sendable {
     case .grantRevoked(let channel, let tenant):
       changeGrant(channel, tenant, granted: false)
       cluster?.revocations.append(.granted(channel, tenant, org: ""), stands: false)
-    case .keyEnded(let tenant, let key):
+    case .keyEnded(let tenant, let key, let guest):
       end(key)
-      cluster?.revocations.append(.keyEnded(tenant, key))
+      cluster?.revocations.append(.keyEnded(tenant, key, guest: guest))
     case .tenantEnded(let tenant): end(tenant)
     case .audit(let action, let actor, let subject):
       node.audit.record(

@@ -225,7 +225,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   private func carry(out line: NoticeLine) {
     tokens.history.remember(line)
     switch line.notice {
-    case .keyEnded(_, let key):
+    case .keyEnded(_, let key, _):
       // A key never comes back.
       if line.stands { authority.end(key) }
     case .tenant(let tenant, let state, let created):

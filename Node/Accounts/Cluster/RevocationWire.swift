@@ -19,7 +19,7 @@ enum RevocationWire: CaseIterable {
   }
 
   func encode(_ page: NoticePage) -> [UInt8] {
-    if self == .released { return page.encoded }
+    if self == .released { return page.withoutGuests.encoded }
     return ClusterBookPage(
       epoch: page.epoch, after: page.from, through: page.to,
       notices: page.lines.map { ClusterNotice(line: $0) }, more: page.more
@@ -45,12 +45,28 @@ enum RevocationWire: CaseIterable {
   }
 }
 
+extension NoticePage {
+  /// The page for a released node, which would refuse all of it for one guest's name.
+  fileprivate var withoutGuests: NoticePage {
+    var page = self
+    page.lines = lines.compactMap { line in
+      switch line.notice {
+      case .keyEnded(let tenant, let key, _):
+        NoticeLine(.keyEnded(tenant, key), stands: line.stands)
+      case .granted(_, _, let org) where QualifiedName(org) != nil: nil
+      default: line
+      }
+    }
+    return page
+  }
+}
+
 extension ClusterNotice {
   fileprivate init(line: NoticeLine) {
     self.init(withdrawn: !line.stands)
     switch line.notice {
-    case .keyEnded(let id, let ended):
-      (kind, tenant, key) = (.keyEnded, id.value, ended.value)
+    case .keyEnded(let id, let ended, let name):
+      (kind, tenant, key, guest) = (.keyEnded, id.value, ended.value, name)
     case .tenant(let id, let state, let created):
       (tenant, createdUnixNs) = (id.value, created.nanoseconds)
       switch state {
@@ -70,7 +86,7 @@ extension ClusterNotice {
     let (id, created) = (TenantID(tenant), Instant(nanoseconds: createdUnixNs))
     let notice: Notice? =
       switch kind {
-      case .keyEnded: .keyEnded(id, RecordID(key))
+      case .keyEnded: .keyEnded(id, RecordID(key), guest: guest)
       case .tenantActive: .tenant(id, .active, created: created)
       case .tenantSuspended: .tenant(id, .suspended, created: created)
       case .tenantDeleted: .tenant(id, .deleted, created: created)

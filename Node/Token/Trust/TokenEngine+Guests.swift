@@ -14,8 +14,7 @@ extension TokenEngine {
       let agent = token.claims["sub"]?.text
     else { throw Fault(.unauthorized, "the token is not for an agent of tenant \(quoted(tenant))") }
     let guest = TrustGuest(tenant: tenant, agent: agent)
-    for one in [TrustGuest(tenant: tenant), guest]
-    where account.record(like: .guest(one))?.revoked != nil {
+    for one in [TrustGuest(tenant: tenant), guest] where account.isRevoked(one) {
       throw Fault(.keyRevoked, "the guest \(quoted(one.name)) is revoked at this cluster")
     }
     var key = account.record(like: .guest(guest)) ?? KeyRecord(id, .guest(guest), at: now)
@@ -52,20 +51,20 @@ extension TokenEngine {
     var change = Change(answer)
     if asked.revoked {
       // An operator's order is never refused for lack of space.
-      let added = own == nil ? [KeyRecord(recordID(entropy, at: 0), role, at: now)] : []
-      for key in meant + added where key.revoked == nil {
-        change.revoke(key, of: account.record.id, at: now)
+      let key = own ?? KeyRecord(recordID(entropy, at: 0), role, at: now)
+      if key.revoked == nil { change.revoke(key, of: account.record.id, at: now) }
+      // A tenant's agents only lose their keys: admitting it admits those that were not revoked by name.
+      for other in meant where other.id != key.id && other.revoked == nil {
+        change.revoke(other.withoutGuest, of: account.record.id, at: now)
       }
     } else {
-      guard let since = own?.revoked else { throw Fault(.notFound, "\(asked.name) is not revoked") }
-      if !asked.agent.isEmpty, account.record(like: .guest(TrustGuest(tenant: asked.tenant))) != nil
-      {
+      if !asked.agent.isEmpty, account.isRevoked(TrustGuest(tenant: asked.tenant)) {
         throw Fault(.conflict, "all of \(asked.tenant) is revoked: admit that first")
       }
-      // An agent that was revoked by itself stays so when its tenant is admitted.
-      change.mutations = meant.filter { $0.revoked == since }.map {
-        .dropKey(account.record.id, $0.id)
+      guard let own, own.revoked != nil else {
+        throw Fault(.notFound, "\(asked.name) is not revoked")
       }
+      change.revoke(own.withoutGuest, of: account.record.id, at: now)
     }
     if change.mutations.isEmpty { return .trust(answer) }
     change.effects.append(audit(asked.revoked ? "guest.revoke" : "guest.admit", caller, asked.name))
@@ -74,6 +73,19 @@ extension TokenEngine {
 }
 
 extension Account {
+  fileprivate func isRevoked(_ guest: TrustGuest) -> Bool {
+    record(like: .guest(guest))?.revoked != nil
+  }
+
+  /// The action that repeats a guest's revocation after a restore; nil: the backup has it, or the admission that followed.
+  func revocation(ofGuest name: String, by key: RecordID) -> TokenAction? {
+    guard keys[key]?.revoked == nil, var guest = TrustGuest(name: name), !isRevoked(guest) else {
+      return nil
+    }
+    guest.revoked = true
+    return .trust(.setGuest(guest))
+  }
+
   /// In no order.
   var guests: [TrustGuest] {
     keys.values.compactMap { key in

@@ -45,13 +45,22 @@ extension KeyRecord {
   var card: TrustCard? { if case .card(let value) = role { value } else { nil } }
   var export: TrustExport? { if case .export(let value) = role { value } else { nil } }
   var guest: TrustGuest? { if case .guest(let value) = role { value } else { nil } }
+  /// Empty: the key is no guest's.
+  var guestName: String { guest?.name ?? "" }
+
+  /// The key in the form in which its revocation leaves its guest free to sign in with another.
+  var withoutGuest: KeyRecord {
+    var key = self
+    if let guest { key.role = .formerGuest(guest) }
+    return key
+  }
 }
 
 extension TrustRecord.Kind {
-  /// The name under which an account has at most one such record that counts; nil: a rule, which has none.
+  /// The name under which an account has at most one such record that counts; nil: it has none.
   var lookupName: [UInt8]? {
     switch self {
-    case .rule: nil
+    case .rule, .formerGuest: nil
     case .card: []
     case .issuer(let issuer): Array("issuer \(issuer.url)".utf8)
     case .export(let export): Array("export \(export.skill)".utf8)
@@ -101,7 +110,7 @@ extension TokenEngine.Change {
     var key = key
     key.revoked = now.wall
     mutations.append(.putKey(account, key))
-    effects.append(.keyEnded(account, key.id))
+    effects.append(.keyEnded(account, key.id, guest: key.guestName))
   }
 }
 

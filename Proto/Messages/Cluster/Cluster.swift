@@ -3339,6 +3339,8 @@ public struct ClusterNotice: ProtoMessage {
   public var channelLow: UInt64 = 0
   /// `org`, field 8. With a grant: the tenant's name.
   public var org: String = ""
+  /// `guest`, field 9. With a key: the guest that is revoked with it.
+  public var guest: String = ""
 
   public static var fullName: String { "posthouse.cluster.v1.Notice" }
 
@@ -3351,7 +3353,8 @@ public struct ClusterNotice: ProtoMessage {
     createdUnixNs: Int64 = 0,
     channelHigh: UInt64 = 0,
     channelLow: UInt64 = 0,
-    org: String = ""
+    org: String = "",
+    guest: String = ""
   ) {
     self.kind = kind
     self.withdrawn = withdrawn
@@ -3361,6 +3364,7 @@ public struct ClusterNotice: ProtoMessage {
     self.channelHigh = channelHigh
     self.channelLow = channelLow
     self.org = org
+    self.guest = guest
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -3374,6 +3378,7 @@ public struct ClusterNotice: ProtoMessage {
       case 49: channelHigh = try r.fixed64()
       case 57: channelLow = try r.fixed64()
       case 66: org = try r.string()
+      case 74: guest = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -3389,6 +3394,7 @@ public struct ClusterNotice: ProtoMessage {
     if channelHigh != 0 { n &+= 1 &+ WireSize.fixed64(channelHigh) }
     if channelLow != 0 { n &+= 1 &+ WireSize.fixed64(channelLow) }
     if !org.isEmpty { n &+= 1 &+ WireSize.string(org) }
+    if !guest.isEmpty { n &+= 1 &+ WireSize.string(guest) }
     return n
   }
 
@@ -3424,6 +3430,10 @@ public struct ClusterNotice: ProtoMessage {
     if !org.isEmpty {
       w.tag(66)
       w.string(org)
+    }
+    if !guest.isEmpty {
+      w.tag(74)
+      w.string(guest)
     }
   }
 }

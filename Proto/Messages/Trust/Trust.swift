@@ -510,7 +510,7 @@ public struct TrustRules: ProtoMessage {
   }
 }
 
-/// `posthouse.trust.v1.Card`. What a cluster tells its peers about itself.
+/// `posthouse.trust.v1.Card`. A cluster's name, addresses and keys, for its peers.
 public struct TrustCard: ProtoMessage {
   /// `name`, field 1.
   public var name: String = ""
@@ -1094,7 +1094,8 @@ public struct TrustPeers: ProtoMessage {
   }
 }
 
-/// `posthouse.trust.v1.Imports`. What a tenant's agents know of other clusters.
+/// `posthouse.trust.v1.Imports`. The peers, and those of their skills that a tenant's agents may
+/// call.
 public struct TrustImports: ProtoMessage {
   /// `cluster`, field 1.
   public var cluster: String = ""
@@ -1518,8 +1519,9 @@ public struct TrustRecord: ProtoMessage {
     case card(TrustCard)
     case export(TrustExport)
     case guest(TrustGuest)
+    case formerGuest(TrustGuest)
   }
-  /// `kind`: one of fields 1, 2, 3, 4, 5.
+  /// `kind`: one of fields 1, 2, 3, 4, 5, 6.
   public var kind: Kind?
 
   public static var fullName: String { "posthouse.trust.v1.Record" }
@@ -1559,6 +1561,11 @@ public struct TrustRecord: ProtoMessage {
         if case .guest(let earlier)? = kind { value = earlier }
         try r.merge(into: &value)
         kind = .guest(value)
+      case 50:
+        var value = TrustGuest()
+        if case .formerGuest(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .formerGuest(value)
       default: try r.skip(_tag)
       }
     }
@@ -1576,6 +1583,8 @@ public struct TrustRecord: ProtoMessage {
     case .export(let value)?:
       n &+= 1 &+ WireSize.message(value)
     case .guest(let value)?:
+      n &+= 1 &+ WireSize.message(value)
+    case .formerGuest(let value)?:
       n &+= 1 &+ WireSize.message(value)
     case nil: break
     }
@@ -1598,6 +1607,9 @@ public struct TrustRecord: ProtoMessage {
       w.message(value)
     case .guest(let value)?:
       w.tag(42)
+      w.message(value)
+    case .formerGuest(let value)?:
+      w.tag(50)
       w.message(value)
     case nil: break
     }
