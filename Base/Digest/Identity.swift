@@ -16,8 +16,10 @@ extension ChannelID {
 
 extension TenantID {
   /// XXH64 of the UTF-8 of the org name. The accounts of peers, `@cluster`, all lie in slot 0, so that one node has them.
+  /// `tenant@cluster` takes SHA-256: a peer chooses that name, and could make its XXH64 that of a tenant with grants.
   public init(org: String) {
-    let hash = xxh64(utf8: org)
+    let isGuest = org.utf8.dropFirst().contains(UInt8(ascii: "@"))
+    let hash = isGuest ? UInt64(bigEndianBytes: sha256(utf8: org).prefix(8)) : xxh64(utf8: org)
     self.init(org.utf8.first == UInt8(ascii: "@") ? hash >> UInt64(Limits.slotBits) : hash)
   }
 }

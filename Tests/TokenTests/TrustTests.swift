@@ -236,6 +236,10 @@ import TrustMessages
     #expect(bench.replies[waiting] != nil)
   }
 
+  @Test("The id of a peer's tenant is the start of its name's SHA-256") func guestIDs() {
+    #expect(TenantID(org: "globex@away") == TenantID(0xea10352909d98193))
+  }
+
   @Test("Only a known key renews a card, and only its keys")
   func renewedCards() throws {
     func card(_ signer: ClusterSigner, at time: Int64, url: String = "https://away") throws
