@@ -1367,7 +1367,7 @@ paths:
       tags: [peers]
       summary: Export a skill to a peer
       description: >-
-        Needs the scope `invites`, and of a bound key the right to serve the skill. Replaces an earlier export of the skill to that peer.
+        Needs an API key with the scope `invites`, and of a bound key the right to serve the skill. Replaces an earlier export of the skill to that peer.
         A tenant has at most 200 exports to a peer, of 4 KiB and 16 tags each.
       requestBody:
         required: true

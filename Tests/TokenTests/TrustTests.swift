@@ -70,9 +70,11 @@ import TrustMessages
   }
 
   /// Trusts the key of `away` as an issuer's.
-  private mutating func addRule(by caller: TokenCaller) throws {
-    let text = Self.signer(1).sign(Self.card("away"), at: 0)
-    let rule = TrustRule(issuer: "away", audience: "host", claims: ["sub": "b*"])
+  private mutating func addRule(by caller: TokenCaller, seed: UInt8 = 1, scopes: [String] = [])
+    throws
+  {
+    let text = Self.signer(seed).sign(Self.card("away"), at: 0)
+    let rule = TrustRule(issuer: "away", audience: "host", claims: ["sub": "b*"], scopes: scopes)
     _ = try bench.ask(
       caller,
       .trust(.addRule(TrustNewRule(rule: rule, jwks: TrustCard(text: text).json(text: "").bytes))))
@@ -238,6 +240,29 @@ import TrustMessages
 
   @Test("The id of a peer's tenant is the start of its name's SHA-256") func guestIDs() {
     #expect(TenantID(org: "globex@away") == TenantID(0xea10352909d98193))
+  }
+
+  @Test(
+    "A key with fewer scopes or a shorter life than a rule cannot replace its issuer's keys",
+    arguments: [(["keys", "usage"], nil), ([], 10)] as [([String], Int64?)])
+  mutating func keysOfOtherRules(scopes: [String], life: Int64?) throws {
+    try addRule(by: acme)
+    guard
+      case .keyCreated(_, let weak) = try bench.ask(
+        acme, .createKey(org: nil, label: "", scopes: scopes, ttlSeconds: life))
+    else { throw TokenBench.Unexpected() }
+    #expect(throws: Fault.self) { try addRule(by: bench.bearer(weak), seed: 2, scopes: ["usage"]) }
+    #expect(try bench.fault(assertion(), exchange("acme")) == nil)
+    try addRule(by: acme, seed: 2)
+    #expect(try bench.fault(assertion(), exchange("acme")) == .unauthorized)
+  }
+
+  @Test("An exchanged token changes no export") mutating func exportsByToken() throws {
+    try addRule(by: acme)
+    let token = try signIn(assertion(), as: "acme")
+    let export = TrustExport(skill: "acme/x", peer: "away")
+    #expect(try bench.fault(token, .trust(.export(export))) == .forbidden)
+    #expect(try bench.fault(token, .trust(.unexport(export))) == .forbidden)
   }
 
   @Test("Only a known key renews a card, and only its keys")

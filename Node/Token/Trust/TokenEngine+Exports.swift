@@ -8,6 +8,8 @@ extension TokenEngine {
   /// The account of the export's peer, if the caller may serve the skill and invite others.
   private func peer(of export: TrustExport, _ caller: Caller) throws(Fault) -> Account {
     try require(.invites, caller)
+    // An export outlives a token, and the rule that it came by.
+    if caller.viaToken { throw Fault(.forbidden, "a JWT changes no exports: present an API key") }
     try export.check()
     guard caller.mayExport(export) else {
       throw Fault(.forbidden, "this key may not serve \(export.skill)")

@@ -43,6 +43,17 @@ extension TokenEngine {
     var key = KeyRecord(recordID(entropy, at: 8), .rule(rule), scopes: scopes, at: now)
     // A rule expires no later than the key that makes it.
     key.expires = caller.principal.flatMap { account.keys[$0.key]?.expires }
+    if let old = account.issuerRecord(rule.issuer), old.issuer != issuer.issuer {
+      // Whoever chooses the keys can sign tokens for every rule of the issuer.
+      for other in rules where other.value.issuer == rule.issuer {
+        try require(other.key.scopes, caller, to: "change the keys of the issuer's rules")
+        guard other.key.expires ?? .distantFuture <= key.expires ?? .distantFuture else {
+          throw Fault(.forbidden, "a key cannot change the keys of a rule that outlives it")
+        }
+      }
+      change.effects.append(
+        audit("issuer.keys", caller, "\(rule.issuer) for \(account.record.org)"))
+    }
     if let same = rules.first(where: { $0.value == rule && $0.key.expires == key.expires }) {
       key = same.key
     } else {
