@@ -1,4 +1,5 @@
 internal import Base
+internal import Digest
 
 /// Calls that wait for a join request or a Welcome, by their tokens. Memory only.
 struct ParkedCalls {
@@ -31,7 +32,7 @@ struct ParkedCalls {
 
   /// False: the call is not parked, as a bound is reached or the node drains.
   mutating func add(_ call: Call, token: UInt64) -> Bool {
-    let tenant = call.wait.principal?.tenant ?? .none
+    let tenant = call.wait.principal?.account ?? .none
     guard !isClosed, calls.count < JoinLimits.parked,
       countByTenant[tenant, default: 0] < JoinLimits.parkedPerTenant
     else { return false }
@@ -43,7 +44,7 @@ struct ParkedCalls {
 
   mutating func remove(_ token: UInt64) -> Call? {
     guard let call = calls.removeValue(forKey: token) else { return nil }
-    let tenant = call.wait.principal?.tenant ?? .none
+    let tenant = call.wait.principal?.account ?? .none
     byEvent[call.wait.event]!.remove(token)
     if byEvent[call.wait.event]!.isEmpty { byEvent[call.wait.event] = nil }
     countByTenant[tenant] = countByTenant[tenant].flatMap { $0 > 1 ? $0 - 1 : nil }

@@ -37,13 +37,15 @@ public struct ForeignToken: Sendable {
     claims["aud"]?.text.map { [$0] } ?? claims["aud"]?.items.compactMap(\.text) ?? []
   }
 
-  /// Whether the key that the token names is among these. One that names none is tried with each.
+  /// Whether the key that the token names is among these. One that names none is tried with them.
   public func hasKey(among keys: [TrustKey]) -> Bool {
-    keyID == nil ? keys.contains(where: isSigned) : keys.contains { $0.id == keyID }
+    keyID == nil ? isSigned(byOneOf: keys) : keys.contains { $0.id == keyID }
   }
 
-  private func isSigned(by key: TrustKey) -> Bool {
-    key.algorithm == algorithm.rawValue && algorithm.verify(signature, of: signed, key: key.key)
+  private func isSigned(byOneOf keys: [TrustKey]) -> Bool {
+    let fitting = keys.filter { $0.algorithm == algorithm.rawValue }
+    return fitting.count <= TrustLimits.triedKeys
+      && fitting.contains { algorithm.verify(signature, of: signed, key: $0.key) }
   }
 
   /// Checks signature, times and audience, and returns the expiry in seconds since 1970. Throws `unauthorized`.
@@ -52,10 +54,15 @@ public struct ForeignToken: Sendable {
   {
     let named = keys.filter { keyID == nil || $0.id == keyID || $0.id.isEmpty }
     if named.isEmpty { throw Self.refusal("the token's issuer has no key \(quoted(keyID ?? ""))") }
-    guard named.contains(where: { $0.algorithm == algorithm.rawValue }) else {
+    let fitting = named.count { $0.algorithm == algorithm.rawValue }
+    if fitting > TrustLimits.triedKeys {
+      throw Self.refusal(
+        "more than \(TrustLimits.triedKeys) keys fit the token: it must name one by kid")
+    }
+    if fitting == 0 {
       throw Self.refusal("the token's algorithm \(algorithm.rawValue) is not that of its key")
     }
-    guard named.contains(where: isSigned) else {
+    guard isSigned(byOneOf: named) else {
       throw Self.refusal("the token's signature is invalid")
     }
     guard let expiry = try time("exp") else { throw Self.refusal("the token has no expiry") }

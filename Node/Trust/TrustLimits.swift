@@ -8,6 +8,8 @@ public enum TrustLimits {
   public static let recordBytes = 4_096
   /// Keys of an issuer; large providers publish about ten.
   public static let keys = 64
+  /// Keys that one token is tried with: a stranger chooses how often, and the token engine has one thread.
+  public static let triedKeys = 4
   /// Bytes of a discovery document, a JWKS, a card and a list of CAs.
   public static let documentBytes = 256 << 10
   /// Peers of a cluster. One node polls them all.
@@ -17,6 +19,8 @@ public enum TrustLimits {
   public static let exportsOfTenant = 200
   /// Records of one peer, most of them guests. A guest that was not seen for `guestIdleSeconds` makes way.
   public static let recordsOfPeer = 10_000
+  /// Guests of one tenant of a peer, so that it leaves space for the others.
+  public static let guestsOfTenant = recordsOfPeer / 2
   /// Twice the period in which a guest's last use is stored.
   public static let guestIdleSeconds: Int64 = 7_200
   /// The longest life of an exchanged token.

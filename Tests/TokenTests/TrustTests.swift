@@ -265,6 +265,39 @@ import TrustMessages
     #expect(try bench.fault(token, .trust(.unexport(export))) == .forbidden)
   }
 
+  @Test("One tenant's guests leave space for other tenants, and all guests for exports")
+  mutating func crowds() throws {
+    _ = try signIn(assertion("idle"))
+    bench.pass(.seconds(TrustLimits.guestIdleSeconds + 1))
+    let (peer, now) = (TenantID(org: "@away"), bench.now)
+    func fill(_ tenant: String, from first: Int) {
+      for number in first..<first + TrustLimits.guestsOfTenant {
+        let guest = TrustGuest(tenant: tenant, agent: "\(number)")
+        let key = KeyRecord(RecordID(UInt64(number)), .guest(guest), at: now)
+        bench.engine.accounts.apply(.putKey(peer, key), at: now)
+      }
+    }
+    fill("globex@away", from: 1)
+    #expect(try bench.fault(assertion(), exchange()) == .quotaExceeded)
+    #expect(try bench.fault(assertion("idle"), exchange()) == .quotaExceeded)
+    #expect(try bench.fault(assertion("1"), exchange()) == nil)
+    #expect(try bench.fault(assertion(of: "other"), exchange("other@away")) == nil)
+    fill("third@away", from: 1_000_000)
+    try export()
+    try set("globex@away", revoked: true)
+    #expect(try bench.fault(assertion("new", of: "other"), exchange("other@away")) == nil)
+  }
+
+  @Test("A token is tried with a few keys only", arguments: [4, 5])
+  func triedKeys(count: Int) throws {
+    let token = try ForeignToken(
+      Self.signer(1).assert([], by: "away", to: "host", at: 0, seconds: 9))
+    let key = try TrustCard(text: Self.signer(1).sign(Self.card("away"), at: 0)).verifyingKeys[0]
+    let expiry = try? token.verify(
+      keys: Array(repeating: key, count: count), audiences: ["host"], at: 0)
+    #expect(expiry == (count == 4 ? 9 : nil))
+  }
+
   @Test("Only a known key renews a card, and only its keys")
   func renewedCards() throws {
     func card(_ signer: ClusterSigner, at time: Int64, url: String = "https://away") throws

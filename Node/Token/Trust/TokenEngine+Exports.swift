@@ -38,7 +38,8 @@ extension TokenEngine {
         )
       }
     }
-    change.mutations += try account.spaceForKey(at: now)
+    // Exports have their own bound, so that guests cannot crowd them out.
+    change.mutations += (try? account.spaceForKey(at: now)) ?? []
     change.mutations.append(
       .putKey(account.record.id, KeyRecord(recordID(entropy, at: 0), .export(export), at: now)))
     let callers = export.callers.isEmpty ? "all tenants" : export.callers.joined(separator: ",")

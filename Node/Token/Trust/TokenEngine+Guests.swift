@@ -18,6 +18,13 @@ extension TokenEngine {
       throw Fault(.keyRevoked, "the guest \(quoted(one.name)) is revoked at this cluster")
     }
     var key = account.record(like: .guest(guest)) ?? KeyRecord(id, .guest(guest), at: now)
+    let most = TrustLimits.guestsOfTenant
+    if account.keys[key.id]?.isIdle(at: now) != false, account.keys.count >= most,
+      account.keys.values.count(where: { $0.guest?.tenant == tenant && !$0.isIdle(at: now) })
+        >= most
+    {
+      throw Fault(.quotaExceeded, "tenant \(tenant) has \(most) guests here")
+    }
     key.lastUsed = now.wall
     let lists = ["publish", "read"].map { token.claims[$0]?.items.map { $0.text ?? "" } ?? [] }
     return (key, TrustRule(agent: agent, publish: lists[0], read: lists[1]))

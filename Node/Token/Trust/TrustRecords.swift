@@ -48,6 +48,11 @@ extension KeyRecord {
   /// Empty: the key is no guest's.
   var guestName: String { guest?.name ?? "" }
 
+  /// Whether a guest's key may make way for another.
+  func isIdle(at now: Now) -> Bool {
+    revoked == nil && now.wall - (lastUsed ?? created) > .seconds(TrustLimits.guestIdleSeconds)
+  }
+
   /// The key in the form in which its revocation leaves its guest free to sign in with another.
   var withoutGuest: KeyRecord {
     var key = self
@@ -88,10 +93,8 @@ extension Account {
   func spaceForKey(at now: Now) throws(Fault) -> [Mutation] {
     let most = record.isTenant ? Limits.keysPerTenant : TrustLimits.recordsOfPeer
     if keys.count < most { return [] }
-    let spare = keys.values.lazy.filter { key in
-      guard key.guest != nil else { return !key.isActive(now.wall) }
-      return key.revoked == nil
-        && now.wall - (key.lastUsed ?? key.created) > .seconds(TrustLimits.guestIdleSeconds)
+    let spare = keys.values.lazy.filter {
+      $0.guest == nil ? !$0.isActive(now.wall) : $0.isIdle(at: now)
     }
     if let oldest = spare.min(by: { ($0.created, $0.id) < ($1.created, $1.id) }) {
       return [.dropKey(record.id, oldest.id)]
