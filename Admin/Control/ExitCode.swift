@@ -16,7 +16,8 @@ public enum ExitCode: Int32, Sendable {
       switch code {
       case .usage, .badSetting, .badRequest, .badChannelName: .usage
       case .notFound, .retentionPassed: .notFound
-      case .unauthorized, .forbidden, .quotaExceeded, .registryFull, .rateLimited, .tooLarge,
+      case .unauthorized, .tokenExpired, .forbidden, .quotaExceeded, .registryFull, .rateLimited,
+        .tooLarge,
         .diskFull, .tokenRefused,
         .tenantSuspended, .keyRevoked, .revoked, .notConfirmed, .clientOutdated, .welcomesFull:
         .refused

@@ -41,7 +41,9 @@ final class ConnectionMonitor: Sendable {
   }
   /// Different causes in one outage that are warnings; further ones are retries.
   private static let warnings = 8
-  private static let keyRefusals = ["unauthorized", "key_revoked", "tenant_suspended"]
+  private static let keyRefusals = [
+    "unauthorized", "key_revoked", "token_expired", "tenant_suspended",
+  ]
 
   private let state = Lock(State())
   private let log: (@Sendable (AgentEvent) -> Void)?

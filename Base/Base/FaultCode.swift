@@ -17,6 +17,7 @@ public enum FaultCode: String, Sendable, CaseIterable {
   case draining = "draining"
   case tenantSuspended = "tenant_suspended"
   case keyRevoked = "key_revoked"
+  case tokenExpired = "token_expired"
   case tokenRefused = "token_refused"
   case epochTaken = "epoch_taken"
   case commitVoid = "commit_void"
@@ -56,6 +57,7 @@ public enum FaultCode: String, Sendable, CaseIterable {
     case .draining: .unavailable
     case .tenantSuspended: .permissionDenied
     case .keyRevoked: .unauthenticated
+    case .tokenExpired: .unauthenticated
     case .tokenRefused: .failedPrecondition
     case .epochTaken: .aborted
     case .commitVoid: .aborted
@@ -96,6 +98,7 @@ public enum FaultCode: String, Sendable, CaseIterable {
     case .draining: 503
     case .tenantSuspended: 403
     case .keyRevoked: 401
+    case .tokenExpired: 401
     case .tokenRefused: 422
     case .epochTaken: 409
     case .commitVoid: 409
@@ -136,6 +139,7 @@ public enum FaultCode: String, Sendable, CaseIterable {
     case .draining: true
     case .tenantSuspended: false
     case .keyRevoked: false
+    case .tokenExpired: false
     case .tokenRefused: false
     case .epochTaken: false
     case .commitVoid: false
@@ -176,6 +180,7 @@ public enum FaultCode: String, Sendable, CaseIterable {
     case .draining: "The node is shutting down."
     case .tenantSuspended: "The operator has suspended this tenant."
     case .keyRevoked: "The API key was revoked or has expired."
+    case .tokenExpired: "The token of an issuer or a peer has expired."
     case .tokenRefused: "The tested token would not be exchanged."
     case .epochTaken: "Another commit won this MLS epoch."
     case .commitVoid: "This commit was declared void, and its epoch opened again."
@@ -216,6 +221,7 @@ public enum FaultCode: String, Sendable, CaseIterable {
     case .draining: "Connect again; another node or the restarted one will answer."
     case .tenantSuspended: "Talk to the operator."
     case .keyRevoked: "Use another key."
+    case .tokenExpired: "Get a new one from its issuer, and compare the clocks."
     case .tokenRefused: "Compare its claims with the tenant's rules: posthouse issuer ls TENANT."
     case .epochTaken: "Process the winning commit, then commit again in the next epoch."
     case .commitVoid: "Drop the commit, read the channel on, then commit again."

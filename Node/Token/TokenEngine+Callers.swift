@@ -39,7 +39,9 @@ extension TokenEngine {
       do throws(Fault) {
         verified = try verify(text, for: request.action, at: now)
       } catch {
-        throw error.code == .unavailable ? error : countFailure(error, of: from, at: now)
+        // Agents wait these two out, and neither is a guess at a credential.
+        if [.unavailable, .tokenExpired].contains(error.code) { throw error }
+        throw countFailure(error, of: from, at: now)
       }
       if let verified { try charge(verified, at: now) }
       return

@@ -48,7 +48,8 @@ public struct ForeignToken: Sendable {
       && fitting.contains { algorithm.verify(signature, of: signed, key: $0.key) }
   }
 
-  /// Checks signature, times and audience, and returns the expiry in seconds since 1970. Throws `unauthorized`.
+  /// Checks signature, times and audience, and returns the expiry in seconds since 1970.
+  /// Throws `unauthorized` or `token_expired`.
   public func verify(keys: [TrustKey], audiences wanted: [String], at now: Int64) throws(Fault)
     -> Int64
   {
@@ -67,7 +68,8 @@ public struct ForeignToken: Sendable {
     }
     guard let expiry = try time("exp") else { throw Self.refusal("the token has no expiry") }
     if expiry <= now {
-      throw Self.refusal("the token has expired, \(now - expiry) s ago by this node's clock")
+      throw Fault(
+        .tokenExpired, "the token has expired, \(now - expiry) s ago by this node's clock")
     }
     if let start = try time("nbf"), start > now + TrustLimits.clockSeconds {
       throw Self.refusal("the token is not valid for another \(start - now) s by this node's clock")

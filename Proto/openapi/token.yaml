@@ -1545,7 +1545,7 @@ components:
         application/json:
           schema: {$ref: "#/components/schemas/Error"}
     Unauthorized:
-      description: No valid credential (`unauthorized`), or its key has ended (`key_revoked`).
+      description: No valid credential (`unauthorized`), its key has ended (`key_revoked`), or an issuer's token has (`token_expired`).
       headers:
         WWW-Authenticate:
           schema: {type: string}

@@ -152,5 +152,24 @@ def agents(case):
         case.check(f"a mistake is named: {words}", words in str(error := raised(agent, name, source)), error)
 
 
+def stale_files(case):
+    issuer, node = trusting(case, ttl="2s")
+    url, files = f"http://{node.http}", [pathlib.Path(node.home, name) for name in ("expired", "empty")]
+    for file in files:
+        file.write_text(issuer.token(file.name))
+        worker = case.enter_context(BlockingAgent(file.name, url, IssuerToken("acme", file), data_dir=f"{file}.d"))
+        worker.skill(file.name)(lambda _: "here")
+        worker.start()
+    files[0].write_text(issuer.token("expired", seconds=-1))
+    files[1].write_text("")
+    later = Watch(node, exchange(node, issuer.token())[1], case.room)
+    case.check("the workers' tokens end", "expired" in later.end_within(SOON))
+    caller = case.enter_context(BlockingAgent("caller", url, case.key, data_dir=f"{node.home}/caller"))
+    case.check("nobody serves meanwhile", all(raised(caller.call, file.name, timeout=1) for file in files))
+    for file in files:
+        file.write_text(issuer.token(file.name))
+        case.same(f"a worker outlasts an {file.name} token file", caller.call(file.name, timeout=SOON), "here")
+
+
 if __name__ == "__main__":
-    sys.exit(run_cases("issuers", ARGUMENTS, [agents, expiry, keys, refusals, sources], lanes=3))
+    sys.exit(run_cases("issuers", ARGUMENTS, [agents, stale_files, expiry, keys, refusals, sources], lanes=3))

@@ -1,6 +1,8 @@
 internal import Base
 internal import BaseCrypto
 
+internal import class Report.Lock
+
 /// The token of an issuer that a tenant trusts, such as a Kubernetes service account's. It stands in for an API key.
 public struct IssuerToken: Sendable {
   public var tenant: String
@@ -34,9 +36,7 @@ public struct IssuerToken: Sendable {
       do {
         return try await fetch().trimmed
       } catch {
-        // The issuer may be down, which is waited out as a relay's outage is.
-        throw error as? AgentError
-          ?? AgentError(.transport, "unreachable", "cannot get the issuer's token: \(error)")
+        throw error as? AgentError ?? .issuerIsDown("\(error)")
       }
     }
     guard text.count(where: { $0 == "." }) == 2,
@@ -47,6 +47,13 @@ public struct IssuerToken: Sendable {
         remedy: "pass the token alone, in one line")
     }
     return SignIn.Proof(token: text, tenant: tenant.trimmed)
+  }
+}
+
+extension AgentError {
+  /// Agents wait this out, as they do a relay's outage.
+  static func issuerIsDown(_ why: String) -> AgentError {
+    AgentError(.transport, "unreachable", "cannot get the issuer's token: \(why)")
   }
 }
 
@@ -70,8 +77,16 @@ enum SignIn: Sendable {
       self = settings.apiKey.map(SignIn.apiKey) ?? .anonymous
       return
     }
+    // A source that has given a token once is no mistake in the settings: its file may be empty while it is rewritten.
+    let hasWorked = Lock(false)
     self = .exchange(agent: settings.identity) { () async throws(AgentError) in
-      try await issuer.proof()
+      do throws(AgentError) {
+        let proof = try await issuer.proof()
+        hasWorked.withLock { $0 = true }
+        return proof
+      } catch {
+        throw error.kind == .auth && hasWorked.withLock({ $0 }) ? .issuerIsDown(error.text) : error
+      }
     }
   }
 

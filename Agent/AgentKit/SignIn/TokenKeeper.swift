@@ -59,6 +59,10 @@ actor TokenKeeper {
         refusal = nil
         return .success(token)
       } catch {
+        // After one sign-in, a stale token means that its issuer is down.
+        if error.code == FaultCode.tokenExpired.rawValue, !token.isEmpty {
+          return .failure(.issuerIsDown(error.text))
+        }
         if error.kind == .auth { refusal = (error, .now + Self.refusalLife) }
         return .failure(error)
       }
@@ -81,7 +85,7 @@ actor TokenKeeper {
       issued = try await exchange(proof, calls)
     } catch {
       // The proof may have expired while the token API was out of reach.
-      guard error.code == "unauthorized", error.text.contains("has expired") else { throw error }
+      guard error.code == FaultCode.tokenExpired.rawValue else { throw error }
       proof = try await prove()
       issued = try await exchange(proof, calls)
     }
