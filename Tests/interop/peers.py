@@ -2,6 +2,7 @@
 """Two peers of one node each: exports, names, what a guest may do, limits, revocations, and rotated keys."""
 
 import concurrent.futures
+import itertools
 import json
 import pathlib
 import sys
@@ -59,6 +60,8 @@ def exports(case):
     host, away = pair(case)
     running, done = threading.Event(), threading.Event()
     host.worker.skill("hang")(lambda _: (running.set(), done.wait(60)))
+    runs = itertools.count()
+    host.worker.skill("count")(lambda _: next(runs))
     case.callback(done.set)
     host.worker.start()
     bob, other = away.agent("bob"), away.agent("eve", away.create_tenant("other"))
@@ -69,7 +72,10 @@ def exports(case):
     found = poll(SOON, lambda: bob.discover("who", {"to_lang": "de"}), 0.2)
     case.same("found and called", bob.call(found[0].skills[0].tags["posthouse.queue"]), "bob of acme@away.example")
     case.same("by the named tenants only", (other.discover("who"), code_of(other.call, SKILL)), ([], "forbidden"))
-    case.same("the long name works at home", host.agent("al").call(SKILL), "al of acme")
+    al = host.agent("al")
+    case.same("the long name works at home", al.call(SKILL), "al of acme")
+    counts = [al.call(name, key="k") for name in ("acme/count", "acme/count@host.example")]
+    case.same("and shares its idempotency keys with the short one", counts, [0, 0])
     case.check("a mistyped cluster is named", "hots.example is not a peer" in str(raised(bob.call, "a/b@hots.example")))
     for name, pattern, wanted in [
         ("a", "acme/*", "forbidden"),

@@ -10,13 +10,13 @@ final class SkillCaller: QueueEnd {
   private struct Call {
     let handle: Int64
     let order: CallOrder
-    let id: [UInt8]
-    let resultKey: [UInt8]
+    /// Set with `request`, as is `result`.
+    var resultKey: [UInt8] = []
     let deadline: Instant
     /// nil: the call waits for the queue's key, and its pieces in `unsealed`.
     var request: (chain: PieceChain, session: CallSession)?
     var unsealed: [Piece] = []
-    var result: ResultReader
+    var result: ResultReader!
   }
 
   private unowned let hub: SkillHub
@@ -36,6 +36,13 @@ final class SkillCaller: QueueEnd {
   private var pingedAt = Instant.zero
   private var usedAt: Instant
   private var hasWarned = false
+  /// The skill without the name of the agent's own cluster, so that both spellings have one pin and the same ids. Valid once
+  /// the stream has opened.
+  private var resolved: SkillAddress {
+    var address = skill
+    address.cluster = stream.link.peer
+    return address
+  }
   private var now: Instant { hub.now.monotonic }
 
   init(_ skill: SkillAddress, in hub: SkillHub) {
@@ -50,15 +57,10 @@ final class SkillCaller: QueueEnd {
   // MARK: the program
 
   /// Returns the call's tag.
-  func begin(_ handle: Int64, _ order: CallOrder) throws(AgentError) -> UInt64 {
-    let (id, resultKey) = try hub.context.identify(callTo: skill, key: order.options.idempotencyKey)
+  func begin(_ handle: Int64, _ order: CallOrder) -> UInt64 {
     let timeout = min(order.options.timeout.wholeMilliseconds, Limits.queueKeepSeconds * 1_000)
     let tag = Random.uint64() | 1
-    calls[tag] = Call(
-      handle: handle, order: order, id: id, resultKey: resultKey,
-      deadline: now + .milliseconds(timeout),
-      result: ResultReader(
-        PieceChain(key: Secret(resultKey), id: id), mayRestart: order.mode == .collect))
+    calls[tag] = Call(handle: handle, order: order, deadline: now + .milliseconds(timeout))
     waiting.append(tag)
     usedAt = now
     start()
@@ -94,7 +96,10 @@ final class SkillCaller: QueueEnd {
   }
 
   func cancel(key: String) throws(AgentError) {
-    engine.cancel(try hub.context.identify(callTo: skill, key: key).id)
+    // Before the stream opens, either may be the one.
+    for name in Set([skill, resolved]) {
+      engine.cancel(try hub.context.identify(callTo: name, key: key).id)
+    }
   }
 
   /// Answers the handle with `queue`, once the relay has taken all that was sent before.
@@ -125,15 +130,22 @@ final class SkillCaller: QueueEnd {
       for tag in exchange(&waiting, with: []) { abandon(tag, error) }
     }
     for tag in exchange(&waiting, with: []) {
-      guard let call = calls[tag], let session else { continue }
-      sessionCalls += 1
-      calls[tag]!.request = (PieceChain(key: session.key, id: call.id), session)
-      calls[tag]!.unsealed = []
-      engine.begin(
-        tag, id: call.id, keyID: key.id, isKeyed: call.order.options.idempotencyKey != nil,
-        deadline: call.deadline)
-      for piece in call.unsealed { add(piece, to: tag) }
+      do throws(AgentError) { try start(tag) } catch { abandon(tag, error) }
     }
+  }
+
+  private func start(_ tag: UInt64) throws(AgentError) {
+    guard var call = calls[tag], let session else { return }
+    let key = call.order.options.idempotencyKey
+    let (id, resultKey) = try hub.context.identify(callTo: resolved, key: key)
+    sessionCalls += 1
+    (call.request, call.resultKey) = ((PieceChain(key: session.key, id: id), session), resultKey)
+    call.result = ResultReader(
+      PieceChain(key: Secret(resultKey), id: id), mayRestart: call.order.mode == .collect)
+    let pieces = exchange(&call.unsealed, with: [])
+    calls[tag] = call
+    engine.begin(tag, id: id, keyID: session.keyID, isKeyed: key != nil, deadline: call.deadline)
+    for piece in pieces { add(piece, to: tag) }
   }
 
   private func makeSession(_ identity: [UInt8], _ key: QueueKey) throws(AgentError) -> CallSession {
@@ -141,10 +153,7 @@ final class SkillCaller: QueueEnd {
       throw AgentError(
         .auth, "key_changed", "the relay shows a key for \(skill) that the skill has not signed")
     }
-    // A skill of the agent's own cluster has one pin, with or without that cluster's name.
-    var pinned = skill
-    pinned.cluster = stream.link.peer
-    try hub.context.check(identity: identity, of: pinned)
+    try hub.context.check(identity: identity, of: resolved)
     guard
       let session = try? CallSession(
         to: key, of: skill.queue, by: hub.context.settings.identity, hub.context.signer)

@@ -104,7 +104,7 @@ package final class SkillHub: @unchecked Sendable {
       case (.call(let name, let order), nil):
         let caller = try caller(of: name)
         targets[handle] = .probe
-        let tag = try caller.begin(handle, order)
+        let tag = caller.begin(handle, order)
         if targets[handle] != nil { targets[handle] = .call(caller, tag: tag) }
       case (.probe(let name, let key, let timeout), nil):
         let caller = try caller(of: name)
