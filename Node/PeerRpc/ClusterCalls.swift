@@ -4,7 +4,7 @@ package import Http
 package import NodeCore
 package import Tls
 
-/// Calls between nodes: one request, one answer, a deadline each, over mutual TLS. What others ask is answered on
+/// Calls between nodes: one request, one answer, a deadline each, over mutual TLS. Calls but replication are answered on
 /// loop 0; connections to others are made on the cluster's loop, one for each node, with the first call. A node that
 /// hangs costs its calls their deadlines, and no other call anything.
 package final class ClusterCalls: @unchecked Sendable {
@@ -12,9 +12,11 @@ package final class ClusterCalls: @unchecked Sendable {
   /// The method whose calls follow each other so closely that they share a `CallStream`, and that stream's path.
   static let streamed = ClusterService.copy.name
   static let streamPath = prefix + ClusterService.copyStream.name
+  /// The SNI of a connection that carries only that method, and so may be served on any loop.
+  package static let replicationName = "replication"
   /// Answers a call, from any thread, once.
   package typealias Reply = @Sendable (Result<[UInt8], Fault>) -> Void
-  /// Called on loop 0. `from` is proved by its certificate.
+  /// Called on loop 0; that of `streamed` on any. `from` is proved by its certificate.
   package typealias Handler =
     @Sendable (_ from: NodeID, _ request: [UInt8], _ reply: @escaping Reply) -> Void
   /// Returns the handler that takes the place of a method's own.
@@ -25,6 +27,7 @@ package final class ClusterCalls: @unchecked Sendable {
   private let loop: EventLoop
   private let tls: ClusterTlsContext
   private let tap: Tap?
+  private let serverName: String?
   /// Before the listener opens, then only read.
   private var handlers: [String: Handler] = [:]
   private var serving: EventLoop?
@@ -39,8 +42,10 @@ package final class ClusterCalls: @unchecked Sendable {
   /// nothing else from it. On the cluster's loop.
   package var isMuted = false
 
-  package init(own: NodeID, tls: ClusterTlsContext, loop: EventLoop, tap: Tap? = nil) {
-    self.tap = tap
+  package init(
+    own: NodeID, tls: ClusterTlsContext, loop: EventLoop, tap: Tap? = nil, serverName: String? = nil
+  ) {
+    (self.tap, self.serverName) = (tap, serverName)
     self.own = own
     self.tls = tls
     self.loop = loop
@@ -48,15 +53,15 @@ package final class ClusterCalls: @unchecked Sendable {
 
   // MARK: what others ask
 
-  /// Answers the calls of a method, on loop 0. Before the node listens for others.
+  /// Answers the calls of a method. Before the node listens for others.
   package func serve(_ call: BinaryCall, _ handler: @escaping Handler) {
     let method = call.name
     precondition(serving == nil, "\(method) is served before the node listens")
     handlers[method] = tap?(method, handler) ?? handler
   }
 
-  /// Binds every method to the server, whose one loop is `home`.
-  package func register(on server: GrpcServer, home: EventLoop) {
+  /// Binds every method to the server, whose one loop is `home`, and `streamed` also to `replicas`.
+  package func register(on server: GrpcServer, home: EventLoop, replicas: GrpcServer) {
     serving = home
     let limits = GrpcLimits(messageBytes: Limits.clusterCallBytes)
     for (method, handler) in handlers {
@@ -72,12 +77,14 @@ package final class ClusterCalls: @unchecked Sendable {
           reply(.failure(Fault(.forbidden, "node \(from) was forgotten by an operator")))
           return
         }
-        let answer = ReplyHolder(reply)
-        handler(from, request) { result in home.post { answer.give(result) } }
+        let (answer, loop) = (ReplyHolder(reply), call.loop)
+        handler(from, request) { result in loop.post { answer.give(result) } }
       }
       server.registerUnary(ClusterCalls.prefix + method, limits: limits, serve)
-      if method == ClusterCalls.streamed {
-        server.register(ClusterCalls.streamPath, limits: limits) { _ in CallStreamServer(serve) }
+      guard method == ClusterCalls.streamed else { continue }
+      replicas.registerUnary(ClusterCalls.prefix + method, limits: limits, serve)
+      for one in [server, replicas] {
+        one.register(ClusterCalls.streamPath, limits: limits) { _ in CallStreamServer(serve) }
       }
     }
   }
@@ -156,7 +163,8 @@ package final class ClusterCalls: @unchecked Sendable {
     guard peer != own, !isStopped, let direct = addresses[peer] else { return nil }
     let address = detours[peer] ?? direct
     if peers[peer]?.address == address { return nil }
-    return peers.updateValue(ClusterPeer(address, peer, tls, loop), forKey: peer)
+    return peers.updateValue(
+      ClusterPeer(address, peer, tls, loop, serverName: serverName), forKey: peer)
   }
 
   /// Ends the calls under way to a node as `unreachable`; the next call connects anew. On the cluster's loop.

@@ -20,7 +20,8 @@ final class ClusterPeer: @unchecked Sendable {
 
   /// `expecting` nil: whichever node of the cluster answers.
   init(
-    _ address: HostPort, _ expecting: NodeID?, _ tls: ClusterTlsContext, _ loop: EventLoop
+    _ address: HostPort, _ expecting: NodeID?, _ tls: ClusterTlsContext, _ loop: EventLoop,
+    serverName: String? = nil
   ) {
     self.address = address
     self.loop = loop
@@ -30,7 +31,7 @@ final class ClusterPeer: @unchecked Sendable {
     settings.stallTimeout = .seconds(10)
     client = GrpcClient(
       loop: loop, endpoint: .tcp(host: address.host, port: address.port),
-      tls: { _ in tls.makeClientWire(expecting: expecting) },
+      tls: { _ in tls.makeClientWire(expecting: expecting, serverName: serverName) },
       settings: settings)
   }
 

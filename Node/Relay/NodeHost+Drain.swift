@@ -94,7 +94,8 @@ extension NodeHost {
   }
 
   private var servers: [GrpcServer] {
-    [listeners.agents, listeners.admin, listeners.registry, listeners.cluster].compactMap { $0 }
+    [listeners.agents, listeners.admin, listeners.registry, listeners.cluster, listeners.replicas]
+      .compactMap { $0 }
   }
 
   private var webServers: [HttpServer] {

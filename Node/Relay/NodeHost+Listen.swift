@@ -14,6 +14,7 @@ import PeerRpc
 import Quic
 import RegistryHost
 import RegistryMessages
+import ReplicationHost
 import SlimMessages
 import Tls
 import Token
@@ -35,6 +36,7 @@ struct Listeners {
   var registryApi: HttpServer?
   var probes: HttpServer?
   package var cluster: GrpcServer?
+  var replicas: GrpcServer?
   var adminListener: Listener?
   /// By the names of their settings, in the order in which a successor gets them.
   var named: [Named] = []
@@ -247,21 +249,25 @@ extension NodeHost {
     addresses.p2p = relay.address
   }
 
-  /// Listens for other nodes, all of them on loop 0.
+  /// Listens for other nodes: owners replicate to any loop, and all else comes to loop 0.
   private func listenCluster(_ host: ClusterHost) throws {
     // Parked calls of the token API hold their streams, and must leave room for the other calls.
     var http = Http2Settings.betweenNodes
     http.maximumStreams = Limits.clusterCalls
     let server = GrpcServer(loops: [loops[0]], settings: http, turnedAway: context.turnedAway)
-    host.calls.register(on: server, home: loops[0])
+    let spread = loops.count < SlotHost.loopsForSpreading ? loops[...0] : loops[1...]
+    let replicas = GrpcServer(loops: Array(spread), settings: http)
+    host.calls.register(on: server, home: loops[0], replicas: replicas)
     links?.register(on: server)
     EtcdTunnel.register(on: server, offer: host.etcd.offer)
     host.roster.detours?.register(on: server)
     let tls = host.tls
     addresses.cluster = try listen("cluster.listen", host.settings.listen, share: .nodes) {
-      server.listen($0, tls: { tls.makeServerWire() }, maximumConnections: Limits.ringNodes * 8)
+      server.listen(
+        $0, tls: { tls.makeServerWire() }, maximumConnections: Limits.ringNodes * 8,
+        passing: ClusterCalls.replicationName, to: replicas)
     }
-    listeners.cluster = server
+    (listeners.cluster, listeners.replicas) = (server, replicas)
     guard let place = HostPort(addresses.cluster) else {
       throw Fault(.internal, "listening on \(addresses.cluster)")
     }

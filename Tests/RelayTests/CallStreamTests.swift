@@ -94,6 +94,41 @@ struct CallStreamTests {
     #expect(pair.opened.value.count == 3)
   }
 
+  @Test("Owners' connections are served on the other loops in turn, and unnamed ones on the first")
+  func spread() throws {
+    let folders = [try TestFolder(), try TestFolder()]
+    let authority = try ClusterAuthority.make(cluster: "test", at: wallClock())
+    let tls = try [0, 1].map {
+      try ClusterTlsContext(authority.certify(UInt64($0 + 1), in: folders[$0].path))
+    }
+    let loops = try (0..<3).map { try EventLoop.start(index: $0) }
+    defer {
+      for loop in loops { loop.stop() }
+      for loop in loops { loop.join() }
+    }
+    let (method, name) = (BinaryCall(ClusterCalls.streamed), ClusterCalls.replicationName)
+    let follower = ClusterCalls(own: NodeID(2), tls: tls[1], loop: loops[0])
+    follower.serve(method) { _, _, reply in
+      reply(.success(loops.filter(\.isCurrent).map { UInt8($0.index) }))
+    }
+    let (server, replicas) = (GrpcServer(loops: [loops[0]]), GrpcServer(loops: Array(loops[1...])))
+    follower.register(on: server, home: loops[0], replicas: replicas)
+    let listener = server.listen(
+      try ListenSocket(.tcp(host: "127.0.0.1", port: 0)), tls: { tls[1].makeServerWire() },
+      maximumConnections: 9, passing: name, to: replicas)
+    let address = try #require(HostPort("127.0.0.1:\(listener.port)"))
+    let served = try [name, nil, name, name].flatMap { name -> [UInt8] in
+      let owner = ClusterCalls(own: NodeID(1), tls: tls[0], loop: loops[0], serverName: name)
+      _ = loops[0].call { owner.setAddress(NodeID(2), address) }
+      defer { _ = loops[0].call { owner.stop() } }
+      let ended = Handoff<Result<[UInt8], Fault>>()
+      owner.call(NodeID(2), method, [], timeout: .seconds(60), on: loops[0]) { ended.put($0) }
+      guard case .element(let result) = ended.take() else { return [] }
+      return try result.get()
+    }
+    #expect(served == [1, 0, 2, 1])
+  }
+
   @Test("A node of a version without the stream gets unary calls") func older() throws {
     let pair = try Pair(takesStreams: false)
     #expect(pair.ask([7]).answer == [7])

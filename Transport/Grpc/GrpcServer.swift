@@ -148,6 +148,27 @@ public final class GrpcServer: @unchecked Sendable {
     return listener
   }
 
+  /// Listens with TLS. Connections that ask for `name` by SNI are served by `other`, on its loops in turn.
+  public func listen(
+    _ socket: ListenSocket, tls: @escaping @Sendable () -> Wire?, maximumConnections: Int,
+    passing name: String, to other: GrpcServer
+  ) -> Listener {
+    other.routes.sealed = true
+    let turn = Lock(0)
+    let listener = Listener(socket, loops: loops, maximumConnections: maximumConnections) {
+      [self] loop, _ in
+      let wire = tls() ?? Wire()
+      let driver = MovingDriver { [self] in
+        guard wire.serverName == name else { return (loop, { self.makeDriver(on: loop) }) }
+        let home = other.loops[turn.withLock { exchange(&$0, with: ($0 + 1) % other.loops.count) }]
+        return (home, { other.makeDriver(on: home) })
+      }
+      return (driver, wire)
+    }
+    adoptListener { listener.close() }
+    return listener
+  }
+
   /// A call that came to another server's port: `HttpServer.GrpcCalls`. Methods are registered before the first one.
   public func makeCall(on loop: EventLoop) -> HttpStream {
     GrpcCall(shards[loops.firstIndex { $0 === loop }!])

@@ -125,6 +125,25 @@ public final class Connection: EventSource, @unchecked Sendable {
     driver = next
   }
 
+  /// Hands the socket to a new connection on `home`. Only from `receiveOpened`; the present driver hears no more.
+  func move(to home: EventLoop, _ next: @escaping @Sendable () -> ConnectionDriver) {
+    precondition(state == .open && output.isEmpty, "a connection moves before it is used")
+    state = .closed
+    loop.forget(descriptor: descriptor)
+    loop.unregister(self)
+    home.post { [self] in
+      // The wire is attached to the descriptor already.
+      let moved = Connection(
+        loop: home, descriptor: -1, peer: peer, wire: wire, driver: next(),
+        connecting: false)
+      (moved.descriptor, moved.state, moved.onClosed) = (descriptor, .open, onClosed)
+      moved.start()
+      moved.markDirty()
+      // TLS may hold bytes that came with the handshake.
+      home.addReader(moved)
+    }
+  }
+
   // MARK: events
 
   public override func receiveReady(_ mask: UInt32) {

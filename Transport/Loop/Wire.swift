@@ -11,6 +11,8 @@ open class Wire {
   public init() {}
   /// The protocol agreed by ALPN, when the handshake is done.
   open var applicationProtocol: String? { nil }
+  /// The name that the client has asked for by SNI.
+  open var serverName: String? { nil }
   /// The common name of the certificate that the peer has shown and that was verified. nil: none.
   open var peerName: String? { nil }
   /// The node at the other end, proved by its certificate; nil before the handshake is done, and for a peer that shows none.

@@ -90,12 +90,14 @@ public final class ClusterTlsContext: Sendable {
   /// The side that is called.
   public func makeServerWire() -> Wire? { makeWire(isServer: true, expecting: nil) }
 
-  /// The side that calls. With `expecting` any other node is refused.
-  public func makeClientWire(expecting: NodeID? = nil) -> Wire? {
-    makeWire(isServer: false, expecting: expecting)
+  /// The side that calls. With `expecting` any other node is refused. `serverName` is sent by SNI, and not verified.
+  public func makeClientWire(expecting: NodeID? = nil, serverName: String? = nil) -> Wire? {
+    let wire = makeWire(isServer: false, expecting: expecting)
+    if let wire, let serverName { _ = posthouse_ssl_server_name(wire.ssl, serverName) }
+    return wire
   }
 
-  private func makeWire(isServer: Bool, expecting: NodeID?) -> Wire? {
+  private func makeWire(isServer: Bool, expecting: NodeID?) -> ClusterWire? {
     let loaded = current.withLock { $0 }
     let counts = counts
     let tell = onRefusal

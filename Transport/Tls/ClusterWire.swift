@@ -29,8 +29,8 @@ final class ClusterWire: TlsWire {
   }
 
   override func attach(descriptor: Int32, peer: PeerAddress) {
-    self.peer = peer
-    self.descriptor = descriptor
+    precondition(outbox == nil, "attaching again would replace the outbox")
+    (self.peer, self.descriptor) = (peer, descriptor)
     super.attach(descriptor: descriptor, peer: peer)
   }
 

@@ -26,8 +26,8 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
   /// Seconds in a row in which the node has served, and has heard from the metadata.
   private var secondsInTouch = 0
 
-  /// With fewer loops than this the leader shares loop 0: a hand-off then costs more than a thread of its own gains.
-  private static let loopsForOwnLeader = 4
+  /// With fewer loops than this all replication is on loop 0: a hand-off then costs more than another thread gains.
+  package static let loopsForSpreading = 4
 
   /// Before the node listens for others. `index`: of the leader's loop, if it gets its own.
   package init(cluster: ClusterHost, recovering row: RecoveryRow, index: Int) throws(Fault) {
@@ -42,7 +42,7 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
     ReplicaReports.serve(on: self)
     var loop = cluster.node.loops[0]
     do {
-      if cluster.node.shardCount >= Self.loopsForOwnLeader {
+      if cluster.node.shardCount >= Self.loopsForSpreading {
         loop = try EventLoop.start(index: index, name: "copies")
       }
     } catch {
