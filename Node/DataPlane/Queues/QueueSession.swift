@@ -19,7 +19,7 @@ package final class QueueSession: Session, GrpcHandler, QueueReceiver {
   private var way: Way?
   private var isWorker = false
 
-  package func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
+  package override func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
     guard call.isOpen else { return }
     // A worker that is slowed would lose its leases.
     if !isWorker, isOverQuota, unsafe !passesThrottle(bytes) { return }
@@ -37,11 +37,6 @@ package final class QueueSession: Session, GrpcHandler, QueueReceiver {
     } catch {
       end(error)
     }
-  }
-
-  override func takeHeld() {
-    guard let message = held.take() else { return }
-    unsafe message.withUnsafeBytes { unsafe receiveMessage($0, on: call) }
   }
 
   private func open(_ bytes: UnsafeRawBufferPointer) throws(Fault) {

@@ -223,8 +223,10 @@ package class Session {
     if pauses == 0 { call.resumeReading() }
   }
 
-  /// Reading is about to go on: the place for what was read before.
-  func takeHeld() {}
+  /// Receives the held message again, before reading goes on.
+  func takeHeld() { unsafe held.take()?.withUnsafeBytes { unsafe receiveMessage($0, on: call) } }
+
+  package func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {}
 }
 
 extension Principal {

@@ -22,7 +22,7 @@ package final class PublishSession: Session, GrpcHandler {
     var answer: PublishResponse?
   }
 
-  package func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
+  package override func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
     if isRetiring { return }
     let exceedsQuota = isOverQuota && bytes.count > QuotaThrottle.burstBytes
     if isOverQuota, !exceedsQuota, unsafe !passesThrottle(bytes) { return }
@@ -111,11 +111,6 @@ package final class PublishSession: Session, GrpcHandler {
       refuse(token, error)
     }
     return false
-  }
-
-  override func takeHeld() {
-    guard let message = held.take() else { return }
-    unsafe message.withUnsafeBytes { unsafe receiveMessage($0, on: call) }
   }
 
   /// What came with a commit. The engine checks that it is one, and that the GroupInfo is of its epoch.
@@ -212,7 +207,7 @@ package final class ReadSession: Session, GrpcHandler {
   private var head: UInt64 = 0
   private var left = UInt64.max
 
-  package func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
+  package override func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
     guard !started else { return }
     started = true
     let request: ReadRequest
@@ -249,9 +244,8 @@ package final class ReadSession: Session, GrpcHandler {
   }
 
   override func takeHeld() {
-    guard let message = held.take() else { return }
-    started = false
-    unsafe message.withUnsafeBytes { unsafe receiveMessage($0, on: call) }
+    if held != nil { started = false }
+    super.takeHeld()
   }
 
   override func deliver(_ channel: ChannelRef, _ delivery: Delivery) {

@@ -17,7 +17,7 @@ package final class DataPlaneSession: Session, GrpcHandler {
 
   // MARK: from the agent
 
-  package func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
+  package override func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
     if isOverQuota, unsafe isMetered(bytes), unsafe !passesThrottle(bytes) { return }
     if let stream = borrowedSlim {
       stream.with { unsafe $0.receive(bytes) }
@@ -105,12 +105,6 @@ package final class DataPlaneSession: Session, GrpcHandler {
       held = before.first
     }
     resume(by: Session.openingPause)
-  }
-
-  override func takeHeld() {
-    guard let message = held else { return }
-    held = nil
-    unsafe message.withUnsafeBytes { unsafe receiveMessage($0, on: call) }
   }
 
   /// A Skytale agent's PING ends here: no sequence, no archive, no other agent.

@@ -23,7 +23,7 @@ package final class GroupCallSession: Session, GrpcHandler {
     super.init(id: id, shard: shard, principal: principal, kind: .service, call: call)
   }
 
-  package func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
+  package override func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
     guard asked == nil else { return }
     do {
       let (name, kind) = try unsafe read(bytes)
@@ -42,11 +42,6 @@ package final class GroupCallSession: Session, GrpcHandler {
     }
     if waits, call.deadline == nil { limitWait() }
     ask()
-  }
-
-  override func takeHeld() {
-    guard let message = held.take() else { return }
-    unsafe message.withUnsafeBytes { unsafe receiveMessage($0, on: call) }
   }
 
   private func read(_ bytes: UnsafeRawBufferPointer) throws -> (String, GroupRequest.Kind) {
