@@ -115,15 +115,14 @@ public struct RingMap: Hashable, Sendable {
   /// The map after `slot` was handed to the target of its move: the new owner's epoch is one higher. Throws `noSuchMove` unless
   /// the map asks for exactly this try: the compare of the compare-and-swap.
   public func finishing(_ slot: UInt16, attempt: UInt64) throws(RingError) -> RingMap {
-    guard Int(slot) < slotCount, let move = moves[slot], move.attempt == attempt else {
-      throw .noSuchMove
-    }
-    var next = self
-    next.revision += 1
-    next.moves[slot] = nil
-    next.set(move.target, of: Int(slot))
-    next.epochs[Int(slot)] += 1
-    return next
+    try finishing([(slot, attempt)])
+  }
+
+  /// Removes exactly this try at a move, as one revision.
+  private mutating func takeMove(of slot: UInt16, attempt: UInt64) throws(RingError) -> RingMove {
+    guard Int(slot) < slotCount, moves[slot]?.attempt == attempt else { throw .noSuchMove }
+    revision += 1
+    return moves[slot].take()!
   }
 
   /// The map after several slots were handed over at once; one revision for each. Throws `noSuchMove`, without any change,
@@ -133,11 +132,7 @@ public struct RingMap: Hashable, Sendable {
   ) throws(RingError) -> RingMap {
     var next = self
     for (slot, attempt) in tries {
-      guard Int(slot) < slotCount, let move = next.moves[slot], move.attempt == attempt else {
-        throw .noSuchMove
-      }
-      next.revision += 1
-      next.moves[slot] = nil
+      let move = try next.takeMove(of: slot, attempt: attempt)
       next.set(move.target, of: Int(slot))
       next.epochs[Int(slot)] += 1
     }
@@ -146,11 +141,8 @@ public struct RingMap: Hashable, Sendable {
 
   /// The map after the source gave this try up and wants another: the target must begin anew.
   public func retrying(_ slot: UInt16, attempt: UInt64) throws(RingError) -> RingMap {
-    guard Int(slot) < slotCount, var move = moves[slot], move.attempt == attempt else {
-      throw .noSuchMove
-    }
     var next = self
-    next.revision += 1
+    var move = try next.takeMove(of: slot, attempt: attempt)
     move.attempt = next.revision
     next.moves[slot] = move
     return next
@@ -158,12 +150,8 @@ public struct RingMap: Hashable, Sendable {
 
   /// The map without the move of `slot`: its owner stays.
   public func cancelling(_ slot: UInt16, attempt: UInt64) throws(RingError) -> RingMap {
-    guard Int(slot) < slotCount, let move = moves[slot], move.attempt == attempt else {
-      throw .noSuchMove
-    }
     var next = self
-    next.revision += 1
-    next.moves[slot] = nil
+    _ = try next.takeMove(of: slot, attempt: attempt)
     return next
   }
 
