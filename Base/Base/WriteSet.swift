@@ -22,6 +22,10 @@ public struct WriteSet: Sendable {
   /// Bytes of an operation before its key: op, table, and the lengths of key and value.
   public static let headBytes = 10
   public init() {}
+  /// Puts one row of table `meta`; nil deletes it.
+  public init(meta key: [UInt8], value: [UInt8]?) {
+    if let value { put(.meta, key: key, value: value) } else { delete(.meta, key: key) }
+  }
   public var isEmpty: Bool { operations == 0 }
 
   public mutating func put(_ table: Table, key: [UInt8], value: [UInt8]) {

@@ -23,9 +23,10 @@ extension Store {
     clock_gettime(CLOCK_REALTIME, &now)
     let time = Int64(now.tv_sec) * 1_000 + Int64(now.tv_nsec) / 1_000_000
     backedUp.withLock { $0 = time }
-    var set = WriteSet()
-    set.put(.meta, key: Store.backupKey, value: bigEndianBytes(UInt64(max(time, 0))))
-    submit(set, synced: true, reclaims: true) { _ in }
+    submit(
+      WriteSet(meta: Store.backupKey, value: bigEndianBytes(UInt64(max(time, 0)))), synced: true,
+      reclaims: true
+    ) { _ in }
   }
 
   /// A complete copy as of now in the new directory `target`, while serving: hard links where the file

@@ -22,9 +22,10 @@ package final class DataAge: Sendable {
       }
       let now = Timestamp.now()
       found.value = now
-      var set = WriteSet()
-      set.put(.meta, key: DataAge.key, value: bigEndianBytes(UInt64(clamping: now.nanoseconds)))
-      store.submit(set, synced: false) { _ in }
+      store.submit(
+        WriteSet(meta: DataAge.key, value: bigEndianBytes(UInt64(clamping: now.nanoseconds))),
+        synced: false
+      ) { _ in }
     }
   }
 }

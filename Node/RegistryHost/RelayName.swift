@@ -20,9 +20,8 @@ extension NodeContext {
         ClusterTlsContext.Files(directory: cluster.certDir, node: settings.nodeName)),
       !tls.own.name.isEmpty
     else { return settled }
-    var set = WriteSet()
-    set.put(.meta, key: Self.relayNameKey, value: Array(tls.own.name.utf8))
-    try store.write(set, synced: true)
+    try store.write(
+      WriteSet(meta: Self.relayNameKey, value: Array(tls.own.name.utf8)), synced: true)
     return tls.own.name
   }
 }

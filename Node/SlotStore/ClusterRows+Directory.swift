@@ -47,9 +47,7 @@ extension ClusterRows {
   }
 
   package static func set(_ directory: ClusterDataDirectory) -> WriteSet {
-    var set = WriteSet()
-    set.put(.meta, key: directoryKey, value: directory.encoded())
-    return set
+    return WriteSet(meta: directoryKey, value: directory.encoded())
   }
 
   /// The other nodes' data directories, as this node knows them.

@@ -85,8 +85,7 @@ package struct ClusterRows {
     out.append(bigEndian: identity.node.value)
     out.append(varint: identity.incarnation)
     out.append(countedUTF8: identity.cluster)
-    var set = WriteSet()
-    set.put(.meta, key: ClusterRows.identityKey, value: out.array)
+    var set = WriteSet(meta: ClusterRows.identityKey, value: out.array)
     if beginsRun {
       set.put(.meta, key: ClusterRows.runKey, value: bigEndianBytes(identity.incarnation))
     }
@@ -141,9 +140,7 @@ package struct ClusterRows {
   }
 
   private func put(_ key: [UInt8], _ value: [UInt8]) throws(Fault) {
-    var set = WriteSet()
-    set.put(.meta, key: key, value: value)
-    try store.write(set, synced: true)
+    try store.write(WriteSet(meta: key, value: value), synced: true)
   }
 
   /// Marks the cluster here to be dropped at the next start: the host of the metadata writes to it

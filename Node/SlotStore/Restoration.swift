@@ -45,9 +45,7 @@ package struct Restoration: Sendable, Equatable {
   }
 
   package func keep(in store: Store) throws(Fault) {
-    var set = WriteSet()
-    set.put(.meta, key: Self.key, value: value)
-    try store.write(set, synced: true)
+    try store.write(WriteSet(meta: Self.key, value: value), synced: true)
   }
 
   /// The time from which on an operator has to repeat revocations; nil: other nodes knew them, or

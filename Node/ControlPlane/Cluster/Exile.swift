@@ -50,9 +50,7 @@ package final class Exile: ClusterPart, @unchecked Sendable {
     cluster.syncer.setJoined(false)
     reportForgotten(who)
     gate.withhold(why: forgottenText)
-    var set = WriteSet()
-    set.put(.meta, key: ClusterRows.forgottenKey, value: [])
-    write(set, "that this node was forgotten")
+    write(WriteSet(meta: ClusterRows.forgottenKey, value: []), "that this node was forgotten")
   }
 
   func reportForgotten(_ who: String) {
@@ -67,9 +65,7 @@ package final class Exile: ClusterPart, @unchecked Sendable {
     guard state.mayEnd, !maps.isPersisting, map.value.revision == maps.newest.revision, !isSealed
     else { return }
     state.end()
-    var set = WriteSet()
-    set.delete(.meta, key: ClusterRows.forgottenKey)
-    write(set, "that this node was admitted again")
+    write(WriteSet(meta: ClusterRows.forgottenKey, value: nil), "that this node was admitted again")
     let map = map.value
     cluster.slots?.updateReplicationTargets()
     if proof.phase == .proved {

@@ -59,8 +59,7 @@ package final class MapReceiver: ClusterPart, @unchecked Sendable {
     if isPersisting || isSealed { return }
     isPersisting = true
     let map = newest
-    var set = WriteSet()
-    set.put(.meta, key: ClusterRows.mapKey, value: map.encoded)
+    var set = WriteSet(meta: ClusterRows.mapKey, value: map.encoded)
     let loss: (slots: [UInt16], base: UInt64)?
     do throws(Fault) {
       loss = try inheritLoss(map, into: &set)

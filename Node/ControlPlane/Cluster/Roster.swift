@@ -210,9 +210,8 @@ package final class Roster: ClusterPart, @unchecked Sendable {
     if !usesEtcd { state.host = host.value }
     state.founding = founding
     state.relays = withoutLoads
-    var set = WriteSet()
-    set.put(.meta, key: ClusterRows.stateKey, value: state.encoded())
-    node.store.submit(set, synced: false) { [node] result in
+    node.store.submit(WriteSet(meta: ClusterRows.stateKey, value: state.encoded()), synced: false) {
+      [node] result in
       if case .failure(let fault) = result {
         node.log.warn("cannot persist the list of nodes", ["why": .of(fault)])
       }

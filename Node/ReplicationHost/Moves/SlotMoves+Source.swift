@@ -183,9 +183,7 @@ extension SlotMoves {
       gate.open(slot, serial: nextSerial())
     case .writeIntent(let intent): write(intent, leaving)
     case .clearIntent:
-      var set = WriteSet()
-      set.delete(.meta, key: SlotMoveRow.intentKey(slot))
-      write(set, synced: true) { _ in }
+      write(WriteSet(meta: SlotMoveRow.intentKey(slot), value: nil), synced: true) { _ in }
     case .forwardHeld: handOver(leaving)
     case .finish: finish(leaving)
     case .cancelled:

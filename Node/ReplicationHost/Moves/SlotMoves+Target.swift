@@ -43,9 +43,7 @@ extension SlotMoves {
     let slot = copy.id.slot
     if map.owner(of: slot) == own, map.epoch(of: slot) > copy.id.epoch, copy.complete != nil {
       // The slot was opened, and is served by the map.
-      var set = WriteSet()
-      set.delete(.meta, key: SlotMoveRow.copyKey(slot))
-      return write(set, synced: false) { _ in }
+      return write(WriteSet(meta: SlotMoveRow.copyKey(slot), value: nil), synced: false) { _ in }
     }
     gate.set(copy.id.source, of: slot) {}
     gate.dropAccounts(slot)
@@ -139,8 +137,7 @@ extension SlotMoves {
     if node.store.writeTrouble()?.code == .diskFull { return }
     states.begin(.changing, slot)
     let copy = SlotMoveRow.Copy(id: id, run: run, have: 0, complete: nil)
-    var set = WriteSet()
-    set.put(.meta, key: SlotMoveRow.copyKey(slot), value: SlotMoveRow.value(copy))
+    var set = WriteSet(meta: SlotMoveRow.copyKey(slot), value: SlotMoveRow.value(copy))
     let before = host.follower.giveUp(slot, into: &set)
     set.delete(.meta, key: RestoredRows.key(slot))
     gate.set(id.source, of: slot) { [self, set] in
@@ -271,9 +268,9 @@ extension SlotMoves {
     let copy = SlotMoveRow.Copy(
       id: coming.id, run: coming.run, have: coming.machine.have,
       complete: SlotMoveRow.Complete(at: at, seal: seal))
-    var set = WriteSet()
-    set.put(.meta, key: SlotMoveRow.copyKey(coming.slot), value: SlotMoveRow.value(copy))
-    write(set, synced: true) { [self] result in
+    write(
+      WriteSet(meta: SlotMoveRow.copyKey(coming.slot), value: SlotMoveRow.value(copy)), synced: true
+    ) { [self] result in
       guard targets[coming.slot] === coming, !coming.isEnded else { return }
       switch result {
       case .success:
@@ -327,9 +324,7 @@ extension SlotMoves {
 
   private func opened(_ coming: SlotComing) {
     let slot = coming.slot
-    var set = WriteSet()
-    set.delete(.meta, key: SlotMoveRow.copyKey(slot))
-    write(set, synced: false) { [self] _ in
+    write(WriteSet(meta: SlotMoveRow.copyKey(slot), value: nil), synced: false) { [self] _ in
       states.end(slot)
       coming.isEnded = true
       targets[slot] = nil
@@ -396,9 +391,8 @@ extension SlotMoves {
       loop.schedule(after: .milliseconds(5)) { [self] in self.discard(coming) }
       return
     }
-    var set = WriteSet()
-    set.delete(.meta, key: SlotMoveRow.copyKey(slot))
-    erase(SlotRows.copied(slot), set) { [self] result in
+    erase(SlotRows.copied(slot), WriteSet(meta: SlotMoveRow.copyKey(slot), value: nil)) {
+      [self] result in
       states.end(slot)
       if case .failure = result {
         loop.schedule(after: .seconds(1)) { [self] in
