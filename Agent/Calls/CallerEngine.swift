@@ -43,7 +43,6 @@ package struct CallerEngine {
   package init(_ queue: QueueName) { self.queue = queue }
 
   package var isIdle: Bool { calls.isEmpty && cancels.isEmpty }
-  package var hasCancels: Bool { !cancels.isEmpty }
 
   // MARK: the program
 
@@ -171,15 +170,6 @@ package struct CallerEngine {
       abandon(tag)
       events.append(.failed(tag, code: "deadline_exceeded", reason: "the relay has not answered"))
     }
-  }
-
-  /// Fails all calls; the relay has refused the stream for good.
-  package mutating func failAll(code: String, reason: String) {
-    for (tag, _) in calls.sorted(by: { $0.value.number < $1.value.number }) {
-      remove(tag)
-      events.append(.failed(tag, code: code, reason: reason))
-    }
-    cancels = []
   }
 
   package mutating func flush(at now: Instant) {

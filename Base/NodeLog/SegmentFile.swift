@@ -100,7 +100,7 @@ final class SegmentFile: @unchecked Sendable {
     if size >= end { return }
     while size < end || size % SegmentFile.stepBytes != 0 {
       let step = SegmentFile.zeros.count - size % SegmentFile.zeros.count
-      try SegmentFile.zeros.withUnsafeBytesTyped { (zeros) throws(Fault) in
+      try SegmentFile.zeros.withUnsafeBufferPointer { (zeros) throws(Fault) in
         try put(zeros.baseAddress!, step, at: size)
       }
       size += step
@@ -135,17 +135,4 @@ final class SegmentFile: @unchecked Sendable {
   /// The page cache makes folios as large as the writes that fill a file, and each later write and sync walks all blocks of its
   /// folio: with 1 MiB at a time, a sync took a sixth more processor time.
   private static let zeros = [UInt8](repeating: 0, count: 64 << 10)
-}
-
-extension [UInt8] {
-  /// As `withUnsafeBytes`, with a typed error.
-  fileprivate func withUnsafeBytesTyped<E: Error>(
-    _ body: (UnsafeRawBufferPointer) throws(E) -> Void
-  ) throws(E) {
-    var failure: E?
-    withUnsafeBytes { bytes in
-      do throws(E) { try body(bytes) } catch { failure = error }
-    }
-    if let failure { throw failure }
-  }
 }
