@@ -245,7 +245,6 @@ final class Channel {
   var oldestRecord: OldestRecord?
   var trim: Trim?
   var retentionBusy = false
-  var retention: Retention?
   /// Set for the log of a queue, which no retention rule shortens: the sequence before which its entries may go.
   var floor: UInt64?
 

@@ -43,7 +43,7 @@ extension NodeEngine {
       guard floor > c.written.oldest, floor <= c.written.last else { return Retention() }
       return Retention(messages: c.losses.messages(from: floor, through: c.written.last))
     }
-    let node = c.retention ?? settings.retention
+    let node = settings.retention
     return orgRetention[c.org]?.of(c.ref.name, within: node) ?? node
   }
 

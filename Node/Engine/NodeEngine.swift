@@ -264,13 +264,4 @@ public struct NodeEngine {
   public func usageToday(_ tenant: TenantID, at now: Now) -> (messages: UInt64, bytes: UInt64) {
     usage[UsageTable.Key(tenant: tenant, day: UsageRow.day(now.wall))]
   }
-
-  /// Sets the retention of one channel while it is loaded, or the default.
-  public mutating func setRetention(_ retention: Retention, for channel: ChannelID? = nil) {
-    if let channel {
-      channels[channel]?.retention = retention
-    } else {
-      settings.retention = retention
-    }
-  }
 }

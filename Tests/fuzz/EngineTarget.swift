@@ -44,12 +44,13 @@ struct EngineTarget: FuzzTarget {
     _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let ref = EngineTarget.ref
-    var engine = NodeEngine(shard: 0, shards: 1, writer: 1)
+    var settings = EngineSettings()
     var host = EngineHost(rows: rows(input), records: records)
     if random.oneIn(4) {
-      engine.setRetention(
-        Retention(bytes: UInt64(random.below(200)), messages: UInt64(random.below(4))))
+      settings.retention = Retention(
+        bytes: UInt64(random.below(200)), messages: UInt64(random.below(4)))
     }
+    var engine = NodeEngine(shard: 0, shards: 1, writer: 1, settings: settings)
     let start: Start = [.replay, .live, .sequence(random.oneIn(2) ? 1 : random.next())][
       random.below(3)]
     engine.receiveSubscribe(
