@@ -38,6 +38,12 @@ package func pauseThread(_ interval: Interval) {
   _ = Handoff<Bool>().take(timeout: interval)
 }
 
+/// Polls until `isDone`, or for `limit`. Never on a loop.
+package func waitUntil(_ limit: Interval, _ isDone: () -> Bool) {
+  let end = Timestamp.monotonic() + limit
+  while !isDone(), Timestamp.monotonic() < end { pauseThread(.milliseconds(5)) }
+}
+
 /// Starts a piece of work for each item, and calls `done` with all results in the order of their arrival. The pieces end on one
 /// loop.
 package func gather<Item, Value>(

@@ -207,15 +207,4 @@ extension NodeHost {
     slots.leader.stop()
     _ = slots.cluster.loop.call { slots.recovery.noteStop() }
   }
-
-  /// Polls; false when the time is over first.
-  @discardableResult
-  private func waitUntil(_ limit: Interval, _ done: () -> Bool) -> Bool {
-    let end = Timestamp.monotonic() + limit
-    while !done() {
-      if Timestamp.monotonic() > end { return false }
-      pauseThread(.milliseconds(5))
-    }
-    return true
-  }
 }

@@ -75,8 +75,7 @@ package final class RevocationRecovery: AccountsPart, @unchecked Sendable {
       for peer in unheard { askRevoked(peer, since: taken) }
       finishAsking()
     }
-    let end = Timestamp.monotonic() + Self.startTimeout
-    while !isDone.value, Timestamp.monotonic() < end, goOn() { pauseThread(.milliseconds(5)) }
+    waitUntil(Self.startTimeout) { isDone.value || !goOn() }
     _ = loop.call { [self] in
       whenAsked = nil
       node.receiveRevocations(hasHeardAll && !mayLackRevocations ? .known : .missing)

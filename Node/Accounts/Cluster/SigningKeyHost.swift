@@ -96,8 +96,7 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
   /// This node knows the map. Waits until it has the cluster's keys, or for a while. Not on a loop.
   package func waitForKeys(_ goOn: () -> Bool) {
     loop.post { [self] in tokens.revocations.openLog() }
-    let end = Timestamp.monotonic() + Self.timeout
-    while !hasKeys.value, Timestamp.monotonic() < end, goOn() { pauseThread(.milliseconds(10)) }
+    waitUntil(Self.timeout) { hasKeys.value || !goOn() }
     if !hasKeys.value {
       node.log.error("cannot fetch the cluster's signing keys: tokens of other nodes are refused")
     }

@@ -268,9 +268,7 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
 
   private func answer(_ request: ClusterSyncRequest, _ reply: Reply) {
     guard let keeper = cluster.keeper else { return reply(.failure(Fault(.unavailable))) }
-    var state = ClusterState(etcd: etcd.record)
-    state.host = own.value
-    state.founding = roster.founding
+    var state = ClusterState(host: own.value, founding: roster.founding, etcd: etcd.record)
     let map = keeper.now.ledger.current
     if map.revision > request.revision { state.map = map.encoded }
     state.directory = roster.directory

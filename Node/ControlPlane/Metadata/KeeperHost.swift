@@ -102,10 +102,8 @@ final class KeeperHost: ClusterPart, @unchecked Sendable {
   private func push(since before: RingMap, withNodes: Bool) {
     guard let map = keeper?.now.ledger.current, map.revision != before.revision || withNodes
     else { return }
-    var state = ClusterState(etcd: etcd.record)
-    state.host = own.value
-    state.directory = roster.directory
-    state.founding = roster.founding
+    var state = ClusterState(
+      host: own.value, directory: roster.directory, founding: roster.founding, etcd: etcd.record)
     if map.revision != before.revision {
       if before.version > 0 {
         state.change = map.encodedChanges(since: before)

@@ -54,10 +54,8 @@ package final class Admission: ClusterPart, @unchecked Sendable {
         "a node has joined and waits for a share of the ring: something else is staged (posthouse ring plan)",
         ["peer": .of(join.relay.name)])
     }
-    var state = ClusterState(etcd: etcd.record)
-    state.host = own.value
-    state.directory = roster.directory
-    state.founding = roster.founding
+    var state = ClusterState(
+      host: own.value, directory: roster.directory, founding: roster.founding, etcd: etcd.record)
     let map = draft.ledger.current
     if map.revision != join.request?.revision { state.map = map.encoded }
     state.relays = roster.sorted
