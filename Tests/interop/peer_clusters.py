@@ -20,7 +20,7 @@ from kit.network import Cable, Net
 from kit.node import arguments, poll
 from kit.package import Reader, raised
 from kit.registry_client import certificates
-from kit.sign_in import Watch, exchange, manual, type_at
+from kit.sign_in import Watch, exchange, manual, swap_cards, type_at
 
 TOKEN_SECONDS = 10
 
@@ -172,8 +172,11 @@ def scenario(hub):
     host, guest, third = (site.open_agent(hub) for site in (acme, globex, initech))
     host.skill("translate")(lambda call: f"{call.input} for {call.caller.tenant}")
     host.start()
-    steps = [({"acme": acme, "globex": globex}[side], commands) for side, commands in manual("peers.md")]
-    steps += [
+    sides = [({"acme": acme, "globex": globex}[side].nodes[-1], commands) for side, commands in manual("peers.md")]
+    for status, said in swap_cards(sides, hub.folder):
+        report.check("the manual's commands of one side", status == 0, said if status else "")
+    steps = [
+        (acme, "posthouse federation card > acme.card"),
         (initech, f"posthouse federation card {initech.name} --authority initech-ca.pem > initech.card"),
         (initech, "posthouse federation add acme.card"),
         (acme, "posthouse federation add - < initech.card"),

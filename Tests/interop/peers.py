@@ -11,7 +11,7 @@ import threading
 
 from kit.node import Node, poll
 from kit.package import SOON, code_of, raised, run_cases, use_package
-from kit.sign_in import Watch, exchange
+from kit.sign_in import Watch, exchange, type_at
 
 ARGUMENTS = use_package(__doc__)
 
@@ -174,6 +174,14 @@ def states(case):
         ["revoke", "bob"],
     ):
         case.same(f"bad input of {words[0]}", host.posthouse("federation", *words, check=False).returncode, 2)
+    away.card = away.posthouse("federation", "card").stdout
+    for pasted, status, words in [
+        ("", 2, "no card was pasted"),
+        (away.card[:-9], 2, "incomplete"),
+        ("\r\n " + "\r\n ".join(textwrap.wrap(away.card, 60)) + "\r\n\r\nRegards", 0, "ph_card_"),
+    ]:
+        done = type_at(host, 'posthouse federation add <<< "$PASTED"', host.home, PASTED=pasted)
+        case.check(f"a pasted card: {words}", done.returncode == status and words in done.stderr, done)
     away.posthouse("federation", "rm", "host.example", "--yes")
 
     def line():

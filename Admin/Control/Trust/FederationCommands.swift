@@ -10,41 +10,38 @@ enum FederationCard: Command {
     "federation card",
     "Print this cluster's card for the operators of its peers; the first time, name it.",
     arguments: [CommandArgument("CLUSTER", required: false)],
-    options: [
-      CommandOption(
-        "--url", value: "URL",
-        "A public address of the token API; may be given again. At first: each node's.",
-        repeats: true),
-      CommandOption(
-        "--authority", value: "FILE",
-        "The CA of the certificates there, or `system`. At first: system."),
-    ],
+    options: CardExchange.options,
     examples: ["posthouse federation card relay.example.org --url https://relay.example.org:8443"])
 
   static func run(_ call: Call) throws(Fault) {
-    var card = TrustCard(
-      name: call.word(0),
-      urls: call.parsed.values("--url").map { $0.hasSuffix("/") ? String($0.dropLast()) : $0 })
-    if let path = call.parsed.value("--authority") {
-      card.authorities = path == "system" ? [[]] : try Authorities.read(call.file(path))
-    }
-    let made: TrustCardText =
-      card == TrustCard()
-      ? try call.ask(AdminService.getCard, TrustFilter())
-      : try call.ask(AdminService.nameCluster, card)
-    call.renderer.show(.text(made.text, member: "card"))
+    call.renderer.show(
+      .text(try CardExchange(call: call).ownCard(named: call.word(0)), member: "card"))
   }
 }
 
 enum FederationAdd: Command {
   static let form = CommandForm(
-    "federation add", "Make another cluster a peer, from its card or a file with it.",
-    arguments: [CommandArgument("CARD")],
-    examples: ["posthouse federation add globex.card"])
+    "federation add",
+    "Make another cluster a peer, from its card or a file; without one, exchange cards.",
+    arguments: [CommandArgument("CARD", required: false)],
+    options: [
+      CommandOption("--as", value: "CLUSTER", "This cluster's name; required the first time.")
+    ] + CardExchange.options,
+    examples: [
+      "posthouse federation add --as relay.acme.example", "posthouse federation add globex.card",
+    ])
 
   static func run(_ call: Call) throws(Fault) {
-    let given = call.word(0)
-    let text = given.firstRange(of: TrustCard.prefix) == nil ? try call.word(in: given) : given
+    var text = call.word(0)
+    let isGiven = call.parsed.argument(0) != nil
+    if isGiven, text.firstRange(of: TrustCard.prefix) == nil { text = try call.word(in: text) }
+    // A bad card changes nothing.
+    if isGiven { _ = try TrustCard(text: text) }
+    let exchange = CardExchange(call: call)
+    if !isGiven || ["--as", "--url", "--authority"].contains(where: call.parsed.has) {
+      exchange.offer(try exchange.ownCard(named: call.parsed.value("--as") ?? ""))
+    }
+    if !isGiven { text = try exchange.awaitCard() }
     let card = try TrustCard(text: text)
     let all: TrustPeers = try call.ask(AdminService.addPeer, TrustCardText(text: text))
     let export = call.again("posthouse federation export TENANT/SKILL \(card.name)")

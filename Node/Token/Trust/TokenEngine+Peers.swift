@@ -9,7 +9,9 @@ extension TokenEngine {
   func ownCard() throws(Fault) -> TrustCard {
     guard let card = accounts[.federation]?.cardRecord?.card else {
       throw Fault(
-        .notFound, "this cluster has no name yet: `posthouse federation card NAME` gives it one")
+        .notFound,
+        "this cluster has no name yet: `federation add --as NAME` or `federation card NAME` gives it one"
+      )
     }
     return card
   }

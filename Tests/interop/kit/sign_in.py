@@ -1,5 +1,6 @@
 """What the tests of issuers and peers share: exchanges, streams whose end is watched, and the manual's commands."""
 
+import itertools
 import os
 import re
 import subprocess
@@ -24,10 +25,24 @@ def manual(page):
     return re.findall(r"^<!-- run: (\w+) -->\n```bash\n(.*?)^```$", text, re.M | re.S)
 
 
+def shell_at(node, commands):
+    define = f'posthouse() {{ "{node.programs}/posthouse" "$@" --admin-socket "{node.admin}"; }}\n'
+    return ["bash", "-euo", "pipefail", "-c", define + commands]
+
+
+def swap_cards(sides, folder):
+    """Runs the commands of two operators at once, and pastes the card that each is shown to the other."""
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    shells = [subprocess.Popen(shell_at(node, commands), cwd=folder, text=True, **pipes) for node, commands in sides]
+    shown = [list(itertools.takewhile(str.strip, shell.stderr)) for shell in shells]
+    for shell, own, other in zip(shells, shown, reversed(shown), strict=True):
+        errors = shell.communicate("".join(other[1:]) + "\n", timeout=120)[1]
+        yield shell.returncode, own[0] + errors
+
+
 def type_at(node, commands, folder, **variables):
     """Runs commands as the node's operator types them."""
-    define = f'posthouse() {{ "{node.programs}/posthouse" "$@" --admin-socket "{node.admin}"; }}\n'
-    line = ["bash", "-euo", "pipefail", "-c", define + commands]
+    line = shell_at(node, commands)
     return subprocess.run(line, cwd=folder, env=os.environ | variables, capture_output=True, text=True, timeout=120)
 
 

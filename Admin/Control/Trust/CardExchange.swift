@@ -1,0 +1,65 @@
+internal import AdminMessages
+internal import Base
+internal import Settings
+internal import Trust
+internal import TrustMessages
+
+/// Gets this cluster's card for an operator, and a peer's card from them.
+struct CardExchange {
+  /// The options that change this cluster's card.
+  static let options = [
+    CommandOption(
+      "--url", value: "URL",
+      "A public URL of this cluster's token API; may be given again. At first: each node's.",
+      repeats: true),
+    CommandOption(
+      "--authority", value: "FILE",
+      "The CA of the certificates there, or `system`. At first: system."),
+  ]
+  /// Mail breaks longer lines, and a terminal cuts a pasted one at 4,095 bytes.
+  private static let columns = 72
+
+  let call: Call
+
+  /// Applies the name and the options, and returns this cluster's card. `name` empty: it stays.
+  func ownCard(named name: String) throws(Fault) -> String {
+    var card = TrustCard(
+      name: name,
+      urls: call.parsed.values("--url").map { $0.hasSuffix("/") ? String($0.dropLast()) : $0 })
+    if let path = call.parsed.value("--authority") {
+      card.authorities = path == "system" ? [[]] : try Authorities.read(call.file(path))
+    }
+    let made: TrustCardText =
+      card == TrustCard()
+      ? try call.ask(AdminService.getCard, TrustFilter())
+      : try call.ask(AdminService.nameCluster, card)
+    return made.text
+  }
+
+  /// Prints the own card on stderr.
+  func offer(_ card: String) {
+    call.renderer.note("Send this card to the other cluster's operator:")
+    for start in stride(from: 0, to: card.utf8.count, by: Self.columns) {
+      call.renderer.note(
+        String(decoding: card.utf8.dropFirst(start).prefix(Self.columns), as: UTF8.self))
+    }
+    call.renderer.note("")
+  }
+
+  /// Reads a pasted card, up to an empty line or the end of the input.
+  func awaitCard() throws(Fault) -> String {
+    call.renderer.note("Paste their card, then an empty line:")
+    var text = ""
+    while text.utf8.count <= TrustLimits.documentBytes, let line = call.renderer.terminal.readLine()
+    {
+      let part = line.filter { !$0.isWhitespace && $0 != "\u{feff}" }
+      if part.isEmpty, !text.isEmpty { break }
+      text += part
+    }
+    if text.isEmpty {
+      throw Fault(
+        .usage, "no card was pasted, so no peer was added: repeat the command when you have one")
+    }
+    return text
+  }
+}
