@@ -7,7 +7,7 @@ import sys
 
 import grpc
 from kit.fleet import Fleet
-from kit.node import Report, Stubs, arguments, bearer, dial, poll
+from kit.node import Node, Report, Stubs, arguments, bearer, dial, poll
 from kit.traffic import publish_texts
 
 THREE = ("n1", "n2", "n3")
@@ -167,12 +167,30 @@ def empty(t: Restores) -> None:
         t.expect(name, "old")
 
 
+def guests(t: Restores) -> None:
+    """The node of the peers' accounts, from a backup that has none of the guests who were revoked since."""
+    f = t.f
+    with Node(f.nodes["n1"].programs) as away:
+        card = away.posthouse("federation", "card", "away").stdout
+    f.nodes["n1"].posthouse("federation", "card", "host")
+    f.nodes["n1"].posthouse("federation", "add", card)
+    owner = f.json("n1", "ring", "owner", "@away")["owner"]
+    t.back_up(owner)
+    for words in ("revoke a/bob@away", "revoke b@away", "revoke c@away", "admit c@away"):
+        f.nodes["n1"].posthouse("federation", *words.split())
+    t.restore(owner)
+    found = poll(20, lambda: isinstance(rows := f.json("n1", "federation", "guests"), list) and rows) or []
+    states = {row["guest"]: row["state"] for row in found}
+    t.r.check("revoked guests stay so", states == {"a/bob@away": "revoked", "b@away": "revoked"}, states)
+
+
 def main() -> int:
     a = arguments(__doc__, only="")
     r = Report("restores in a cluster")
     if not shutil.which("etcd"):
         return r.absent("no etcd")
-    for case, settings in ((whole, ()), (one, (NO_FAILOVER,)), (absent, (NO_FAILOVER,)), (empty, ())):
+    for case in (whole, one, absent, empty, guests):
+        settings = () if case in (whole, empty) else (NO_FAILOVER,)
         if a.only in ("", case.__name__):
             with Fleet(a, r, *settings) as f:
                 case(Restores(r, f))
