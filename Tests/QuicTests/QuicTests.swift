@@ -1,4 +1,5 @@
 import Base
+import CNgtcp2
 import Loop
 import Quic
 import Testing
@@ -214,6 +215,18 @@ struct QuicTests {
       return
     }
     #expect(reason == "closed by the peer")
+  }
+
+  @Test("Loops may use GnuTLS while the process exits")
+  func exiting() async {
+    await #expect(processExitsWith: .success) {
+      let endpoints = try Endpoints()
+      // The library's destructor does this.
+      gnutls_global_deinit()
+      precondition(endpoints.ask([1]) == ["ready, same, over, done"])
+      // The real destructor follows, and gives up a reference, too.
+      gnutls_global_init()
+    }
   }
 
   @Test("What is no packet is not answered, and harms nothing")

@@ -5,12 +5,16 @@ internal import Glibc
 /// The TLS credentials of an endpoint: its certificate, or the authorities that it trusts. Immutable, so loops may share one.
 public final class QuicCertificate: @unchecked Sendable {
   private static let days = 36_500
+  /// A reference to GnuTLS that is never released. Without it, the library's destructor frees its state at exit, while loops
+  /// still use it.
+  private static let library = gnutls_global_init()
 
   let credentials: gnutls_certificate_credentials_t
   /// True when servers ask clients for a certificate.
   private(set) var isMutual = false
 
   init() throws(QuicFault) {
+    try Self.check("starting GnuTLS", Self.library)
     var made: gnutls_certificate_credentials_t?
     gnutls_certificate_allocate_credentials(&made)
     guard let made else { throw QuicFault("no memory for a certificate") }
