@@ -49,15 +49,17 @@ struct ServicePlace: Sendable {
   var address: String { (isSecure ? "https://" : "http://") + endpoint.description }
 
   /// Returns the same service at another node, with TLS if this place has it. The node must have a certificate for this place's
-  /// host name or, if this place is an IP address, for its own. nil: the node lists no address that leads to it from here.
+  /// host name or, if this place is an IP address, for its listed host. nil: no listed address leads to the node from here.
   func sibling(plaintext: String?, tls secure: String?) -> ServicePlace? {
-    guard let listed = (isSecure ? secure : plaintext).flatMap({ Endpoint($0) }),
-      case .tcp(let ip, _) = listed, ServicePlace.isNumeric(ip), ip != "0.0.0.0", ip != "::",
-      endpoint.isLocal || !listed.isLocal
+    guard let text = isSecure ? secure : plaintext, Endpoint(text) != nil,
+      let node = try? ServiceAddress("http://" + text), node.prefix.isEmpty,
+      node.host != "0.0.0.0", node.host != "::",
+      endpoint.isLocal || !(node.endpoint.isLocal || HostName.isLoopback(node.host))
     else { return nil }
+    let listed = node.endpoint
     var place = self
     (place.endpoint, place.authority, place.prefix) = (listed, listed.description, "")
-    if ServicePlace.isNumeric(host) { place.host = ip }
+    if ServicePlace.isNumeric(host) { place.host = node.host }
     // An entry of NO_PROXY for the relay's name covers its nodes.
     if proxy == nil, !HostName.isLoopback(host) { return place }
     do throws(SocketError) {

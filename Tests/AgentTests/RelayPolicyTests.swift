@@ -43,9 +43,25 @@ struct RelayPolicyTests {
     #expect(direct.first?.api?.address == "https://192.0.2.2:4")
   }
 
-  @Test("Wildcards, another machine's loopback, names, garbage and a lone node are ignored")
+  @Test("A node that is listed by name is used, and that name never replaces the named one")
+  func names() throws {
+    let nodes = [node("N0.example"), node("n1.example")]
+    let targets = try listed("https://relay.example", in: nodes)
+    #expect(targets.map(\.route.address) == ["https://n0.example:2", "https://n1.example:2"])
+    #expect(targets.map(\.api?.address) == ["https://n0.example:4", "https://n1.example:4"])
+    #expect(targets.map(\.place.host) == ["relay.example", "relay.example"])
+    #expect(try listed("https://192.0.2.1:2", in: nodes).last?.place.serverName == "n1.example")
+    #expect(
+      try listed("http://n1.example:1", in: nodes).map(\.route.address) == ["http://n0.example:1"])
+    #expect(try listed("http://tunnel.example:1", in: nodes).isEmpty)
+  }
+
+  @Test("Wildcards, another machine's loopback, garbage and a lone node are ignored")
   func unusable() throws {
-    let hosts = ["0.0.0.0", "[::]", "127.0.0.1", "[::1]", "other.example", "unix:/x", ""]
+    let hosts = [
+      "0.0.0.0", "[::]", "127.0.0.1", "[::1]", "LocalHost", "n0.localhost", "unix:/x", "", "a b",
+      "a\r\nb", "a/b", "a@b", "{node}.example",
+    ]
     #expect(try listed("https://relay.example", in: hosts.map { node($0) }).isEmpty)
     #expect(try listed("https://relay.example", in: [two[0]]).isEmpty)
   }
