@@ -81,6 +81,12 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible {
     }
   }
 
+  /// Whether this agent has refused the server's certificate: its CA, its names or its dates.
+  var isUntrusted: Bool { kind == .transport && text.contains("certificate verify failed") }
+
+  static let trustRemedy =
+    "give the agent the relay's CA (authority, or SSL_CERT_FILE), and check the certificate's names and dates"
+
   // MARK: calls
 
   static let closed = AgentError(.runtime, "closed", "the channel was closed here")

@@ -35,6 +35,7 @@ final class ConnectionMonitor: Sendable {
     var status = ConnectionState.Status.idle
     var error: AgentError?
     var apiError: AgentError?
+    var hasConnected = false
     /// Failures that were logged as warnings since the last success.
     var warned: Set<String> = []
     var lastRetryLine: ContinuousClock.Instant?
@@ -56,6 +57,8 @@ final class ConnectionMonitor: Sendable {
     }
   }
 
+  var hasConnected: Bool { state.withLock { $0.hasConnected } }
+
   func warn(_ text: String) { log?(AgentEvent(level: .warning, text: text)) }
 
   func receiveAttempt() { state.withLock { if $0.status == .idle { $0.status = .connecting } } }
@@ -64,6 +67,7 @@ final class ConnectionMonitor: Sendable {
     let isNew = state.withLock { state in
       if state.status == .connected { return false }
       (state.status, state.error, state.apiError, state.warned) = (.connected, nil, nil, [])
+      state.hasConnected = true
       return true
     }
     if isNew { log?(AgentEvent(level: .info, text: "connected to \(address)")) }

@@ -13,6 +13,8 @@ final class RelayLink: Sendable {
   private let publishPatience: Interval?
   /// The cluster at which the agent is a guest; nil: the link is to its own.
   let peer: String?
+  /// The number of relays that the program named; nil for a guest.
+  let namedCount: Int?
 
   init(_ settings: AgentSettings) throws(AgentError) {
     let relays = try ServicePlace.list(settings.relays, "relay", pinned: settings.authority)
@@ -20,7 +22,7 @@ final class RelayLink: Sendable {
     let loop = try AgentLoop(settings)
     self.loop = loop
     publishPatience = relays.count > 1 ? AgentLimits.answer : nil
-    peer = nil
+    (peer, namedCount) = (nil, relays.count)
     api = TokenApi(loop: loop, places: apis, SignIn(settings))
     if settings.nearest ?? (relays.count == 1) {
       let policy = RelayPolicy(
@@ -39,6 +41,7 @@ final class RelayLink: Sendable {
   init(guestAt cluster: String, _ signIn: SignIn, _ settings: AgentSettings, beside home: RelayLink)
   {
     (peer, loop, publishPatience) = (cluster, AgentLoop(home.loop.events), AgentLimits.answer)
+    namedCount = nil
     api = TokenApi(loop: loop, places: [], signIn)
     selector = PeerRelays(cluster, usesQuic: settings.quic, on: loop)
     monitor = ConnectionMonitor(log: settings.log)

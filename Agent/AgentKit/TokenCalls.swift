@@ -21,6 +21,7 @@ final class TokenCalls: Sendable {
     var site: PeerSite?
     var lastFailure: AgentError?
     var observer: (@Sendable (AgentError?) -> Void)?
+    var hasAnswered = false
     var isClosed = false
   }
 
@@ -98,6 +99,7 @@ final class TokenCalls: Sendable {
     // The time that a call spends parked is not part of its retry period.
     var end = call.waits ? nil : ContinuousClock.now + AgentLimits.apiPatience
     var (failures, limits) = (0, 0)
+    var untrusted: Set<String> = []
     var mayRenew = signIn.isExchange && call.bearer == nil
     while true {
       let bearer = try await bearer(for: call)
@@ -120,7 +122,13 @@ final class TokenCalls: Sendable {
       case .failed(let error):
         note(error, at: address, isWell: false)
         throw error
-      case .unavailable(let error):
+      case .unavailable(var error):
+        if error.isUntrusted { untrusted.insert(address.name) }
+        if isMisconfigured(untrusted) {
+          error.remedy = AgentError.trustRemedy
+          state.withLock { $0.lastFailure = error }
+          throw error
+        }
         note(error, at: address, isWell: false)
         failures += 1
         (failure, pause) = (error, min(.milliseconds(200 * failures), AgentLimits.apiPause))
@@ -135,6 +143,14 @@ final class TokenCalls: Sendable {
       if now >= last { throw failure }
       end = last
       try await Self.sleep(until: min(now + pause, last))
+    }
+  }
+
+  /// Whether the agent trusts none of the addresses that its program named. After a first answer the settings are known to be
+  /// right, and a refused certificate is an outage like any other.
+  private func isMisconfigured(_ untrusted: Set<String>) -> Bool {
+    state.withLock {
+      !$0.hasAnswered && $0.site == nil && untrusted.isSuperset(of: $0.addresses.map(\.name))
     }
   }
 
@@ -153,6 +169,7 @@ final class TokenCalls: Sendable {
           state.choice.noteFailure(of: index, at: .now)
         }
       }
+      if isWell { state.hasAnswered = true }
       let isNews = failure != nil || state.lastFailure != nil
       state.lastFailure = failure
       return isNews ? state.observer : nil

@@ -58,6 +58,7 @@ TESTS = [
     ("agent-nearest", ["agent_nearest.py"], (180, 900), "agents find the nearest of three regions, fail over, return"),
     ("agent-quic", ["agent_quic.py"], (180, 600), "agents on QUIC: UDP blocked, UDP cut, a change of address"),
     ("networks", ["networks.py"], (240, 240), "names with many addresses, proxies, CA stores, a changed IP address (root)"),
+    ("agent-tls", ["agent_tls.py"], (180, 180), "an agent that refuses its relay's certificate says so at once"),
     ("agent-loss", ["agent_loss.py"], (600, 600), "agents' delays at 40 ms and 2 % loss, over QUIC and over HTTP/2"),
     ("outside", ["install_outside.py"], (300, 5400), "wheel, git URLs, a Swift package, every example: elsewhere"),
     ("nodejs", ["node_package.py", "--parts", "python,header"], (180, 180), "Node.js, Python and C call each other"),
@@ -171,7 +172,7 @@ TESTS = [
 CORE = {"issuers", "peers", "nodejs", "skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peers",
         "python-delivery", "python-adapters", "python-input", "trust", "lying-relay", "skill-calls", "skill-storm",
         "killloop", "powercut", "fsyncgate", "bitflips", "fulldisk",
-        "drain", "majority", "restored", "mls-steps", "task-storm", "scheduled",
+        "drain", "majority", "restored", "mls-steps", "task-storm", "scheduled", "agent-tls",
         "readme", "health", "ops", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
 
 # Only with --counts proof, or when --only names them.

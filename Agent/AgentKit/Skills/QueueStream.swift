@@ -35,6 +35,9 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
   private var judge: @Sendable (Bool) -> Void = { _ in }
   private var isAnswered = false
   private var isClosed = false
+  /// The address of the last attempt, and those whose certificates the agent has refused.
+  private var address = ""
+  private var untrusted: Set<String> = []
   private var pause = QueueStream.pauses.lowerBound
   /// Since when a request has waited without a sign of life, and for how long it may. That doubles with each silence, as the
   /// cause may be a slow network.
@@ -57,7 +60,7 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
         found.loop.post { [self] in open(metadata) }
       } catch {
         let isFinal =
-          error.kind == .auth
+          error.kind == .auth || error.remedy == AgentError.trustRemedy
           || cluster != nil && ["not_found", "quota_exceeded"].contains(error.code)
         links.home.loop.post { [self] in fail(error, isFinal: isFinal) }
       }
@@ -67,6 +70,7 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
   private func open(_ metadata: [(String, String)]) {
     if isClosed { return }
     let selection = link.select()
+    address = link.address
     (judge, isAnswered, silentSince) = (selection.judge, false, now)
     call = selection.client().call(QueueService.attach.path, metadata: metadata, self)
     end?.receiveOpened()
@@ -119,6 +123,11 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
         remedy: "check the address, or upgrade the relay")
     } else if error.kind == .transport, code == nil || !isAnswered {
       judge(false)
+    }
+    if error.isUntrusted { untrusted.insert(address) }
+    if error.isUntrusted, untrusted.count >= link.namedCount ?? .max, !link.monitor.hasConnected {
+      error.remedy = AgentError.trustRemedy
+      return fail(error, isFinal: true)
     }
     // A token may have expired: only a second refusal in a row is final.
     fail(
