@@ -14,9 +14,7 @@ from kit.node import Stubs, dial, poll
 from kit.release import NAMESPACE, SERVICE, Release
 
 CHANNELS = [f"acme/load/c{number}" for number in range(8)]
-# Five nodes, their etcd and Kubernetes share the test's processors: they get one loop each, and the longer timeouts.
-SHARING = "resources.limits.cpu=1,settings.cluster.profile=wan"
-OPEN = ("service.plaintext=true", "settings.auth=open", "shutdown.delaySeconds=2", SHARING)
+OPEN = ("service.plaintext=true", "settings.auth=open")
 
 
 def service(r: Release) -> Iterator[str]:
