@@ -4,7 +4,6 @@
 import itertools
 import random
 import sys
-import time
 
 from kit import release
 from kit.pod import get
@@ -61,8 +60,14 @@ def restarts(r: Release, advertise: str) -> None:
     r.stop(*NAMES)
     r.wipe(founder, second)
     r.start(founder, second)
-    r.require("two empty pods find each other", lambda: "2 of 3" in get(r.pods[founder].address, 8081, "/startupz")[1])
-    time.sleep(5)
+    r.require(
+        "two empty pods find each other",
+        lambda: all("2 of 3" in get(r.pods[name].address, 8081, "/startupz")[1] for name in (founder, second)),
+    )
+    # Each round of the election looks the seed up, and a few rounds decide it.
+    answers = r.kubelet.bridge.answers
+    answers.clear()
+    r.require("they keep looking", lambda: all(answers[r.pods[name].address] >= 15 for name in (founder, second)))
     probes = [get(r.pods[founder].address, 8081, path)[0] for path in ("/livez", "/readyz/reads")]
     r.report.check("they live, are not ready, and bootstrap nothing", (probes, r.bootstraps()) == ([200, 503], before))
     r.start(third)

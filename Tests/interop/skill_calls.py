@@ -93,6 +93,7 @@ def values(case):
 async def streams(case):
     async with Agent(**settings(case, "worker")) as worker, Agent(**settings(case, "caller")) as caller:
         go, cancelled = asyncio.Event(), asyncio.Event()
+        has_part = threading.Event()
 
         @worker.skill("count")
         async def count(call):
@@ -105,8 +106,8 @@ async def streams(case):
         @worker.skill("again")
         def again(call):
             yield "same" if call.input else f"attempt {call.attempt}"
-            time.sleep(0.2)
             if call.attempt == 1:
+                has_part.wait(SOON)
                 raise Retry(0.01)
             yield "end"
 
@@ -120,9 +121,11 @@ async def streams(case):
 
         async def gather(*arguments, **named):
             parts = []
+            has_part.clear()
             try:
                 async for part in caller.stream(*arguments, **named):
                     parts.append(part)
+                    has_part.set()
                     go.set()
             except SkytaleError as error:
                 parts.append(error.code)

@@ -1,6 +1,7 @@
 """Containers without an engine: namespaces, a read-only root with this machine's /usr and the built programs, a bridge
 and a name server. For a test in a network namespace of its own; needs root."""
 
+import collections
 import contextlib
 import dataclasses
 import itertools
@@ -28,6 +29,7 @@ class Bridge:
 
     def __init__(self, resolve: Callable[[str], list[str]]) -> None:
         self.resolve = resolve
+        self.answers: collections.Counter[str] = collections.Counter()  # those with addresses, by asker
         self.numbers = itertools.count(2)
         ip("link", "set", "lo", "up")
         # Without an address of its own, a bridge takes that of a port, and changes it when the port goes.
@@ -55,6 +57,7 @@ class Bridge:
                 at += 1 + length
             found = self.resolve(".".join(labels))
             listed = found if query[at + 1 : at + 3] == b"\0\1" else []
+            self.answers[asker[0]] += bool(listed)
             head = query[:2] + struct.pack(">5H", 0x8580 if found else 0x8583, 1, len(listed), 0, 0)
             records = [struct.pack(">3HIH", 0xC00C, 1, 1, 5, 4) + socket.inet_aton(one) for one in listed]
             with contextlib.suppress(OSError):
