@@ -9,9 +9,13 @@ import sys
 import tempfile
 import time
 
+import grpc
 from kit.cluster import NO_FAILOVER, Cluster, channel_of, stopped, whole
 from kit.node import Publisher, Report, arguments, poll, read_channel
 from kit.traffic import Follower, Producer, faults, go_on
+
+# A node ends the streams of a channel whose owner is out of reach for so long (Limits.linkPatienceMilliseconds).
+PATIENCE = 10
 
 
 def followers_stop(r: Report, c: Cluster, until_the_fault: bool) -> None:
@@ -50,11 +54,13 @@ def lose_disk(r: Report, c: Cluster, turn: int) -> int:
     with stopped(pids[lagging]):
         r.check(f"they go on while {lagging} stands still", go_on(producers))
         made = c.json(entry, "tenant", "create", org)
+        killed = time.monotonic()
         c.run("kill", victim)
     shutil.rmtree(pathlib.Path(c.home) / victim / "data")
     c.run("start", victim)
     replaced = poll(20, lambda: c.json("n1", "node", "replace", victim, "--allow-loss", "--yes"), 0.2)
     r.check(f"they go on after the loss of {victim}'s disk", replaced and go_on(producers))
+    outage = time.monotonic() - killed
     for p in producers:
         p.over.set()
     for p in producers:
@@ -64,7 +70,17 @@ def lose_disk(r: Report, c: Cluster, turn: int) -> int:
     r.check("nothing is lost, doubled or out of order", not found, found[:5])
     r.check("the tenant of its last moment is there", made and poll(20, lambda: c.json(entry, "tenant", "show", org)))
     answers = sum(len(p.acked) for p in producers)
-    r.check("readers went on, on their streams", poll(20, lambda: sum(len(one.got) for one in readers) >= answers))
+
+    def went_on(reader: Follower) -> bool:
+        if isinstance(reader.error, grpc.RpcError):
+            return outage >= PATIENCE and reader.error.code() == grpc.StatusCode.UNAVAILABLE
+        return len(reader.got) >= sum(len(p.acked) for p in producers if p.channel == reader.channel)
+
+    r.check(
+        f"readers went on, on their streams, or were told of an outage of over {PATIENCE} s",
+        poll(20, lambda: all(map(went_on, readers))),
+        f"{outage:.1f} s; ended: {[one.error for one in readers if one.error]}",
+    )
     for reader in readers:
         reader.close()
     return answers
