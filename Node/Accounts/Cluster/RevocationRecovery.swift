@@ -227,18 +227,32 @@ package final class RevocationRecovery: AccountsPart, @unchecked Sendable {
     }
     answer.signingKeys = node.signing.value.encoded
     let hasReadLog = tokens.revocations.board.isWhole(peer)
-    host.loop.post { [host, node, answer] in
+    host.loop.post { [self, answer] in
       let lacks = !hasReadLog && host.proof.mayHaveLostData(since: question.since)
-      node.store.read { store in
-        reply(
-          Result { () throws(Fault) in
-            var answer = answer
-            if lacks { answer.lacksSince = answer.lacksSince ?? question.since }
-            answer.highest = try node.note(highest: question.highest)
-            if question.since < .distantFuture { try Self.fill(&answer, question, from: store) }
-            return answer.encoded
-          })
+      node.store.read { [self] store in
+        do throws(Fault) {
+          var answer = answer
+          if lacks { answer.lacksSince = answer.lacksSince ?? question.since }
+          answer.highest = try node.note(highest: question.highest)
+          if question.since < .distantFuture { try Self.fill(&answer, question, from: store) }
+          send(answer, to: peer, reply)
+        } catch {
+          reply(.failure(error))
+        }
       }
+    }
+  }
+
+  /// The question does not tell whether the node knows guests, so it is asked when that matters.
+  private func send(_ answer: RevokedAnswer, to peer: NodeID, _ reply: @escaping ClusterCalls.Reply)
+  {
+    let older = answer.lines.withoutGuests
+    if older == answer.lines { return reply(.success(answer.encoded)) }
+    let method = ClusterTokens.Feature.exchangedTokens.method
+    host.calls.call(peer, method, ClusterEmpty(), timeout: .seconds(1), on: loop) { result in
+      var answer = answer
+      if result.fault?.code == .unimplemented { answer.lines = older }
+      reply(.success(answer.encoded))
     }
   }
 

@@ -19,7 +19,11 @@ enum RevocationWire: CaseIterable {
   }
 
   func encode(_ page: NoticePage) -> [UInt8] {
-    if self == .released { return page.withoutGuests.encoded }
+    if self == .released {
+      var page = page
+      page.lines = page.lines.withoutGuests
+      return page.encoded
+    }
     return ClusterBookPage(
       epoch: page.epoch, after: page.from, through: page.to,
       notices: page.lines.map { ClusterNotice(line: $0) }, more: page.more
@@ -45,11 +49,10 @@ enum RevocationWire: CaseIterable {
   }
 }
 
-extension NoticePage {
-  /// The page for a released node, which would refuse all of it for one guest's name.
-  fileprivate var withoutGuests: NoticePage {
-    var page = self
-    page.lines = lines.compactMap { line in
+extension [NoticeLine] {
+  /// The lines for a released node, which would refuse a whole page for one guest's name.
+  var withoutGuests: [NoticeLine] {
+    compactMap { line in
       switch line.notice {
       case .keyEnded(let tenant, let key, _):
         NoticeLine(.keyEnded(tenant, key), stands: line.stands)
@@ -57,7 +60,6 @@ extension NoticePage {
       default: line
       }
     }
-    return page
   }
 }
 
