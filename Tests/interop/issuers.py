@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
 """Tokens of an OIDC issuer: algorithms, refusals, rules, key rotation, an issuer that is down, expiry and renewal."""
 
+import asyncio
 import json
 import pathlib
 import sys
 import time
+from unittest import mock
 
 import jwt
 from kit.issuer import AUDIENCE, NEW_KEY, Issuer
@@ -152,6 +154,15 @@ def agents(case):
         case.check(f"a mistake is named: {words}", words in str(error := raised(agent, name, source)), error)
 
 
+def hanging_callback(case):
+    async def hang():
+        return await asyncio.sleep(5, "late")
+
+    source = IssuerToken("acme", hang)
+    with mock.patch("posthouse._issuer._PATIENCE", 1.0):
+        case.check("a callback that hangs is cancelled", isinstance(raised(source._fetch), asyncio.TimeoutError))
+
+
 def stale_files(case):
     issuer, node = trusting(case, ttl="2s")
     url, files = f"http://{node.http}", [pathlib.Path(node.home, name) for name in ("expired", "empty")]
@@ -172,4 +183,5 @@ def stale_files(case):
 
 
 if __name__ == "__main__":
-    sys.exit(run_cases("issuers", ARGUMENTS, [agents, stale_files, expiry, keys, refusals, sources], lanes=3))
+    cases = [agents, stale_files, expiry, keys, refusals, sources, hanging_callback]
+    sys.exit(run_cases("issuers", ARGUMENTS, cases, lanes=3))

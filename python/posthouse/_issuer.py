@@ -15,6 +15,9 @@ from ._library import Call
 
 TokenCallback = Callable[[], str | Awaitable[str]]
 
+# The seconds that the library waits for a token before it asks again.
+_PATIENCE = 30.0
+
 _numbers = itertools.count(1)
 _sources: weakref.WeakValueDictionary[int, IssuerToken] = weakref.WeakValueDictionary()
 _started = threading.Lock()
@@ -24,7 +27,8 @@ class IssuerToken:
     """Stands in for an API key: the token of an issuer that ``tenant`` trusts.
 
     ``source`` is a file with the token, or a function that returns it; either is used again for each renewal. A plain
-    function runs in a thread, an ``async`` one in the event loop in which the agent was opened."""
+    function runs in a thread, an ``async`` one in the event loop in which the agent was opened, which a
+    blocking call must therefore not hold up. It is cancelled after 30 s."""
 
     def __init__(self, tenant: str, source: _input.Path | TokenCallback) -> None:
         self.tenant = _input.word(tenant, "tenant")
@@ -45,9 +49,9 @@ class IssuerToken:
         assert callable(self._source)
         token = self._source()
         if inspect.isawaitable(token):
-            work, loop = asyncio.wait_for(token, None), self._loop
+            work, loop = asyncio.wait_for(token, _PATIENCE), self._loop
             if loop and loop.is_running():
-                token = asyncio.run_coroutine_threadsafe(work, loop).result()
+                token = asyncio.run_coroutine_threadsafe(work, loop).result(_PATIENCE)
             else:
                 token = asyncio.run(work)
         return _input.text(token, "the token")
