@@ -298,6 +298,13 @@ import TrustMessages
     #expect(expiry == (count == 4 ? 9 : nil))
   }
 
+  @Test("An old card brings no retired key back") mutating func oldCard() throws {
+    let later = TrustCardText(text: Self.signer(3, 2).sign(Self.card("away"), at: seconds + 1))
+    for _ in 0..<2 { _ = try bench.admin(.trust(.addPeer(later))) }
+    #expect(throws: Fault.self) { try addPeer() }
+    #expect(try bench.fault(assertion(), exchange()) == .unauthorized)
+  }
+
   @Test("Only a known key renews a card, and only its keys")
   func renewedCards() throws {
     func card(_ signer: ClusterSigner, at time: Int64, url: String = "https://away") throws

@@ -61,7 +61,13 @@ extension TokenEngine {
     guard try card.name != ownCard().name else {
       throw Fault(.badRequest, "the card has this cluster's own name: add the other cluster's card")
     }
-    guard (try? peer(card.name)) != nil || peerAccounts.count < TrustLimits.peers else {
+    let known = try? peer(card.name).card
+    if let known, card.issuedUnix < known.issuedUnix, !card.keys.allSatisfy(known.keys.contains) {
+      throw Fault(
+        .conflict, "the card has keys that \(card.name) has retired since: ask for its present card"
+      )
+    }
+    guard known != nil || peerAccounts.count < TrustLimits.peers else {
       throw Fault(.conflict, "the cluster has \(TrustLimits.peers) peers")
     }
     var (change, record) = try put(card, in: "@" + card.name, entropy: entropy, at: now)
