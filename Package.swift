@@ -411,15 +411,26 @@ let package = Package(
   cxxLanguageStandard: .cxx17
 )
 
-// `ops/dev/suites --alone`: SwiftPM links all suites into one program, so one suite is quick only in a package without the
-// others.
-if let name = Context.environment["POSTHOUSE_SUITE"] {
+/// Returns the name, and those of all targets that it depends on.
+@MainActor func reach(_ name: String) -> [String] {
   var needed = [name]
   for index in sequence(first: 0, next: { $0 + 1 < needed.count ? $0 + 1 : nil }) {
     for case .byNameItem(let other, _) in package.targets.first(where: { $0.name == needed[index] }
     )?.dependencies ?? []
     where !needed.contains(other) { needed.append(other) }
   }
+  return needed
+}
+
+// SwiftPM compiles a target again only when a direct dependency has changed, but its code has the layouts of indirect ones too.
+for (target, needed) in package.targets.map({ ($0, reach($0.name)) }) {
+  target.dependencies = needed.dropFirst().map { .byName(name: $0) }
+}
+
+// `ops/dev/suites --alone`: SwiftPM links all suites into one program, so one suite is quick only in a package without the
+// others.
+if let name = Context.environment["POSTHOUSE_SUITE"] {
+  let needed = reach(name)
   package.targets.removeAll { !needed.contains($0.name) }
   package.products = []
 }
