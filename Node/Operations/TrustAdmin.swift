@@ -35,6 +35,9 @@ struct TrustAdmin: Sendable {
     Method(AdminService.setGuest) { .setGuest($0) },
   ]
 
+  /// A node that has just started is listed without addresses until its next sync.
+  private static let addressWait = Interval.seconds(10)
+
   let calls: AdminCalls
   let home: EventLoop
   let reply: @Sendable (Result<[UInt8], Fault>) -> Void
@@ -60,15 +63,29 @@ struct TrustAdmin: Sendable {
   private func name(_ card: TrustCard) {
     calls.ask(.trust(.getCard(TrustFilter())), home) { earlier in
       guard earlier.fault?.code == .notFound else { return answer(.nameCluster(card)) }
-      ClusterAdmin.relays(calls.node) { list in
-        let urls = (JsonValue(parsing: list)?["relays"]?.items ?? []).compactMap { node in
-          node["http_tls"]?.text.map { "https://" + $0 }
-            ?? node["http"]?.text.map { "http://" + $0 }
+      nameByNodes(card, until: home.now.monotonic + Self.addressWait)
+    }
+  }
+
+  private func nameByNodes(_ card: TrustCard, until end: Instant) {
+    ClusterAdmin.relays(calls.node) { list in
+      let nodes = JsonValue(parsing: list)?["relays"]?.items ?? []
+      let urls = nodes.compactMap { node in
+        node["http_tls"]?.text.map { "https://" + $0 } ?? node["http"]?.text.map { "http://" + $0 }
+      }
+      let isComplete = !urls.isEmpty && urls.count == nodes.count
+      home.post {
+        if !isComplete, home.now.monotonic < end {
+          home.schedule(after: .milliseconds(100)) { nameByNodes(card, until: end) }
+        } else if urls.isEmpty {
+          reply(
+            .failure(
+              Fault(.badRequest, "no node lists an address of the token API: give one with --url")))
+        } else {
+          var first = card
+          first.urls = Array(urls.prefix(TrustLimits.items))
+          answer(.nameCluster(first))
         }
-        let first = TrustCard(
-          name: card.name, urls: Array(urls.prefix(TrustLimits.items)),
-          authorities: card.authorities)
-        home.post { answer(.nameCluster(first)) }
       }
     }
   }

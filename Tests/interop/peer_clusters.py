@@ -169,6 +169,8 @@ def scenario(hub):
         Site(hub, "globex", 3, [20, 30]),
         Site(hub, "initech", 5, [60]),
     )
+    # Its node has only just started.
+    card = initech.nodes[0].posthouse("federation", "card", initech.name, "--authority", initech.ca).stdout
     host, guest, third = (site.open_agent(hub) for site in (acme, globex, initech))
     host.skill("translate")(lambda call: f"{call.input} for {call.caller.tenant}")
     host.start()
@@ -177,13 +179,12 @@ def scenario(hub):
         report.check("the manual's commands of one side", status == 0, said if status else "")
     steps = [
         (acme, "posthouse federation card > acme.card"),
-        (initech, f"posthouse federation card {initech.name} --authority initech-ca.pem > initech.card"),
         (initech, "posthouse federation add acme.card"),
-        (acme, "posthouse federation add - < initech.card"),
+        (acme, f"posthouse federation add - <<< {card}"),
     ]
     for site, commands in steps:
         done = type_at(site.nodes[-1], commands, hub.folder)
-        report.check(f"{site.org}: {commands.splitlines()[0]}", done.returncode == 0, done.stderr)
+        report.check(f"{site.org}: {commands[:40]}", done.returncode == 0, done.stderr)
     found = poll(60, lambda: not raised(guest.discover, "translate", timeout=3) and guest.discover("translate"), 0.5)
     answer = guest.call(found[0].skills[0].tags["posthouse.queue"], "Morgen")
     report.check("globex finds acme's skill and calls it", answer == f"Morgen for globex@{globex.name}", answer)
