@@ -2,6 +2,7 @@ import AgentKit
 import Foundation
 
 let environment = ProcessInfo.processInfo.environment
+let home = environment["HOME"] ?? NSHomeDirectory()
 let room = "acme/examples/swift"
 
 func agent(_ name: String) throws -> Agent {
@@ -10,7 +11,7 @@ func agent(_ name: String) throws -> Agent {
       relay: environment["SKYTALE_RELAY"] ?? "http://127.0.0.1:5000",
       api: environment["SKYTALE_API_URL"] ?? "http://127.0.0.1:8080",
       apiKey: environment["SKYTALE_API_KEY"], identity: name,
-      directory: NSHomeDirectory() + "/.local/state/posthouse/agents/swift-" + name))
+      directory: home + "/.local/state/posthouse/agents/swift-" + name))
 }
 
 let alice = try agent("alice")
