@@ -137,8 +137,10 @@ public struct RestoreReview: Sendable {
     for slot in asked where owned.contains(slot) {
       guard var state = slots[slot], !state.cleared.contains(node) else { continue }
       state.awaited.remove(node)
+      // After a crash the new base comes with the yield, so it stands even if the rows are equal: an unheard node may have more.
+      let stays = state.isAfterCrash && state.isYielding && state.newer[node] != nil
       state.newer[node] = replicas[slot].flatMap {
-        $0.version.isNewer(than: state.backup) ? $0 : nil
+        stays || $0.version.isNewer(than: state.backup) ? $0 : nil
       }
       if state.newer[node] == nil { state.cleared.insert(node) }
       set(state, of: slot)

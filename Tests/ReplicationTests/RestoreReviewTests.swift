@@ -102,6 +102,19 @@ import Testing
     #expect(stage == .awaiting([c]) && review.questions(for: b).isEmpty)
   }
 
+  @Test("keeps a crash's yield to a replica with equal rows: only that gives a new base")
+  mutating func yieldAfterCrash() {
+    let equal = ReviewedReplica(version: Self.version(11, digest: 1), takesOver: true)
+    var state = RestoredSlot(backup: Self.backup, isAfterCrash: true)
+    (state.newer, state.awaited, state.isYielding) = ([b: equal], [c], true)
+    review.forget([slot])
+    review.adopt(slot, state)
+    pass()
+    review.receiveAnswer(from: b, on: [slot], [slot: equal], isComplete: true)
+    pass()
+    #expect(stage == .yielding(to: b))
+  }
+
   @Test("yields a served slot only if its rows are still the backup's", arguments: [true, false])
   mutating func verifies(isUnchanged: Bool) {
     answer(b, at: 11)
