@@ -163,7 +163,9 @@ final class RestoreReviewHost: @unchecked Sendable {
         review.receiveUnwritten(changes)
         tickLater()
       } else {
-        act(on: next.filter { stages[$0.key] != nil })
+        // A slot that was adopted during the write is not in `next`, and must stay held.
+        let adopted = stages.filter { review.slots[$0.key] != nil }
+        act(on: adopted.merging(next.filter { stages[$0.key] != nil }) { $1 })
       }
       for done in waiting { done(fault) }
       if isStale, fault == nil { advance() }
