@@ -73,7 +73,8 @@ def untrusted(case: Case) -> None:
 
 def replaced(case: Case) -> None:
     n = Nodes(case)
-    agent = n.agent("steady", n.good.tls_url)
+    # A list of relays keeps the agent on TCP. After a move to QUIC it would report that port, which the restart closes.
+    agent = n.agent("steady", n.good.tls_url, f"{n.good.tls_relay},{n.good.tls_relay}")
     agent.start()
     own = shutil.copytree(n.folders[0], n.folders[1] / "own", ignore=shutil.ignore_patterns("steady"))
 
