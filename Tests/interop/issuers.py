@@ -5,6 +5,7 @@ import asyncio
 import json
 import pathlib
 import sys
+import threading
 import time
 from unittest import mock
 
@@ -155,12 +156,18 @@ def agents(case):
 
 
 def hanging_callback(case):
+    cancelled = threading.Event()
+
     async def hang():
-        return await asyncio.sleep(5, "late")
+        try:
+            await asyncio.Future()
+        finally:
+            cancelled.set()
 
     source = IssuerToken("acme", hang)
     with mock.patch("posthouse._issuer._PATIENCE", 1.0):
-        case.check("a callback that hangs is cancelled", isinstance(raised(source._fetch), asyncio.TimeoutError))
+        threading.Thread(target=raised, args=(source._fetch,), daemon=True).start()
+        case.check("a callback that hangs is cancelled", cancelled.wait(SOON))
 
 
 def stale_files(case):
