@@ -38,6 +38,10 @@ async def work(agent, home):
         token = os.urandom(6).hex()
         note(call.input, token, os.getpid(), time.monotonic())
         try:
+            # One call runs until a fault hits it, however the others are timed.
+            if call.input == 0 and not os.path.exists(f"{home}/stuck"):
+                pathlib.Path(home, "stuck").touch()
+                await asyncio.Future()
             # A few calls outlast their first lease.
             await asyncio.sleep(4 if call.input % 500 == 7 and call.attempt == 1 else random.random() / 100)
             return [call.input, token]
@@ -72,7 +76,7 @@ class Storm:
     def __init__(self, cluster, home, calls):
         self.cluster, self.home, self.calls = cluster, home, calls
         self.key = cluster.json("n1", "tenant", "create", "acme")["api_key"]
-        self.deaths = {}
+        self.deaths, self.logs, self.ended = {}, {}, []
         self.allow(0)
         self.roles = ["worker"] * 4 + ["caller0", "caller1"]
         self.children = [self.start(role) for role in self.roles]
@@ -84,11 +88,19 @@ class Storm:
     def start(self, role):
         urls = [f"http://{node['http']}" for node in self.cluster.nodes.values()]
         random.shuffle(urls)
-        with open(f"{self.home}/children.log", "a") as log:
+        with tempfile.NamedTemporaryFile(dir=self.home, prefix="log-", delete=False) as log:
             line = [sys.executable, __file__, "child", role, self.home, ",".join(urls), self.key]
-            return subprocess.Popen(line, stderr=log, preexec_fn=_die_with_parent)
+            process = subprocess.Popen(line, stderr=log, preexec_fn=_die_with_parent)
+        self.logs[process.pid] = pathlib.Path(log.name)
+        return process
+
+    def last_words(self, place):
+        process = self.children[place]
+        return f"{self.roles[place]}, status {process.poll()}: {self.logs[process.pid].read_text()[-1500:]}"
 
     def kill(self, place):
+        if self.children[place].poll() is not None:
+            self.ended.append(self.last_words(place))
         self.children[place].kill()
         self.children[place].wait()
         self.deaths[self.children[place].pid] = time.monotonic()
@@ -126,6 +138,7 @@ class Storm:
             before = self.answered()
             self.allow(self.calls * (number + 1) // len(faults))
             poll(60, lambda before=before: self.answered() > before + 10, 0.005)
+            poll(60, lambda: os.path.exists(f"{self.home}/stuck"), 0.005)
             began = time.monotonic()
             fault()
             print(
@@ -138,7 +151,8 @@ def judge(report, storm):
     results = read(storm.home, "results")
     numbers = sorted(number for number, _ in results)
     is_whole = numbers == list(range(storm.calls))
-    errors = pathlib.Path(storm.home, "children.log").read_text()[-1500:]
+    errors = "\n".join(storm.last_words(place) for place in range(len(storm.children)))
+    report.check("no agent has ended by itself", not storm.ended, "\n".join(storm.ended))
     report.check(f"each of {storm.calls} calls has one result", is_whole, "" if is_whole else errors)
     times = collections.defaultdict(list)
     for number, token, pid, moment in read(storm.home, "runs"):
@@ -179,7 +193,6 @@ def main():
                 queues = [cluster.json(node, "queue", "ls") for node in NODES]
                 report.check("each node lists the queue", all(found and len(found) == 1 for found in queues))
                 report.check("and shows it", all(cluster.json(node, "queue", "show", "acme/storm") for node in NODES))
-                report.check("no agent has ended by itself", all(one.poll() is None for one in storm.children))
             finally:
                 for place in range(len(storm.children)):
                     storm.kill(place)
