@@ -16,10 +16,7 @@ extension AgentSettings {
     (settings.issuerToken, settings.requiresVerified) = (issuerToken, true)
     let link = try RelayLink(settings)
     defer { link.close() }
-    let nodes = try await link.api.relays().relays
-    let found = try settings.apis.map { text throws(AgentError) in
-      Self.ports(of: try ServiceAddress(text), among: nodes)
-    }
+    let found = try await link.api.ports(of: settings.apis)
     // An address that no node lists is a proxy's, which must carry gRPC too.
     settings.relays = zip(settings.apis, found).map { $1.relay ?? $0 }
     settings.registry = found.map(\.registry).joined(separator: ",")

@@ -13,7 +13,7 @@ final class RelayLink: Sendable {
   private let publishPatience: Interval?
   /// The cluster at which the agent is a guest; nil: the link is to its own.
   let peer: String?
-  /// The number of relays that the program named; nil for a guest.
+  /// The number of different relays that the program named; nil for a guest.
   let namedCount: Int?
 
   init(_ settings: AgentSettings) throws(AgentError) {
@@ -22,7 +22,7 @@ final class RelayLink: Sendable {
     let loop = try AgentLoop(settings)
     self.loop = loop
     publishPatience = relays.count > 1 ? AgentLimits.answer : nil
-    (peer, namedCount) = (nil, relays.count)
+    (peer, namedCount) = (nil, Set(relays.map(\.address)).count)
     api = TokenApi(loop: loop, places: apis, SignIn(settings))
     if settings.nearest ?? (relays.count == 1) {
       let policy = RelayPolicy(

@@ -14,7 +14,7 @@ struct RelayList: Decodable, Sendable {
   }
   var relays: [Node]
 
-  /// False while a node has no address: for its first seconds in a cluster, a node is listed without.
+  /// False while a node has no address: a node of version 0.1.0, or on port 0, is listed without for its first seconds.
   var isComplete: Bool {
     relays.allSatisfy { $0.available == false || $0.grpc != nil || $0.grpcTls != nil }
   }

@@ -60,6 +60,18 @@ final class TokenApi: Sendable {
   func relays() async throws(AgentError) -> RelayList {
     try await ask("GET", "/v1/relays", String?.none)
   }
+  /// The ports that belong to each of these addresses of the token API. Waits a moment for nodes that are listed without any.
+  func ports(of urls: [String]) async throws(AgentError) -> [(relay: String?, registry: String)] {
+    let end = ContinuousClock.now + TokenApiLimits.addressWait
+    while true {
+      let list = try await relays()
+      let found = try urls.map { url throws(AgentError) in
+        AgentSettings.ports(of: try ServiceAddress(url), among: list.relays)
+      }
+      if list.isComplete || found.allSatisfy({ $0.relay != nil }) || .now >= end { return found }
+      try await TokenCalls.sleep(until: .now + TokenApiLimits.addressWait / 20)
+    }
+  }
   /// Notes the channel under the key's org. Without a key there is none, and a relay that takes such agents wants no note.
   func register(_ channel: String) async throws(AgentError) {
     if !hasKey { return }

@@ -6,6 +6,8 @@ enum TokenApiLimits {
   /// that does not park.
   static let requestsPause = Duration.seconds(1)
   static let welcomePause = Duration.milliseconds(300)
+  /// The wait for the addresses of a node that has just started; they spread with the nodes' syncs, one a second.
+  static let addressWait = Duration.seconds(5)
   /// Parked calls on one connection; more open another. A node allows 128 streams and HAProxy 100, and other calls need some.
   static let parkedPerConnection = 64
   /// Connections to one address; with all of them full, further waits poll.

@@ -23,6 +23,14 @@ public struct NodeAddresses: Sendable {
 
   package init() {}
 
+  /// The addresses for agents that the settings fix: a port of 0 is not known before its listener is open.
+  init(plannedBy settings: NodeSettings) {
+    func fixed(_ place: HostPort?) -> String { place?.port == 0 ? "" : place?.description ?? "" }
+    (grpc, grpcTls) = (fixed(settings.grpc), fixed(settings.grpcTls))
+    (http, httpTls) = (fixed(settings.http), fixed(settings.httpTls))
+    (quic, registry) = (fixed(settings.quic), fixed(settings.registryAddress))
+  }
+
   /// These addresses as clients are told them.
   package func shown(as names: NodeSettings.Public) -> NodeAddresses {
     var out = self
@@ -55,8 +63,8 @@ package final class NodeContext: @unchecked Sendable {
   package var repair: (any FileRepairer)?
   package let refusals: CallerRefusals
   package let startedWall = Instant(nanoseconds: Timestamp.now().nanoseconds)
-  /// Where clients reach the node, once all its listeners are open.
-  package let publicAddresses = Guarded(NodeAddresses())
+  /// Where clients reach the node. A node joins its cluster before it listens, with the planned addresses and without `admin`.
+  package let publicAddresses: Guarded<NodeAddresses>
   package let readiness = Readiness()
   /// nil: the data never was a backup, or only the admin socket is served.
   package let restoration = Guarded<Restoration?>(nil)
@@ -84,6 +92,7 @@ package final class NodeContext: @unchecked Sendable {
   package init(settings: NodeSettings, log: Log, slotBits: Int) throws(Fault) {
     (self.settings, self.log, self.slotBits) = (settings, log, slotBits)
     refusals = CallerRefusals(log)
+    publicAddresses = Guarded(NodeAddresses(plannedBy: settings).shown(as: settings.public))
     shardCount = settings.loopCount
     do {
       loops = try (0..<shardCount).map { try EventLoop.start(index: $0) }

@@ -35,7 +35,7 @@ struct TrustAdmin: Sendable {
     Method(AdminService.setGuest) { .setGuest($0) },
   ]
 
-  /// A node that has just started is listed without addresses until its next sync.
+  /// A node that has just started on port 0 is listed without addresses until its next sync.
   private static let addressWait = Interval.seconds(10)
 
   let calls: AdminCalls

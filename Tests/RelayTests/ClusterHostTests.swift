@@ -69,6 +69,16 @@ struct ClusterHostTests {
     #expect(asked.metadataHost == "n1" && asked.revision == map.revision)
   }
 
+  @Test("A node has its fixed addresses before it listens, as it joins with them")
+  func plannedAddresses() throws {
+    let words = ["--grpc", "127.0.0.1:5000", "--http", "127.0.0.1:0"]
+    let log = Log(minimum: .error, format: .text(color: false), writer: LogWriter { _ in })
+    let node = try NodeContext(settings: try nodeSettings(words), log: log, slotBits: 4)
+    defer { for loop in node.loops { loop.stop() } }
+    let shown = node.publicAddresses.value
+    #expect([shown.grpc, shown.http, shown.admin] == ["127.0.0.1:5000", "", ""])
+  }
+
   @Test(
     "A node that has a map needs no seeds; it keeps its id, counts its starts, and tells its new address"
   )

@@ -9,6 +9,7 @@ import io
 import json
 import os
 import pathlib
+import socket
 import subprocess
 import sys
 import threading
@@ -357,6 +358,18 @@ def tasks(case):
     server.join(SOON)
 
 
+def addresses(case):
+    wrong, right = case.relay.api_url, case.relay.endpoint
+    mixed = serving(case, echo, agent_changes={"relay": f"{wrong},{right}"})
+    case.same("one address with queues is enough", mixed.call(case.name, "hello", timeout=SOON), "hello")
+    closed = case.enter_context(socket.socket())
+    closed.bind(("127.0.0.1", 0))
+    patient = agent(case, "patient", relay=f"{wrong},http://127.0.0.1:{closed.getsockname()[1]}")
+    case.same("a call waits for one that is down", code_of(lambda: patient.call(case.name, timeout=1)), "timeout")
+    lost = agent(case, "lost", relay=f"{wrong},{wrong}")
+    case.same("with none a call says so", code_of(lambda: lost.call(case.name, timeout=SOON)), "unimplemented")
+
+
 if __name__ == "__main__":
     cases = [large, stored, values, streams, away, replicas, identity, tenants, letters, traces, channels, tasks]
-    sys.exit(run_cases("skill-calls", ARGUMENTS, cases, lanes=3))
+    sys.exit(run_cases("skill-calls", ARGUMENTS, [*cases, addresses], lanes=3))

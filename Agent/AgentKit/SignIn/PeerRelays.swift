@@ -39,10 +39,7 @@ final class PeerRelays: RelaySelector {
   /// Asks the peer for its nodes' ports: the first time, and when its site has changed.
   func locate(_ site: PeerSite, by api: TokenApi) async throws(AgentError) {
     if state.withLock({ $0.found?.site }) == site { return }
-    let nodes = try await api.relays().relays
-    let listed = try site.urls.map { url throws(AgentError) in
-      AgentSettings.ports(of: try ServiceAddress(url), among: nodes).relay
-    }.compactMap(\.self)
+    let listed = try await api.ports(of: site.urls).compactMap(\.relay)
     // Addresses that no node lists are a proxy's, which must carry gRPC too.
     let policy = RelayPolicy(
       relays: try ServicePlace.list(

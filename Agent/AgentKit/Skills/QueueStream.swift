@@ -38,6 +38,8 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
   /// The address of the last attempt, and those whose certificates the agent has refused.
   private var address = ""
   private var untrusted: Set<String> = []
+  /// The addresses at which a node's HTTP API has answered.
+  private var httpPorts: Set<String> = []
   private var pause = QueueStream.pauses.lowerBound
   /// Since when a request has waited without a sign of life, and for how long it may. That doubles with each silence, as the
   /// cause may be a slow network.
@@ -119,8 +121,14 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
     var error = CallFeed.error(status, message, code)
     if status == .unimplemented {
       error = AgentError(
-        .runtime, "unimplemented", "\(link.address) has no queues: \(message)",
+        .runtime, "unimplemented", "\(address) has no queues: \(message)",
         remedy: "check the address, or upgrade the relay")
+      // A relay without queues speaks for its cluster, but a wrong port says nothing of the other addresses.
+      if message.contains("this is the HTTP API") {
+        httpPorts.insert(address)
+        judge(false)
+        return fail(error, isFinal: httpPorts.count >= link.namedCount ?? 1)
+      }
     } else if error.kind == .transport, code == nil || !isAnswered {
       judge(false)
     }
