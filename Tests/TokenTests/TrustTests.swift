@@ -257,6 +257,22 @@ import TrustMessages
     #expect(try bench.fault(assertion(), exchange("acme")) == .unauthorized)
   }
 
+  @Test(
+    "A rule inherits no keys that were chosen for a weaker rule",
+    arguments: [(["usage"], nil), ([], 10)] as [([String], Int64?)])
+  mutating func inheritedKeys(scopes: [String], life: Int64?) throws {
+    guard
+      case .keyCreated(_, let first) = try bench.ask(
+        acme, .createKey(org: nil, label: "", scopes: [], ttlSeconds: life))
+    else { throw TokenBench.Unexpected() }
+    try addRule(by: bench.bearer(first), scopes: scopes)
+    let rule = TrustRule(issuer: "away", audience: "host", claims: ["sub": "c*"])
+    let withoutSource = TokenAction.trust(.addRule(TrustNewRule(rule: rule)))
+    #expect(try bench.fault(acme, withoutSource) == .conflict)
+    try addRule(by: acme)
+    #expect(try bench.fault(acme, withoutSource) == nil)
+  }
+
   @Test("An exchanged token changes no export") mutating func exportsByToken() throws {
     try addRule(by: acme)
     let token = try signIn(assertion(), as: "acme")

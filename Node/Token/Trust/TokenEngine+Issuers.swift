@@ -54,6 +54,19 @@ extension TokenEngine {
       change.effects.append(
         audit("issuer.keys", caller, "\(rule.issuer) for \(account.record.org)"))
     }
+    // Whoever has chosen the present source is known to have the rights of the present rules, and no more.
+    if try TrustIssuer(new) == nil,
+      issuer.issuer?.hasSameSource(as: TrustIssuer(url: rule.issuer)) == false,
+      !rules.contains(where: {
+        $0.value.issuer == rule.issuer && $0.key.scopes.isSuperset(of: scopes)
+          && $0.key.expires ?? .distantFuture >= key.expires ?? .distantFuture
+      })
+    {
+      throw Fault(
+        .conflict,
+        "the issuer's keys were chosen for rules with fewer scopes or a shorter life: "
+          + "name their source with this rule, or remove the issuer first")
+    }
     if let same = rules.first(where: { $0.value == rule && $0.key.expires == key.expires }) {
       key = same.key
     } else {
@@ -84,7 +97,9 @@ extension TokenEngine {
   {
     let url = new.rule?.issuer ?? ""
     let old = account.issuerRecord(url)
-    var issuer = try TrustIssuer(new) ?? old?.issuer ?? TrustIssuer(url: url)
+    // The record outlasts rules that expire.
+    let isUsed = account.all(\.rule, at: now).contains { $0.value.issuer == url }
+    var issuer = try TrustIssuer(new) ?? (isUsed ? old?.issuer : nil) ?? TrustIssuer(url: url)
     if !issuer.hasFixedKeys {
       try settings.allowedIssuers.require(issuer.firstUrl)
       if let known = old?.issuer, known.hasSameSource(as: issuer) { issuer = known }
