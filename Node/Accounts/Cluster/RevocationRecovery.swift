@@ -251,7 +251,11 @@ package final class RevocationRecovery: AccountsPart, @unchecked Sendable {
     let method = ClusterTokens.Feature.exchangedTokens.method
     host.calls.call(peer, method, ClusterEmpty(), timeout: .seconds(1), on: loop) { result in
       var answer = answer
-      if result.fault?.code == .unimplemented { answer.lines = older }
+      if let fault = result.fault {
+        // The node asks again after a failure, but not after an answer that it cannot read.
+        guard fault.code == .unimplemented else { return reply(.failure(fault)) }
+        answer.lines = older
+      }
       reply(.success(answer.encoded))
     }
   }
