@@ -3,7 +3,7 @@ public import Ring
 
 extension ReplicaLeader.Plan {
   /// A reason why a slot is not replicated as the map says.
-  public enum Restriction: Sendable {
+  public enum Restriction: Equatable, Sendable {
     /// The slot commits nothing.
     case held
     /// The replica on this node is sealed by an earlier run, and must stay as it is.

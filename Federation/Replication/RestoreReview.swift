@@ -10,7 +10,7 @@ public import Ring
 ///
 /// A slot whose owner has not heard a follower after a crash (`OwnerRecovery`) is reviewed in the same way.
 ///
-/// The host persists `takeChanges()` before it acts on `stages`.
+/// The host persists `takeChanges()`, calls `receiveWritten()`, and acts on `persisted`.
 public struct RestoreReview: Sendable {
   public enum Stage: Hashable, Sendable {
     /// Answers are missing, or the node does not own the slot. The slot acknowledges nothing.
@@ -19,6 +19,8 @@ public struct RestoreReview: Sendable {
     case verifying
     /// The slot acknowledges nothing, and the map is to give it to this node.
     case yielding(to: NodeID)
+    /// The replica that the slot was yielding to is gone, so the slot needs its new base here. It acknowledges nothing.
+    case rebasing
     /// These followers have not answered in time. The slot is served, and replicated to the others.
     case awaiting(Set<NodeID>)
     /// Newer replicas wait for an operator. The slot is served without replication; `awaited` nodes are not even claimed.
@@ -29,7 +31,7 @@ public struct RestoreReview: Sendable {
       -> ReplicaLeader.Plan.Restriction
     {
       switch self {
-      case .comparing, .verifying, .yielding: .held
+      case .comparing, .verifying, .yielding, .rebasing: .held
       case .awaiting(let nodes): .preserving(nodes)
       case .undecided(let newer, let awaited):
         isAfterCrash && !newer.union(awaited).isSuperset(of: followers)
@@ -39,18 +41,17 @@ public struct RestoreReview: Sendable {
 
     public var needsDecision: Bool { if case .undecided = self { true } else { false } }
 
-    public var isHeld: Bool {
-      switch self {
-      case .comparing, .verifying, .yielding: true
-      case .awaiting, .undecided: false
-      }
-    }
+    public var isHeld: Bool { restriction(followers: [], isAfterCrash: false) == .held }
   }
 
   public let own: NodeID
   public private(set) var slots: [UInt16: RestoredSlot]
   /// One entry for each of `slots`.
-  public private(set) var stages: [UInt16: Stage] = [:]
+  public private(set) var stages: [UInt16: Stage]
+  /// The stages whose state is on disk, and a hold for each slot that is adopted but not yet written.
+  public private(set) var persisted: [UInt16: Stage]
+  /// The stages at the last `takeChanges()`.
+  private var writing: [UInt16: Stage] = [:]
   /// The slots that this node owns by the last map, among `slots`.
   public private(set) var owned: Set<UInt16> = []
   /// False without replication, where nothing can keep a slot from acknowledging.
@@ -72,6 +73,7 @@ public struct RestoreReview: Sendable {
     self.canHold = canHold
     served = isFirstStart && canHold ? [] : Set(slots.keys)
     stages = slots.mapValues { _ in .comparing }
+    persisted = stages
   }
 
   // MARK: inputs
@@ -96,9 +98,8 @@ public struct RestoreReview: Sendable {
       next.awaited = next.awaited.union(followers).intersection(others).subtracting(next.cleared)
         .subtracting(next.newer.keys)
       let isHeardOut = others.allSatisfy { next.cleared.contains($0) || next.newer[$0] != nil }
-      if map.replicas == 1 && !next.isYielding
-        || next.newer.isEmpty && next.awaited.isEmpty && (isHeardOut || !isPatient)
-      {
+      let isOver = next.newer.isEmpty && next.awaited.isEmpty && (isHeardOut || !isPatient)
+      if !next.isYielding, isOver || map.replicas == 1 {
         forget([slot])
         continue
       }
@@ -111,8 +112,7 @@ public struct RestoreReview: Sendable {
 
   private func stage(_ state: inout RestoredSlot, _ slot: UInt16) -> Stage {
     guard let newest = state.newest else {
-      state.isYielding = false
-      return .awaiting(state.awaited)
+      return state.isYielding ? .rebasing : .awaiting(state.awaited)
     }
     let mayYield = canHold && state.awaited.isEmpty && state.newer[newest]!.takesOver
     if mayYield, !served.contains(slot) { state.isYielding = true }
@@ -169,6 +169,13 @@ public struct RestoreReview: Sendable {
     }
   }
 
+  /// Takes note that a `rebasing` slot has its new base.
+  public mutating func receiveBase(of slot: UInt16) {
+    guard var state = slots[slot], state.newer.isEmpty else { return }
+    state.isYielding = false
+    set(state, of: slot)
+  }
+
   /// Begins the review of a slot that goes on after a crash without having heard all followers. A slot that is under review
   /// already keeps its older version.
   public mutating func adopt(_ slot: UInt16, _ next: RestoredSlot) {
@@ -180,7 +187,7 @@ public struct RestoreReview: Sendable {
       state.isYielding = state.isYielding || next.isYielding
     }
     served.insert(slot)
-    stages[slot] = stages[slot] ?? .comparing
+    (stages[slot], persisted[slot]) = (stages[slot] ?? .comparing, persisted[slot] ?? .comparing)
     set(state, of: slot)
   }
 
@@ -192,6 +199,12 @@ public struct RestoreReview: Sendable {
       owned.remove(slot)
       changed.insert(slot)
     }
+  }
+
+  /// Ends the review of slots at once: the write that has replaced their rows has deleted their state too.
+  public mutating func receiveReplaced(_ some: [UInt16]) {
+    forget(some)
+    for slot in some { (persisted[slot], writing[slot]) = (nil, nil) }
   }
 
   // MARK: an operator's decision
@@ -227,7 +240,15 @@ public struct RestoreReview: Sendable {
   // MARK: outputs
 
   /// Returns the slots whose persisted value has changed since the last call; those that `slots` lacks are to be deleted.
-  public mutating func takeChanges() -> Set<UInt16> { exchange(&changed, with: []) }
+  public mutating func takeChanges() -> Set<UInt16> {
+    writing = stages
+    return exchange(&changed, with: [])
+  }
+
+  /// Takes note that the last changes are on disk. A slot that was adopted meanwhile stays held.
+  public mutating func receiveWritten() {
+    persisted = writing.merging(persisted.filter { slots[$0.key] != nil }) { written, _ in written }
+  }
 
   /// Takes changes back that the host could not persist.
   public mutating func receiveUnwritten(_ some: Set<UInt16>) { changed.formUnion(some) }

@@ -48,7 +48,7 @@ public struct RestoredSlot: Hashable, Sendable {
   public var awaited: Set<NodeID> = []
   /// The replicas that are newer than the backup. Disjoint from `cleared`.
   public var newer: [NodeID: ReviewedReplica] = [:]
-  /// The slot goes to the newest replica. The change of the map may be in flight, so this is never taken back.
+  /// The slot goes to the newest replica. The change of the map may be in flight, so only the loss of that replica ends this.
   public var isYielding = false
   /// The rows are no backup: `backup` is their version at a start that did not hear all followers.
   public var isAfterCrash: Bool

@@ -115,6 +115,41 @@ import Testing
     #expect(stage == .yielding(to: b))
   }
 
+  @Test("holds a slot for a new base when its successor's replica goes", arguments: [true, false])
+  mutating func successorLost(isRemoved: Bool) throws {
+    answer(b, at: 11)
+    answer(c, at: 10)
+    if isRemoved { try forget(b) }
+    review.receiveAnswer(from: b, on: [slot], [:], isComplete: true)
+    pass()
+    restart()
+    #expect(stage == .rebasing && stage?.isHeld == true)
+    review.receiveBase(of: slot)
+    pass()
+    #expect(stage == nil)
+  }
+
+  @Test("holds a slot that is adopted during a write") mutating func adoptedDuringWrite() {
+    review.receiveReplaced([slot])
+    _ = review.takeChanges()
+    var state = RestoredSlot(backup: Self.backup, isAfterCrash: true)
+    (state.cleared, state.awaited) = ([b], [c])
+    review.adopt(slot, state)
+    review.receiveWritten()
+    pass()
+    #expect(review.takeChanges() == [slot] && review.persisted == [slot: .comparing])
+    review.receiveWritten()
+    #expect(review.persisted == [slot: .awaiting([c])])
+  }
+
+  @Test("does not bring back a slot that is replaced during a write")
+  mutating func replacedDuringWrite() {
+    _ = review.takeChanges()
+    review.receiveReplaced([slot])
+    review.receiveWritten()
+    #expect(review.persisted.isEmpty)
+  }
+
   @Test("yields a served slot only if its rows are still the backup's", arguments: [true, false])
   mutating func verifies(isUnchanged: Bool) {
     answer(b, at: 11)

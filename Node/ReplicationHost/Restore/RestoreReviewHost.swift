@@ -1,7 +1,9 @@
 import AdminMessages
 import ClusterMessages
 import ControlPlane
+import DataPlane
 import NodeCore
+import Ownership
 import PeerRpc
 import Replication
 import SlotStore
@@ -15,7 +17,7 @@ final class RestoreReviewHost: @unchecked Sendable {
   private let loop: EventLoop
   private var review: RestoreReview
   /// The stages that are persisted. Replication, moves and the deletion of copies go by these.
-  private(set) var stages: [UInt16: RestoreReview.Stage]
+  var stages: [UInt16: RestoreReview.Stage] { review.persisted }
   private var asking: Set<NodeID> = []
   private var isWriting = false
   /// An input has come during the write.
@@ -36,7 +38,6 @@ final class RestoreReviewHost: @unchecked Sendable {
       own: cluster.own, slots: try RestoredRows(store: cluster.node.store).all(),
       isFirstStart: cluster.node.restoration.value?.revocations == .unasked,
       canHold: cluster.settings.copies)
-    stages = review.stages
     cluster.observers.append { [self] _ in advance() }
     cluster.serve(ClusterService.resolve) { [self] request, _, reply in
       resolve(request.keep, reply)
@@ -75,8 +76,7 @@ final class RestoreReviewHost: @unchecked Sendable {
 
   /// Takes note of slots whose rows, and whose row of the review, another node's data has replaced.
   func receiveReplaced(_ slots: [UInt16]) {
-    review.forget(slots)
-    for slot in slots { stages[slot] = nil }
+    review.receiveReplaced(slots)
     // A write of the review that is under way may put the rows back.
     if isWriting { isStale = true }
   }
@@ -121,7 +121,6 @@ final class RestoreReviewHost: @unchecked Sendable {
           }
           (state.cleared, state.awaited, state.isYielding) = (heard, unheard, !newer.isEmpty)
           review.adopt(slot, state)
-          stages[slot] = stages[slot] ?? .comparing
         }
         whenWritten.append(done)
         advance()
@@ -140,10 +139,10 @@ final class RestoreReviewHost: @unchecked Sendable {
     else { return }
     let map = cluster.map.value
     if map.version > 0 { review.advance(by: map, at: now) }
-    let (changes, next, waiting) = (review.takeChanges(), review.stages, whenWritten)
+    let (changes, waiting) = (review.takeChanges(), whenWritten)
     (whenWritten, isStale) = ([], false)
     if changes.isEmpty {
-      act(on: next)
+      receiveWritten()
       for done in waiting { done(nil) }
       return
     }
@@ -163,9 +162,7 @@ final class RestoreReviewHost: @unchecked Sendable {
         review.receiveUnwritten(changes)
         tickLater()
       } else {
-        // A slot that was adopted during the write is not in `next`, and must stay held.
-        let adopted = stages.filter { review.slots[$0.key] != nil }
-        act(on: adopted.merging(next.filter { stages[$0.key] != nil }) { $1 })
+        receiveWritten()
       }
       for done in waiting { done(fault) }
       if isStale, fault == nil { advance() }
@@ -181,12 +178,12 @@ final class RestoreReviewHost: @unchecked Sendable {
     advance()
   }
 
-  private func act(on next: [UInt16: RestoreReview.Stage]) {
+  private func receiveWritten() {
     if cluster.isSealed { return }
-    let map = cluster.map.value
-    if next != stages {
-      let ended = stages.keys.filter { next[$0] == nil }
-      stages = next
+    let (map, before) = (cluster.map.value, stages)
+    review.receiveWritten()
+    if stages != before {
+      let ended = before.keys.filter { stages[$0] == nil }
       host.updateReplicationTargets(again: true)
       if ended.contains(where: { map.move(of: $0) != nil }) { host.moves.lookForSources() }
     }
@@ -197,6 +194,8 @@ final class RestoreReviewHost: @unchecked Sendable {
     guard cluster.proof.phase == .proved, !cluster.exile.isOn else { return }
     for peer in map.nodes where peer.id != cluster.own && peer.state != .gone { ask(peer.id) }
     verify(own.filter { $0.value == .verifying }.keys.sorted())
+    // A slot that is being opened would not see its new base.
+    rebase(own.filter { $1 == .rebasing && host.moves.states.isIdle($0) }.keys.sorted())
     yield(own, by: map)
   }
 
@@ -273,6 +272,13 @@ final class RestoreReviewHost: @unchecked Sendable {
         }
       }
     }
+  }
+
+  private func rebase(_ slots: [UInt16]) {
+    do throws(Fault) { try cluster.plane.receiveLoss(of: slots, why: .unverified) } catch {
+      return node.log.error("cannot give reviewed slots a new base", ["why": .of(error)])
+    }
+    for slot in slots { review.receiveBase(of: slot) }
   }
 
   /// Gives the yielding slots of one new owner to it.

@@ -22,7 +22,7 @@ struct RollbackFinding: Equatable {
     var (undecided, held) = (0, 0)
     for stage in stages {
       switch stage {
-      case .comparing, .verifying, .yielding: held += 1
+      case .comparing, .verifying, .yielding, .rebasing: held += 1
       case .awaiting(let nodes): awaited.formUnion(nodes)
       case .undecided(let nodes, _):
         undecided += 1
