@@ -160,10 +160,9 @@ public struct RestoreReview: Sendable {
 
   /// Takes the digest of a slot, read after `verifying` has stopped its acknowledgements.
   public mutating func receiveDigest(_ digest: UInt64?, of slot: UInt16) {
-    guard stages[slot] == .verifying, var state = slots[slot] else { return }
-    if digest != nil, digest == state.backup.digest {
-      state.isYielding = true
-      set(state, of: slot)
+    guard stages[slot] == .verifying else { return }
+    if digest != nil, digest == slots[slot]!.backup.digest {
+      setYielding(true, slot)
     } else {
       diverged.insert(slot)
     }
@@ -171,9 +170,7 @@ public struct RestoreReview: Sendable {
 
   /// Takes note that a `rebasing` slot has its new base.
   public mutating func receiveBase(of slot: UInt16) {
-    guard var state = slots[slot], state.newer.isEmpty else { return }
-    state.isYielding = false
-    set(state, of: slot)
+    if slots[slot]?.newer.isEmpty == true { setYielding(false, slot) }
   }
 
   /// Begins the review of a slot that goes on after a crash without having heard all followers. A slot that is under review
@@ -230,11 +227,7 @@ public struct RestoreReview: Sendable {
   /// Gives the undecided slots to their newest replicas. Requires that no node is `unheard`.
   public mutating func keepReplicas() {
     precondition(unheard.isEmpty, "the newest replicas are not known without \(unheard)")
-    for slot in undecided {
-      var state = slots[slot]!
-      state.isYielding = true
-      set(state, of: slot)
-    }
+    for slot in undecided { setYielding(true, slot) }
   }
 
   // MARK: outputs
@@ -252,6 +245,10 @@ public struct RestoreReview: Sendable {
 
   /// Takes changes back that the host could not persist.
   public mutating func receiveUnwritten(_ some: Set<UInt16>) { changed.formUnion(some) }
+
+  private mutating func setYielding(_ value: Bool, _ slot: UInt16) {
+    if exchange(&slots[slot]!.isYielding, with: value) != value { changed.insert(slot) }
+  }
 
   private mutating func set(_ state: RestoredSlot, of slot: UInt16) {
     assert(state.cleared.isDisjoint(with: state.newer.keys), "slot \(slot): \(state)")

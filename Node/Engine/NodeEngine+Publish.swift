@@ -335,10 +335,7 @@ extension NodeEngine {
     _ = c.gate.trim(to: settings.commitsPerChannel, written: c.last)
     let (count, size) = (UInt64(p.count), UInt64(item.payloadBytes))
     meter(item, c, day: UsageRow.day(now.wall), messages: count, bytes: size)
-    if !usageTimer {
-      usageTimer = true
-      timers.set(now.monotonic + .seconds(1), .usage)
-    }
+    if !exchange(&usageTimer, with: true) { timers.set(now.monotonic + .seconds(1), .usage) }
     counters.messages += count
     counters.bytes += size
     c.traffic.add(messages: p.count, bytes: item.payloadBytes)
@@ -367,10 +364,7 @@ extension NodeEngine {
   ) {
     usage.add(
       UsageTable.Key(tenant: tenant, day: UsageRow.day(now.wall)), messages: messages, bytes: bytes)
-    if !usageTimer {
-      usageTimer = true
-      timers.set(now.monotonic + .seconds(1), .usage)
-    }
+    if !exchange(&usageTimer, with: true) { timers.set(now.monotonic + .seconds(1), .usage) }
   }
 
   // MARK: old retries

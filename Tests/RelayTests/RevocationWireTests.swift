@@ -46,6 +46,24 @@ import Token
     }
   }
 
+  @Test("A restored node's question and its answer keep their released layout") func restore()
+    throws
+  {
+    func wide(_ value: UInt8) -> [UInt8] { [0, 0, 0, 0, 0, 0, 0, value] }
+    let (head, key): ([UInt8], [UInt8]) = ([1] + wide(5) + wide(6), [0, 0, 0, 1, 7])
+    let question = RevokedQuestion(since: Instant(nanoseconds: 5), highest: 6, after: [7])
+    #expect(question.encoded == head + key)
+    #expect(try RevokedQuestion(decoding: head + key) == question)
+    let lines = [NoticeLine(.slow(Self.tenant), stands: true)]
+    let answer = RevokedAnswer(
+      lacksSince: question.since, highest: 6, next: [7], signingKeys: [8], lines: lines)
+    let start: [[UInt8]] = [head, [1], key, [0, 0, 0, 1, 8]]
+    #expect(answer.encoded.starts(with: start.joined()))
+    #expect(try RevokedAnswer(decoding: answer.encoded).encoded == answer.encoded)
+    let last = try RevokedAnswer(decoding: RevokedAnswer().encoded)
+    #expect(last.next == nil && last.lacksSince == nil)
+  }
+
   @Test("Guests' names arrive, but not at a released node") func guests() {
     let org = String(repeating: "a", count: 63) + "@relay.example.org"
     let lines = [

@@ -81,7 +81,13 @@ struct Snapshots {
 extension World {
   /// Decides as an operator does whom `check` asks: slots that have gone on after a crash keep what they have accepted since.
   func resolveCrashReviews() {
-    for host in clusterHosts where host.slotHost.review.isUndecidedAfterCrash {
+    for host in clusterHosts {
+      let review = host.slotHost.review.review
+      guard
+        review.persisted.contains(where: {
+          $1.needsDecision && review.slots[$0]?.isAfterCrash == true
+        })
+      else { continue }
       let request = AdminResolveRestoreRequest(node: host.name, keep: .backup).encoded()
       _ = try? NodeClients(in: self).any().unary(
         AdminService.resolveRestore.path, request, timeout: .seconds(10))

@@ -126,8 +126,7 @@ package final class RevocationRecovery: AccountsPart, @unchecked Sendable {
     // The question names no base yet: other nodes hear this node's base once it is found to be
     // nobody's.
     let early = Instant(nanoseconds: since.nanoseconds - Self.allowanceNanoseconds)
-    var question = RevokedQuestion(since: early, highest: 0)
-    question.after = after
+    let question = RevokedQuestion(since: early, highest: 0, after: after)
     host.calls.call(peer, .ended, question.encoded, timeout: .seconds(2), on: loop) {
       [self] result in
       switch result {
@@ -294,19 +293,14 @@ struct RevokedQuestion: Equatable, Sendable {
   var highest: UInt64
   var after: [UInt8] = []
 
-  var encoded: [UInt8] {
-    [1] + bigEndianBytes(since.nanoseconds) + bigEndianBytes(highest) + counted(after)
-  }
+  var encoded: [UInt8] { [1] + wireBytes(since, highest) + counted(after) }
+}
 
-  init(since: Instant, highest: UInt64) { (self.since, self.highest) = (since, highest) }
-
+extension RevokedQuestion {
   init(decoding bytes: [UInt8]) throws(ReadError) {
     self = try bytes.readWhole { r throws(ReadError) in
-      guard try r.byte() == 1 else { throw .malformed }
-      var made = RevokedQuestion(
-        since: Instant(nanoseconds: try r.bigEndian()), highest: try r.bigEndian())
-      made.after = try r.array(Int(try r.bigEndian(UInt32.self)))
-      return made
+      try r.expect(1)
+      return try Self(since: r.get(), highest: r.get(), after: counted(in: &r))
     }
   }
 }
@@ -325,24 +319,22 @@ struct RevokedAnswer: Sendable {
     return [1] + bigEndianBytes(lacksSince?.nanoseconds ?? 0) + bigEndianBytes(highest)
       + [next == nil ? 0 : 1] + counted(next ?? []) + counted(signingKeys) + counted(page)
   }
+}
 
-  init() {}
-
+extension RevokedAnswer {
   init(decoding bytes: [UInt8]) throws(ReadError) {
     self = try bytes.readWhole { r throws(ReadError) in
-      guard try r.byte() == 1 else { throw .malformed }
-      var made = RevokedAnswer()
-      let lacks = try r.bigEndian(Int64.self)
-      made.lacksSince = lacks == 0 ? nil : Instant(nanoseconds: lacks)
-      made.highest = try r.bigEndian()
-      let more = try r.byte() == 1
-      let next = try r.array(Int(try r.bigEndian(UInt32.self)))
-      made.next = more ? next : nil
-      made.signingKeys = try r.array(Int(try r.bigEndian(UInt32.self)))
-      made.lines = try NoticePage(decoding: r.array(Int(try r.bigEndian(UInt32.self)))).lines
-      return made
+      try r.expect(1)
+      let (lacks, highest) = try (r.get(Instant.self), r.get(UInt64.self))
+      let (more, next) = try (r.get(Bool.self), counted(in: &r))
+      return try Self(
+        lacksSince: lacks == .zero ? nil : lacks, highest: highest, next: more ? next : nil,
+        signingKeys: counted(in: &r), lines: NoticePage(decoding: counted(in: &r)).lines)
     }
   }
 }
 
 private func counted(_ bytes: [UInt8]) -> [UInt8] { bigEndianBytes(UInt32(bytes.count)) + bytes }
+private func counted(in r: inout ByteReader) throws(ReadError) -> [UInt8] {
+  try r.array(Int(r.get(UInt32.self)))
+}

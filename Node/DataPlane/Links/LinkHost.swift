@@ -534,8 +534,7 @@ package final class LinkHost: @unchecked Sendable {
   /// which nothing comes. The timeout for what waits for a peer counts from the peer's last word:
   /// so a word comes often.
   private func watch() {
-    if isTicking { return }
-    isTicking = true
+    if exchange(&isTicking, with: true) { return }
     watchedAt = now
     loop.schedule(after: .milliseconds(Limits.linkSilenceMilliseconds / 16)) { [self] in
       guard !isOver else { return }

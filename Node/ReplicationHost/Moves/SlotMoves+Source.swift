@@ -324,9 +324,7 @@ extension SlotMoves {
   }
 
   private func write(_ intent: SlotIntent, _ leaving: SlotLeaving) {
-    var set = WriteSet()
-    set.put(
-      .meta, key: SlotMoveRow.intentKey(leaving.slot), value: SlotMoveRow.value(intent))
+    let set = WriteSet(meta: SlotMoveRow.intentKey(leaving.slot), value: SlotMoveRow.value(intent))
     write(set, synced: true) { [self] result in
       guard !leaving.isEnded else { return }
       switch result {

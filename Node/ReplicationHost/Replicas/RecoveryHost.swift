@@ -89,8 +89,7 @@ package final class RecoveryHost: @unchecked Sendable {
     for (follower, slots) in questions where !asking.contains(follower) {
       ask(follower, slots, by: map)
     }
-    if isTicking { return }
-    isTicking = true
+    if exchange(&isTicking, with: true) { return }
     loop.schedule(after: Self.pause) { [self] in
       isTicking = false
       advance()

@@ -16,10 +16,8 @@ package struct RecoveryRow {
     let slots = ranks.sorted { $0.key < $1.key }.map {
       ClusterCopyHolding(ReplicaTestimony(rank: $1), of: $0, in: [$0])
     }
-    var set = WriteSet()
-    set.put(
-      .meta, key: Self.key, value: ClusterRecovery(uncompared: slots, clean: isClean).encoded())
-    return set
+    let row = ClusterRecovery(uncompared: slots, clean: isClean)
+    return WriteSet(meta: Self.key, value: row.encoded())
   }
 
   /// Ranks every slot as the disk has it, and notes that a run has begun. Before the run takes its incarnation.

@@ -15,7 +15,7 @@ final class RestoreReviewHost: @unchecked Sendable {
   private unowned let host: SlotHost
   private unowned let cluster: ClusterHost
   private let loop: EventLoop
-  private var review: RestoreReview
+  private(set) var review: RestoreReview
   /// The stages that are persisted. Replication, moves and the deletion of copies go by these.
   var stages: [UInt16: RestoreReview.Stage] { review.persisted }
   private var asking: Set<NodeID> = []
@@ -79,11 +79,6 @@ final class RestoreReviewHost: @unchecked Sendable {
     review.receiveReplaced(slots)
     // A write of the review that is under way may put the rows back.
     if isWriting { isStale = true }
-  }
-
-  /// Whether slots wait for an operator that went on after a crash.
-  var isUndecidedAfterCrash: Bool {
-    stages.contains { $1.needsDecision && review.slots[$0]?.isAfterCrash == true }
   }
 
   /// The review's restriction on the replication of an owned slot.
@@ -200,8 +195,7 @@ final class RestoreReviewHost: @unchecked Sendable {
   }
 
   private func tickLater() {
-    if isTicking { return }
-    isTicking = true
+    if exchange(&isTicking, with: true) { return }
     loop.schedule(after: .milliseconds(Limits.copyRetryMilliseconds)) { [self] in
       isTicking = false
       advance()
