@@ -125,8 +125,5 @@ struct RingShares {
 /// Rendezvous hashing: every (slot, node) has a number that nobody chooses; the larger wins a tie. The preference of a slot
 /// does not depend on which other nodes there are.
 func rendezvous(slot: Int, node: UInt64) -> UInt64 {
-  var z = node ^ (UInt64(slot) &+ 1) &* 0x9e37_79b9_7f4a_7c15
-  z = (z ^ (z >> 30)) &* 0xbf58_476d_1ce4_e5b9
-  z = (z ^ (z >> 27)) &* 0x94d0_49bb_1331_11eb
-  return z ^ (z >> 31)
+  splitMix(node ^ (UInt64(slot) &+ 1) &* 0x9e37_79b9_7f4a_7c15)
 }

@@ -165,10 +165,7 @@ public struct FarSessions {
     if let known = sessions[id] { return known }
     // Producer ids are spread, so that two sessions never share one.
     made += 1
-    var word = writer &+ made &* 0x9e37_79b9_7f4a_7c15
-    word = (word ^ (word >> 30)) &* 0xbf58_476d_1ce4_e5b9
-    word = (word ^ (word >> 27)) &* 0x94d0_49bb_1331_11eb
-    word ^= word >> 31
+    let word = splitMix(writer &+ made &* 0x9e37_79b9_7f4a_7c15)
     let far = Far(id, principal, kind, producer: word == 0 ? 1 : word)
     sessions.insert(far)
     return far
