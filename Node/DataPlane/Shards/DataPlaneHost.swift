@@ -127,6 +127,7 @@ package final class DataPlaneHost: @unchecked Sendable {
 
   /// The rows are written: tells the engines.
   package func passLoss(of slots: [UInt16], _ why: SlotLossReason, base: UInt64) {
+    if slots.isEmpty { return }
     node.log.warn(
       "messages of some slots may be lost: their channels continue at a new base",
       ["slots": .of(slots.count), "why": .of(why.rawValue), "from_sequence": .of(base)])

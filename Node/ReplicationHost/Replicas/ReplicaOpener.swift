@@ -15,7 +15,7 @@ package final class ReplicaOpener: @unchecked Sendable {
   struct Adoption {
     /// Slots that have rows, and were not handed over.
     var used: Set<UInt16>
-    /// The used slots that may lack acknowledged messages. Their channels go on at `base`.
+    /// The slots that may lack acknowledged messages. Their channels go on at `base`.
     var lost: [UInt16] = []
     var base: UInt64 = 0
     var erased: Set<UInt16> = []
@@ -46,9 +46,7 @@ package final class ReplicaOpener: @unchecked Sendable {
     var set = WriteSet()
     let found = try adopt(taken, map, into: &set)
     try node.store.write(set, synced: true)
-    if !found.lost.isEmpty {
-      host.cluster.plane.passLoss(of: found.lost, .ownerGone, base: found.base)
-    }
+    host.cluster.plane.passLoss(of: found.lost, .ownerGone, base: found.base)
     return Set(followed.keys).union(found.erased)
   }
 
@@ -104,9 +102,12 @@ package final class ReplicaOpener: @unchecked Sendable {
     let inherited = taken.filter { !$0.value.isHandedOver(for: map.epoch(of: $0.key)) }.keys
     var found = Adoption(
       used: try SlotRows.used(of: Array(inherited), in: store).intersection(inherited))
+    // An empty replica proves nothing while a follower is unheard, which may have the slot's first messages.
+    let unproven = try RestoredRows(store: store).all().filter(\.value.isAfterCrash).keys
+    let doubtful = found.used.union(unproven).intersection(inherited)
     for (slot, replica) in taken.sorted(by: { $0.key < $1.key }) {
       set.delete(.meta, key: ReplicaRows.key(slot))
-      guard found.used.contains(slot) else { continue }
+      guard doubtful.contains(slot) else { continue }
       if !replica.isElected(for: map.epoch(of: slot)) { found.lost.append(slot) }
       if replica.state == .partial {
         let kept = SlotRows.loss(slot)
@@ -133,9 +134,7 @@ package final class ReplicaOpener: @unchecked Sendable {
 
   private func open(_ taken: [UInt16: Replica], _ found: Adoption, _ map: RingMap) {
     let moves = host.moves!
-    if !found.lost.isEmpty {
-      host.cluster.plane.passLoss(of: found.lost, .ownerGone, base: found.base)
-    }
+    host.cluster.plane.passLoss(of: found.lost, .ownerGone, base: found.base)
     if found.hasRestoredAccounts { host.cluster.doubtRevocations() }
     let empty = Set(
       taken.keys.filter {

@@ -42,12 +42,15 @@ final class RestoreReviewHost: @unchecked Sendable {
     cluster.serve(ClusterService.resolve) { [self] request, _, reply in
       resolve(request.keep, reply)
     }
-    cluster.serve(ClusterService.reviewed) { [self] request, _, reply in
-      do throws(Fault) { try node.note(highest: request.highest) } catch {
-        return reply(.failure(error))
-      }
-      // The last owner has compared all replicas, and its own rows must not count as newer.
+    cluster.serve(ClusterService.reviewed) { [self] request, _, reply throws(Fault) in
       let slots = request.slots.map { UInt16(clamping: $0.slot) }
+      // This node may have lost its disk since it has answered.
+      let hasAll = host.follower.read { follower in
+        slots.allSatisfy { follower.replicas[$0]?.state ?? .partial != .partial }
+      }
+      guard host.isFit, hasAll else { throw Fault(.conflict, "\(cluster.name) lacks the replicas") }
+      try node.note(highest: request.highest)
+      // The last owner has compared all replicas, and its own rows must not count as newer.
       review.forget(slots)
       host.recovery.forget(slots)
       let preserved = request.slots.filter(\.preserves).map { UInt16(clamping: $0.slot) }
@@ -165,12 +168,6 @@ final class RestoreReviewHost: @unchecked Sendable {
     node.store.submit(set, synced: true, usesReserve: true) { [loop] result in
       loop.post { written.done(result.fault) }
     }
-  }
-
-  private func replyOnceWritten(_ answer: AdminResolveRestoreResponse, _ reply: @escaping Resolved)
-  {
-    whenWritten.append { reply($0.map { .failure($0) } ?? .success(answer)) }
-    advance()
   }
 
   private func receiveWritten() {
@@ -295,6 +292,7 @@ final class RestoreReviewHost: @unchecked Sendable {
       slots: slots.sorted { $0.slot < $1.slot }, highest: node.highestBase.value)
     cluster.calls.ask(heir, ClusterService.reviewed, request, timeout: cluster.callTimeout) {
       [self] result in
+      if result.fault?.code == .conflict { review.receiveRestart(of: heir) }
       if case .failure(let fault) = result, fault.code != .unimplemented { return endYield(fault) }
       cluster.calls.ask(
         host.keeperNode, ClusterService.yield, request, timeout: cluster.callTimeout
@@ -318,9 +316,7 @@ final class RestoreReviewHost: @unchecked Sendable {
 
   // MARK: operators
 
-  private func resolve(
-    _ keep: AdminResolveRestoreRequestKeep, _ reply: @escaping Resolved
-  ) {
+  private func resolve(_ keep: AdminResolveRestoreRequestKeep, _ reply: @escaping Resolved) {
     let slots = review.undecided
     let answer = AdminResolveRestoreResponse(
       node: cluster.name, slots: UInt32(slots.count),
@@ -341,7 +337,8 @@ final class RestoreReviewHost: @unchecked Sendable {
     node.log.warn(
       "an operator has decided between the backup and newer replicas",
       ["keep": .of(keep == .backup ? "backup" : "replicas"), "slots": .of(slots.count)])
-    replyOnceWritten(answer, reply)
+    whenWritten.append { reply($0.map { .failure($0) } ?? .success(answer)) }
+    advance()
   }
 
   private func report(_ own: [RestoreReview.Stage]) {

@@ -1,0 +1,48 @@
+import Base
+import ClusterMessages
+import Codec
+import Replication
+import Report
+import Ring
+import Store
+import Testing
+
+@testable import ControlPlane
+@testable import NodeCore
+@testable import PeerRpc
+@testable import Relay
+@testable import ReplicationHost
+
+@Suite("The successor of a slot that yields", .timeLimit(.minutes(5))) struct YieldTests {
+  @Test("refuses it without a replica") func withoutReplica() throws {
+    let cluster = try TestCluster(2, ["--set", "cluster.copies=false"])
+    defer { cluster.end() }
+    let owner = cluster.nodes[0].cluster!
+    let slot = try #require((0...UInt16.max).first { owner.map.value.owner(of: $0) == owner.own })
+    let request = ClusterYieldRequest(slots: [ClusterYieldedSlot(slot: UInt32(slot), heir: 2)])
+    let answers = Lock<[FaultCode?]>([])
+    owner.loop.post {
+      owner.calls.ask(NodeID(2), ClusterService.reviewed, request, timeout: .seconds(30)) {
+        result in
+        answers.withLock { $0.append(result.fault?.code) }
+      }
+    }
+    try cluster.until("an answer") { answers.withLock { !$0.isEmpty } }
+    #expect(answers.withLock { $0 } == [.conflict])
+  }
+
+  @Test("gives an empty replica a new base while a follower is unheard") func empty() throws {
+    let cluster = try TestCluster(1)
+    defer { cluster.end() }
+    let host = cluster.nodes[0].cluster!
+    let state = RestoredSlot(
+      backup: SlotVersion(base: 0, rank: .none, digest: nil), isAfterCrash: true)
+    let row = WriteSet(meta: RestoredRows.key(5), value: ClusterRestoredSlot(state).encoded())
+    try host.node.store.write(row, synced: false)
+    let replica = Replica(owner: NodeID(2), epoch: 0, state: .consistent)
+    var set = WriteSet()
+    let found = try host.slotHost.opener.adopt(
+      [5: replica, 6: replica], host.map.value, into: &set)
+    #expect(found.used.isEmpty && found.lost == [5] && found.base > 0)
+  }
+}
