@@ -87,7 +87,12 @@ final class Publisher {
     }
     var isRefused = false
     let began = elapsed
-    defer { world.longestAnswer = max(world.longestAnswer, elapsed - began) }
+    defer {
+      if elapsed - began > world.longestAnswer {
+        world.longestAnswer = elapsed - began
+        world.note("agent", "slot \(ledger.slot): the longest wait so far, \(world.longestAnswer)")
+      }
+    }
     for message in open {
       guard let answer = answer(on: stream, patience) else { return false }
       if let refusal = answer.refusal {

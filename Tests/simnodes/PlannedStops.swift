@@ -5,6 +5,7 @@ import machine
 
 @testable import ControlPlane
 @testable import NodeCore
+@testable import PeerRpc
 
 /// Episodes in which an owner hands its slots over by itself.
 struct PlannedStops {
@@ -35,6 +36,10 @@ struct PlannedStops {
   /// The node owns nothing when it exits, and its channel answers in time throughout.
   private func stop(_ node: SimulatedNode, ownerOf channel: ChannelLedger) {
     let entry = world.random.pick(world.nodes.filter { $0 !== node })
+    // A detour outlasts its partition by seconds, and the stop of its helper is a fault of its own.
+    world.expect("no detour leads through \(node.name)") {
+      world.clusterHosts.allSatisfy { !$0.roster.detoured.values.contains { $0.helper == node.id } }
+    }
     announce("stop \(node.name), which hands its slots over")
     together([
       {
