@@ -22,6 +22,23 @@ import Testing
     #expect(!loop.isCurrent)
   }
 
+  @Test("a lazy post runs on an idle loop, before its delay and after", arguments: [0, 200])
+  func lazyPost(pause: Int64) throws {
+    let loop = try EventLoop.start(index: 0)
+    defer { loop.stop() }
+    let (made, ran) = (Handoff<@Sendable () -> Void>(), Handoff<Int>())
+    loop.post {
+      let post = loop.lazyPost(for: .milliseconds(50))
+      made.put { post { ran.put(1) } }
+    }
+    if case .element(let post) = made.take(timeout: .seconds(30)) {
+      _ = ran.take(timeout: .milliseconds(pause))
+      post()
+    }
+    if case .element = ran.take(timeout: .seconds(30)) { return }
+    Issue.record("the post did not run")
+  }
+
   @Test("timers fire in order of their time, cancelled ones never") func timers() throws {
     let loop = try EventLoop.start(index: 0)
     defer { loop.stop() }

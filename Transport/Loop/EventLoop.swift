@@ -129,11 +129,21 @@ public final class EventLoop: @unchecked Sendable {
     if !isCurrent { fatalError("called off loop \(index)", file: file, line: line) }
   }
 
-  /// Runs `work` on the loop, in order of posting. Dropped once the loop has ended. `wakes` false: it runs with the next event
-  /// or timer.
-  public func post(wakes: Bool = true, _ work: @escaping @Sendable () -> Void) {
+  /// Runs `work` on the loop, in order of posting. Dropped once the loop has ended.
+  public func post(_ work: @escaping @Sendable () -> Void) {
     inbox.withLock { box in if !box.ended { box.posts.append(work) } }
-    if wakes, isAsleep.exchange(false, ordering: .sequentiallyConsistent) { sys_wake(wakeup) }
+    if isAsleep.exchange(false, ordering: .sequentiallyConsistent) { sys_wake(wakeup) }
+  }
+
+  /// Returns a `post` for one use that does not wake the loop before `delay` has passed. On the loop.
+  public func lazyPost(for delay: Interval) -> @Sendable (@escaping @Sendable () -> Void) -> Void {
+    let isLate = Lock(false)
+    let timer = schedule(after: delay) { isLate.withLock { $0 = true } }
+    return { [self] work in
+      inbox.withLock { box in if !box.ended { box.posts += [{ self.cancel(timer) }, work] } }
+      // In this order: a timer that has not fired yet finds the work.
+      if isLate.withLock({ $0 }) { post {} }
+    }
   }
 
   /// Ends the loop after the turn it is in; its sources are closed.

@@ -12,12 +12,11 @@ extension Shard {
     {
       loop.expectSoon()
     }
-    // A lone unsynced write ends before its watermark comes, which wakes the loop for both. The timer does where none comes.
+    // A lone unsynced write mostly ends before its watermark comes, which wakes the loop for both.
     let isLone = !synced && writesUnderWay == 1 && node.awaitedCopies != nil
-    let timer = isLone ? loop.schedule(after: .milliseconds(1)) {} : nil
+    let lazily = isLone ? loop.lazyPost(for: .milliseconds(1)) : nil
     node.store.submit(set, synced: synced, chain: chain) { [self] result in
-      loop.post(wakes: timer == nil) { [self] in
-        if let timer { loop.cancel(timer) }
+      let finish: @Sendable () -> Void = { [self] in
         writesUnderWay -= 1
         if writesUnderWay == 0 { chain.mend() }
         switch result {
@@ -26,6 +25,7 @@ extension Shard {
         }
         runEffects()
       }
+      if let lazily { lazily(finish) } else { loop.post(finish) }
     }
   }
 
