@@ -100,20 +100,11 @@ enum ClusterAdmin {
     guard let cluster = node.cluster else {
       let addresses = node.context.publicAddresses.value
       node.plane.gatherFacts { facts in
-        var relay = ClusterRelay()
+        var relay = ClusterRelay(listing: addresses)
         relay.name = node.settings.nodeName
-        relay.grpc = addresses.grpc
-        relay.grpcTls = addresses.grpcTls
-        relay.http = addresses.http
-        relay.httpTls = addresses.httpTls
-        relay.quic = addresses.quic
-        relay.registry = addresses.registry
-        relay.version = PosthouseVersion.text
-        var load = ClusterLoad()
-        load.sessions = UInt64(facts.sessions)
-        load.channels = UInt64(facts.channels)
-        load.draining = node.readiness.isDraining
-        relay.load = load
+        relay.load = ClusterLoad(
+          sessions: UInt64(facts.sessions), channels: UInt64(facts.channels),
+          draining: node.readiness.isDraining)
         done(text([(relay, "self", nil, 0)]))
       }
       return

@@ -161,7 +161,7 @@ package final class Roster: ClusterPart, @unchecked Sendable {
 
   /// This node as others see it.
   func shown() -> ClusterRelay {
-    var out = ClusterRelay()
+    var out = ClusterRelay(listing: node.publicAddresses.value)
     out.nodeID = own.value
     out.name = name
     out.zone = settings.zone
@@ -169,14 +169,6 @@ package final class Roster: ClusterPart, @unchecked Sendable {
     out.weight = UInt32(settings.weight)
     out.address = advertised.description
     out.incarnation = cluster.incarnation
-    let addresses = node.publicAddresses.value
-    out.grpc = addresses.grpc
-    out.grpcTls = addresses.grpcTls
-    out.http = addresses.http
-    out.httpTls = addresses.httpTls
-    out.quic = addresses.quic
-    out.registry = addresses.registry
-    out.version = PosthouseVersion.text
     out.commit = PosthouseVersion.commit
     out.load = load
     out.answersAlone = !settings.majority
@@ -290,5 +282,14 @@ package final class Roster: ClusterPart, @unchecked Sendable {
     }
     if maps.newest.version > 0 { state.map = maps.newest.encoded }
     return state
+  }
+}
+
+extension ClusterRelay {
+  /// A node of this version with these addresses.
+  package init(listing all: NodeAddresses) {
+    self.init(version: PosthouseVersion.text)
+    (grpc, grpcTls, http, httpTls) = (all.grpc, all.grpcTls, all.http, all.httpTls)
+    (quic, registry) = (all.quic, all.registry)
   }
 }

@@ -366,8 +366,7 @@ extension SlotMoves {
   private func finish(_ leaving: SlotLeaving) {
     let slot = leaving.slot
     leaving.isEnded = true
-    var set = WriteSet()
-    set.delete(.meta, key: SlotMoveRow.intentKey(slot))
+    var set = WriteSet(meta: SlotMoveRow.intentKey(slot), value: nil)
     let isOwn = map.owner(of: slot) == own
     // Until the new owner's followers have caught up, these rows may be the only second replica.
     let isKept =
