@@ -232,6 +232,12 @@ public struct RestoreReview: Sendable {
 
   // MARK: outputs
 
+  /// Whether the slot's yield may bring back a key that its owner takes for revoked. A single newer replica may lack
+  /// acknowledged revocations, and a served backup has answered `not_found` for keys that only the replicas have.
+  public func mayRevive(_ slot: UInt16) -> Bool {
+    slots[slot]?.newer.count == 1 || served.contains(slot)
+  }
+
   /// Returns the slots whose persisted value has changed since the last call; those that `slots` lacks are to be deleted.
   public mutating func takeChanges() -> Set<UInt16> {
     writing = stages

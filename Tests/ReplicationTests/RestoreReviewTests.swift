@@ -82,7 +82,7 @@ import Testing
   @Test("gives an unused slot to its newest replica") mutating func yields() {
     answer(b, at: 11)
     answer(c, at: 12)
-    #expect(stage == .yielding(to: c))
+    #expect(stage == .yielding(to: c) && !review.mayRevive(slot))
     restart()
     #expect(stage == .yielding(to: c))
     let epoch = ledger.current.epoch(of: slot)
@@ -156,7 +156,7 @@ import Testing
     pass(seconds: Limits.restoreCompareSeconds)
     #expect(stage == .undecided(newer: [b], awaited: [c]) && review.unheard == [c])
     answer(c, at: 12)
-    #expect(stage == .verifying)
+    #expect(stage == .verifying && review.mayRevive(slot))
     review.receiveDigest(isUnchanged ? 1 : 99, of: slot)
     pass()
     #expect(stage == (isUnchanged ? .yielding(to: c) : .undecided(newer: [b, c], awaited: [])))

@@ -284,10 +284,7 @@ final class RestoreReviewHost: @unchecked Sendable {
     }
     guard let (heir, slots) = bySuccessor.randomElement() else { return }
     isYielding = true
-    // A single replica may lack acknowledged revocations, and it replaces the rows to which they were applied again.
-    if slots.contains(where: { review.slots[UInt16($0.slot)]?.newer.count == 1 }) {
-      cluster.doubtRevocations()
-    }
+    if slots.contains(where: { review.mayRevive(UInt16($0.slot)) }) { cluster.doubtRevocations() }
     let request = ClusterYieldRequest(
       slots: slots.sorted { $0.slot < $1.slot }, highest: node.highestBase.value)
     cluster.calls.ask(heir, ClusterService.reviewed, request, timeout: cluster.callTimeout) {
