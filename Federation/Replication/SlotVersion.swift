@@ -23,6 +23,13 @@ public struct SlotVersion: Hashable, Sendable {
     return isLater(than: other)
   }
 
+  /// This replica's version without the base that its own node's restore has raised; nil: an owner has replicated to it since
+  /// `backup`. Other rows alone do not show that: the node may have served the slot before it yielded, which leaves no run.
+  public func beforeRestore(of backup: SlotVersion) -> SlotVersion? {
+    if digest != backup.digest, rank.incarnation != 0, rank > backup.rank { return nil }
+    return SlotVersion(base: backup.base, rank: backup.rank, digest: digest)
+  }
+
   func isLater(than other: SlotVersion) -> Bool { (base, rank) > (other.base, other.rank) }
 }
 

@@ -69,6 +69,16 @@ import Testing
     #expect(replica.isNewer(than: Self.backup) == isNewer)
   }
 
+  @Test("does not rank a replica by a base that its own node's restore has raised")
+  func raisedBase() {
+    let demoted = ReplicaRank(epoch: 2, incarnation: 0, position: 0)
+    let served = SlotVersion(base: 6 << 40, rank: demoted, digest: 2)
+    #expect(served.beforeRestore(of: Self.backup) == Self.version(10, digest: 2))
+    #expect(
+      Self.version(11, digest: 1, base: 1 << 40).beforeRestore(of: Self.backup) == Self.backup)
+    #expect(Self.version(11, digest: 2, base: 1 << 40).beforeRestore(of: Self.backup) == nil)
+  }
+
   @Test("holds the slot until all nodes have answered, and ends when none is newer")
   mutating func nothingNewer() {
     pass(seconds: 60)

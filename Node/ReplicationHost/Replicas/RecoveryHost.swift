@@ -198,8 +198,7 @@ package final class RecoveryHost: @unchecked Sendable {
     let check = "recovery"
     heldSince = count > 0 ? heldSince ?? now : nil
     guard let heldSince, now - heldSince > .seconds(1) else { return node.problems.end(check) }
-    let names = followers.map { cluster.roster.name(of: $0) }.sorted().joined(
-      separator: ", ")
+    let names = followers.map { cluster.roster.name(of: $0) }.sorted().joined(separator: ", ")
     let cause =
       followers.isEmpty
       ? "they have failed over to their newer replicas" : "their replicas on \(names) are compared"

@@ -84,13 +84,10 @@ struct ReplicaReports {
       var holdings = later.sorted().map { ClusterCopyHolding(slot: UInt32($0), later: true) }
       for (slot, rank, backup) in known {
         let base = try SlotLossRows(store: store).loss(of: slot)?.base ?? 0
-        var replica = ReviewedReplica(
-          version: SlotVersion(base: base, rank: rank, digest: digests[slot]),
-          takesOver: allowsFailover)
-        // This node's own restore has raised the base of a replica that is no newer for it.
-        if let backup, backup.digest == digests[slot] {
-          replica = ReviewedReplica(version: backup, takesOver: true)
-        }
+        let found = SlotVersion(base: base, rank: rank, digest: digests[slot])
+        let old = backup.flatMap(found.beforeRestore)
+        let replica = ReviewedReplica(
+          version: old ?? found, takesOver: allowsFailover || old != nil)
         holdings.append(ClusterCopyHolding(replica, of: slot))
       }
       return ClusterCopiesResponse(holdings: holdings, reviews: true)

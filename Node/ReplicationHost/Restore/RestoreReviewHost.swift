@@ -339,18 +339,15 @@ final class RestoreReviewHost: @unchecked Sendable {
   }
 
   private func report(_ own: [RestoreReview.Stage]) {
-    let (check, isAfterCrash) = (
-      "rollback", review.owned.allSatisfy { review.slots[$0]?.isAfterCrash == true }
-    )
+    let check = "rollback"
+    let isAfterCrash = review.owned.allSatisfy { review.slots[$0]?.isAfterCrash == true }
     guard
       let found = RollbackFinding(
         own, of: cluster.name, isAfterCrash: isAfterCrash, yieldFault, names: { names($0) })
     else { return node.problems.end(check) }
     node.problems.say(check, isWarning: found.isWarning, found.text, cure: found.cure)
     if found.needsDecision, cluster.silence.isNews(check, at: now) {
-      node.log.error(
-        RollbackFinding.logLine,
-        ["found": .of(found.text), "do": .of(found.cure)])
+      node.log.error(RollbackFinding.logLine, ["found": .of(found.text), "do": .of(found.cure)])
     }
   }
 }
