@@ -19,7 +19,7 @@ import Testing
     defer { cluster.end() }
     let owner = cluster.nodes[0].cluster!
     let slot = try #require((0...UInt16.max).first { owner.map.value.owner(of: $0) == owner.own })
-    let request = ClusterYieldRequest(slots: [ClusterYieldedSlot(slot: UInt32(slot), heir: 2)])
+    let request = ClusterYieldRequest(slots: [ClusterYieldedSlot(slot: UInt32(slot))])
     let answers = Lock<[FaultCode?]>([])
     owner.loop.post {
       owner.calls.ask(NodeID(2), ClusterService.reviewed, request, timeout: .seconds(30)) {

@@ -34,7 +34,7 @@ struct ReplicaReports {
     }
   }
 
-  private func usable(_ slots: [UInt16]) -> [(slot: UInt16, rank: ReplicaRank)] {
+  static func usable(_ slots: [UInt16], on host: SlotHost) -> [(slot: UInt16, rank: ReplicaRank)] {
     host.follower.read { follower in
       slots.compactMap { slot in
         follower.replicas[slot].flatMap { $0.state == .partial ? nil : (slot, $0.rank) }
@@ -43,7 +43,7 @@ struct ReplicaReports {
   }
 
   private func reportRanks() {
-    let known = usable(slots)
+    let known = Self.usable(slots, on: host)
     answer { store throws(Fault) in
       let used = try SlotRows.used(of: known.map(\.slot), in: store)
       return ClusterCopiesResponse(
@@ -75,7 +75,7 @@ struct ReplicaReports {
       slots.filter {
         Int($0) >= map.slotCount || map.owner(of: $0) != owner || host.moves.sources[$0] != nil
       })
-    let known = usable(slots.filter { !later.contains($0) }).map {
+    let known = Self.usable(slots.filter { !later.contains($0) }, on: host).map {
       ($0.slot, $0.rank, host.review.backup(of: $0.slot))
     }
     let allowsFailover = host.cluster.settings.failoverAfter.nanoseconds > 0

@@ -45,10 +45,9 @@ final class RestoreReviewHost: @unchecked Sendable {
     cluster.serve(ClusterService.reviewed) { [self] request, _, reply throws(Fault) in
       let slots = request.slots.map { UInt16(clamping: $0.slot) }
       // This node may have lost its disk since it has answered.
-      let hasAll = host.follower.read { follower in
-        slots.allSatisfy { follower.replicas[$0]?.state ?? .partial != .partial }
+      guard host.isFit, ReplicaReports.usable(slots, on: host).count == slots.count else {
+        throw Fault(.conflict, "\(cluster.name) does not serve, or lacks the replicas")
       }
-      guard host.isFit, hasAll else { throw Fault(.conflict, "\(cluster.name) lacks the replicas") }
       try node.note(highest: request.highest)
       // The last owner has compared all replicas, and its own rows must not count as newer.
       review.forget(slots)
@@ -276,20 +275,20 @@ final class RestoreReviewHost: @unchecked Sendable {
   private func yield(_ own: [UInt16: RestoreReview.Stage], by map: RingMap) {
     if isYielding { return }
     var bySuccessor: [NodeID: [ClusterYieldedSlot]] = [:]
-    for case (let slot, .yielding(let heir)) in own {
-      bySuccessor[heir, default: []].append(
+    for case (let slot, .yielding(let successor)) in own {
+      bySuccessor[successor, default: []].append(
         ClusterYieldedSlot(
-          slot: UInt32(slot), epoch: map.epoch(of: slot), heir: heir.value,
+          slot: UInt32(slot), epoch: map.epoch(of: slot), heir: successor.value,
           preserves: review.slots[slot]?.awaited.isEmpty == false))
     }
-    guard let (heir, slots) = bySuccessor.randomElement() else { return }
+    guard let (successor, slots) = bySuccessor.randomElement() else { return }
     isYielding = true
     if slots.contains(where: { review.mayRevive(UInt16($0.slot)) }) { cluster.doubtRevocations() }
     let request = ClusterYieldRequest(
       slots: slots.sorted { $0.slot < $1.slot }, highest: node.highestBase.value)
-    cluster.calls.ask(heir, ClusterService.reviewed, request, timeout: cluster.callTimeout) {
+    cluster.calls.ask(successor, ClusterService.reviewed, request, timeout: cluster.callTimeout) {
       [self] result in
-      if result.fault?.code == .conflict { review.receiveRestart(of: heir) }
+      if result.fault?.code == .conflict { review.receiveRestart(of: successor) }
       if case .failure(let fault) = result, fault.code != .unimplemented { return endYield(fault) }
       cluster.calls.ask(
         host.keeperNode, ClusterService.yield, request, timeout: cluster.callTimeout
@@ -298,7 +297,7 @@ final class RestoreReviewHost: @unchecked Sendable {
         if case .failure(let fault) = result { return endYield(fault) }
         node.log.warn(
           "restored slots go to a node with newer replicas",
-          ["slots": .of(slots.count), "node": .of(names([heir])[0])])
+          ["slots": .of(slots.count), "node": .of(names([successor])[0])])
         endYield(nil)
       }
     }
