@@ -169,6 +169,7 @@ let package = Package(
 
     // Registry: who can do what.
     room("Registry", "Registry/Registry", ["Base", "Digest", "Codec"]),
+    room("SkillRecords", "Registry/SkillRecords", ["Base", "Digest", "Codec", "ChannelMessages"]),
 
     // Federation: who owns what, who is there, what relays tell each other. Pure but for Etcd; hosted by the relay.
     room("Ring", "Federation/Ring", ["Base", "Digest"]),
@@ -186,7 +187,7 @@ let package = Package(
 
     // Node: the engines decide, the relay hosts them.
     room("Engine", "Node/Engine", ["Base", "Digest", "Codec"]),
-    room("Queue", "Node/Queue", ["Base", "Codec", "ChannelMessages"]),
+    room("Queue", "Node/Queue", ["Base", "Codec", "ChannelMessages", "SkillRecords"]),
     room("Slim", "Node/Slim", ["Base", "Codec"]),
     room("LinkMail", "Node/LinkMail", ["Base", "Codec", "Engine", "Link"]),
     room(
@@ -313,7 +314,7 @@ let package = Package(
       [
         "Calls", "Base", "BaseCrypto", "Report", "Codec", "ChannelMessages", "GrpcMessages",
         "RegistryMessages", "WellKnownMessages", "Loop", "Tls", "Http", "Grpc", "Http3", "P2P",
-        "MLSCrypto", "MLS", "AgentStore", "AgentProcess", "Credentials",
+        "MLSCrypto", "MLS", "AgentStore", "AgentProcess", "Credentials", "SkillRecords",
       ]),
 
     room(
@@ -370,6 +371,7 @@ let package = Package(
     suite("TokenTests", ["TestKit"]),
     suite("RelayTests", ["TestMessages", "Relay", "TestKit"]),
     suite("RegistryTests", ["Registry", "Seeded"]),
+    suite("CatalogueTests", ["SkillRecords", "TestKit"]),
     suite("GossipTests", ["TestKit"]),
     suite("AdminTests", ["Control", "TestKit"]),
     suite("ConsoleTests", ["Console"]),

@@ -41,6 +41,8 @@ let namingRules: [String: NamingRule] = [
     module: .channel, prefix: "", output: "Channel.swift",
     // The engine has a Durability of its own.
     renamed: ["Durability": "ChannelDurability"]),
+  "posthouse/v1/catalogue.proto": NamingRule(
+    module: .channel, prefix: "", output: "Catalogue.swift"),
   "posthouse/v1/queue.proto": NamingRule(module: .channel, prefix: "", output: "Queue.swift"),
   "posthouse/queue/v1/log.proto": NamingRule(
     module: .channel, prefix: "Queue", output: "QueueLog.swift"),

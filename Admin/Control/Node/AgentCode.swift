@@ -24,6 +24,8 @@ public enum AgentCode: String, Sendable, CaseIterable {
   case unverifiedWelcome = "unverified_welcome"
   case keyChanged = "key_changed"
   case callFailed = "call_failed"
+  case invalidRequest = "invalid_request"
+  case invalidResult = "invalid_result"
   case callLost = "call_lost"
   case deadLetter = "dead_letter"
   case leaseLost = "lease_lost"
@@ -66,6 +68,8 @@ public enum AgentCode: String, Sendable, CaseIterable {
     case .unverifiedWelcome: false
     case .keyChanged: false
     case .callFailed: false
+    case .invalidRequest: false
+    case .invalidResult: false
     case .callLost: true
     case .deadLetter: false
     case .leaseLost: false
@@ -109,6 +113,8 @@ public enum AgentCode: String, Sendable, CaseIterable {
     case .unverifiedWelcome: "The Welcome proves no invitation and is not signed by a trusted key."
     case .keyChanged: "The key of an agent or a skill differs from the pinned one."
     case .callFailed: "The skill's handler raised an error."
+    case .invalidRequest: "The request does not fit the skill's input schema. The handler has not run."
+    case .invalidResult: "The result does not fit the type that the caller has named. The handler has run."
     case .callLost: "The queue no longer has the call."
     case .deadLetter: "The call used up its attempts, or a worker rejected it."
     case .leaseLost: "The worker's lease on the call ended, so its result is not accepted."
@@ -152,6 +158,8 @@ public enum AgentCode: String, Sendable, CaseIterable {
     case .unverifiedWelcome: "Join with a verified invitation, or trust the fingerprint of the admin that adds this agent."
     case .keyChanged: "Get the fingerprint from its owner, not through the relay, and trust that."
     case .callFailed: "Read the handler's error in the message, and correct the request or the handler."
+    case .invalidRequest: "Correct the field that the message names. The catalogue has the skill's schema."
+    case .invalidResult: "Compare that type with the skill's output schema in the catalogue."
     case .callLost: "Call again if the handler may run twice."
     case .deadLetter: "Find the cause with `posthouse queue show`, fix it, then run `posthouse queue retry`."
     case .leaseLost: "Stop the handler: the queue decides about another attempt. If this recurs, give the skill a longer lease."

@@ -495,6 +495,11 @@ public struct QueueRequest: ProtoMessage {
   public var outcome: QueueOutcome = QueueOutcome()
   /// `progress`, field 31. Sealed; at most 8 KiB.
   public var progress: [UInt8] = []
+  /// `listing`, field 32. CONFIGURE: a SkillListing, as in catalogue.proto; empty: the worker has
+  /// no record.
+  public var listing: [UInt8] = []
+  /// `rank`, field 33. CONFIGURE: the last rank that this worker was given; 0: none.
+  public var rank: UInt64 = 0
 
   public static var fullName: String { "posthouse.v1.QueueRequest" }
 
@@ -530,7 +535,9 @@ public struct QueueRequest: ProtoMessage {
     begun: Bool = false,
     uncounted: Bool = false,
     outcome: QueueOutcome = QueueOutcome(),
-    progress: [UInt8] = []
+    progress: [UInt8] = [],
+    listing: [UInt8] = [],
+    rank: UInt64 = 0
   ) {
     self.kind = kind
     self.queue = queue
@@ -563,6 +570,8 @@ public struct QueueRequest: ProtoMessage {
     self.uncounted = uncounted
     self.outcome = outcome
     self.progress = progress
+    self.listing = listing
+    self.rank = rank
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -609,6 +618,8 @@ public struct QueueRequest: ProtoMessage {
       case 232: uncounted = try r.bool()
       case 240: outcome = QueueOutcome(rawValue: try r.int32())
       case 250: progress = try r.bytes()
+      case 258: listing = try r.bytes()
+      case 264: rank = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -649,6 +660,8 @@ public struct QueueRequest: ProtoMessage {
     if uncounted { n &+= 2 &+ WireSize.bool(uncounted) }
     if outcome.rawValue != 0 { n &+= 2 &+ WireSize.int32(outcome.rawValue) }
     if !progress.isEmpty { n &+= 2 &+ WireSize.bytes(progress) }
+    if !listing.isEmpty { n &+= 2 &+ WireSize.bytes(listing) }
+    if rank != 0 { n &+= 2 &+ WireSize.uint64(rank) }
     return n
   }
 
@@ -778,6 +791,14 @@ public struct QueueRequest: ProtoMessage {
       w.tag(250)
       w.bytes(progress)
     }
+    if !listing.isEmpty {
+      w.tag(258)
+      w.bytes(listing)
+    }
+    if rank != 0 {
+      w.tag(264)
+      w.uint64(rank)
+    }
   }
 }
 
@@ -895,6 +916,9 @@ public struct QueueResponse: ProtoMessage {
   public var asksFirst: Bool = false
   /// `alone`, field 23. LEASE: the worker first gives its other handlers time to end.
   public var alone: Bool = false
+  /// `rank`, field 24. CONFIG: of the worker's terms among those of the other replicas; 0:
+  /// unchanged.
+  public var rank: UInt64 = 0
 
   public static var fullName: String { "posthouse.v1.QueueResponse" }
 
@@ -922,7 +946,8 @@ public struct QueueResponse: ProtoMessage {
     uncounted: UInt32 = 0,
     group: UInt64 = 0,
     asksFirst: Bool = false,
-    alone: Bool = false
+    alone: Bool = false,
+    rank: UInt64 = 0
   ) {
     self.kind = kind
     self.tag = tag
@@ -947,6 +972,7 @@ public struct QueueResponse: ProtoMessage {
     self.group = group
     self.asksFirst = asksFirst
     self.alone = alone
+    self.rank = rank
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -981,6 +1007,7 @@ public struct QueueResponse: ProtoMessage {
       case 169: group = try r.fixed64()
       case 176: asksFirst = try r.bool()
       case 184: alone = try r.bool()
+      case 192: rank = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -1011,6 +1038,7 @@ public struct QueueResponse: ProtoMessage {
     if group != 0 { n &+= 2 &+ WireSize.fixed64(group) }
     if asksFirst { n &+= 2 &+ WireSize.bool(asksFirst) }
     if alone { n &+= 2 &+ WireSize.bool(alone) }
+    if rank != 0 { n &+= 2 &+ WireSize.uint64(rank) }
     return n
   }
 
@@ -1106,6 +1134,10 @@ public struct QueueResponse: ProtoMessage {
     if alone {
       w.tag(184)
       w.bool(alone)
+    }
+    if rank != 0 {
+      w.tag(192)
+      w.uint64(rank)
     }
   }
 }
