@@ -31,6 +31,11 @@ struct PieceChain {
     previous = []
   }
 
+  /// The overload of `suffix` that returns an array would walk over every byte of the piece.
+  private static func tag(of sealed: ArraySlice<UInt8>) -> [UInt8] {
+    Array(sealed[(sealed.endIndex - tagBytes)...])
+  }
+
   private func associated(_ isLast: Bool) -> [UInt8] {
     id + bigEndianBytes(count) + [isLast ? 1 : 0] + previous
   }
@@ -43,7 +48,7 @@ struct PieceChain {
     let nonce = authenticator(of: plain, isLast: piece.isLast) ?? Random.bytes(suite.nonceBytes)
     let sealed = try suite.seal(key, nonce: nonce, associated: associated(piece.isLast), plain)
     count += 1
-    previous = sealed.suffix(Self.tagBytes)
+    previous = Self.tag(of: sealed[...])
     return nonce + sealed
   }
 
@@ -56,7 +61,7 @@ struct PieceChain {
       form: plain.readable(0..<1)[0], data: plain.readable(1..<plain.count), isLast: isLast)
     try authenticate(piece, sealed: bytes)
     count += 1
-    previous = bytes.suffix(Self.tagBytes)
+    previous = Self.tag(of: bytes)
     return piece
   }
 
