@@ -119,6 +119,7 @@ let package = Package(
     .target(
       name: "CRocksReads", path: "Clib/CRocksReads", cxxSettings: [.unsafeFlags(["-std=c++17"])],
       linkerSettings: [.linkedLibrary("rocksdb")]),
+    .systemLibrary(name: "CStemmer", path: "Clib/CStemmer", providers: [.apt(["libstemmer-dev"])]),
     .target(name: "CToml", path: "Clib/CToml", cxxSettings: [.unsafeFlags(["-std=c++17"])]),
 
     // Base: the words every room uses.
@@ -168,6 +169,10 @@ let package = Package(
     room("P2PHost", "Transport/P2PHost", ["Base", "BaseCrypto", "Loop", "P2P", "Quic", "Http3"]),
 
     // Registry: who can do what.
+    adapter("Stemmer", "Registry/Stemmer", ["Base", "CStemmer"]),
+    room(
+      "SkillSearch", "Registry/SkillSearch",
+      ["Base", "Digest", "Codec", "Json", "ChannelMessages", "SkillRecords"]),
     room("Registry", "Registry/Registry", ["Base", "Digest", "Codec"]),
     room("SkillRecords", "Registry/SkillRecords", ["Base", "Digest", "Codec", "ChannelMessages"]),
 
@@ -371,7 +376,7 @@ let package = Package(
     suite("TokenTests", ["TestKit"]),
     suite("RelayTests", ["TestMessages", "Relay", "TestKit"]),
     suite("RegistryTests", ["Registry", "Seeded"]),
-    suite("CatalogueTests", ["SkillRecords", "TestKit"]),
+    suite("CatalogueTests", ["SkillSearch", "Stemmer", "SkillRecords", "TestKit"]),
     suite("GossipTests", ["TestKit"]),
     suite("AdminTests", ["Control", "TestKit"]),
     suite("ConsoleTests", ["Console"]),

@@ -13,6 +13,10 @@ struct ImportLaw {
     ),
     ("Proto/Json", ["Base"]),
     ("Transport/P2P", ["Base", "Digest", "BaseCrypto", "Codec"]),
+    (
+      "Registry/SkillSearch",
+      ["Base", "Digest", "Codec", "Json", "ChannelMessages", "SkillRecords"]
+    ),
     ("Registry/Registry", ["Base", "Digest", "Codec"]),
     ("Federation/Ring", ["Base", "Digest", "Codec"]),
     ("Federation/Ownership", ["Base", "Ring"]),
@@ -40,7 +44,7 @@ struct ImportLaw {
   /// The only rooms in which a C library is touched.
   static let adapters: Set<String> = [
     "Base/Digest", "Base/Crypto", "Base/Report", "Base/Settings", "Base/DiskFiles", "Base/NodeLog",
-    "Base/Runs",
+    "Base/Runs", "Registry/Stemmer",
     "Base/Store", "Transport/Loop", "Transport/Tls", "Transport/Http", "Transport/Quic",
     "Transport/Http3", "Transport/Pipes", "Agent/MLSCrypto",
     "Agent/AgentStore", "Agent/AgentProcess", "Agent/AgentABI", "Agent/agentanycastd",

@@ -1,0 +1,2 @@
+// Snowball's stemmers, which let the catalogue's search ignore word endings.
+#include <libstemmer.h>

@@ -1,0 +1,26 @@
+internal import Base
+internal import ChannelMessages
+
+/// A property by which skills are selected. Each has a posting list, so that rights and filters need no look at a record.
+enum Label: Hashable {
+  /// The skill is of this cluster.
+  case local
+  /// Its tenant, with `@cluster` for a peer's.
+  case tenant(String)
+  /// Another tenant that may call it, or `*`.
+  case caller(String)
+  /// A tenant or `tenant/agent` that the peer has revoked. Agents' names are compared by bytes.
+  case denied([UInt8])
+  case tag(String, String)
+
+  static func all(of item: CatalogueItem, _ record: SkillRecord) -> Set<Label> {
+    guard let entry = item.entry, let name = SkillName(entry.name) else { return [] }
+    var labels: Set<Label> = [.tenant(name.tenant)]
+    if name.cluster == nil { labels.insert(.local) }
+    for caller in entry.callers { labels.insert(.caller(caller)) }
+    for denied in item.denied { labels.insert(.denied(Array(denied.utf8))) }
+    for (key, value) in record.tags { labels.insert(.tag(key, value)) }
+    for (key, value) in entry.exportTags { labels.insert(.tag(key, value)) }
+    return labels
+  }
+}

@@ -1,0 +1,49 @@
+/// A result's place in the order: the viewer's own tenant first, then by falling score, then by name.
+struct Rank: Comparable {
+  /// The bits of a score, which order as the score does, with the sign bit set for the own tenant.
+  let grade: UInt32
+  let name: String
+
+  static func grade(isOwn: Bool, score: Float) -> UInt32 {
+    score.bitPattern | (isOwn ? 1 << 31 : 0)
+  }
+
+  var score: Float { Float(bitPattern: grade).magnitude }
+
+  static func < (a: Rank, b: Rank) -> Bool {
+    a.grade != b.grade ? a.grade > b.grade : a.name < b.name
+  }
+}
+
+/// Collects the first ranks behind a cursor, without sorting all that it is offered.
+struct Ranking {
+  private let count: Int
+  private let cursor: Rank?
+  private var ranks: [Rank] = []
+  /// `count` of `ranks` are no later than this one.
+  private var cutoff: Rank?
+  /// No rank with another grade is accepted, so most skills are passed over without a look at their names.
+  private(set) var grades: ClosedRange<UInt32>
+
+  init(first count: Int, after cursor: Rank?) {
+    self.count = count
+    self.cursor = cursor
+    grades = 0...(cursor?.grade ?? .max)
+  }
+
+  func accepts(_ rank: Rank) -> Bool {
+    if let cutoff, cutoff < rank { return false }
+    return cursor.map { $0 < rank } ?? true
+  }
+
+  /// For a rank that it accepts.
+  mutating func insert(_ rank: Rank) {
+    ranks.append(rank)
+    guard ranks.count == 2 * count else { return }
+    ranks = sorted()
+    cutoff = ranks[count - 1]
+    grades = ranks[count - 1].grade...grades.upperBound
+  }
+
+  func sorted() -> [Rank] { Array(ranks.sorted().prefix(count)) }
+}

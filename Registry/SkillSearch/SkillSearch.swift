@@ -1,0 +1,168 @@
+public import Base
+public import ChannelMessages
+internal import Codec
+
+/// The catalogue's items, indexed by rights, tags and words (docs/internals/search.md).
+///
+/// An answer depends only on the items that its viewer may call, and not on the order in which they were put.
+public struct SkillSearch: Sendable {
+  private var numbers: [String: Int] = [:]
+  /// By number. A free number has an empty item, and is in no posting list.
+  private var items: [CatalogueItem] = []
+  /// By number, apart from the items so that a scan touches little memory.
+  private var names: [String] = []
+  private var freeNumbers: [Int] = []
+  private var labels = PostingLists<Label>()
+  private var words = WordIndex()
+  private var analyzer: Analyzer
+
+  /// `stem` removes the ending of a lower-case word, always in the same way.
+  public init(stem: @escaping @Sendable (String) -> String) { analyzer = Analyzer(stem: stem) }
+
+  public var count: Int { numbers.count }
+
+  /// The item as it was put, whoever may see it.
+  public func item(_ name: String) -> CatalogueItem? { numbers[name].map { items[$0] } }
+
+  // MARK: changes
+
+  /// Adds or replaces an item, and indexes only what has changed. An item without a valid name cannot be called, and is ignored.
+  public mutating func put(_ item: CatalogueItem) {
+    guard let name = item.entry?.name, SkillName(name) != nil else { return }
+    replace(numbers[name] ?? assignNumber(to: name), with: item)
+  }
+
+  public mutating func remove(_ name: String) {
+    guard let number = numbers.removeValue(forKey: name) else { return }
+    replace(number, with: CatalogueItem())
+    names[number] = ""
+    freeNumbers.append(number)
+    invariant(count > 0 || labels.isEmpty && words.isEmpty, "an empty index has no postings")
+  }
+
+  private mutating func assignNumber(to name: String) -> Int {
+    let number = freeNumbers.popLast() ?? items.count
+    if number == items.count {
+      invariant(number < Posting.numbers, "a skill's number fits in a posting")
+      items.append(CatalogueItem())
+      names.append("")
+    }
+    numbers[name] = number
+    names[number] = name
+    return number
+  }
+
+  private mutating func replace(_ number: Int, with new: CatalogueItem) {
+    let old = exchange(&items[number], with: new)
+    let hasSameText =
+      old.entry?.signed?.record == new.entry?.signed?.record
+      && old.entry?.exportDescription.bytes == new.entry?.exportDescription.bytes
+    let hasSameLabels =
+      old.entry?.callers == new.entry?.callers && old.entry?.exportTags == new.entry?.exportTags
+      && old.denied.map(\.bytes) == new.denied.map(\.bytes)
+    if hasSameText, hasSameLabels { return }
+
+    let oldRecord = old.entry?.decodedRecord ?? SkillRecord()
+    let newRecord = new.entry?.decodedRecord ?? SkillRecord()
+    let oldLabels = Label.all(of: old, oldRecord)
+    let newLabels = Label.all(of: new, newRecord)
+    for label in oldLabels.subtracting(newLabels) { labels.remove(number, under: label) }
+    for label in newLabels.subtracting(oldLabels) {
+      labels.insert(Posting(number: number), under: label)
+    }
+    if hasSameText { return }
+
+    if let entry = old.entry { words.remove(number, analyzer.frequencies(of: entry, oldRecord)) }
+    if let entry = new.entry { words.insert(number, analyzer.frequencies(of: entry, newRecord)) }
+  }
+
+  // MARK: queries
+
+  /// Throws the same `not_found` for a skill that the viewer may not call as for one that does not exist.
+  public func entry(_ text: String, for viewer: Viewer) throws(Fault) -> CatalogueEntry {
+    guard let name = SkillName(text) else { throw QueueName.fault(text) }
+    guard let number = numbers[text],
+      viewer.admittingLabels.contains(where: { labels.contains(number, under: $0) }),
+      !viewer.denyingLabels.contains(where: { labels.contains(number, under: $0) }),
+      viewer.reach.map({ $0.tenants.contains(name.tenant) || $0.names.contains(text) }) ?? true
+    else { throw Fault(.notFound, "no skill \(text) is listed for this caller") }
+    return show(text, to: viewer)
+  }
+
+  /// Takes time linear in the catalogue and in the postings of the query's terms. Throws `bad_request` and `too_large`.
+  public mutating func search(_ query: CatalogueQuery, by viewer: Viewer) throws(Fault)
+    -> CataloguePage
+  {
+    try query.check()
+    let terms = analyzer.terms(ofQuery: query.words)
+    let token = try PageToken.read(from: query, terms)
+    var selection = visible(to: viewer)
+    let statistics = token?.statistics ?? words.statistics(of: terms, among: selection)
+    if !query.tenant.isEmpty { selection.keep([labels[.tenant(query.tenant)]]) }
+    for (key, value) in query.tags { selection.keep([labels[.tag(key, value)]]) }
+    let scores = words.scores(for: terms, statistics)
+    let ranks = rank(selection, by: scores, for: query, viewer, after: token?.last)
+
+    var page = CataloguePage()
+    var bytes = 0
+    for rank in ranks.prefix(query.pageSize) where bytes < SearchLimits.pageBytes {
+      let entry = show(rank.name, to: viewer)
+      bytes += entry.encodedSize
+      page.hits.append(CatalogueHit(entry: entry, score: Double(rank.score)))
+    }
+    if page.hits.count < ranks.count {
+      let next = PageToken(last: ranks[page.hits.count - 1], statistics: statistics)
+      page.nextPageToken = next.text(for: query)
+    }
+    return page
+  }
+
+  private func visible(to viewer: Viewer) -> Selection {
+    var visible = Selection(capacity: items.count, viewer.admittingLabels.map { labels[$0] })
+    for label in viewer.denyingLabels { visible.subtract(labels[label]) }
+    if let reach = viewer.reach {
+      let named = reach.names.compactMap { numbers[$0] }.map { Posting(number: $0) }
+      visible.keep(reach.tenants.map { labels[.tenant($0)] } + [named])
+    }
+    return visible
+  }
+
+  /// Returns a page and one rank more, which tells whether another page follows.
+  private func rank(
+    _ selection: Selection, by scores: [Float], for query: CatalogueQuery, _ viewer: Viewer,
+    after cursor: Rank?
+  ) -> [Rank] {
+    let own = Selection(capacity: items.count, viewer.tenant.map { [labels[.tenant($0)]] } ?? [])
+    let pattern = query.pattern.isEmpty ? nil : NamePattern(query.pattern)
+    let lowestScore: Float = query.hasWords ? .leastNormalMagnitude : 0
+    var ranking = Ranking(first: query.pageSize + 1, after: cursor)
+    for number in names.indices {
+      let grade = Rank.grade(isOwn: own.contains(number), score: scores[number])
+      guard ranking.grades.contains(grade), scores[number] >= lowestScore,
+        selection.contains(number)
+      else { continue }
+      let rank = Rank(grade: grade, name: names[number])
+      if ranking.accepts(rank), pattern?.matches(rank.name) != false { ranking.insert(rank) }
+    }
+    return ranking.sorted()
+  }
+
+  /// Only a skill's own tenant learns who else may call it.
+  private func show(_ name: String, to viewer: Viewer) -> CatalogueEntry {
+    guard var entry = item(name)?.entry else { invariantFailure("a result has an entry") }
+    if let tenant = viewer.tenant, tenant != SkillName(name)?.tenant { entry.callers = [] }
+    return entry
+  }
+}
+
+extension CatalogueEntry {
+  /// The signed record, unverified; nil: there is none, or it is malformed.
+  public var decodedRecord: SkillRecord? {
+    signed.flatMap { try? SkillRecord(decoding: $0.record) }
+  }
+}
+
+extension String {
+  /// For comparisons: equal strings may have different bytes.
+  fileprivate var bytes: [UInt8] { Array(utf8) }
+}

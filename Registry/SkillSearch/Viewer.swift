@@ -1,0 +1,44 @@
+/// The caller of a search, as far as its credential decides which skills it may call.
+public struct Viewer: Hashable, Sendable {
+  /// The skills that a key's patterns allow. Tenants and names of a peer end in `@cluster`.
+  public struct Reach: Hashable, Sendable {
+    /// All skills of these tenants.
+    public var tenants: Set<String>
+    public var names: Set<String>
+
+    public init(tenants: Set<String> = [], names: Set<String> = []) {
+      self.tenants = tenants
+      self.names = names
+    }
+  }
+
+  /// A tenant of this cluster; nil: see `anyone`.
+  public var tenant: String?
+  /// The agent that the key is bound to.
+  public var agent: String?
+  /// nil: the key has no patterns.
+  public var reach: Reach?
+
+  public init(tenant: String?, agent: String? = nil, reach: Reach? = nil) {
+    self.tenant = tenant
+    self.agent = agent
+    self.reach = reach
+  }
+
+  /// A caller without a credential under `--auth open`, or on the admin socket. A queue takes it for its own tenant, and no peer
+  /// admits it.
+  public static let anyone = Viewer(tenant: nil)
+
+  /// A visible skill has one of these labels.
+  var admittingLabels: [Label] {
+    guard let tenant else { return [.local] }
+    return [.tenant(tenant), .caller(tenant), .caller("*")]
+  }
+
+  /// A visible skill has none of these labels.
+  var denyingLabels: [Label] {
+    guard let tenant else { return [] }
+    let names = [tenant] + (agent.map { ["\(tenant)/\($0)"] } ?? [])
+    return names.map { .denied(Array($0.utf8)) }
+  }
+}
