@@ -309,6 +309,9 @@ let package = Package(
       providers: [.apt(["libsqlite3-dev"])]),
     adapter(
       "AgentStore", "Agent/AgentStore", ["Base", "BaseCrypto", "MLSCrypto", "Report", "CSqlite"]),
+    .systemLibrary(name: "CPcre2", path: "Clib/CPcre2", providers: [.apt(["libpcre2-dev"])]),
+    adapter("Patterns", "Agent/Patterns", ["CPcre2"]),
+    room("JsonSchema", "Agent/JsonSchema", ["Json", "Patterns"]),
     adapter("AgentProcess", "Agent/AgentProcess", ["Report"], cold: true),
     room(
       "Credentials", "Agent/Credentials",
@@ -320,6 +323,7 @@ let package = Package(
         "Calls", "Base", "BaseCrypto", "Report", "Codec", "ChannelMessages", "GrpcMessages",
         "RegistryMessages", "WellKnownMessages", "Loop", "Tls", "Http", "Grpc", "Http3", "P2P",
         "MLSCrypto", "MLS", "AgentStore", "AgentProcess", "Credentials", "SkillRecords",
+        "JsonSchema",
       ]),
 
     room(

@@ -37,6 +37,7 @@ struct ImportLaw {
     ("Node/Slim", ["Base", "Codec"]),
     ("Node/Trust", ["Base", "Digest", "BaseCrypto", "Codec", "Json", "TrustMessages"]),
     ("Node/Token", ["Base", "Digest", "Codec", "Json", "Trust", "TrustMessages"]),
+    ("Agent/JsonSchema", ["Json", "Patterns"]),
     ("Agent/MLS", ["Base", "BaseCrypto", "MLSCrypto"]),
     ("Agent/Tasks", ["Base", "Digest", "Codec", "TaskMessages", "WellKnownMessages", "P2P"]),
   ]
@@ -46,7 +47,7 @@ struct ImportLaw {
     "Base/Digest", "Base/Crypto", "Base/Report", "Base/Settings", "Base/DiskFiles", "Base/NodeLog",
     "Base/Runs", "Registry/Stemmer",
     "Base/Store", "Transport/Loop", "Transport/Tls", "Transport/Http", "Transport/Quic",
-    "Transport/Http3", "Transport/Pipes", "Agent/MLSCrypto",
+    "Transport/Http3", "Transport/Pipes", "Agent/MLSCrypto", "Agent/Patterns",
     "Agent/AgentStore", "Agent/AgentProcess", "Agent/AgentABI", "Agent/agentanycastd",
   ]
 

@@ -60,7 +60,7 @@ var fuzzTargets: [any FuzzTarget.Type] {
     PeerWordsTarget.self, YamuxTarget.self, PeerTalkTarget.self,
     TaskEnvelopeTarget.self, TaskRowTarget.self,
     PeerRequestTarget.self,
-    JsonTarget.self, McpTarget.self,
+    JsonTarget.self, JsonSchemaTarget.self, McpTarget.self,
   ]
 }
 
