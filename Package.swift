@@ -192,7 +192,7 @@ let package = Package(
 
     // Node: the engines decide, the relay hosts them.
     room("Engine", "Node/Engine", ["Base", "Digest", "Codec"]),
-    room("Queue", "Node/Queue", ["Base", "Codec", "ChannelMessages", "SkillRecords"]),
+    room("Queue", "Node/Queue", ["Base", "Digest", "Codec", "ChannelMessages", "SkillRecords"]),
     room("Slim", "Node/Slim", ["Base", "Codec"]),
     room("LinkMail", "Node/LinkMail", ["Base", "Codec", "Engine", "Link"]),
     room(
@@ -235,8 +235,8 @@ let package = Package(
     room(
       "QueueHost", "Node/QueueHost",
       [
-        "BaseCrypto", "ChannelMessages", "Grpc", "Ownership", "Engine", "Queue", "NodeCore",
-        "DataPlane",
+        "Digest", "BaseCrypto", "ChannelMessages", "Grpc", "Ownership", "Engine", "Queue",
+        "NodeCore", "DataPlane",
       ]),
     room(
       "ControlPlane", "Node/ControlPlane",
@@ -386,7 +386,7 @@ let package = Package(
     suite("ConsoleTests", ["Console"]),
     suite("MLSTests", ["MLS"]),
     suite("AgentTests", ["AgentTesting", "AgentSim", "AgentABI"]),
-    room("QueueSim", "Tests/QueueSim", ["Queue", "Calls", "Seeded"]),
+    room("QueueSim", "Tests/QueueSim", ["Queue", "Codec", "SkillRecords", "Calls", "Seeded"]),
     suite("QueueTests", ["QueueSim"]),
     suite("TasksTests", ["TestKit"]),
     suite("SidecarTests", ["Sidecar"]),

@@ -64,6 +64,10 @@ package struct WorkerEngine {
 
   package var events: [Event] = []
   package var channel = QueueChannel()
+  /// An encoded `SkillListing`, which `configure` sends; empty: the worker has no record.
+  package var listing: [UInt8] = []
+  /// The place of this worker's terms among those of the other replicas. With it, the worker is no newcomer after an outage.
+  private var rank: UInt64 = 0
   /// The revision of the present stream's node; nil: it has not answered yet.
   package private(set) var revision: UInt32?
   private let open: QueueRequest
@@ -211,14 +215,16 @@ package struct WorkerEngine {
 
   package mutating func configure(_ config: QueueConfig) {
     allowsOneAttempt = config.maxAttempts == 1
-    channel.send(QueueRequest(kind: .configure, config: config))
+    channel.send(QueueRequest(kind: .configure, config: config, listing: listing, rank: rank))
   }
 
   package mutating func receive(_ response: QueueResponse, at now: Instant) {
     let tag = response.tag
     if let piece = response.piece { channel.noteReceived(piece) }
     switch response.kind {
-    case .config: revision = response.revision
+    case .config:
+      revision = response.revision
+      if response.rank != 0 { rank = response.rank }
     case .lease: accept(response, at: now)
     case .begun:
       if let lease = leases[tag], lease.phase == .asking { start(tag, lease, at: now) }
@@ -336,6 +342,7 @@ package struct WorkerEngine {
     var request = head
     request.stamp = stamp
     request.slots = UInt32(clamping: slots)
+    request.paused = slots == 0 && !isDraining
     request.leases = leases.keys.sorted()
     // A handler that has ignored its cancellation for a whole lease may never end.
     if takesCalls {

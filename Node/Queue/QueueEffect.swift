@@ -14,6 +14,8 @@ public enum QueueEffect: Sendable {
   case trim(before: UInt64)
   /// An operator's change of so many calls is durable.
   case changed(token: UInt64, count: Int)
+  /// Tell the catalogue. The state is committed.
+  case report(SkillReport)
 }
 
 /// A client, as the node of its stream has authenticated it.
@@ -21,10 +23,13 @@ public struct QueueClient: Sendable, Equatable {
   public var tenant: String
   /// The name that its key is bound to; empty: none.
   public var agent: String
+  /// The region of that node; empty: it has none.
+  public var region: String
 
-  public init(tenant: String, agent: String = "") {
+  public init(tenant: String, agent: String = "", region: String = "") {
     self.tenant = tenant
     self.agent = agent
+    self.region = region
   }
 }
 
@@ -43,6 +48,9 @@ public enum QueueFault: String, CaseIterable, Sendable {
   case firstComeFirstServed = "first-come-first-served"
   case groupsUnordered = "groups-unordered"
   case routesForgotten = "routes-forgotten"
+  case lastWorkerWins = "last-worker-wins"
+  case termsLeftBehind = "terms-left-behind"
+  case ranksForgotten = "ranks-forgotten"
 }
 
 /// The figures of a queue.

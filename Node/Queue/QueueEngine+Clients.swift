@@ -39,7 +39,10 @@ extension QueueEngine {
   private mutating func forget(_ id: UInt64) -> Client? {
     guard let client = clients.removeValue(forKey: id) else { return nil }
     for call in client.calls { call.cursors.removeAll { $0.client == id } }
-    client.worker?.detach()
+    if let worker = client.worker {
+      worker.detach()
+      election.detach(worker)
+    }
     client.lease?.detach()
     return client
   }
@@ -112,7 +115,8 @@ extension QueueEngine {
     let workers =
       client.worker == nil ? workerCount(at: now) : UInt32(scheduler.workers.configuredCount)
     let response = QueueResponse(
-      kind: .config, config: shown, workers: workers, revision: Limits.queueRevision)
+      kind: .config, config: shown, workers: workers, revision: Limits.queueRevision,
+      rank: client.worker.map { election.rank(of: $0.id) } ?? 0)
     emit(.send(response, to: id))
   }
 

@@ -15,7 +15,7 @@ extension QueueEngine {
     let replaced = Fault(.unavailable, "the worker has opened another stream")
     guard worker.stamp == 0 || worker.stamp < open.stamp else { return close(id, replaced) }
     if let older = worker.client { close(older, replaced) }
-    worker.attach(id, open)
+    worker.attach(id, in: clients[id]!.identity.region, open)
     clients[id]!.worker = worker
     // A lease from an earlier stream that the worker does not name has never reached it.
     let named = Set(open.leases)
@@ -34,7 +34,7 @@ extension QueueEngine {
   {
     if request.kind == .renew { return renew(request, from: id, at: now) }
     if request.kind == .configure {
-      return try configure(request.config ?? QueueConfig(), from: id, at: now)
+      return try configure(request, from: id, worker, at: now)
     }
     guard let call = table.leases[worker.id]?[request.tag] else {
       return sendEnded(
@@ -79,6 +79,7 @@ extension QueueEngine {
   private mutating func renew(_ request: QueueRequest, from id: UInt64, at now: Now) {
     let worker = clients[id]!.worker!
     worker.renew(by: request, at: now.monotonic)
+    election.receiveRenewal(from: worker)
     for lease in request.leases.prefix(2 * Limits.queueSlots)
     where table.leases[worker.id]?[lease] == nil {
       sendEnded(lease, "lease_lost", "the lease has ended", to: id)
@@ -194,61 +195,5 @@ extension QueueEngine {
     if let id = scheduler.workers[row.worker]?.client {
       sendEnded(row.lease, code, reason, to: id)
     }
-  }
-
-  // MARK: the configuration
-
-  /// The first worker sets the queue's identity. A worker with another one gets no calls, as it could not open them.
-  private mutating func configure(_ asked: QueueConfig, from id: UInt64, at now: Now) throws(Fault)
-  {
-    let sizes =
-      asked.keys.flatMap { [$0.publicKey.count, $0.signature.count, $0.wrapped.count] } + [
-        asked.identity.count
-      ]
-    guard sizes.allSatisfy((1...256).contains), asked.keys.count <= 1,
-      asked.keys.allSatisfy({ $0.endorsement.count <= Limits.queueEndorsementBytes }),
-      Limits.queueAttempts.contains(asked.maxAttempts),
-      asked.callers.count <= Limits.queueCallers,
-      asked.callers.allSatisfy({ $0 == "*" || isOrgName($0) }),
-      asked.keepSeconds <= Limits.queueKeepSeconds
-    else { throw Fault(.badRequest, "the queue's configuration is out of bounds") }
-    let before = table.config
-    guard before.identity.isEmpty ? !asked.keys.isEmpty : before.identity == asked.identity else {
-      return sendConfig(to: id, at: now)
-    }
-    var next = asked
-    next.keys =
-      before.keys
-      + asked.keys.filter { key in
-        key.number == (before.keys.last?.number ?? 0) + 1 && before.keys.count < Limits.queueKeys
-          && !before.keys.contains { $0.id == key.id }
-      }
-    if next.keys.isEmpty { return sendConfig(to: id, at: now) }
-    clients[id]?.worker?.isConfigured = true
-    if next == before { return sendConfig(to: id, at: now) }
-    write(QueueEntry(config: next), at: now)
-    if next.callers != before.callers { dismissCallers(at: now) }
-    for client in clients.keys.sorted() { sendConfig(to: client, at: now) }
-  }
-
-  /// Cuts off the tenants that may no longer call.
-  private mutating func dismissCallers(at now: Now) {
-    for (id, client) in clients.sorted(by: { $0.key < $1.key })
-    where !mayCall(client.identity.tenant) {
-      close(id, Self.refusal(name, of: client.identity.tenant, isWorker: false))
-    }
-    if table.usage.keys.allSatisfy(mayCall) { return }
-    for call in table.calls.values.sorted() where call.row.state.isOpen && !mayCall(call.row.tenant)
-    {
-      fail(call, "forbidden", "the caller's tenant may no longer call the skill", at: now)
-    }
-  }
-
-  /// Drops the keys that no stored request is sealed to, but for the newest two: callers may not have heard of the newest.
-  mutating func dropUnusedKeys(at now: Now) {
-    var next = table.config
-    guard next.keys.count > 2 else { return }
-    next.keys = next.keys.dropLast(2).filter { table.keyUses[$0.id] != nil } + next.keys.suffix(2)
-    if next != table.config { write(QueueEntry(config: next), at: now) }
   }
 }

@@ -47,6 +47,8 @@ public struct QueueEngine {
   let fault: QueueFault?
   var table = CallTable()
   var scheduler: Scheduler
+  var election: TermsElection
+  var reporter = SkillReporter()
   var callerLeases = CallerLeases()
   var deadlocks = SlotDeadlocks()
   private var timers: CallTimers
@@ -69,6 +71,7 @@ public struct QueueEngine {
     lastLease = firstLease >> 1
     self.fault = fault
     scheduler = Scheduler(fault: fault)
+    election = TermsElection(fault: fault)
     timers = CallTimers(at: now.monotonic)
     clock = ClockSteps(at: now)
   }
@@ -92,8 +95,13 @@ public struct QueueEngine {
   /// The same for an entry that may lack the data of its piece, which is read when it is needed.
   public mutating func replay(_ summary: QueueSummary, sequence: UInt64, at now: Now) throws(Fault)
   {
+    let entry = try entry(summary.entry, sequence)
+    if entry.config != nil {
+      guard let terms = try? QueueTerms(decoding: entry.terms) else { throw unreadable(sequence) }
+      election.replay(terms)
+    }
     table.apply(
-      try entry(summary.entry, sequence), bytes: Int(summary.entryBytes),
+      entry, bytes: Int(summary.entryBytes),
       omitted: (input: Int(summary.omittedInput), output: Int(summary.omittedOutput)),
       at: now.monotonic)
     table.log.commit(at: sequence)
@@ -103,8 +111,12 @@ public struct QueueEngine {
   private func entry(_ bytes: [UInt8], _ sequence: UInt64) throws(Fault) -> QueueEntry {
     guard let entry = try? QueueEntry(decoding: bytes),
       (entry.input ?? entry.output)?.index ?? 0 < Limits.queueCallBytes / Limits.queuePieceCost
-    else { throw Fault(.damaged, "entry \(sequence) in the log of queue \(name) cannot be read") }
+    else { throw unreadable(sequence) }
     return entry
+  }
+
+  private func unreadable(_ sequence: UInt64) -> Fault {
+    Fault(.damaged, "entry \(sequence) in the log of queue \(name) cannot be read")
   }
 
   /// Ends the replay. Each lease lasts in full from here on, as the last owner may have renewed it a moment ago.
@@ -125,6 +137,11 @@ public struct QueueEngine {
     for call in calls where !table.isWhole(call) {
       fail(call, "damaged", "a part of the call is missing from the queue's log", at: now)
     }
+    if exists {
+      election.begin(with: table.config)
+      reporter.noteChange()
+    }
+    reportIfDue(at: now)
   }
 
   public mutating func receiveCommit(sequence: UInt64) {
@@ -223,6 +240,8 @@ public struct QueueEngine {
 
   /// Called every `Limits.queueTickMilliseconds`.
   public mutating func receiveTick(at now: Now) {
+    // Before the pool forgets a worker that has left.
+    tickTerms(at: now)
     scheduler.workers.tick()
     for call in timers.takeDue(at: now.monotonic) { expire(call, at: now) }
     for call in callerLeases.tick() { abandon(call, at: now) }
@@ -279,8 +298,7 @@ public struct QueueEngine {
       moved < Limits.queueCallWindow
     {
       let oldest = table.log[table.log.first]
-      var entry = QueueEntry(
-        config: oldest.call == nil ? table.config : nil, call: oldest.call?.row)
+      var entry = oldest.call.map { QueueEntry(call: $0.row) } ?? configEntry(table.config)
       if let (side, index) = oldest.piece, let call = oldest.call {
         guard let piece = piece(index, side, of: call) else { break }
         if side == .input { entry.input = piece } else { entry.output = piece }

@@ -75,9 +75,12 @@ struct QueueLog {
   }
 
   /// Whether the oldest entry should be written again, so that the log can be trimmed: when over half of the log is unused. On a
-  /// full disk a ninth is enough for a small entry, such as the configuration in front of a backlog.
+  /// full disk a ninth is enough for a small entry, and for the configuration in front of a backlog.
   func isOldestWorthMoving(isShortOfSpace: Bool) -> Bool {
-    let isUrgent = isShortOfSpace && self[first].bytes <= Limits.queueSlackBytes
+    let oldest = self[first]
+    // Moving a configuration with a large listing must free more than it writes.
+    let limit = max(Limits.queueSlackBytes, oldest.call == nil ? bytes - usedBytes : 0)
+    let isUrgent = isShortOfSpace && oldest.bytes <= limit
     return bytes - usedBytes > usedBytes / (isUrgent ? 8 : 1) + Limits.queueSlackBytes
   }
 

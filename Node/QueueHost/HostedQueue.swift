@@ -33,6 +33,8 @@ final class HostedQueue: @unchecked Sendable {
   var clients: Set<UInt64> = []
   /// `QueueHost` will call `advance` at the end of the turn.
   var isMarked = false
+  /// The catalogue's last news from this engine is `listed`.
+  private(set) var isListed = false
   private var phase: Phase
   /// Empty but in the phase `reading`.
   private var loader = LogLoader(0..<0)
@@ -133,7 +135,8 @@ final class HostedQueue: @unchecked Sendable {
   func receive(_ mail: QueueMail) {
     guard isServing else {
       if case .request(_, let request) = mail {
-        earlyBytes += Limits.queuePieceCost + (request.piece?.data.count ?? 0)
+        earlyBytes +=
+          Limits.queuePieceCost + (request.piece?.data.count ?? 0) + request.listing.count
       }
       early.append(mail)
       if earlyBytes > Limits.queueLoadingBytes {
@@ -194,6 +197,8 @@ final class HostedQueue: @unchecked Sendable {
     if !engine.isIdle { return busyAt = now.monotonic }
     let life = Int64(engine.config.idleSeconds)
     guard !exists || life > 0 && now.monotonic - busyAt > .seconds(life) else { return }
+    // The catalogue may have asked whether the queue exists.
+    if !exists { advance() }
     host.drop(self, .queueMoves, reloads: false)
     if exists { shard.delete(channel) { _ in } }
   }
@@ -228,6 +233,12 @@ final class HostedQueue: @unchecked Sendable {
       shard.engine.trimLog(channel.id, before: floor, at: now)
       shard.runEffects()
     case .changed(let token, let count): changes.removeValue(forKey: token)?(.success(count))
+    case .report(.listed(let entry, let schemas)):
+      isListed = true
+      host.report(.listed(engine.name, entry, schemas))
+    case .report(.unlisted):
+      isListed = false
+      host.report(.gone(engine.name))
     }
   }
 

@@ -1,5 +1,6 @@
 package import ChannelMessages
 package import DataPlane
+import Digest
 package import Engine
 package import NodeCore
 import Ownership
@@ -52,6 +53,10 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     if mayWrite(to: channel) { make(name, channel).begin() } else { retryLater(name) }
   }
 
+  package func resume(_ tenant: TenantID) {
+    for name in dormant.keys.filter({ TenantID(org: $0.tenant) == tenant }).sorted() { load(name) }
+  }
+
   private func make(_ name: QueueName, _ channel: ChannelRef) -> HostedQueue {
     let place = freePlaces.popLast() ?? bySession.count
     if place == bySession.count { bySession.append(nil) }
@@ -77,6 +82,10 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     queue.close(fault)
     for id in queue.clients.sorted() { end(id, fault) }
     if reloads { retryLater(name) }
+    guard queue.isListed else { return }
+    // The subscription to a log that is deleted ends with `not_found`.
+    let isGone = !reloads || fault.code == .notFound || isSuspendedHere(queue.channel)
+    report(isGone ? .gone(name) : .released(name))
   }
 
   package func dropAll(_ fault: Fault, where isMeant: (ChannelID) -> Bool) {
@@ -87,6 +96,25 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     if shard.isSealed { return }
     dormant[name] = shard.loop.now.monotonic + .seconds(Limits.queueReloadSeconds)
     scheduleTick()
+  }
+
+  // MARK: the catalogue
+
+  func report(_ news: SkillNews) { shard.skillSink?.receive(news) }
+
+  package func reportSkill(_ name: QueueName) {
+    let channel = shard.channel(ChannelName(logOf: name))
+    guard route(of: channel.id) == .here, shard.owner(of: channel.id) == shard.index else { return }
+    if queues[name] == nil, !channel.archived || isSuspendedHere(channel) {
+      return report(.gone(name))
+    }
+    // A queue that has failed keeps its pause, and reports when it is loaded.
+    if dormant[name] == nil { load(name) }
+    queues[name]?.engine.repeatReport()
+  }
+
+  private func isSuspendedHere(_ channel: ChannelRef) -> Bool {
+    route(of: channel.id) == .here && shard.ended.tenants.contains(channel.tenant)
   }
 
   // MARK: inputs

@@ -19,7 +19,8 @@ extension QueueWorld {
     case .crashed, .stopped:
       guard isOver else { return }
       workers.removeAll { $0 === worker }
-      return startWorker()
+      if worker.release == nil { startWorker() }
+      return
     case .frozen where !isOver: return
     case .frozen, .hung: if isOver { worker.become(.healthy, at: time) }
     case .draining:
@@ -43,7 +44,8 @@ extension QueueWorld {
       worker.engine.receiveOpened(at: now.monotonic)
       worker.engine.configure(
         QueueConfig(
-          identity: [1], keys: [Self.key], callers: ["*"], maxAttempts: attempts, keepSeconds: 3_600
+          identity: [1], keys: [Self.key], callers: worker.release?.callers ?? ["*"],
+          maxAttempts: attempts, keepSeconds: 3_600
         ))
     }
     if let responses = worker.stream?.takeResponses(at: now.monotonic, &random) {

@@ -9,6 +9,8 @@ import Seeded
 /// In the *storm*, owners crash and are cut off while they still run, streams break and stall, and workers and callers die. It
 /// checks safety. In *production* the relay is healthy, but workers freeze, hang, crash on an input and are redeployed, a caller
 /// floods, and the clock steps. There a `ScheduleAudit` also checks liveness and fairness.
+///
+/// Every fourth seed has a third episode, `Deployments`.
 package struct QueueWorld {
   package struct Outcome {
     package var calls = 0
@@ -57,7 +59,11 @@ package struct QueueWorld {
     production.audit = ScheduleAudit()
     production.attempts = seed % 4 == 0 ? 1 : 4
     production.run(calls: 30, workers: 1 + Int(seed % 3), tenants: ["acme", "acme", "globex"])
-    return production.outcome
+    guard seed % 4 == 3, production.outcome.violation == nil else { return production.outcome }
+    var deployments = Deployments(
+      QueueWorld(
+        random: production.random, outcome: production.outcome, log: SimLog(), fault: fault))
+    return deployments.run()
   }
 
   private mutating func run(calls count: Int, workers: Int, tenants: [String]) {
@@ -89,7 +95,7 @@ package struct QueueWorld {
     }
   }
 
-  private mutating func advance() {
+  mutating func advance() {
     now = Now(monotonic: now.monotonic + Self.step, wall: now.wall + Self.step)
     let ticks = now.monotonic.nanoseconds % (Limits.queueTickMilliseconds * 1_000_000) == 0
     for owner in owners {
@@ -177,7 +183,7 @@ package struct QueueWorld {
   }
 
   /// A new owner reads what is committed, and any prefix of what is not.
-  private mutating func failOver() {
+  mutating func failOver() {
     if let old = owners.last {
       old.depose(keeping: random.below(old.uncommitted.count + 1))
       if sparesFormerOwners { for caller in callers { caller.stream?.isBroken = true } }

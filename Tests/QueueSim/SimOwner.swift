@@ -50,6 +50,7 @@ final class SimOwner {
   var engine: QueueEngine
   var streams: [SimStream] = []
   var audit: ScheduleAudit?
+  var reports: [SkillReport] = []
   private(set) var uncommitted = Fifo<[UInt8]>()
   /// nil: it is deposed, and commits nothing.
   private var log: SimLog?
@@ -100,6 +101,7 @@ final class SimOwner {
         streams.first { $0.id == id }?.isBroken = true
       case .read(let start): readFrom = start
       case .trim(let floor): log?.trim(before: floor)
+      case .report(let report): reports.append(report)
       case .changed: break
       }
     }

@@ -25,6 +25,8 @@ final class SimWorker {
   static let lease = Interval.seconds(2)
   static let slots = 3
   let id: UInt64
+  /// Its terms in the episode of deployments; nil in the others, where it is restarted when it ends.
+  var release: SimRelease?
   var engine: WorkerEngine
   var stream: SimStream?
   /// The handlers that run, by lease.

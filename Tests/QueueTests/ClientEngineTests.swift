@@ -23,6 +23,23 @@ struct WorkerEngineTests {
     engine.events.compactMap { if case .lease(let lease) = $0 { lease.tag } else { nil } }
   }
 
+  @Test("repeats its listing and its last rank on a new stream")
+  mutating func rank() {
+    engine.listing = [1]
+    engine.receive(QueueResponse(kind: .config, rank: 7), at: start)
+    engine.receiveOpened(at: start)
+    engine.receive(QueueResponse(kind: .config), at: start)
+    engine.configure(QueueConfig())
+    #expect(engine.channel.outbox.last?.rank == 7 && engine.channel.outbox.last?.listing == [1])
+  }
+
+  @Test("tells a stall from a stop")
+  mutating func paused() {
+    engine.setStalled(true, at: start)
+    engine.drain(at: start)
+    #expect(engine.channel.outbox.map(\.paused) == [false, true, false])
+  }
+
   @Test("ignores a lease that does not come with the first piece")
   mutating func laterPiece() {
     let piece = QueuePiece(index: .max, last: true)

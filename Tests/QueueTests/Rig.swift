@@ -13,9 +13,10 @@ struct Rig {
   var renewing: [UInt64: UInt32] = [:]
   /// Every lease, in order.
   private(set) var leases: [(worker: UInt64, call: UInt8, response: QueueResponse)] = []
-  private var log: [(sequence: UInt64, bytes: [UInt8])] = []
+  private(set) var reports: [SkillReport] = []
+  private(set) var log: [(sequence: UInt64, bytes: [UInt8])] = []
   private let maxAttempts: UInt32
-  private var stamp: UInt64 { UInt64(now.monotonic.nanoseconds) }
+  var stamp: UInt64 { UInt64(now.monotonic.nanoseconds) }
 
   init(slots: UInt32 = 1, attempts: UInt32 = 3) {
     engine = QueueEngine(QueueName("acme/echo")!, firstLease: 0, at: now)
@@ -101,10 +102,12 @@ struct Rig {
     }
   }
 
-  /// Gives the log to a new engine, to which only the caller attaches.
-  mutating func failOver() throws {
+  /// Gives the log to a new engine, to which only the caller attaches. `first`: the log is trimmed before this sequence.
+  mutating func failOver(from first: UInt64 = 0) throws {
     engine = QueueEngine(engine.name, firstLease: UInt64(log.count) << 20, at: now)
-    for (sequence, bytes) in log { try engine.replay(bytes, sequence: sequence, at: now) }
+    for (sequence, bytes) in log where sequence >= first {
+      try engine.replay(bytes, sequence: sequence, at: now)
+    }
     engine.begin(at: now)
     renewing = [:]
     attach(1, "acme")
@@ -131,6 +134,7 @@ struct Rig {
       case .append(let bytes):
         log.append((UInt64(log.count + 1), bytes))
         engine.receiveCommit(sequence: UInt64(log.count))
+      case .report(let report): reports.append(report)
       default: break
       }
     }

@@ -185,7 +185,11 @@ package final class Authority: AccountGate, @unchecked Sendable {
   }
 
   /// A tenant that is back may open streams again.
-  func letBack(_ tenant: TenantID) { plane.eachShard { $0.ended.tenants.remove(tenant) } }
+  func letBack(_ tenant: TenantID) {
+    plane.eachShard { shard in
+      if shard.ended.tenants.remove(tenant) != nil { shard.queues.resume(tenant) }
+    }
+  }
 
   func end(_ tenant: TenantID) {
     refuseParked(Fault(.tenantSuspended)) { $0.account == tenant }

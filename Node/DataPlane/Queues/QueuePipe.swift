@@ -10,6 +10,7 @@ final class QueuePipe: GrpcClientHandler {
   static let path = "/posthouse.cluster.v1.Cluster/Queue"
   static let limits = GrpcLimits(messageBytes: Limits.messageBytes)
   static let (tenantField, agentField) = ("posthouse-tenant", "posthouse-agent")
+  static let regionField = "posthouse-region"
   /// nil: the pipe is closed.
   private var session: QueueSession?
   private var call: GrpcClientCall?
@@ -22,6 +23,7 @@ final class QueuePipe: GrpcClientHandler {
     self.session = session
     let metadata = [
       (Self.tenantField, client.tenant), (Self.agentField, Text.hex(Array(client.agent.utf8))),
+      (Self.regionField, Text.hex(Array(client.region.utf8))),
     ]
     call = connection.client.call(Self.path, metadata: metadata, limits: Self.limits, self)
   }
@@ -81,7 +83,11 @@ final class QueuePeerStream: GrpcHandler, QueueReceiver {
     }
     streams = shard.queueStreams
     self.call = call
-    client = QueueClient(tenant: tenant, agent: String(decoding: agent, as: UTF8.self))
+    // A node of version 0.2.0 does not state its region.
+    let stated = call.metadata(QueuePipe.regionField).flatMap { Text.hexDecode($0) }
+    client = QueueClient(
+      tenant: tenant, agent: String(decoding: agent, as: UTF8.self),
+      region: stated.map { String(decoding: $0, as: UTF8.self) } ?? shard.region(of: peer) ?? "")
   }
 
   func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {

@@ -72,7 +72,8 @@ package final class QueueSession: Session, GrpcHandler, QueueReceiver {
       return watchExport(of: name, after: .seconds(0))
     }
     let client = QueueClient(
-      tenant: principal.anonymous ? name.tenant : principal.org, agent: bound?.binding.agent ?? "")
+      tenant: principal.anonymous ? name.tenant : principal.org, agent: bound?.binding.agent ?? "",
+      region: isWorker ? shard.ownRegion : "")
     let route = findRoute(of: shard.channel(ChannelName(logOf: name)).id.slot)
     self.route = route
     guard let node = route.target.elsewhere else {

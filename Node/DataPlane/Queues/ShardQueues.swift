@@ -13,6 +13,11 @@ package protocol ShardQueues: AnyObject, Sendable {
   var hasWork: Bool { get }
   /// Loads a queue that the store has.
   func load(_ name: QueueName)
+  /// Loads the queues of a tenant that is no longer suspended.
+  func resume(_ tenant: TenantID)
+  /// Has `listed` or `gone` sent to the `SkillSink`, and loads the queue for that. Nothing is sent unless this shard serves the
+  /// queue's slot and can read the log.
+  func reportSkill(_ name: QueueName)
   func dropAll(_ fault: Fault, where isMeant: (ChannelID) -> Bool)
 
   var views: [QueueView] { get }

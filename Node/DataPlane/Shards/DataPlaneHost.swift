@@ -29,6 +29,8 @@ package final class DataPlaneHost: @unchecked Sendable {
   package var links: LinkHost?
   package weak var accounts: (any AccountGate)!
   package weak var slotAccounts: (any SlotAccounts)?
+  /// Set before `start`; nil: the node has no catalogue.
+  package var skillSink: (any SkillSink)?
   /// The shards' figures as of the last scrape.
   package let lastFacts = Guarded(Facts())
 

@@ -1,5 +1,6 @@
 package import Engine
 import NodeCore
+import Ownership
 
 // A loop gives channels their ids by the bindings of the last map that it has.
 extension Shard {
@@ -12,6 +13,14 @@ extension Shard {
     guard index == 0 else { return }
     node.regions.value = next
     plane.accounts.receive(next)
+  }
+
+  /// The region that the ring gives a node; nil: the node is not in the ring.
+  func region(of node: NodeID) -> String? { far?.routes.map?.nodes.first { $0.id == node }?.region }
+
+  /// Empty: the node is in no cluster.
+  var ownRegion: String {
+    far.flatMap { region(of: $0.routes.own) } ?? node.settings.cluster?.region ?? ""
   }
 
   /// False: the channel's id names a slot that its tenant may not use, so nothing may be stored or read under that id.

@@ -6,6 +6,8 @@ final class Worker {
   let id: UInt64
   /// Its present stream.
   private(set) var client: UInt64?
+  /// The region of that stream's node.
+  private(set) var region = ""
   private(set) var revision: UInt32 = 0
   private(set) var leaseMilliseconds: UInt32 = 0
   private(set) var slots = 0
@@ -17,6 +19,9 @@ final class Worker {
   var isConfigured = false
   /// It is neither draining nor stalled.
   private var takesCalls = true
+  private(set) var isDraining = false
+  /// It was healthy when the pool last counted.
+  fileprivate var wasHealthy = false
   /// The time by which its next renewal is overdue.
   private var silentAt = Instant.zero
   /// The same in ticks, which do not pass while the node itself is stalled.
@@ -36,9 +41,10 @@ final class Worker {
     return leases.count < slots
   }
 
-  func attach(_ client: UInt64, _ open: QueueRequest) {
+  func attach(_ client: UInt64, in region: String, _ open: QueueRequest) {
     invariant(self.client == nil, "worker \(id) has two streams")
     self.client = client
+    self.region = region
     revision = open.revision
     leaseMilliseconds = UInt32(open.milliseconds)
   }
@@ -53,6 +59,7 @@ final class Worker {
     slots = min(Int(request.slots), Limits.queueSlots)
     lingering = Int(request.lingering)
     takesCalls = slots + lingering > 0
+    isDraining = !takesCalls && !request.paused
     let silence = min(Int64(leaseMilliseconds) / 2, Limits.queueSilenceMilliseconds)
     silentAt = now + .milliseconds(silence)
     ticksLeft = silence / Limits.queueTickMilliseconds + 1
@@ -89,6 +96,16 @@ struct WorkerPool {
   mutating func expect(_ id: UInt64, leaseMilliseconds: UInt32) {
     let time = min(Int64(leaseMilliseconds), Limits.queueSilenceMilliseconds)
     worker(id).ticksLeft = time / Limits.queueTickMilliseconds
+  }
+
+  /// Returns whether a worker has become healthy or unhealthy since the last call.
+  func recount(at now: Instant) -> Bool {
+    var hasChanged = false
+    for worker in order where worker.wasHealthy != worker.isHealthy(at: now) {
+      worker.wasHealthy.toggle()
+      hasChanged = true
+    }
+    return hasChanged
   }
 
   mutating func tick() {

@@ -500,6 +500,8 @@ public struct QueueRequest: ProtoMessage {
   public var listing: [UInt8] = []
   /// `rank`, field 33. CONFIGURE: the last rank that this worker was given; 0: none.
   public var rank: UInt64 = 0
+  /// `paused`, field 34. RENEW: the worker offers no slots, but is not stopping.
+  public var paused: Bool = false
 
   public static var fullName: String { "posthouse.v1.QueueRequest" }
 
@@ -537,7 +539,8 @@ public struct QueueRequest: ProtoMessage {
     outcome: QueueOutcome = QueueOutcome(),
     progress: [UInt8] = [],
     listing: [UInt8] = [],
-    rank: UInt64 = 0
+    rank: UInt64 = 0,
+    paused: Bool = false
   ) {
     self.kind = kind
     self.queue = queue
@@ -572,6 +575,7 @@ public struct QueueRequest: ProtoMessage {
     self.progress = progress
     self.listing = listing
     self.rank = rank
+    self.paused = paused
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -620,6 +624,7 @@ public struct QueueRequest: ProtoMessage {
       case 250: progress = try r.bytes()
       case 258: listing = try r.bytes()
       case 264: rank = try r.uint64()
+      case 272: paused = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -662,6 +667,7 @@ public struct QueueRequest: ProtoMessage {
     if !progress.isEmpty { n &+= 2 &+ WireSize.bytes(progress) }
     if !listing.isEmpty { n &+= 2 &+ WireSize.bytes(listing) }
     if rank != 0 { n &+= 2 &+ WireSize.uint64(rank) }
+    if paused { n &+= 2 &+ WireSize.bool(paused) }
     return n
   }
 
@@ -798,6 +804,10 @@ public struct QueueRequest: ProtoMessage {
     if rank != 0 {
       w.tag(264)
       w.uint64(rank)
+    }
+    if paused {
+      w.tag(272)
+      w.bool(paused)
     }
   }
 }

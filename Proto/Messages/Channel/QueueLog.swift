@@ -13,6 +13,8 @@ public struct QueueEntry: ProtoMessage {
   public var input: QueuePiece?
   /// `output`, field 4.
   public var output: QueuePiece?
+  /// `terms`, field 5. With `config`: a Terms. Version 0.2.0 ignores it, and writes none.
+  public var terms: [UInt8] = []
   /// `index`, field 10. The first field of an entry that has it; it changes no state.
   public var index: QueueIndex?
 
@@ -24,12 +26,14 @@ public struct QueueEntry: ProtoMessage {
     call: QueueCall? = nil,
     input: QueuePiece? = nil,
     output: QueuePiece? = nil,
+    terms: [UInt8] = [],
     index: QueueIndex? = nil
   ) {
     self.config = config
     self.call = call
     self.input = input
     self.output = output
+    self.terms = terms
     self.index = index
   }
 
@@ -52,6 +56,7 @@ public struct QueueEntry: ProtoMessage {
         var value = output ?? QueuePiece()
         try r.merge(into: &value)
         output = value
+      case 42: terms = try r.bytes()
       case 82:
         var value = index ?? QueueIndex()
         try r.merge(into: &value)
@@ -67,6 +72,7 @@ public struct QueueEntry: ProtoMessage {
     if let value = call { n &+= 1 &+ WireSize.message(value) }
     if let value = input { n &+= 1 &+ WireSize.message(value) }
     if let value = output { n &+= 1 &+ WireSize.message(value) }
+    if !terms.isEmpty { n &+= 1 &+ WireSize.bytes(terms) }
     if let value = index { n &+= 1 &+ WireSize.message(value) }
     return n
   }
@@ -88,9 +94,134 @@ public struct QueueEntry: ProtoMessage {
       w.tag(34)
       w.message(value)
     }
+    if !terms.isEmpty {
+      w.tag(42)
+      w.bytes(terms)
+    }
     if let value = index {
       w.tag(82)
       w.message(value)
+    }
+  }
+}
+
+/// `posthouse.queue.v1.Terms`. The listing that holds with a configuration, and the order in which
+/// the replicas' terms have appeared.
+public struct QueueTerms: ProtoMessage {
+  /// `listing`, field 1. Absent: the workers have no record.
+  public var listing: SkillListing?
+  /// `rank`, field 2.
+  public var rank: UInt64 = 0
+  /// `last_rank`, field 3. The highest that any terms have had.
+  public var lastRank: UInt64 = 0
+  /// `rivals`, field 4. The newest first.
+  public var rivals: [QueueRival] = []
+
+  public static var fullName: String { "posthouse.queue.v1.Terms" }
+
+  public init() {}
+  public init(
+    listing: SkillListing? = nil,
+    rank: UInt64 = 0,
+    lastRank: UInt64 = 0,
+    rivals: [QueueRival] = []
+  ) {
+    self.listing = listing
+    self.rank = rank
+    self.lastRank = lastRank
+    self.rivals = rivals
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10:
+        var value = listing ?? SkillListing()
+        try r.merge(into: &value)
+        listing = value
+      case 16: rank = try r.uint64()
+      case 24: lastRank = try r.uint64()
+      case 34:
+        var value = QueueRival()
+        try r.merge(into: &value)
+        rivals.append(value)
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if let value = listing { n &+= 1 &+ WireSize.message(value) }
+    if rank != 0 { n &+= 1 &+ WireSize.uint64(rank) }
+    if lastRank != 0 { n &+= 1 &+ WireSize.uint64(lastRank) }
+    for value in rivals { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if let value = listing {
+      w.tag(10)
+      w.message(value)
+    }
+    if rank != 0 {
+      w.tag(16)
+      w.uint64(rank)
+    }
+    if lastRank != 0 {
+      w.tag(24)
+      w.uint64(lastRank)
+    }
+    for value in rivals {
+      w.tag(34)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.queue.v1.Rival`. The terms of running replicas that do not hold.
+public struct QueueRival: ProtoMessage {
+  /// `digest`, field 1.
+  public var digest: [UInt8] = []
+  /// `rank`, field 2.
+  public var rank: UInt64 = 0
+
+  public static var fullName: String { "posthouse.queue.v1.Rival" }
+
+  public init() {}
+  public init(
+    digest: [UInt8] = [],
+    rank: UInt64 = 0
+  ) {
+    self.digest = digest
+    self.rank = rank
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: digest = try r.bytes()
+      case 16: rank = try r.uint64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !digest.isEmpty { n &+= 1 &+ WireSize.bytes(digest) }
+    if rank != 0 { n &+= 1 &+ WireSize.uint64(rank) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !digest.isEmpty {
+      w.tag(10)
+      w.bytes(digest)
+    }
+    if rank != 0 {
+      w.tag(16)
+      w.uint64(rank)
     }
   }
 }

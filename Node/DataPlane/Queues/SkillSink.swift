@@ -1,0 +1,22 @@
+package import ChannelMessages
+package import NodeCore
+
+/// What the owner of a queue tells the catalogue.
+package enum SkillNews: Sendable {
+  /// The committed terms of the queue, and its healthy workers.
+  case listed(QueueName, CatalogueEntry, SkillSchemas)
+  /// The skill is unlisted, its queue is deleted, or its tenant is suspended or erased. It may never have been listed.
+  case gone(QueueName)
+  /// The queue has left this node's memory. It may be loaded again, here or at another node.
+  case released(QueueName)
+}
+
+/// The catalogue, as queues see it.
+package protocol SkillSink: Sendable {
+  /// Called on the queue's loop, so the news of one queue is in order.
+  func receive(_ news: SkillNews)
+}
+
+extension Shard {
+  package var skillSink: (any SkillSink)? { plane.skillSink }
+}

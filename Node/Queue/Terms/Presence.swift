@@ -1,0 +1,55 @@
+import Base
+
+/// Whether a replica still counts for its terms. Time is in ticks, which do not pass while the node itself is stalled.
+struct Presence {
+  enum State {
+    /// The queue may fall back to its terms.
+    case steady
+    /// Its terms keep their place, but the queue does not fall back to them: it is draining, silent, or only just back.
+    case unsteady
+    /// It has drained and closed its stream. Its terms last a moment, as the other replicas may be stopping too.
+    case stopped
+    case absent
+  }
+
+  /// A worker renews every 2 s, and gives up a silent stream after 5 s. The rest is for its next connection.
+  static let absenceTicks = 10_000 / Limits.queueTickMilliseconds
+  private static let stopTicks = 1_500 / Limits.queueTickMilliseconds
+  private static let silenceTicks = Limits.queueSilenceMilliseconds / Limits.queueTickMilliseconds
+  /// After an outage, the first replica that is back waits so long for those with newer terms.
+  private static let returnTicks = 5_000 / Limits.queueTickMilliseconds
+
+  private(set) var hasStream = true
+  private var isDraining = false
+  /// Since its last renewal, or since it has stopped.
+  private var silentTicks: Int64 = 0
+  private var returnTicksLeft: Int64
+
+  init(isReturning: Bool) { returnTicksLeft = isReturning ? Self.returnTicks : 0 }
+
+  var state: State {
+    if isDraining, !hasStream { return silentTicks < Self.stopTicks ? .stopped : .absent }
+    if silentTicks >= Self.absenceTicks { return .absent }
+    return hasStream && !isDraining && silentTicks < Self.silenceTicks && returnTicksLeft == 0
+      ? .steady : .unsteady
+  }
+
+  var isRunning: Bool { state == .steady || state == .unsteady }
+
+  mutating func renew(isDraining: Bool) {
+    if silentTicks >= Self.silenceTicks { returnTicksLeft = Self.returnTicks }
+    silentTicks = 0
+    hasStream = true
+    self.isDraining = isDraining
+  }
+
+  mutating func detach() {
+    if hasStream, isDraining, isRunning { silentTicks = 0 }
+    hasStream = false
+  }
+
+  mutating func tick() {
+    silentTicks += 1
+    if returnTicksLeft > 0 { returnTicksLeft -= 1 }
+  }
+}
