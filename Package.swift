@@ -198,6 +198,9 @@ let package = Package(
     room(
       "Trust", "Node/Trust", ["Base", "Digest", "BaseCrypto", "Codec", "Json", "TrustMessages"],
       cold: true),
+    room(
+      "PeerCatalog", "Node/PeerCatalog",
+      ["Base", "Codec", "ChannelMessages", "TrustMessages", "SkillRecords"]),
     room("Token", "Node/Token", ["Base", "Digest", "Codec", "Json", "Trust"]),
     room(
       "HttpApi", "Node/HttpApi", ["Base", "Report", "Settings", "Json", "Loop", "Http", "Token"]),
@@ -377,7 +380,7 @@ let package = Package(
     suite("StoreTests", ["TestKit"]),
     suite("EngineTests", ["TestKit"]),
     suite("SlimTests", ["Slim", "Seeded"]),
-    suite("TokenTests", ["TestKit"]),
+    suite("TokenTests", ["PeerCatalog", "TestKit"]),
     suite("RelayTests", ["TestMessages", "Relay", "TestKit"]),
     suite("RegistryTests", ["Registry", "Seeded"]),
     suite("CatalogueTests", ["SkillSearch", "Stemmer", "SkillRecords", "TestKit"]),

@@ -1507,12 +1507,22 @@ paths:
       summary: The skills that are exported to the calling peer
       description: >-
         For the nodes of a peer, whose bearer is a JWT that their cluster has signed for this one.
+        Without parameters, and from version 0.2.0, the answer has all exports and no other field.
+      parameters:
+        - name: since
+          in: query
+          description: The `cursor` of the last answer, to get what has changed. An empty or unknown cursor starts from the beginning.
+          schema: {type: string}
+        - name: schemas
+          in: query
+          description: An exported skill, to get only that export, with schemas of any size in its `item`.
+          schema: {type: string}
       responses:
         "200":
           description: The exports.
           content:
             application/json:
-              schema: {$ref: "#/components/schemas/Exports"}
+              schema: {$ref: "#/components/schemas/ExportChanges"}
         "400": {$ref: "#/components/responses/BadRequest"}
         "401": {$ref: "#/components/responses/Unauthorized"}
         "403": {$ref: "#/components/responses/Forbidden"}
@@ -1657,6 +1667,16 @@ components:
         description: {type: string}
         tags: {type: object, additionalProperties: {type: string}}
         key_id: {type: string, description: The API key with which the export ends; absent for a lasting export.}
+        item: {type: string, description: "Only for a peer, and if the skill is listed: its `posthouse.v1.CatalogueItem` in base64url."}
+    ExportChanges:
+      type: object
+      required: [exports]
+      properties:
+        exports: {type: array, items: {$ref: "#/components/schemas/Export"}}
+        cursor: {type: string}
+        has_more: {type: boolean}
+        skills: {type: array, items: {type: string}, description: All exported skills; absent if unchanged.}
+        revoked: {type: array, items: {type: string}, description: "The peer's revoked guests, as `tenant` or `tenant/agent`; absent if unchanged."}
     Exports:
       type: object
       required: [exports]

@@ -63,7 +63,8 @@ public final class TokenApi {
     let text = ApiRouter.credential(request.header("authorization")) ?? ""
     let peer = Self.host(request.peer.text)
     if let (token, foreign) = try TrustRoute.foreignRequest(
-      route, authorization: request.header("authorization"), body: request.body)
+      route, authorization: request.header("authorization"), query: request.query,
+      body: request.body)
     {
       return run(TokenRequest(.foreign(token, peer: peer), .trust(foreign)), responder)
     }

@@ -54,7 +54,7 @@ enum TrustRoute: Equatable {
   {
     switch self {
     case .cluster: .getCard(TrustFilter())
-    case .catalog: .catalog(TrustFilter())
+    case .catalog: Self.catalog(query)
     case .peers: .listImports(TrustFilter(name: query["skill"] ?? ""))
     case .assertions:
       try .assertion(TrustAssertionRequest(peer: body.string("peer"), agent: body.string("agent")))
@@ -70,6 +70,10 @@ enum TrustRoute: Equatable {
     case .exports: .listExports(TrustFilter())
     case .export(let peer, let skill): .unexport(TrustExport(skill: skill, peer: peer))
     }
+  }
+
+  private static func catalog(_ query: ApiQuery) -> TrustRequest.Kind {
+    .catalog(TrustCatalogQuery(since: query["since"], schemas: query["schemas"] ?? ""))
   }
 
   private static func rule(_ body: RequestBody) throws(Fault) -> TrustNewRule {
@@ -90,7 +94,9 @@ enum TrustRoute: Equatable {
   }
 
   /// The token and the request of a caller without a credential of this cluster; nil: the call is of another kind.
-  static func foreignRequest(_ route: ApiRouter.Route, authorization: String?, body: [UInt8])
+  static func foreignRequest(
+    _ route: ApiRouter.Route, authorization: String?, query: String, body: [UInt8]
+  )
     throws(Fault) -> (token: String, request: TrustRequest.Kind)?
   {
     var credential: String {
@@ -98,7 +104,7 @@ enum TrustRoute: Equatable {
     }
     switch route {
     case .trust(.cluster): return (credential, .getCard(TrustFilter()))
-    case .trust(.catalog): return (credential, .catalog(TrustFilter()))
+    case .trust(.catalog): return (credential, catalog(try ApiQuery(query)))
     case .tokens: return try exchange(credential, body)
     default: return nil
     }
@@ -132,6 +138,7 @@ extension TrustAnswer.Kind {
     switch self {
     case .rules(let list): .object([("rules", .array(list.rules.map(\.json)))])
     case .exports(let list): .object([("exports", .array(list.exports.map(\.json)))])
+    case .catalog(let page): page.json
     case .card(let card): (try? TrustCard(text: card.text))?.json(text: card.text) ?? .null
     case .imports(let found):
       .object([

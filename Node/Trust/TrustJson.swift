@@ -1,4 +1,4 @@
-public import Base
+internal import Base
 public import Json
 public import TrustMessages
 
@@ -40,32 +40,14 @@ extension TrustSkippedKey {
 }
 
 extension TrustExport {
-  public var json: JsonValue {
+  public var json: JsonValue { .object(members) }
+
+  var members: [JsonMember] {
     let members: [JsonMember] = [
       ("skill", .string(skill)), ("peer", .string(peer)), ("callers", .strings(callers)),
       ("description", .string(description)), ("tags", JsonValue(tags)),
     ]
-    return .object(keyID.isEmpty ? members : members + [("key_id", .string(keyID))])
-  }
-
-  /// Reads the answer of a peer's `GET /v1/catalog`. Each skill is that peer's, whatever it says. Throws `bad_request`.
-  public static func catalog(_ bytes: [UInt8], of peer: String) throws(Fault) -> [TrustExport] {
-    guard
-      case .array(let items)? = JsonValue(parsing: bytes, within: JsonBounds(values: 1 << 20))?[
-        "exports"],
-      items.count <= TrustLimits.exports
-    else {
-      throw Fault(
-        .badRequest, "the catalog is not a list of at most \(TrustLimits.exports) exports")
-    }
-    return try items.map { item throws(Fault) in
-      let export = TrustExport(
-        skill: item["skill"]?.text ?? "", peer: peer,
-        callers: item["callers"]?.items.map { $0.text ?? "" } ?? [],
-        description: item["description"]?.text ?? "", tags: item["tags"]?.texts ?? [:])
-      try export.check()
-      return export
-    }
+    return keyID.isEmpty ? members : members + [("key_id", .string(keyID))]
   }
 }
 

@@ -24,6 +24,8 @@ public enum TrustLimits {
   /// Exports to one peer, and those of one tenant among them.
   public static let exports = 2_000
   public static let exportsOfTenant = 200
+  /// Revoked guests that their cluster is told of, whole tenants first. Further ones find skills that they cannot call.
+  public static let reportedRevocations = 1_000
   /// Records of one peer, most of them guests. A guest that was not seen for `guestIdleSeconds` makes way.
   public static let recordsOfPeer = 10_000
   /// Guests of one tenant of a peer, so that it leaves space for the others.

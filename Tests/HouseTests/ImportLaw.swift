@@ -36,6 +36,7 @@ struct ImportLaw {
     ),
     ("Node/Slim", ["Base", "Codec"]),
     ("Node/Trust", ["Base", "Digest", "BaseCrypto", "Codec", "Json", "TrustMessages"]),
+    ("Node/PeerCatalog", ["Base", "Codec", "ChannelMessages", "TrustMessages", "SkillRecords"]),
     ("Node/Token", ["Base", "Digest", "Codec", "Json", "Trust", "TrustMessages"]),
     ("Agent/JsonSchema", ["Json", "Patterns"]),
     ("Agent/MLS", ["Base", "BaseCrypto", "MLSCrypto"]),

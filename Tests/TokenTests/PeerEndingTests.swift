@@ -143,6 +143,35 @@ struct PeerEndingTests {
     }
   }
 
+  private mutating func poll(_ query: TrustCatalogQuery) throws -> TrustAnswer.Kind {
+    let token = try away.engine.catalogToken(for: "host", at: away.now)
+    let reply = try host.ask(.foreign(token, peer: "10.0.0.2"), .trust(.catalog(query)))
+    guard case .trust(let answer) = reply else { throw TokenBench.Unexpected() }
+    return answer
+  }
+
+  @Test("A poll names the revoked guests, unless it is of version 0.2.0")
+  mutating func revokedGuests() throws {
+    _ = try signIn(globex)
+    for name in ["globex/eve@away", "hooli/al@away", "hooli@away"] {
+      var guest = try #require(TrustGuest(name: name))
+      guest.revoked = true
+      _ = try host.admin(.trust(.setGuest(guest)))
+    }
+    let page = TrustCatalogPage(peer: "away", revoked: TrustNames(names: ["hooli", "globex/eve"]))
+    #expect(try poll(TrustCatalogQuery(since: "")) == .catalog(page))
+    #expect(try poll(TrustCatalogQuery()) == .exports(TrustExports()))
+  }
+
+  @Test("A peer gets a skill's schemas only while the export lasts")
+  mutating func schemas() throws {
+    _ = try host.ask(host.key(of: "acme", life: 10).caller, export())
+    _ = try poll(TrustCatalogQuery(schemas: "acme/x"))
+    #expect(throws: Fault.self) { try poll(TrustCatalogQuery(schemas: "acme/y")) }
+    pass(.seconds(10))
+    #expect(throws: Fault.self) { try poll(TrustCatalogQuery(schemas: "acme/x")) }
+  }
+
   @Test("A repeated export passes to the new key, unless it is a lasting one")
   mutating func repeatedExports() throws {
     _ = try host.ask(acme, export("acme/lasting"))

@@ -89,7 +89,7 @@ import TrustMessages
     ] {
       #expect(try bench.fault(assertion(of: claimed), exchange(asked)) == .unauthorized, "\(asked)")
     }
-    #expect(try bench.fault(assertion(), .trust(.catalog(TrustFilter()))) == .unauthorized)
+    #expect(try bench.fault(assertion(), .trust(.catalog(TrustCatalogQuery()))) == .unauthorized)
     #expect(try bench.fault(assertion(), .listKeys(org: "acme")) == .unauthorized)
   }
 
@@ -398,7 +398,8 @@ import TrustMessages
   @Test("A peer's catalog has skills of that peer only")
   func catalogs() throws {
     func read(_ item: String) throws -> [TrustExport] {
-      try TrustExport.catalog(Array(#"{"exports":[\#(item)]}"#.utf8), of: "away")
+      try TrustCatalogPage(json: Array(#"{"exports":[\#(item)]}"#.utf8), of: "away").offers
+        .compactMap(\.export)
     }
     #expect(try read(#"{"skill":"a/b","peer":"third"}"#).map(\.peer) == ["away"])
     #expect(throws: Fault.self) { try read(#"{"skill":"a/b@third"}"#) }

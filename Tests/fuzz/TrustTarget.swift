@@ -22,6 +22,7 @@ struct TrustTarget: FuzzTarget {
     corpus = [
       token, text, #"{"exports":[{"skill":"a/b","callers":["c"],"tags":{"d":"e"}}]}"#,
       #"{"keys":[{"kty":"RSA","n":"\#(modulus)","e":"AQAB"},{"kty":"EC","crv":"P-256","x":"\#(point)","y":"\#(point)"}]}"#,
+      #"{"exports":[{"skill":"a/b","item":"CgA"}],"cursor":"1-2","has_more":true,"skills":["a/b"],"revoked":["c/d"]}"#,
     ].map { Array($0.utf8) }
   }
 
@@ -43,6 +44,6 @@ struct TrustTarget: FuzzTarget {
       return true
     }
     return (try? KeySet(Array(input), of: "a")) != nil
-      || (try? TrustExport.catalog(Array(input), of: "a")) != nil
+      || (try? TrustCatalogPage(json: Array(input), of: "a")) != nil
   }
 }

@@ -12,9 +12,12 @@ enum SkillExport: Command {
       CommandOption(
         "--caller", value: "NAME",
         "Only this tenant of the peer; may be given again. Default: all.", repeats: true),
-      CommandOption("--description", value: "TEXT", "What those who find it are told."),
       CommandOption(
-        "--tag", value: "NAME=VALUE", "A tag to find it by; may be given again.", repeats: true),
+        "--description", value: "TEXT",
+        "For peers or workers of 0.2.0; others get the skill's own description."),
+      CommandOption(
+        "--tag", value: "NAME=VALUE", "An unsigned tag to find it by; may be given again.",
+        repeats: true),
     ],
     examples: ["posthouse federation export acme/translate relay.globex.example --caller globex"])
 

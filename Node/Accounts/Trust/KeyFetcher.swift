@@ -190,7 +190,9 @@ package final class KeyFetcher: @unchecked Sendable {
         url + "/v1/catalog", trusting: card.authorities,
         bearer: try authority.accounts.catalogToken(for: card.name, at: loop.now),
         most: 2 * TrustLimits.exports * TrustLimits.recordBytes,
-        reading: { body throws(Fault) in try TrustExport.catalog(body, of: card.name) }, done)
+        reading: { body throws(Fault) in
+          try TrustCatalogPage(json: body, of: card.name).offers.compactMap(\.export)
+        }, done)
     } catch {
       done(.failure(error))
     }

@@ -55,6 +55,23 @@ struct Guests {
     }
   }
 
+  /// The revoked tenants and then the revoked agents of the others, as their own cluster names them.
+  var revokedNames: [String] {
+    var tenants: [String] = []
+    var agents: [String] = []
+    for (tenant, guests) in entries {
+      guard let name = QualifiedName(tenant)?.name else { continue }
+      if guests[[]]?.isRevoked == true {
+        tenants.append(name)
+        continue
+      }
+      for (agent, entry) in guests where entry.isRevoked {
+        agents.append(name + "/" + String(decoding: agent, as: UTF8.self))
+      }
+    }
+    return Array((tenants.sorted() + agents.sorted()).prefix(TrustLimits.reportedRevocations))
+  }
+
   // MARK: decisions
 
   /// The key and the rights of the agent that a verified assertion names.

@@ -11,10 +11,16 @@ public struct KeyOrigin: Sendable {
   }
   public let address: RecordAddress
   public let source: Source
+  /// False while its account is suspended.
+  public let isActive: Bool
+
+  /// nil: it is an issuer.
+  public var card: TrustCard? { if case .peer(let card) = source { card } else { nil } }
 
   /// nil: its keys are fixed.
   fileprivate init?(_ signer: Signer) {
     address = RecordAddress(tenant: signer.account.id, record: signer.record.id)
+    isActive = signer.account.state == .active
     switch signer.record.role {
     case .issuer(let issuer) where !issuer.hasFixedKeys:
       source = .issuer(issuer, tenant: signer.account.org)

@@ -89,6 +89,22 @@ struct Peer {
     return .change(change)
   }
 
+  /// Answers its poll. A page has all that the peer may know; the host adds the skills' records and leaves out what is unchanged.
+  func answer(_ query: TrustCatalogQuery, at now: Now) throws(Fault) -> TrustAnswer.Kind {
+    let all = exports.catalog(at: now)
+    if !query.schemas.isEmpty {
+      guard let export = all.exports.first(where: { $0.skill == query.schemas }) else {
+        throw Fault(.notFound, "\(quoted(query.schemas)) is not exported to \(card.name)")
+      }
+      return .catalog(TrustCatalogPage(peer: card.name, offers: [TrustOffer(export: export)]))
+    }
+    if query.since == nil { return .exports(all) }
+    return .catalog(
+      TrustCatalogPage(
+        peer: card.name, offers: all.exports.map { TrustOffer(export: $0) },
+        revoked: TrustNames(names: guests.revokedNames)))
+  }
+
   /// Its catalog, unless it is suspended or has long been silent.
   func imports(at now: Now) -> [TrustExport] {
     let isRecent = now.wall - (answeredAt ?? .zero) < .seconds(Int64(Limits.originTimeoutSeconds))

@@ -62,10 +62,10 @@ extension TokenEngine {
     guard let verified = try verify(text, for: action, at: now) else {
       return .trust(.card(cardText(try accounts.peers.ownCard(), at: now)))
     }
-    guard case .trust(.exchange(let asked)) = action else {
-      let peer = try accounts.peers.peer(verified.token.issuer)
-      return .trust(.exports(peer.exports.catalog(at: now)))
+    if case .trust(.catalog(let query)) = action {
+      return .trust(try accounts.peers.peer(verified.token.issuer).answer(query, at: now))
     }
+    guard case .trust(.exchange(let asked)) = action else { throw Fault(.unauthorized) }
     let signIn = try signIn(verified, asked, newKey: RecordID(entropy, at: 0), at: now)
     if let successor = signIn.successor {
       return try accounts.peers.peer(verified.token.issuer).meet(

@@ -1015,6 +1015,237 @@ public struct TrustExports: ProtoMessage {
   }
 }
 
+/// `posthouse.trust.v1.CatalogQuery`. A peer's poll. Version 0.2.0 sets no field, ignores both, and
+/// answers with all exports.
+public struct TrustCatalogQuery: ProtoMessage {
+  /// `since`, field 2. The cursor of the last page; empty: there was none.
+  public var since: String?
+  /// `schemas`, field 3. Tenant/skill: only this export, with its schemas of any size.
+  public var schemas: String = ""
+
+  public static var fullName: String { "posthouse.trust.v1.CatalogQuery" }
+
+  public init() {}
+  public init(
+    since: String? = nil,
+    schemas: String = ""
+  ) {
+    self.since = since
+    self.schemas = schemas
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 18: since = try r.string()
+      case 26: schemas = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if let value = since { n &+= 1 &+ WireSize.string(value) }
+    if !schemas.isEmpty { n &+= 1 &+ WireSize.string(schemas) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if let value = since {
+      w.tag(18)
+      w.string(value)
+    }
+    if !schemas.isEmpty {
+      w.tag(26)
+      w.string(schemas)
+    }
+  }
+}
+
+/// `posthouse.trust.v1.Offer`. An export, and what the catalogue has of its skill.
+public struct TrustOffer: ProtoMessage {
+  /// `export`, field 1.
+  public var export: TrustExport?
+  /// `item`, field 2. A posthouse.v1.CatalogueItem without rights; empty: the skill is not listed.
+  public var item: [UInt8] = []
+
+  public static var fullName: String { "posthouse.trust.v1.Offer" }
+
+  public init() {}
+  public init(
+    export: TrustExport? = nil,
+    item: [UInt8] = []
+  ) {
+    self.export = export
+    self.item = item
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10:
+        var value = export ?? TrustExport()
+        try r.merge(into: &value)
+        export = value
+      case 18: item = try r.bytes()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if let value = export { n &+= 1 &+ WireSize.message(value) }
+    if !item.isEmpty { n &+= 1 &+ WireSize.bytes(item) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if let value = export {
+      w.tag(10)
+      w.message(value)
+    }
+    if !item.isEmpty {
+      w.tag(18)
+      w.bytes(item)
+    }
+  }
+}
+
+/// `posthouse.trust.v1.Names`.
+public struct TrustNames: ProtoMessage {
+  /// `names`, field 1.
+  public var names: [String] = []
+
+  public static var fullName: String { "posthouse.trust.v1.Names" }
+
+  public init() {}
+  public init(
+    names: [String] = []
+  ) {
+    self.names = names
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: names.append(try r.string())
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in names { n &+= 1 &+ WireSize.string(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in names {
+      w.tag(10)
+      w.string(value)
+    }
+  }
+}
+
+/// `posthouse.trust.v1.CatalogPage`. What has changed in the exports to one peer since a cursor.
+public struct TrustCatalogPage: ProtoMessage {
+  /// `peer`, field 1. For the host, which adds the items.
+  public var peer: String = ""
+  /// `offers`, field 2.
+  public var offers: [TrustOffer] = []
+  /// `cursor`, field 3. Empty: the offers are all exports, and have no items.
+  public var cursor: String = ""
+  /// `has_more`, field 4.
+  public var hasMore: Bool = false
+  /// `skills`, field 5. Of all exports, oldest first; absent: unchanged.
+  public var skills: TrustNames?
+  /// `revoked`, field 6. The peer's revoked guests, as tenant or tenant/agent; absent: unchanged.
+  public var revoked: TrustNames?
+
+  public static var fullName: String { "posthouse.trust.v1.CatalogPage" }
+
+  public init() {}
+  public init(
+    peer: String = "",
+    offers: [TrustOffer] = [],
+    cursor: String = "",
+    hasMore: Bool = false,
+    skills: TrustNames? = nil,
+    revoked: TrustNames? = nil
+  ) {
+    self.peer = peer
+    self.offers = offers
+    self.cursor = cursor
+    self.hasMore = hasMore
+    self.skills = skills
+    self.revoked = revoked
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: peer = try r.string()
+      case 18:
+        var value = TrustOffer()
+        try r.merge(into: &value)
+        offers.append(value)
+      case 26: cursor = try r.string()
+      case 32: hasMore = try r.bool()
+      case 42:
+        var value = skills ?? TrustNames()
+        try r.merge(into: &value)
+        skills = value
+      case 50:
+        var value = revoked ?? TrustNames()
+        try r.merge(into: &value)
+        revoked = value
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !peer.isEmpty { n &+= 1 &+ WireSize.string(peer) }
+    for value in offers { n &+= 1 &+ WireSize.message(value) }
+    if !cursor.isEmpty { n &+= 1 &+ WireSize.string(cursor) }
+    if hasMore { n &+= 1 &+ WireSize.bool(hasMore) }
+    if let value = skills { n &+= 1 &+ WireSize.message(value) }
+    if let value = revoked { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !peer.isEmpty {
+      w.tag(10)
+      w.string(peer)
+    }
+    for value in offers {
+      w.tag(18)
+      w.message(value)
+    }
+    if !cursor.isEmpty {
+      w.tag(26)
+      w.string(cursor)
+    }
+    if hasMore {
+      w.tag(32)
+      w.bool(hasMore)
+    }
+    if let value = skills {
+      w.tag(42)
+      w.message(value)
+    }
+    if let value = revoked {
+      w.tag(50)
+      w.message(value)
+    }
+  }
+}
+
 /// `posthouse.trust.v1.Guest`.
 public struct TrustGuest: ProtoMessage {
   /// `tenant`, field 1. Tenant@cluster.
@@ -1931,7 +2162,7 @@ public struct TrustRequest: ProtoMessage {
     case assertion(TrustAssertionRequest)
     case exchange(TrustExchange)
     case getCard(TrustFilter)
-    case catalog(TrustFilter)
+    case catalog(TrustCatalogQuery)
     case nameCluster(TrustCard)
     case addPeer(TrustCardText)
     case listPeers(TrustFilter)
@@ -2017,7 +2248,7 @@ public struct TrustRequest: ProtoMessage {
         try r.merge(into: &value)
         kind = .getCard(value)
       case 98:
-        var value = TrustFilter()
+        var value = TrustCatalogQuery()
         if case .catalog(let earlier)? = kind { value = earlier }
         try r.merge(into: &value)
         kind = .catalog(value)
@@ -2231,8 +2462,9 @@ public struct TrustAnswer: ProtoMessage {
     case expiresUnix(Int64)
     case done(Bool)
     case successor(TrustSuccessor)
+    case catalog(TrustCatalogPage)
   }
-  /// `kind`: one of fields 1, 2, 3, 4, 5, 6, 7, 8, 9, 10.
+  /// `kind`: one of fields 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11.
   public var kind: Kind?
 
   public static var fullName: String { "posthouse.trust.v1.Answer" }
@@ -2289,6 +2521,11 @@ public struct TrustAnswer: ProtoMessage {
         if case .successor(let earlier)? = kind { value = earlier }
         try r.merge(into: &value)
         kind = .successor(value)
+      case 90:
+        var value = TrustCatalogPage()
+        if case .catalog(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .catalog(value)
       default: try r.skip(_tag)
       }
     }
@@ -2316,6 +2553,8 @@ public struct TrustAnswer: ProtoMessage {
     case .done(let value)?:
       n &+= 1 &+ WireSize.bool(value)
     case .successor(let value)?:
+      n &+= 1 &+ WireSize.message(value)
+    case .catalog(let value)?:
       n &+= 1 &+ WireSize.message(value)
     case nil: break
     }
@@ -2353,6 +2592,9 @@ public struct TrustAnswer: ProtoMessage {
       w.bool(value)
     case .successor(let value)?:
       w.tag(82)
+      w.message(value)
+    case .catalog(let value)?:
+      w.tag(90)
       w.message(value)
     case nil: break
     }

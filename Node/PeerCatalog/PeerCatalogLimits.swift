@@ -1,0 +1,20 @@
+/// The bounds of the exchange of skills' records between peers. `TrustLimits` bounds the exports themselves.
+public enum PeerCatalogLimits {
+  /// A page ends with the offer that reaches this size, so that it crosses a slow link within a request's timeout.
+  public static let pageBytes = 512 << 10
+  /// Pages of one poll; the next poll goes on from there.
+  public static let pagesPerPoll = 8
+  /// Regions of a peer's skill, and the bytes of a region's name. A skill beyond either is not imported.
+  public static let regions = 64
+  public static let regionBytes = 255
+  /// Workers in one region; a larger count is cut to this, so that sums cannot overflow.
+  public static let workers: UInt32 = 1_000_000
+  /// Bytes of the revoked guests' names in one item. Further guests find the skill, and cannot call it.
+  public static let deniedBytes = 8 << 10
+  /// Refused polls in a row that hide a peer's skills. A single one follows a rotation of this cluster's keys.
+  public static let refusals = 2
+  /// Requests for schemas that are under way to one peer; further ones fail as `unavailable`.
+  public static let schemaFetches = 32
+  /// Of the answer to such a request: an export and two schemas, in base64.
+  public static let schemaAnswerBytes = 1 << 20
+}

@@ -1,0 +1,110 @@
+public import Base
+public import ChannelMessages
+public import TrustMessages
+
+/// Follows one peer's `ExportFeed`, and decides which of its skills are in this cluster's catalogue. Times are monotonic.
+public struct PeerImports: Sendable {
+  /// For the next poll.
+  public private(set) var cursor = ""
+  /// Whether this cluster has suspended the peer.
+  public var isSuspended = false
+
+  private let peer: String
+  /// The names of its exports at this cluster, oldest first.
+  private var names: [String] = []
+  /// The keys of both are among `names`, which bounds them. The export of an unlisted skill has no item.
+  private var exportsByName: [String: TrustExport] = [:]
+  private var listed: [String: CatalogueItem] = [:]
+  /// The exports that the peer has named and not sent yet; nil: it has not answered this node.
+  private var awaited: Set<String>?
+  private var revoked = RevokedGuests()
+  /// The time of its last page, or else when this node began to poll it.
+  private var heardAt: Instant
+  /// Refused polls since its last page.
+  private var refusals = 0
+
+  public init(of peer: String, at now: Instant) {
+    self.peer = peer
+    heardAt = now
+  }
+
+  /// All its exports to this cluster, oldest first, whether or not their skills are listed.
+  public var exports: [TrustExport] { names.compactMap { exportsByName[$0] } }
+
+  /// The items that belong in the catalogue, in no order.
+  public func items(at now: Instant) -> [CatalogueItem] {
+    isCallable(at: now) ? Array(listed.values) : []
+  }
+
+  /// Whether an item of this name stays in the catalogue. After a failover, the former owner's items stay until the peer has
+  /// answered for them.
+  public func keeps(_ name: String, at now: Instant) -> Bool {
+    isCallable(at: now) && (listed[name] != nil || awaited?.contains(name) ?? true)
+  }
+
+  private func isCallable(at now: Instant) -> Bool {
+    !isSuspended && refusals < PeerCatalogLimits.refusals
+      && now - heardAt < .seconds(Int64(Limits.originTimeoutSeconds))
+  }
+
+  /// The peer has refused this cluster's credential, as it then does those of this cluster's agents.
+  public mutating func receiveRefusal() { refusals += 1 }
+
+  /// Applies a page, and returns the skills that are left out for their invalid items.
+  /// Throws `bad_request` for an export that the peer has not named; the next poll then starts from the beginning.
+  public mutating func receive(_ page: TrustCatalogPage, at now: Instant) throws(Fault)
+    -> [(skill: String, why: Fault)]
+  {
+    let isBare = page.cursor.isEmpty
+    let offered = page.offers.compactMap(\.export).map { name(of: $0.skill) }
+    let named = isBare ? offered : page.skills?.names.map(name(of:))
+    guard offered.isEmpty || Set(named ?? names).isSuperset(of: offered) else {
+      cursor = ""
+      throw Fault(.badRequest, "the catalog has an export that is not among its `skills`")
+    }
+    if let named { keepOnly(named) }
+    awaited = page.hasMore ? awaited?.subtracting(offered) ?? [] : []
+    if isBare || page.revoked != nil {
+      revoked = RevokedGuests(page.revoked?.names ?? [])
+      for (name, export) in exportsByName { listed[name]?.denied = revoked.among(export.callers) }
+    }
+    cursor = page.cursor
+    heardAt = now
+    refusals = 0
+    var invalid: [(skill: String, why: Fault)] = []
+    for offer in page.offers {
+      guard let export = offer.export else { continue }
+      do throws(Fault) {
+        try put(export, item: isBare ? nil : offer.item)
+      } catch {
+        invalid.append((export.skill, error))
+      }
+    }
+    return invalid
+  }
+
+  private mutating func keepOnly(_ named: [String]) {
+    var present = Set<String>()
+    names = named.filter { present.insert($0).inserted }
+    exportsByName = exportsByName.filter { present.contains($0.key) }
+    listed = listed.filter { present.contains($0.key) }
+    awaited = present.subtracting(exportsByName.keys)
+  }
+
+  /// `bytes` nil: the peer is of version 0.2.0 and has no records, so the export alone is listed.
+  private mutating func put(_ export: TrustExport, item bytes: [UInt8]?) throws(Fault) {
+    let name = name(of: export.skill)
+    exportsByName[name] = export
+    listed[name] = nil
+    var item = CatalogueItem(entry: CatalogueEntry())
+    if let bytes {
+      if bytes.isEmpty { return }
+      item = try CatalogueItem(offered: bytes, for: export.skill)
+    }
+    item.apply(export, as: name)
+    item.denied = revoked.among(export.callers)
+    listed[name] = item
+  }
+
+  private func name(of skill: String) -> String { QualifiedName(skill, at: peer).description }
+}

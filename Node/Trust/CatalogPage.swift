@@ -1,0 +1,72 @@
+public import Base
+public import Json
+public import TrustMessages
+
+// The answer of `GET /v1/catalog`. That of version 0.2.0 reads as a page without a cursor.
+extension TrustCatalogPage {
+  private static let cursorBytes = 64
+
+  public var json: JsonValue {
+    var members: [JsonMember] = [("exports", .array(offers.map(\.json)))]
+    if !cursor.isEmpty { members += [("cursor", .string(cursor)), ("has_more", .bool(hasMore))] }
+    if let skills { members.append(("skills", .strings(skills.names))) }
+    if let revoked { members.append(("revoked", .strings(revoked.names))) }
+    return .object(members)
+  }
+
+  /// Reads a peer's answer. Each skill is that peer's, whatever it says; items are not checked here. Throws `bad_request`.
+  public init(json bytes: [UInt8], of peer: String) throws(Fault) {
+    guard let body = JsonValue(parsing: bytes, within: JsonBounds(values: 1 << 20)),
+      case .array(let items)? = body["exports"], items.count <= TrustLimits.exports
+    else {
+      throw Fault(
+        .badRequest, "the catalog is not a list of at most \(TrustLimits.exports) exports")
+    }
+    self.init(
+      peer: peer, cursor: body["cursor"]?.text ?? "", hasMore: body["has_more"] == .bool(true))
+    // It goes into the URL of the next poll.
+    try demand(
+      cursor.utf8.count <= Self.cursorBytes
+        && cursor.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") },
+      "the catalog's cursor is malformed")
+    for item in items { offers.append(try TrustOffer(json: item, of: peer)) }
+    skills = try Self.names("skills", in: body, most: TrustLimits.exports) { QueueName($0) != nil }
+    revoked = try Self.names("revoked", in: body, most: TrustLimits.reportedRevocations) {
+      TrustGuest(name: "\($0)@\(peer)")?.agent.utf8.count ?? .max <= Limits.identityBytes
+    }
+  }
+
+  private static func names(
+    _ member: String, in body: JsonValue, most: Int, _ isValid: (String) -> Bool
+  ) throws(Fault) -> TrustNames? {
+    guard let list = body[member] else { return nil }
+    guard case .array(let items) = list, items.count <= most,
+      items.allSatisfy({ isValid($0.text ?? "") })
+    else {
+      throw Fault(.badRequest, "the catalog's `\(member)` is not a list of at most \(most) names")
+    }
+    return TrustNames(names: items.compactMap(\.text))
+  }
+}
+
+extension TrustOffer {
+  fileprivate var json: JsonValue {
+    let members = export?.members ?? []
+    return .object(item.isEmpty ? members : members + [("item", .string(Text.base64url(item)))])
+  }
+
+  fileprivate init(json: JsonValue, of peer: String) throws(Fault) {
+    let export = TrustExport(
+      skill: json["skill"]?.text ?? "", peer: peer,
+      callers: json["callers"]?.items.map { $0.text ?? "" } ?? [],
+      description: json["description"]?.text ?? "", tags: json["tags"]?.texts ?? [:])
+    // The exporter has measured it with this cluster's name, which may be shorter than its own.
+    var measured = export
+    measured.peer = ""
+    try measured.check()
+    guard let item = Text.base64urlDecode(json["item"]?.text ?? "") else {
+      throw Fault(.badRequest, "the catalog's item for \(export.skill) is not base64url")
+    }
+    self.init(export: export, item: item)
+  }
+}
