@@ -323,7 +323,7 @@ let package = Package(
     adapter(
       "AgentKit", "Agent/AgentKit",
       [
-        "Calls", "Base", "BaseCrypto", "Report", "Codec", "ChannelMessages", "GrpcMessages",
+        "Calls", "Base", "BaseCrypto", "Report", "Codec", "Json", "ChannelMessages", "GrpcMessages",
         "RegistryMessages", "WellKnownMessages", "Loop", "Tls", "Http", "Grpc", "Http3", "P2P",
         "MLSCrypto", "MLS", "AgentStore", "AgentProcess", "Credentials", "SkillRecords",
         "JsonSchema",
@@ -339,7 +339,7 @@ let package = Package(
     program(
       "agentanycastd", "Agent/agentanycastd",
       ["Base", "Report", "Loop", "Pipes", "Sidecar", "CCommit", "CJanitor"], cold: true),
-    adapter("AgentABI", "Agent/AgentABI", ["AgentKit", "CSys"]),
+    adapter("AgentABI", "Agent/AgentABI", ["AgentKit", "CSys", "JsonSchema"]),
     room(
       "Tasks", "Agent/Tasks",
       ["Base", "Digest", "Codec", "TaskMessages", "WellKnownMessages", "P2P"]),

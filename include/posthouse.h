@@ -77,15 +77,25 @@ int32_t posthouse_version(void);
 ///     accept            offer [timeout]                                 channel, name
 ///     decline           offer
 ///     register          skills: id, description, tags; [description]
+///                       [optional]: a registry that is off or does
+///                       not answer within a second is no error
 ///     unregister
 ///     discover          skill [tags] [limit]                            agents: peer_id, name, description, skills, relay,
 ///                                                                       contact
+///     search            [words] [pattern] [tags] [tenant] [limit]       skills, next_page_token (or null)
+///                       [page_token] [include_registry] [timeout]
+///     describe          name [timeout]                                  the fields of one skill
 ///     trust             name, tenant, fingerprint
 ///     trust_skill       skill, fingerprint
 ///     trust_tenant      tenant, fingerprint: of its root
 ///     distrust          fingerprint
 ///     open_port         [version]                                       port, fd
 ///     close_agent       [timeout] for posted messages
+///
+/// `search` and `describe` exist since version 7. A skill in their answers has name (the one to call), tenant, skill, description,
+/// tags, version, examples, has_schema, input_schema and output_schema (JSON values from `describe`, else null), workers, regions
+/// (workers by region), callers, fingerprint, verified, score, kind and peer_id. The kind is "skill", or "agent" for an entry of
+/// the registry, which has a peer_id and cannot be called. The `registry` of `locate` and `agent` may be "off".
 ///
 /// With the field `channel`:
 ///
@@ -238,7 +248,7 @@ enum posthouse_command {
   POSTHOUSE_COMMAND_SUPERVISE = 8,
   /// Ends a lease with an error, whose message is the data (the caller gets 8 KiB). Before posthouse_port_begin it is a
   /// refusal, which is not stored as an idempotency key's result. Since version 7.
-  ///    0 code               text     too_large, or empty for call_failed.
+  ///    0 code               text     too_large, invalid_request (never retried), or empty for call_failed.
   ///    1 error_type         text     The name of the error's type.
   ///    2 error_data         text     A JSON value of at most 64 KiB, or empty.
   ///    3 is_retryable       flag     Unless this is the last attempt, the call is retried after the backoff.
@@ -261,7 +271,18 @@ enum posthouse_command {
   ///    0 queue              text     The skill.
   ///    1 key                text     The call's idempotency key.
   ///    2 wait               time     The time that the program waits, or 0 for no limit.
-  POSTHOUSE_COMMAND_CANCEL = 13
+  POSTHOUSE_COMMAND_CANCEL = 13,
+  /// Gives the skill's record for the catalogue. It directly follows SERVE or SUPERVISE, with its handle and in the
+  /// same posthouse_port_send. Without it a skill is listed by its name alone, unless it has an idle life. The program
+  /// checks requests itself, with posthouse_schema_check. Since version 7.
+  ///    0 description        text     What the skill does.
+  ///    1 version            text     The skill's version, in any form.
+  ///    2 tags               text     A JSON object of strings, or empty.
+  ///    3 examples           text     Example requests: a JSON array of strings, or empty.
+  ///    4 input_schema       text     The JSON Schema of requests, or empty.
+  ///    5 output_schema      text     The JSON Schema of results, or empty.
+  ///    6 is_unlisted        flag     The skill can be called, but not found. The relay gets no record.
+  POSTHOUSE_COMMAND_LIST = 14
 };
 
 /// The codes of the frames that the library sends.
@@ -371,6 +392,19 @@ int32_t posthouse_port_begin(int32_t port, int64_t lease);
 /// Returns the length of one HEALTH frame for each of the port's workers, and the frames for posthouse_free. It takes no event
 /// and does not wait, so another thread can ask while the program's loop is blocked. Since version 7.
 size_t posthouse_port_health(int32_t port, uint8_t **out);
+
+// --- JSON Schemas (since version 7). These functions do their work on the calling thread.
+
+/// Compiles a schema, and returns its number, which is positive. For a schema that cannot be used it returns 0, and puts the
+/// reason into `*out`, for posthouse_free, and the reason's length into `*out_count`.
+int64_t posthouse_schema_compile(const uint8_t *schema, size_t count, uint8_t **out, size_t *out_count);
+
+/// Returns 0 if the JSON text fits the schema. Otherwise it puts {"path": ..., "message": ...} into `*out`, for posthouse_free,
+/// and returns its length. The path names the field, as in "items[2].price". Nothing fits a schema that was released.
+size_t posthouse_schema_check(int64_t schema, const uint8_t *json, size_t count, uint8_t **out);
+
+/// Releases a schema. An unknown number is ignored.
+void posthouse_schema_release(int64_t schema);
 
 #ifdef __cplusplus
 }

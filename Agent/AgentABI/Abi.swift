@@ -94,7 +94,8 @@ public func posthousePortBegin(_ port: Int32, _ lease: Int64) -> Int32 {
   SkillPort.find(port) != nil && LeaseClaim.find(lease)?.begin() == true ? 1 : 0
 }
 
-private func copy(_ frames: [UInt8], to out: UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>)
+/// Hands bytes to the program, for `posthouse_free`, and returns their number.
+func copy(_ frames: [UInt8], to out: UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>)
   -> Int
 {
   out.pointee = frames.isEmpty ? nil : .allocate(capacity: frames.count)

@@ -27,6 +27,8 @@ struct Answer: Sendable {
 extension Answer {
   static let end = Answer(["end": .bool(true)])
 
+  init(json: String) { self.json = Array(json.utf8) }
+
   init(_ receipt: Receipt) {
     json = Array("{\"sequence\":\(receipt.sequence)}".utf8)
     place = Int64(receipt.sequence)
@@ -316,6 +318,15 @@ struct CallFields: Sendable {
     default: throw AgentError(.runtime, "bad_request", "'\(name)' must be a number")
     }
   }
+  /// The same for an object of strings.
+  func optionalStrings(_ name: String) throws(AgentError) -> [String: String] {
+    let found = strings(name)
+    switch values[name] {
+    case nil, .null: return [:]
+    case .object(let object) where object.count == found.count: return found
+    default: throw AgentError(.runtime, "bad_request", "'\(name)' must be an object of strings")
+    }
+  }
   func strings(_ name: String) -> [String: String] {
     guard case .object(let object) = values[name] else { return [:] }
     return object.compactMapValues { if case .string(let value) = $0 { value } else { nil } }
@@ -336,5 +347,6 @@ struct CallFields: Sendable {
   }
   /// A minute when the caller names none.
   var timeout: Duration { timeout(else: 60) }
+  var givenTimeout: Duration? { number("timeout") == nil ? nil : timeout }
   func id(_ name: String) -> Int64 { Int64(integer(name) ?? 0) }
 }

@@ -1,4 +1,5 @@
 internal import AgentKit
+internal import FoundationEssentials
 
 /// Turns the frames of a program into commands for its hub.
 enum CommandReader {
@@ -24,7 +25,8 @@ enum CommandReader {
       else { throw MalformedFrame() }
       let piece = Piece(
         form: frames[at + 17], data: Array(frames[data..<end]), isLast: frames[at + 18] != 0)
-      let amended = code == .supervise && batch.last?.handle == handle ? batch.popLast() : nil
+      let amends = code == .supervise || code == .list
+      let amended = amends && batch.last?.handle == handle ? batch.popLast() : nil
       let fields = PortFields(frames[text..<data])
       batch.append((handle, try command(code, fields, piece, amending: amended?.command)))
       at = end
@@ -44,6 +46,9 @@ enum CommandReader {
     case .supervise:
       guard case .serve(let queue, let options)? = previous else { throw MalformedFrame() }
       return .serve(queue, supervised(options, by: SuperviseCommand(fields)))
+    case .list:
+      guard case .serve(let queue, let options)? = previous else { throw MalformedFrame() }
+      return .serve(queue, try listed(options, by: ListCommand(fields)))
     case .add: return .add(piece)
     case .take: return .take
     case .end: return .end(after: EndCommand(fields).grace)
@@ -85,6 +90,7 @@ enum CommandReader {
     options.lease = serve.lease
     options.keep = serve.keep
     options.idleLife = given(serve.idleLife)
+    options.isListed = options.idleLife == nil
     options.requiresVerified = serve.requiresVerified
     options.callers = serve.callers
     return .serve(serve.queue, options)
@@ -107,8 +113,32 @@ enum CommandReader {
     return options
   }
 
+  private static func listed(_ options: ServeOptions, by command: ListCommand)
+    throws(MalformedFrame) -> ServeOptions
+  {
+    var options = options
+    options.description = command.description
+    options.version = command.version
+    if !command.tags.isEmpty { options.tags = try decode(command.tags) }
+    if !command.examples.isEmpty { options.examples = try decode(command.examples) }
+    options.inputSchema = given(command.inputSchema)
+    options.outputSchema = given(command.outputSchema)
+    options.isListed = !command.isUnlisted
+    return options
+  }
+
+  private static func decode<Value: Decodable>(_ json: String) throws(MalformedFrame) -> Value {
+    guard let value = try? JSONDecoder().decode(Value.self, from: Data(json.utf8)) else {
+      throw MalformedFrame()
+    }
+    return value
+  }
+
   private static func fail(_ fail: FailCommand, _ text: String) -> SkillCommand {
     let error = HandlerError(text, type: fail.errorType, json: given(fail.errorData))
+    if fail.code == "invalid_request" {
+      return .fail(Piece(failure: error, code: fail.code), isRetryable: false)
+    }
     let piece =
       fail.code == "too_large" ? Piece(failure: text, code: fail.code) : Piece(failure: error)
     return .fail(piece, isRetryable: fail.isRetryable)

@@ -45,7 +45,8 @@ actor Objects {
     case "create", "open", "channels", "connection", "join", "join_added", "offer_packages",
       "welcome", "key_package", "close_agent",
       "register", "unregister", "current_relay", "trust", "open_port", "tenant", "trust_skill",
-      "trust_tenant", "distrust", "discover", "next_offer", "accept", "decline":
+      "trust_tenant", "distrust", "discover", "search", "describe", "next_offer", "accept",
+      "decline":
       guard let agent = agents[fields.id("agent")] else { throw AgentError.noObject }
       return try await run(method, agent, fields, data)
     default:
@@ -142,7 +143,12 @@ actor Objects {
           skill.text("id") ?? "", description: skill.text("description") ?? "",
           tags: skill.strings("tags"))
       }
-      try await agent.register(skills, description: fields.text("description") ?? "")
+      let description = fields.text("description") ?? ""
+      if fields.flag("optional") == true {
+        try await agent.registerIfReachable(skills, description: description)
+      } else {
+        try await agent.register(skills, description: description)
+      }
       return Answer()
     case "unregister":
       try await agent.unregister()
@@ -162,6 +168,8 @@ actor Objects {
       if method == "accept" { return keep(try await agent.accept(offer, timeout: fields.timeout)) }
       try await agent.decline(offer)
       return Answer()
+    case "search": return try await agent.search(by: fields)
+    case "describe": return try await agent.describe(by: fields)
     case "discover":
       let found = try await agent.discover(
         try fields.required("skill"), tags: fields.strings("tags"),

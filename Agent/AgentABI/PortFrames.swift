@@ -36,6 +36,10 @@ enum PortCommand: UInt8 {
   case status = 12
   /// Cancels a call, unless it has ended. CANCELLED answers.
   case cancel = 13
+  /// Gives the skill's record for the catalogue. It directly follows SERVE or SUPERVISE, with its handle and in the
+  /// same posthouse_port_send. Without it a skill is listed by its name alone, unless it has an idle life. The program
+  /// checks requests itself, with posthouse_schema_check.
+  case list = 14
 }
 
 /// The codes of the frames that the library sends.
@@ -211,7 +215,7 @@ struct SuperviseCommand {
 }
 
 struct FailCommand {
-  /// too_large, or empty for call_failed.
+  /// too_large, invalid_request (never retried), or empty for call_failed.
   let code: String
   /// The name of the error's type.
   let errorType: String
@@ -273,6 +277,33 @@ struct CancelCommand {
     queue = fields.text(at: 0)
     key = fields.text(at: 1)
     wait = fields.time(at: 2)
+  }
+}
+
+struct ListCommand {
+  /// What the skill does.
+  let description: String
+  /// The skill's version, in any form.
+  let version: String
+  /// A JSON object of strings, or empty.
+  let tags: String
+  /// Example requests: a JSON array of strings, or empty.
+  let examples: String
+  /// The JSON Schema of requests, or empty.
+  let inputSchema: String
+  /// The JSON Schema of results, or empty.
+  let outputSchema: String
+  /// The skill can be called, but not found. The relay gets no record.
+  let isUnlisted: Bool
+
+  init(_ fields: PortFields) {
+    description = fields.text(at: 0)
+    version = fields.text(at: 1)
+    tags = fields.text(at: 2)
+    examples = fields.text(at: 3)
+    inputSchema = fields.text(at: 4)
+    outputSchema = fields.text(at: 5)
+    isUnlisted = fields.flag(at: 6)
   }
 }
 

@@ -1,3 +1,4 @@
+internal import Base
 internal import RegistryMessages
 
 /// Skills: an agent makes its own known, and finds others by theirs.
@@ -19,13 +20,32 @@ extension Agent {
     }
     let place = settings.contact.map { "\($0)/\(peerID)" }
     let request = AnycastRegisterSkillsRequest(
-      peerID: peerID, skills: skills.map { $0.message(contact: place) },
+      peerID: peerID,
+      skills: skills.map { self.skills.claims.proving($0.message(contact: place), of: peerID) },
       agentName: settings.identity, agentDescription: description)
     await contact?.begin()
-    let registry = await registryForCalls()
+    await prepareRegistry()
     try await within(timeout, "registering at \(settings.registry)") {
-      () async throws(AgentError) in
+      [registry] () async throws(AgentError) in
       try await registry.register(request)
+    }
+  }
+
+  /// Registers a worker's skills for the callers that know no catalogue. A registry that is off or out of reach is no error.
+  package func registerIfReachable(_ skills: [Skill], description: String) async throws(AgentError)
+  {
+    // A record may have a longer description than the registry accepts. Half of a registration is left for names and tags.
+    let bytes = min(Limits.registryTextBytes, Limits.registryRecordBytes / 2 / max(skills.count, 1))
+    let isLong =
+      skills.reduce(0) { $0 + $1.description.utf8.count } > Limits.registryRecordBytes / 2
+    do throws(AgentError) {
+      try await register(
+        skills.map { $0.shortened(to: isLong ? bytes : Limits.registryTextBytes) },
+        description: description, timeout: LookupLimits.registryWait)
+    } catch {
+      guard error.kind == .transport else { throw error }
+      settings.log?(
+        AgentEvent(level: .info, text: "the registry does not list this agent: \(error)"))
     }
   }
 
@@ -39,43 +59,32 @@ extension Agent {
     }
   }
 
-  /// Finds agents with this skill, those of federated relays too: at most `limit` (1 to 1,000) that have all these tags.
-  /// The skills that peer clusters export come last; the `name` of each is the one to call.
-  /// - Throws: `bad_request` for an empty skill, `unavailable` when no registry answers, `timeout`.
+  /// Finds who has a skill of exactly this name, in the catalogue and in the registry: at most `limit` (1 to 1,000) that have
+  /// all these tags. The agent's own tenant comes first. In each result the matched skill is the first, and its tag
+  /// `posthouse.queue` is the name to call. Unlike `search`, this does not say which results are verified.
+  /// - Throws: `bad_request` for an empty skill; `unavailable` or `timeout` when neither source answers.
   public func discover(
     _ skill: String, tags: [String: String] = [:], limit: Int = 100,
     timeout: Duration = .seconds(30)
   ) async throws(AgentError) -> [FoundAgent] {
+    try require(!skill.isEmpty, "discover requires a skill's name")
     let request = AnycastDiscoverBySkillRequest(
       skillID: skill, tags: tags, limit: Int32(clamping: limit), federated: true)
-    let registry = await registryForCalls()
-    return try await within(timeout, "discovering at \(settings.registry)") {
-      [links] () async throws(AgentError) in
-      let exported = await links.exportedSkills(skill, within: timeout / 2).filter { found in
-        tags.allSatisfy { found.skills[0].tags[$0] == $1 }
-      }
-      if exported.isEmpty { return try await registry.discover(request) }
-      var registered: [FoundAgent] = []
-      do throws(AgentError) {
-        registered = try await within(
-          min(ClusterLinks.shortWait, timeout / 3), "asking the registry"
-        ) { () async throws(AgentError) in
-          try await registry.discover(request)
-        }
-      } catch {
-        // The registry's port has no TLS, and may be closed to this agent.
-        guard error.kind == .transport else { throw error }
-        links.home.monitor.warn("only the skills of peer clusters are found: \(error)")
-      }
-      return Array((registered + exported).prefix(limit > 0 ? limit : .max))
+    await prepareRegistry()
+    let found = try await link.bounded(
+      timeout, "discovering \(skill) (registry: \(settings.registry))"
+    ) {
+      [finder] () async throws(AgentError) in
+      try await finder.discover(request, timeout: timeout) { try? await self.tenant() }
     }
+    return Array(found.prefix(limit > 0 ? limit : .max))
   }
 
-  private func registryForCalls() async -> RegistryLink {
-    guard settings.registration != .open else { return registry }
+  /// Has the registry's calls carry the agent's token, if `registration` says so.
+  func prepareRegistry() async {
+    guard settings.registration != .open else { return }
     await registry.actForTenant(privately: settings.registration == .private) {
       [link] () async throws(AgentError) in try await link.token()
     }
-    return registry
   }
 }

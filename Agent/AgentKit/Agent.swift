@@ -25,6 +25,7 @@ public actor Agent {
   private(set) var isClosed = false
   let roots: TrustedRoots
   let skills: SkillContext
+  let finder: SkillFinder
   var hubs: [SkillHub] = []
   var madeRouter: CallRouter?
   var knownTenant: String?
@@ -60,6 +61,7 @@ public actor Agent {
       links = ClusterLinks(link, settings, store)
       roots = TrustedRoots(settings, store)
       skills = SkillContext(links, settings, key, store)
+      finder = SkillFinder(skills, registry)
       fingerprint = Member.fingerprint(of: key.publicKey)
       contact = try ContactLink.make(settings.contact, registry.peerID, link, store, key)
       if let warning = settings.plaintextWarning { link.monitor.warn(warning) }

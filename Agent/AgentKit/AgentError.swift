@@ -20,7 +20,7 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible {
   var reason: FaultReason?
   /// The reason for bindings; empty if there is none.
   package var reasonName: String { reason?.rawValue ?? "" }
-  /// With `call_failed`: what the handler has thrown.
+  /// With `call_failed`: what the handler has thrown. With `invalid_request`: why the worker has refused.
   public var handlerError: HandlerError?
 
   public init(_ kind: Kind, _ code: String, _ text: String, remedy: String = "") {

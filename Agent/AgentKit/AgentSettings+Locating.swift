@@ -30,7 +30,8 @@ extension AgentSettings {
       let found = try await link.api.ports(of: settings.apis)
       // An address that no node lists is a proxy's, which must carry gRPC too.
       settings.relays = zip(settings.apis, found).map { $1.relay ?? $0 }
-      settings.registry = found.map(\.registry).joined(separator: ",")
+      let registries = found.map(\.registry).filter { $0 != Self.noRegistry }
+      settings.registry = registries.isEmpty ? Self.noRegistry : registries.joined(separator: ",")
     } catch {
       throw settings.suggestingDev(error)
     }
@@ -63,6 +64,9 @@ extension AgentSettings {
     let relay = port(api.isSecure ? node?.grpcTls : node?.grpc).map {
       address($0, isSecure: api.isSecure)
     }
-    return (relay, address(port((node ?? nodes.first)?.registry) ?? 50_052, isSecure: false))
+    // A node that lists its other ports has no registry. Of one that lists none yet, only the default is known.
+    let known = node ?? nodes.first { $0.grpc != nil || $0.grpcTls != nil }
+    let registry = known == nil ? 50_052 : port(known?.registry)
+    return (relay, registry.map { address($0, isSecure: false) } ?? noRegistry)
   }
 }

@@ -22,7 +22,7 @@ public struct AgentSettings: Sendable {
   public var authority: String?
   /// Key that seals the state; nil: `agent.key` in the directory.
   public var stateKey: Secret?
-  /// Address of the registry of skills, as `http://HOST:PORT`; several are separated by commas.
+  /// Address of the registry of skills, as `http://HOST:PORT`; several are separated by commas. `off`: there is none.
   public var registry = AgentSettings.localRegistry
   /// Whose the agent's entry in the registry is. All but `open` send the agent's JWT to the registry, whose port has no TLS.
   public var registration = Registration.open
@@ -72,6 +72,8 @@ public struct AgentSettings: Sendable {
 
   /// The registry of a node on this machine, as it is set up by itself.
   public static let localRegistry = "http://127.0.0.1:50052"
+  /// The `registry` of an agent that uses only the catalogue.
+  public static let noRegistry = "off"
   static let localApi = "http://127.0.0.1:8080"
   /// The life of a dead letter.
   static let longestReplayWindow = Duration.seconds(7 * 86_400)

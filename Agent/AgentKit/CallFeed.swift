@@ -25,6 +25,8 @@ final class CallFeed: GrpcClientHandler, @unchecked Sendable {
   private var isAnswered = false
   /// How long a request may wait for its answer; nil: requests are not answered one by one, or there is no other relay to ask.
   private let patience: Interval?
+  /// A healthy node may lack the method.
+  private let isOptional: Bool
   private var unanswered = 0
   private var timer = TimerID.none
   /// Messages and bytes that may wait for the taker before the call is paused.
@@ -32,11 +34,12 @@ final class CallFeed: GrpcClientHandler, @unchecked Sendable {
   private static let mostBytes = 1 << 20
 
   init(
-    loop: AgentLoop, patience: Interval? = nil,
+    loop: AgentLoop, patience: Interval? = nil, isOptional: Bool = false,
     judge: @escaping @Sendable (Bool) -> Void = { _ in }
   ) {
     self.loop = loop
     self.patience = patience
+    self.isOptional = isOptional
     self.judge = judge
   }
 
@@ -148,6 +151,7 @@ final class CallFeed: GrpcClientHandler, @unchecked Sendable {
   func receiveStatus(_ status: GrpcStatus, _ message: String, on call: GrpcClientCall) {
     loop.events.cancel(timer)
     switch status {
+    case .unimplemented where isOptional && call.reason != .httpPort: break
     case .unavailable, .deadlineExceeded, .unknown, .internal, .unimplemented: judge(false)
     default: break
     }

@@ -21,6 +21,7 @@ package actor RegistryLink {
 
   package nonisolated let peerID: String
   private let loop: AgentLoop
+  /// Empty if the registry is off.
   private let clients: [GrpcClient]
   private let sign: Signer
   private var choice: AddressChoice
@@ -59,13 +60,14 @@ package actor RegistryLink {
     sign: @escaping Signer
   ) throws(AgentError) {
     let texts = addresses.map(ServiceAddress.url(ofRegistry:))
-    let places = try ServicePlace.list(texts, "registry", pinned: authority)
+    let isOff = addresses == [AgentSettings.noRegistry]
+    let places = isOff ? [] : try ServicePlace.list(texts, "registry", pinned: authority)
     self.loop = loop
     self.sign = sign
     self.peerID = peerID
     clients = places.map { $0.makeClient(on: loop.events, of: places.count) }
     for client in clients { client.closesWhenIdleFor = AgentLimits.registryIdle }
-    choice = AddressChoice(count: places.count)
+    choice = AddressChoice(count: max(places.count, 1))
   }
 
   // MARK: calls
@@ -101,13 +103,7 @@ package actor RegistryLink {
     try await takeOut()
   }
 
-  func discover(
-    _ request: AnycastDiscoverBySkillRequest
-  ) async throws(AgentError) -> [FoundAgent] {
-    try await find(request).map { FoundAgent($0) }
-  }
-
-  /// The same, as the registry says it.
+  /// Returns the agents that have a skill.
   package func find(
     _ request: AnycastDiscoverBySkillRequest
   ) async throws(AgentError) -> [AnycastSkillRegistration] {
@@ -170,6 +166,7 @@ package actor RegistryLink {
   private func call<Request: ProtoMessage, Response: ProtoMessage>(
     _ method: MethodDescriptor, _ request: Request
   ) async throws(AgentError) -> Response {
+    if clients.isEmpty { throw .registryOff }
     let bytes = request.encoded()
     let credential = try await token?()
     let bearer = credential.map { [("authorization", "Bearer \($0)")] } ?? []
@@ -208,6 +205,12 @@ package actor RegistryLink {
     let text = "posthouse registry 1\n\(path)\n\(peerID)\n\(lastTime)\n\(digest)\n"
     return "\(lastTime).\(Text.hex(try sign(Array(text.utf8))))"
   }
+}
+
+extension AgentError {
+  static let registryOff = AgentError(
+    .transport, "unavailable", "the registry is off",
+    remedy: "set POSTHOUSE_REGISTRY, or ask the relay's operator to set registry.listen")
 }
 
 /// libp2p's name for an Ed25519 key.

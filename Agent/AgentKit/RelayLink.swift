@@ -153,17 +153,26 @@ final class RelayLink: Sendable {
     while true {
       let before = moves
       do throws(AgentError) {
-        return try await askOnce(method, request)
+        return try await answer(
+          to: request, on: begin("/posthouse.v1.ChannelService/\(method)"), of: method)
       } catch {
         if error.kind != .transport || moves == before { throw error }
       }
     }
   }
 
-  private func askOnce<Request: ProtoMessage, Response: ProtoMessage>(
-    _ method: String, _ request: Request
+  /// Sends one request of a method that older nodes lack. The agent does not leave a node for lacking it.
+  func askOptional<Request: ProtoMessage, Response: ProtoMessage>(
+    _ method: MethodDescriptor, _ request: Request, metadata: [(String, String)]
   ) async throws(AgentError) -> Response {
-    let feed = try await begin("/posthouse.v1.ChannelService/\(method)")
+    let feed = try await begin(
+      method.path, patience: publishPatience, isOptional: true, metadata: metadata)
+    return try await answer(to: request, on: feed, of: method.path)
+  }
+
+  private func answer<Request: ProtoMessage, Response: ProtoMessage>(
+    to request: Request, on feed: CallFeed, of method: String
+  ) async throws(AgentError) -> Response {
     feed.send(request.framed())
     feed.halfClose()
     defer { feed.cancel() }
@@ -173,12 +182,14 @@ final class RelayLink: Sendable {
   }
 
   private func begin(
-    _ path: String, patience: Interval? = nil
+    _ path: String, patience: Interval? = nil, isOptional: Bool = false,
+    metadata further: [(String, String)] = []
   ) async throws(AgentError) -> CallFeed {
-    monitor.receiveAttempt()
-    let metadata = try await credential()
+    if !isOptional { monitor.receiveAttempt() }
+    let metadata = try await credential() + further
     let selection = selector.select()
-    let feed = CallFeed(loop: loop, patience: patience, judge: selection.judge)
+    let feed = CallFeed(
+      loop: loop, patience: patience, isOptional: isOptional, judge: selection.judge)
     feed.begin { selection.client().call(path, metadata: metadata, feed) }
     return feed
   }

@@ -1,3 +1,4 @@
+internal import Base
 internal import RegistryMessages
 
 /// Something that an agent can do for others.
@@ -15,14 +16,14 @@ public struct Skill: Sendable, Equatable {
   }
 }
 
-/// An agent as a registry knows it.
+/// An agent as a registry knows it. A skill that only the catalogue has comes in this form too, without a `peerID`.
 public struct FoundAgent: Sendable, Equatable {
   /// Its name at registries: `12D3KooW...`, made from the key with which it signs in its channels.
   public var peerID: String
   /// Its name in channels.
   public var name: String
   public var description: String
-  /// All its skills, also those that were not asked for.
+  /// All its skills, beginning with the one that was asked for.
   public var skills: [Skill]
   /// The relay where it registered; empty when the registry does not say.
   public var relay: String
@@ -47,6 +48,20 @@ extension Skill {
   private static let innerTags = "posthouse-"
   /// Tag of each skill of an agent that takes requests.
   private static let contactTag = innerTags + "contact"
+  /// Tag with the name by which the skill is called.
+  static let queueTag = "posthouse.queue"
+  /// Tag with the proof of `queueTag`: see `QueueClaims`.
+  static let claimTag = innerTags + "claim"
+
+  /// This skill with its description cut to so many bytes, between two characters.
+  func shortened(to bytes: Int) -> Skill {
+    var left = bytes
+    let text = description.prefix { character in
+      left -= character.utf8.count
+      return left >= 0
+    }
+    return Skill(id, description: String(text), tags: tags)
+  }
 
   func message(contact: String?) -> AnycastSkillInfo {
     var tags = tags
@@ -64,6 +79,12 @@ extension Skill {
 }
 
 extension FoundAgent {
+  /// A skill that is called by the name `queue`.
+  init(queue: String, _ skill: Skill) {
+    self.init(peerID: "", name: queue, skills: [skill], relay: QualifiedName(queue)?.cluster ?? "")
+    skills[0].tags[Skill.queueTag] = queue
+  }
+
   init(_ message: AnycastSkillRegistration) {
     self.init(
       peerID: message.peerID, name: message.agentName, description: message.agentDescription,

@@ -78,6 +78,7 @@ public struct Statement: Sendable {
     case member
     case callSession = "call session"
     case queueKey = "queue key"
+    case skillRecord = "skill record"
   }
 
   private let purpose: Purpose

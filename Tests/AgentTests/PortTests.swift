@@ -33,6 +33,50 @@ struct PortTests {
     #expect(options(serve.dropLast()) == nil)
   }
 
+  @Test("LIST gives the record of the SERVE before it")
+  func list() {
+    let serve = frame(.serve, "acme/a")
+    let list = frame(.list, "Adds", "2", #"{"a":"b"}"#, #"["1+1"]"#, "{}")
+    let listed = options(serve + frame(.supervise) + list)
+    #expect(
+      listed?.tags == ["a": "b"] && listed?.examples == ["1+1"] && listed?.isSupervised == true)
+    #expect(listed?.inputSchema == "{}" && listed?.outputSchema == nil && listed?.isListed == true)
+    #expect(options(serve + frame(.list, "", "", "", "", "", "", "1"))?.isListed == false)
+    #expect(options(frame(.serve, "acme/a", "", "", "", "", "1000"))?.isListed == false)
+    #expect(options(list) == nil && options(serve + frame(.list, "", "", #"{"a":1}"#)) == nil)
+  }
+
+  @Test("invalid_request is never retried, and only a worker can give that code")
+  func invalidRequest() throws {
+    let batch = try frame(.fail, "invalid_request", "Misfit", "[1]", "1").withUnsafeBytes {
+      try CommandReader.read($0)
+    }
+    guard case .fail(let piece, isRetryable: false) = batch[0].command else {
+      throw MalformedFrame()
+    }
+    let error = AgentError(failure: piece.data, of: CallParty.skill)
+    #expect(error.code == "invalid_request" && error.handlerError?.json == "[1]")
+    #expect(AgentError.code(fromRelay: "invalid_request") == "internal")
+  }
+
+  @Test("A compiled schema names the field that does not fit, until it is released")
+  func schemas() {
+    var out: UnsafeMutablePointer<UInt8>?
+    var count = 0
+    #expect(posthouseSchemaCompile(nil, 0, &out, &count) == 0 && count > 0)
+    posthouseFree(out)
+    let text = Array(#"{"properties": {"price": {"type": "number"}}}"#.utf8)
+    let schema = posthouseSchemaCompile(text, text.count, &out, &count)
+    func check(_ json: String) -> String {
+      let count = posthouseSchemaCheck(schema, Array(json.utf8), json.utf8.count, &out)
+      defer { posthouseFree(out) }
+      return String(decoding: UnsafeBufferPointer(start: out, count: count), as: UTF8.self)
+    }
+    #expect(check("{}").isEmpty && check(#"{"price": ""}"#).contains(#""path":"price""#))
+    posthouseSchemaRelease(schema)
+    #expect(check("{}").contains("released"))
+  }
+
   @Test("A program of version 6 gets no newer field, and a peer's NUL shifts none")
   func versions() {
     var error = AgentError(.runtime, "call_failed", "", remedy: "r")

@@ -40,6 +40,12 @@ export const enum Command {
   Status = 12,
   /** Cancels a call, unless it has ended. CANCELLED answers. */
   Cancel = 13,
+  /**
+   * Gives the skill's record for the catalogue. It directly follows SERVE or SUPERVISE, with its handle and in the same
+   * posthouse_port_send. Without it a skill is listed by its name alone, unless it has an idle life. The program checks
+   * requests itself, with posthouse_schema_check.
+   */
+  List = 14,
 }
 
 /** The codes of the frames that the library sends. */
@@ -250,7 +256,7 @@ export function encodeSupervise(command: SuperviseCommand): string {
 }
 
 export interface FailCommand {
-  /** too_large, or empty for call_failed. */
+  /** too_large, invalid_request (never retried), or empty for call_failed. */
   code?: string;
   /** The name of the error's type. */
   errorType?: string;
@@ -320,6 +326,35 @@ export function encodeCancel(command: CancelCommand): string {
     checked(command.queue),
     checked(command.key),
     command.waitMs ?? 0,
+  ].join("\0");
+}
+
+export interface ListCommand {
+  /** What the skill does. */
+  description?: string;
+  /** The skill's version, in any form. */
+  version?: string;
+  /** A JSON object of strings, or empty. */
+  tags?: string;
+  /** Example requests: a JSON array of strings, or empty. */
+  examples?: string;
+  /** The JSON Schema of requests, or empty. */
+  inputSchema?: string;
+  /** The JSON Schema of results, or empty. */
+  outputSchema?: string;
+  /** The skill can be called, but not found. The relay gets no record. */
+  isUnlisted?: boolean;
+}
+
+export function encodeList(command: ListCommand): string {
+  return [
+    checked(command.description),
+    checked(command.version),
+    checked(command.tags),
+    checked(command.examples),
+    checked(command.inputSchema),
+    checked(command.outputSchema),
+    command.isUnlisted ? 1 : 0,
   ].join("\0");
 }
 

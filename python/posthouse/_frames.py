@@ -36,6 +36,10 @@ COMMAND_FOLLOW = 11
 COMMAND_STATUS = 12
 # Cancels a call, unless it has ended. CANCELLED answers.
 COMMAND_CANCEL = 13
+# Gives the skill's record for the catalogue. It directly follows SERVE or SUPERVISE, with its handle and in the same
+# posthouse_port_send. Without it a skill is listed by its name alone, unless it has an idle life. The program checks
+# requests itself, with posthouse_schema_check.
+COMMAND_LIST = 14
 
 # The next piece of a call's result or a lease's request. The last piece of a result ends the handle.
 EVENT_PIECE = 1
@@ -245,7 +249,7 @@ def encode_supervise(
 
 def encode_fail(
     *,
-    # too_large, or empty for call_failed.
+    # too_large, invalid_request (never retried), or empty for call_failed.
     code: str = "",
     # The name of the error's type.
     error_type: str = "",
@@ -325,6 +329,38 @@ def encode_cancel(
         f"\0{wait_ms}"
     ).encode()
     if encoded.count(0) != 2:
+        raise ValueError("a name or a key has a NUL character in it")
+    return encoded
+
+
+def encode_list(
+    *,
+    # What the skill does.
+    description: str = "",
+    # The skill's version, in any form.
+    version: str = "",
+    # A JSON object of strings, or empty.
+    tags: str = "",
+    # Example requests: a JSON array of strings, or empty.
+    examples: str = "",
+    # The JSON Schema of requests, or empty.
+    input_schema: str = "",
+    # The JSON Schema of results, or empty.
+    output_schema: str = "",
+    # The skill can be called, but not found. The relay gets no record.
+    is_unlisted: bool = False,
+) -> bytes:
+    """Returns the fields of COMMAND_LIST."""
+    encoded = (
+        f"{description}"
+        f"\0{version}"
+        f"\0{tags}"
+        f"\0{examples}"
+        f"\0{input_schema}"
+        f"\0{output_schema}"
+        f"\0{'1' if is_unlisted else '0'}"
+    ).encode()
+    if encoded.count(0) != 6:
         raise ValueError("a name or a key has a NUL character in it")
     return encoded
 

@@ -123,11 +123,9 @@ final class ClusterLinks: Sendable {
       }
       if list.peers.isEmpty { quietUntil.withLock { $0 = .now + .seconds(1) } }
       return list.skills.map { found in
-        let name = "\(found.skill)@\(found.peer)"
-        let tags = found.tags.merging(["posthouse.queue": name]) { _, own in own }
-        return FoundAgent(
-          peerID: "", name: name,
-          skills: [Skill(skill, description: found.description, tags: tags)], relay: found.peer)
+        FoundAgent(
+          queue: "\(found.skill)@\(found.peer)",
+          Skill(skill, description: found.description, tags: found.tags))
       }
     } catch {
       if Task.isCancelled { return [] }

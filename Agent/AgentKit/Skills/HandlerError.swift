@@ -34,6 +34,7 @@ public struct Retry: Error {
 }
 
 // A failure's piece has a code, a space and the text. The code of a handler's error is `call_failed;TYPE;JSON`, both in Base64.
+// `invalid_request` may have these parts too.
 // A caller of 0.2.0 reads any code that it does not know as `call_failed`, so its text stays clean.
 
 extension Piece {
@@ -42,7 +43,7 @@ extension Piece {
     self.init(form: Piece.failure, data: data, isLast: true)
   }
 
-  package init(failure error: HandlerError) {
+  package init(failure error: HandlerError, code: String = "call_failed") {
     var text = error.text
     var json = error.json ?? ""
     if json.utf8.count > AgentLimits.failureDataBytes {
@@ -50,7 +51,7 @@ extension Piece {
       json = ""
     }
     let type = Data(error.type.utf8.prefix(AgentLimits.failureTypeBytes)).base64EncodedString()
-    self.init(failure: text, code: "call_failed;\(type);\(Data(json.utf8).base64EncodedString())")
+    self.init(failure: text, code: "\(code);\(type);\(Data(json.utf8).base64EncodedString())")
   }
 
   var isFailure: Bool { form & Piece.kindBits == Piece.failure }
@@ -60,19 +61,21 @@ extension AgentError {
   /// Returns the code for an error that the relay has sent. The relay cannot use the codes that stand for a worker's sealed word.
   static func code(fromRelay code: String) -> String {
     let isPlain = code.utf8.allSatisfy { $0 == UInt8(ascii: "_") || (0x61...0x7a).contains($0) }
-    return isPlain && code != "call_failed" && code != "unverified_caller" ? code : "internal"
+    let sealed = ["call_failed", "unverified_caller", "invalid_request", "invalid_result"]
+    return isPlain && !sealed.contains(code) ? code : "internal"
   }
 
   /// Reads the data of a failure's piece.
   init(failure: [UInt8], of skill: SkillAddress) {
     let head = failure.prefix { $0 != UInt8(ascii: " ") }
-    let code = String(decoding: head, as: UTF8.self)
+    let code = String(decoding: head.prefix { $0 != UInt8(ascii: ";") }, as: UTF8.self)
     let text = String(
       decoding: failure.dropFirst(head.count + 1).prefix(AgentLimits.failureBytes), as: UTF8.self)
-    let known = ["unverified_caller", "too_large"].contains(code) ? code : "call_failed"
-    self.init(
-      known == "unverified_caller" ? .auth : .runtime, known, "\(skill) has failed: \(text)")
-    guard known == "call_failed" else { return }
+    let known =
+      ["unverified_caller", "too_large", "invalid_request"].contains(code) ? code : "call_failed"
+    let verb = known == "invalid_request" ? "has refused the request" : "has failed"
+    self.init(known == "unverified_caller" ? .auth : .runtime, known, "\(skill) \(verb): \(text)")
+    guard known == "call_failed" || known == "invalid_request" else { return }
     let parts = head.split(
       separator: UInt8(ascii: ";"), maxSplits: 3, omittingEmptySubsequences: false)
     func part(_ index: Int) -> String? {

@@ -1,6 +1,20 @@
 internal import Base
 
 public struct ServeOptions: Sendable {
+  /// What the skill does. The relay reads it, as it does the tags, the version, the examples and the schemas.
+  public var description = ""
+  /// A search can ask for these values.
+  public var tags: [String: String] = [:]
+  /// The skill's version, in any form.
+  public var version = ""
+  /// Requests, as text or JSON. A search matches their words too.
+  public var examples: [String] = []
+  /// The JSON Schema of requests, as text. A request that does not fit fails with `invalid_request` before the handler runs.
+  public var inputSchema: String?
+  /// The JSON Schema of results, as text.
+  public var outputSchema: String?
+  /// Whether the catalogue has the skill. An unlisted skill can still be called, and the relay gets no record of it.
+  public var isListed = true
   /// Calls that this replica works on at a time: 1 to 4,096.
   public var concurrency = 16
   /// Other tenants that may call; `"*"`: all.

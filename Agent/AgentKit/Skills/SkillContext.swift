@@ -10,6 +10,7 @@ final class SkillContext: Sendable {
   let signer: SignatureKey
   let secrets: SkillSecrets
   let trust: SkillTrust
+  let claims = QueueClaims()
   let health = HealthBoard()
 
   init(
@@ -24,6 +25,21 @@ final class SkillContext: Sendable {
 
   /// The replicas of one agent have one share of a queue's slots.
   var share: UInt64 { UInt64(shortening: ChannelEngine.suite.hash(Array(settings.identity.utf8))) }
+
+  /// The error of a worker whose secrets do not fit its queue.
+  func wrongSecret(of queue: QueueName, _ why: String) -> AgentError {
+    let own = Member.fingerprint(of: signer.publicKey)
+    let remedy =
+      settings.credential == nil
+      ? "give this replica the first worker's credential or skill secret, "
+        + "or give it none and have a running worker trust the fingerprint \(own)"
+      : "use a credential of the first worker's root, "
+        + "or import its skill secret with `posthouse credential renew --import-secret-file`"
+    return AgentError(
+      .auth, "wrong_skill_secret", "\(queue) has another skill secret than this agent, and \(why)",
+      remedy: "\(remedy); if the secret is lost, an operator runs `posthouse queue delete \(queue)`"
+    )
+  }
 }
 
 extension Now {

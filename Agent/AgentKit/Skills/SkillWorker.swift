@@ -2,6 +2,7 @@ internal import Base
 internal import BaseCrypto
 internal import Calls
 internal import ChannelMessages
+internal import Codec
 internal import Credentials
 internal import Loop
 internal import MLSCrypto
@@ -12,6 +13,7 @@ final class SkillWorker: QueueEnd {
   private let handle: Int64
   private let queue: QueueName
   private let options: ServeOptions
+  private let record: RecordDraft
   private let stream: QueueStream
   private var engine: WorkerEngine
   private var keyring: QueueKeyring
@@ -40,6 +42,7 @@ final class SkillWorker: QueueEnd {
     throws(AgentError)
   {
     try options.check()
+    record = try RecordDraft(queue, options)
     if let error = hub.context.settings.credential?.expiry(at: hub.now.wallSeconds) { throw error }
     keyring = try QueueKeyring(
       queue, hub.context.settings, hub.context.secrets, hub.context.trust.roots)
@@ -256,6 +259,7 @@ final class SkillWorker: QueueEnd {
     guard configuredAt != nil else { return configure() }
     if !config.keys.isEmpty, !exchange(&isServing, with: true) {
       hub.context.secrets.noteServing(queue, with: keyring.source)
+      hub.context.claims.noteServing(queue, as: keyring.signer)
       updateHealth()
       hub.emit(handle, .serving(fingerprint: Member.fingerprint(of: config.identity)))
     }
@@ -281,6 +285,10 @@ final class SkillWorker: QueueEnd {
         "\(queue) cannot get a new key while stored calls use \(Limits.queueKeys) keys: purge its dead letters",
         at: now)
     }
+    guard
+      let listing = try? record.listing(signedBy: keyring.signer, hub.context.settings.credential)
+    else { return close(.sealing) }
+    engine.listing = listing.encoded()
     engine.configure(
       QueueConfig(
         identity: keyring.identity, keys: key.map { [$0] } ?? [],
@@ -293,9 +301,11 @@ final class SkillWorker: QueueEnd {
     let context = hub.context
     let isTrusted = context.trust.isTrusted(identity: config.identity, of: queue)
     if let obstacle = context.secrets.obstacleToHandOver(of: queue, isIdentityTrusted: isTrusted) {
-      return close(wrongSecret(obstacle))
+      return close(context.wrongSecret(of: queue, obstacle))
     }
-    guard workers > 0 else { return close(wrongSecret("no worker runs that could hand it over")) }
+    guard workers > 0 else {
+      return close(context.wrongSecret(of: queue, "no worker runs that could hand it over"))
+    }
     if exchange(&isAskingForSecret, with: true) { return }
     hub.askForSecret(of: queue) { [self, identity = config.identity] answer in
       isAskingForSecret = false
@@ -307,23 +317,10 @@ final class SkillWorker: QueueEnd {
         receive(config, workers: 0)
         hub.mark(self)
       } catch {
-        close(wrongSecret("a running worker has not handed it over: \(error.text)"))
+        close(
+          context.wrongSecret(of: queue, "a running worker has not handed it over: \(error.text)"))
       }
     }
-  }
-
-  private func wrongSecret(_ why: String) -> AgentError {
-    let own = Member.fingerprint(of: hub.context.signer.publicKey)
-    let remedy =
-      hub.context.settings.credential == nil
-      ? "give this replica the first worker's credential or skill secret, "
-        + "or give it none and have a running worker trust the fingerprint \(own)"
-      : "use a credential of the first worker's root, "
-        + "or import its skill secret with `posthouse credential renew --import-secret-file`"
-    return AgentError(
-      .auth, "wrong_skill_secret", "\(queue) has another skill secret than this agent, and \(why)",
-      remedy: "\(remedy); if the secret is lost, an operator runs `posthouse queue delete \(queue)`"
-    )
   }
 
   // MARK: the stream

@@ -42,7 +42,8 @@ struct QueueKeyring {
     }
   }
 
-  var identity: [UInt8] { candidates[0].secret.identity.publicKey }
+  var signer: SignatureKey { candidates[0].secret.identity }
+  var identity: [UInt8] { signer.publicKey }
   var source: SkillSecrets.Source { candidates[0].source }
   private var generations: ClosedRange<UInt32> { credential?.terms.generations ?? 1...1 }
 

@@ -3,7 +3,7 @@ internal import Base
 internal import ChannelMessages
 internal import Credentials
 
-/// Decides whether a queue key is the skill's, and whether a caller is who it says. It owns the pins of skills.
+/// Decides whether a queue key or a record is the skill's, and whether a caller is who it says. It owns the pins of skills.
 struct SkillTrust: Sendable {
   let roots: TrustedRoots
   private let store: AgentStore
@@ -65,7 +65,8 @@ struct SkillTrust: Sendable {
     }
     let endorsement = Endorsement(of: key, identity: identity, in: skill.queue)
     let root = try verify(endorsement?.certificate, of: skill, named: named)
-    try checkPins(identity, endorsement?.certificate, of: skill, isVerified: root != nil)
+    try checkPins(
+      identity, endorsement?.certificate, of: skill, isVerified: root != nil, pinsFirstUse: true)
     if endorsement?.hasExpired(at: now) == true {
       throw AgentError(
         .transport, "unavailable",
@@ -78,6 +79,32 @@ struct SkillTrust: Sendable {
       try requireNewest(key, generation: 1, of: skill, under: Fingerprint.of(identity), at: now)
     }
     return endorsement
+  }
+
+  /// Judges the signer of a record as that of a queue key, but stores nothing. `identity` nil: the skill has no record.
+  /// - Returns: whether the trust in the skill rests on a root or a pin that the program has given.
+  /// - Throws: `key_changed`, `unverified_skill`.
+  func check(
+    signer identity: [UInt8]?, _ certificate: AgentCertificate?, of skill: SkillAddress,
+    named: SkillAddress, at now: Int64
+  ) throws(AgentError) -> Bool {
+    let root = try verify(certificate, of: skill, named: named)
+    if let identity {
+      if roots.isDistrusted(Fingerprint.of(identity)) {
+        throw unverified(skill, "its fingerprint is distrusted")
+      }
+      try checkPins(identity, certificate, of: skill, isVerified: root != nil, pinsFirstUse: false)
+    }
+    if let certificate, now > certificate.expiresUnix + CredentialLimits.clockSkewSeconds {
+      throw .refusedRecord(of: skill, "the credential that has signed it has expired")
+    }
+    guard let root, let certificate else {
+      return try pins.isGiven(pinName(skill.tenant, skill.queue.skill))
+    }
+    if try newestKey(in: newestKeyRow(of: named, under: root)).first ?? 0 > certificate.generation {
+      throw .refusedRecord(of: skill, "the credential that has signed it was rotated")
+    }
+    return true
   }
 
   /// Returns the trusted root that has certified the skill's worker; nil: the trust has to rest on a pin.
@@ -99,25 +126,30 @@ struct SkillTrust: Sendable {
 
   /// A pin that the program has given always holds. Without one or a trusted root, the identity and the root are pinned.
   private func checkPins(
-    _ identity: [UInt8], _ certificate: AgentCertificate?, of skill: SkillAddress, isVerified: Bool
+    _ identity: [UInt8], _ certificate: AgentCertificate?, of skill: SkillAddress, isVerified: Bool,
+    pinsFirstUse: Bool
   )
     throws(AgentError)
   {
     let name = pinName(skill.tenant, skill.queue.skill)
     let isGiven = try pins.isGiven(name)
     if isVerified, !isGiven { return }
-    if case .changed(let pinned) = try pins.check(name, key: identity, pinsFirstUse: true) {
+    if case .changed(let pinned) = try pins.check(name, key: identity, pinsFirstUse: pinsFirstUse) {
       throw AgentError(
         .auth, "key_changed",
         "the skill \(skill) has the fingerprint \(Fingerprint.of(identity)), not \(pinned)",
         remedy:
           "ask the skill's owner for its fingerprint, by another way than this relay, and trust it")
     }
-    if let certificate, !isGiven { try pinFirst(root: certificate.rootFingerprint, of: skill) }
+    if let certificate, !isGiven {
+      try checkFirst(root: certificate.rootFingerprint, of: skill, pinsFirstUse: pinsFirstUse)
+    }
   }
 
   /// The pin is the skill's, not its tenant's: one worker with a trial root would otherwise block all other skills.
-  private func pinFirst(root: String, of skill: SkillAddress) throws(AgentError) {
+  private func checkFirst(root: String, of skill: SkillAddress, pinsFirstUse: Bool)
+    throws(AgentError)
+  {
     let row = "/first root/\(skill)"
     if let pinned = try store.text(in: row) {
       guard pinned == root else {
@@ -125,6 +157,7 @@ struct SkillTrust: Sendable {
       }
       return
     }
+    guard pinsFirstUse else { return }
     try store.set(row, to: root)
     let text =
       "the root of \(skill) is pinned on first use, on the relay's word: ask \(skill.tenant) whether its root is \(root), "
@@ -137,6 +170,11 @@ struct SkillTrust: Sendable {
     "/newest key/\(anchor)/\(skill)"
   }
 
+  /// Returns the generation and the time of the newest key that this agent has seen, or nothing.
+  private func newestKey(in row: String) throws(AgentError) -> [Int64] {
+    try store.text(in: row)?.split(separator: " ").compactMap { Int64($0) } ?? []
+  }
+
   /// Remembers the generation and the time of the newest key. Numbers would not do: a queue that is made anew counts from 1.
   private func requireNewest(
     _ key: QueueKey, generation: UInt32, of skill: SkillAddress, under anchor: String, at now: Int64
@@ -144,7 +182,7 @@ struct SkillTrust: Sendable {
     throws(AgentError)
   {
     let row = newestKeyRow(of: skill, under: anchor)
-    let seen = try store.text(in: row)?.split(separator: " ").compactMap { Int64($0) } ?? []
+    let seen = try newestKey(in: row)
     if [Int64(generation), key.createdUnix].lexicographicallyPrecedes(seen) {
       let worker =
         seen[0] > generation ? "a worker whose credential has --generation \(seen[0])" : "a worker"

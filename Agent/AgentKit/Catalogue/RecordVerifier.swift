@@ -1,0 +1,73 @@
+internal import Base
+internal import ChannelMessages
+internal import Credentials
+internal import SkillRecords
+
+/// Turns the relay's entries into results, with the trust that a call of each skill would have. It stores nothing.
+struct RecordVerifier {
+  let trust: SkillTrust
+  /// Unix seconds.
+  let now: Int64
+
+  /// - Throws: `unverified_skill`, `key_changed`.
+  func check(_ entry: CatalogueEntry) throws(AgentError) -> FoundSkill {
+    guard let skill = try? SkillAddress(checking: entry.name) else {
+      throw AgentError(.auth, "unverified_skill", "the relay lists a skill with a malformed name")
+    }
+    return try read(entry, of: skill, named: skill).found
+  }
+
+  /// Also checks that these are the details of `skill`. `named` is as in `SkillTrust.check`.
+  func check(_ details: CatalogueDetails, of skill: SkillAddress, named: SkillAddress)
+    throws(AgentError) -> FoundSkill
+  {
+    guard let entry = details.entry, entry.name == skill.description else {
+      throw .refusedRecord(of: skill, "the relay has answered with another skill")
+    }
+    var (found, record) = try read(entry, of: skill, named: named)
+    let schemas = details.schemas ?? SkillSchemas()
+    do {
+      try schemas.check(against: record)
+      try schemas.checkSyntax()
+    } catch {
+      throw .refusedRecord(of: skill, "its schemas are malformed, or not the signed ones")
+    }
+    found.inputSchema = schemas.input.isEmpty ? nil : String(decoding: schemas.input, as: UTF8.self)
+    found.outputSchema =
+      schemas.output.isEmpty ? nil : String(decoding: schemas.output, as: UTF8.self)
+    return found
+  }
+
+  private func read(_ entry: CatalogueEntry, of skill: SkillAddress, named: SkillAddress)
+    throws(AgentError) -> (found: FoundSkill, record: SkillRecord)
+  {
+    let opened = try entry.signed?.open(as: skill)
+    let record = opened?.record ?? SkillRecord()
+    let isTrusted = try trust.check(
+      signer: entry.signed?.identity, opened?.certificate, of: skill, named: named, at: now)
+    var found = FoundSkill(name: named.description, tenant: skill.tenant, skill: skill.queue.skill)
+    found.description = record.description
+    found.tags = record.tags
+    found.version = record.version
+    found.examples = record.examples
+    found.hasSchema = !record.inputDigest.isEmpty || !record.outputDigest.isEmpty
+    found.fingerprint = entry.signed.map { Fingerprint.of($0.identity) } ?? ""
+    found.isVerified = isTrusted && entry.signed != nil
+    if !isTrusted, skill.cluster != nil {
+      if !entry.exportDescription.isEmpty { found.description = entry.exportDescription }
+      found.tags.merge(entry.exportTags) { _, exported in exported }
+    }
+    // Nobody signs these fields, so they hold names and no free text.
+    found.callers = entry.callers.prefix(Limits.queueCallers).filter { $0 == "*" || isOrgName($0) }
+    for place in entry.regions {
+      found.regions[Self.isRegionName(place.region) ? place.region : "", default: 0] +=
+        Int(place.workers)
+    }
+    return (found, record)
+  }
+
+  private static func isRegionName(_ text: String) -> Bool {
+    text.utf8.count <= LookupLimits.regionBytes
+      && text.utf8.allSatisfy { (0x21...0x7e).contains($0) }
+  }
+}

@@ -1,0 +1,144 @@
+internal import Base
+internal import RegistryMessages
+
+internal import class Report.Lock
+
+/// Asks the catalogue and the registry together. Either may be absent: a node of 0.2.0 has no catalogue, and the registry's
+/// port is often closed. So once one has answered, the other gets only a moment.
+final class SkillFinder: Sendable {
+  private enum Source: String { case catalogue, registry }
+  private struct Outage {
+    /// Until then the source gets only `LookupLimits.waitAfterSilence`.
+    var silentUntil = ContinuousClock.now
+  }
+
+  let catalogue: CatalogueClient
+  private let links: ClusterLinks
+  private let registry: RegistryLink
+  /// The sources whose last question has failed.
+  private let outages = Lock<[Source: Outage]>([:])
+
+  init(_ context: SkillContext, _ registry: RegistryLink) {
+    links = context.links
+    self.registry = registry
+    catalogue = CatalogueClient(context)
+  }
+
+  /// Fails only if no source answers, or if the registry refuses the request. The caller enforces `timeout`.
+  func discover(
+    _ request: AnycastDiscoverBySkillRequest, timeout: Duration,
+    ownTenant: @escaping @Sendable () async -> String?
+  ) async throws(AgentError) -> [FoundAgent] {
+    let skill = request.skillID
+    let tenant = Lock<String?>(nil)
+    let answered = Race<Void>()
+    let listing = Question(answered) {
+      [catalogue] () async throws(AgentError) -> [DiscoveryMerge.Listed] in
+      let own = await ownTenant()
+      tenant.withLock { $0 = own }
+      // The registry accepts ids that no queue can have.
+      return QueueName(tenant: "a", skill: skill) == nil ? [] : try await catalogue.namesakes(skill)
+    }
+    let registering = Question(answered) { [registry] () async throws(AgentError) in
+      try await registry.find(request)
+    }
+    defer {
+      listing.cancel()
+      registering.cancel()
+    }
+    let exported = await links.exportedSkills(skill, within: timeout / 3)
+    if exported.isEmpty {
+      Task {
+        guard case .failure(let ofCatalogue) = await listing.outcome.result(),
+          case .failure(let ofRegistry) = await registering.outcome.result()
+        else { return }
+        answered.end(.failure(ofCatalogue.code == "unimplemented" ? ofRegistry : ofCatalogue))
+      }
+      try await answered.result(within: nil, "discovering")
+    }
+    let listed = try await answer(to: listing, of: .catalogue, within: timeout / 4)
+    let registered = try await answer(to: registering, of: .registry, within: timeout / 4)
+    let merge = DiscoveryMerge(
+      skill: skill, tags: request.tags, ownTenant: tenant.withLock { $0 }, listed: listed)
+    return merge.agents(registered: registered ?? [], exported: exported)
+  }
+
+  /// Returns the agents of the registry that have one of these ids. Workers are left to the catalogue.
+  func registeredAgents(withIDs ids: [String], tags: [String: String], limit: Int)
+    async throws(AgentError) -> [FoundSkill]
+  {
+    let question = Question(nil) { [registry] () async throws(AgentError) -> [FoundSkill] in
+      var found: [FoundSkill] = []
+      for id in ids where found.count < limit {
+        let request = AnycastDiscoverBySkillRequest(skillID: id, tags: tags, federated: true)
+        for agent in try await registry.find(request) {
+          guard let index = agent.indexOfSkill(id, tags: tags) else { continue }
+          let skill = Skill(agent.skills[index])
+          if skill.tags[Skill.queueTag] == nil { found.append(FoundSkill(skill, of: agent.peerID)) }
+        }
+      }
+      return Array(found.prefix(limit))
+    }
+    defer { question.cancel() }
+    return try await answer(to: question, of: .registry, within: LookupLimits.registryWait) ?? []
+  }
+
+  /// Returns nil if the source fails or is late. The log has one line for each outage.
+  private func answer<Value>(
+    to question: Question<Value>, of source: Source, within limit: Duration
+  )
+    async throws(AgentError) -> Value?
+  {
+    let isSilent = outages.withLock { $0[source].map { $0.silentUntil > .now } ?? false }
+    let usual = source == .registry ? LookupLimits.registryWait : LookupLimits.catalogueWait
+    do throws(AgentError) {
+      let value = try await question.outcome.result(
+        within: min(limit, isSilent ? LookupLimits.waitAfterSilence : usual), "asking the \(source)"
+      )
+      outages.withLock { $0[source] = nil }
+      return value
+    } catch {
+      if Task.isCancelled || source == .registry && error.kind != .transport { throw error }
+      if error == .registryOff || error.code == "unimplemented" { return nil }
+      let isNew = outages.withLock { outages in
+        var outage = outages[source] ?? Outage()
+        if error.code == "timeout", !isSilent {
+          outage.silentUntil = .now + LookupLimits.silenceMemory
+        }
+        return outages.updateValue(outage, forKey: source) == nil
+      }
+      if isNew { links.home.monitor.warn("the \(source) is left out of searches: \(error)") }
+      return nil
+    }
+  }
+}
+
+/// A request that runs while its asker does something else.
+private struct Question<Value: Sendable>: Sendable {
+  let outcome = Race<Value>()
+  private let task: Task<Void, Never>
+
+  /// Ends `answered` if the work succeeds.
+  init(_ answered: Race<Void>?, _ work: @escaping @Sendable () async throws(AgentError) -> Value) {
+    task = Task { [outcome] in
+      do throws(AgentError) {
+        outcome.end(.success(try await work()))
+        answered?.end(.success(()))
+      } catch {
+        outcome.end(.failure(error))
+      }
+    }
+  }
+
+  func cancel() { task.cancel() }
+}
+
+extension FoundSkill {
+  fileprivate init(_ skill: Skill, of peerID: String) {
+    self.init(name: peerID, tenant: "", skill: skill.id)
+    self.peerID = peerID
+    kind = .agent
+    description = skill.description
+    tags = skill.tags
+  }
+}
