@@ -48,6 +48,9 @@ TESTS = [
     ("python-surface", ["python_surface.py"], (120, 120), "Agent is the core: names, docstrings, variables, greenlets"),
     ("python-jobs", ["python_jobs.py"], (180, 180), "handles, progress, delays, retry policies, groups, nested calls"),
     ("python-workers", ["python_workers.py"], (180, 180), "hooks, health, SIGTERM, cleanup, threads, a blocked event loop"),
+    ("python-types", ["python_types.py"], (120, 120), "schemas from annotations, and values loaded as their types"),
+    ("python-catalogue", ["python_catalogue.py"], (180, 180), "typed skills, search and describe; handlers of 0.2.0"),
+    ("python-checkers", ["python_checkers.py"], (300, 300), "mypy and pyright catch mistakes with typed skills"),
     ("python-tools", ["python_tools.py"], (180, 180), "tools for models: errors as text, senders, restarts"),
     ("python-examples", ["python_examples.py"], (300, 300), "each example three times on the same directories"),
     ("python-bounds", ["python_bounds.py"], (480, 480), "retention, a revoked key, backlogs, 100 agents, 200 channels"),
@@ -190,6 +193,7 @@ TESTS = [
 # the least time. They need only `ops/dev/setup test`.
 CORE = {"issuers", "peers", "nodejs", "skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peers",
         "python-delivery", "python-adapters", "python-input", "python-surface", "python-jobs",
+        "python-types", "python-catalogue",
         "trust", "lying-relay", "skill-calls", "dev",
         "killloop", "powercut", "fsyncgate", "fulldisk",
         "drain", "majority", "restored", "mls-steps", "scheduled", "agent-tls",

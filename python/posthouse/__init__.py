@@ -16,6 +16,7 @@ from ._version import __version__ as __version__
 from .agent import Agent
 from .blocking import BlockingAgent
 from .call import Call, Caller, HandlerError, Retry, RetryPolicy
+from .catalogue import FoundSkill, SkillPage
 from .channel import Channel, MessageIterator
 from .envelope import Envelope, Protocol
 from .errors import (
@@ -49,6 +50,7 @@ __all__ = [
     "CredentialInfo",
     "Envelope",
     "FoundAgent",
+    "FoundSkill",
     "HandlerError",
     "Health",
     "Invitation",
@@ -72,6 +74,7 @@ __all__ = [
     "Sent",
     "Skill",
     "SkillHealth",
+    "SkillPage",
     "SkytaleChannelManager",
     "SkytaleClient",
     "SkytaleError",

@@ -16,8 +16,10 @@ from ._connection import logging_silence
 from ._payload import END, PLAIN_TYPES, Reader, Value, encode, send_parts
 from ._port import PIECE_BYTES, Event, Exchange, Port
 from ._requests import AgentRequests
+from ._search import name_to_call
 from ._worker import SkillOptions, Worker, current_lease
 from .call import Handler
+from .catalogue import FoundSkill
 from .errors import PosthouseError
 
 
@@ -63,9 +65,10 @@ class Calls:
     async def open(cls, requests: AgentRequests) -> Calls:
         return cls(requests, await Port.open(requests))
 
-    async def full_name(self, skill: str, timeout: float | None = None) -> str:
+    async def full_name(self, skill: str | FoundSkill, timeout: float | None = None) -> str:
         """``tenant/skill``; a name without a tenant is of the API key's."""
-        if "/" in (skill := _arguments.text(skill, "a skill's name").strip()):
+        skill = (skill if isinstance(skill, str) else name_to_call(skill)).strip()
+        if "/" in skill:
             return skill
         if self._tenant is None or self._waiting_lookups:
             await self._look_up_tenant(timeout)
@@ -86,7 +89,9 @@ class Calls:
             self._waiting_lookups -= 1
 
     @contextlib.asynccontextmanager
-    async def _begin(self, mode: int, skill: str, request: Value, options: CallOptions) -> AsyncIterator[Exchange]:
+    async def _begin(
+        self, mode: int, skill: str | FoundSkill, request: Value, options: CallOptions
+    ) -> AsyncIterator[Exchange]:
         limit = options.timeout
         if options.wait is not None:
             limit = min(_arguments.seconds(limit), _arguments.seconds(options.wait, "wait"))
@@ -101,17 +106,19 @@ class Calls:
             finally:
                 exchange.end()
 
-    async def call(self, skill: str, request: Value, options: CallOptions) -> Value:
+    async def call(self, skill: str | FoundSkill, request: Value, options: CallOptions) -> Value:
         async with self._begin(_frames.MODE_COLLECT, skill, request, options) as exchange:
             return await Reader(exchange).whole()
 
-    async def stream(self, skill: str, request: Value, options: CallOptions) -> AsyncGenerator[Value, None]:
+    async def stream(
+        self, skill: str | FoundSkill, request: Value, options: CallOptions
+    ) -> AsyncGenerator[Value, None]:
         async with self._begin(_frames.MODE_STREAM, skill, request, options) as exchange:
             reader = Reader(exchange)
             while (part := await reader.next()) is not END:
                 yield part
 
-    async def submit(self, skill: str, request: Value, options: CallOptions) -> str:
+    async def submit(self, skill: str | FoundSkill, request: Value, options: CallOptions) -> str:
         """Returns the call's key, which is random unless the options have one."""
         if options.key is None:
             options.key = uuid.uuid4().hex

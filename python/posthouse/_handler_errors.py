@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import json
 import logging
 from collections.abc import Iterator
 
 from . import _arguments, _frames
+from ._json_values import UNICODE, to_json
 from ._port import Exchange
+from ._request_check import InvalidRequest
 from .call import Call, HandlerError, Retry, RetryPolicy
 
 logger = logging.getLogger("posthouse")
@@ -20,6 +21,8 @@ DATA_BYTES = 64 << 10
 def report(lease: Exchange, call: Call, raised: BaseException, policy: RetryPolicy | None) -> None:
     """Retries or fails the call. An exception group is retried only if each of its members would be."""
     members = list(_flatten(raised))
+    if invalid := next((one for one in members if isinstance(one, InvalidRequest)), None):
+        return _refuse(lease, call, invalid)
     retries = [one for one in members if isinstance(one, Retry)]
     errors = [one for one in members if not isinstance(one, Retry)]
     final = [one for one in errors if not _is_retried(one, policy)]
@@ -41,6 +44,13 @@ def report(lease: Exchange, call: Call, raised: BaseException, policy: RetryPoli
         is_retryable=not final,
     )
     lease.end(_frames.COMMAND_FAIL, fields, text.encode(errors="replace")[:TEXT_BYTES])
+
+
+def _refuse(lease: Exchange, call: Call, error: InvalidRequest) -> None:
+    # The text is not logged, because a validator of the program may quote the request in it.
+    logger.info("a request for %s does not fit its input schema", call.skill)
+    fields = _frames.encode_fail(code=error.code, error_type=type(error).__name__, error_data=_encode_data(error))
+    lease.end(_frames.COMMAND_FAIL, fields, str(error).encode(errors="replace")[:TEXT_BYTES])
 
 
 def _flatten(error: BaseException) -> Iterator[BaseException]:
@@ -72,10 +82,10 @@ def _describe(error: BaseException) -> str:
 
 def _encode_data(error: BaseException) -> str:
     """The error's data as JSON. Data that cannot be sent must not cost the caller the error itself."""
-    if not isinstance(error, HandlerError) or error.data is None:
+    if not isinstance(error, HandlerError | InvalidRequest) or error.data is None:
         return ""
     try:
-        text = json.dumps(error.data, separators=(",", ":"), allow_nan=False, ensure_ascii=False)
+        text = to_json(error.data, UNICODE)
         if len(text.encode()) > DATA_BYTES:
             raise ValueError(f"it has more than {DATA_BYTES} bytes")
     except (TypeError, ValueError, RecursionError) as problem:

@@ -70,6 +70,12 @@ def _open() -> None:
     made.posthouse_port_take.argtypes = [ctypes.c_int32, ctypes.c_void_p]
     made.posthouse_port_health.restype = ctypes.c_size_t
     made.posthouse_port_health.argtypes = [ctypes.c_int32, ctypes.c_void_p]
+    made.posthouse_schema_compile.restype = ctypes.c_int64
+    made.posthouse_schema_compile.argtypes = [ctypes.c_char_p, ctypes.c_size_t, ctypes.c_void_p, ctypes.c_void_p]
+    made.posthouse_schema_check.restype = ctypes.c_size_t
+    made.posthouse_schema_check.argtypes = [ctypes.c_int64, ctypes.c_char_p, ctypes.c_size_t, ctypes.c_void_p]
+    made.posthouse_schema_release.restype = None
+    made.posthouse_schema_release.argtypes = [ctypes.c_int64]
     # This function never waits, so it keeps the GIL: giving that up for each call would cost a switch of threads.
     begin_handler = ctypes.PYFUNCTYPE(ctypes.c_int32, ctypes.c_int32, ctypes.c_int64)(("posthouse_port_begin", made))
     _library = made
@@ -265,9 +271,35 @@ def health(port: int) -> bytes:
     return _fetch_frames(_library.posthouse_port_health, port)
 
 
+def compile_schema(text: bytes) -> int:
+    """Returns the number of the compiled JSON Schema. An agent must have been opened."""
+    check_fork()
+    out = ctypes.c_void_p()
+    count = ctypes.c_size_t()
+    schema: int = _library.posthouse_schema_compile(text, len(text), ctypes.byref(out), ctypes.byref(count))
+    if not schema:
+        raise ValueError(_take_bytes(out, count.value).decode(errors="replace"))
+    return schema
+
+
+def check_schema(schema: int, text: bytes) -> dict[str, str] | None:
+    """The ``path`` and ``message`` of a violation, or None if the JSON fits."""
+    out = ctypes.c_void_p()
+    count = _library.posthouse_schema_check(schema, text, len(text), ctypes.byref(out))
+    return json.loads(_take_bytes(out, count).decode(errors="replace")) if count else None
+
+
+def release_schema(schema: int) -> None:
+    if not _forked:
+        _library.posthouse_schema_release(schema)
+
+
 def _fetch_frames(function: Callable[[int, int], int], port: int) -> bytes:
     out = ctypes.c_void_p()
-    count = function(port, ctypes.addressof(out))
+    return _take_bytes(out, function(port, ctypes.addressof(out)))
+
+
+def _take_bytes(out: ctypes.c_void_p, count: int) -> bytes:
     try:
         return ctypes.string_at(out, count) if count else b""
     finally:

@@ -18,6 +18,7 @@ from ._frames import (
     FORM_STREAMED,
     FORM_TEXT,
 )
+from ._json_values import to_json
 from ._port import WINDOW_BYTES, Exchange
 from ._threads import in_thread
 from .errors import PosthouseError
@@ -34,7 +35,7 @@ def encode(value: Value) -> tuple[int, bytes]:
         return FORM_BYTES, bytes(value)
     if isinstance(value, str):
         return FORM_TEXT, value.encode()
-    return FORM_JSON, json.dumps(value, separators=(",", ":"), allow_nan=False).encode()
+    return FORM_JSON, to_json(value).encode()
 
 
 def decode(kind: int, data: bytes) -> Value:

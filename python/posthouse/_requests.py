@@ -146,12 +146,13 @@ class AgentRequests:
     def request(self, method: str, read: Callable[[Answer], T], data: bytes = b"", **fields: object) -> Request[T]:
         return Request(self.connection, method, {"agent": self.connection.agent, **fields}, read, data)
 
-    def register(self, skills: Sequence[Skill | str], description: str) -> Request[None]:
+    def register(self, skills: Sequence[Skill | str], description: str, is_optional: bool = False) -> Request[None]:
+        """With ``is_optional``, a registry that is off or silent is no error."""
         # A string is a sequence, too, but nobody means its letters.
         given = [skills] if isinstance(skills, str) else skills
         made = [skill if isinstance(skill, Skill) else Skill(skill) for skill in given]
         listed = [{"id": one.id, "description": one.description, "tags": dict(one.tags)} for one in made]
-        return self.request("register", _nothing, skills=listed, description=description)
+        return self.request("register", _nothing, skills=listed, description=description, optional=is_optional)
 
     def unregister(self) -> Request[None]:
         return self.request("unregister", _nothing)

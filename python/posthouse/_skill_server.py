@@ -10,7 +10,10 @@ from collections.abc import Callable
 
 from ._calls import Calls
 from ._core import AgentCore
+from ._listing import Listing
+from ._request_check import RequestCheck
 from ._requests import Skill
+from ._signature import Signature, docstring
 from ._sigterm import SigtermListener
 from ._threads import in_thread
 from ._worker import HOOK_SECONDS, SkillOptions, Worker
@@ -32,12 +35,31 @@ Hook = Callable[[], object]
 class OfferedSkill:
     handler: Handler
     options: SkillOptions
-    listing: Skill
+    listing: Listing
+    signature: Signature
     on_start: Hook | None
     on_stop: Hook | None
     worker: Worker | None = None
     # The start hook has returned, so the stop hook is due.
     is_prepared: bool = False
+
+    def complete_options(self) -> None:
+        """Adds the record and the check of requests, once. This waits for the start, as it loads the library."""
+        if self.options.list_fields:
+            return
+        request, result = self.signature.resolve(self.listing.name)
+        schema = self.listing.input_schema
+        try:
+            check = RequestCheck(schema, request) if schema or request else None
+        except ValueError as error:
+            raise ValueError(f"the input_schema of the skill {self.listing.name} cannot be used: {error}") from None
+        fields = self.listing.fields(docstring(self.handler), request, result)
+        self.options = dataclasses.replace(self.options, list_fields=fields, check=check)
+
+    def registry_entry(self, queue: str) -> Skill:
+        """The registry can be open to everyone, so it never gets the docstring."""
+        listing = self.listing
+        return Skill(listing.name.rpartition("/")[2], listing.description or "", {**listing.tags, QUEUE_TAG: queue})
 
 
 async def _run_hook(hook: Hook | None) -> None:
@@ -91,6 +113,8 @@ class SkillServer:
     async def _start_all(self, core: AgentCore, calls: Calls) -> None:
         skills = self._skills.copy()
         for skill in skills.values():
+            skill.complete_options()
+        for skill in skills.values():
             if not skill.is_prepared:
                 await _run_hook(skill.on_start)
                 skill.is_prepared = True
@@ -100,15 +124,15 @@ class SkillServer:
                 await skill.worker.wait_until_stopped()
                 skill.worker = None
             skill.worker = skill.worker or await calls.serve(name, skill.handler, skill.options)
-            tags = {**skill.listing.tags, QUEUE_TAG: skill.worker.skill}
-            listed.append(dataclasses.replace(skill.listing, tags=tags))
+            if skill.listing.is_listed:
+                listed.append(skill.registry_entry(skill.worker.skill))
         for worker in self._workers():
             await worker.wait_until_serving()
             if worker.serving.done():
                 self.fingerprints[worker.skill] = worker.serving.result()
         try:
-            if core.settings.registration:
-                await core.requests.register(listed, "").run_async(REGISTRY_SECONDS)
+            if listed and core.settings.registration:
+                await core.requests.register(listed, "", is_optional=True).run_async(REGISTRY_SECONDS)
         except PosthouseError as error:
             text = "%s: its skills can be called, but the registry does not list them: %s"
             logger.warning(text, core.settings.name, error)

@@ -15,6 +15,7 @@ from . import _arguments, _frames, _handler_errors, _trace
 from ._arguments import milliseconds
 from ._payload import PLAIN_TYPES, Reader, Value, encode, send_parts
 from ._port import Exchange, Port
+from ._request_check import RequestCheck
 from ._threads import in_thread
 from .call import Call, Handler, RetryPolicy
 from .errors import PosthouseError
@@ -46,6 +47,9 @@ class SkillOptions:
     attempt_timeout: float | None = None
     # Seconds until the relay deletes an unused queue, or 0 for never.
     idle_life: float = 0.0
+    # The fields of the command LIST. Without them, the catalogue has the skill's name alone.
+    list_fields: bytes = b""
+    check: RequestCheck | None = None
 
     def __post_init__(self) -> None:
         if not isinstance(self.retry, RetryPolicy | None):
@@ -92,6 +96,8 @@ class Worker:
         self._became_idle = asyncio.Event()
         self.exchange = port.begin(_frames.COMMAND_SERVE, options.serve_fields(skill))
         self.exchange.command(_frames.COMMAND_SUPERVISE, options.supervise_fields())
+        if options.list_fields:
+            self.exchange.command(_frames.COMMAND_LIST, options.list_fields)
         self.exchange.on_lease = self._add
         self.serving: asyncio.Future[str] = port.loop.create_future()
         self.ended = port.loop.create_task(self._watch())
@@ -147,7 +153,7 @@ class Attempt:
     def __init__(self, worker: Worker, lease: Exchange, fields: _frames.LeaseEvent) -> None:
         self._worker = worker
         self._lease = lease
-        self._call = Call(worker.skill, fields, Reader(lease, worker.options.max_input))
+        self._call = Call(worker.skill, fields, Reader(lease, worker.options.max_input), worker.options.check)
         self._has_thread = False
         self._task = worker.port.loop.create_task(self._answer())
         self._task.add_done_callback(self._release)
@@ -165,6 +171,8 @@ class Attempt:
         try:
             if not options.stream_input:
                 call.input = await call._reader.whole(joins=True)
+                if options.check:
+                    call.input = options.check.load(call.input)
             if not self._lease.claim():
                 return
             policy = options.retry

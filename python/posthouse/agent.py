@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator, Mapping
 from types import TracebackType
 from typing import Self, TypeVar
 
-from . import _arguments
+from . import _arguments, _results, _search
 from ._calls import CallOptions
 from ._closing import FLUSH_SECONDS
 from ._members import Invitation
@@ -16,9 +16,11 @@ from ._requests import ANSWER_SECONDS, FoundAgent
 from ._sigterm import SigtermListener
 from ._skill_server import QUEUE_TAG as QUEUE_TAG
 from ._skill_server import REGISTRY_SECONDS as REGISTRY_SECONDS
+from ._type_variables import UNTYPED, Result, TypeForm
 from .agent_base import AgentBase as AgentBase
 from .async_channel import Channel
 from .call import Handler
+from .catalogue import FoundSkill, SkillPage
 from .handle import CallHandle
 
 # The type of a handler, for decorators that wrap `Agent.skill`.
@@ -53,7 +55,7 @@ class Agent(AgentBase):
 
     async def call(
         self,
-        skill: str,
+        skill: str | FoundSkill,
         request: Value = None,
         *,
         timeout: float | None = CALL_SECONDS,
@@ -62,33 +64,37 @@ class Agent(AgentBase):
         affinity: str | None = None,
         group: str | None = None,
         strict_key: bool = False,
-    ) -> Value:
+        result_type: TypeForm[Result] = UNTYPED,
+    ) -> Result:
         """Calls a skill, and waits for its result.
 
         Args:
-            skill: The skill's name: ``tenant/skill``, or ``skill`` in the agent's own tenant.
-            request: Bytes, text, or any value of JSON. A file or an iterator is sent in parts.
+            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
+            request: Bytes, text, a value of JSON, a dataclass or a model. A file or an iterator is sent in parts.
             timeout: Seconds until the call's deadline. None is the maximum, 7 days.
             key: An idempotency key. Calls with one key are one call, which goes on without its caller.
             wait: Seconds that this program waits. None waits until the deadline.
             affinity: Calls with one affinity key go to the same replica while that is healthy.
             group: Calls of one group go to the same replica, and run one at a time, in order.
             strict_key: Whether it is an error if the key was used for another request.
+            result_type: The type that the result is checked against and converted to, such as a dataclass.
 
         Returns:
             The result. That of a handler that yields is the list of its parts.
 
         Raises:
-            CallError: The handler has raised, or the call is a dead letter.
+            CallError: The handler has raised, the call is a dead letter, or the request or the result does not fit
+                its type (``invalid_request``, ``invalid_result``).
             TransportError: The deadline or the wait has passed (``timeout``).
             AuthError: This agent may not call the skill.
         """
         options = CallOptions(timeout, key, wait, affinity, group, strict_key)
-        return await self._calls.call(skill, request, options)
+        load = _results.loader(result_type)
+        return load(await self._calls.call(skill, request, options))
 
     def stream(
         self,
-        skill: str,
+        skill: str | FoundSkill,
         request: Value = None,
         *,
         timeout: float | None = CALL_SECONDS,
@@ -97,18 +103,20 @@ class Agent(AgentBase):
         affinity: str | None = None,
         group: str | None = None,
         strict_key: bool = False,
-    ) -> AsyncGenerator[Value, None]:
+        result_type: TypeForm[Result] = UNTYPED,
+    ) -> AsyncGenerator[Result, None]:
         """Calls a skill, and reads its result part by part.
 
         Args:
-            skill: The skill's name: ``tenant/skill``, or ``skill`` in the agent's own tenant.
-            request: Bytes, text, or any value of JSON. A file or an iterator is sent in parts.
+            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
+            request: Bytes, text, a value of JSON, a dataclass or a model. A file or an iterator is sent in parts.
             timeout: Seconds until the call's deadline. None is the maximum, 7 days.
             key: An idempotency key. Calls with one key are one call, which goes on without its caller.
             wait: Seconds that this program waits. None waits until the deadline.
             affinity: Calls with one affinity key go to the same replica while that is healthy.
             group: Calls of one group go to the same replica, and run one at a time, in order.
             strict_key: Whether it is an error if the key was used for another request.
+            result_type: The type that each part is checked against and converted to, such as a dataclass.
 
         Returns:
             The parts as they come. The call begins when the first is asked for.
@@ -119,11 +127,11 @@ class Agent(AgentBase):
             AuthError: This agent may not call the skill.
         """
         options = CallOptions(timeout, key, wait, affinity, group, strict_key)
-        return self._calls.stream(skill, request, options)
+        return _results.load_parts(self._calls.stream(skill, request, options), result_type)
 
     async def submit(
         self,
-        skill: str,
+        skill: str | FoundSkill,
         request: Value = None,
         *,
         key: str | None = None,
@@ -137,8 +145,8 @@ class Agent(AgentBase):
         """Stores a call at the relay, where it goes on without this program.
 
         Args:
-            skill: The skill's name: ``tenant/skill``, or ``skill`` in the agent's own tenant.
-            request: Bytes, text, or any value of JSON. A file or an iterator is sent in parts.
+            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
+            request: Bytes, text, a value of JSON, a dataclass or a model. A file or an iterator is sent in parts.
             key: The idempotency key, by which ``handle`` finds the call again. None makes a random one.
             timeout: Seconds from the end of the delay until the call's deadline. Both together are at most 7 days.
             wait: Seconds to wait for the relay to store the request, or the next piece of a large one.
@@ -158,11 +166,11 @@ class Agent(AgentBase):
         options = CallOptions(timeout, key, wait, affinity, group, strict_key, delay)
         return self.handle(skill, await self._calls.submit(skill, request, options))
 
-    def handle(self, skill: str, key: str) -> CallHandle:
+    def handle(self, skill: str | FoundSkill, key: str) -> CallHandle:
         """Finds a call again, also in another process with this agent's name and skill secret. It sends nothing.
 
         Args:
-            skill: The skill's name: ``tenant/skill``, or ``skill`` in the agent's own tenant.
+            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
             key: The call's idempotency key.
 
         Returns:
@@ -171,13 +179,13 @@ class Agent(AgentBase):
         Raises:
             ValueError: The name or the key is empty.
         """
-        return CallHandle(self._calls, skill, key)
+        return CallHandle(self._calls, _search.name_to_call(skill), key)
 
-    async def cancel(self, skill: str, key: str, timeout: float | None = 30.0) -> bool:
+    async def cancel(self, skill: str | FoundSkill, key: str, timeout: float | None = 30.0) -> bool:
         """Cancels the call with this key, unless it has ended.
 
         Args:
-            skill: The skill's name: ``tenant/skill``, or ``skill`` in the agent's own tenant.
+            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
             key: The call's idempotency key.
             timeout: Seconds to wait for the relay. None waits without a limit.
 
@@ -195,6 +203,8 @@ class Agent(AgentBase):
         Raises:
             PosthouseError: The relay refuses a skill, or the skill secret is wrong. No skill is served then.
             RuntimeError: The agent has no skill.
+            TypeError: A handler's request type cannot be used.
+            ValueError: An ``input_schema`` cannot be used.
         """
         await self._server.start(self._core, self._calls)
 
@@ -210,14 +220,67 @@ class Agent(AgentBase):
         Raises:
             PosthouseError: A skill cannot start, or has stopped for good, as with a revoked API key.
             RuntimeError: The agent has no skill.
+            TypeError: A handler's request type cannot be used.
+            ValueError: An ``input_schema`` cannot be used.
         """
         with SigtermListener(grace) as sigterm:
             await self._server.serve(self._core, self._calls, _arguments.seconds(grace), sigterm)
 
+    async def search(
+        self,
+        words: str = "",
+        *,
+        pattern: str | None = None,
+        tags: Mapping[str, str] | None = None,
+        tenant: str | None = None,
+        limit: int = 20,
+        page_token: str | None = None,
+        include_registry: bool = False,
+        timeout: float | None = 30.0,
+    ) -> SkillPage:
+        """Finds skills that this agent may call. Without arguments it lists them.
+
+        Args:
+            words: Words of which a skill's name, description or examples have at least one, in any case and ending.
+            pattern: A name in which ``*`` is any text. Without a slash it matches the name within the tenant.
+            tags: Tags that the skill must have, with these values.
+            tenant: The tenant that the skill must belong to, as ``tenant`` or ``tenant@cluster``.
+            limit: The largest number of skills on the page.
+            page_token: The ``next_page_token`` of the previous page of the same search.
+            include_registry: Whether agents in the AgentAnycast registry are found too.
+            timeout: Seconds to wait. None waits without a limit.
+
+        Returns:
+            A list of skills without their schemas: the own tenant's first, and then the best matches.
+
+        Raises:
+            TransportError: The relay has not answered in time.
+            PosthouseError: The query is invalid, or the node has no catalogue (``unimplemented``).
+        """
+        request = _search.search(self._core.requests, words, pattern, tags, tenant, limit, page_token, include_registry)
+        return await request.run_async(timeout)
+
+    async def describe(self, skill: str | FoundSkill, *, timeout: float | None = 30.0) -> FoundSkill:
+        """Fetches a skill's record with its schemas.
+
+        Args:
+            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
+            timeout: Seconds to wait. None waits without a limit.
+
+        Returns:
+            The skill.
+
+        Raises:
+            TransportError: The relay has not answered in time.
+            PosthouseError: The skill is unknown, unlisted or closed to this agent (``not_found``), or its record
+                fails verification.
+        """
+        return await _search.describe(self._core.requests, skill).run_async(timeout)
+
     async def discover(
         self, skill: str, tags: Mapping[str, str] | None = None, limit: int = 100, timeout: float | None = 30.0
     ) -> list[FoundAgent]:
-        """Finds agents with this skill. Its tag ``posthouse.queue`` is the name to call.
+        """Finds agents with this skill. Its tag ``posthouse.queue`` is the name to call. See also ``search``.
 
         Args:
             skill: The skill's id in the registry.
@@ -226,7 +289,7 @@ class Agent(AgentBase):
             timeout: Seconds to wait. None waits without a limit.
 
         Returns:
-            The agents, each with all its skills.
+            The agents, each with all its skills. The skill that has matched is the first.
 
         Raises:
             TransportError: The registry has not answered in time.
@@ -276,11 +339,11 @@ class Agent(AgentBase):
         """
         await self._core.requests.distrust(fingerprint).run_async()
 
-    async def trust_skill(self, skill: str, fingerprint: str) -> None:
+    async def trust_skill(self, skill: str | FoundSkill, fingerprint: str) -> None:
         """Pins one of a worker's ``fingerprints``. Without this, the first one that the relay shows is pinned.
 
         Args:
-            skill: The skill's name: ``tenant/skill``, or ``skill`` in the agent's own tenant.
+            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
             fingerprint: An entry of the worker's ``fingerprints``. It must not come by way of the relay.
 
         Raises:

@@ -14,11 +14,13 @@ from ._connection import logging_silence
 from ._core import AgentCore
 from ._credential import CredentialInfo
 from ._issuer import IssuerToken
-from ._requests import Skill
+from ._listing import JsonSchema, Listing, example_texts, schema_text
 from ._settings import KEY_UPDATE_SECONDS, Settings
+from ._signature import Signature
 from ._skill_server import Hook, OfferedSkill, SkillServer
 from ._worker import SkillOptions
 from .call import Handler, RetryPolicy
+from .catalogue import FoundSkill
 from .errors import PosthouseError, closed_error
 from .health import Health
 
@@ -189,8 +191,13 @@ class AgentBase:
         self,
         name: str,
         *,
-        description: str = "",
+        description: str | None = None,
         tags: Mapping[str, str] | None = None,
+        version: str = "",
+        examples: Sequence[object] = (),
+        input_schema: JsonSchema | None = None,
+        output_schema: JsonSchema | None = None,
+        listed: bool = True,
         callers: str | Sequence[str] = (),
         requires_verified: bool | None = None,
         concurrency: int = SkillOptions.concurrency,
@@ -207,10 +214,18 @@ class AgentBase:
         """Decorates the handler of a skill. It gets a ``Call``, and returns the result or yields its parts; a plain
         function runs in a thread. An exception fails the call, ``Retry`` has it attempted again.
 
+        The catalogue gets the handler's docstring, and the schemas of annotations such as
+        ``(call: Call[Order]) -> Receipt``. The relay and the skill's callers can read them.
+
         Args:
             name: The skill's name.
-            description: What the registry shows about the skill.
-            tags: Tags by which ``discover`` can find the skill.
+            description: What the skill does. None takes the handler's docstring, and ``""`` publishes none.
+            tags: Tags by which ``search`` and ``discover`` can find the skill.
+            version: The skill's version, in any form.
+            examples: Example requests. ``search`` finds the skill by their words.
+            input_schema: A JSON Schema that requests must fit. It is published in place of the annotation's.
+            output_schema: A JSON Schema of results, in place of the annotation's. Results are not checked against it.
+            listed: Whether the skill can be found. An unlisted skill publishes nothing, and is called by its name.
             callers: Other tenants that may call, or ``"*"`` for all.
             requires_verified: Whether only callers that a trusted root or ``trust`` verifies are served. None means
                 yes with a credential, unless that has imported a skill secret and is not yet verified-only.
@@ -229,13 +244,22 @@ class AgentBase:
             The decorator, which returns the handler unchanged.
 
         Raises:
-            ValueError: The name is blank, or the agent has such a skill already.
-            TypeError: A hook is not a function, or ``retry`` is not a ``RetryPolicy``.
+            ValueError: The name is blank, a schema is not JSON, or the agent has such a skill already.
+            TypeError: A hook is not a function, ``retry`` is not a ``RetryPolicy``, or an example has no JSON form.
         """
         name = _arguments.word(name, 'the name in @agent.skill("NAME")')
         if not all(hook is None or callable(hook) for hook in (on_start, on_stop)):
             raise TypeError("on_start and on_stop must be functions")
-        listing = Skill(name.rpartition("/")[2], description, tags or {})
+        listing = Listing(
+            name=name,
+            description=description,
+            tags=tags or {},
+            version=_arguments.text(version, "version"),
+            examples=example_texts(examples),
+            input_schema=schema_text(input_schema, "input_schema"),
+            output_schema=schema_text(output_schema, "output_schema"),
+            is_listed=bool(listed),
+        )
         options = SkillOptions(
             concurrency=concurrency,
             callers=(callers,) if isinstance(callers, str) else tuple(callers),
@@ -250,7 +274,14 @@ class AgentBase:
         )
 
         def offer(handler: HandlerType) -> HandlerType:
-            skill = OfferedSkill(handler=handler, options=options, listing=listing, on_start=on_start, on_stop=on_stop)
+            skill = OfferedSkill(
+                handler=handler,
+                options=options,
+                listing=listing,
+                signature=Signature(handler),
+                on_start=on_start,
+                on_stop=on_stop,
+            )
             self._server.add(name, skill)
             return handler
 
@@ -287,7 +318,7 @@ class AgentBase:
                 closing.run()
             raise
 
-    async def _trust_skill(self, skill: str, fingerprint: str) -> None:
+    async def _trust_skill(self, skill: str | FoundSkill, fingerprint: str) -> None:
         name = await self._calls.full_name(skill)
         fingerprint = _arguments.word(fingerprint, "fingerprint")
         await self._core.requests.request("trust_skill", bool, skill=name, fingerprint=fingerprint).run_async()

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from types import TracebackType
 from typing import Self
 
-from . import _arguments
+from . import _arguments, _results, _search
 from ._calls import CallOptions
 from ._closing import FLUSH_SECONDS
 from ._members import Invitation
@@ -15,7 +15,9 @@ from ._payload import Value
 from ._requests import ANSWER_SECONDS, FoundAgent
 from ._sigterm import SigtermListener
 from ._threads import iterate_blocking, run_blocking
+from ._type_variables import UNTYPED, Result, TypeForm
 from .agent import CALL_SECONDS, GRACE_SECONDS, SUBMIT_SECONDS, AgentBase
+from .catalogue import FoundSkill, SkillPage
 from .channel import Channel
 from .handle import BlockingCallHandle, CallHandle
 
@@ -38,7 +40,7 @@ class BlockingAgent(AgentBase):
 
     def call(
         self,
-        skill: str,
+        skill: str | FoundSkill,
         request: Value = None,
         *,
         timeout: float | None = CALL_SECONDS,
@@ -47,33 +49,37 @@ class BlockingAgent(AgentBase):
         affinity: str | None = None,
         group: str | None = None,
         strict_key: bool = False,
-    ) -> Value:
+        result_type: TypeForm[Result] = UNTYPED,
+    ) -> Result:
         """Calls a skill, and waits for its result.
 
         Args:
-            skill: The skill's name: ``tenant/skill``, or ``skill`` in the agent's own tenant.
-            request: Bytes, text, or any value of JSON. A file or an iterator is sent in parts.
+            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
+            request: Bytes, text, a value of JSON, a dataclass or a model. A file or an iterator is sent in parts.
             timeout: Seconds until the call's deadline. None is the maximum, 7 days.
             key: An idempotency key. Calls with one key are one call, which goes on without its caller.
             wait: Seconds that this program waits. None waits until the deadline.
             affinity: Calls with one affinity key go to the same replica while that is healthy.
             group: Calls of one group go to the same replica, and run one at a time, in order.
             strict_key: Whether it is an error if the key was used for another request.
+            result_type: The type that the result is checked against and converted to, such as a dataclass.
 
         Returns:
             The result. That of a handler that yields is the list of its parts.
 
         Raises:
-            CallError: The handler has raised, or the call is a dead letter.
+            CallError: The handler has raised, the call is a dead letter, or the request or the result does not fit
+                its type (``invalid_request``, ``invalid_result``).
             TransportError: The deadline or the wait has passed (``timeout``).
             AuthError: This agent may not call the skill.
         """
         options = CallOptions(timeout, key, wait, affinity, group, strict_key)
-        return run_blocking(self._calls.call(skill, request, options))
+        load = _results.loader(result_type)
+        return load(run_blocking(self._calls.call(skill, request, options)))
 
     def stream(
         self,
-        skill: str,
+        skill: str | FoundSkill,
         request: Value = None,
         *,
         timeout: float | None = CALL_SECONDS,
@@ -82,18 +88,20 @@ class BlockingAgent(AgentBase):
         affinity: str | None = None,
         group: str | None = None,
         strict_key: bool = False,
-    ) -> Iterator[Value]:
+        result_type: TypeForm[Result] = UNTYPED,
+    ) -> Iterator[Result]:
         """Calls a skill, and reads its result part by part.
 
         Args:
-            skill: The skill's name: ``tenant/skill``, or ``skill`` in the agent's own tenant.
-            request: Bytes, text, or any value of JSON. A file or an iterator is sent in parts.
+            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
+            request: Bytes, text, a value of JSON, a dataclass or a model. A file or an iterator is sent in parts.
             timeout: Seconds until the call's deadline. None is the maximum, 7 days.
             key: An idempotency key. Calls with one key are one call, which goes on without its caller.
             wait: Seconds that this program waits. None waits until the deadline.
             affinity: Calls with one affinity key go to the same replica while that is healthy.
             group: Calls of one group go to the same replica, and run one at a time, in order.
             strict_key: Whether it is an error if the key was used for another request.
+            result_type: The type that each part is checked against and converted to, such as a dataclass.
 
         Yields:
             The parts as they come. The call begins when the first is asked for.
@@ -104,11 +112,11 @@ class BlockingAgent(AgentBase):
             AuthError: This agent may not call the skill.
         """
         options = CallOptions(timeout, key, wait, affinity, group, strict_key)
-        yield from iterate_blocking(self._calls.stream(skill, request, options))
+        yield from iterate_blocking(_results.load_parts(self._calls.stream(skill, request, options), result_type))
 
     def submit(
         self,
-        skill: str,
+        skill: str | FoundSkill,
         request: Value = None,
         *,
         key: str | None = None,
@@ -122,8 +130,8 @@ class BlockingAgent(AgentBase):
         """Stores a call at the relay, where it goes on without this program.
 
         Args:
-            skill: The skill's name: ``tenant/skill``, or ``skill`` in the agent's own tenant.
-            request: Bytes, text, or any value of JSON. A file or an iterator is sent in parts.
+            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
+            request: Bytes, text, a value of JSON, a dataclass or a model. A file or an iterator is sent in parts.
             key: The idempotency key, by which ``handle`` finds the call again. None makes a random one.
             timeout: Seconds from the end of the delay until the call's deadline. Both together are at most 7 days.
             wait: Seconds to wait for the relay to store the request, or the next piece of a large one.
@@ -143,11 +151,11 @@ class BlockingAgent(AgentBase):
         options = CallOptions(timeout, key, wait, affinity, group, strict_key, delay)
         return self.handle(skill, run_blocking(self._calls.submit(skill, request, options)))
 
-    def handle(self, skill: str, key: str) -> BlockingCallHandle:
+    def handle(self, skill: str | FoundSkill, key: str) -> BlockingCallHandle:
         """Finds a call again, also in another process with this agent's name and skill secret. It sends nothing.
 
         Args:
-            skill: The skill's name: ``tenant/skill``, or ``skill`` in the agent's own tenant.
+            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
             key: The call's idempotency key.
 
         Returns:
@@ -156,13 +164,13 @@ class BlockingAgent(AgentBase):
         Raises:
             ValueError: The name or the key is empty.
         """
-        return BlockingCallHandle(CallHandle(self._calls, skill, key))
+        return BlockingCallHandle(CallHandle(self._calls, _search.name_to_call(skill), key))
 
-    def cancel(self, skill: str, key: str, timeout: float | None = 30.0) -> bool:
+    def cancel(self, skill: str | FoundSkill, key: str, timeout: float | None = 30.0) -> bool:
         """Cancels the call with this key, unless it has ended.
 
         Args:
-            skill: The skill's name: ``tenant/skill``, or ``skill`` in the agent's own tenant.
+            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
             key: The call's idempotency key.
             timeout: Seconds to wait for the relay. None waits without a limit.
 
@@ -180,6 +188,8 @@ class BlockingAgent(AgentBase):
         Raises:
             PosthouseError: The relay refuses a skill, or the skill secret is wrong. No skill is served then.
             RuntimeError: The agent has no skill.
+            TypeError: A handler's request type cannot be used.
+            ValueError: An ``input_schema`` cannot be used.
         """
         run_blocking(self._server.start(self._core, self._calls))
 
@@ -195,14 +205,67 @@ class BlockingAgent(AgentBase):
         Raises:
             PosthouseError: A skill cannot start, or has stopped for good, as with a revoked API key.
             RuntimeError: The agent has no skill.
+            TypeError: A handler's request type cannot be used.
+            ValueError: An ``input_schema`` cannot be used.
         """
         with SigtermListener(grace) as sigterm:
             run_blocking(self._server.serve(self._core, self._calls, _arguments.seconds(grace), sigterm))
 
+    def search(
+        self,
+        words: str = "",
+        *,
+        pattern: str | None = None,
+        tags: Mapping[str, str] | None = None,
+        tenant: str | None = None,
+        limit: int = 20,
+        page_token: str | None = None,
+        include_registry: bool = False,
+        timeout: float | None = 30.0,
+    ) -> SkillPage:
+        """Finds skills that this agent may call. Without arguments it lists them.
+
+        Args:
+            words: Words of which a skill's name, description or examples have at least one, in any case and ending.
+            pattern: A name in which ``*`` is any text. Without a slash it matches the name within the tenant.
+            tags: Tags that the skill must have, with these values.
+            tenant: The tenant that the skill must belong to, as ``tenant`` or ``tenant@cluster``.
+            limit: The largest number of skills on the page.
+            page_token: The ``next_page_token`` of the previous page of the same search.
+            include_registry: Whether agents in the AgentAnycast registry are found too.
+            timeout: Seconds to wait. None waits without a limit.
+
+        Returns:
+            A list of skills without their schemas: the own tenant's first, and then the best matches.
+
+        Raises:
+            TransportError: The relay has not answered in time.
+            PosthouseError: The query is invalid, or the node has no catalogue (``unimplemented``).
+        """
+        request = _search.search(self._core.requests, words, pattern, tags, tenant, limit, page_token, include_registry)
+        return request.run(timeout)
+
+    def describe(self, skill: str | FoundSkill, *, timeout: float | None = 30.0) -> FoundSkill:
+        """Fetches a skill's record with its schemas.
+
+        Args:
+            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
+            timeout: Seconds to wait. None waits without a limit.
+
+        Returns:
+            The skill.
+
+        Raises:
+            TransportError: The relay has not answered in time.
+            PosthouseError: The skill is unknown, unlisted or closed to this agent (``not_found``), or its record
+                fails verification.
+        """
+        return _search.describe(self._core.requests, skill).run(timeout)
+
     def discover(
         self, skill: str, tags: Mapping[str, str] | None = None, limit: int = 100, timeout: float | None = 30.0
     ) -> list[FoundAgent]:
-        """Finds agents with this skill. Its tag ``posthouse.queue`` is the name to call.
+        """Finds agents with this skill. Its tag ``posthouse.queue`` is the name to call. See also ``search``.
 
         Args:
             skill: The skill's id in the registry.
@@ -211,7 +274,7 @@ class BlockingAgent(AgentBase):
             timeout: Seconds to wait. None waits without a limit.
 
         Returns:
-            The agents, each with all its skills.
+            The agents, each with all its skills. The skill that has matched is the first.
 
         Raises:
             TransportError: The registry has not answered in time.
@@ -261,11 +324,11 @@ class BlockingAgent(AgentBase):
         """
         self._core.requests.distrust(fingerprint).run()
 
-    def trust_skill(self, skill: str, fingerprint: str) -> None:
+    def trust_skill(self, skill: str | FoundSkill, fingerprint: str) -> None:
         """Pins a skill's key. Without this, the first one that the relay shows is pinned.
 
         Args:
-            skill: The skill's name: ``tenant/skill``, or ``skill`` in the agent's own tenant.
+            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
             fingerprint: An entry of the worker's ``fingerprints``. It must not come by way of the relay.
 
         Raises:

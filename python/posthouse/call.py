@@ -5,13 +5,17 @@ from __future__ import annotations
 import time
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import Any, Generic, NamedTuple
 
 from . import _arguments
 from ._frames import LeaseEvent
 from ._payload import END, Reader, Value, encode
+from ._request_check import RequestCheck
+from ._type_variables import Input
 
 PROGRESS_BYTES = 4 << 10
+# A call's input until the request has been read.
+_UNREAD: Any = None
 
 
 class Caller(NamedTuple):
@@ -30,8 +34,8 @@ class Caller(NamedTuple):
     is_verified: bool
 
 
-class Call:
-    """A call at its handler.
+class Call(Generic[Input]):
+    """A call at its handler. With the annotation ``Call[Order]``, the request is checked and arrives as an ``Order``.
 
     Attributes:
         input: The request. It is None with ``stream_input``.
@@ -47,8 +51,8 @@ class Call:
         traceparent: The caller's W3C trace context, with ``tracestate``.
     """
 
-    def __init__(self, skill: str, fields: LeaseEvent, reader: Reader) -> None:
-        self.input: Value = None
+    def __init__(self, skill: str, fields: LeaseEvent, reader: Reader, check: RequestCheck | None = None) -> None:
+        self.input: Input = _UNREAD
         self.skill = skill
         self.id = fields.id
         self.caller = Caller(fields.caller_name, fields.caller_tenant, fields.caller_fingerprint, fields.is_verified)
@@ -61,18 +65,20 @@ class Call:
         self.traceparent = fields.traceparent
         self.tracestate = fields.tracestate
         self._reader = reader
+        self._check = check
 
-    async def parts(self) -> AsyncIterator[Value]:
+    async def parts(self) -> AsyncIterator[Input]:
         """Reads the request of a skill with ``stream_input``.
 
         Yields:
             The request's parts. More than 4 MiB of bytes come as several parts.
 
         Raises:
-            PosthouseError: A part is larger than ``max_input`` (``too_large``).
+            PosthouseError: A part is larger than ``max_input`` (``too_large``), or does not fit the skill's input
+                schema (``invalid_request``).
         """
         while (part := await self._reader.next()) is not END:
-            yield part
+            yield self._check.load(part) if self._check else part
 
     def report_progress(self, value: Value) -> None:
         """Sets the ``progress`` in the call's status, encrypted. It does not wait, and any thread may call it.
@@ -90,7 +96,7 @@ class Call:
         self._reader.exchange.report_progress(form, data)
 
 
-Handler = Callable[[Call], Any]
+Handler = Callable[[Call[Any]], Any]
 
 
 class Retry(Exception):

@@ -61,7 +61,8 @@ class CallError(PosthouseError):
 
     Attributes:
         type: The name of the class of the handler's exception, or empty.
-        data: The data of the handler's ``HandlerError``, or None.
+        data: The data of the handler's ``HandlerError``, or None. For ``invalid_request`` and ``invalid_result``, it
+            is a dict whose ``path`` names the field. For ``invalid_result``, its ``result`` is the plain result.
     """
 
     type: str = ""
@@ -89,6 +90,8 @@ _CODES: dict[str, type[PosthouseError]] = {
     "call_failed": CallError,
     "call_lost": CallError,
     "dead_letter": CallError,
+    "invalid_request": CallError,
+    "invalid_result": CallError,
     "key_reused": CallError,
     "no_free_slot": CallError,
     "stream_diverged": CallError,

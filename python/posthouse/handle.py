@@ -6,10 +6,11 @@ import contextlib
 from collections.abc import AsyncGenerator, Iterator
 from dataclasses import dataclass
 
-from . import _arguments, _frames
+from . import _arguments, _frames, _results
 from ._calls import Calls
 from ._payload import END, Reader, Value, decode
 from ._threads import iterate_blocking, run_blocking
+from ._type_variables import UNTYPED, Result, TypeForm
 
 ASK_SECONDS = 30.0
 
@@ -68,45 +69,51 @@ class CallHandle:
                 progress = decode(kind, event.data)
         return CallStatus(status.state, status.attempt, progress, status.detail, status.code)
 
-    async def result(self, wait: float | None = None) -> Value:
+    async def result(self, wait: float | None = None, *, result_type: TypeForm[Result] = UNTYPED) -> Result:
         """Waits for the call's result.
 
         Args:
             wait: Seconds to wait. None waits until the call ends. The call goes on when this wait ends.
+            result_type: The type that the result is checked against and converted to, such as a dataclass.
 
         Returns:
             The result. That of a handler that yields is the list of its parts.
 
         Raises:
-            CallError: The handler has raised, or the call is a dead letter.
+            CallError: The handler has raised, the call is a dead letter, or a payload does not fit its type.
             TransportError: The wait or the call's deadline has passed (``timeout``).
             PosthouseError: The call was ``cancelled``, or the relay has no call with this key (``not_found``).
         """
+        load = _results.loader(result_type)
         exchange = await self._calls.follow(_frames.MODE_COLLECT, self.skill, self.key, wait)
         try:
-            return await Reader(exchange).whole()
+            return load(await Reader(exchange).whole())
         finally:
             exchange.end()
 
-    async def stream(self, wait: float | None = None) -> AsyncGenerator[Value, None]:
+    async def stream(
+        self, wait: float | None = None, *, result_type: TypeForm[Result] = UNTYPED
+    ) -> AsyncGenerator[Result, None]:
         """Reads the call's result part by part, from its beginning.
 
         Args:
             wait: Seconds to wait. None waits until the call ends. The call goes on when this wait ends.
+            result_type: The type that each part is checked against and converted to, such as a dataclass.
 
         Yields:
             Each part as it comes.
 
         Raises:
-            CallError: The handler has raised, or the call is a dead letter.
+            CallError: The handler has raised, the call is a dead letter, or a payload does not fit its type.
             TransportError: The wait or the call's deadline has passed (``timeout``).
             PosthouseError: The call was ``cancelled``, or the relay has no call with this key (``not_found``).
         """
+        load = _results.loader(result_type)
         exchange = await self._calls.follow(_frames.MODE_STREAM, self.skill, self.key, wait)
         try:
             reader = Reader(exchange)
             while (part := await reader.next()) is not END:
-                yield part
+                yield load(part)
         finally:
             exchange.end()
 
@@ -155,37 +162,40 @@ class BlockingCallHandle:
         """
         return run_blocking(self._handle.status(wait))
 
-    def result(self, wait: float | None = None) -> Value:
+    def result(self, wait: float | None = None, *, result_type: TypeForm[Result] = UNTYPED) -> Result:
         """Waits for the call's result.
 
         Args:
             wait: Seconds to wait. None waits until the call ends. The call goes on when this wait ends.
+            result_type: The type that the result is checked against and converted to, such as a dataclass.
 
         Returns:
             The result. That of a handler that yields is the list of its parts.
 
         Raises:
-            CallError: The handler has raised, or the call is a dead letter.
+            CallError: The handler has raised, the call is a dead letter, or a payload does not fit its type.
             TransportError: The wait or the call's deadline has passed (``timeout``).
             PosthouseError: The call was ``cancelled``, or the relay has no call with this key (``not_found``).
         """
-        return run_blocking(self._handle.result(wait))
+        load = _results.loader(result_type)
+        return load(run_blocking(self._handle.result(wait)))
 
-    def stream(self, wait: float | None = None) -> Iterator[Value]:
+    def stream(self, wait: float | None = None, *, result_type: TypeForm[Result] = UNTYPED) -> Iterator[Result]:
         """Reads the call's result part by part, from its beginning.
 
         Args:
             wait: Seconds to wait. None waits until the call ends. The call goes on when this wait ends.
+            result_type: The type that each part is checked against and converted to, such as a dataclass.
 
         Yields:
             Each part as it comes.
 
         Raises:
-            CallError: The handler has raised, or the call is a dead letter.
+            CallError: The handler has raised, the call is a dead letter, or a payload does not fit its type.
             TransportError: The wait or the call's deadline has passed (``timeout``).
             PosthouseError: The call was ``cancelled``, or the relay has no call with this key (``not_found``).
         """
-        yield from iterate_blocking(self._handle.stream(wait))
+        yield from iterate_blocking(_results.load_parts(self._handle.stream(wait), result_type))
 
     def cancel(self, wait: float | None = ASK_SECONDS) -> bool:
         """Cancels the call, unless it has ended.

@@ -11,6 +11,7 @@ from typing import Any
 from .. import _arguments
 from .._calls import CallOptions, Calls
 from .._core import AgentCore
+from .._listing import UNLISTED
 from .._requests import FoundAgent
 from .._worker import SkillOptions, Worker
 from ..call import Call, HandlerError
@@ -113,7 +114,7 @@ class TaskQueues:
                 reason = str(error) or type(error).__name__
                 raise TaskFailed(reason, data=reason) from error
 
-        options = SkillOptions(concurrency=concurrency, idle_life=IDLE_SECONDS)
+        options = SkillOptions(concurrency=concurrency, idle_life=IDLE_SECONDS, list_fields=UNLISTED)
         worker = await (await self._calls()).serve(self._name(self._core.peer_id), answer, options)
         try:
             await asyncio.wait_for(worker.wait_until_serving(), START_SECONDS)
