@@ -16,7 +16,8 @@ async def serve() -> None:
     async with posthouse.Agent("translator") as agent:
 
         @agent.skill("translate")
-        async def translate(call: posthouse.Call) -> AsyncIterator[str]:
+        async def translate(call: posthouse.Call[str]) -> AsyncIterator[str]:
+            """Translates English into German, word by word."""
             for word in call.input.lower().split():
                 yield GERMAN.get(word, word)
 

@@ -30,6 +30,7 @@ OUTPUT = {
     "05_mcp_tools.py": ["tools: ['skytale_create_channel'", "alice reads: ['Hello from a model']"],
     "06_slim_beside.py": ["alice reads: ['21 degrees']"],
     "08_by_skill.py": ["'Good morning' is 'guten Morgen' in German"],
+    "09_typed_skill.py": ["found: acme/quote", "fields: ['product', 'count']", "total: 750", "refused: count"],
 }
 # Its SLIM app prints, too.
 NOISY = "06_slim_beside.py"
