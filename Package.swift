@@ -173,6 +173,7 @@ let package = Package(
     room(
       "SkillSearch", "Registry/SkillSearch",
       ["Base", "Digest", "Codec", "Json", "ChannelMessages", "SkillRecords"]),
+    room("Catalogue", "Registry/Catalogue", ["Registry", "SkillRecords"]),
     room("Registry", "Registry/Registry", ["Base", "Digest", "Codec"]),
     room("SkillRecords", "Registry/SkillRecords", ["Base", "Digest", "Codec", "ChannelMessages"]),
 
@@ -249,6 +250,12 @@ let package = Package(
         "SlotStore", "NodeCore", "PeerRpc", "DataPlane",
       ]),
     room(
+      "CatalogueHost", "Node/CatalogueHost",
+      [
+        "Catalogue", "SkillSearch", "Stemmer", "Gossip", "NodeCore", "PeerRpc", "DataPlane",
+        "ControlPlane",
+      ]),
+    room(
       "Accounts", "Node/Accounts",
       [
         "Digest", "BaseCrypto", "AdminMessages", "ClusterMessages", "Grpc", "Ownership", "Engine",
@@ -282,7 +289,7 @@ let package = Package(
         "GrpcMessages", "RegistryMessages", "SlimMessages", "Tls", "Http", "Grpc", "Quic", "Http3",
         "Registry", "Replication", "Membership", "Engine", "Token", "SlotStore", "NodeCore",
         "PeerRpc", "DataPlane", "ControlPlane", "Accounts", "RegistryHost", "ReplicationHost",
-        "Operations", "Queue", "QueueHost",
+        "Operations", "Queue", "QueueHost", "CatalogueHost",
       ]),
     program(
       "posthoused", "Node/posthoused",
@@ -384,9 +391,10 @@ let package = Package(
     suite("RelayTests", ["TestMessages", "Relay", "TestKit"]),
     suite("RegistryTests", ["Registry", "Seeded"]),
     suite("CatalogueTests", ["SkillSearch", "Stemmer", "SkillRecords", "TestKit"]),
-    suite("GossipTests", ["TestKit"]),
     suite("AdminTests", ["Control", "TestKit"]),
     suite("ConsoleTests", ["Console"]),
+    room("CatalogueSim", "Tests/CatalogueSim", ["Catalogue", "Gossip", "Seeded"]),
+    suite("GossipTests", ["TestKit", "CatalogueSim"]),
     suite("MLSTests", ["MLS"]),
     suite("AgentTests", ["AgentTesting", "AgentSim", "AgentABI"]),
     room("QueueSim", "Tests/QueueSim", ["Queue", "Codec", "SkillRecords", "Calls", "Seeded"]),
@@ -399,7 +407,7 @@ let package = Package(
     program("mlsbench", "Tests/mlsbench", ["MLS"]),
     program("agentbench", "Tests/agentbench", ["AgentKit"]),
     suite("HouseTests", ["Base"]),
-    program("simulate", "Tests/simulate", ["AgentSim", "QueueSim"]),
+    program("simulate", "Tests/simulate", ["AgentSim", "QueueSim", "CatalogueSim"]),
     .target(
       name: "machine", path: "Tests/machine", cSettings: loadSettings,
       linkerSettings: [.unsafeFlags(simulatedCalls.flatMap { ["-Xlinker", "--wrap=\($0)"] })]),

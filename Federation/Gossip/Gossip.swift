@@ -67,12 +67,12 @@ public struct Gossip: Sendable {
     return chosen.map { begin($0, &registry, at: now) }
   }
 
-  private mutating func jittered(_ interval: Interval) -> Interval {
+  mutating func jittered(_ interval: Interval) -> Interval {
     let ns = interval.nanoseconds
     return Interval(nanoseconds: ns - ns / 10 + Int64(roll(Int(max(ns / 5, 1)))))
   }
 
-  private mutating func begin(
+  mutating func begin(
     _ at: Int, _ registry: inout Registry, at now: Now
   ) -> GossipCall {
     peers[at].exchange += 1

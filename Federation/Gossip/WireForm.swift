@@ -27,7 +27,10 @@ extension AnycastFederatedRegistration {
   init(_ record: Record, expires: Int64) {
     self.init()
     // Held records were checked when they came.
-    if let registration = try? record.registration() {
+    if let content = record.document {
+      peerID = record.peerID
+      document = content
+    } else if let registration = try? record.registration() {
       peerID = registration.peerID
       skills = registration.skills.map { skill in
         var out = AnycastSkillInfo(skillID: skill.id, description: skill.description)
@@ -65,7 +68,8 @@ extension AnycastFederatedRegistration {
       stamp: Stamp(
         version: version, origin: originRelayID, incarnation: incarnation, sequence: sequence),
       isTombstone: tombstone, isProved: proved, registeredAt: registeredAt?.wall ?? 0,
-      source: sourceRelayID, body: registration.encoded())
+      source: sourceRelayID,
+      body: document.isEmpty ? registration.encoded() : Record.body(peerID, document: document))
     // Names over two bytes of length have no row.
     guard originRelayID.utf8.count <= Limits.relayIDBytes,
       sourceRelayID.utf8.count <= Limits.relayIDBytes, record.checksum == checksum

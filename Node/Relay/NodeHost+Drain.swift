@@ -1,4 +1,5 @@
 import Accounts
+import CatalogueHost
 import ControlPlane
 import DataPlane
 import Grpc
@@ -182,6 +183,7 @@ extension NodeHost {
 
   private func sealRegistry() {
     if let cluster { _ = cluster.loop.call { cluster.seal() } }
+    if let catalogue { _ = catalogue.loop.call { catalogue.seal() } }
     guard let host = registryHost else { return }
     _ = host.loop.call { host.seal() }
     waitUntil(.seconds(1)) { host.loop.call { host.isQuiet } ?? true }

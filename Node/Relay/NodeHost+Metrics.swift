@@ -16,6 +16,7 @@ extension NodeHost {
     registerLimitMetrics()
     registerQueueMetrics()
     if let host = registryHost { registerRegistryMetrics(host) }
+    if let catalogue { registerCatalogueMetrics(catalogue) }
     if let cluster { registerClusterMetrics(cluster) }
     peerRelay?.register(in: metrics)
     metrics.gauge("posthouse_ready", "1 when /readyz says yes") { [readiness] in

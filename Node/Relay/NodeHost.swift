@@ -2,6 +2,7 @@ package import Accounts
 package import AdminMessages
 public import Base
 import BaseCrypto
+package import CatalogueHost
 package import ControlPlane
 package import DataPlane
 import Engine
@@ -27,6 +28,8 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
   package private(set) var authority: Authority!
   /// nil: `registry.listen`, `registry.api` and `federation.listen` are off, or only the admin socket is served.
   package private(set) var registryHost: RegistryHost?
+  /// nil: only the admin socket is served.
+  package private(set) var catalogue: CatalogueHost?
   /// nil: a node of its own, or only the admin socket is served.
   package private(set) var cluster: ClusterHost?
   private(set) var slots: SlotHost?
@@ -112,6 +115,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
       context.restoration.value = try Restoration.begin(settings.data, store, log)
     }
     try plane.open(faults: seams.engineFaults) { QueueHost(shard: $0) }
+    if serving == .all { catalogue = try CatalogueHost(plane: plane, index: shardCount + 8) }
     authority = try Authority(plane: plane)
     if serving == .all || (try? ClusterRows(store: store).identity() == nil) == true {
       authority.eraser = TenantEraser(authority)
@@ -147,6 +151,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     }
     registerMetrics()
     registryHost?.start()
+    catalogue?.start()
     repair?.start()
     try listen(serving, goOnWaiting)
     if serving == .all {
@@ -170,6 +175,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
         throw Fault(.unavailable, "\(error)")
       }
       registryHost?.enter(host)
+      catalogue?.enter(host)
       repair = RepairHost(cluster: host)
       context.repair = repair
       AdminForward(node: self).serve(on: host)
@@ -261,6 +267,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     for loop in loops { loop.join() }
     authority?.keyFetcher?.stop()
     registryHost?.stop()
+    catalogue?.stop()
     cluster?.stop()
     peerRelay?.stop()
   }

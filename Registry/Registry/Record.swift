@@ -28,11 +28,11 @@ public struct Record: Equatable, Sendable {
   public var isTombstone: Bool
   /// The agent has proved with a signature that the peer_id is its own.
   public var isProved: Bool
-  /// Wall nanoseconds at its home; shown, decides nothing.
+  /// Wall nanoseconds at its home; shown, decides nothing. A document has its `term` here.
   public var registeredAt: Int64
   /// The upstream relay whose entry its home adopted; "" for an agent of the home's own.
   public var source: String
-  /// `Registration.encoded()`.
+  /// `Registration.encoded()`, or a name and its document.
   public var body: Bytes
 
   public init(
@@ -128,17 +128,7 @@ public struct Record: Equatable, Sendable {
   /// Checks a record from anywhere, and throws when it breaks a rule. `wall`: now, by this node's clock, against counters from
   /// a far future, which no later record could outbid.
   public func check(wall: Instant) throws(Fault) {
-    if stamp.origin.isEmpty || stamp.origin.utf8.count > Limits.relayIDBytes
-      || source.utf8.count > Limits.relayIDBytes
-    {
-      throw Fault(.badRequest, "a relay id is empty or over \(Limits.relayIDBytes) bytes")
-    }
-    let last = Record.lastCounter(wall: wall)
-    if stamp.version == 0 || stamp.version > last || stamp.sequence == 0 || stamp.sequence > last
-      || stamp.incarnation == 0 || stamp.incarnation > last
-    {
-      throw Fault(.badRequest, "the stamp of a record is out of range")
-    }
+    try checkStamp(wall: wall)
     if body.count > Limits.registryRecordBytes {
       throw Fault(.tooLarge, "a registration is over \(Limits.registryRecordBytes) bytes")
     }
@@ -150,6 +140,20 @@ public struct Record: Equatable, Sendable {
     }
     // Peers compare canonical bytes.
     if registration.encoded() != body { throw Fault(.badRequest, "the record is not canonical") }
+  }
+
+  func checkStamp(wall: Instant) throws(Fault) {
+    if stamp.origin.isEmpty || stamp.origin.utf8.count > Limits.relayIDBytes
+      || source.utf8.count > Limits.relayIDBytes
+    {
+      throw Fault(.badRequest, "a relay id is empty or over \(Limits.relayIDBytes) bytes")
+    }
+    let last = Record.lastCounter(wall: wall)
+    if stamp.version == 0 || stamp.version > last || stamp.sequence == 0 || stamp.sequence > last
+      || stamp.incarnation == 0 || stamp.incarnation > last
+    {
+      throw Fault(.badRequest, "the stamp of a record is out of range")
+    }
   }
 
   /// The highest counter believed at this time.

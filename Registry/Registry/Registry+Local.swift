@@ -137,7 +137,7 @@ extension Registry {
 
   /// Once a second: ends agents whose lifetime is over, forgets old tombstones, hides silent origins.
   public mutating func receiveTick(at now: Now) {
-    expire(at: now)
+    if !settings.holdsDocuments { expire(at: now) }
     var left = Limits.registryTickEntries
     while left > 0, graves.first != Entry.none {
       let number = graves.first
@@ -155,6 +155,11 @@ extension Registry {
     }
     forgetStrangers()
     evictionsLeft = Limits.registryEvictions
+    if settings.holdsDocuments {
+      // Nobody stores the rows of origins.
+      writes = WriteSet()
+      return
+    }
     if let last = lastAlive, now.wall - last < .seconds(Int64(Limits.registryAliveSeconds)),
       now.wall >= last
     {

@@ -13,7 +13,11 @@ extension Registry {
   /// Merges one record from a peer that is not stale (see `isStale`).
   public mutating func receive(_ record: Record, at now: Now) -> MergeOutcome {
     do {
-      try record.check(wall: now.wall)
+      if settings.holdsDocuments {
+        try record.checkDocument(wall: now.wall)
+      } else {
+        try record.check(wall: now.wall)
+      }
     } catch {
       counts.refused += 1
       return .refused(error.description)
@@ -83,6 +87,8 @@ extension Registry {
       return .known
     }
     if record.isTombstone && existing == nil { return .known }
+    // Peers drop the documents of another life by themselves, and a tombstone would hide one that is about to be issued again.
+    if settings.holdsDocuments, record.stamp.incarnation != origins[0].incarnation { return .known }
     counts.disowned += 1
     let stamp = nextStamp(
       version: Registry.counter(
@@ -101,8 +107,9 @@ extension Registry {
       return .applied
     }
     origins[0].sequence = stamp.sequence
+    let registeredAt = settings.holdsDocuments ? record.registeredAt : now.wall.nanoseconds
     let tombstone = Record.tombstone(
-      record.peerID, stamp, registeredAt: now.wall.nanoseconds, isProved: record.isProved)
+      record.peerID, stamp, registeredAt: registeredAt, isProved: record.isProved)
     _ = put(tombstone, over: existing, home: 0, source: 0, at: now)
     return .applied
   }

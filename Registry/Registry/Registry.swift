@@ -36,6 +36,8 @@ public struct RegistrySettings: Sendable {
   public var keepsLists = false
   /// Local agents' records that another relay's replace are noted until `TenantRegistry.reclaim` takes them.
   public var notesDisplaced = false
+  /// The records are documents (Registry+Documents.swift): opaque, without a lifetime, and in memory only.
+  public var holdsDocuments = false
   /// A random seed for hashes, so that nobody can choose names that collide.
   public var seed: UInt64
   public var faults: RegistryFaults = []
@@ -119,6 +121,8 @@ public struct Registry: Sendable {
   var isLoading = true
   /// With the origin of the record that replaced each.
   var displaced: [(record: Record, origin: String)] = []
+  /// The documents that were stored or dropped since `takeChangedDocuments`.
+  var changedDocuments: [String] = []
   /// Wall time at which this relay last said that it lives, from the store.
   var lastAlive: Instant?
 
@@ -219,10 +223,13 @@ public struct Registry: Sendable {
       peers.insert(unsafe peerID.withUnsafeBytes { unsafe peers.hash($0) }, number)
     }
     attach(number)
-    if !isLoading {
+    if isLoading { return number }
+    if settings.holdsDocuments {
+      changedDocuments.append(record.peerID)
+    } else {
       writes.put(.registry, key: Registry.key(of: record.peerID), value: record.row)
-      changes += 1
     }
+    changes += 1
     return number
   }
 
@@ -299,7 +306,11 @@ public struct Registry: Sendable {
     detach(number)
     peers.remove(unsafe Array(peerID.utf8).withUnsafeBytes { unsafe peers.hash($0) }, number)
     entries.remove(number)
-    writes.delete(.registry, key: Registry.key(of: peerID))
+    if settings.holdsDocuments {
+      changedDocuments.append(peerID)
+    } else {
+      writes.delete(.registry, key: Registry.key(of: peerID))
+    }
     changes += 1
   }
 

@@ -17,6 +17,7 @@ struct ImportLaw {
       "Registry/SkillSearch",
       ["Base", "Digest", "Codec", "Json", "ChannelMessages", "SkillRecords"]
     ),
+    ("Registry/Catalogue", ["Base", "Codec", "ChannelMessages", "Registry", "SkillRecords"]),
     ("Registry/Registry", ["Base", "Digest", "Codec"]),
     ("Federation/Ring", ["Base", "Digest", "Codec"]),
     ("Federation/Ownership", ["Base", "Ring"]),
@@ -69,6 +70,7 @@ struct ImportLaw {
     ("DataPlane", ["SlotStore", "NodeCore", "PeerRpc"]),
     ("QueueHost", ["NodeCore", "DataPlane"]),
     ("ControlPlane", ["SlotStore", "NodeCore", "PeerRpc", "DataPlane"]),
+    ("CatalogueHost", ["NodeCore", "PeerRpc", "DataPlane", "ControlPlane"]),
     ("Accounts", ["SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane"]),
     ("ReplicationHost", ["SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane"]),
     ("RegistryHost", ["SlotStore", "NodeCore", "PeerRpc", "ControlPlane", "Accounts"]),

@@ -3,6 +3,7 @@ import TestKit
 
 /// `simulate --seed N [--seeds M] [--seconds T] [--plant NAME]`: real engines under a seed.
 /// `simulate gossip [--check NAME] [--seed N] [--seeds M] [--plant NAME]`: registry and gossip.
+/// `simulate catalogue [--seed N] [--seeds M] [--plant NAME]`: the catalogue on that gossip.
 /// `simulate tasks [--seed N] [--seeds M] [--plant NAME]`: agents' daemons.
 /// `simulate agents [--seed N] [--seeds M] [--plant NAME] [--trace]`: agents' channels.
 /// `simulate queue [--seed N] [--seeds M] [--plant NAME]`: a skill's queue.
@@ -10,6 +11,7 @@ import TestKit
   static func main() {
     let words = Array(CommandLine.arguments.dropFirst())
     if words.first == "gossip" { return GossipRuns(words.dropFirst()).run() }
+    if words.first == "catalogue" { return CatalogueRuns(words.dropFirst()).run() }
     if words.first == "tasks" { return TaskRuns(words.dropFirst()).run() }
     if words.first == "agents" { return AgentRuns(words.dropFirst()).run() }
     if words.first == "queue" { return QueueRuns(words.dropFirst()).run() }

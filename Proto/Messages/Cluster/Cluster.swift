@@ -20,6 +20,147 @@ public struct ClusterEmpty: ProtoMessage {
   public func encode(into w: inout WireWriter) {}
 }
 
+/// `posthouse.cluster.v1.GossipMessage`.
+public struct ClusterGossipMessage: ProtoMessage {
+  /// `body`, field 1. The request or response of agentanycast.v1.FederationService.
+  public var body: [UInt8] = []
+
+  public static var fullName: String { "posthouse.cluster.v1.GossipMessage" }
+
+  public init() {}
+  public init(
+    body: [UInt8] = []
+  ) {
+    self.body = body
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: body = try r.bytes()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !body.isEmpty { n &+= 1 &+ WireSize.bytes(body) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !body.isEmpty {
+      w.tag(10)
+      w.bytes(body)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.SchemasRequest`.
+public struct ClusterSchemasRequest: ProtoMessage {
+  /// `name`, field 1. As in posthouse.v1.CatalogueEntry.
+  public var name: String = ""
+  /// `input_digest`, field 2.
+  public var inputDigest: [UInt8] = []
+  /// `output_digest`, field 3.
+  public var outputDigest: [UInt8] = []
+
+  public static var fullName: String { "posthouse.cluster.v1.SchemasRequest" }
+
+  public init() {}
+  public init(
+    name: String = "",
+    inputDigest: [UInt8] = [],
+    outputDigest: [UInt8] = []
+  ) {
+    self.name = name
+    self.inputDigest = inputDigest
+    self.outputDigest = outputDigest
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: name = try r.string()
+      case 18: inputDigest = try r.bytes()
+      case 26: outputDigest = try r.bytes()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !name.isEmpty { n &+= 1 &+ WireSize.string(name) }
+    if !inputDigest.isEmpty { n &+= 1 &+ WireSize.bytes(inputDigest) }
+    if !outputDigest.isEmpty { n &+= 1 &+ WireSize.bytes(outputDigest) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !name.isEmpty {
+      w.tag(10)
+      w.string(name)
+    }
+    if !inputDigest.isEmpty {
+      w.tag(18)
+      w.bytes(inputDigest)
+    }
+    if !outputDigest.isEmpty {
+      w.tag(26)
+      w.bytes(outputDigest)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.SchemasResponse`.
+public struct ClusterSchemasResponse: ProtoMessage {
+  /// `input`, field 1.
+  public var input: [UInt8] = []
+  /// `output`, field 2.
+  public var output: [UInt8] = []
+
+  public static var fullName: String { "posthouse.cluster.v1.SchemasResponse" }
+
+  public init() {}
+  public init(
+    input: [UInt8] = [],
+    output: [UInt8] = []
+  ) {
+    self.input = input
+    self.output = output
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: input = try r.bytes()
+      case 18: output = try r.bytes()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !input.isEmpty { n &+= 1 &+ WireSize.bytes(input) }
+    if !output.isEmpty { n &+= 1 &+ WireSize.bytes(output) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !input.isEmpty {
+      w.tag(10)
+      w.bytes(input)
+    }
+    if !output.isEmpty {
+      w.tag(18)
+      w.bytes(output)
+    }
+  }
+}
+
 /// `posthouse.cluster.v1.Relay`. A node as it shows itself.
 public struct ClusterRelay: ProtoMessage {
   /// `node_id`, field 1.
@@ -4225,4 +4366,12 @@ public enum ClusterService {
   public static let etcd = Method<ClusterEtcdReport, ClusterEtcdReport>("Etcd")
   /// `ClusterEmpty -> ClusterEmpty`. Every node to every node: finds the way to it.
   public static let ping = Method<ClusterEmpty, ClusterEmpty>("Ping")
+  /// `ClusterGossipMessage -> ClusterGossipMessage`. Every node to every node, after a change of
+  /// the catalogue: SyncRegistrations and PushRegistrations for its items.
+  public static let syncCatalogue = Method<ClusterGossipMessage, ClusterGossipMessage>("SyncCatalogue")
+  /// `ClusterGossipMessage -> ClusterGossipMessage`.
+  public static let pushCatalogue = Method<ClusterGossipMessage, ClusterGossipMessage>("PushCatalogue")
+  /// `ClusterSchemasRequest -> ClusterSchemasResponse`. Any node to the node that issued an item of
+  /// the catalogue: the schemas that are too large for gossip.
+  public static let fetchSchemas = Method<ClusterSchemasRequest, ClusterSchemasResponse>("FetchSchemas")
 }

@@ -33,6 +33,9 @@ public struct AnycastFederatedRegistration: ProtoMessage {
   public var sourceRelayID: String = ""
   /// `proved`, field 105. Signed under the peer_id's key.
   public var proved: Bool = false
+  /// `document`, field 106. Only between the nodes of a cluster: an item of the catalogue, which
+  /// peer_id names.
+  public var document: [UInt8] = []
 
   public static var fullName: String { "agentanycast.v1.FederatedRegistration" }
 
@@ -51,7 +54,8 @@ public struct AnycastFederatedRegistration: ProtoMessage {
     sequence: UInt64 = 0,
     checksum: UInt32 = 0,
     sourceRelayID: String = "",
-    proved: Bool = false
+    proved: Bool = false,
+    document: [UInt8] = []
   ) {
     self.peerID = peerID
     self.originRelayID = originRelayID
@@ -67,6 +71,7 @@ public struct AnycastFederatedRegistration: ProtoMessage {
     self.checksum = checksum
     self.sourceRelayID = sourceRelayID
     self.proved = proved
+    self.document = document
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -95,6 +100,7 @@ public struct AnycastFederatedRegistration: ProtoMessage {
       case 829: checksum = try r.fixed32()
       case 834: sourceRelayID = try r.string()
       case 840: proved = try r.bool()
+      case 850: document = try r.bytes()
       default: try r.skip(_tag)
       }
     }
@@ -116,6 +122,7 @@ public struct AnycastFederatedRegistration: ProtoMessage {
     if checksum != 0 { n &+= 2 &+ WireSize.fixed32(checksum) }
     if !sourceRelayID.isEmpty { n &+= 2 &+ WireSize.string(sourceRelayID) }
     if proved { n &+= 2 &+ WireSize.bool(proved) }
+    if !document.isEmpty { n &+= 2 &+ WireSize.bytes(document) }
     return n
   }
 
@@ -175,6 +182,10 @@ public struct AnycastFederatedRegistration: ProtoMessage {
     if proved {
       w.tag(840)
       w.bool(proved)
+    }
+    if !document.isEmpty {
+      w.tag(850)
+      w.bytes(document)
     }
   }
 }

@@ -1,0 +1,11 @@
+/// The figures of a node's catalogue. `NodeHost.registerCatalogueMetrics` describes each.
+package struct CatalogueFacts: Sendable {
+  package var skills = 0
+  package var bytes = 0
+  package var overBudget = 0
+  package var issued = 0
+  package var pendingNodes = 0
+  package var gossipCalls = 0
+  package var gossipBytes = 0
+  package var schemaFetches = 0
+}

@@ -1,0 +1,162 @@
+internal import Base
+internal import Catalogue
+internal import ChannelMessages
+internal import Gossip
+internal import Seeded
+
+/// The bugs that a run can plant in `Catalogue` and `ChangeGossip`.
+public enum CataloguePlant: String, CaseIterable, Sendable {
+  case staleRecordKept = "stale-record-kept"
+  case orphansKept = "orphans-kept"
+  case termsIgnored = "terms-ignored"
+  case noGracePeriod = "no-grace-period"
+  case failureForgotten = "failure-forgotten"
+  case neverQuiet = "never-quiet"
+
+  var ofCatalogue: CatalogueSettings.Plant? {
+    switch self {
+    case .staleRecordKept: .staleRecordKept
+    case .orphansKept: .orphansKept
+    case .termsIgnored: .termsIgnored
+    case .noGracePeriod: .noGracePeriod
+    case .failureForgotten, .neverQuiet: nil
+    }
+  }
+
+  var ofGossip: ChangeGossip.Plant? {
+    switch self {
+    case .failureForgotten: .failureForgotten
+    case .neverQuiet: .neverQuiet
+    default: nil
+    }
+  }
+}
+
+/// One history of a cluster's catalogue, which follows from a seed. docs/internals/catalogue.md lists its episodes.
+public struct CatalogueRun {
+  /// A broken promise.
+  public struct Violation: Error, CustomStringConvertible {
+    public let description: String
+  }
+
+  private let cluster: CatalogueCluster
+  private var network: CatalogueNetwork { cluster.network }
+
+  public init(seed: UInt64, plant: CataloguePlant? = nil) {
+    cluster = CatalogueCluster(seed: seed, plant: plant)
+  }
+
+  public func check() throws(Violation) {
+    try checkStorm()
+    try checkIdle()
+    try checkChanges()
+    try checkPartition()
+    try checkStaleOwner()
+    try checkRestart()
+    try checkLostQueue()
+    try checkIdle()
+  }
+
+  private func requireTruth(after duration: Interval, _ event: String) throws(Violation) {
+    cluster.run(duration)
+    guard let difference = cluster.difference else { return }
+    throw Violation(
+      description: "\(difference), \(duration.nanoseconds / 1_000_000) ms after \(event)")
+  }
+
+  private func isolate(_ number: Int) {
+    for other in cluster.members { network.cuts.formUnion([[number, other], [other, number]]) }
+  }
+
+  /// A skill, its owner, and another node.
+  private func pickSkill() -> (name: String, owner: Int, other: Int) {
+    let name = cluster.random.pick(cluster.names)
+    let owner = cluster.owners[name] ?? 0
+    return (name, owner, cluster.random.pick(cluster.members.filter { $0 != owner }))
+  }
+
+  private func checkStorm() throws(Violation) {
+    network.lossPercent = cluster.random.pick([0, 20])
+    network.mostDelayMilliseconds = cluster.random.pick([20, 300])
+    for _ in 0..<80 {
+      let (name, owner, other) = pickSkill()
+      switch cluster.random.below(20) {
+      case 0, 1, 2: cluster.move(name, to: other, losesQueue: cluster.random.oneIn(3))
+      case 3: network.nodes[owner].isUp = false
+      case 4, 5: cluster.restart(cluster.members.first { !network.nodes[$0].isUp } ?? owner)
+      case 6: isolate(owner)
+      case 7: network.cuts.insert([owner, other])
+      case 8: network.cuts = []
+      case 9 where cluster.members.count > 3 && cluster.random.oneIn(4): cluster.remove(owner)
+      default: cluster.change(name, deletes: cluster.random.oneIn(3))
+      }
+      cluster.run(.milliseconds(Int64(cluster.random.within(1...300))))
+    }
+    network.cuts = []
+    network.lossPercent = 0
+    network.mostDelayMilliseconds = 20
+    for number in cluster.members where !network.nodes[number].isUp { cluster.restart(number) }
+    try requireTruth(after: .seconds(5), "the last fault")
+  }
+
+  private func checkIdle() throws(Violation) {
+    // Short-lived tombstones are forgotten meanwhile.
+    cluster.run(.seconds(6))
+    let before = network.calls
+    // Longer than an agent's lifetime and the timeout of a silent origin.
+    network.advance(by: .minutes(30))
+    try requireTruth(after: .seconds(2), "an idle half hour")
+    guard network.calls == before else {
+      throw Violation(description: "an idle catalogue has made \(network.calls - before) calls")
+    }
+  }
+
+  private func checkChanges() throws(Violation) {
+    for name in cluster.names { cluster.change(name) }
+    try requireTruth(after: .milliseconds(300), "a change")
+  }
+
+  private func checkPartition() throws(Violation) {
+    let (name, owner, other) = pickSkill()
+    network.cuts = [[owner, other], [other, owner]]
+    cluster.change(name)
+    try requireTruth(after: .seconds(2), "a change that a third node must pass on")
+    isolate(other)
+    cluster.change(name)
+    cluster.run(.seconds(2))
+    network.cuts = []
+    try requireTruth(after: .seconds(1), "a partition")
+  }
+
+  /// The former owner goes on gossiping for seconds before it hears of its failover.
+  private func checkStaleOwner() throws(Violation) {
+    let (name, owner, other) = pickSkill()
+    isolate(owner)
+    cluster.move(name, to: other)
+    network.nodes[owner].learnsAt = network.time + .seconds(5)
+    cluster.run(.milliseconds(1_100))
+    cluster.change(name)
+    network.cuts = []
+    let before = cluster.nodes.reduce(0) { $0 + $1.catalogue.issued }
+    try requireTruth(after: .seconds(2), "a former owner came back")
+    try requireTruth(after: .seconds(3), "two nodes claimed a skill")
+    let issued = cluster.nodes.reduce(0) { $0 + $1.catalogue.issued } - before
+    if issued > 1 { throw Violation(description: "two owners have issued \(issued) records") }
+  }
+
+  private func checkRestart() throws(Violation) {
+    let owner = pickSkill().owner
+    let others = cluster.members.filter { $0 != owner }.map { network.nodes[$0] }
+    cluster.restart(owner)
+    if cluster.run(.seconds(2), until: { others.contains { $0.index != cluster.truth } }) {
+      throw Violation(description: "other nodes lose skills while node \(owner) restarts")
+    }
+    try requireTruth(after: .milliseconds(50), "a restarted node had loaded its queues")
+  }
+
+  private func checkLostQueue() throws(Violation) {
+    let (name, _, other) = pickSkill()
+    cluster.move(name, to: other, losesQueue: true)
+    try requireTruth(after: .seconds(2), "its queue was lost")
+  }
+}

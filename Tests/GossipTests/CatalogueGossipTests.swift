@@ -1,0 +1,159 @@
+import Base
+import Catalogue
+import CatalogueSim
+import ChannelMessages
+import Gossip
+import Registry
+import SkillRecords
+import Testing
+
+@Suite("The catalogue's records", .timeLimit(.minutes(10)))
+struct CatalogueGossipTests {
+  private func at(_ seconds: Int64) -> Now {
+    let time = Instant(nanoseconds: 1_800_000_000_000_000_000) + .seconds(seconds)
+    return Now(monotonic: time, wall: time)
+  }
+
+  private func node(_ origin: String, term: UInt64 = 1, share: Int = 1 << 20) -> Catalogue {
+    var settings = CatalogueSettings()
+    settings.shareBytes = share
+    settings.totalBytes = 3 * share
+    var catalogue = Catalogue(origin: origin, seed: 1, settings: settings, at: at(0))
+    catalogue.receiveOwners(term: term)
+    return catalogue
+  }
+
+  private func item(_ name: String, bytes: Int = 10, callers: [String] = []) -> CatalogueItem {
+    let signed = SignedSkillRecord(record: [UInt8](repeating: 0xff, count: bytes))
+    return CatalogueItem(entry: CatalogueEntry(name: name, signed: signed, callers: callers))
+  }
+
+  private func copy(from source: Catalogue, to target: inout Catalogue, at now: Now) {
+    let delta = source.registry.delta(beyond: target.registry.vector)
+    _ = target.registry.receive(delta, from: source.registry.vector, at: now)
+    _ = target.takeChanges(at: now)
+  }
+
+  @Test("A simulated cluster keeps its promises", arguments: UInt64(1)...3)
+  func simulated(seed: UInt64) throws { try CatalogueRun(seed: seed).check() }
+
+  @Test("A repeated claim and the removal of an unknown name issue nothing")
+  func nothingNew() {
+    var a = node("a")
+    a.claim(item("t/s"), at: at(0))
+    a.release("t/s")
+    a.claim(item("t/s"), at: at(1))
+    a.remove("t/unknown", at: at(1))
+    #expect(a.issued == 1)
+    #expect(a.takeChanges(at: at(1)) == ["t/s"])
+  }
+
+  @Test("Only small schemas are gossiped")
+  func largeSchemas() {
+    var a = node("a")
+    var b = node("b")
+    var full = item("t/s")
+    let small = [UInt8](repeating: 32, count: RecordLimits.gossipedSchemaBytes)
+    full.schemas = SkillSchemas(input: small, output: small + [32])
+    a.claim(full, at: at(0))
+    copy(from: a, to: &b, at: at(0))
+    #expect(b.item("t/s")?.schemas == SkillSchemas(input: small))
+    #expect(a.claimedItem("t/s") == full)
+  }
+
+  @Test(
+    "A tenant or a peer over its share loses records, then names, and nobody else does",
+    arguments: [false, true])
+  func shares(isPeer: Bool) {
+    var a = node("a", share: 4_000)
+    let names = (0..<4).map { isPeer ? "t\($0)/s@far" : "t/s\($0)" }
+    for name in names + ["t0/s"] { a.claim(item(name, bytes: 3_000, callers: ["*"]), at: at(0)) }
+    #expect(a.overBudget == Set(names[1...]))
+    #expect(a.item(names[1])?.entry == CatalogueEntry(name: names[1], callers: ["*"]))
+    #expect(a.item(names[3]) == nil)
+    #expect(a.imports == (isPeer ? Set(names) : []))
+
+    a.claim(item(names[0], bytes: 3_000, callers: ["one", "two"]), at: at(0))
+    #expect(a.item(names[0])?.entry?.signed != nil)
+
+    for name in names[..<3] { a.remove(name, at: at(1)) }
+    _ = a.receiveTick(at: at(1)) { _ in .thisNode }
+    #expect(a.overBudget.isEmpty)
+    #expect(a.item(names[3])?.entry?.signed != nil)
+  }
+
+  @Test("The whole catalogue and each item have a bound")
+  func bounds() {
+    var a = node("a", share: 4_000)
+    for tenant in 0..<4 { a.claim(item("t\(tenant)/s", bytes: 3_000), at: at(0)) }
+    #expect(a.overBudget == ["t3/s"])
+    var b = node("b")
+    b.claim(item("t/s", bytes: Record.documentBytes), at: at(0))
+    #expect(b.overBudget == ["t/s"])
+  }
+
+  @Test("A record of a map that never arrives is obeyed for 30 s")
+  func lostMap() {
+    var a = node("a", term: 9)
+    var b = node("b")
+    a.claim(item("t/s"), at: at(0))
+    copy(from: a, to: &b, at: at(0))
+    b.claim(item("t/s", bytes: 20), at: at(0))
+    _ = b.receiveTick(at: at(29)) { _ in .thisNode }
+    #expect(b.item("t/s") == item("t/s"))
+    _ = b.receiveTick(at: at(30)) { _ in .thisNode }
+    #expect(b.item("t/s") == item("t/s", bytes: 20))
+  }
+
+  @Test(
+    "A released item is asked about, left or removed, by its owner",
+    arguments: [Catalogue.Owner.thisNode, .anotherNode, .olderNode])
+  func released(owner: Catalogue.Owner) {
+    var a = node("a")
+    a.claim(item("t/s"), at: at(0))
+    a.release("t/s")
+    let asked = a.receiveTick(at: at(1)) { _ in owner }
+    #expect(asked == (owner == .thisNode ? ["t/s"] : []))
+    #expect((a.item("t/s") == nil) == (owner == .olderNode))
+    #expect(a.hasWork == (owner == .thisNode))
+  }
+
+  @Test("A node of an older version is not called again before the next change")
+  func olderNode() throws {
+    var a = node("a")
+    var gossip = ChangeGossip(relayID: "a", seed: 1)
+    gossip.setPeers(["old"], at: at(0))
+    let calls = gossip.receiveTick(&a.registry, at: at(0))
+    gossip.receiveFailure(Fault(.unimplemented), to: try #require(calls.first), at: at(0))
+    #expect(gossip.unsupported == [0])
+    #expect(gossip.pending(a.registry).isEmpty)
+    a.claim(item("t/s"), at: at(1))
+    #expect(gossip.pending(a.registry) == [0])
+  }
+
+  @Test("The agents' registry and the catalogue refuse each other's records")
+  func separate() throws {
+    var a = node("a")
+    a.claim(item("t/s"), at: at(0))
+    var agents = Registry(settings: RegistrySettings(relayID: "r"), at: at(0))
+    agents.finishLoading(at: at(0))
+    _ = try agents.receiveRegister(Registration(peerID: "p", skills: [Skill(id: "s")]), at: at(0))
+    let document = try #require(a.registry.record(of: "t/s"))
+    let agent = try #require(agents.record(of: "p"))
+    _ = agents.receive(document, at: at(0))
+    _ = a.registry.receive(agent, at: at(0))
+    #expect(agents.counts.refused == 1)
+    #expect(a.registry.counts.refused == 1)
+  }
+
+  @Test("The cache of schemas keeps what is used and drops the rest")
+  func cache() {
+    var cache = SchemaCache(capacityBytes: 10_000)
+    let schemas = SkillSchemas(input: [UInt8](repeating: 32, count: 1_000))
+    for number in 0..<20 {
+      cache.put(schemas, for: "t/\(number)")
+      #expect(cache.schemas(of: "t/0") == schemas)
+    }
+    #expect(cache.schemas(of: "t/1") == nil)
+  }
+}
