@@ -1,5 +1,6 @@
 // One process runs all tests in turn: some stop the relay.
 import "./calls.mjs";
+import "./catalogue.mjs";
 import "./channels.mjs";
 import "./credentials.mjs";
 import "./handles.mjs";

@@ -205,6 +205,27 @@ static napi_value js_health(napi_env env, napi_callback_info info) {
   return count ? buffer(env, frames, count) : NULL;
 }
 
+static napi_value js_compileSchema(napi_env env, napi_callback_info info) {
+  ARGUMENTS(1) BYTES(text, 0)
+  uint8_t *reason;
+  size_t count;
+  int64_t schema = posthouse_schema_compile(text, text_count, &reason, &count);
+  return schema ? number(env, schema) : buffer(env, reason, count);
+}
+
+static napi_value js_checkSchema(napi_env env, napi_callback_info info) {
+  ARGUMENTS(2) INTEGER(schema, 0) BYTES(json, 1)
+  uint8_t *violation;
+  size_t count = posthouse_schema_check(schema, json, json_count, &violation);
+  return count ? buffer(env, violation, count) : NULL;
+}
+
+static napi_value js_releaseSchema(napi_env env, napi_callback_info info) {
+  ARGUMENTS(1) INTEGER(schema, 0)
+  posthouse_schema_release(schema);
+  return NULL;
+}
+
 static napi_value js_installWatchdog(napi_env env, napi_callback_info info) {
   watchdog_install();
   return NULL;
@@ -227,6 +248,7 @@ NAPI_MODULE_INIT() {
       EXPORT(listen), EXPORT(keepAlive), EXPORT(call), EXPORT(answer), EXPORT(notify), EXPORT(cancel),     EXPORT(post),
       EXPORT(place),  EXPORT(take),      EXPORT(read), EXPORT(attach), EXPORT(detach), EXPORT(sendFrames), EXPORT(takeFrames),
       EXPORT(claim),  EXPORT(health),    EXPORT(version), EXPORT(installWatchdog), EXPORT(resetWatchdog),
+      EXPORT(compileSchema), EXPORT(checkSchema), EXPORT(releaseSchema),
   };
   CHECK(napi_define_properties(env, exports, sizeof functions / sizeof *functions, functions))
   return exports;

@@ -1,14 +1,15 @@
 import { Calls, Handle } from "./calls";
+import { FoundSkill, nameOf, parseFound, SearchOptions, SkillPage, SkillTarget } from "./catalogue";
 import { Channel } from "./channel";
 import { CredentialInfo } from "./credential";
 import { closedError, PosthouseError } from "./errors";
 import { Mode } from "./frames";
 import { CallHandle, CallOptions, SubmitOptions } from "./handle";
 import { AgentOptions, openAgent, Opened } from "./home";
-import { check, checkOptions, NONE, seconds, toBytes, WAIT, WaitOptions } from "./input";
+import { check, checkOptions, NONE, Rules, seconds, toBytes, WAIT, WaitOptions } from "./input";
 import { log } from "./log";
 import { Invitation } from "./members";
-import { SkillNames } from "./names";
+import { checkSkill, SkillNames } from "./names";
 import { Answer } from "./native";
 import { Port } from "./port";
 import { Server } from "./server";
@@ -46,6 +47,19 @@ export interface ConnectionState {
   code: string;
 }
 
+/** Keeps TypeScript from inferring a type parameter, as `NoInfer` does from version 5.4. */
+type Explicit<T> = [T][T extends unknown ? 0 : never];
+
+const SEARCH: Rules<SearchOptions> = {
+  ...WAIT,
+  pattern: "text",
+  tags: "tags",
+  tenant: "text",
+  limit: "count",
+  pageToken: "text",
+  includeRegistry: "flag",
+};
+const LOOKUP_MS = 30_000;
 const GRACE_MS = 10_000;
 /** A skill works without the registry, so a silent one delays the start no longer than this. */
 const REGISTRY_MS = 2_000;
@@ -114,33 +128,37 @@ export class Agent {
    * Resolves to the result; that of a handler that yields is the array of its parts. Nothing checks that it is a `Result`.
    * Inside a handler, a call without a key inherits the deadline and the cancellation of the handler's call.
    */
-  async call<Result = unknown>(skill: string, input?: unknown, options: CallOptions = NONE): Promise<Result> {
-    return (await this.calls.call(Mode.Collect, skill, input, options)).whole();
+  async call<Result = unknown>(skill: SkillTarget, input?: unknown, options: CallOptions = NONE): Promise<Result> {
+    return (await this.calls.call(Mode.Collect, nameOf(skill), input, options)).whole();
   }
 
   /** The parts of the result as they come. The call begins with the loop, and leaving the loop cancels it. */
-  async *stream<Part = unknown>(skill: string, input?: unknown, options: CallOptions = NONE): AsyncIterableIterator<Part> {
-    yield* (await this.calls.call(Mode.Stream, skill, input, options)).parts<Part>();
+  async *stream<Part = unknown>(skill: SkillTarget, input?: unknown, options: CallOptions = NONE): AsyncIterableIterator<Part> {
+    yield* (await this.calls.call(Mode.Stream, nameOf(skill), input, options)).parts<Part>();
   }
 
   /** Resolves once the relay has stored the call, which goes on without this program. */
-  submit<Result = unknown>(skill: string, input?: unknown, options: SubmitOptions = NONE): Promise<CallHandle<Result>> {
-    return this.calls.submit(skill, input, options);
+  async submit<Result = unknown>(skill: SkillTarget, input?: unknown, options: SubmitOptions = NONE): Promise<CallHandle<Result>> {
+    return this.calls.submit(nameOf(skill), input, options);
   }
 
   /** The handle of the call that an agent of this name has made with this key. It does not ask the relay. */
-  handle<Result = unknown>(skill: string, key: string): CallHandle<Result> {
-    return new Handle(this.calls, skill, key);
+  handle<Result = unknown>(skill: SkillTarget, key: string): CallHandle<Result> {
+    return new Handle(this.calls, nameOf(skill), key);
   }
 
   /** Cancels the call with this key unless it has ended, and resolves to whether the relay had it. */
-  async cancel(skill: string, key: string, options: WaitOptions = NONE): Promise<boolean> {
+  async cancel(skill: SkillTarget, key: string, options: WaitOptions = NONE): Promise<boolean> {
     const { signal, timeoutMs } = checkOptions(options, WAIT);
     return this.handle(skill, key).cancel({ signal, waitMs: timeoutMs });
   }
 
-  /** Adds a skill, which the next `start` or `serve` begins to serve. */
-  skill<Input = unknown>(name: string, handler: Handler<Input>, options: SkillOptions = NONE): this {
+  /** Adds a skill, which the next `start` or `serve` begins to serve. `Output` is the type of the result, or of each part. */
+  skill<Input = unknown, Output = unknown>(
+    name: string,
+    handler: Handler<Input, Explicit<Output>>,
+    options: SkillOptions = NONE,
+  ): this {
     this.server.add(name, handler as Handler, options);
     return this;
   }
@@ -150,7 +168,9 @@ export class Agent {
     const limits = this.limits(checkOptions(options, WAIT), "start");
     if (this.closing) throw closedError();
     if (!(await this.server.start(limits)) || !this.#opened.isListed) return;
-    await this.request("register", { skills: this.server.listing() }, { timeoutMs: REGISTRY_MS }).catch((error) => {
+    const skills = this.server.listing();
+    if (skills.length === 0) return;
+    await this.request("register", { skills, optional: true }, { timeoutMs: REGISTRY_MS }).catch((error) => {
       const text = `its skills can be called, but the registry does not list them: ${error}`;
       log({ level: "warning", agent: this.name, text });
     });
@@ -175,9 +195,27 @@ export class Agent {
     }
   }
 
+  /**
+   * Finds the listed skills that this agent may call, by any of the words in their names, descriptions and examples. Without
+   * words it lists them. Those of its own tenant come first. Waits 30 s for the relay by default.
+   */
+  async search(words = "", options: SearchOptions = NONE): Promise<SkillPage> {
+    check(words, "text", "words");
+    const { signal, timeoutMs = LOOKUP_MS, pageToken, includeRegistry, ...filters } = checkOptions(options, SEARCH);
+    const query = { words, ...filters, page_token: pageToken, include_registry: includeRegistry };
+    const { fields } = await this.request("search", query, { signal, timeoutMs });
+    return { skills: fields.skills.map(parseFound), nextPageToken: fields.next_page_token ?? undefined };
+  }
+
+  /** Resolves to one skill with its schemas. Rejects with the code `not_found` if it is unlisted or this agent may not call it. */
+  async describe(skill: SkillTarget, options: WaitOptions = NONE): Promise<FoundSkill> {
+    const { signal, timeoutMs = LOOKUP_MS } = checkOptions(options, WAIT);
+    return parseFound((await this.request("describe", { name: checkSkill(nameOf(skill)) }, { signal, timeoutMs })).fields);
+  }
+
   /** Finds agents with this skill and all these tags. */
   async discover(skill: string, options: DiscoverOptions = NONE): Promise<FoundAgent[]> {
-    const { tags, limit, signal, timeoutMs = 30_000 } = checkOptions(options, { ...WAIT, tags: "tags", limit: "count" });
+    const { tags, limit, signal, timeoutMs = LOOKUP_MS } = checkOptions(options, { ...WAIT, tags: "tags", limit: "count" });
     check(skill, "word", "skill");
     const { fields } = await this.request("discover", { skill, tags, limit }, { signal, timeoutMs });
     return fields.agents.map(({ peer_id: peerId, ...rest }: { peer_id: string }) => ({ peerId, ...rest }));

@@ -8,6 +8,7 @@ import { classOf, milliseconds } from "./input";
 import { log } from "./log";
 import { encode, isStream, PayloadReader, sendPayload } from "./payload";
 import { Line } from "./port";
+import { CheckedReader, InputSchema } from "./schema";
 import { Call, Handler, SkillOptions } from "./skill";
 import { nextTurn } from "./waiting";
 
@@ -24,6 +25,9 @@ export interface Skill {
   name: string;
   handler: Handler;
   options: SkillOptions;
+  schema?: InputSchema;
+  /** The fields of the command LIST. */
+  record: string;
 }
 
 function makeCall(skill: Skill, lease: Line, event: LeaseEvent, reader: PayloadReader): Call {
@@ -79,14 +83,17 @@ function fail(skill: Skill, lease: Line, event: LeaseEvent, error: unknown): voi
     return lease.end(Command.Retry, encodeRetry({ afterMs: milliseconds(verdict.afterMs), isUncounted: !verdict.counts }));
   }
   const sequel = verdict.isRetryable && !event.isLastAttempt ? ", and will be attempted again" : "";
-  log({ level: "warning", agent: skill.agentName, text: `a call of ${skill.name} has failed${sequel}`, error });
+  // An invalid request is the caller's mistake, and must not fill the worker's log.
+  const level = verdict.code === "invalid_request" ? "info" : "warning";
+  log({ level, agent: skill.agentName, text: `a call of ${skill.name} has failed${sequel}`, error });
   lease.end(Command.Fail, encodeFail(verdict), Buffer.from(verdict.text).subarray(0, FAILURE_BYTES));
 }
 
 /** Resolves when the handler has really ended, which frees its slot. It does not reject. */
 export async function runAttempt(skill: Skill, lease: Line, event: LeaseEvent): Promise<void> {
-  const { handler, options } = skill;
-  const reader = new PayloadReader(lease, options.maxInput ?? 64 << 20);
+  const { handler, options, schema } = skill;
+  const { maxInput = 64 << 20 } = options;
+  const reader = schema ? new CheckedReader(lease, maxInput, schema) : new PayloadReader(lease, maxInput);
   const call = makeCall(skill, lease, event, reader);
   try {
     if (!options.streamInput) call.input = await reader.whole(true);

@@ -9,7 +9,7 @@ export class PosthouseError extends Error {
   override name = "PosthouseError";
   /** With the code `call_failed`: the class of the handler's error, such as `RangeError`. A worker of 0.2.0 names none. */
   readonly type?: string;
-  /** The data of a `HandlerError`. */
+  /** The data of a `HandlerError`. With the code `invalid_request`: `{ path }`, which names the field. */
   readonly data?: unknown;
   /** From `submit`: the key of the call, which the relay may have stored all the same. */
   readonly key?: string;

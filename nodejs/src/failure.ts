@@ -2,6 +2,7 @@
 
 import { codeOf, describe, isHandlerError, isRetry, Retry } from "./errors";
 import { FailCommand } from "./frames";
+import { InvalidRequest } from "./schema";
 import { RetryPolicy } from "./skill";
 
 /** Bytes of an error's data that its caller gets, and characters of its type's name. */
@@ -57,6 +58,10 @@ function withData(failure: Failure, error: unknown): Failure {
 export function judge(thrown: unknown, policy?: RetryPolicy): Retry | Failure {
   try {
     const errors = unwrap(thrown);
+    const invalid = errors.find((error): error is InvalidRequest => error instanceof InvalidRequest);
+    if (invalid) {
+      return { text: invalid.message, code: invalid.code, errorType: "InvalidRequest", errorData: JSON.stringify(invalid.data) };
+    }
     const final = errors.filter((error) => !isRetry(error) && !matches(policy, error));
     const retry = errors.find(isRetry);
     if (retry && final.length === 0) return retry;

@@ -1,5 +1,6 @@
 export { Agent } from "./agent";
 export type { ConnectionState, DiscoverOptions, FoundAgent, ServeOptions } from "./agent";
+export type { FoundSkill, JsonSchema, SearchOptions, SkillPage, SkillTarget } from "./catalogue";
 export type { AddOptions, Channel, InviteOptions, MemberOptions, SendOptions } from "./channel";
 export type { CredentialInfo } from "./credential";
 export { HandlerError, PosthouseError, Retry } from "./errors";

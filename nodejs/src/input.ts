@@ -35,7 +35,7 @@ function isErrorFilter(value: unknown): boolean {
 
 type Kind =
   | "text" | "word" | "words" | "tags" | "flag" | "count" | "time" | "period" | "factor" | "signal" | "function" | "filter"
-  | "object" | "any";
+  | "object" | "array" | "any";
 /** A kind of value, or the values that are allowed. */
 type Rule = Kind | readonly string[];
 export type Rules<T> = { readonly [name in keyof T]-?: Rule };
@@ -52,6 +52,7 @@ const KINDS: Record<Kind, [string, (value: unknown) => boolean]> = {
   factor: ["a number from 1 to 100", (value) => typeof value === "number" && value >= 1 && value <= 100],
   filter: ["an array of error classes, or a predicate", isErrorFilter],
   object: ["an object", isRecord],
+  array: ["an array", Array.isArray],
   any: ["any value", () => true],
   signal: ["an AbortSignal", (value) => typeof (value as AbortSignal | null)?.throwIfAborted === "function"],
   function: ["a function", (value) => typeof value === "function"],

@@ -26,6 +26,11 @@ interface Addon {
   takeFrames(port: number): Buffer | undefined;
   claim(port: number, lease: number): 0 | 1;
   health(port: number): Buffer | undefined;
+  /** Returns the schema's number, or the reason why it cannot be used. */
+  compileSchema(text: Uint8Array): number | Buffer;
+  /** Returns the violation as JSON, if there is one. */
+  checkSchema(schema: number, json: Uint8Array): Buffer | undefined;
+  releaseSchema(schema: number): void;
   version(): number;
   /** addon/watchdog.h describes these two. */
   installWatchdog(): void;

@@ -54,7 +54,7 @@ export async function sendPayload(line: Line, value: unknown): Promise<void> {
 /** Joins pieces to parts. Throws `too_large` beyond `mostBytes` in memory. */
 export class PayloadReader {
   private hasAll = false;
-  private isStreamed = false;
+  protected isStreamed = false;
   /** The parts that `whole` has gathered, and their cost. */
   private gathered: unknown[] = [];
   private heldBytes = 0;
@@ -76,6 +76,10 @@ export class PayloadReader {
     if (parts.length > 0 && !this.isStreamed) return parts[0];
     if (joins && parts.every((part) => ArrayBuffer.isView(part))) return Buffer.concat(parts as Uint8Array[]);
     return joins && parts.every((part) => typeof part === "string") ? parts.join("") : parts;
+  }
+
+  protected decodePart(kind: Form, data: Buffer): unknown {
+    return decode(kind, data);
   }
 
   /** Returns undefined, which no payload decodes to, at the end. */
@@ -102,7 +106,7 @@ export class PayloadReader {
       }
       if (!(form & Form.Continued) || (!gathers && kind === Form.Bytes && size >= WINDOW_BYTES)) {
         if (gathers) this.heldBytes += size + PART_COST;
-        return decode(kind, Buffer.concat(pieces));
+        return this.decodePart(kind, Buffer.concat(pieces));
       }
     }
     return undefined;

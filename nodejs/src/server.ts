@@ -1,8 +1,12 @@
 // The skills that an agent serves, and their workers.
 
+import { Skill } from "./attempt";
 import { check, checkOptions, Rules } from "./input";
+import { log } from "./log";
 import { checkSkill, SkillNames } from "./names";
 import { Port } from "./port";
+import { listFields } from "./record";
+import { InputSchema, schemaText } from "./schema";
 import { Handler, RetryPolicy, SkillHealth, SkillOptions } from "./skill";
 import { Limits } from "./waiting";
 import { Worker } from "./worker";
@@ -11,6 +15,11 @@ const RETRY: Rules<RetryPolicy> = { on: "filter", initialMs: "period", factor: "
 const SKILL: Rules<SkillOptions> = {
   description: "text",
   tags: "tags",
+  version: "text",
+  examples: "array",
+  inputSchema: "any",
+  outputSchema: "any",
+  listed: "flag",
   callers: "words",
   requiresVerified: "flag",
   concurrency: "count",
@@ -28,7 +37,7 @@ const SKILL: Rules<SkillOptions> = {
 export class Server {
   readonly fingerprints = new Map<string, string>();
   /** By the names that the program gave. */
-  private readonly skills = new Map<string, { handler: Handler; options: SkillOptions }>();
+  private readonly skills = new Map<string, Omit<Skill, "agentName" | "name">>();
   /** The latest worker of each skill, also after its end, by full names. */
   private readonly workers = new Map<string, Worker>();
   /** For each start that has yet to make its workers, a function that ends it. */
@@ -44,8 +53,16 @@ export class Server {
     const name = checkSkill(skill);
     if (this.skills.has(name)) throw new TypeError(`the agent has a skill ${name} already`);
     check(handler, "function", "the handler");
-    const { retry } = checkOptions(options, SKILL);
-    this.skills.set(name, { handler, options: { ...options, retry: retry && { ...checkOptions(retry, RETRY) } } });
+    const { retry, inputSchema } = checkOptions(options, SKILL);
+    const warn = (problem: string): void => {
+      log({ level: "warning", agent: this.agentName, text: `the skill ${name} exceeds a limit of the catalogue: ${problem}` });
+    };
+    this.skills.set(name, {
+      handler,
+      options: { ...options, retry: retry && { ...checkOptions(retry, RETRY) } },
+      schema: inputSchema === undefined ? undefined : new InputSchema(schemaText(inputSchema, "inputSchema")),
+      record: listFields(options, warn),
+    });
   }
 
   /** Resolves to false if a stop came between. If it rejects, no skill is served. */
@@ -83,7 +100,8 @@ export class Server {
 
   /** The skills as the registry lists them. */
   listing(): object[] {
-    return [...this.skills].map(([name, { options }]) => ({
+    const listed = [...this.skills].filter(([, { options }]) => options.listed !== false);
+    return listed.map(([name, { options }]) => ({
       id: name.split("/").pop(),
       description: options.description,
       tags: { ...options.tags, "posthouse.queue": this.names.known(name) },
@@ -114,10 +132,10 @@ export class Server {
     } finally {
       this.pendingStarts.delete(interrupt);
     }
-    for (const [skill, { handler, options }] of skills) {
+    for (const [skill, definition] of skills) {
       const name = this.names.known(skill)!;
       if (this.workers.get(name)?.isActive) continue;
-      this.workers.set(name, new Worker(this.port, { agentName: this.agentName, name, handler, options }));
+      this.workers.set(name, new Worker(this.port, { agentName: this.agentName, name, ...definition }));
     }
     return true;
   }

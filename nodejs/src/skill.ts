@@ -9,7 +9,7 @@ export interface Caller {
   isVerified: boolean;
 }
 
-/** A call at its handler. Nothing checks that the request is an `Input`. */
+/** A call at its handler. Only the skill's `inputSchema` checks that the request is an `Input`. */
 export interface Call<Input = unknown> {
   /** The request; undefined with `streamInput`. */
   input: Input;
@@ -35,8 +35,11 @@ export interface Call<Input = unknown> {
   reportProgress(value: unknown): void;
 }
 
+/** A result, or its parts. */
+type Produced<Output> = Output | AsyncIterable<Output> | IterableIterator<Output>;
+
 /** Returns the result or its promise, or yields its parts. An exception fails the call; `Retry` has it attempted again. */
-export type Handler<Input = unknown> = (call: Call<Input>) => unknown;
+export type Handler<Input = unknown, Output = unknown> = (call: Call<Input>) => Produced<Output> | PromiseLike<Produced<Output>>;
 
 /** Which errors of a handler lead to another attempt, and when. In the last attempt the caller gets the error. */
 export interface RetryPolicy {
@@ -67,9 +70,19 @@ export interface Health {
 }
 
 export interface SkillOptions {
-  /** For the registry. */
+  /** What the skill does. The relay reads it, as it does the tags, the version, the examples and the schemas. */
   description?: string;
   tags?: Readonly<Record<string, string>>;
+  /** The skill's version, in any form. */
+  version?: string;
+  /** Example requests: text or values of JSON. A search matches their words too. */
+  examples?: readonly unknown[];
+  /** A JSON Schema, as a value or as text. A request that does not fit fails with `invalid_request` before the handler runs. */
+  inputSchema?: object | boolean | string;
+  /** The JSON Schema of results. It is published, and results are not checked against it. */
+  outputSchema?: object | boolean | string;
+  /** false: the skill can be called by its name but not found, and the relay gets no record of it. */
+  listed?: boolean;
   /** Other tenants that may call, or `["*"]` for all. */
   callers?: readonly string[];
   /** Only callers that a trusted root or `Agent.trust` verifies. That is the default with a credential. */
@@ -82,7 +95,7 @@ export interface SkillOptions {
   leaseMs?: number;
   /** Time for which the result of a call with a key is stored; a day. */
   keepMs?: number;
-  /** The handler reads `Call.parts`. */
+  /** The handler reads `Call.parts`. `inputSchema` then applies to each part. */
   streamInput?: boolean;
   /** Bytes of a request in memory; 64 MiB. */
   maxInput?: number;

@@ -115,6 +115,7 @@ export class Worker {
   private async serve(announce: (fingerprint: string) => void): Promise<void> {
     this.line = this.port.begin(Command.Serve, serveFields(this.skill));
     this.line.command(Command.Supervise, superviseFields(this.skill.options));
+    this.line.command(Command.List, this.skill.record);
     this.line.onLease = (lease, event) => void this.answer(lease, event);
     for (;;) {
       const { code, fields } = await this.line.next();
