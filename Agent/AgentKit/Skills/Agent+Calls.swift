@@ -63,7 +63,7 @@ extension Agent {
     return router.begin(.call(try await queueName(skill), order))
   }
 
-  private func begin(_ skill: String, _ request: Payload, _ order: CallOrder)
+  func begin(_ skill: String, _ request: Payload, _ order: CallOrder)
     async throws(AgentError) -> CallLine
   {
     let line = try await begin(skill, order)
@@ -83,7 +83,8 @@ extension Agent {
     onServing: @Sendable (String) -> Void = { _ in },
     handler: @escaping @Sendable (SkillCall) async throws -> Payload?
   ) async throws(AgentError) {
-    try await SkillRunner(skill, options, router, handler).run(for: self, onServing: onServing)
+    let gate = try RequestGate(options, handler)
+    try await SkillRunner(skill, options, router, gate).run(for: self, onServing: onServing)
   }
 
   /// Ends every `serve`, and waits for that. The workers take no more calls, and running ones get `grace` to finish.
@@ -132,7 +133,7 @@ extension Agent {
     return hubs[hubs.count - 1]
   }
 
-  private var router: CallRouter {
+  var router: CallRouter {
     if let made = madeRouter { return made }
     let made = CallRouter(skills)
     madeRouter = made

@@ -36,7 +36,7 @@ public struct CallHandle: Sendable {
     return wasFound
   }
 
-  private func begin(
+  func begin(
     _ purpose: CallOrder.Purpose, _ mode: CallOrder.Mode = .collect, wait: Duration?
   ) async throws(AgentError) -> CallLine {
     try await agent.begin(skill, CallOrder(purpose, key: key, wait: wait, mode: mode))

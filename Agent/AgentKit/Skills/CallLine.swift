@@ -95,6 +95,8 @@ final class CallLine: @unchecked Sendable {
   private var unstored = Fifo<Int>()
   private var unstoredBytes = 0
   private(set) var hasAll = false
+  /// The latest piece belongs to a stream of parts.
+  private var isStreamed = false
   /// `receive` has dropped a partial result: the parts before it are void too.
   private var hasRestarted = false
 
@@ -159,8 +161,30 @@ final class CallLine: @unchecked Sendable {
     return hasRestarted ? Payload([]) : whole ?? Payload([])
   }
 
-  /// The next payload; nil: there are no more. Bytes beyond `splitAbove` come in several payloads.
-  func receive(splitAbove: Int, most: Int = .max) async throws(AgentError) -> Payload? {
+  /// Reads all parts of a request or a result. Throws `too_large` if they take more than `most` bytes of memory.
+  func collectParts(most: Int = .max) async throws(AgentError) -> CallParts {
+    let partOverheadBytes = 64
+    var parts: [Payload] = []
+    var held = 0
+    while let part = try await receive(splitAbove: .max, most: most, held: held) {
+      if exchange(&hasRestarted, with: false) { parts = [] }
+      parts.append(part)
+      held += part.data.count + partOverheadBytes
+    }
+    return CallParts(parts: hasRestarted ? [] : parts, isStreamed: isStreamed)
+  }
+
+  /// Makes a request that was read to its end readable once more, as one payload.
+  func putBack(_ request: Payload) {
+    backlog.append(.piece(Piece(form: request.kind.rawValue, data: request.data, isLast: true)))
+    hasAll = false
+  }
+
+  /// The next payload; nil: there are no more. Bytes beyond `splitAbove` come in several payloads. `held` bytes of earlier
+  /// payloads count against `most`.
+  func receive(splitAbove: Int, most: Int = .max, held: Int = 0) async throws(AgentError)
+    -> Payload?
+  {
     var data: [UInt8] = []
     while !hasAll {
       let event = try await next()
@@ -169,10 +193,11 @@ final class CallLine: @unchecked Sendable {
         hasRestarted = true
       }
       guard case .piece(let piece) = event else { continue }
+      isStreamed = piece.form & Piece.streamed != 0
       if piece.isLast { hasAll = true } else { send(.take) }
       guard let kind = Payload.Kind(rawValue: piece.form & Piece.kindBits) else { continue }
       data += piece.data
-      guard data.count <= most else {
+      guard held + data.count <= most else {
         throw AgentError(.runtime, "too_large", "the request has more than \(most) bytes")
       }
       if piece.form & Piece.continued == 0 || kind == .bytes && data.count >= splitAbove {

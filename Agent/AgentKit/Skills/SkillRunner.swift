@@ -21,19 +21,18 @@ final class SkillRunner: Sendable {
 
   private let skill: String
   private let options: ServeOptions
-  private let handler: Handler
+  private let gate: RequestGate
   private let router: CallRouter
   private let handlers = WaitGroup()
   private let state = Lock(State())
 
-  init(_ skill: String, _ options: ServeOptions, _ router: CallRouter, _ handler: @escaping Handler)
-  {
+  init(_ skill: String, _ options: ServeOptions, _ router: CallRouter, _ gate: RequestGate) {
     self.skill = skill
     var supervised = options
     supervised.isSupervised = true
     self.options = supervised
     self.router = router
-    self.handler = handler
+    self.gate = gate
   }
 
   /// The time after which nobody waits for a stopping worker any more.
@@ -149,16 +148,19 @@ final class SkillRunner: Sendable {
     handlers.enter()
     let task = Task.detached { [self] in
       defer { handlers.leave() }
-      guard claim.begin() else { return }
+      let verdict = await gate.judge(requestOn: line)
+      // A failure before `begin` is a refusal, which the relay does not store under the idempotency key.
+      if case .refused(let failure) = verdict { line.send(.fail(failure, isRetryable: false)) }
+      guard case .admitted(let handler) = verdict, claim.begin() else { return }
       await Self.$currentRouter.withValue(router) {
-        await Self.$currentLease.withValue(lease) { await answer(call, on: line) }
+        await Self.$currentLease.withValue(lease) { await answer(call, with: handler, on: line) }
       }
     }
     if !claim.addListener(0, onLoss: { task.cancel() }) { task.cancel() }
   }
 
   /// Every path sends one closing command, which frees the slot of a lost lease too.
-  private func answer(_ call: SkillCall, on line: CallLine) async {
+  private func answer(_ call: SkillCall, with handler: Handler, on line: CallLine) async {
     do {
       let result = try await handler(call)
       try await line.send(result, isStreamed: result == nil, isLast: true)

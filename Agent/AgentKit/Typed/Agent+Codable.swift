@@ -1,0 +1,50 @@
+/// Calls and skills with `Codable` types. `Payload.init(encoding:)` says how values travel.
+extension Agent {
+  /// Calls a skill with a value, and decodes the result. A streamed result is the array of its parts, or the joined parts if the
+  /// type is `String` or `Data`.
+  /// - Throws: as `call` with a payload does; `invalid_request` from the worker; `invalid_result` if the result does not decode.
+  public nonisolated func call<Output: Decodable>(
+    _ skill: String, _ request: some Encodable, returning type: Output.Type,
+    _ options: CallOptions = CallOptions()
+  ) async throws(AgentError) -> Output {
+    try await begin(skill, Payload(encoding: request), CallOrder(options, .collect)).result(
+      as: type)
+  }
+
+  /// Calls a result of `search` with a value.
+  public nonisolated func call<Output: Decodable>(
+    _ skill: FoundSkill, _ request: some Encodable, returning type: Output.Type,
+    _ options: CallOptions = CallOptions()
+  ) async throws(AgentError) -> Output {
+    try await call(skill.nameToCall(), request, returning: type, options)
+  }
+
+  /// Serves a skill whose handler takes and returns values. A request that does not fit `options.inputSchema`, or does not
+  /// decode, fails with `invalid_request` before the handler runs. All else is as in `serve` with payloads.
+  public func serve<Input: Decodable & Sendable, Output: Encodable & SendableMetatype>(
+    _ skill: String, _ options: ServeOptions = ServeOptions(),
+    onServing: @Sendable (String) -> Void = { _ in },
+    handler: @escaping @Sendable (Input, SkillCall) async throws -> Output
+  ) async throws(AgentError) {
+    let gate = try RequestGate(options, typed: handler)
+    try await SkillRunner(skill, options, router, gate).run(for: self, onServing: onServing)
+  }
+}
+
+extension CallHandle {
+  /// Waits for the result, and decodes it as `Agent.call(_:_:returning:_:)` does.
+  public func result<Output: Decodable>(as type: Output.Type, wait: Duration? = nil)
+    async throws(AgentError) -> Output
+  {
+    try await begin(.follow, wait: wait).result(as: type)
+  }
+}
+
+extension CallLine {
+  fileprivate func result<Output: Decodable>(as type: Output.Type) async throws(AgentError)
+    -> Output
+  {
+    let parts = try await collectParts()
+    return try Payload(parts, joins: Payload.isRaw(type)).decode(type)
+  }
+}

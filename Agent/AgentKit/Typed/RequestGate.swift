@@ -1,0 +1,88 @@
+internal import Json
+internal import JsonSchema
+
+/// Checks a request against the skill's input schema and type, before its handler begins.
+struct RequestGate: Sendable {
+  /// The default of `SkillCall.input`.
+  private static let requestBytes = 64 << 20
+
+  enum Verdict {
+    case admitted(SkillRunner.Handler)
+    /// The failure for the caller.
+    case refused(Piece)
+  }
+
+  private enum Target {
+    case payloads(SkillRunner.Handler)
+    /// Decodes a request, and returns the handler for that value.
+    case values(@Sendable (Payload) throws(SchemaViolation) -> SkillRunner.Handler)
+  }
+
+  private let schema: JsonSchema?
+  private let target: Target
+
+  init(_ options: ServeOptions, _ handler: @escaping SkillRunner.Handler) throws(AgentError) {
+    schema = try Self.compile(options.inputSchema)
+    target = .payloads(handler)
+  }
+
+  init<Input: Decodable & Sendable, Output: Encodable & SendableMetatype>(
+    _ options: ServeOptions,
+    typed handler: @escaping @Sendable (Input, SkillCall) async throws -> Output
+  ) throws(AgentError) {
+    schema = try Self.compile(options.inputSchema)
+    target = .values { request throws(SchemaViolation) in
+      let input = try request.value(as: Input.self)
+      return { try await Payload(encoding: handler(input, $0)) }
+    }
+  }
+
+  private static func compile(_ text: String?) throws(AgentError) -> JsonSchema? {
+    guard let text else { return nil }
+    do {
+      return try JsonSchema(text)
+    } catch {
+      throw AgentError(.runtime, "bad_request", "the input schema cannot be used: \(error)")
+    }
+  }
+
+  /// Reads the whole request if there is something to check, and leaves it in the line for the handler.
+  /// Returns nil if the lease ends meanwhile.
+  func judge(requestOn line: CallLine) async -> Verdict? {
+    if schema == nil, case .payloads(let handler) = target { return .admitted(handler) }
+    do {
+      let parts = try await line.collectParts(most: Self.requestBytes)
+      let request = Payload(parts, joins: true)
+      line.putBack(request)
+      return judge(request)
+    } catch {
+      return error.code == "too_large"
+        ? .refused(Piece(failure: error.text, code: error.code)) : nil
+    }
+  }
+
+  private func judge(_ request: Payload) -> Verdict {
+    do throws(SchemaViolation) {
+      if let violation = schema?.check(payload: request) { throw violation }
+      switch target {
+      case .payloads(let handler): return .admitted(handler)
+      case .values(let bind): return .admitted(try bind(request))
+      }
+    } catch {
+      let data = JsonValue.object([("path", .string(error.path))]).bytes
+      let failure = HandlerError(
+        error.description, type: "InvalidRequest", json: String(decoding: data, as: UTF8.self))
+      return .refused(Piece(failure: failure, code: "invalid_request"))
+    }
+  }
+}
+
+extension JsonSchema {
+  fileprivate func check(payload: Payload) -> SchemaViolation? {
+    switch payload.kind {
+    case .json: check(payload.data)
+    case .text: check(text: payload.data)
+    case .bytes: .bytes
+    }
+  }
+}
