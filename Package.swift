@@ -260,6 +260,7 @@ let package = Package(
       [
         "Digest", "BaseCrypto", "AdminMessages", "ClusterMessages", "Grpc", "Ownership", "Engine",
         "Token", "HttpApi", "SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane",
+        "ChannelMessages", "PeerCatalog", "CatalogueHost",
       ]),
     room(
       "RegistryHost", "Node/RegistryHost",

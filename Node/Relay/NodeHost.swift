@@ -147,7 +147,10 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     if serving == .all {
       console = ConsoleHost(node: self)
       authority.limitKeeper = LimitKeeper(authority)
-      authority.keyFetcher = KeyFetcher(authority)
+    }
+    if let catalogue {
+      authority.keyFetcher = KeyFetcher(authority, catalogue: catalogue)
+      authority.skillExporter = SkillExporter(authority, catalogue: catalogue)
     }
     registerMetrics()
     registryHost?.start()

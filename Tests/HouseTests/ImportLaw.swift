@@ -71,7 +71,7 @@ struct ImportLaw {
     ("QueueHost", ["NodeCore", "DataPlane"]),
     ("ControlPlane", ["SlotStore", "NodeCore", "PeerRpc", "DataPlane"]),
     ("CatalogueHost", ["NodeCore", "PeerRpc", "DataPlane", "ControlPlane"]),
-    ("Accounts", ["SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane"]),
+    ("Accounts", ["SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane", "CatalogueHost"]),
     ("ReplicationHost", ["SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane"]),
     ("RegistryHost", ["SlotStore", "NodeCore", "PeerRpc", "ControlPlane", "Accounts"]),
     (

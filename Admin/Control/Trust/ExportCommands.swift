@@ -14,7 +14,7 @@ enum SkillExport: Command {
         "Only this tenant of the peer; may be given again. Default: all.", repeats: true),
       CommandOption(
         "--description", value: "TEXT",
-        "For peers or workers of 0.2.0; others get the skill's own description."),
+        "An unsigned description. Default: the skill's own, which verified results always show."),
       CommandOption(
         "--tag", value: "NAME=VALUE", "An unsigned tag to find it by; may be given again.",
         repeats: true),

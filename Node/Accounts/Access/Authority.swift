@@ -23,6 +23,7 @@ package final class Authority: AccountGate, @unchecked Sendable {
   /// nil: only the admin socket is served.
   package var limitKeeper: LimitKeeper?
   package var keyFetcher: KeyFetcher?
+  package var skillExporter: SkillExporter?
   private lazy var successorGate = SuccessorGate(self)
   let loop: EventLoop
   private var engine: TokenEngine
@@ -121,6 +122,8 @@ package final class Authority: AccountGate, @unchecked Sendable {
         run(request, reply)
       }
       if isHeld != true { run(request, reply) }
+    case .trust(.catalog(let query)):
+      run(request, skillExporter?.completing(query, reply) ?? reply)
     case .trust(.addRule(let new)) where !new.jwks.isEmpty:
       run(request) { [keyFetcher] result in
         if case .success(.trust(.rules(let made))) = result {
@@ -264,6 +267,7 @@ package final class Authority: AccountGate, @unchecked Sendable {
     eraser?.tick()
     limitKeeper?.tick()
     keyFetcher?.tick()
+    skillExporter?.tick()
   }
 
   // MARK: effects

@@ -127,6 +127,9 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     links.home.routes.route(of: tenant.slot, for: .accounts)
   }
 
+  /// Whether the tenant's accounts are loaded here, and are the valid ones.
+  func serves(_ tenant: TenantID) -> Bool { route(tenant) == .here && withheld == nil }
+
   func decidesHere(_ request: TokenRequest) -> Bool {
     if case .tenant(let tenant) = request.subject { route(tenant) == .here } else { true }
   }

@@ -13,7 +13,7 @@ final class DocumentClient: Sendable {
 
   func close() { client.close() }
 
-  /// `read` runs on the client's thread, `done` on the home loop.
+  /// `read` runs on the client's thread, `done` on the home loop. A refusal of the bearer is `forbidden`.
   func get<Value: Sendable>(
     _ url: String, trusting authorities: [[UInt8]], bearer: String? = nil,
     most: Int = TrustLimits.documentBytes,
@@ -33,10 +33,13 @@ final class DocumentClient: Sendable {
       let value = Result { () throws(Fault) in
         let answer = try result.mapError { Fault(.unavailable, "\(url): \($0)") }.get()
         if answer.status == 200 { return try read(answer.body) }
-        let reason = JsonValue(parsing: answer.body)?["error"]?.text.map {
-          ": " + quoted($0.replacing("\"", with: ""))
-        }
-        throw Fault(.unavailable, "\(url) answers with status \(answer.status)\(reason ?? "")")
+        let text = JsonValue(parsing: answer.body)?["error"]?.text
+        let reason = text.map { ": " + quoted($0.replacing("\"", with: "")) }
+        let isRefused =
+          [401, 403].contains(answer.status) || text == ReleasedTexts.failedAuthentications
+        throw Fault(
+          bearer != nil && isRefused ? .forbidden : .unavailable,
+          "\(url) answers with status \(answer.status)\(reason ?? "")")
       }
       home.post { done(value) }
     }

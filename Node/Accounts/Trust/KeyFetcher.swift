@@ -1,10 +1,11 @@
+package import CatalogueHost
 import Json
 import NodeCore
 import Token
 import Trust
 import TrustMessages
 
-/// Fetches the keys of the issuers and peers whose accounts are here, and the peers' catalogs. On loop 0.
+/// Fetches the keys of the issuers and peers whose accounts are here, and has the peers' catalogs read. On loop 0.
 package final class KeyFetcher: @unchecked Sendable {
   /// How long a request waits for keys: less than another node waits for this one.
   private static let longestWait = Interval.seconds(3)
@@ -26,13 +27,16 @@ package final class KeyFetcher: @unchecked Sendable {
   private let loop: EventLoop
   private let web: DocumentClient
   private let allowed: AllowedUrls
+  private let importer: SkillImporter
   private var states: [RecordAddress: State] = [:]
 
-  package init(_ authority: Authority) {
+  /// Before the catalogue starts.
+  package init(_ authority: Authority, catalogue: CatalogueHost) {
     self.authority = authority
     loop = authority.loop
     web = DocumentClient(answeringOn: loop)
     allowed = AllowedUrls(authority.node.settings.allowedIssuers)
+    importer = SkillImporter(authority, web: web, catalogue: catalogue)
   }
 
   package func stop() { web.close() }
@@ -40,6 +44,7 @@ package final class KeyFetcher: @unchecked Sendable {
   /// Once a second.
   func tick() {
     states = states.filter { !$0.value.schedule.isSpent(at: loop.now.monotonic) }
+    importer.publish()
     for origin in authority.accounts.peerOrigins { fetch(origin) }
   }
 
@@ -164,8 +169,10 @@ package final class KeyFetcher: @unchecked Sendable {
   {
     let url = card.urls[states[address]!.urlIndex % card.urls.count]
     let next: Done = { [self] result in
-      guard result.fault != nil, tries > 1 else { return done(result) }
+      guard let fault = result.fault, tries > 1 else { return done(result) }
       states[address]!.urlIndex += 1
+      // Its other nodes would refuse as well.
+      if fault.code == .forbidden { return done(result) }
       poll(card, address, tries: tries - 1, done)
     }
     let asked = loop.now.wall
@@ -176,25 +183,11 @@ package final class KeyFetcher: @unchecked Sendable {
       let renewed = try card.renewed(by: shown)
       authority.receiveClock(of: shown, asked: asked)
       if renewed == card {
-        return readCatalog(of: card, at: url, next)
+        return importer.poll(address, at: url, next)
       }
       store(.renewCard(TrustCardText(text: text)), or: done) { [self] in
-        readCatalog(of: card, at: url, next)
+        importer.poll(address, at: url, next)
       }
-    }
-  }
-
-  private func readCatalog(of card: TrustCard, at url: String, _ done: @escaping Done) {
-    do throws(Fault) {
-      web.get(
-        url + "/v1/catalog", trusting: card.authorities,
-        bearer: try authority.accounts.catalogToken(for: card.name, at: loop.now),
-        most: 2 * TrustLimits.exports * TrustLimits.recordBytes,
-        reading: { body throws(Fault) in
-          try TrustCatalogPage(json: body, of: card.name).offers.compactMap(\.export)
-        }, done)
-    } catch {
-      done(.failure(error))
     }
   }
 }

@@ -1,0 +1,76 @@
+import BaseCrypto
+package import CatalogueHost
+import ChannelMessages
+import NodeCore
+import PeerCatalog
+import Token
+import TrustMessages
+
+/// Adds the catalogue's records to the answers that the token engine gives to peers' polls. On loop 0, but for the feeds.
+package final class SkillExporter: @unchecked Sendable {
+  private typealias Done = @Sendable (Result<TrustCatalogPage, Fault>) -> Void
+
+  private unowned let authority: Authority
+  private let catalogue: CatalogueHost
+  /// By peer, on the catalogue's loop.
+  @LoopBound private var feeds: [String: ExportFeed]
+  /// The peers that may have a feed.
+  private var readers: Set<String> = []
+
+  package init(_ authority: Authority, catalogue: CatalogueHost) {
+    self.authority = authority
+    self.catalogue = catalogue
+    _feeds = LoopBound([:], on: catalogue.loop)
+  }
+
+  /// Drops the feeds of peers that were removed, or whose accounts have moved. Once a second.
+  func tick() {
+    if readers.isEmpty { return }
+    for peer in readers.subtracting(authority.accounts.peerOrigins.compactMap(\.card?.name)) {
+      readers.remove(peer)
+      catalogue.loop.post { [self] in feeds[peer] = nil }
+    }
+  }
+
+  /// Wraps the reply to a poll.
+  func completing(_ query: TrustCatalogQuery, _ reply: @escaping Authority.Reply) -> Authority.Reply
+  {
+    { [self] result in
+      guard case .success(.trust(.catalog(let page))) = result else { return reply(result) }
+      readers.insert(page.peer)
+      let home = authority.loop
+      let back = LoopBound(Optional(reply), on: home)
+      let done: Done = { result in
+        home.post { back.value.take()?(result.map { .trust(.catalog($0)) }) }
+      }
+      catalogue.loop.post { [self] in
+        guard query.schemas.isEmpty else { return addSchemas(of: query.schemas, to: page, done) }
+        done(.success(changes(in: page, since: query.since ?? "")))
+      }
+    }
+  }
+
+  // MARK: on the catalogue's loop
+
+  private func changes(in all: TrustCatalogPage, since cursor: String) -> TrustCatalogPage {
+    var feed = feeds.removeValue(forKey: all.peer) ?? ExportFeed(epoch: Random.uint64())
+    feed.receive(all, lookUp: catalogue.item)
+    feeds[all.peer] = feed
+    return feed.page(since: cursor)
+  }
+
+  private func addSchemas(of skill: String, to page: TrustCatalogPage, _ done: @escaping Done) {
+    catalogue.schemas(of: skill) { result in
+      switch result {
+      case .success(let schemas):
+        let item = CatalogueItem(schemas: schemas).encoded()
+        let offers = page.offers.map { TrustOffer(export: $0.export, item: item) }
+        done(.success(TrustCatalogPage(offers: offers)))
+      case .failure(let fault):
+        // The fault's own text may name this cluster's nodes.
+        let code: FaultCode = fault.code == .notFound ? .notFound : .unavailable
+        done(.failure(Fault(code, "cannot read the schemas of \(skill)")))
+      }
+    }
+  }
+}

@@ -1,0 +1,176 @@
+import CatalogueHost
+import ChannelMessages
+import NodeCore
+import PeerCatalog
+import Token
+import Trust
+import TrustMessages
+
+/// Reads the peers' exports into the catalogue, at the node that has the peers' accounts. On loop 0.
+final class SkillImporter: @unchecked Sendable {
+  typealias Done<Value> = @Sendable (Result<Value, Fault>) -> Void
+
+  private struct Source {
+    var card: TrustCard
+    var imports: PeerImports
+    /// The URL that answered last.
+    var url: String?
+    var schemaFetches = 0
+    /// Monotonic.
+    var warnedAt: Instant?
+  }
+
+  private unowned let authority: Authority
+  private let loop: EventLoop
+  private let web: DocumentClient
+  private let catalogue: CatalogueHost
+  /// By the record of the peer's card, so a peer that is removed and added again starts from the beginning.
+  private var sources: [RecordAddress: Source] = [:]
+  /// Whether the catalogue has this node's imports.
+  private var isImporting = false
+  /// The catalogue's loop has one round at a time; `isStale`: another is due after it.
+  private var isPublishing = false
+  private var isStale = false
+
+  init(_ authority: Authority, web: DocumentClient, catalogue: CatalogueHost) {
+    self.authority = authority
+    self.web = web
+    self.catalogue = catalogue
+    loop = authority.loop
+    catalogue.fetchPeerSchemas = { [weak self, home = catalogue.loop] item, done in
+      guard let self else { return done(.failure(Fault(.draining))) }
+      let back = LoopBound(Optional(done), on: home)
+      loop.post {
+        self.fetchSchemas(of: item.entry?.name ?? "") { result in
+          home.post { back.value.take()?(result) }
+        }
+      }
+    }
+  }
+
+  // MARK: the catalogue
+
+  /// Makes the catalogue's imports equal to the peers' exports. After a change, and once a second.
+  func publish() {
+    followAccounts()
+    guard authority.cluster?.serves(.federation) ?? true else {
+      if exchange(&isImporting, with: false) {
+        catalogue.loop.post { [catalogue] in catalogue.releaseImports() }
+      }
+      return
+    }
+    isImporting = true
+    isStale = exchange(&isPublishing, with: true)
+    if isStale { return }
+    let peers = Dictionary(sources.values.map { ($0.card.name, $0.imports) }) { first, _ in first }
+    let now = loop.now.monotonic
+    catalogue.loop.post { [self] in
+      for name in catalogue.importedNames()
+      where peers[QualifiedName(name)?.cluster ?? ""]?.keeps(name, at: now) != true {
+        catalogue.removeImport(name)
+      }
+      for imports in peers.values {
+        for item in imports.items(at: now) { catalogue.importItem(item) }
+      }
+      loop.post { [self] in
+        isPublishing = false
+        if isStale { publish() }
+      }
+    }
+  }
+
+  private func followAccounts() {
+    loop.assertCurrent()
+    let known = exchange(&sources, with: [:])
+    for origin in authority.accounts.peerOrigins {
+      guard let card = origin.card else { continue }
+      var source =
+        known[origin.address]
+        ?? Source(card: card, imports: PeerImports(of: card.name, at: loop.now.monotonic))
+      if source.card.urls != card.urls { source.url = nil }
+      source.card = card
+      source.imports.isSuspended = !origin.isActive
+      sources[origin.address] = source
+    }
+  }
+
+  // MARK: polls
+
+  /// Reads what has changed at a peer, and returns all its exports.
+  func poll(
+    _ peer: RecordAddress, at url: String, pages: Int = PeerCatalogLimits.pagesPerPoll,
+    _ done: @escaping Done<[TrustExport]>
+  ) {
+    followAccounts()
+    let moved = Fault(.unavailable, "the peer's account has left this node")
+    guard let source = sources[peer] else { return done(.failure(moved)) }
+    let cursor = source.imports.cursor
+    // Version 0.2.0 answers with all exports at once.
+    let most = 2 * TrustLimits.exports * TrustLimits.recordBytes
+    get("since=\(cursor)", of: source.card, at: url, most: most) { [self] result in
+      guard sources[peer]?.imports.cursor == cursor else { return done(.failure(moved)) }
+      do throws(Fault) {
+        let page = try result.get()
+        let invalid = try sources[peer]!.imports.receive(page, at: loop.now.monotonic)
+        warn(of: invalid, from: peer)
+        sources[peer]!.url = url
+        if page.hasMore, pages > 1 {
+          poll(peer, at: url, pages: pages - 1, done)
+        } else {
+          done(.success(sources[peer]!.imports.exports))
+        }
+        if page.cursor != cursor { publish() }
+      } catch {
+        if error.code == .forbidden {
+          sources[peer]!.imports.receiveRefusal()
+          publish()
+        }
+        done(.failure(error))
+      }
+    }
+  }
+
+  /// At most one line a minute, as the peer chooses how many items it sends.
+  private func warn(of invalid: [(skill: String, why: Fault)], from peer: RecordAddress) {
+    guard let first = invalid.first, let source = sources[peer] else { return }
+    if let last = source.warnedAt, loop.now.monotonic - last < .minutes(1) { return }
+    sources[peer]!.warnedAt = loop.now.monotonic
+    authority.node.log.warn(
+      "cannot import a peer's skills: their records are invalid",
+      [
+        "peer": .of(source.card.name), "skills": .of(invalid.count), "first": .of(first.skill),
+        "why": .of(first.why),
+      ])
+  }
+
+  /// The catalogue checks the schemas against the record's digests, and caches them.
+  private func fetchSchemas(of name: String, _ done: @escaping Done<SkillSchemas>) {
+    // An agent gets this fault, and must not take the peer's refusal for one of its own token.
+    let failure = Fault(.unavailable, "cannot fetch the schemas of \(name) from its cluster")
+    guard let skill = QualifiedName(name),
+      let (peer, source) = sources.first(where: { $0.value.card.name == skill.cluster }),
+      let url = source.url, source.schemaFetches < PeerCatalogLimits.schemaFetches
+    else { return done(.failure(failure)) }
+    sources[peer]!.schemaFetches += 1
+    let most = PeerCatalogLimits.schemaAnswerBytes
+    get("schemas=\(skill.name)", of: source.card, at: url, most: most) { [self] result in
+      sources[peer]?.schemaFetches -= 1
+      let item = try? CatalogueItem(decoding: result.get().offers.first?.item ?? [])
+      done(item?.schemas.map { .success($0) } ?? .failure(failure))
+    }
+  }
+
+  private func get(
+    _ query: String, of card: TrustCard, at url: String, most: Int,
+    _ done: @escaping Done<TrustCatalogPage>
+  ) {
+    do throws(Fault) {
+      web.get(
+        "\(url)/v1/catalog?\(query)", trusting: card.authorities,
+        bearer: try authority.accounts.catalogToken(for: card.name, at: loop.now), most: most,
+        reading: { body throws(Fault) in try TrustCatalogPage(json: body, of: card.name) }, done)
+    } catch {
+      done(.failure(error))
+    }
+  }
+}
