@@ -417,7 +417,9 @@ let package = Package(
       "bench", "Tests/bench", ["TestKit"], cold: true,
       excluding: [
         "agent_peer.js", "agent_peer.py", "agent_scale.py", "calls_peer.py", "mls_peer.py",
+        "search_peer.py",
       ]),
+    program("searchbench", "Tests/searchbench", ["Report", "SkillSearch", "Stemmer"]),
     loader("loadgen", ["nghttp2"]),
     loader("slimbench", ["crypto"]),
     loader("limitgrpc", ["nghttp2"]),

@@ -62,7 +62,8 @@ struct Options {
       copies    publishes acknowledged by two of three nodes, beside JetStream, etcd and RabbitMQ
       kept      what the archive writes to disk for each byte, and a start with all of it after kill -9
       idle      memory of waiting subscribers, beside limitgrpc
-      registry  a million agents: registering, finding, memory of each
+      registry  a million agents: registering, finding, memory of each; then `search`
+      search    the catalogue's index with 10,000 and 100,000 skills, beside SQLite's FTS5
       gossip    relays in a simulated net: rounds and bytes until all know all, and at rest
       cluster   publisher, channel's owner and subscribers on three nodes, beside all on the owner
       mls       an agent's encryption, beside mls-rs and OpenMLS
@@ -121,9 +122,10 @@ struct Options {
 
   private mutating func take(_ argument: String, _ rest: inout ArraySlice<String>) -> Bool {
     switch argument {
-    case "relay", "archive", "durable", "kept", "idle", "registry", "gossip", "cluster", "slim",
+    case "relay", "archive", "durable", "kept", "idle", "search", "gossip", "cluster", "slim",
       "slim-idle", "slim-soak", "mls", "agent", "calls", "p2p", "copies", "quic":
       commands.append(argument)
+    case "registry": commands += ["registry", "search"]
     case "all": commands += ["relay", "durable", "idle"]
     case "--quick":
       quick = true

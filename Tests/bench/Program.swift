@@ -21,6 +21,7 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
     var slimIdle: [SlimIdleBench.Cell]?
     var slimSoak: [SlimSoakBench.Cell]?
     var registry: [RegistryBench.Cell]?
+    var search: [SearchBench.Row]?
     var gossip: [GossipBench.Cell]?
     var cluster: [ClusterBench.Cell]?
     var mls: [MlsBench.Cell]?
@@ -117,6 +118,10 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
         let cells = try RegistryBench(options: options).run()
         report.registry = cells
         tables.append(RegistryBench.table(cells))
+      case "search":
+        let rows = try SearchBench(options: options).run()
+        report.search = rows
+        tables.append(SearchBench.table(rows))
       case "gossip":
         let cells = try GossipBench(options: options).run()
         report.gossip = cells
@@ -188,10 +193,10 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
     let others = [
       "gossip": [], "mls": ["mlsbench"], "p2p": ["p2ppeer", "agentanycastd", "taskload"],
       "agent": ["agentbench", "libposthouse_agent.so"], "quic": ["httpload", "grpcpeer"],
-      "calls": ["libposthouse_agent.so"],
+      "calls": ["libposthouse_agent.so"], "search": ["searchbench"],
     ]
     let needed = Set(options.commands.flatMap { others[$0] ?? loaders }).sorted()
-    let needsNode = !Set(options.commands).isSubset(of: ["gossip", "mls", "p2p"])
+    let needsNode = !Set(options.commands).isSubset(of: ["gossip", "mls", "p2p", "search"])
     let programs = needed.map { options.tools.appendingPathComponent($0) }
     if options.commands.contains("p2p"),
       !FileManager.default.isExecutableFile(atPath: P2pBench.daemon(options).path)
