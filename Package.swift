@@ -262,6 +262,7 @@ let package = Package(
         "Token", "HttpApi", "SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane",
         "ChannelMessages", "PeerCatalog", "CatalogueHost",
       ]),
+    room("CatalogueApi", "Node/CatalogueApi", ["HttpApi", "Accounts", "CatalogueHost"]),
     room(
       "RegistryHost", "Node/RegistryHost",
       [
@@ -290,7 +291,7 @@ let package = Package(
         "GrpcMessages", "RegistryMessages", "SlimMessages", "Tls", "Http", "Grpc", "Quic", "Http3",
         "Registry", "Replication", "Membership", "Engine", "Token", "SlotStore", "NodeCore",
         "PeerRpc", "DataPlane", "ControlPlane", "Accounts", "RegistryHost", "ReplicationHost",
-        "Operations", "Queue", "QueueHost", "CatalogueHost",
+        "Operations", "Queue", "QueueHost", "CatalogueHost", "CatalogueApi",
       ]),
     program(
       "posthoused", "Node/posthoused",
@@ -391,7 +392,7 @@ let package = Package(
     suite("TokenTests", ["PeerCatalog", "TestKit"]),
     suite("RelayTests", ["TestMessages", "Relay", "TestKit"]),
     suite("RegistryTests", ["Registry", "Seeded"]),
-    suite("CatalogueTests", ["SkillSearch", "Stemmer", "SkillRecords", "TestKit"]),
+    suite("CatalogueTests", ["CatalogueApi", "SkillSearch", "Stemmer", "SkillRecords", "TestKit"]),
     suite("AdminTests", ["Control", "TestKit"]),
     suite("ConsoleTests", ["Console"]),
     room("CatalogueSim", "Tests/CatalogueSim", ["Catalogue", "Gossip", "Seeded"]),

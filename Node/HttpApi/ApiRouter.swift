@@ -1,4 +1,4 @@
-import Base
+package import Base
 import Http
 import Token
 
@@ -8,6 +8,8 @@ struct ApiRouter {
   enum Route: Equatable {
     case openapi
     case relays
+    case skills
+    case skill(String)
     case account
     case tokens
     case usage
@@ -35,7 +37,8 @@ struct ApiRouter {
     /// In the order they stand in an `allow` header.
     var methods: [String] {
       switch self {
-      case .openapi, .relays, .account, .usage, .pending, .welcome, .grants: ["GET"]
+      case .openapi, .relays, .account, .usage, .pending, .welcome, .grants, .skills, .skill:
+        ["GET"]
       case .keys, .channels, .invites, .agents: ["GET", "POST"]
       case .tokens, .join, .putWelcome, .takeKeyPackage, .agentKeys: ["POST"]
       case .key, .invite, .grant, .creator: ["DELETE"]
@@ -84,6 +87,8 @@ struct ApiRouter {
     switch (parts[0], parts.count) {
     case ("account", 1): return .account
     case ("relays", 1): return .relays
+    case ("skills", 1): return .skills
+    case ("skills", 3): return .skill("\(parts[1])/\(parts[2])")
     case ("tokens", 1): return .tokens
     case ("usage", 1): return .usage
     case ("keys", 1): return .keys
@@ -118,15 +123,14 @@ struct ApiRouter {
     }
   }
 
-  /// The action of a route and method that go together; nil for `openapi`, which asks nobody, and
-  /// for `relays`, which asks the cluster.
+  /// The action of a route and method that go together; nil for routes that the token engine does not answer.
   static func action(
     _ route: Route, _ method: String, query: ApiQuery, body: [UInt8]
   ) throws(Fault) -> TokenAction? {
     let post = method == "POST"
     let members = try RequestBody(post || method == "PUT" ? body : [], known: route.members)
     switch route {
-    case .openapi, .relays: return nil
+    case .openapi, .relays, .skills, .skill: return nil
     case .trust(let route): return .trust(try route.request(method, query, members))
     case .account: return .account(org: nil)
     case .tokens:
@@ -261,20 +265,25 @@ struct ApiRouter {
 }
 
 /// The parameters of a query: the first of each name, what is unknown is ignored.
-struct ApiQuery {
+package struct ApiQuery {
   private let parameters: [String: String]
+  private let pairs: [(name: String, value: String)]
 
-  init(_ text: String) throws(Fault) {
+  package init(_ text: String) throws(Fault) {
     guard let all = HttpRequest.parameters(of: text) else {
       throw Fault(.badRequest, "the query is not percent-encoded UTF-8")
     }
+    pairs = all
     parameters = Dictionary(all.map { ($0.name, $0.value) }) { first, _ in first }
   }
 
-  subscript(_ name: String) -> String? { parameters[name] }
+  package subscript(_ name: String) -> String? { parameters[name] }
+
+  /// The values of a parameter that may be repeated.
+  package func all(_ name: String) -> [String] { pairs.filter { $0.name == name }.map(\.value) }
 
   /// 1 to `Limits.listRows`; absent: the most.
-  func limit() throws(Fault) -> Int {
+  package func limit() throws(Fault) -> Int {
     guard let text = parameters["limit"] else { return Limits.listRows }
     guard text.utf8.allSatisfy({ (0x30...0x39).contains($0) }), let limit = Int(text), limit >= 1
     else { throw Fault(.badRequest, "`limit` is a whole number from 1") }

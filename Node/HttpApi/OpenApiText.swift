@@ -26,7 +26,7 @@ info:
     Bounds stand where they hold. `maxLength` counts characters; where the server counts bytes of UTF-8,
     `x-max-bytes` says how many. What holds for every call is in `x-bounds`: over `head_bytes` or `header_fields`
     431, over `body_bytes` 413, over the others 400 or 401. A key has 50 calls a second and 200 at once (`rate.requests`
-    in the node's settings), 1,000 and 2,000 for the two calls that poll (`rate.polls`); an address has 5 failed
+    in the node's settings), 1,000 and 2,000 for the calls that poll (`rate.polls`); an address has 5 failed
     authentications a second and 50 at once. More: 429.
   x-bounds:
     head_bytes: 16384
@@ -49,6 +49,7 @@ tags:
   - name: joins
   - name: agents
   - name: key packages
+  - name: skills
   - name: issuers
   - name: peers
 paths:
@@ -64,6 +65,83 @@ paths:
           content:
             application/yaml:
               schema: {type: object}
+  /v1/skills:
+    get:
+      operationId: searchSkills
+      tags: [skills]
+      summary: Search the skills that the caller may call
+      description: >-
+        Needs the scope `channels`. Counts as a poll. A result meets every condition that is set. The caller's own tenant comes
+        first, then the higher `score`, then the order of names. Each result has the members of a single skill, without the schemas.
+        The node verifies no signature; an SDK's `search` does.
+      parameters:
+        - {name: q, in: query, description: "Words, any of which must be in the skill's name, description or examples.", schema: {type: string, x-max-bytes: 4096}}
+        - {name: pattern, in: query, description: "`*` is any text. With a slash it matches the whole name, and otherwise the skill without its tenant.", schema: {type: string, x-max-bytes: 512}}
+        - {name: tag, in: query, description: "`KEY=VALUE`. Repeat it for further keys.", schema: {type: array, items: {type: string}}}
+        - {name: tenant, in: query, description: "`tenant`, or `tenant@cluster` for a peer's.", schema: {type: string}}
+        - {name: limit, in: query, description: "Over 100 means 100. A page of large records may be shorter.", schema: {type: integer, minimum: 1, default: 20}}
+        - {name: page_token, in: query, description: "The `next_page_token` of the same search, from any node.", schema: {type: string}}
+      responses:
+        "200":
+          description: A page; the last one has an empty token.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [skills, next_page_token]
+                properties:
+                  skills:
+                    type: array
+                    items:
+                      allOf:
+                        - $ref: "#/components/schemas/ListedSkill"
+                        - type: object
+                          required: [score]
+                          properties:
+                            score: {type: number, description: "BM25; 0 without words."}
+                  next_page_token: {type: string}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "413": {$ref: "#/components/responses/TooLarge"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/skills/{tenant}/{skill}:
+    get:
+      operationId: describeSkill
+      tags: [skills]
+      summary: One skill with its schemas
+      description: >-
+        Needs the scope `channels`. Counts as a poll. A skill that is unlisted, or that the caller may not call, is 404.
+      parameters:
+        - {name: tenant, in: path, required: true, description: "Without `@cluster`.", schema: {type: string, minLength: 1}}
+        - {name: skill, in: path, required: true, description: "`skill`, or `skill@cluster` for a peer's.", schema: {type: string, minLength: 1}}
+      responses:
+        "200":
+          description: The skill.
+          content:
+            application/json:
+              schema:
+                allOf:
+                  - $ref: "#/components/schemas/ListedSkill"
+                  - type: object
+                    required: [input_schema, output_schema, schema_bytes]
+                    properties:
+                      input_schema: {description: "The JSON Schema of requests, or null."}
+                      output_schema: {description: "The JSON Schema of results, or null."}
+                      schema_bytes:
+                        type: object
+                        description: The bytes whose SHA-256 is in the signed record, in Base64.
+                        required: [input, output]
+                        properties:
+                          input: {type: string}
+                          output: {type: string}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "503": {$ref: "#/components/responses/Unavailable"}
   /v1/relays:
     get:
       operationId: listRelays
@@ -1626,6 +1704,33 @@ components:
         application/json:
           schema: {$ref: "#/components/schemas/Error"}
   schemas:
+    ListedSkill:
+      type: object
+      required: [name, tenant, skill, description, tags, version, examples, has_schema, workers, regions, callers,
+        export_description, export_tags, signed]
+      properties:
+        name: {type: string, description: "The name to call: `tenant/skill` or `tenant/skill@cluster`."}
+        tenant: {type: string, description: "With `@cluster` for a peer's."}
+        skill: {type: string}
+        description: {type: string}
+        tags: {type: object, additionalProperties: {type: string}}
+        version: {type: string}
+        examples: {type: array, items: {type: string}}
+        has_schema: {type: boolean}
+        workers: {type: integer, description: "Healthy workers. With none, calls wait."}
+        regions: {type: object, description: "Healthy workers by region.", additionalProperties: {type: integer}}
+        callers: {type: array, description: "Other tenants that may call. Only the skill's own tenant is shown them.", items: {type: string}}
+        export_description: {type: string, description: "Of a peer's export; it is not signed."}
+        export_tags: {type: object, additionalProperties: {type: string}}
+        signed:
+          type: [object, "null"]
+          description: The fields of `posthouse.v1.SignedSkillRecord` in Base64; null for workers of Posthouse 0.2.0.
+          required: [record, identity, signature, proof]
+          properties:
+            record: {type: string}
+            identity: {type: string}
+            signature: {type: string}
+            proof: {type: string}
     Rule:
       type: object
       required: [id, issuer, audience, claims, agent, scopes, publish, read, key_source, key_ids, key_error]

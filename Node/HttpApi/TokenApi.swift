@@ -10,6 +10,7 @@ public final class TokenApi {
   public typealias Submit = (TokenRequest, @escaping (Result<TokenReply, Fault>) -> Void) -> Void
 
   private let submit: Submit
+  private let skills: any SkillRoutes
   private let allowRedacted: Bool
   private let relays: (@escaping @Sendable ([UInt8]) -> Void) -> Void
   /// Seconds asked for in, a token out. nil: strangers are refused.
@@ -20,12 +21,14 @@ public final class TokenApi {
   /// ask for. `relays` makes the JSON of `GET /v1/relays`, on the loop that `receive` is called on.
   /// `submit` runs a request and calls back once, on the loop that `receive` is called on.
   public init(
-    submit: @escaping Submit, allowRedacted: Bool, tokenForAnyone: TokenForAnyone? = nil,
+    submit: @escaping Submit, skills: any SkillRoutes, allowRedacted: Bool,
+    tokenForAnyone: TokenForAnyone? = nil,
     relays: @escaping (@escaping @Sendable ([UInt8]) -> Void) -> Void = {
       $0(JsonValue.object([("relays", .array([]))]).bytes)
     }
   ) {
     self.submit = submit
+    self.skills = skills
     self.relays = relays
     self.allowRedacted = allowRedacted
     self.tokenForAnyone = tokenForAnyone
@@ -44,14 +47,17 @@ public final class TokenApi {
         respond(answer, responder)
         return
       }
-      if route == .openapi {
+      switch route {
+      case .openapi:
         responder.respond(
           HttpResponse(
             status: 200, headers: [("content-type", "application/yaml")],
             body: Array(openApiText.utf8)))
-        return
+      case .skills: skills.search(request, on: responder.loop) { self.respond($0, responder) }
+      case .skill(let name):
+        skills.describe(name, request, on: responder.loop) { self.respond($0, responder) }
+      default: try ask(route, request, responder)
       }
-      try ask(route, request, responder)
     } catch {
       respond(ApiAnswer(error, wall: responder.loop.now.wall), responder)
     }
@@ -132,13 +138,7 @@ public final class TokenApi {
         return
       }
       let holder = LoopBound(responder, on: responder.loop)
-      relays { body in
-        holder.value.respond(
-          HttpResponse(
-            status: 200,
-            headers: [("content-type", "application/json"), ("cache-control", "no-store")],
-            body: body))
-      }
+      relays { holder.value.respond(Self.response(json: $0)) }
     }
   }
 
@@ -156,10 +156,23 @@ public final class TokenApi {
 
   private func respond(_ answer: ApiAnswer, _ responder: HttpResponder) {
     responder.respond(
-      HttpResponse(
-        status: answer.status,
-        headers: [("content-type", "application/json"), ("cache-control", "no-store")]
-          + answer.headers, body: answer.body.bytes))
+      Self.response(json: answer.body.bytes, status: answer.status, headers: answer.headers))
+  }
+
+  private func respond(_ result: Result<[UInt8], Fault>, _ responder: HttpResponder) {
+    switch result {
+    case .success(let json): responder.respond(Self.response(json: json))
+    case .failure(let fault): respond(ApiAnswer(fault, wall: responder.loop.now.wall), responder)
+    }
+  }
+
+  private static func response(json: [UInt8], status: Int = 200, headers: [(String, String)] = [])
+    -> HttpResponse
+  {
+    HttpResponse(
+      status: status,
+      headers: [("content-type", "application/json"), ("cache-control", "no-store")] + headers,
+      body: json)
   }
 
   /// A peer's address without its port; of IPv6 the first 64 bits, which one customer has.

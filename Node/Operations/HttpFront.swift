@@ -1,7 +1,7 @@
 import Accounts
 import DataPlane
 package import Http
-import HttpApi
+package import HttpApi
 import NodeCore
 import Token
 
@@ -12,7 +12,7 @@ package final class HttpFront: HttpHandler, @unchecked Sendable {
   /// The value of `Alt-Svc` (RFC 7838), which tells clients of HTTP/3.
   private let alternative: String?
 
-  package init(node: any OperatedNode, quicPort: UInt16?) {
+  package init(node: any OperatedNode, skills: any SkillRoutes, quicPort: UInt16?) {
     alternative = quicPort.map { "h3=\":\($0)\"; ma=3600" }
     self.node = node
     api = TokenApi(
@@ -24,7 +24,7 @@ package final class HttpFront: HttpHandler, @unchecked Sendable {
           reply(result)
         }
       },
-      allowRedacted: node.settings.allowRedacted,
+      skills: skills, allowRedacted: node.settings.allowRedacted,
       tokenForAnyone: node.settings.auth != .open
         ? nil
         : { [unowned node] (ttl) throws(Fault) in

@@ -1,6 +1,7 @@
 import Accounts
 import AdminMessages
 import BaseCrypto
+import CatalogueApi
 import ChannelMessages
 import ControlPlane
 import DataPlane
@@ -160,8 +161,10 @@ extension NodeHost {
     // The token engine lives on loop 0, and so do the HTTP connections that ask it.
     let datagrams = try settings.quic.map { try socket("quic", $0) }
     addresses.quic = datagrams?.endpoint.description ?? ""
+    guard let catalogueApi else { invariantFailure("a node that serves agents has a catalogue") }
     let front = HttpFront(
-      node: self, quicPort: HostPort(addresses.shown(as: settings.public).quic)?.port)
+      node: self, skills: catalogueApi,
+      quicPort: HostPort(addresses.shown(as: settings.public).quic)?.port)
     let place = addresses.grpc.isEmpty ? addresses.grpcTls : addresses.grpc
     let server = HttpServer(
       loops: [loops[0]],
@@ -372,11 +375,12 @@ extension NodeHost {
         }
       }
     }
+    CatalogueApi.register(on: server, trusted: trusted) { [unowned self] in catalogueApi }
     AdminRoutes(node: self, gate: gate).register(on: server)
     health.register(on: server)
     let services = [
       DataPlaneService.serviceName, ChannelService.serviceName, QueueService.serviceName,
-      AdminService.serviceName,
+      CatalogueService.serviceName, AdminService.serviceName,
       HealthService.serviceName, ReflectionService.serviceName, ReflectionAlphaService.serviceName,
     ]
     for service in services { health.set(service, .serving) }

@@ -2,6 +2,7 @@ package import Accounts
 package import AdminMessages
 public import Base
 import BaseCrypto
+import CatalogueApi
 package import CatalogueHost
 package import ControlPlane
 package import DataPlane
@@ -30,6 +31,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
   package private(set) var registryHost: RegistryHost?
   /// nil: only the admin socket is served.
   package private(set) var catalogue: CatalogueHost?
+  private(set) var catalogueApi: CatalogueApi?
   /// nil: a node of its own, or only the admin socket is served.
   package private(set) var cluster: ClusterHost?
   private(set) var slots: SlotHost?
@@ -117,6 +119,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     try plane.open(faults: seams.engineFaults) { QueueHost(shard: $0) }
     if serving == .all { catalogue = try CatalogueHost(plane: plane, index: shardCount + 8) }
     authority = try Authority(plane: plane)
+    catalogueApi = catalogue.map { CatalogueApi(host: $0, authority: authority, plane: plane) }
     if serving == .all || (try? ClusterRows(store: store).identity() == nil) == true {
       authority.eraser = TenantEraser(authority)
     }

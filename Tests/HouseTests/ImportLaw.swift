@@ -73,6 +73,7 @@ struct ImportLaw {
     ("CatalogueHost", ["NodeCore", "PeerRpc", "DataPlane", "ControlPlane"]),
     ("Accounts", ["SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane", "CatalogueHost"]),
     ("ReplicationHost", ["SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane"]),
+    ("CatalogueApi", ["NodeCore", "DataPlane", "CatalogueHost", "Accounts"]),
     ("RegistryHost", ["SlotStore", "NodeCore", "PeerRpc", "ControlPlane", "Accounts"]),
     (
       "Operations",

@@ -40,6 +40,8 @@ def http(report: Report, node: Node, keys: dict[str, str]) -> None:
         ("GET", "/v1/usage", None, 200, 200, 200, 200),
         ("POST", "/v1/tokens", None, 200, 200, 200, 200),
         ("GET", "/v1/keys", None, 200, 200, 200, 200),
+        ("GET", "/v1/skills", None, 200, 200, 200, 200),
+        ("GET", "/v1/skills/acme/absent", None, 404, 404, 404, 404),
         ("GET", "/v1/channels", None, 200, 200, 200, 200),
         ("POST", "/v1/channels", {"name": CHANNEL}, 200, 200, 403, 403),
         ("POST", "/v1/channels", {"name": "acme/team/other"}, 201, 403, 403, 403),

@@ -123,6 +123,9 @@ def services(report: Report, scene: Scene, node: Node) -> None:
         )
         answer = client.ask(SERVICE + "Publish", requests[0], GRPC)
         report.check("a call without a token is UNAUTHENTICATED", answer.fields.get("grpc-status") == "16")
+        answer = client.ask("/posthouse.v1.CatalogueService/Search", framed(b""), signed)
+        report.check("gRPC: the catalogue is searched", answer.fields.get("grpc-status") == "0", answer.fields)
+        report.check("GET /v1/skills", json.loads(client.ask("/v1/skills", fields=key).body)["skills"] == [])
         report.check("no session ticket, so no 0-RTT", not client.tickets)
 
 

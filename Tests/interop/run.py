@@ -110,6 +110,8 @@ TESTS = [
     ("a2a", ["a2a_calls.py"], (60, 60), "a2a-sdk 1.4.1 on all bindings, 1.0 and 0.3; agents asked by URL"),
     ("a2a-outbound", ["a2a_outbound.py"], (90, 90), "agents by URL: outages, redirects, credentials, private addresses, gRPC"),
     ("token-api", ["token_api.py"], (300, 1200), "schemathesis over /openapi.yaml, pyjwt, forged tokens"),
+    ("catalogue-api", ["catalogue_api.py"], (180, 180), "each credential finds what it may call: gRPC, HTTP, a cut-off node"),
+    ("catalogue-metatool", ["catalogue_metatool.py"], (600, 600), "search finds the tools for MetaTool's requests"),
     ("api-bounds", ["openapi_bounds.py"], (60, 60), "every bound of /openapi.yaml, and the value next to it"),
     ("agents-directory", ["agents_directory.py"], (180, 600),
      "skytale-sdk 0.5.2 registers agents; key packages are given out once, at three nodes, over kill -9"),

@@ -169,11 +169,9 @@ package struct StreamGate {
       switch result {
       case .success: session.resume(by: Session.checkPause)
       case .failure(let fault):
-        let age = shard.loop.now.wall - issued
-        let isRecent =
-          age <= .seconds(Int64(Limits.jwtSeconds) + node.settings.clockAllowance)
-          && issued >= shard.ended.recreated[session.principal.account] ?? .zero
-        if fault.code == .unavailable, authority.host != nil, isOpen || isRecent {
+        if fault.code == .unavailable,
+          authority.acceptsUnconfirmed(session.principal, issued: issued, on: shard)
+        {
           session.resume(by: Session.checkPause)
         } else if fault.code == .unauthorized, isOpen {
           // Its signature is ours, its key is unknown.

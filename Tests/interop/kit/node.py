@@ -355,7 +355,8 @@ class Stubs:
             schema = ROOT / "Proto/schema"
             files = ["dataplane/proto/v1/data_plane.proto", "posthouse/v1/channel.proto",
                      "posthouse/v1/admin.proto", "posthouse/trust/v1/trust.proto",
-                     "posthouse/v1/queue.proto", "posthouse/credential/v1/credential.proto"]
+                     "posthouse/v1/queue.proto", "posthouse/credential/v1/credential.proto",
+                     "posthouse/v1/catalogue.proto"]
             status = protoc.main(["protoc", f"-I{schema}", f"--python_out={folder}",
                                   f"--grpc_python_out={folder}", *files])
             if status != 0:
@@ -377,6 +378,10 @@ class Stubs:
     @classmethod
     def queue(cls):
         return cls._modules("posthouse.v1.queue")[0]
+
+    @classmethod
+    def catalogue(cls):
+        return cls._modules("posthouse.v1.catalogue")
 
     @classmethod
     def credential(cls):

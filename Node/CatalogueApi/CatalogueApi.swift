@@ -1,0 +1,86 @@
+package import Accounts
+package import CatalogueHost
+import ChannelMessages
+package import DataPlane
+import NodeCore
+import SkillSearch
+
+/// Answers searches and lookups for gRPC and HTTP. A request is authenticated on loop 0, and answered and encoded on the
+/// catalogue's loop, where it delays no message.
+package final class CatalogueApi: Sendable {
+  /// Called once, on the loop that the request came to.
+  typealias Reply = (Result<[UInt8], Fault>) -> Void
+  private typealias Finish = @Sendable (Result<[UInt8], Fault>) -> Void
+
+  private let host: CatalogueHost
+  private let gate: ViewerGate
+  private let turns: LoopBound<TenantTurns<() -> Void>>
+
+  package init(host: CatalogueHost, authority: Authority, plane: DataPlaneHost) {
+    self.host = host
+    gate = ViewerGate(authority: authority, shard: plane.shards[0])
+    turns = LoopBound(TenantTurns(), on: host.loop)
+  }
+
+  /// `query` is read only for a caller that is admitted.
+  func search(
+    _ query: @escaping @Sendable () throws(Fault) -> CatalogueQuery, by caller: Presented,
+    on loop: EventLoop, encode: @escaping @Sendable (CataloguePage) -> [UInt8],
+    _ reply: @escaping Reply
+  ) {
+    run(for: caller, on: loop, reply) { [host] viewer, finish throws(Fault) in
+      finish(.success(encode(try host.index.search(query(), by: viewer))))
+    }
+  }
+
+  func describe(
+    _ name: @escaping @Sendable () throws(Fault) -> String, by caller: Presented,
+    on loop: EventLoop, encode: @escaping @Sendable (CatalogueDetails) -> [UInt8],
+    _ reply: @escaping Reply
+  ) {
+    run(for: caller, on: loop, reply) { [host] viewer, finish throws(Fault) in
+      let entry = try host.index.entry(name(), for: viewer)
+      host.schemas(of: entry.name) { schemas in
+        finish(schemas.map { encode(CatalogueDetails(entry: entry, schemas: $0)) })
+      }
+    }
+  }
+
+  private func run(
+    for caller: Presented, on loop: EventLoop, _ reply: @escaping Reply,
+    _ work: @escaping @Sendable (Viewer, @escaping Finish) throws(Fault) -> Void
+  ) {
+    // Taken on its loop, so that no other thread releases the call that it holds.
+    let pending = LoopBound(Optional(reply), on: loop)
+    let finish: Finish = { result in loop.post { pending.value.take()?(result) } }
+    gate.shard.loop.post { [self] in
+      gate.identify(caller) { [self] identified in
+        host.loop.post { [self] in
+          do throws(Fault) {
+            let viewer = try identified.get()
+            try enqueue(for: viewer) {
+              do throws(Fault) { try work(viewer, finish) } catch { finish(.failure(error)) }
+            }
+          } catch {
+            finish(.failure(error))
+          }
+        }
+      }
+    }
+  }
+
+  private func enqueue(for viewer: Viewer, _ work: @escaping () -> Void) throws(Fault) {
+    let wasIdle = turns.value.isEmpty
+    try turns.value.add(work, of: viewer.tenant ?? "")
+    if wasIdle { planTurn() }
+  }
+
+  /// One request in each turn of the loop, so that gossip and other tenants' requests get in between.
+  private func planTurn() {
+    host.loop.post { [self] in
+      let work = turns.value.next()
+      work?()
+      if !turns.value.isEmpty { planTurn() }
+    }
+  }
+}
