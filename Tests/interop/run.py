@@ -71,6 +71,7 @@ TESTS = [
     ("skill-libraries", ["skill_libraries.py"], (240, 240), "mcp, a2a-sdk and agentanycast over skills; an assistant's tools"),
     ("member-versions", ["member_versions.py"], (3600, 3600), "an admin of 0.2.0 among members with credentials"),
     ("trust", ["trust.py"], (180, 180), "members' tenants, roles and keys; guests' grants; used keys leave the directory"),
+    ("discovery", ["discovery.py"], (180, 180), "discover over TLS and across tenants; a relay cannot forge a record"),
     ("lying-relay", ["lying_relay.py"], (180, 180), "a relay that swaps key packages and Welcomes is refused, or shows"),
     ("lying-calls", ["lying_relay.py", "--part", "calls"], (240, 240), "no forged key, secret, caller or error, and no replay"),
     ("credential-life", ["credential_life.py"], (240, 240), "moving to credentials, rotation, other tenants, withdrawal"),

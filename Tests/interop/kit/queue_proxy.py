@@ -44,6 +44,7 @@ class QueueProxy(grpc.GenericRpcHandler):
         self._true_config: Message = None
         self._response_rules: dict[str, Callable[[Message], object]] = {}
         self._request_rules: dict[str, Callable[[Message], object]] = {}
+        self._answer_rules: dict[str, Callable[[bytes], bytes]] = {}
 
     def __enter__(self) -> Self:
         self._server.start()
@@ -70,7 +71,18 @@ class QueueProxy(grpc.GenericRpcHandler):
         """The rule gets the agent's requests of this kind, and the node does not."""
         self._request_rules[kind] = rule
 
+    def rewrite_answer(self, method: str, form: Message, rule: Callable[[Message], object]) -> None:
+        """The rule changes the answers of another method than Attach in place. `form` is their class."""
+
+        def rewritten(answer: bytes) -> bytes:
+            message = form.FromString(answer)
+            rule(message)
+            return message.SerializeToString()
+
+        self._answer_rules[method] = rewritten
+
     def be_honest(self) -> None:
+        self._answer_rules = {}
         self._response_rules = {}
         self._request_rules = {}
         self._repeat_config()
@@ -126,6 +138,8 @@ class QueueProxy(grpc.GenericRpcHandler):
                 requests = self._pass_requests(requests)
             call = self._node.stream_stream(details.method)(requests, metadata=metadata)
             context.add_callback(call.cancel)
+            if rule := self._answer_rules.get(details.method.rpartition("/")[2]):
+                return map(rule, call)
             return self._pass_responses(call, outbox, context) if is_queue else call
 
         return grpc.stream_stream_rpc_method_handler(forward)
