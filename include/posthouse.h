@@ -92,10 +92,11 @@ int32_t posthouse_version(void);
 ///     open_port         [version]                                       port, fd
 ///     close_agent       [timeout] for posted messages
 ///
-/// `search` and `describe` exist since version 7. A skill in their answers has name (the one to call), tenant, skill, description,
-/// tags, version, examples, has_schema, input_schema and output_schema (JSON values from `describe`, else null), workers, regions
-/// (workers by region), callers, fingerprint, verified, score, kind and peer_id. The kind is "skill", or "agent" for an entry of
-/// the registry, which has a peer_id and cannot be called. The `registry` of `locate` and `agent` may be "off".
+/// `search` and `describe` exist since version 7. A skill in their answers has name (the one to call), tenant, skill,
+/// description, tags, version, examples, has_schema, input_schema and output_schema (JSON values from `describe`, else null),
+/// workers, regions (workers by region), callers, fingerprint, verified, score, kind and peer_id. The kind is "skill", or
+/// "agent" for an entry of the registry, which has a peer_id and cannot be called. The `registry` of `locate` and `agent` may
+/// be "off".
 ///
 /// With the field `channel`:
 ///
