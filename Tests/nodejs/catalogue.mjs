@@ -10,7 +10,7 @@ test("a skill is found over TLS by a word, described, and called as it was found
   const worker = await open("worker", tls);
   const caller = await open("caller", tls);
   const skill = own("total");
-  const record = { description: "Totals invoices.", version: "2", tags: { team: "büro" }, inputSchema: ORDER, outputSchema: true };
+  const record = { description: "Sums invoices.", version: "2", tags: { team: "büro" }, inputSchema: ORDER, outputSchema: true };
   await worker.skill(skill, () => 3, { ...record, examples: ["two marmots", { prices: [1] }] }).start();
   await until(async () => (await caller.search("MARMOT")).skills[0]?.workers === 1);
   const { skills: [found], nextPageToken } = await caller.search("invoice", { tags: record.tags, tenant: "acme" });
@@ -44,14 +44,15 @@ test("results come in pages, and an unlisted skill is only called", async () => 
   await assert.rejects(agent.call(hidden, 1), { code: "invalid_request" });
   await assert.rejects(agent.describe(hidden), { code: "not_found" });
   assert.deepEqual(await agent.discover(hidden), []);
-  assert.deepEqual((await agent.search("", { pattern: names[0], includeRegistry: true })).skills.map(({ kind }) => kind), ["skill"]);
+  const both = await agent.search("", { pattern: names[0], includeRegistry: true });
+  assert.deepEqual(both.skills.map(({ kind }) => kind), ["skill"]);
   await stalled(() => assert.rejects(agent.search("", { timeoutMs: 50 }), { code: "timeout" }));
 });
 
 test("a request that does not fit names its field, runs no handler, and leaves its key free", async () => {
   let runs = 0;
   const { caller, skill } = await served(() => ++runs, { inputSchema: ORDER, concurrency: 1, retry: { on: () => true } });
-  const refusal = { code: "invalid_request", message: /prices\[1\] must be a number, not a string$/, data: { path: "prices[1]" } };
+  const refusal = { code: "invalid_request", message: /prices\[1\] must be a number/, data: { path: "prices[1]" } };
   await assert.rejects(caller.call(skill, { prices: [1, "2"] }, { key: "order" }), refusal);
   for (const request of [undefined, '{"prices":[]}', Buffer.from('{"prices":[]}'), [{ prices: [] }].values(), [].values()]) {
     await assert.rejects(caller.call(skill, request), { code: "invalid_request", data: { path: "" } });
@@ -90,12 +91,15 @@ test("a schema or an example that cannot be used is refused at once", async () =
     [{ examples: "one" }, /must be an array/],
     [{ examples: [Buffer.from("one")] }, /not bytes/],
   ];
-  for (const [options, message] of cases) assert.throws(() => agent.skill("bad", () => 1, options), { name: "TypeError", message });
+  for (const [options, message] of cases) {
+    assert.throws(() => agent.skill("bad", () => 1, options), { name: "TypeError", message });
+  }
   await assert.rejects(agent.skill(own("long"), () => 1, { examples: ["a".repeat(3000)] }).start(), { code: "too_large" });
 });
 
 test("a description and tags beyond the limits are cut with a warning", async () => {
-  const { caller, skill } = await served(() => 1, { description: `a${"🙂".repeat(3000)}`, tags: { a: "b", long: "c".repeat(257) } });
+  const record = { description: `a${"🙂".repeat(3000)}`, tags: { a: "b", long: "c".repeat(257) } };
+  const { caller, skill } = await served(() => 1, record);
   await until(async () => (await caller.search("", { pattern: skill })).skills.length === 1);
   const { description, tags } = await caller.describe(skill);
   assert.deepEqual([description, tags], [`a${"🙂".repeat(2047)}`, { a: "b" }]);

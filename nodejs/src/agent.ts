@@ -138,7 +138,11 @@ export class Agent {
   }
 
   /** Resolves once the relay has stored the call, which goes on without this program. */
-  async submit<Result = unknown>(skill: SkillTarget, input?: unknown, options: SubmitOptions = NONE): Promise<CallHandle<Result>> {
+  async submit<Result = unknown>(
+    skill: SkillTarget,
+    input?: unknown,
+    options: SubmitOptions = NONE,
+  ): Promise<CallHandle<Result>> {
     return this.calls.submit(nameOf(skill), input, options);
   }
 
@@ -207,7 +211,7 @@ export class Agent {
     return { skills: fields.skills.map(parseFound), nextPageToken: fields.next_page_token ?? undefined };
   }
 
-  /** Resolves to one skill with its schemas. Rejects with the code `not_found` if it is unlisted or this agent may not call it. */
+  /** Resolves to one skill with its schemas. Rejects with `not_found` if it is unlisted or this agent may not call it. */
   async describe(skill: SkillTarget, options: WaitOptions = NONE): Promise<FoundSkill> {
     const { signal, timeoutMs = LOOKUP_MS } = checkOptions(options, WAIT);
     return parseFound((await this.request("describe", { name: checkSkill(nameOf(skill)) }, { signal, timeoutMs })).fields);

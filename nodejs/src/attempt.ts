@@ -84,7 +84,8 @@ function fail(skill: Skill, lease: Line, event: LeaseEvent, error: unknown): voi
   }
   const sequel = verdict.isRetryable && !event.isLastAttempt ? ", and will be attempted again" : "";
   // An invalid request is the caller's mistake, and must not fill the worker's log.
-  const level = verdict.code === "invalid_request" ? "info" : "warning";
+  const isInvalid = verdict.code === "invalid_request";
+  const level = isInvalid ? "info" : "warning";
   log({ level, agent: skill.agentName, text: `a call of ${skill.name} has failed${sequel}`, error });
   lease.end(Command.Fail, encodeFail(verdict), Buffer.from(verdict.text).subarray(0, FAILURE_BYTES));
 }
