@@ -305,7 +305,10 @@ let package = Package(
         "GrpcMessages", "SlimMessages", "Loop", "Tls", "Grpc", "Http", "Json", "Store", "Checks",
         "Pipes", "Trust", "Digest", "Credentials",
       ], cold: true),
-    program("posthouse", "Admin/posthouse", ["Control", "CCommit"], cold: true),
+    .systemLibrary(name: "CProcess", path: "Clib/CProcess"),
+    adapter("ShellProcess", "Admin/ShellProcess", ["Base", "Report", "CProcess"], cold: true),
+    room("SkillShell", "Admin/SkillShell", ["Control", "ShellProcess", "AgentKit"], cold: true),
+    program("posthouse", "Admin/posthouse", ["Control", "SkillShell", "CCommit"], cold: true),
 
     // Agent: the side that encrypts. No room of the relay can reach it.
     .systemLibrary(
@@ -393,7 +396,7 @@ let package = Package(
     suite("RelayTests", ["TestMessages", "Relay", "TestKit"]),
     suite("RegistryTests", ["Registry", "Seeded"]),
     suite("CatalogueTests", ["CatalogueApi", "SkillSearch", "Stemmer", "SkillRecords", "TestKit"]),
-    suite("AdminTests", ["Control", "TestKit"]),
+    suite("AdminTests", ["SkillShell", "TestKit"]),
     suite("ConsoleTests", ["Console"]),
     room("CatalogueSim", "Tests/CatalogueSim", ["Catalogue", "Gossip", "Seeded"]),
     suite("GossipTests", ["TestKit", "CatalogueSim"]),

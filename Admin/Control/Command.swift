@@ -1,17 +1,19 @@
-internal import Base
-internal import Settings
+package import Base
+package import Settings
 
 /// One command: how it is written, and what it does.
-protocol Command: SendableMetatype {
+package protocol Command: SendableMetatype {
   static var form: CommandForm { get }
   static func run(_ call: Call) throws(Fault)
 }
 
 /// The input of a command: its arguments and its surroundings.
-final class Call {
-  let parsed: CommandSyntax.Parsed
-  let environment: [String: String]
-  let renderer: Renderer
+package final class Call {
+  package let parsed: CommandSyntax.Parsed
+  package let environment: [String: String]
+  package let renderer: Renderer
+  /// The commands of the program.
+  let commands: CommandSet
   /// Set by commands whose finding is itself a failure: damage found, a node that is not ready.
   var outcome = ExitCode.done
   private let finder: NodeFinder
@@ -19,12 +21,13 @@ final class Call {
 
   init(
     parsed: CommandSyntax.Parsed, environment: [String: String], renderer: Renderer,
-    finder: NodeFinder
+    finder: NodeFinder, commands: CommandSet = CommandSet()
   ) {
     self.parsed = parsed
     self.environment = environment
     self.renderer = renderer
     self.finder = finder
+    self.commands = commands
   }
 
   /// The node the command line names; connected at the first use.
@@ -38,6 +41,15 @@ final class Call {
     let link = try finder.link(target)
     opened = link
     return link
+  }
+
+  /// Ends the command with an error that may have the code of an agent, which no `Fault` has.
+  package func fail(_ failure: ShownError) {
+    var hidden = failure
+    hidden.message = SecretInput.hidingSecrets(
+      of: parsed.arguments + parsed.options.map(\.value), in: failure.message)
+    renderer.show(hidden)
+    outcome = failure.exit
   }
 
   func close() {
@@ -54,13 +66,15 @@ final class Call {
   }
 
   /// A word the form requires, so it is there.
-  func word(_ at: Int) -> String { parsed.argument(at) ?? "" }
+  package func word(_ at: Int) -> String { parsed.argument(at) ?? "" }
 
   /// `--timeout`, 30 s by default.
-  func timeout() throws(Fault) -> Interval {
-    guard let text = parsed.value("--timeout") else { return .seconds(30) }
-    guard let interval = SettingText.duration(text), interval.nanoseconds > 0 else {
-      throw Fault(.usage, "--timeout wants a duration such as 30s, not \"\(text)\"")
+  package func timeout() throws(Fault) -> Interval { try interval("--timeout") ?? .seconds(30) }
+
+  package func interval(_ option: String, allowsZero: Bool = false) throws(Fault) -> Interval? {
+    guard let text = parsed.value(option) else { return nil }
+    guard let interval = SettingText.duration(text), allowsZero || interval.nanoseconds > 0 else {
+      throw Fault(.usage, "\(option) wants a duration such as 30s, not \"\(text)\"")
     }
     return interval
   }
@@ -73,7 +87,7 @@ final class Call {
     return number
   }
 
-  func number(_ option: String, in range: ClosedRange<Int>) throws(Fault) -> UInt32? {
+  package func number(_ option: String, in range: ClosedRange<Int>) throws(Fault) -> UInt32? {
     guard let number = try number(option) else { return nil }
     if number < range.lowerBound || number > range.upperBound {
       throw Fault(
@@ -82,7 +96,7 @@ final class Call {
     return UInt32(number)
   }
 
-  func size(_ option: String) throws(Fault) -> UInt64? {
+  package func size(_ option: String) throws(Fault) -> UInt64? {
     guard let text = parsed.value(option) else { return nil }
     guard let size = SettingText.size(text), size >= 0 else {
       throw Fault(.usage, "\(option) wants a size such as 64MiB, not \"\(text)\"")

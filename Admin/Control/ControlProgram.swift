@@ -4,16 +4,19 @@ internal import Settings
 /// The program `posthouse`: from words to an exit code.
 public enum ControlProgram {
   /// `arguments` without the program's name.
-  public static func run(
-    arguments: [String], environment: [String: String], terminal: any Terminal
+  package static func run(
+    arguments: [String], environment: [String: String], terminal: any Terminal,
+    adding client: ClientCommands? = nil
   ) -> ExitCode {
     run(
       arguments: arguments, environment: environment, terminal: terminal,
-      openers: .standard)
+      openers: .standard, commands: CommandSet(client: client))
   }
 
   static func run(
-    arguments: [String], environment: [String: String], terminal: any Terminal, openers: LinkOpeners
+    arguments: [String], environment: [String: String], terminal: any Terminal,
+    openers: LinkOpeners,
+    commands: CommandSet = CommandSet()
   ) -> ExitCode {
     let noColor = !(environment["NO_COLOR"] ?? "").isEmpty
     var renderer = Renderer(
@@ -21,7 +24,7 @@ public enum ControlProgram {
     var path: [String] = []
     do throws(Fault) {
       let parsed: CommandSyntax.Parsed
-      switch try syntax.parse(arguments) {
+      switch try commands.parse(arguments) {
       case .help(let text):
         renderer.show(plain: text)
         try renderer.checkOutput()
@@ -38,27 +41,18 @@ public enum ControlProgram {
       }
       let call = Call(
         parsed: parsed, environment: environment, renderer: renderer,
-        finder: NodeFinder(environment: environment, openers: openers))
+        finder: NodeFinder(environment: environment, openers: openers), commands: commands)
       defer { call.close() }
-      try command(parsed).run(call)
+      try commands.command(parsed).run(call)
       renderer.clearProgress()
       try renderer.checkOutput()
       return call.outcome
     } catch {
-      renderer.show(SecretInput.hidingSecrets(of: arguments, in: error), command: path)
+      var hidden = error
+      hidden.detail = SecretInput.hidingSecrets(of: arguments, in: error.detail)
+      renderer.show(hidden, command: path)
       return ExitCode(error.code)
     }
-  }
-
-  private static func command(_ parsed: CommandSyntax.Parsed) throws(Fault) -> any Command.Type {
-    guard let form = parsed.command else {
-      if parsed.has("--version") { return VersionShow.self }
-      throw Fault(.usage, "a command is missing")
-    }
-    guard let found = commands.first(where: { $0.form.path == form.path }) else {
-      throw Fault(.internal, "no command \(form.name)")
-    }
-    return found
   }
 
   /// The form of errors found before the command line is understood.
@@ -78,7 +72,7 @@ public enum ControlProgram {
     return .table
   }
 
-  /// Every command, in the order of the help.
+  /// Every operator's command, in the order of the help.
   static let commands: [any Command.Type] = [
     DevRun.self, StatusShow.self, HealthCheck.self, PathCheck.self, TopShow.self, UsageShow.self,
     TenantCreate.self, TenantList.self, TenantShow.self, TenantSuspend.self, TenantResume.self,

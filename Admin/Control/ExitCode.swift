@@ -28,4 +28,17 @@ public enum ExitCode: Int32, Sendable {
       case .stalled, .damaged, .unimplemented, .internal, .badCertificate, .outputLost: .failed
       }
   }
+
+  init(ofAgent code: AgentCode) {
+    self =
+      switch code {
+      case .invalidRequest: .usage
+      case .badCredential, .credentialExpired, .credentialOutdated, .unauthenticated,
+        .unverifiedCaller, .unverifiedSkill, .keyChanged, .wrongSkillSecret:
+        .refused
+      case .keyReused: .conflict
+      case .timeout: .timedOut
+      default: .failed
+      }
+  }
 }

@@ -51,6 +51,7 @@ struct ImportLaw {
     "Base/Store", "Transport/Loop", "Transport/Tls", "Transport/Http", "Transport/Quic",
     "Transport/Http3", "Transport/Pipes", "Agent/MLSCrypto", "Agent/Patterns",
     "Agent/AgentStore", "Agent/AgentProcess", "Agent/AgentABI", "Agent/agentanycastd",
+    "Admin/ShellProcess",
   ]
 
   /// Cold edges that may use FoundationEssentials (JSON, dates, files); the whole of Foundation, never.
@@ -122,15 +123,21 @@ struct ImportLaw {
 
   @Test("The command line links no host of a node")
   func commandLine() throws {
-    let needs = Dictionary(
-      uniqueKeysWithValues: try Repository.targets().map { ($0.name, $0.needs) })
-    var open = try #require(needs["posthouse"])
-    var reached: Set<String> = []
-    while let next = open.popLast() {
-      if reached.insert(next).inserted { open += needs[next] ?? [] }
-    }
+    let reached = try Repository.targets().reached(from: "posthouse")
     #expect(
       reached.contains("Grpc") && reached.isDisjoint(with: Self.hosts.map(\.name) + ["Relay"]))
+  }
+
+  @Test("The command line links MLS for its skill commands alone, and the node does not link it")
+  func skillCommands() throws {
+    let targets = try Repository.targets()
+    let encrypting: Set = ["AgentKit", "MLS", "MLSCrypto"]
+    #expect(targets.reached(from: "posthouse").isSuperset(of: encrypting))
+    for name in ["Control", "posthoused"] {
+      let reached = targets.reached(from: name)
+      #expect(reached.contains("Grpc") && reached.isDisjoint(with: encrypting), "\(name)")
+    }
+    #expect(targets.filter { $0.needs.contains("SkillShell") }.map(\.name) == ["posthouse"])
   }
 
   @Test("Only adapters import C modules and the C library")
@@ -170,18 +177,12 @@ struct ImportLaw {
   func noMLS() throws {
     let targets = try Repository.targets()
     #expect(targets.count > 15, "Package.swift is not read right")
-    let needs = Dictionary(uniqueKeysWithValues: targets.map { ($0.name, $0.needs) })
     let agentSide = Set(targets.filter { $0.path.hasPrefix("Agent/") }.map(\.name) + ["MLS"])
     for target in targets {
       guard let folder = target.path.split(separator: "/").first,
         Self.relaySide.contains(String(folder))
       else { continue }
-      var reached: Set<String> = []
-      var open = target.needs
-      while let next = open.popLast() {
-        if reached.insert(next).inserted { open += needs[next] ?? [] }
-      }
-      let forbidden = reached.intersection(agentSide)
+      let forbidden = targets.reached(from: target.name).intersection(agentSide)
       #expect(forbidden.isEmpty, "\(target.name) reaches \(forbidden.sorted())")
     }
     for room in Self.rooms where !room.hasPrefix("Admin/") && !room.hasPrefix("Agent/") {

@@ -73,3 +73,16 @@ extension Repository {
     }
   }
 }
+
+extension [Target] {
+  /// The names of all targets that one depends on, directly or not.
+  func reached(from name: String) -> Set<String> {
+    let needs = Dictionary(uniqueKeysWithValues: map { ($0.name, $0.needs) })
+    var open = needs[name] ?? []
+    var reached: Set<String> = []
+    while let next = open.popLast() {
+      if reached.insert(next).inserted { open += needs[next] ?? [] }
+    }
+    return reached
+  }
+}

@@ -119,7 +119,7 @@ def test_prefix(report: Report, f: Fixture) -> None:
         loaded = re.findall(r"=> (.*) \(", run("ldd", tree / "bin" / name).stdout)
         foreign = [path for path in loaded if not path.startswith(str(tree)) and "-linux-gnu/" not in path]
         report.check(f"{name} loads nothing from the toolchain", loaded and not foreign, " ".join(foreign))
-    for command in ("posthouse", "posthoused", "agentanycastd", "posthouse channel tail"):
+    for command in ("posthouse", "posthoused", "agentanycastd", "posthouse channel tail", "posthouse skill serve"):
         name, *words = command.split()
         page = run("man", "--warnings", "-Eascii", "-M", tree / "share/man", "-".join([name, *words[:1]])).stdout
         rows = re.findall(r"^  (?!-h,)(.*)", run(tree / "bin" / name, *words, "--help").stdout, re.M)

@@ -38,6 +38,8 @@ TESTS = [
     # It binds the ports of the documents; one of them lies where the kernel takes ports for connections.
     ("readme", ["readme_commands.py"], (300, 300), "every command of the README"),
     ("dev", ["dev_node.py"], (180, 180), "posthouse dev: the README's program, restarts, taken ports, signals"),
+    ("shell-manual", ["skill_shell.py", "--only", "manual"], (120, 120), "the lines of the page on posthouse skill"),
+    ("shell", ["skill_shell.py"], (300, 300), "posthouse skill: payloads, failing commands, signals, credentials"),
     ("credential-commands", ["credential_commands.py"], (180, 180), "the commands of the page on credentials"),
     ("skytale", ["skytale.py"], (300, 300), "skytale-sdk 0.3.0 in both modes, three times, over kill -9"),
     ("python", ["python_package.py"], (120, 120), "posthouse for Python, alone and with skytale-sdk in one channel"),
@@ -197,7 +199,7 @@ TESTS = [
 CORE = {"issuers", "peers", "nodejs", "skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peers",
         "python-delivery", "python-adapters", "python-input", "python-surface", "python-jobs",
         "python-types", "python-catalogue",
-        "trust", "lying-relay", "skill-calls", "dev",
+        "trust", "lying-relay", "skill-calls", "dev", "shell-manual",
         "killloop", "powercut", "fsyncgate", "fulldisk",
         "drain", "majority", "restored", "mls-steps", "scheduled", "agent-tls",
         "readme", "health", "ops", "environment", "authz", "api-bounds", "doors", "saved-files", "registry-api"}

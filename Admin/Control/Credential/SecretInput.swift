@@ -12,11 +12,11 @@ enum SecretInput {
   private static let prefixes = SecretText.allCases.map(\.rawValue) + ["sk_live_", "phs_", "eyJ"]
 
   /// Removes the command line's secrets from an error that quotes them, as that of a mistyped command does.
-  static func hidingSecrets(of arguments: [String], in fault: Fault) -> Fault {
-    var hidden = fault
+  static func hidingSecrets(of arguments: [String], in text: String) -> String {
+    var hidden = text
     for part in arguments.flatMap({ $0.split { "=\"'".contains($0) || $0.isWhitespace } })
     where part.utf8.count >= 32 && prefixes.contains(where: { part.hasPrefix($0) }) {
-      hidden.detail = hidden.detail.replacing(part, with: "(a secret)")
+      hidden = hidden.replacing(part, with: "(a secret)")
     }
     return hidden
   }

@@ -4,11 +4,11 @@ internal import DiskFiles
 internal import Glibc
 
 /// The files of `posthouse dev`. The SDKs know the path of `credential`.
-struct DevDirectory {
+package struct DevDirectory {
   let path: String
 
   /// nil: the environment names no home.
-  init?(_ environment: [String: String]) {
+  package init?(_ environment: [String: String]) {
     if let state = environment["XDG_STATE_HOME"], state.hasPrefix("/") {
       path = state + "/posthouse/dev"
     } else if let home = environment["HOME"], home.hasPrefix("/") {
@@ -19,7 +19,7 @@ struct DevDirectory {
   }
 
   /// Exists only while the node runs.
-  var credential: String { path + "/credential" }
+  package var credential: String { path + "/credential" }
   var root: String { path + "/dev.root" }
   var apiKey: String { path + "/api-key" }
   /// The node's last READY line.

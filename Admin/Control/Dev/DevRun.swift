@@ -80,6 +80,8 @@ enum DevRun: Command {
           agent.start()
           print(agent.call("shout", "hello"))
 
+      Or serve a command:     posthouse skill serve shout -- tr a-z A-Z
+      And call it:            posthouse skill call shout hello
       See its queue:          posthouse queue ls\(node)
       Sign in to the console: posthouse admin token --read-only\(node)
       Ctrl-C stops the node. Its data stays for the next run.

@@ -11,6 +11,7 @@ struct CompletionNames {
 
   var plan: CompletionPlan
   var environment: [String: String]
+  var client: ClientCommands?
 
   func candidates() throws(Fault) -> [CompletionCandidate] {
     let names: [String]
@@ -22,6 +23,7 @@ struct CompletionNames {
     case .regions: names = Set(try nodes().map(\.region)).subtracting([""]).sorted()
     case .tenants: names = try tenants()
     case .channels: names = try channels()
+    case .skills: names = client?.skills(plan.prefix, plan.given, environment, Self.timeout) ?? []
     }
     return names.map { CompletionCandidate(word: $0) }
   }

@@ -10,7 +10,7 @@ struct CompletionCandidate: Equatable {
 /// Where the candidates for a word come from.
 enum CompletionSource: Equatable {
   case fixed([CompletionCandidate])
-  case files, directories, contexts, nodes, regions, tenants, channels
+  case files, directories, contexts, nodes, regions, tenants, channels, skills
 
   static func words(_ words: [String]) -> CompletionSource {
     .fixed(words.map { CompletionCandidate(word: $0) })
@@ -81,6 +81,8 @@ struct CompletionPlan: Equatable {
   private static func source(of option: CommandOption, in command: CommandForm?) -> CompletionSource
   {
     if option.name == "--context" { return .contexts }
+    // An agent has no right to list tenants.
+    if option.placeholder == "TENANT", command?.path.first == "skill" { return .fixed([]) }
     let keys = SettingSchema.node(data: "", nodeName: "").keys
     if case .choice(let choices)? = keys.first(where: { $0.flag == option.name })?.kind {
       return .words(choices)
@@ -95,12 +97,14 @@ struct CompletionPlan: Equatable {
     -> CompletionSource
   {
     if name == "NAME", ["create", "add"].contains(command?.path.last) { return .fixed([]) }
+    if name.contains("|") { return .words(name.split(separator: "|").map(String.init)) }
     switch (name, command?.path.first) {
     case ("NODE", _): return .nodes
     case ("REGION", _): return .regions
     case ("TENANT", _), ("NAME", "tenant"): return .tenants
     case ("CHANNEL", _), ("NAME", "channel"), ("PREFIX", "channel"), ("NAME", "ring"):
       return .channels
+    case ("SKILL", "skill"): return .skills
     case ("NAME", "context"): return .contexts
     case ("FILE", _), ("PATH", _): return .files
     case ("DIR", _), ("CERTDIR", _): return .directories

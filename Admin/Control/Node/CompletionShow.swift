@@ -30,8 +30,11 @@ enum CompletionShow: Command {
     }
     let line = CompletionLine(text)
     let isDaemon = line.words.first?.hasSuffix(NodeStart.syntax.program) == true
-    let plan = CompletionPlan(line, syntax: isDaemon ? NodeStart.syntax : ControlProgram.syntax)
-    let candidates = try CompletionNames(plan: plan, environment: call.environment).candidates()
+    let syntax = isDaemon ? NodeStart.syntax : call.commands.syntax(for: line.words.dropFirst())
+    let plan = CompletionPlan(line, syntax: syntax)
+    let candidates = try CompletionNames(
+      plan: plan, environment: call.environment, client: call.commands.client
+    ).candidates()
     let kind =
       switch plan.source {
       case .files: "files"

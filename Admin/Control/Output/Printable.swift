@@ -1,8 +1,8 @@
 internal import Base
-internal import Json
+package import Json
 
 /// Names come from the network. Before they reach a terminal, whatever could steer it is made visible.
-enum Printable {
+package enum Printable {
   /// Control characters (C0, DEL, C1), line and paragraph separators, and the marks that turn the
   /// direction of text, which make one name look like another.
   static func steers(_ scalar: Unicode.Scalar) -> Bool {
@@ -15,7 +15,14 @@ enum Printable {
   }
 
   /// The text with `\u{1b}` and the like in place of what steers.
-  static func text(_ text: String) -> String {
+  package static func text(_ text: String) -> String { escaping(text, where: steers) }
+
+  /// The same for a text of several lines, which keeps its line breaks and tabs.
+  package static func lines(_ text: String) -> String {
+    escaping(text.replacing("\r\n", with: "\n")) { $0 != "\n" && $0 != "\t" && steers($0) }
+  }
+
+  private static func escaping(_ text: String, where steers: (Unicode.Scalar) -> Bool) -> String {
     guard text.unicodeScalars.contains(where: steers) else { return text }
     var out = ""
     for scalar in text.unicodeScalars {
@@ -34,8 +41,10 @@ extension JsonValue {
   private static let quoting = JsonQuoting(alsoEscapes: Printable.steers)
 
   /// One line.
-  var compact: String { String(decoding: bytes(Self.quoting), as: UTF8.self) }
+  package var compact: String { String(decoding: bytes(Self.quoting), as: UTF8.self) }
 
   /// Two spaces a level.
-  var pretty: String { String(decoding: bytes(Self.quoting, indented: true), as: UTF8.self) }
+  package var pretty: String {
+    String(decoding: bytes(Self.quoting, indented: true), as: UTF8.self)
+  }
 }

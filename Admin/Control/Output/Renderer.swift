@@ -6,9 +6,9 @@ public enum OutputForm: String, Sendable, CaseIterable { case table, wide, json,
 
 /// The one place that prints. A command hands over a view, rows or a fault; what they look like is
 /// decided here, so that no command can forget a form.
-final class Renderer {
-  let form: OutputForm
-  let terminal: any Terminal
+package final class Renderer {
+  package let form: OutputForm
+  package let terminal: any Terminal
   private let color: Bool
   private let errorColor: Bool
   /// A table or list printed row by row.
@@ -16,7 +16,8 @@ final class Renderer {
   private var progressShown = false
   /// The failure that kept output from arriving; nothing is written after it.
   private(set) var failure: OutputFailure?
-  var readerGone: Bool { failure != nil }
+  package var readerGone: Bool { failure != nil }
+  package var isJson: Bool { form == .json || form == .jsonl }
 
   init(form: OutputForm, terminal: any Terminal, noColor: Bool) {
     self.form = form
@@ -25,20 +26,24 @@ final class Renderer {
     errorColor = terminal.isErrorTerminal && !noColor
   }
 
-  func out(_ text: String) {
+  package func out(_ text: String) {
     clearProgress()
     if failure == nil { failure = terminal.put(output: text) }
   }
 
+  package func out(bytes: [UInt8]) {
+    if failure == nil { failure = terminal.put(bytes: bytes) }
+  }
+
   /// Finds the failure that kept output from arriving, disks asked; nil when all of it did.
-  func settle() -> OutputFailure? {
+  package func settle() -> OutputFailure? {
     if failure == nil { failure = terminal.settleOutput() }
     return failure
   }
 
   // MARK: whole results
 
-  func show(_ view: View) {
+  package func show(_ view: View) {
     switch view {
     case .list(let columns, let rows, let more):
       showList(columns, rows)
@@ -119,7 +124,7 @@ final class Renderer {
   // MARK: row by row
 
   /// Begins a list whose rows come one at a time.
-  func begin(_ columns: [Column]) {
+  package func begin(_ columns: [Column]) {
     streamed = (columns, 0)
     switch form {
     case .table, .wide:
@@ -130,7 +135,7 @@ final class Renderer {
     }
   }
 
-  func row(_ row: ViewRow) {
+  package func row(_ row: ViewRow) {
     guard let current = streamed else { invariantFailure("a row outside of a list") }
     streamed?.rows += 1
     switch form {
@@ -148,7 +153,7 @@ final class Renderer {
   }
 
   /// Ends the list; safe to call when none was begun, so that a fault in between leaves whole JSON.
-  func end() {
+  package func end() {
     guard let current = streamed else { return }
     streamed = nil
     if form == .json { out(current.rows == 0 ? "]\n" : "\n]\n") }
@@ -164,7 +169,7 @@ final class Renderer {
 
   /// Nodes whose part of a result is missing, on stderr: with -o json or jsonl as an object of one line.
   func showMissing(_ nodes: [(name: String, why: String)], _ lead: String) {
-    guard form == .json || form == .jsonl else {
+    guard isJson else {
       for node in nodes { note("\(lead) \(node.name): \(node.why)") }
       return
     }
@@ -189,30 +194,18 @@ final class Renderer {
     terminal.write(error: "\r\u{1b}[K")
   }
 
-  /// A fault, on stderr: with -o json or jsonl as an object of one line.
   func show(_ fault: Fault, command: [String] = []) {
-    let remedy = Remedy.text(for: fault, command: command)
+    show(ShownError(fault, remedy: Remedy.text(for: fault, command: command)))
+  }
+
+  /// An error, on stderr: with -o json or jsonl as an object of one line.
+  func show(_ failure: ShownError) {
     end()
     clearProgress()
-    switch form {
-    case .json, .jsonl:
-      let json = JsonValue.object([
-        JsonMember(
-          "error",
-          .object([
-            JsonMember("code", .string(fault.code.rawValue)),
-            JsonMember("message", .string(fault.description)),
-            JsonMember("advice", .string(remedy ?? fault.code.advice)),
-            JsonMember("retriable", .bool(fault.code.isRetriable)),
-            JsonMember("exit", .integer(Int64(ExitCode(fault.code).rawValue))),
-          ]))
-      ])
-      terminal.write(error: json.compact + "\n")
-    case .table, .wide, .name:
-      let word = errorColor ? "\u{1b}[31merror\u{1b}[0m" : "error"
-      var text = "\(word): \(Printable.text(fault.description)) (\(fault.code.rawValue))\n"
-      if let remedy { text += "  \(remedy)\n" }
-      terminal.write(error: text)
-    }
+    if isJson { return terminal.write(error: failure.json.compact + "\n") }
+    let word = errorColor ? "\u{1b}[31merror\u{1b}[0m" : "error"
+    var text = "\(word): \(Printable.text("\(failure.message) (\(failure.code))"))\n"
+    if let remedy = failure.remedy { text += "  \(Printable.text(remedy))\n" }
+    terminal.write(error: text)
   }
 }

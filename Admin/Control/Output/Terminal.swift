@@ -18,6 +18,8 @@ public protocol Terminal: Sendable {
   func write(output: String) -> Bool
   /// The same with the reason; nil when all of it was written.
   func put(output: String) -> OutputFailure?
+  /// The same for output that may not be text.
+  func put(bytes: [UInt8]) -> OutputFailure?
   /// Waits until a file has what was written; some disks tell only then that they are full.
   func settleOutput() -> OutputFailure?
   func write(error: String)
@@ -29,6 +31,9 @@ public protocol Terminal: Sendable {
 
 extension Terminal {
   public func put(output: String) -> OutputFailure? { write(output: output) ? nil : .readerGone }
+  public func put(bytes: [UInt8]) -> OutputFailure? {
+    put(output: String(decoding: bytes, as: UTF8.self))
+  }
   public func settleOutput() -> OutputFailure? { nil }
   public func put(error: String) -> Bool {
     write(error: error)
@@ -49,6 +54,7 @@ public struct ProcessTerminal: Terminal {
   public var isInputTerminal: Bool { isatty(0) == 1 }
   public func write(output: String) -> Bool { send(1, output) == nil }
   public func put(output: String) -> OutputFailure? { send(1, output) }
+  public func put(bytes: [UInt8]) -> OutputFailure? { send(1, bytes) }
   public func write(error: String) { _ = send(2, error) }
   public func put(error: String) -> Bool { send(2, error) == nil }
   public func settleOutput() -> OutputFailure? {
@@ -69,7 +75,10 @@ public struct ProcessTerminal: Terminal {
   }
 
   private func send(_ descriptor: Int32, _ text: String) -> OutputFailure? {
-    let bytes = Array(text.utf8)
+    send(descriptor, Array(text.utf8))
+  }
+
+  private func send(_ descriptor: Int32, _ bytes: [UInt8]) -> OutputFailure? {
     var done = 0
     while done < bytes.count {
       let n = unsafe bytes.withUnsafeBytes {

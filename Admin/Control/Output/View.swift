@@ -1,33 +1,41 @@
 internal import Base
 internal import Checks
-internal import Json
+package import Json
 internal import Settings
 
 /// A column of a table. `isWide`: shown by `-o wide` only.
-struct Column: Sendable, Equatable {
+package struct Column: Sendable, Equatable {
   var title: String
   var isWide = false
   var isRight = false
   /// Least width in a table that is printed row by row.
   var width = 0
-  static func wide(_ title: String, right: Bool = false, width: Int = 0) -> Column {
+  package static func wide(_ title: String, right: Bool = false, width: Int = 0) -> Column {
     Column(title: title, isWide: true, isRight: right, width: width)
   }
-  static func right(_ title: String, width: Int = 0) -> Column {
+  package static func right(_ title: String, width: Int = 0) -> Column {
     Column(title: title, isRight: true, width: width)
   }
-  static func left(_ title: String, width: Int = 0) -> Column { Column(title: title, width: width) }
+  package static func left(_ title: String, width: Int = 0) -> Column {
+    Column(title: title, width: width)
+  }
 }
 
 /// One thing: its cells (as many as the table has columns), its JSON, and the name `-o name` prints.
-struct ViewRow: Sendable, Equatable {
+package struct ViewRow: Sendable, Equatable {
   var cells: [String]
   var json: JsonValue
   var name: String
+
+  package init(cells: [String], json: JsonValue, name: String) {
+    self.cells = cells
+    self.json = json
+    self.name = name
+  }
 }
 
 /// The findings of a command, free of any form. The renderer alone gives them one.
-enum View: Sendable, Equatable {
+package enum View: Sendable, Equatable {
   /// Several of a kind. `more`: there are others, and how to get them.
   case list([Column], [ViewRow], more: String? = nil)
   /// One thing as label and text; labels beginning with `+` are wide. `notes` are for people only.
@@ -36,11 +44,11 @@ enum View: Sendable, Equatable {
   case text(String, member: String)
 }
 
-struct Field: Sendable, Equatable {
+package struct Field: Sendable, Equatable {
   var label: String
   var text: String
   var isWide = false
-  init(_ label: String, _ text: String, wide: Bool = false) {
+  package init(_ label: String, _ text: String, wide: Bool = false) {
     self.label = label
     self.text = text
     isWide = wide
@@ -48,25 +56,25 @@ struct Field: Sendable, Equatable {
 }
 
 /// A line below a record: a verdict, a warning, the next command to type.
-struct Note: Sendable, Equatable {
-  enum Tone: Sendable { case plain, good, bad }
+package struct Note: Sendable, Equatable {
+  package enum Tone: Sendable { case plain, good, bad }
   var tone: Tone
   var text: String
-  init(_ text: String, _ tone: Tone = .plain) {
+  package init(_ text: String, _ tone: Tone = .plain) {
     self.text = text
     self.tone = tone
   }
 }
 
 /// How values are written for people.
-enum Shown {
+package enum Shown {
   static func time(_ unixNanoseconds: Int64) -> String { Readable.time(unixNanoseconds) }
   static func exactTime(_ unixNanoseconds: Int64) -> String { Readable.exactTime(unixNanoseconds) }
   static func size(_ bytes: UInt64) -> String { Readable.size(bytes) }
   static func limit(_ value: UInt64) -> String { value == 0 ? "no limit" : "\(value)" }
   static func limitSize(_ value: UInt64) -> String { value == 0 ? "no limit" : size(value) }
-  static func list(_ texts: [String]) -> String { Readable.list(texts) }
-  static func orDash(_ text: String) -> String { text.isEmpty ? "-" : text }
+  package static func list(_ texts: [String]) -> String { Readable.list(texts) }
+  package static func orDash(_ text: String) -> String { text.isEmpty ? "-" : text }
 
   /// Quotes a path for a command that the reader is to paste into a shell.
   static func shellWord(_ text: String) -> String {

@@ -1,4 +1,4 @@
-internal import Base
+package import Base
 internal import BaseCrypto
 internal import Codec
 internal import Settings
@@ -12,7 +12,7 @@ extension Call {
   }
 
   /// The content of a small file that is not empty; `-` is the standard input.
-  func file(_ path: String) throws(Fault) -> [UInt8] {
+  package func file(_ path: String) throws(Fault) -> [UInt8] {
     // The error about a missing file would show the token.
     if path.hasPrefix("eyJ"), path.count(where: { $0 == "." }) == 2 {
       throw Fault(.usage, "this is a token: pass a file that has it, or - for standard input")
@@ -22,7 +22,10 @@ extension Call {
       saved = try CertificateFile.read(path == "-" ? "/dev/stdin" : path)
     } catch {
       // Most of these files hold no certificates.
-      throw Fault(.usage, error.detail)
+      throw Fault(
+        .usage,
+        error.detail.replacing(
+          "any file of certificates", with: "\(Limits.certificateFileBytes) bytes"))
     }
     guard let bytes = saved else {
       throw Fault(.notFound, "there is no file \(path.prefix(200))", reason: .noSuchFile)
@@ -32,7 +35,7 @@ extension Call {
   }
 
   /// The values of a repeated option `NAME=VALUE`.
-  func pairs(_ option: String) throws(Fault) -> [String: String] {
+  package func pairs(_ option: String) throws(Fault) -> [String: String] {
     var found: [String: String] = [:]
     for text in parsed.values(option) {
       let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
@@ -48,7 +51,7 @@ extension Call {
 }
 
 extension Shown {
-  static func pairs(_ pairs: [String: String]) -> String {
+  package static func pairs(_ pairs: [String: String]) -> String {
     orDash(pairs.map { "\($0)=\($1)" }.sorted().joined(separator: ","))
   }
 }

@@ -46,6 +46,11 @@ public struct SkillCall: Sendable {
     return whole
   }
 
+  /// Like `input`, with the parts kept apart.
+  package func inputParts(most: Int) async throws(AgentError) -> [Payload] {
+    try await line.collectParts(most: most).parts
+  }
+
   /// Reads the request part by part, in bounded memory; nil: its end.
   public func nextInput() async throws(AgentError) -> Payload? {
     try await line.receive(splitAbove: Limits.queueCallWindow)

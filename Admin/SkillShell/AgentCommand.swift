@@ -1,0 +1,67 @@
+internal import AgentKit
+internal import Base
+package import Control
+internal import Json
+internal import Settings
+internal import ShellProcess
+
+extension ClientCommands {
+  /// `posthouse skill`.
+  package static let skill = ClientCommands(
+    "Finds, calls and serves skills, with an agent's credential.",
+    [
+      SearchCommand.self, ShowCommand.self, CallCommand.self, SubmitCommand.self,
+      StatusCommand.self, ResultCommand.self, CancelCommand.self, ServeCommand.self,
+    ], skills: SearchCommand.complete)
+}
+
+/// A command that may fail with an `AgentError` as well as with a `Fault`.
+protocol AgentCommand: Command {
+  static func perform(_ call: Call) throws
+}
+
+extension AgentCommand {
+  static func run(_ call: Call) throws(Fault) {
+    guard OwnProcess.hasTextArguments else {
+      throw Fault(.usage, "an argument is not UTF-8: pass other bytes on standard input")
+    }
+    do {
+      try perform(call)
+    } catch let error as AgentError {
+      call.fail(ShownError(error))
+    } catch {
+      throw error as? Fault ?? Fault(.internal, "\(error)")
+    }
+  }
+}
+
+extension ShownError {
+  init(_ error: AgentError) {
+    var details: [JsonMember] = []
+    if let thrown = error.handlerError {
+      let data = thrown.json.flatMap { try? JsonValue(document: Array($0.utf8)) }
+      details = [("type", .string(thrown.type)), ("data", data ?? .null)]
+    }
+    let advice = [
+      "invalid_request":
+        "`posthouse skill show` prints the schema. A request is text unless you pass --json."
+    ]
+    self.init(
+      code: error.code, message: error.text,
+      remedy: advice[error.code] ?? (error.remedy.isEmpty ? nil : error.remedy), details: details)
+  }
+}
+
+extension Call {
+  func duration(_ option: String, allowsZero: Bool = false) throws(Fault) -> Duration? {
+    try interval(option, allowsZero: allowsZero).map { .nanoseconds($0.nanoseconds) }
+  }
+
+  /// `--timeout`, 30 s by default.
+  func answerTimeout() throws(Fault) -> Duration { .nanoseconds(try timeout().nanoseconds) }
+}
+
+extension CommandOption {
+  static let answerTimeout = CommandOption(
+    "--timeout", value: "DURATION", "Longest wait for an answer. Default: 30s.")
+}

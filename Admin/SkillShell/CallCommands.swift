@@ -1,0 +1,119 @@
+internal import AgentKit
+internal import Base
+internal import Control
+internal import Settings
+internal import ShellProcess
+
+/// The arguments that `skill call` and `skill submit` share.
+struct CallRequest: Sendable {
+  static let arguments = [CommandArgument("SKILL"), CommandArgument("REQUEST", required: false)]
+  static let options = [
+    CommandOption("--json", "The request is JSON. Default: text if it is UTF-8, otherwise bytes."),
+    CommandOption("--bytes", "The request is bytes."),
+    CommandOption("--key", value: "KEY", "The idempotency key: calls with one key are one call."),
+    CommandOption("--strict-key", "Fail if the key was used for another request."),
+    CommandOption("--delay", value: "DURATION", "The time before the call may run."),
+    CommandOption("--affinity", value: "TEXT", "Calls with this text go to the same replica."),
+    CommandOption("--group", value: "TEXT", "Calls with this text run one at a time, in order."),
+  ]
+
+  let skill: String
+  let options: CallOptions
+  let payload: Payload
+
+  init(_ call: Call, defaultTimeout: Duration) throws(Fault) {
+    let parsed = call.parsed
+    // An unset shell variable must not give unrelated calls one key.
+    if parsed.value("--key") == "" { throw Fault(.usage, "--key is empty") }
+    if parsed.has("--json"), parsed.has("--bytes") {
+      throw Fault(.usage, "a request is --json or --bytes, not both")
+    }
+    skill = call.word(0)
+    options = CallOptions(
+      timeout: try call.duration("--timeout") ?? defaultTimeout,
+      idempotencyKey: parsed.value("--key"),
+      trace: TraceContext(
+        traceparent: call.environment["TRACEPARENT"] ?? "",
+        tracestate: call.environment["TRACESTATE"] ?? ""),
+      wait: try call.duration("--wait"),
+      delay: try call.duration("--delay", allowsZero: true) ?? .zero,
+      affinity: parsed.value("--affinity"), group: parsed.value("--group"),
+      strictKey: parsed.has("--strict-key"))
+    let kind: Payload.Kind? = parsed.has("--json") ? .json : parsed.has("--bytes") ? .bytes : nil
+    payload = try Payload(Self.data(call), as: kind, source: "the request")
+  }
+
+  private static func data(_ call: Call) throws(Fault) -> [UInt8] {
+    let argument = call.parsed.argument(1)
+    if let argument, argument != "-" { return Array(argument.utf8) }
+    if argument == nil, call.renderer.terminal.isInputTerminal {
+      throw Fault(
+        .usage, "the request is missing: pass it as an argument, pipe it in, or pass - to type it")
+    }
+    return try OwnProcess.readInput(limit: Limits.queueCallBytes)
+  }
+}
+
+enum CallCommand: AgentCommand {
+  static let form = CommandForm(
+    "skill call", "Call a skill with REQUEST or standard input, and print the result.",
+    arguments: CallRequest.arguments,
+    options: CallRequest.options + [
+      CommandOption("--stream", "Print the parts of the result as they come."),
+      CommandOption("--timeout", value: "DURATION", "The call's deadline. Default: 60s."),
+      CommandOption("--wait", value: "DURATION", "Stop waiting sooner; a call with a key goes on."),
+    ] + AgentSource.options,
+    examples: [
+      "posthouse skill call shout hello", "posthouse skill call acme/order --json < order.json",
+      "posthouse skill call thumbnail < photo.jpg > small.jpg",
+    ])
+
+  static func perform(_ call: Call) throws {
+    let request = try CallRequest(call, defaultTimeout: CallOptions().timeout)
+    var printer = ResultPrinter(call.renderer)
+    try AgentSession.run(call) { session in
+      if call.parsed.has("--stream") {
+        let stream = try session.wait {
+          try await $0.stream(request.skill, request.payload, request.options)
+        }
+        try printer.print(stream, in: session)
+      } else {
+        let result = try session.wait {
+          try await $0.callParts(request.skill, request.payload, request.options)
+        }
+        try printer.print(result)
+      }
+    }
+  }
+}
+
+enum SubmitCommand: AgentCommand {
+  static let form = CommandForm(
+    "skill submit", "Store a call that goes on without this command, and print its key.",
+    arguments: CallRequest.arguments,
+    options: CallRequest.options + [
+      CommandOption("--timeout", value: "DURATION", "The call's deadline. Default: 1h."),
+      CommandOption("--wait", value: "DURATION", "Longest wait for the relay. Default: 60s."),
+    ] + AgentSource.options,
+    examples: ["posthouse skill submit render --key job-7 < scene.txt"])
+
+  static func perform(_ call: Call) throws {
+    let request = try CallRequest(call, defaultTimeout: .seconds(3_600))
+    let options = request.options
+    try AgentSession.run(call) { session in
+      let job = try session.wait {
+        try await $0.submit(
+          request.skill, request.payload, key: options.idempotencyKey, timeout: options.timeout,
+          wait: options.wait ?? .seconds(60), delay: options.delay, affinity: options.affinity,
+          group: options.group, strictKey: options.strictKey, trace: options.trace)
+      }
+      call.renderer.show(job.view())
+      if options.idempotencyKey == nil, call.renderer.settle() == .readerGone {
+        session.log.write(.warning, "the call is stored with the key \(job.key)")
+      } else if case .lost(let why) = call.renderer.settle() {
+        throw Fault(
+          .outputLost, "the call is stored, but its key \(job.key) could not be written: \(why)")
+      }
+    }
+  }
+}

@@ -1,0 +1,98 @@
+internal import AgentKit
+internal import Control
+internal import Json
+internal import Settings
+
+private let jobArguments = [CommandArgument("SKILL"), CommandArgument("KEY")]
+
+enum StatusCommand: AgentCommand {
+  static let form = CommandForm(
+    "skill status", "Show how far the call with this key has come.", arguments: jobArguments,
+    options: [.answerTimeout] + AgentSource.options,
+    examples: ["posthouse skill status render job-7"])
+
+  static func perform(_ call: Call) throws {
+    let timeout = try call.answerTimeout()
+    try AgentSession.run(call) { session in
+      let job = session.agent.handle(call.word(0), key: call.word(1))
+      let status = try session.wait { _ in try await job.status(wait: timeout) }
+      guard status.state != .unknown else { throw job.missing }
+      let fields = [
+        Field("State", status.state.rawValue), Field("Attempt", "\(status.attempt)"),
+        Field("Progress", status.progress?.text ?? "-"), Field("Error", Shown.orDash(status.code)),
+        Field("Detail", Shown.orDash(status.detail)),
+      ]
+      let members: [JsonMember] = [
+        ("state", .string(status.state.rawValue)), ("attempt", .count(status.attempt)),
+        ("progress", (try? status.progress?.typedValue()) ?? .null),
+        ("code", .string(status.code)), ("detail", .string(status.detail)),
+      ]
+      call.renderer.show(job.view(fields, members, name: status.state.rawValue))
+    }
+  }
+}
+
+enum ResultCommand: AgentCommand {
+  static let form = CommandForm(
+    "skill result", "Wait for the call with this key, and print its result.",
+    arguments: jobArguments,
+    options: [
+      CommandOption("--stream", "Print the parts of the result as they come."),
+      CommandOption(
+        "--timeout", value: "DURATION", "Longest wait; the call goes on. Default: until it ends."),
+    ] + AgentSource.options,
+    examples: ["posthouse skill result render job-7 > picture.png"])
+
+  static func perform(_ call: Call) throws {
+    let timeout = try call.duration("--timeout")
+    var printer = ResultPrinter(call.renderer)
+    try AgentSession.run(call) { session in
+      let job = session.agent.handle(call.word(0), key: call.word(1))
+      if call.parsed.has("--stream") {
+        try printer.print(session.wait { _ in try await job.stream(wait: timeout) }, in: session)
+      } else {
+        try printer.print(session.wait { _ in try await job.resultParts(wait: timeout) })
+      }
+    }
+  }
+}
+
+enum CancelCommand: AgentCommand {
+  static let form = CommandForm(
+    "skill cancel", "Cancel the call with this key, unless it has ended.", arguments: jobArguments,
+    options: [.answerTimeout] + AgentSource.options,
+    examples: ["posthouse skill cancel render job-7"])
+
+  static func perform(_ call: Call) throws {
+    let timeout = try call.answerTimeout()
+    try AgentSession.run(call) { session in
+      let job = session.agent.handle(call.word(0), key: call.word(1))
+      guard try session.wait({ _ in try await job.cancel(wait: timeout) }) else {
+        throw job.missing
+      }
+      // The call may have ended first. A node of 0.2.0 cancels calls, but reports no status.
+      let status = try? session.wait { _ in try await job.status(wait: timeout) }
+      let state = (status?.state ?? .unknown).rawValue
+      call.renderer.show(
+        job.view([Field("State", state)], [("state", .string(state))], name: state))
+    }
+  }
+}
+
+extension CallHandle {
+  /// The skill and the key, followed by the given facts. `-o name` prints `name`, or else the key.
+  func view(_ fields: [Field] = [], _ members: [JsonMember] = [], name: String? = nil) -> View {
+    let own: [JsonMember] = [("skill", .string(skill)), ("key", .string(key))]
+    return .record(
+      [Field("Skill", skill), Field("Key", key)] + fields, .object(own + members), name: name ?? key
+    )
+  }
+
+  fileprivate var missing: AgentError {
+    AgentError(
+      .runtime, "not_found", "\(skill) has no call with the key \(key)",
+      remedy:
+        "Use the credential and the name that made the call. Results are stored for a day by default."
+    )
+  }
+}

@@ -1,0 +1,134 @@
+internal import AgentKit
+internal import Base
+internal import Control
+internal import Json
+internal import Settings
+internal import ShellProcess
+
+enum ServeCommand: AgentCommand {
+  static let form = CommandForm(
+    "skill serve",
+    "Run COMMAND for each call: it reads the request, and its output is the result.",
+    arguments: [CommandArgument("NAME"), CommandArgument("-- COMMAND...")],
+    options: [
+      CommandOption("--description", value: "TEXT", "What the skill does, for the catalogue."),
+      CommandOption(
+        "--tag", value: "NAME=VALUE", "A tag to find it by; may be given again.", repeats: true),
+      CommandOption(
+        "--example", value: "TEXT", "An example request; may be given again.", repeats: true),
+      CommandOption("--version", value: "TEXT", "The skill's version."),
+      CommandOption("--input-schema", value: "FILE", "A JSON Schema that requests must fit."),
+      CommandOption("--output-schema", value: "FILE", "A JSON Schema that describes the results."),
+      CommandOption("--unlisted", "Leave the skill out of the catalogue."),
+      CommandOption(
+        "--caller", value: "TENANT", "Another tenant that may call, or *; may be given again.",
+        repeats: true),
+      CommandOption("--allow-unverified", "Accept callers that no trusted root verifies."),
+      CommandOption(
+        "--result", value: "text|json|bytes",
+        "Default: json with an output schema, text if it is UTF-8, otherwise bytes."),
+      CommandOption("--stream", "Send each line of the output at once; bytes go in blocks."),
+      CommandOption(
+        "--max-size", value: "SIZE",
+        "Of a request or a result that is not streamed. Default: 64MiB."),
+      CommandOption("--concurrency", value: "N", "Commands at a time. Default: 16."),
+      CommandOption("--attempts", value: "N", "Attempts for one call. Default: 5."),
+      CommandOption(
+        "--attempt-timeout", value: "DURATION", "Stop a command after this time, and try again."),
+      CommandOption(
+        "--lease", value: "DURATION", "How long a silent worker keeps its calls. Default: 10s."),
+      CommandOption(
+        "--keep", value: "DURATION", "How long results with a key are stored. Default: 1d."),
+      CommandOption(
+        "--grace", value: "DURATION",
+        "The time that commands get after a stop signal. Default: 10s."),
+    ] + AgentSource.options,
+    examples: [
+      #"posthouse skill serve shout --description "Turns text into capital letters" -- tr a-z A-Z"#,
+      "posthouse skill serve order --input-schema order.json --result json -- ruby order.rb",
+    ])
+
+  static func perform(_ call: Call) throws {
+    let skill = call.word(0)
+    let options = try options(call)
+    let handler = try CommandHandler(call)
+    try AgentSession.run(call) { session in
+      if !OwnProcess.hideMemory() {
+        session.log.write(.warning, "cannot hide this process's environment from its commands")
+      }
+      let tenant = try session.wait { skill.contains("/") ? nil : try await $0.tenant() }
+      let name = tenant.map { "\($0)/\(skill)" } ?? skill
+      let (fingerprints, announce) = AsyncStream.makeStream(of: String.self)
+      let worker = Task {
+        defer { announce.finish() }
+        try await session.agent.serve(
+          skill, options, onServing: { announce.yield($0) },
+          handler: { try await handler.answer($0, log: session.log) })
+      }
+      drainOnSignal(worker, grace: options.grace, in: session)
+      if let fingerprint = try session.wait({ _ in await fingerprints.first { _ in true } }) {
+        call.renderer.show(
+          .record(
+            [Field("Skill", name), Field("Fingerprint", fingerprint)],
+            .object([("name", .string(name)), ("fingerprint", .string(fingerprint))]), name: name,
+            notes: [Note("Ready: the skill accepts calls.", .good)]))
+      }
+      try session.wait { _ in try await worker.value }
+    }
+  }
+
+  /// The first signal drains the worker, the second stops its commands, and the third ends the process.
+  private static func drainOnSignal(
+    _ worker: Task<Void, any Error>, grace: Duration, in session: AgentSession
+  ) {
+    session.handleSignals { _ in
+      session.handleSignals { _ in
+        session.handleSignals { OwnProcess.die(of: $0) }
+        worker.cancel()
+      }
+      Task {
+        await session.agent.drain(grace: grace)
+        // The drain does not find a worker that has yet to start.
+        worker.cancel()
+      }
+      session.log.write(.info, "Stopping: running commands get \(grace), or until the next signal.")
+    }
+  }
+
+  private static func options(_ call: Call) throws(Fault) -> ServeOptions {
+    let parsed = call.parsed
+    var options = ServeOptions()
+    options.description = parsed.value("--description") ?? ""
+    options.tags = try call.pairs("--tag")
+    options.examples = parsed.values("--example")
+    options.version = parsed.value("--version") ?? ""
+    options.inputSchema = try schema("--input-schema", call)
+    options.outputSchema = try schema("--output-schema", call)
+    options.isListed = !parsed.has("--unlisted")
+    options.callers = parsed.values("--caller")
+    options.allowsUnverified = parsed.has("--allow-unverified")
+    if let count = try call.number("--concurrency", in: 1...ShellLimits.concurrency) {
+      options.concurrency = Int(count)
+    }
+    if let count = try call.number("--attempts", in: 1...Int(Limits.queueAttempts.upperBound)) {
+      options.attempts = Int(count)
+    }
+    options.attemptTimeout = try call.duration("--attempt-timeout")
+    options.lease = try call.duration("--lease") ?? options.lease
+    options.keep = try call.duration("--keep", allowsZero: true) ?? options.keep
+    options.grace = try call.duration("--grace", allowsZero: true) ?? options.grace
+    options.drainsOnSigterm = false
+    options.retry = RetryPolicy { ($0 as? HandlerError)?.type == CommandHandler.temporaryFailure }
+    return options
+  }
+
+  /// Returns the schema without its layout, so that replicas sign the same record however the file was saved.
+  private static func schema(_ option: String, _ call: Call) throws(Fault) -> String? {
+    guard let path = call.parsed.value(option) else { return nil }
+    if path.hasPrefix("{") {
+      throw Fault(.usage, "\(option) requires a file, or - for standard input")
+    }
+    let saved = try Payload(call.file(path), as: .json, source: path)
+    return (try? saved.value().compact) ?? saved.text
+  }
+}

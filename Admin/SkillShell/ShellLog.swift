@@ -1,0 +1,21 @@
+internal import Control
+internal import Json
+
+/// Writes lines to standard error, from any thread. With `-o json` each line is an object.
+struct ShellLog: Sendable {
+  enum Level: String { case info, warning }
+
+  let terminal: any Terminal
+  let isJson: Bool
+
+  /// `call`: the id of the call that the line is about.
+  func write(_ level: Level, _ text: String, call: String? = nil) {
+    if isJson {
+      var members: [JsonMember] = [("level", .string(level.rawValue)), ("message", .string(text))]
+      if let call { members.append(("call", .string(call))) }
+      return terminal.write(error: JsonValue.object(members).compact + "\n")
+    }
+    let lead = (level == .warning ? "warning: " : "") + (call.map { "[\($0.prefix(8))] " } ?? "")
+    terminal.write(error: Printable.text(lead + text.replacing("\t", with: "    ")) + "\n")
+  }
+}
