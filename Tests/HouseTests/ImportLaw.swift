@@ -29,7 +29,8 @@ struct ImportLaw {
       ["Base", "Digest", "Codec", "RegistryMessages", "WellKnownMessages", "Registry"]
     ),
     ("Node/Engine", ["Base", "Digest", "Codec"]),
-    ("Node/Queue", ["Base", "Codec", "ChannelMessages"]),
+    ("Node/Queue", ["Base", "Digest", "Codec", "ChannelMessages", "SkillRecords"]),
+    ("Registry/SkillRecords", ["Base", "Digest", "Codec", "ChannelMessages"]),
     ("Agent/Credentials", ["Base", "Digest", "BaseCrypto", "Codec", "CredentialMessages"]),
     ("Agent/Calls", ["Base", "ChannelMessages"]),
     (
