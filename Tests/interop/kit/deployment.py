@@ -92,12 +92,12 @@ class Deployment:
         url = ",".join(self.urls)
         return posthouse.Agent(name, url, key or self._key, data_dir=directory, authority=self.authority)
 
-    def start(self, role: str, version: Version | None = None, **options: Any) -> Peer:
-        """Each process prefers another node than the one before."""
+    def start(self, role: str, version: Version | None = None, url: str = "", **options: Any) -> Peer:
+        """Each process prefers another node than the one before, unless `url` names its node."""
         version = version or self.version
         first = len(self.peers) % len(self.urls)
         variables = version.variables | {
-            "POSTHOUSE_URL": ",".join(self.urls[first:] + self.urls[:first]),
+            "POSTHOUSE_URL": url or ",".join(self.urls[first:] + self.urls[:first]),
             "POSTHOUSE_API_KEY": self._key,
             "POSTHOUSE_AUTHORITY": self.authority,
             "POSTHOUSE_SKILL_SECRET": self._secret,
@@ -130,7 +130,7 @@ async def until(condition: Callable[[], object], seconds: float = 120) -> bool:
 
 
 @contextlib.contextmanager
-def deployed(a: argparse.Namespace, nodes: Version | None = None) -> Iterator[Deployment]:
+def deployed(a: argparse.Namespace, nodes: Version | None = None, regions: str = "local") -> Iterator[Deployment]:
     """`nodes` is the version that the nodes start with; by default that of --bin."""
     version = Version(pathlib.Path(a.bin).resolve(), ROOT / "python")
     os.environ["POSTHOUSE_AGENT_LIBRARY"] = version.library
@@ -138,7 +138,7 @@ def deployed(a: argparse.Namespace, nodes: Version | None = None) -> Iterator[De
     logging.basicConfig(filename=folder / "log", force=True)
     authority, certificate, key = certificates(str(folder))
     programs = argparse.Namespace(bin=str((nodes or version).programs))
-    cluster = Cluster(programs, len(NODES), f"{folder}/c", "required", "--tls", certificate, key)
+    cluster = Cluster(programs, len(NODES), f"{folder}/c", "required", "--tls", certificate, key, "--regions", regions)
     deployment = None
     try:
         if not (cluster.ready.wait(120) and poll(120, lambda: whole(cluster), 0.3)):
