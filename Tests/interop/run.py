@@ -68,6 +68,8 @@ TESTS = [
     ("queue-failover", ["queue_failover.py"], (600, 600), "calls follow a failover or a detour as channels do (root)"),
     ("skill-sick", ["skill_sick.py"], (420, 1500), "replicas freeze, crash and are redeployed: harmless calls get results"),
     ("skill-rollout", ["skill_rollout.py"], (480, 480), "rights and records follow a deployment, a failover and a rollback"),
+    ("catalogue-manual", ["catalogue_manual.py"], (120, 120), "the code of docs/catalogue.md"),
+    ("catalogue-storm", ["catalogue_storm.py"], (600, 1500), "skills, rights and exports change: found equals callable"),
     ("skill-fairness", ["skill_fairness.py"], (480, 1800), "a flood starves no other tenant; groups keep order in a failover"),
     # Its first run builds version 0.2.0.
     ("skill-versions", ["skill_versions.py"], (3600, 3600), "agents of 0.2.0 with new ones, through a rolling upgrade"),
@@ -220,7 +222,8 @@ HEAVY = {"skill-rollout", "skill-storm", "queue-failover", "queue-restart", "hel
          "skill-sick", "skill-fairness", "skill-versions", "credential-containers", "member-versions",
          "killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",
          "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions",
-         "failover", "python-bounds", "tenant-flood", "switchover", "cluster-restore", "peer-clusters"}
+         "failover", "python-bounds", "tenant-flood", "switchover", "cluster-restore", "peer-clusters",
+         "catalogue-storm"}
 
 # The tests of --http3. docs/quic.md says why others are not among them.
 OVER_HTTP3 = {"health", "skytale", "python", "python-calls", "agent-failover", "mls-talk", "mls-steps", "mls-race",

@@ -86,11 +86,11 @@ class Deployment:
     def create_tenant(self, name: str) -> str:
         return self.cluster.json("n1", "tenant", "create", name)["api_key"]
 
-    def agent(self, name: str, key: str = "") -> posthouse.Agent:
+    def agent(self, name: str, key: str = "", **settings: Any) -> posthouse.Agent:
         """An agent of the present version in this process."""
         directory = self.folder / "agents" / name
         url = ",".join(self.urls)
-        return posthouse.Agent(name, url, key or self._key, data_dir=directory, authority=self.authority)
+        return posthouse.Agent(name, url, key or self._key, data_dir=directory, authority=self.authority, **settings)
 
     def start(self, role: str, version: Version | None = None, url: str = "", **options: Any) -> Peer:
         """Each process prefers another node than the one before, unless `url` names its node."""
