@@ -3,7 +3,7 @@ package import Grpc
 import NodeCore
 
 extension CatalogueApi {
-  /// Serves `posthouse.v1.CatalogueService`. A hot restart registers it before the catalogue exists, so `find` runs for each call.
+  /// Serves `CatalogueService`. A hot restart registers it before the catalogue exists, so `find` runs for each call.
   package static func register(
     on server: GrpcServer, trusted: Bool, find: @escaping @Sendable () -> CatalogueApi?
   ) {

@@ -2,8 +2,11 @@
 enum Folding {
   static func fold(_ word: ArraySlice<Unicode.Scalar>) -> String {
     if word.allSatisfy(\.isASCII) {
-      let bytes = word.map { UInt8(("A"..."Z").contains($0) ? $0.value | 0x20 : $0.value) }
-      return String(decoding: bytes, as: UTF8.self)
+      let bytes = word.lazy.map { UInt8(("A"..."Z").contains($0) ? $0.value | 0x20 : $0.value) }
+      // Up to 15 bytes need no allocation this way.
+      return unsafe String(unsafeUninitializedCapacity: word.count) {
+        unsafe $0.initialize(fromContentsOf: bytes)
+      }
     }
     var folded = ""
     // The way through the capitals unites ß with ss, and the two Greek sigmas.

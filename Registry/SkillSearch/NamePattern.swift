@@ -32,6 +32,8 @@ struct NamePattern {
     }
   }
 
+  /// The bits of `NameSketch.pairs` that every matching name has.
+  let pairs: UInt64
   private let prefix: [UInt8]
   private let pieces: [Piece]
   private let suffix: [UInt8]
@@ -42,6 +44,7 @@ struct NamePattern {
   init(_ text: String) {
     let parts = text.utf8.split(separator: UInt8(ascii: "*"), omittingEmptySubsequences: false)
       .map { Array($0) }
+    pairs = parts.reduce(0) { $0 | NameSketch($1).pairs }
     hasStar = parts.count > 1
     prefix = parts[0]
     pieces = parts.dropFirst().dropLast().filter { !$0.isEmpty }.map(Piece.init)

@@ -10,6 +10,13 @@ struct Rank: Comparable {
 
   var score: Float { Float(bitPattern: grade).magnitude }
 
+  /// Where two keys differ, they order as their ranks do.
+  static func key(grade: UInt32, _ name: NameSketch) -> UInt128 {
+    UInt128(~grade) << 64 | UInt128(name.prefix)
+  }
+
+  var key: UInt128 { Self.key(grade: grade, NameSketch(name.utf8)) }
+
   static func < (a: Rank, b: Rank) -> Bool {
     a.grade != b.grade ? a.grade > b.grade : a.name < b.name
   }
@@ -22,13 +29,13 @@ struct Ranking {
   private var ranks: [Rank] = []
   /// `count` of `ranks` are no later than this one.
   private var cutoff: Rank?
-  /// No rank with another grade is accepted, so most skills are passed over without a look at their names.
-  private(set) var grades: ClosedRange<UInt32>
+  /// No rank with another key is accepted, so most skills are passed over without a look at their names.
+  private(set) var keys: ClosedRange<UInt128>
 
   init(first count: Int, after cursor: Rank?) {
     self.count = count
     self.cursor = cursor
-    grades = 0...(cursor?.grade ?? .max)
+    keys = (cursor?.key ?? 0)...UInt128.max
   }
 
   func accepts(_ rank: Rank) -> Bool {
@@ -36,13 +43,13 @@ struct Ranking {
     return cursor.map { $0 < rank } ?? true
   }
 
-  /// For a rank that it accepts.
+  /// For a rank that it accepts, and whose key is in `keys`.
   mutating func insert(_ rank: Rank) {
     ranks.append(rank)
     guard ranks.count == 2 * count else { return }
     ranks = sorted()
     cutoff = ranks[count - 1]
-    grades = ranks[count - 1].grade...grades.upperBound
+    keys = keys.lowerBound...ranks[count - 1].key
   }
 
   func sorted() -> [Rank] { Array(ranks.sorted().prefix(count)) }

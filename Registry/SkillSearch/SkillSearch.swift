@@ -11,6 +11,7 @@ public struct SkillSearch: Sendable {
   private var items: [CatalogueItem] = []
   /// By number, apart from the items so that a scan touches little memory.
   private var names: [String] = []
+  private var sketches: [NameSketch] = []
   private var freeNumbers: [Int] = []
   private var labels = PostingLists<Label>()
   private var words = WordIndex()
@@ -46,9 +47,11 @@ public struct SkillSearch: Sendable {
       invariant(number < Posting.numbers, "a skill's number fits in a posting")
       items.append(CatalogueItem())
       names.append("")
+      sketches.append(NameSketch([]))
     }
     numbers[name] = number
     names[number] = name
+    sketches[number] = NameSketch(name.utf8)
     return number
   }
 
@@ -134,12 +137,14 @@ public struct SkillSearch: Sendable {
   ) -> [Rank] {
     let own = Selection(capacity: items.count, viewer.tenant.map { [labels[.tenant($0)]] } ?? [])
     let pattern = query.pattern.isEmpty ? nil : NamePattern(query.pattern)
+    let pairs = pattern?.pairs ?? 0
     let lowestScore: Float = query.hasWords ? .leastNormalMagnitude : 0
     var ranking = Ranking(first: query.pageSize + 1, after: cursor)
     for number in names.indices {
       let grade = Rank.grade(isOwn: own.contains(number), score: scores[number])
-      guard ranking.grades.contains(grade), scores[number] >= lowestScore,
-        selection.contains(number)
+      let sketch = sketches[number]
+      guard ranking.keys.contains(Rank.key(grade: grade, sketch)), sketch.pairs & pairs == pairs,
+        scores[number] >= lowestScore, selection.contains(number)
       else { continue }
       let rank = Rank(grade: grade, name: names[number])
       if ranking.accepts(rank), pattern?.matches(rank.name) != false { ranking.insert(rank) }

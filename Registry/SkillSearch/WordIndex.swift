@@ -10,7 +10,7 @@ struct Statistics {
     Float(Self.logarithm((Double(skills) + 1) / (Double(skillsWithTerm[index]) + 0.5)))
   }
 
-  /// The natural logarithm by the series of 2 artanh. Unlike libm's, it is the same on all nodes, between which page tokens travel.
+  /// The natural logarithm by the series of 2 artanh. Unlike libm's, it is the same on all nodes, as page tokens require.
   private static func logarithm(_ value: Double) -> Double {
     let ratio = (value.significand - 1) / (value.significand + 1)
     var power = ratio

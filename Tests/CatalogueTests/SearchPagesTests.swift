@@ -51,6 +51,13 @@ import Testing
     #expect(expected.count == 30 && found.filter { !$0.contains("new") } == expected)
   }
 
+  @Test("Without words, pages are in the order of names, however long their common prefix is")
+  mutating func nameOrder() throws {
+    let names = ["b", "b-c", "long-tenant"].flatMap { tenant in (0..<12).map { "\(tenant)/\($0)" } }
+    for name in names.reversed() { skills.put(name, callers: ["*"]) }
+    #expect(try skills.find(CatalogueQuery(limit: 2)) == names.sorted())
+  }
+
   @Test("A page is bounded in results and in bytes")
   mutating func sizes() throws {
     for number in 0...SearchLimits.hits { skills.put("acme/s\(number)") }
