@@ -16,6 +16,12 @@ public enum Stemmer {
     guard let stem = word.withUTF8({ sb_stemmer_stem(stemmer, $0.baseAddress, Int32($0.count)) })
     else { invariantFailure("libstemmer is out of memory") }
     let bytes = UnsafeBufferPointer(start: stem, count: Int(sb_stemmer_length(stemmer)))
+    // Version 2.2 undoubles `adding` to `ad`, which then misses `add`. Likewise `erred` and `egged`.
+    if bytes.count == 2, "aeo".unicodeScalars.contains(first),
+      word.utf8.dropFirst(2).first == bytes[1]
+    {
+      return String(word.prefix(3))
+    }
     return String(decoding: bytes, as: UTF8.self)
   }
 }

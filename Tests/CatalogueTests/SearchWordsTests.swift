@@ -17,7 +17,7 @@ import Testing
       ("новыи\u{306}", "новая"), ("查询城市的天气", "今天天气怎么样"), ("猫の写真", "猫"),
       ("PDFを翻訳します", "ｐｄｆ"), ("날씨를 알려줍니다", "날씨"), ("พยากรณ์อากาศ", "อากาศ"),
       ("मौसम की जानकारी", "मौसम"), ("تَرْجَمَة", "ترجمة"), ("soft\u{ad}ware", "software"),
-      ("Helps with IT", "it"),
+      ("Helps with IT", "it"), ("Adds numbers", "adding"),
     ])
   mutating func description(text: String, words: String) throws {
     skills.put("acme/one", text)
