@@ -185,6 +185,8 @@ class Walk:
             "pattern": "ch*",
             "tag": "a=b",
             "page_token": "",
+            "since": "",
+            "schemas": "",
             "peer": "other",
             "callers": ["bob"],
             "description": "a skill",
