@@ -61,6 +61,8 @@ TESTS = [
     ("issuer-kubernetes", ["issuer_kubernetes.py"], (600, 600), "a service account of a real kube-apiserver signs in"),
     ("peers", ["peers.py"], (120, 120), "two peer clusters: exports, names, guests' rights, limits and revocations"),
     ("peer-endings", ["peer_endings.py"], (400, 400), "guests' tokens, exports and grants end with their makers, on three nodes"),
+    ("peer-catalogue", ["peer_catalogue.py"], (600, 600), "guests find exactly the exports that they can call, over TLS"),
+    ("peer-versions", ["peer_catalogue.py", "--old", "build"], (3600, 3600), "exports to and from a peer of 0.2.0"),
     ("peer-clusters", ["peer_clusters.py"], (600, 600), "three clusters in one channel, with failover and partitions (root)"),
     ("skill-storm", ["skill_storm.py"], (240, 1200), "calls while workers, callers and nodes are killed: one result each"),
     ("queue-disk", ["queue_disk.py"], (240, 240), "a full disk refuses new calls only, and their space comes back (root)"),
@@ -223,7 +225,8 @@ HEAVY = {"skill-rollout", "skill-storm", "queue-failover", "queue-restart", "hel
          "killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",
          "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions",
          "failover", "python-bounds", "tenant-flood", "switchover", "cluster-restore", "peer-clusters",
-         "catalogue-storm"}
+         "catalogue-storm",
+         "peer-catalogue", "peer-versions"}
 
 # The tests of --http3. docs/quic.md says why others are not among them.
 OVER_HTTP3 = {"health", "skytale", "python", "python-calls", "agent-failover", "mls-talk", "mls-steps", "mls-race",
