@@ -44,7 +44,8 @@ extension ShownError {
     }
     let advice = [
       "invalid_request":
-        "`posthouse skill show` prints the schema. A request is text unless you pass --json."
+        "`posthouse skill show` prints the schema. A request is text unless you pass --json.",
+      "forbidden": "`posthouse skill search` lists the skills that this credential may call.",
     ]
     self.init(
       code: error.code, message: error.text,

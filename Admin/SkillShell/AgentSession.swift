@@ -27,8 +27,9 @@ final class AgentSession: Sendable {
     }
     let source = AgentSource(environment: call.environment, option: call.parsed.value)
     let limit = try call.duration("--wait") ?? call.answerTimeout()
-    var settings = try blocking(within: limit) { try await source.settings() }
-    settings.log = { [log] in if $0.level == .warning { log.write(.warning, $0.text) } }
+    let settings = try blocking(within: limit) { [log] in
+      try await source.settings { if $0.level == .warning { log.write(.warning, $0.text) } }
+    }
     agent = try Agent(settings)
     handleSignals { [self] in interrupt(by: $0) }
   }
@@ -56,11 +57,11 @@ final class AgentSession: Sendable {
   }
 }
 
-/// Blocks this thread until a task has done the work. Throws `timeout` after `limit`.
+/// Blocks this thread until a task has done the work. Throws `unreachable` after `limit`.
 func blocking<Value: Sendable>(
   within limit: Duration? = nil, _ work: @escaping @Sendable () async throws -> Value
 ) throws -> Value {
-  let late = AgentError(.transport, "timeout", "the relay has not answered in time")
+  let late = AgentError(.transport, "unreachable", "no node has answered in time")
   let outcome = Lock<Result<Value, any Error>>(.failure(late))
   let done = Signal()
   let task = Task.detached {

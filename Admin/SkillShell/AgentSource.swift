@@ -30,7 +30,9 @@ struct AgentSource: Sendable {
   }
 
   /// Reads the credential, and asks the token API for the relay's ports.
-  func settings() async throws(AgentError) -> AgentSettings {
+  func settings(log: @escaping @Sendable (AgentEvent) -> Void) async throws(AgentError)
+    -> AgentSettings
+  {
     var variables = environment
     var name = Self.defaultName
     let hasDirectory = value("DATA_DIR") != nil
@@ -45,7 +47,8 @@ struct AgentSource: Sendable {
       try requireOtherSource(hasDirectory: hasDirectory)
     }
     var settings = try await AgentSettings.fromEnvironment(
-      identity: value("IDENTITY") == nil ? name : nil, environment: variables)
+      identity: value("IDENTITY") == nil ? name : nil, directory: nil, environment: variables,
+      log: log)
     // Under `posthouse dev` an agent gets a directory, which only one process at a time could use.
     if !hasDirectory { settings.directory = "" }
     return settings

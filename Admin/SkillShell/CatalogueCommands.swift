@@ -54,8 +54,7 @@ enum SearchCommand: AgentCommand {
   ) -> [String] {
     let source = AgentSource(environment: environment) { options[$0] }
     let names = try? blocking(within: .nanoseconds(timeout.nanoseconds)) {
-      var settings = try await source.settings()
-      settings.log = { _ in }
+      let settings = try await source.settings { _ in }
       let agent = try Agent(settings)
       let pattern = prefix + (prefix.contains("/") ? "*" : "*/*")
       let full = try await agent.search(pattern: pattern, limit: ShellLimits.pageSize)

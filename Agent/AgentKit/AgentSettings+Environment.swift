@@ -16,6 +16,15 @@ extension AgentSettings {
   public static func fromEnvironment(
     identity: String? = nil, directory: String? = nil, environment: [String: String]? = nil
   ) async throws(AgentError) -> AgentSettings {
+    try await fromEnvironment(
+      identity: identity, directory: directory, environment: environment, log: nil)
+  }
+
+  /// The same with a `log`, which also gets the warnings while the relay is located.
+  package static func fromEnvironment(
+    identity: String?, directory: String?, environment: [String: String]?,
+    log: (@Sendable (AgentEvent) -> Void)?
+  ) async throws(AgentError) -> AgentSettings {
     let variables = AgentVariables(environment ?? ProcessInfo.processInfo.environment)
     if variables.hasBlankCredential {
       throw .unusableCredential(
@@ -28,6 +37,7 @@ extension AgentSettings {
       identity: identity ?? variables["IDENTITY"] ?? "",
       directory: directory ?? variables["DATA_DIR"] ?? "",
       authority: variables["AUTHORITY"])
+    settings.log = log
     settings.credential = try AgentCredential.read(
       line: variables["CREDENTIAL"],
       file: variables["CREDENTIAL_FILE"] ?? devFolder.map { $0 + "/credential" })

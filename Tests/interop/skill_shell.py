@@ -253,7 +253,9 @@ def main() -> int:
             line = dev.credential.read_text()
             dev.stop(signal.SIGTERM)
             if not a.only:
-                expect(report, "a stopped node", skill("search", POSTHOUSE_CREDENTIAL=line), code=5)
+                done = skill("search --timeout 3s -o json", POSTHOUSE_CREDENTIAL=line)
+                expect(report, "a stopped node", done, code=5, error="refused")
+                report.check("its warnings are JSON", all(row.startswith(b"{") for row in done.stderr.splitlines()))
     return report.finish()
 
 
