@@ -19,8 +19,6 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
   package let loop: EventLoop
   /// Has every item.
   package var index: SkillSearch
-  /// Called with the name of an item that has changed or gone. Set before `start`.
-  package var observers: [(String) -> Void] = []
   /// Asks a peer for the schemas of an item that this node has imported, and replies on `loop`. Set before `start`.
   package var fetchPeerSchemas: ((CatalogueItem, @escaping SchemasReply) -> Void)?
   /// For metrics; from any thread.
@@ -72,8 +70,7 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
   package func stop() {
     loop.stop()
     loop.join()
-    // The closures may hold their owners, which hold this host.
-    observers = []
+    // The closure may hold its owner, which holds this host.
     fetchPeerSchemas = nil
   }
 
@@ -146,7 +143,6 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
         index.remove(name)
         fetcher.forget(name)
       }
-      for observer in observers { observer(name) }
     }
   }
 

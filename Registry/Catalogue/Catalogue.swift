@@ -235,7 +235,7 @@ public struct Catalogue: Sendable {
       dropped[name] = now.monotonic + settings.gracePeriod
     }
     if claims[name] == nil {
-      unchecked.append(name)
+      if items[name] != nil { unchecked.append(name) }
     } else if settings.plant != .staleRecordKept {
       enforceClaim(name, at: now)
     }

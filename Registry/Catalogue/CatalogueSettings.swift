@@ -14,7 +14,7 @@ public struct CatalogueSettings: Sendable {
     case noGracePeriod
   }
 
-  /// The bytes of one tenant's items, or of one peer's. Further skills are listed by name alone, and beyond a quarter more not at all.
+  /// The bytes of one tenant's or peer's items. Further skills are listed by name alone, in a quarter more.
   public var shareBytes = 16 << 20
   /// The same bound for all items. Sixteen tenants are required to reach it.
   public var totalBytes = 256 << 20
