@@ -74,6 +74,7 @@ TESTS = [
     ("catalogue-storm", ["catalogue_storm.py"], (600, 1500), "skills, rights and exports change: found equals callable"),
     ("skill-fairness", ["skill_fairness.py"], (480, 1800), "a flood starves no other tenant; groups keep order in a failover"),
     # Its first run builds version 0.2.0.
+    ("catalogue-nodes", ["catalogue_nodes.py"], (3600, 3600), "the catalogue through restarts, a failover and a rollback"),
     ("skill-versions", ["skill_versions.py"], (3600, 3600), "agents of 0.2.0 with new ones, through a rolling upgrade"),
     ("skill-libraries", ["skill_libraries.py"], (240, 240), "mcp, a2a-sdk and agentanycast over skills; an assistant's tools"),
     ("member-versions", ["member_versions.py"], (3600, 3600), "an admin of 0.2.0 among members with credentials"),
@@ -220,7 +221,7 @@ ALONE = {"readme", "python-calls", "slow-subscriber", "join-million", "badclient
          "slim-slow", "slim-drain", "slim-kill", "p2p-hostile", "proxy_path", "move-stall", "stop-stall"}
 
 # Several nodes under load: one of these at a time.
-HEAVY = {"skill-rollout", "skill-storm", "queue-failover", "queue-restart", "helm-chart", "helm-starts", "helm-changes",
+HEAVY = {"catalogue-nodes", "skill-rollout", "skill-storm", "queue-failover", "queue-restart", "helm-chart", "helm-starts", "helm-changes",
          "skill-sick", "skill-fairness", "skill-versions", "credential-containers", "member-versions",
          "killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",
          "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions",
