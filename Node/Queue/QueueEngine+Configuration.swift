@@ -32,9 +32,12 @@ extension QueueEngine {
           && !before.keys.contains { $0.id == key.id }
       }
     if keys.isEmpty { return sendConfig(to: id, at: now) }
+    if keys != before.keys, termsBudget.isSpent {
+      throw Fault(.unavailable, "the configuration of \(name) changes too often: try again")
+    }
     worker.isConfigured = true
     election.receive(terms, claimed: request.rank, from: worker, at: now)
-    if election.review() || keys != before.keys { return writeTerms(keys: keys, at: now) }
+    if reviewTerms() || keys != before.keys { return writeTerms(keys: keys, at: now) }
     // The worker may have come back through another region.
     reporter.noteChange()
     reportIfDue(at: now)
@@ -43,10 +46,14 @@ extension QueueEngine {
 
   mutating func tickTerms(at now: Now) {
     election.tick()
+    termsBudget.tick()
     reporter.tick()
-    if election.review() { writeTerms(keys: table.config.keys, at: now) }
+    if reviewTerms() { writeTerms(keys: table.config.keys, at: now) }
     reportIfDue(at: now)
   }
+
+  /// Returns whether the log needs an entry. Beyond the budget, the election waits for a later tick.
+  private mutating func reviewTerms() -> Bool { !termsBudget.isSpent && election.review() }
 
   /// One entry has both the rights and the listing, so that no crash leaves one replica's rights with another's record.
   func configEntry(_ config: QueueConfig) -> QueueEntry {
@@ -60,7 +67,9 @@ extension QueueEngine {
     }
     next.keys = keys
     let before = table.config
-    write(configEntry(next), at: now)
+    let entry = configEntry(next)
+    termsBudget.spend(bytes: entry.encodedSize)
+    write(entry, at: now)
     if next.callers != before.callers { dismissCallers(at: now) }
     reporter.noteChange()
     reportIfDue(at: now)
@@ -70,13 +79,13 @@ extension QueueEngine {
     }
   }
 
-  /// Cuts off the tenants that may no longer call.
+  /// Cuts off the tenants that may no longer call. A fallback lets their accepted calls run, as it may last only for a restart.
   private mutating func dismissCallers(at now: Now) {
     for (id, client) in clients.sorted(by: { $0.key < $1.key })
     where !mayCall(client.identity.tenant) {
       close(id, Self.refusal(name, of: client.identity.tenant, isWorker: false))
     }
-    if table.usage.keys.allSatisfy(mayCall) { return }
+    if election.hasFallenBack || table.usage.keys.allSatisfy(mayCall) { return }
     for call in table.calls.values.sorted() where call.row.state.isOpen && !mayCall(call.row.tenant)
     {
       fail(call, "forbidden", "the caller's tenant may no longer call the skill", at: now)

@@ -48,6 +48,7 @@ public struct QueueEngine {
   var table = CallTable()
   var scheduler: Scheduler
   var election: TermsElection
+  var termsBudget = TermsBudget()
   var reporter = SkillReporter()
   var callerLeases = CallerLeases()
   var deadlocks = SlotDeadlocks()

@@ -119,4 +119,75 @@ import Testing
     rig.pass(milliseconds: 2_000)
     #expect(rig.listed?.signed?.proof == [3])
   }
+
+  @Test("The terms do not fall back to a paused replica")
+  mutating func paused() {
+    rig.renewing[10] = nil
+    rig.stop(20)
+    for _ in 0..<12 {
+      rig.send(10, QueueRequest(kind: .renew, stamp: rig.stamp, paused: true))
+      rig.pass(milliseconds: 1_000)
+    }
+    #expect(rig.history == [1, 2])
+    rig.renewing[10] = 1
+    rig.pass(milliseconds: 100)
+    #expect(rig.history == [1, 2, 1])
+  }
+
+  @Test("A fallback closes a tenant's streams and runs its stored calls", arguments: [true, false])
+  mutating func fallbackKeepsCalls(failsOver: Bool) throws {
+    rig.attach(3, "tenant2")
+    rig.submit(1, from: 3) { $0.delayMs = 12_000 }
+    if failsOver {
+      try rig.failOver()
+      rig.attach(3, "tenant2")
+      rig.start(11, release: 1)
+    } else {
+      rig.stop(20)
+    }
+    rig.pass(milliseconds: 12_500)
+    #expect(rig.history == [1, 2, 1] && rig.closed[3] == .forbidden && rig.order == [1])
+  }
+
+  @Test("Only the newest terms fail the calls of a tenant that they leave out")
+  mutating func revocation() {
+    rig.start(30, release: 3)
+    rig.attach(3, "tenant3")
+    rig.submit(1, from: 3) { $0.delayMs = 60_000 }
+    rig.kill(20)
+    rig.kill(30)
+    rig.pass(milliseconds: 10_500)
+    rig.start(21, release: 2)
+    #expect(rig.history == [1, 2, 3, 1, 2] && rig.engine.facts(at: rig.now).waiting == 1)
+    rig.start(40, release: 4)
+    #expect(rig.engine.facts(at: rig.now).waiting == 0)
+  }
+
+  @Test(
+    "Small requests repeat a large listing only within a budget",
+    arguments: ["rank", "terms", "key"])
+  mutating func amplification(changing: String) {
+    let large = SimRelease(3).listing(schema: .init(repeating: 32, count: 100_000))
+    rig.start(30, release: 3) { $0.listing = large.encoded() }
+    rig.start(40, release: 1)
+    let rank = rig.sent[40]?.last { $0.rank != 0 }?.rank ?? 0
+    let before = rig.log.count
+    for turn: UInt64 in 1...120 {
+      let release = SimRelease(changing == "terms" && turn % 2 == 1 ? 4 : 1)
+      var config = QueueConfig(identity: [1], callers: release.callers, maxAttempts: 3)
+      if changing == "key" {
+        config.keys = [
+          QueueKey(id: 7 + turn, number: 1 + turn, publicKey: [1], signature: [1], wrapped: [1])
+        ]
+      }
+      let listing = release.listing().encoded()
+      rig.send(
+        40, QueueRequest(kind: .configure, config: config, listing: listing, rank: rank + turn))
+    }
+    let written = rig.log[before...].reduce(0) { $0 + $1.bytes.count }
+    #expect(written <= (changing == "rank" ? 0 : 4_400_000))
+    rig.start(50, release: 5)
+    rig.pass(milliseconds: 1_000)
+    #expect(rig.engine.config.callers == SimRelease(5).callers)
+  }
 }

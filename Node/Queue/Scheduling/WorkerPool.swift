@@ -18,7 +18,7 @@ final class Worker {
   /// It has shown the queue's identity on its present stream.
   var isConfigured = false
   /// It is neither draining nor stalled.
-  private var takesCalls = true
+  private(set) var takesCalls = true
   private(set) var isDraining = false
   /// It was healthy when the pool last counted.
   fileprivate var wasHealthy = false

@@ -5,7 +5,7 @@ struct Presence {
   enum State {
     /// The queue may fall back to its terms.
     case steady
-    /// Its terms keep their place, but the queue does not fall back to them: it is draining, silent, or only just back.
+    /// Its terms keep their place, but the queue does not fall back to them: it is draining, paused, silent, or only just back.
     case unsteady
     /// It has drained and closed its stream. Its terms last a moment, as the other replicas may be stopping too.
     case stopped
@@ -21,6 +21,7 @@ struct Presence {
 
   private(set) var hasStream = true
   private var isDraining = false
+  private var takesCalls = true
   /// Since its last renewal, or since it has stopped.
   private var silentTicks: Int64 = 0
   private var returnTicksLeft: Int64
@@ -30,17 +31,18 @@ struct Presence {
   var state: State {
     if isDraining, !hasStream { return silentTicks < Self.stopTicks ? .stopped : .absent }
     if silentTicks >= Self.absenceTicks { return .absent }
-    return hasStream && !isDraining && silentTicks < Self.silenceTicks && returnTicksLeft == 0
+    return hasStream && takesCalls && silentTicks < Self.silenceTicks && returnTicksLeft == 0
       ? .steady : .unsteady
   }
 
   var isRunning: Bool { state == .steady || state == .unsteady }
 
-  mutating func renew(isDraining: Bool) {
+  mutating func renew(by worker: Worker) {
     if silentTicks >= Self.silenceTicks { returnTicksLeft = Self.returnTicks }
     silentTicks = 0
     hasStream = true
-    self.isDraining = isDraining
+    isDraining = worker.isDraining
+    takesCalls = worker.takesCalls
   }
 
   mutating func detach() {

@@ -74,9 +74,17 @@ struct TermsElection {
     replicas[worker].flatMap { candidates[$0.digest]?.rank } ?? 0
   }
 
+  /// Newer terms than those that hold have appeared, and their replicas may come back.
+  var hasFallenBack: Bool { stored.rank < stored.lastRank }
+
   // MARK: the log
 
-  mutating func replay(_ terms: QueueTerms) { stored = terms }
+  /// A node of 0.2.0 writes the configuration without terms. That must not publish the name of an unlisted skill.
+  mutating func replay(_ terms: QueueTerms) {
+    let staysUnlisted = terms == QueueTerms() && stored.listing?.unlisted == true
+    stored = terms
+    if staysUnlisted { stored.listing = SkillListing(unlisted: true) }
+  }
 
   /// Ends the replay of a queue that exists.
   mutating func begin(with config: QueueConfig) {
@@ -96,11 +104,9 @@ struct TermsElection {
 
   /// Takes a worker's terms. `claimed`: the last rank that it was given; 0: none.
   mutating func receive(_ terms: Terms, claimed: UInt64, from worker: Worker, at now: Now) {
-    var claimed = claimed
-    if let known = replicas[worker.id], known.digest != terms.digest {
-      remove(worker.id)
-      claimed = 0
-    }
+    // A replica that is known here has its rank from this engine.
+    let claimed = replicas[worker.id] == nil ? claimed : 0
+    if replicas[worker.id]?.digest != terms.digest { remove(worker.id) }
     let known = replicas[worker.id]
     let isNew = known == nil && claimed == 0
     let candidate = candidates[terms.digest] ?? Candidate(terms.digest, rank: 0)
@@ -119,7 +125,7 @@ struct TermsElection {
     }
     let replica = known ?? Replica(terms, isReturning: !isNew)
     replica.proof = terms.proof
-    replica.presence.renew(isDraining: worker.isDraining)
+    replica.presence.renew(by: worker)
     if known == nil { candidate.replicas.append(replica) }
     replicas[worker.id] = replica
     candidates[terms.digest] = candidate
@@ -128,7 +134,7 @@ struct TermsElection {
 
   mutating func receiveRenewal(from worker: Worker) {
     guard worker.isConfigured, let replica = replicas[worker.id] else { return }
-    update(replica) { $0.renew(isDraining: worker.isDraining) }
+    update(replica) { $0.renew(by: worker) }
   }
 
   mutating func detach(_ worker: Worker) {
@@ -152,8 +158,11 @@ struct TermsElection {
   }
 
   private mutating func remove(_ worker: UInt64) {
-    guard let replica = replicas.removeValue(forKey: worker) else { return }
-    candidates[replica.digest]?.replicas.removeAll { $0 === replica }
+    guard let replica = replicas.removeValue(forKey: worker),
+      let candidate = candidates[replica.digest]
+    else { return }
+    candidate.replicas.removeAll { $0 === replica }
+    if candidate.replicas.isEmpty, !candidate.isExpected { candidates[replica.digest] = nil }
   }
 
   // MARK: the decision
