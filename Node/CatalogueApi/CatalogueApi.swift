@@ -72,7 +72,7 @@ package final class CatalogueApi: Sendable {
   private func enqueue(for viewer: Viewer, _ work: @escaping () -> Void) throws(Fault) {
     let wasIdle = turns.value.isEmpty
     try turns.value.add(work, of: viewer.tenant ?? "")
-    if wasIdle { planTurn() }
+    if wasIdle { host.whenReady { [self] in planTurn() } }
   }
 
   /// One request in each turn of the loop, so that gossip and other tenants' requests get in between.

@@ -32,6 +32,10 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
   /// The plane holds this host as its sink.
   private unowned let plane: DataPlaneHost
   private var isStepPlanned = false
+  /// Set by `start`, which precedes the first scan for queues.
+  private var startup: CatalogueStart?
+  /// The reads that wait for the start to be over; nil: it is.
+  private var waiting: [() -> Void]? = []
 
   /// Starts the loop, and takes the news of the plane's queues from here on. On the thread that opens the node.
   package init(plane: DataPlaneHost, index: Int) throws(Fault) {
@@ -55,26 +59,45 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
     loop.post { [self, own = cluster.own] in
       invariant(catalogue.value.issued == 0, "the catalogue enters the cluster before it has items")
       catalogue.value = Catalogue(origin: own.description, seed: Random.uint64(), at: loop.now)
+      catalogue.value.setLoading(true, at: loop.now)
       self.nodes = nodes
       nodes.receive(map)
     }
   }
 
   /// From any thread.
-  package func start() { loop.post { [self] in everySecond() } }
+  package func start() {
+    loop.post { [self, shards = plane.shards.count] in
+      startup = CatalogueStart(shards: shards, at: loop.now.monotonic)
+      everySecond()
+    }
+  }
 
   /// Stops gossip: the successor of a hot restart has this node's name. Searches are still answered.
-  package func seal() { isSealed = true }
+  package func seal() {
+    isSealed = true
+    releaseReads()
+  }
 
   /// On the thread that stops the node.
   package func stop() {
     loop.stop()
     loop.join()
-    // The closure may hold its owner, which holds this host.
+    // The closures may hold their owners, which hold this host.
+    waiting = nil
     fetchPeerSchemas = nil
   }
 
   // MARK: reading
+
+  /// Runs `read` at once, or when a node that has just started has filled its catalogue.
+  package func whenReady(_ read: @escaping () -> Void) {
+    if waiting == nil { read() } else { waiting?.append(read) }
+  }
+
+  private func releaseReads() {
+    for read in waiting.take() ?? [] { read() }
+  }
 
   package func item(_ name: String) -> CatalogueItem? { catalogue.value.item(name) }
 
@@ -95,6 +118,9 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
         catalogue.value.claim(CatalogueItem(entry: entry, schemas: schemas), at: loop.now)
       case .gone(let name): catalogue.value.remove(name.description, at: loop.now)
       case .released(let name): catalogue.value.release(name.description)
+      case .loaded:
+        startup?.receiveLoad()
+        if startup?.hasLoaded == true { catalogue.value.setLoading(false, at: loop.now) }
       }
       receiveChange()
     }
@@ -169,7 +195,12 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
       $0.issued = catalogue.value.issued
       $0.pendingNodes = pendingNodes
     }
-    if catalogue.value.hasWork || pendingNodes > 0 { planStep() }
+    if waiting != nil, let startup,
+      startup.isOver(hasCaughtUp: nodes?.hasCaughtUp ?? true, at: loop.now.monotonic)
+    {
+      releaseReads()
+    }
+    if catalogue.value.hasWork || pendingNodes > 0 || waiting != nil { planStep() }
   }
 
   private func everySecond() {

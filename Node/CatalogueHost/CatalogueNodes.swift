@@ -21,6 +21,7 @@ final class CatalogueNodes: @unchecked Sendable {
   private var map: RingMap
   private var gossip: ChangeGossip
   private var byRelayID: [String: NodeID] = [:]
+  private var hasExchanged = false
   private var now: Now { host.loop.now }
 
   /// Before the cluster opens.
@@ -63,6 +64,9 @@ final class CatalogueNodes: @unchecked Sendable {
   /// The nodes that are not known to have this node's records.
   var pendingCount: Int { gossip.pending(host.catalogue.value.registry).count }
 
+  /// An exchange has ended since the start, or there is no node to ask.
+  var hasCaughtUp: Bool { hasExchanged || pendingCount == 0 }
+
   func beginExchanges() {
     for call in gossip.receiveTick(&host.catalogue.value.registry, at: now) { make(call) }
   }
@@ -83,7 +87,11 @@ final class CatalogueNodes: @unchecked Sendable {
     ) { [self] result in
       if host.isSealed { return }
       do throws(Fault) {
-        if let next = try receive(result.get().body, to: call) { make(next) }
+        if let next = try receive(result.get().body, to: call) {
+          make(next)
+        } else {
+          hasExchanged = true
+        }
       } catch {
         let before = gossip.unsupported
         gossip.receiveFailure(error, to: call, at: now)

@@ -33,6 +33,8 @@ final class HostedQueue: @unchecked Sendable {
   var clients: Set<UInt64> = []
   /// `QueueHost` will call `advance` at the end of the turn.
   var isMarked = false
+  /// The effects of its load, with the first report, have been carried out.
+  var isLoaded = false
   /// The catalogue's last news from this engine is `listed`.
   private(set) var isListed = false
   private var phase: Phase

@@ -8,6 +8,8 @@ package import Queue
 
 /// The queues whose logs are channels of one shard. A queue that exists stays in memory while its slot is this node's.
 package final class QueueHost: ShardQueues, @unchecked Sendable {
+  private static let loadPoll = Interval.milliseconds(20)
+
   /// The shard holds it.
   @safe private unowned(unsafe) let shard: Shard
   @LoopBound private var queues: [QueueName: HostedQueue]
@@ -113,6 +115,11 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     queues[name]?.engine.repeatReport()
   }
 
+  package func reportWhenLoaded() {
+    if queues.values.allSatisfy(\.isLoaded) { return report(.loaded) }
+    shard.loop.schedule(after: Self.loadPoll) { [self] in reportWhenLoaded() }
+  }
+
   private func isSuspendedHere(_ channel: ChannelRef) -> Bool {
     route(of: channel.id) == .here && shard.ended.tenants.contains(channel.tenant)
   }
@@ -182,6 +189,7 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   private func advance() {
     for queue in exchange(&marked, with: []) {
       queue.isMarked = false
+      queue.isLoaded = queue.isServing
       if mayWrite(to: queue.channel) { queue.advance() } else { drop(queue, .queueMoves) }
     }
   }

@@ -20,6 +20,8 @@ public struct Catalogue: Sendable {
   /// Names whose owner one tick looks up. Each costs a SHA-256.
   private static let lookupsPerTick = 2_000
   private static let reviewInterval = Interval.milliseconds(500)
+  /// An orphan whose queue has not answered for so long is shown without workers.
+  private static let answerTimeout = Interval.seconds(3)
 
   private struct Claim: Sendable {
     /// With schemas of any size.
@@ -34,14 +36,14 @@ public struct Catalogue: Sendable {
   private var claims: [String: Claim] = [:]
   /// What callers see: the live records, and those in `dropped`.
   private var items: [String: CatalogueItem] = [:]
-  /// The ends of the grace periods of items whose records were dropped without a tombstone.
-  private var dropped: [String: Instant] = [:]
+  private var dropped: DroppedItems
   private var changes: [String] = []
   private var budget: CatalogueBudget
   private var disputes = Disputes()
   /// Names whose owner is still to be looked up.
   private var unchecked: [String] = []
-  private var orphans: Set<String> = []
+  /// With the times at which they were found.
+  private var orphans: [String: Instant] = [:]
   private var nextReview: Instant
   /// Some item has shrunk since `overBudget` was last tried.
   private var hasFreedSpace = false
@@ -60,6 +62,7 @@ public struct Catalogue: Sendable {
     registry = Registry(settings: limits, at: now)
     registry.finishLoading(at: now)
     self.settings = settings
+    dropped = DroppedItems(settings)
     budget = CatalogueBudget(settings)
     nextReview = now.monotonic
   }
@@ -88,11 +91,17 @@ public struct Catalogue: Sendable {
 
   // MARK: inputs
 
+  /// While this node is loading its queues after a start, the others go on showing the items of its last run.
+  public mutating func setLoading(_ isLoading: Bool, at now: Now) {
+    let marker = DroppedItems.markerPrefix + registry.settings.relayID
+    registry.issue(marker, document: isLoading ? [1] : nil, term: term, at: now)
+  }
+
   /// This node answers for the skill, and this is its state. Repeating a claim issues nothing.
   public mutating func claim(_ item: CatalogueItem, at now: Now) {
     guard let name = item.entry?.name, !name.isEmpty, claims[name]?.item != item else { return }
     claims[name, default: Claim(item: item)].item = item
-    orphans.remove(name)
+    orphans[name] = nil
     updateImports(name)
     enforceClaim(name, at: now)
     applyRecords(at: now)
@@ -118,7 +127,7 @@ public struct Catalogue: Sendable {
   /// The owners of names may have changed. `term` is the revision of the ring map.
   public mutating func receiveOwners(term: UInt64) {
     self.term = term
-    if settings.plant != .orphansKept { unchecked = Array(items.keys) }
+    if settings.plant != .orphansKept { unchecked = items.keys.sorted() }
   }
 
   /// Returns the orphans to ask about. The answer is `claim` or `remove`; without one, the question is repeated.
@@ -129,13 +138,13 @@ public struct Catalogue: Sendable {
     guard now.monotonic >= nextReview else { return [] }
     nextReview = now.monotonic + Self.reviewInterval
     registry.receiveTick(at: now)
-    for name in dropped.filter({ $0.value <= now.monotonic }).keys.sorted() { show(name, nil) }
+    for name in dropped.expired(at: now.monotonic) { show(name, nil) }
     let retried = exchange(&hasFreedSpace, with: false) ? overBudget.sorted() : []
     for name in disputes.names + retried {
       enforceClaim(name, at: now)
       applyRecords(at: now)
     }
-    return orphans.sorted().filter { lookUp($0, owner, at: now) }
+    return orphans.keys.sorted().filter { lookUp($0, owner, at: now) }
   }
 
   // MARK: orphans
@@ -145,13 +154,27 @@ public struct Catalogue: Sendable {
   private mutating func lookUp(_ name: String, _ owner: (String) -> Owner, at now: Now) -> Bool {
     guard claims[name] == nil else { return false }
     guard items[name] != nil, case let owner = owner(name), owner != .anotherNode else {
-      orphans.remove(name)
+      orphans[name] = nil
       disputes.close(name)
       return false
     }
-    orphans.insert(name)
+    let since = orphans[name] ?? now.monotonic
+    orphans[name] = since
+    if owner == .thisNode, now.monotonic >= since + Self.answerTimeout {
+      clearWorkers(name, at: now)
+    }
     if owner == .olderNode { remove(name, at: now) }
     return owner == .thisNode
+  }
+
+  /// No worker is attached to a queue that cannot be loaded. A peer's skill has its queue elsewhere.
+  private mutating func clearWorkers(_ name: String, at now: Now) {
+    guard var item = items[name], item.entry?.regions.isEmpty == false, !imports.contains(name),
+      mayReplace(name, at: now)
+    else { return }
+    item.entry?.regions = []
+    issue(name, item, at: now)
+    applyRecords(at: now)
   }
 
   // MARK: issuing
@@ -226,13 +249,17 @@ public struct Catalogue: Sendable {
   }
 
   private mutating func applyRecord(_ name: String, at now: Now) {
+    if name.hasPrefix(DroppedItems.markerPrefix) {
+      let isLive = registry.record(of: name)?.document != nil
+      return dropped.receiveMarker(name, isLive: isLive, at: now.monotonic)
+    }
     if let record = registry.record(of: name) {
       let item = record.document.flatMap { try? CatalogueItem(decoding: $0) }
       show(name, item?.entry?.name == name ? item : nil)
     } else if settings.plant == .noGracePeriod {
       show(name, nil)
-    } else if items[name] != nil, dropped[name] == nil {
-      dropped[name] = now.monotonic + settings.gracePeriod
+    } else if items[name] != nil {
+      dropped.add(name, at: now.monotonic)
     }
     if claims[name] == nil {
       if items[name] != nil { unchecked.append(name) }
@@ -242,7 +269,7 @@ public struct Catalogue: Sendable {
   }
 
   private mutating func show(_ name: String, _ item: CatalogueItem?) {
-    dropped[name] = nil
+    dropped.remove(name)
     guard item != items[name] else { return }
     let growth = cost(item) - cost(items[name])
     budget.add(growth, for: name)

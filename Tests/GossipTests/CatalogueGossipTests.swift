@@ -156,4 +156,52 @@ struct CatalogueGossipTests {
     }
     #expect(cache.schemas(of: "t/1") == nil)
   }
+
+  @Test(
+    "Items outlast a restarted node's load by 3 s, and last a minute at most",
+    arguments: [true, false])
+  func slowLoad(ends: Bool) {
+    var a = node("a")
+    var b = node("b")
+    a.claim(item("t/s"), at: at(0))
+    copy(from: a, to: &b, at: at(0))
+    a = Catalogue(origin: "a", seed: 2, at: at(10))
+    a.setLoading(true, at: at(10))
+    copy(from: a, to: &b, at: at(10))
+    #expect(b.registry.record(of: "t/s") == nil)
+    if ends { a.setLoading(false, at: at(30)) }
+    copy(from: a, to: &b, at: at(30))
+    _ = b.receiveTick(at: at(ends ? 32 : 69)) { _ in .anotherNode }
+    #expect(b.item("t/s") != nil)
+    _ = b.receiveTick(at: at(ends ? 33 : 70)) { _ in .anotherNode }
+    #expect(b.count == 0)
+  }
+
+  @Test("A queue that does not answer is shown without workers", arguments: ["t/s", "t/s@far"])
+  func unanswered(name: String) {
+    var a = node("a")
+    var served = item(name)
+    served.entry?.regions = [RegionWorkers(region: "eu", workers: 2)]
+    a.claim(served, at: at(0))
+    a.release(name)
+    for second: Int64 in 0...6 {
+      let asked = a.receiveTick(at: at(second)) { _ in .thisNode }
+      #expect(asked == [name])
+      #expect(a.item(name) == (second >= 3 && name == "t/s" ? item(name) : served))
+    }
+    #expect(a.issued <= 2)
+    a.claim(served, at: at(7))
+    #expect(a.item(name) == served)
+  }
+
+  @Test("A node answers after its load and one exchange, or after 3 s")
+  func start() {
+    var start = CatalogueStart(shards: 2, at: at(0).monotonic)
+    start.receiveLoad()
+    #expect(!start.isOver(hasCaughtUp: true, at: at(2).monotonic))
+    #expect(start.isOver(hasCaughtUp: false, at: at(3).monotonic))
+    start.receiveLoad()
+    #expect(!start.isOver(hasCaughtUp: false, at: at(0).monotonic))
+    #expect(start.isOver(hasCaughtUp: true, at: at(0).monotonic))
+  }
 }

@@ -11,6 +11,11 @@ final class StorageScanner: @unchecked Sendable {
   /// and when slots or retention have.
   private static let routine = (least: Interval.seconds(Int64(Limits.retentionSeconds)), times: 100)
   private static let urgent = (least: Interval.milliseconds(500), times: 20)
+  /// Until the node's queues are loaded, the catalogue lacks them. So each slot that opens is scanned at once.
+  private static let starting = (least: Interval.milliseconds(0), times: 0)
+  private static let startPoll = Interval.milliseconds(50)
+  /// The pause after a failed scan doubles so often, from `urgent.least` to 32 s.
+  private static let doublings = 6
   /// Channels that one scan loads for retention; the next scan goes on behind them.
   private static let loads = 1_000
 
@@ -28,6 +33,13 @@ final class StorageScanner: @unchecked Sendable {
   /// The slots that the last scan took for this node's; nil: the next scan is urgent.
   private var scanned: [UInt16]?
   private var isScanning = false
+  /// No scan has yet covered all slots that the ring gives this node.
+  private var isStarting = true
+  /// For the first 10 s, the slots are also looked at between ticks.
+  private var pollsLeft = 200
+  private var isPollPlanned = false
+  /// Scans that have failed in a row.
+  private var failures = 0
   private var last: (end: Instant, duration: Interval)?
   /// The name row up to which retention has been offered channels.
   private var cursor: [UInt8] = []
@@ -44,17 +56,17 @@ final class StorageScanner: @unchecked Sendable {
   }
 
   func tick() {
+    planPoll()
     let routes = authority.plane.links?.routes
     // Not by the map's revision: a slot that fails over is opened some time after the map.
     let owned = (0..<UInt16(routes?.map?.slotCount ?? 0)).filter { routes!.owns($0) }
     let isUrgent = scanned != owned
+    if !isScanning, !isUrgent { endStartIfCovered() }
     guard !isScanning,
       isUrgent || node.storage.value.hasChanged || !rules.isEmpty || !nodeRetention.isUnlimited
     else { return }
-    if let last {
-      let (least, times) = isUrgent ? Self.urgent : Self.routine
-      let pause = max(least, Interval(nanoseconds: last.duration.nanoseconds * Int64(times)))
-      if loop.now.monotonic < last.end + pause { return }
+    if let last, loop.now.monotonic < last.end + pause(after: last.duration, isUrgent: isUrgent) {
+      return
     }
     isScanning = true
     scanned = owned
@@ -66,6 +78,34 @@ final class StorageScanner: @unchecked Sendable {
       let duration = Timestamp.monotonic() - began
       loop.post { [self] in finish(result, duration) }
     }
+  }
+
+  private func pause(after duration: Interval, isUrgent: Bool) -> Interval {
+    var (least, times) = !isUrgent ? Self.routine : isStarting ? Self.starting : Self.urgent
+    if failures > 0 {
+      least = Interval(
+        nanoseconds: Self.urgent.least.nanoseconds << min(failures - 1, Self.doublings))
+    }
+    return max(least, Interval(nanoseconds: duration.nanoseconds * Int64(times)))
+  }
+
+  private func planPoll() {
+    guard isStarting, pollsLeft > 0, !exchange(&isPollPlanned, with: true) else { return }
+    pollsLeft -= 1
+    loop.schedule(after: Self.startPoll) { [self] in
+      isPollPlanned = false
+      if !authority.plane.isSealed { tick() }
+    }
+  }
+
+  /// Requires that the queues of the `scanned` slots have been given to the shards.
+  private func endStartIfCovered() {
+    guard isStarting, let scanned else { return }
+    if let cluster = authority.host, scanned.count < cluster.map.value.load(of: cluster.own).owned {
+      return
+    }
+    isStarting = false
+    authority.plane.eachShard { $0.queues.reportWhenLoaded() }
   }
 
   /// Blocks on the disk.
@@ -113,7 +153,10 @@ final class StorageScanner: @unchecked Sendable {
     switch result {
     case .failure(let fault):
       node.log.warn("cannot measure the bytes that tenants store", ["why": .of(fault)])
+      failures += 1
+      scanned = nil
     case .success(let scan):
+      failures = 0
       let isCut = scan.due.count == Self.loads
       cursor = isCut ? StateKind.prefix(StateKind.name, scan.due[Self.loads - 1].id) : []
       authority.limitKeeper?.review()
@@ -121,6 +164,7 @@ final class StorageScanner: @unchecked Sendable {
         let shard = authority.plane.shard(of: id)
         shard.loop.post { shard.queues.load(name) }
       }
+      endStartIfCovered()
       for (id, name) in scan.due {
         let shard = authority.plane.shard(of: id)
         shard.loop.post { shard.applyRetention(to: name, id) }

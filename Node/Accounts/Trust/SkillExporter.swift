@@ -44,8 +44,10 @@ package final class SkillExporter: @unchecked Sendable {
         home.post { back.value.take()?(result.map { .trust(.catalog($0)) }) }
       }
       catalogue.loop.post { [self] in
-        guard query.schemas.isEmpty else { return addSchemas(of: query.schemas, to: page, done) }
-        done(.success(changes(in: page, since: query.since ?? "")))
+        catalogue.whenReady { [self] in
+          guard query.schemas.isEmpty else { return addSchemas(of: query.schemas, to: page, done) }
+          done(.success(changes(in: page, since: query.since ?? "")))
+        }
       }
     }
   }

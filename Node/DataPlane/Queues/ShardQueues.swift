@@ -18,6 +18,8 @@ package protocol ShardQueues: AnyObject, Sendable {
   /// Has `listed` or `gone` sent to the `SkillSink`, and loads the queue for that. Nothing is sent unless this shard serves the
   /// queue's slot and can read the log.
   func reportSkill(_ name: QueueName)
+  /// Has `loaded` sent to the `SkillSink` as soon as no queue is being loaded.
+  func reportWhenLoaded()
   func dropAll(_ fault: Fault, where isMeant: (ChannelID) -> Bool)
 
   var views: [QueueView] { get }

@@ -9,6 +9,8 @@ package enum SkillNews: Sendable {
   case gone(QueueName)
   /// The queue has left this node's memory. It may be loaded again, here or at another node.
   case released(QueueName)
+  /// Once from each shard: the queues that the node had at its start have reported, or failed to load.
+  case loaded
 }
 
 /// The catalogue, as queues see it.

@@ -1,0 +1,37 @@
+import Base
+
+/// Decides how long items are shown after their records were dropped without a tombstone, as at their issuer's restart.
+///
+/// A node that starts keeps a *marker* record until it has loaded its queues, and the grace period counts from the marker's end.
+struct DroppedItems: Sendable {
+  /// No skill's name has a space.
+  static let markerPrefix = "loading "
+
+  private let settings: CatalogueSettings
+  private var droppedAt: [String: Instant] = [:]
+  /// By marker, the time until which it keeps items. A node that dies while it loads never ends its marker.
+  private var loads: [String: Instant] = [:]
+
+  init(_ settings: CatalogueSettings) { self.settings = settings }
+
+  var isEmpty: Bool { droppedAt.isEmpty }
+
+  mutating func add(_ name: String, at now: Instant) { droppedAt[name] = droppedAt[name] ?? now }
+
+  mutating func remove(_ name: String) { droppedAt[name] = nil }
+
+  mutating func receiveMarker(_ name: String, isLive: Bool, at now: Instant) {
+    if isLive {
+      loads[name] = now + settings.loadPeriod
+    } else if let end = loads[name] {
+      loads[name] = min(end, now + settings.gracePeriod)
+    }
+  }
+
+  /// The sorted names whose time is over.
+  mutating func expired(at now: Instant) -> [String] {
+    loads = loads.filter { now < $0.value }
+    let period = loads.isEmpty ? settings.gracePeriod : settings.loadPeriod
+    return droppedAt.filter { $0.value + period <= now }.keys.sorted()
+  }
+}
