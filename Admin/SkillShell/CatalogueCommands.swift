@@ -28,24 +28,39 @@ enum SearchCommand: AgentCommand {
     let limit = Int(try call.number("--limit", in: 1...ShellLimits.searchResults) ?? 20)
     let timeout = try call.answerTimeout()
     try AgentSession.run(call) { session in
-      var found: [FoundSkill] = []
-      var token: String?
-      repeat {
-        let page = try session.wait { [token] in
+      let (found, hasMore) = try readPages(limit: limit, within: timeout) { token, left in
+        try session.wait {
           try await $0.search(
             parsed.arguments.joined(separator: " "), pattern: parsed.value("--pattern"), tags: tags,
             tenant: parsed.value("--tenant"), limit: min(limit, ShellLimits.pageSize),
-            pageToken: token, includesRegistry: parsed.has("--include-registry"), timeout: timeout)
+            pageToken: token, includesRegistry: parsed.has("--include-registry"), timeout: left)
         }
-        found += page.skills
-        token = page.nextPageToken
-      } while token != nil && found.count < limit
+      }
       call.renderer.show(
         try SkillView.list(found.prefix(limit), isWide: call.renderer.form == .wide))
-      if token != nil || found.count > limit {
+      if hasMore {
         session.log.write(.info, "There are more skills: raise --limit.")
       }
     }
+  }
+
+  /// All pages share one deadline, because a relay can send empty ones without end. `read` gets a token and the time that is left.
+  static func readPages(
+    limit: Int, within timeout: Duration, _ read: (String?, Duration) throws -> SkillPage
+  ) throws -> (found: [FoundSkill], hasMore: Bool) {
+    let deadline = ContinuousClock.now + timeout
+    var found: [FoundSkill] = []
+    var token: String?
+    repeat {
+      let left = ContinuousClock.now.duration(to: deadline)
+      guard left > .zero else {
+        throw AgentError(.transport, "timeout", "searching the catalogue did not end in time")
+      }
+      let page = try read(token, left)
+      found += page.skills
+      token = page.nextPageToken
+    } while token != nil && found.count < limit
+    return (found, token != nil || found.count > limit)
   }
 
   /// Returns the names that begin with `prefix`. Skills of the agent's own tenant have their short names, too.

@@ -31,10 +31,18 @@ struct CommandHandler: Sendable {
     }
     program = try Executable(
       Array(call.parsed.arguments.dropFirst()), searchPath: call.environment["PATH"])
-    // Deployments often copy the credential from a variable with another name.
-    inherited = call.environment.filter { name, value in
-      !name.hasPrefix("POSTHOUSE_") && !name.hasPrefix("SKYTALE_")
-        && SecretText.kind(of: value) == nil
+    inherited = Self.inheritedVariables(of: call.environment)
+  }
+
+  /// Leaves out the agent's variables. Deployments often fill those from variables with other names, so copies of secrets go too.
+  static func inheritedVariables(of environment: [String: String]) -> [String: String] {
+    let own = environment.filter { $0.key.hasPrefix("POSTHOUSE_") || $0.key.hasPrefix("SKYTALE_") }
+    let endings = ["_KEY", "_SECRET", "_TOKEN", "_CREDENTIAL"]
+    func bare(_ value: String) -> String { value.filter { !$0.isWhitespace } }
+    let secrets = own.filter { name, _ in endings.contains { name.hasSuffix($0) } }.values.map(bare)
+      .filter { !$0.isEmpty }
+    return environment.filter { name, value in
+      own[name] == nil && !secrets.contains(bare(value)) && SecretText.kind(of: value) == nil
     }
   }
 

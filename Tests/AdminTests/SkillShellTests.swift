@@ -44,6 +44,26 @@ struct SkillShellTests {
     #expect(done.terminal.error.contains(text))
   }
 
+  @Test("A command inherits no copy of a secret")
+  func copiedSecrets() {
+    let kept = ["USER": "shop", "EMPTY": ""]
+    let removed = [
+      "POSTHOUSE_API_KEY": "one", "A": "one\n", "POSTHOUSE_SKILL_SECRET": "two", "B": "two",
+      "POSTHOUSE_IDENTITY": "shop", "SKYTALE_API_KEY": "",
+    ]
+    #expect(CommandHandler.inheritedVariables(of: kept.merging(removed) { $1 }) == kept)
+  }
+
+  @Test("Endless empty pages end at the timeout")
+  func endlessPages() {
+    let error = #expect(throws: AgentError.self) {
+      try SearchCommand.readPages(limit: 1, within: .milliseconds(5)) { _, _ in
+        SkillPage(skills: [], nextPageToken: "more")
+      }
+    }
+    #expect(error?.code == "timeout")
+  }
+
   @Test("The words after two dashes are the command's")
   func commandWords() throws {
     let command = ["grep", "--help", "-o", "", "--", "a b"]
