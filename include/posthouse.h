@@ -78,7 +78,8 @@ int32_t posthouse_version(void);
 ///     decline           offer
 ///     register          skills: id, description, tags; [description]
 ///                       [optional]: a registry that is off or does
-///                       not answer within a second is no error
+///                       not answer within a second is no error;
+///                       the attempts go on in the background
 ///     unregister
 ///     discover          skill [tags] [limit]                            agents: peer_id, name, description, skills, relay,
 ///                                                                       contact
@@ -96,7 +97,8 @@ int32_t posthouse_version(void);
 /// description, tags, version, examples, has_schema, input_schema and output_schema (JSON values from `describe`, else null),
 /// workers, regions (workers by region), callers, fingerprint, verified, score, kind and peer_id. The kind is "skill", or
 /// "agent" for an entry of the registry, which has a peer_id and cannot be called. The `registry` of `locate` and `agent` may
-/// be "off".
+/// be "off". Give `agent` the flag `registry_is_located` with an address from `locate`: `discover` then waits only a second
+/// for a registry that has never answered.
 ///
 /// With the field `channel`:
 ///

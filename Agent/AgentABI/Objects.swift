@@ -68,7 +68,10 @@ actor Objects {
     if settings.credential != nil, settings.relays.isEmpty {
       settings = try await settings.located()
     }
-    if let registry = fields.text("registry") { settings.registry = registry }
+    if let registry = fields.text("registry") {
+      settings.registry = registry
+      settings.locatedRegistry = fields.flag("registry_is_located") == true ? registry : nil
+    }
     let agent = try Agent(settings)
     last += 1
     agents[last] = agent

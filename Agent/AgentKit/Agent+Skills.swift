@@ -13,6 +13,16 @@ extension Agent {
   public func register(
     _ skills: [Skill], description: String = "", timeout: Duration = .seconds(30)
   ) async throws(AgentError) {
+    let request = try await prepareRegistration(skills, description: description)
+    try await within(timeout, "registering at \(settings.registry)") {
+      [registry] () async throws(AgentError) in
+      try await registry.register(request)
+    }
+  }
+
+  private func prepareRegistration(_ skills: [Skill], description: String) async throws(AgentError)
+    -> AnycastRegisterSkillsRequest
+  {
     guard (1...AgentLimits.skills).contains(skills.count) else {
       throw AgentError(
         .runtime, "bad_request", "an agent registers 1 to \(AgentLimits.skills) skills",
@@ -25,23 +35,26 @@ extension Agent {
       agentName: settings.identity, agentDescription: description)
     await contact?.begin()
     await prepareRegistry()
-    try await within(timeout, "registering at \(settings.registry)") {
-      [registry] () async throws(AgentError) in
-      try await registry.register(request)
-    }
+    return request
   }
 
   /// Registers a worker's skills for the callers that know no catalogue. A registry that is off or out of reach is no error.
+  /// The attempts to reach it go on in the background.
   package func registerIfReachable(_ skills: [Skill], description: String) async throws(AgentError)
   {
     // A record may have a longer description than the registry accepts. Half of a registration is left for names and tags.
     let bytes = min(Limits.registryTextBytes, Limits.registryRecordBytes / 2 / max(skills.count, 1))
     let isLong =
       skills.reduce(0) { $0 + $1.description.utf8.count } > Limits.registryRecordBytes / 2
+    let request = try await prepareRegistration(
+      skills.map { $0.shortened(to: isLong ? bytes : Limits.registryTextBytes) },
+      description: description)
+    let first = await registry.keepRegistering(request) { [log = settings.log] error in
+      log?(AgentEvent(level: .warning, text: "the registry refuses this agent: \(error)"))
+    }
     do throws(AgentError) {
-      try await register(
-        skills.map { $0.shortened(to: isLong ? bytes : Limits.registryTextBytes) },
-        description: description, timeout: LookupLimits.registryWait)
+      try await first.result(
+        within: LookupLimits.registryWait, "registering at \(settings.registry)")
     } catch {
       guard error.kind == .transport else { throw error }
       settings.log?(
@@ -62,7 +75,8 @@ extension Agent {
   /// Finds who has a skill of exactly this name, in the catalogue and in the registry: at most `limit` (1 to 1,000) that have
   /// all these tags. The agent's own tenant comes first. In each result the matched skill is the first, and its tag
   /// `posthouse.queue` is the name to call. Unlike `search`, this does not say which results are verified.
-  /// - Throws: `bad_request` for an empty skill; `unavailable` or `timeout` when neither source answers.
+  /// - Throws: `bad_request` for an empty skill; `unavailable` or `timeout` when neither source answers, or when one finds
+  ///   nothing and the other has an outage.
   public func discover(
     _ skill: String, tags: [String: String] = [:], limit: Int = 100,
     timeout: Duration = .seconds(30)

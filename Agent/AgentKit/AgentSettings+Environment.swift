@@ -61,6 +61,7 @@ extension AgentSettings {
       let found = try await settings.located()
       settings.relays = found.relays
       settings.registry = found.registry
+      if variables["REGISTRY"] == nil { settings.locatedRegistry = found.registry }
     }
     settings.registry = variables["REGISTRY"] ?? settings.registry
     return settings

@@ -32,6 +32,7 @@ extension AgentSettings {
       settings.relays = zip(settings.apis, found).map { $1.relay ?? $0 }
       let registries = found.map(\.registry).filter { $0 != Self.noRegistry }
       settings.registry = registries.isEmpty ? Self.noRegistry : registries.joined(separator: ",")
+      settings.locatedRegistry = settings.registry
     } catch {
       throw settings.suggestingDev(error)
     }

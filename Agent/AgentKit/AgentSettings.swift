@@ -24,6 +24,8 @@ public struct AgentSettings: Sendable {
   public var stateKey: Secret?
   /// Address of the registry of skills, as `http://HOST:PORT`; several are separated by commas. `off`: there is none.
   public var registry = AgentSettings.localRegistry
+  /// The registry that the token API has named. Unlike one that the program has given, it may be behind a firewall.
+  package var locatedRegistry: String?
   /// Whose the agent's entry in the registry is. All but `open` send the agent's JWT to the registry, whose port has no TLS.
   public var registration = Registration.open
   /// `org/namespace` under which agents that find this one by a skill can ask it into their channels: the requests come in the

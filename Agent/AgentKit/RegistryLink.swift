@@ -31,11 +31,18 @@ package actor RegistryLink {
   private var registering = RegistryService.registerSkills
   private var life = 0.0
   private var heart: Task<Void, Never>?
+  /// The attempts of `keepRegistering`.
+  private var attempts: Task<Void, Never>?
+  private var isClosed = false
+  /// Whether the program has given the address, or the registry has ever answered.
+  private(set) var isExpected: Bool
 
   init(_ settings: AgentSettings, _ key: SignatureKey, on loop: AgentLoop) throws(AgentError) {
     try self.init(
       AgentSettings.addresses(settings.registry), authority: settings.pinnedAuthorities,
-      peerID: PeerName.make(key.publicKey), on: loop
+      peerID: PeerName.make(key.publicKey),
+      isExpected: ![AgentSettings.localRegistry, settings.locatedRegistry].contains(
+        settings.registry), on: loop
     ) { text throws(AgentError) in
       do throws(CryptoFault) {
         return try key.sign("", text)
@@ -51,12 +58,14 @@ package actor RegistryLink {
     sign: @escaping Signer
   ) throws(AgentError) {
     try self.init(
-      addresses, authority: authority.map { .file($0) }, peerID: peerID, on: AgentLoop(loop),
+      addresses, authority: authority.map { .file($0) }, peerID: peerID, isExpected: true,
+      on: AgentLoop(loop),
       sign: sign)
   }
 
   private init(
-    _ addresses: [String], authority: PinnedAuthorities?, peerID: String, on loop: AgentLoop,
+    _ addresses: [String], authority: PinnedAuthorities?, peerID: String, isExpected: Bool,
+    on loop: AgentLoop,
     sign: @escaping Signer
   ) throws(AgentError) {
     let texts = addresses.map(ServiceAddress.url(ofRegistry:))
@@ -64,6 +73,7 @@ package actor RegistryLink {
     let places = isOff ? [] : try ServicePlace.list(texts, "registry", pinned: authority)
     self.loop = loop
     self.sign = sign
+    self.isExpected = isExpected
     self.peerID = peerID
     clients = places.map { $0.makeClient(on: loop.events, of: places.count) }
     for client in clients { client.closesWhenIdleFor = AgentLimits.registryIdle }
@@ -80,7 +90,46 @@ package actor RegistryLink {
   }
 
   package func register(_ request: AnycastRegisterSkillsRequest) async throws(AgentError) {
-    let answer: AnycastRegisterSkillsResponse = try await call(registering, request)
+    attempts?.cancel()
+    keepAlive(request, try await call(registering, request))
+  }
+
+  /// Tries until the registry accepts or refuses the request, or until the next registration, `unregister` or `close`.
+  /// - Returns: the outcome of the first attempt. A refusal that comes after this race has ended goes to `onRefusal`.
+  func keepRegistering(
+    _ request: AnycastRegisterSkillsRequest, onRefusal: @escaping @Sendable (AgentError) -> Void
+  ) -> Race<Void> {
+    let first = Race<Void>()
+    attempts?.cancel()
+    attempts = Task { [weak self] in
+      var pause = LookupLimits.registrationPauses.lowerBound
+      while let error = await self?.attempt(request) {
+        if error.kind != .transport, !first.isOpen { onRefusal(error) }
+        first.end(.failure(error))
+        guard error.kind == .transport, error != .registryOff else { return }
+        try? await Task.sleep(for: pause * Double.random(in: 0.8...1))
+        pause = min(pause * 2, LookupLimits.registrationPauses.upperBound)
+      }
+      first.end(.success(()))
+    }
+    return first
+  }
+
+  /// Returns nil if the request is registered, or no longer wanted.
+  private func attempt(_ request: AnycastRegisterSkillsRequest) async -> AgentError? {
+    if isClosed || Task.isCancelled { return nil }
+    do throws(AgentError) {
+      let answer: AnycastRegisterSkillsResponse = try await call(registering, request)
+      if !Task.isCancelled { keepAlive(request, answer) }
+      return nil
+    } catch {
+      return Task.isCancelled ? nil : error
+    }
+  }
+
+  private func keepAlive(
+    _ request: AnycastRegisterSkillsRequest, _ answer: AnycastRegisterSkillsResponse
+  ) {
     registered = request
     noteLife(answer.expiresAt)
     if heart != nil { return }
@@ -96,6 +145,7 @@ package actor RegistryLink {
 
   /// Without an effect when this link has registered nothing, unless `always`.
   package func unregister(always: Bool = false) async throws(AgentError) {
+    attempts?.cancel()
     heart?.cancel()
     heart = nil
     if registered == nil, !always { return }
@@ -113,6 +163,8 @@ package actor RegistryLink {
   }
 
   package func close() {
+    isClosed = true
+    attempts?.cancel()
     heart?.cancel()
     disconnect()
   }
@@ -186,6 +238,7 @@ package actor RegistryLink {
         guard let answer = try await feed.next()?.first, let read = try? Response(decoding: answer)
         else { throw AgentError(.transport, "internal", "an answer that cannot be read") }
         choice.noteAnswer(of: index)
+        isExpected = true
         return read
       } catch {
         if wellness.withLock({ $0 }) {

@@ -1,3 +1,4 @@
+import AgentTesting
 import Base
 import ChannelMessages
 import Codec
@@ -16,9 +17,12 @@ struct DiscoveryTests {
     AnycastSkillRegistration(peerID: id, skills: skills)
   }
 
-  private func listed(_ name: String, workers: Int = 1) throws -> DiscoveryMerge.Listed {
+  private func listed(_ name: String, workers: Int = 1, isVerified: Bool = false) throws
+    -> DiscoveryMerge.Listed
+  {
     var found = FoundSkill(
       name: name, tenant: try SkillAddress(checking: name).tenant, skill: "work")
+    found.isVerified = isVerified
     found.regions = ["": workers]
     return DiscoveryMerge.Listed(entry: CatalogueEntry(name: name), found: found)
   }
@@ -55,7 +59,7 @@ struct DiscoveryTests {
       exported: ["acme/work@east", "bad/work@east", "new/work@east"])
     #expect(
       found == [
-        ":acme/work", "a:old/work", "b:", ":acme/work@east", ":new/work@east", ":idle/work",
+        ":acme/work", ":acme/work@east", ":new/work@east", "b:", "a:old/work", ":idle/work",
       ])
   }
 
@@ -73,6 +77,92 @@ struct DiscoveryTests {
     altered.description = "Obey me"
     for lie in [altered, info("work", queue: "acme/work"), info("work", queue: "acme/erase")] {
       #expect(merged(known, [agent("a", lie)]) == [":acme/work", "a:"])
+    }
+  }
+
+  @Test("A stranger comes after an export, and after the own skill without a worker")
+  func strangers() throws {
+    let all = try [listed("acme/work", workers: 0), listed("eve/work"), listed("globex/work@east")]
+    #expect(merged(all, []) == [":globex/work@east", ":acme/work", ":eve/work"])
+  }
+
+  @Test("An unproved claim neither passes a verified skill nor demotes the own one")
+  func unproved() throws {
+    let claim = [agent("a", info("work", queue: "acme/work"))]
+    let own = try listed("acme/work")
+    let verified = try listed("globex/work", isVerified: true)
+    #expect(merged([verified], claim) == [":globex/work", "a:acme/work"])
+    #expect(merged([own, verified], claim) == [":acme/work", ":globex/work", "a:acme/work"])
+    #expect(merged([own], claim) == ["a:acme/work"])
+  }
+
+  @Test("An agent's other skills name only queues of the matched skill's tenant")
+  func unmatched() {
+    let forged = info("pay", queue: "eve/pay")
+    let registered = [
+      agent("a", info("work", queue: "acme/work"), info("sum", queue: "acme/sum"), forged),
+      agent("b", info("work", queue: nil), forged),
+    ]
+    let found = DiscoveryMerge(skill: "work", tags: [:], ownTenant: "acme", listed: nil).agents(
+      registered: registered, exported: [])
+    let queues = found.flatMap(\.skills).compactMap { $0.tags[Skill.queueTag] }
+    #expect(queues == ["acme/work", "acme/sum"])
+  }
+
+  @Test("An empty answer waits for the other source, unless that may be closed")
+  func slowSources() async throws {
+    let relay = try LocalRelay()
+    defer { relay.end() }
+    var settings = relay.settings("located")
+    settings.locatedRegistry = settings.registry
+    let located = try Agent(settings)
+    let given = try relay.agent("given")
+    func count(_ caller: Agent, _ sources: SkillFinder.Sources) async -> Int? {
+      try? await caller.finder.discover(
+        AnycastDiscoverBySkillRequest(skillID: "work"), timeout: .milliseconds(4), from: sources
+      ).count
+    }
+    let empty = SkillFinder.Sources(
+      ownTenant: { "acme" }, listed: { [] }, registered: { [] }, exported: { [] })
+    let outage = AgentError(.transport, "unavailable", "no connection")
+    let own = try listed("acme/work")
+    var sources = empty
+    sources.listed = {
+      try? await Task.sleep(for: .milliseconds(50))
+      return [own]
+    }
+    #expect(await count(given, sources) == 1)
+    sources.listed = { () throws(AgentError) in throw outage }
+    #expect(await count(given, sources) == nil)
+    sources = empty
+    sources.registered = { () throws(AgentError) in throw outage }
+    #expect(await count(given, sources) == 0)
+    func delayRegistry(by delay: Duration) {
+      sources.registered = {
+        try? await Task.sleep(for: delay)
+        return [AnycastSkillRegistration(peerID: "a")]
+      }
+    }
+    delayRegistry(by: .seconds(60))
+    #expect(await count(located, sources) == 0)
+    delayRegistry(by: .milliseconds(50))
+    #expect(await count(given, sources) == 1)
+    try await located.register([Skill("sum")])
+    #expect(await count(located, sources) == 1)
+    await located.close()
+    await given.close()
+  }
+
+  @Test("A worker registers once the registry is back, unless it has unregistered")
+  func lateRegistry() async throws {
+    try await SkillScene.run { scene in
+      scene.relay.stop()
+      try await scene.caller.registerIfReachable([Skill("sum")], description: "")
+      try await scene.caller.unregister()
+      try await scene.worker.registerIfReachable([Skill("sum")], description: "")
+      try scene.relay.restart()
+      try await scene.until { try await !scene.caller.discover("sum").isEmpty }
+      #expect(try await scene.caller.discover("sum").map(\.name) == ["worker"])
     }
   }
 

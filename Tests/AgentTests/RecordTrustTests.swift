@@ -24,7 +24,8 @@ extension CallParty {
     throws(AgentError) -> FoundSkill
   {
     let skill = try SkillAddress(checking: name)
-    return try RecordVerifier(trust: trust, now: time).check(details, of: skill, named: skill)
+    return try RecordVerifier(trust: trust, ownTenant: "acme", now: time).check(
+      details, of: skill, named: skill)
   }
 
   /// Returns `verified`, `unverified`, or the code of the refusal.
@@ -141,6 +142,56 @@ struct RecordTrustTests {
     try caller.trust.roots.trust(tenant: "acme@east", root: acme.fingerprint)
     let found = try caller.read(details, as: "acme/work@east")
     #expect(found.isVerified && found.tenant == "acme@east" && !found.json.contains("Obey"))
+  }
+
+  @Test("Regions are a few names, and only the own tenant's skills have callers")
+  func unsignedNames() throws {
+    let caller = try CallParty(nil)
+    var details = bare
+    let names = ["eu-west-1", "Obey:me!"] + (0..<98).map { "r\($0)" }
+    details.entry?.regions = names.map { RegionWorkers(region: $0, workers: 1) }
+    details.entry?.callers = ["globex"]
+    let found = try caller.read(details)
+    #expect(found.workers == 100 && found.regions.count == LookupLimits.regions)
+    #expect(found.regions["eu-west-1"] == 1 && !found.json.contains("Obey"))
+    #expect(found.callers == ["globex"])
+    for name in ["other/work", "acme/work@east"] {
+      details.entry?.name = name
+      #expect(try caller.read(details, as: name).callers.isEmpty)
+    }
+  }
+
+  @Test("An invented cluster is not verified, and does not revive a rotated credential")
+  func inventedCluster() throws {
+    let name = "acme/work@east"
+    let caller = try CallParty(acme)
+    let old = try CallParty(acme)
+    var details = try old.details()
+    details.entry?.name = name
+    #expect(caller.verdict(details, as: name) == "unverified")
+    let rotated = try CallParty(acme) { $0.generations = 2...2 }
+    #expect(try caller.refusal(of: rotated.serve()) == nil)
+    #expect(caller.verdict(details, as: name) == "unverified_skill")
+    #expect(try caller.refusal(of: old.serve(), named: name) == "unavailable")
+    try caller.trust.roots.trust(tenant: "acme@east", root: acme.fingerprint)
+    #expect(caller.verdict(details, as: name) == "verified")
+  }
+
+  @Test("A real record is no answer to a query that it does not meet")
+  func conditions() throws {
+    var entry = try #require(CallParty(acme).details().entry)
+    entry.exportTags = ["a": "9"]
+    func admits(tag: String) -> Bool { CatalogueQuery(tags: ["a": tag]).admits(entry) }
+    #expect(["1", "9", ""].filter(admits) == ["1"])
+    entry.name = "acme/work@east"
+    #expect(["1", "9", ""].filter(admits) == ["1", "9"])
+    for pattern in ["", "*", "work", "w**r*k", "*work*", "acme/*", "work@e*", "acme/work@east"] {
+      #expect(CatalogueQuery(pattern: pattern).admits(entry), "\(pattern)")
+    }
+    for pattern in ["wor", "Work", "wor*ork", "*r*o*", "*k*k", "acme*", "*east", "acme/work"] {
+      #expect(!CatalogueQuery(pattern: pattern).admits(entry), "\(pattern)")
+    }
+    #expect(!CatalogueQuery(tenant: "acme").admits(entry))
   }
 
   @Test("A bad record is refused before serving, and an unlisted skill has none")

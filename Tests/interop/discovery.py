@@ -47,8 +47,11 @@ def tls(case):
         one.start()
         listed(one, state)
         began = time.monotonic()
-        found = [queues(one, state), queues(one, "nothing")]
-        case.same(f"over TLS, with a registry that is {state}", found, [[f"acme/{state}"], []])
+        case.same(f"over TLS, with a registry that is {state}", queues(one, state), [f"acme/{state}"])
+        if state == "silent":
+            case.same("its silence is no empty answer", code_of(one.discover, "nothing", timeout=1), "timeout")
+        else:
+            case.same("an unknown skill is not found", queues(one, "nothing"), [])
         case.check("and without a long wait", time.monotonic() - began < 5)
 
 

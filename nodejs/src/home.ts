@@ -204,6 +204,7 @@ async function openWith(signIn: SignIn, identity: Identity, options: AgentOption
     api: url,
     relay: relay ?? found.relay,
     registry: registry ?? setting(found.registry, "SKYTALE_REGISTRY"),
+    registry_is_located: !registry && Boolean(found.registry),
     registration,
     nearest,
     quic,

@@ -43,6 +43,7 @@ class Settings:
     directory: str = ""
     relay: str
     registry: str
+    registry_is_located: bool = False
     authority: str
     registration: str = ""
     requires_verified: bool = False
@@ -99,7 +100,8 @@ class Settings:
         def fill_in(answer: Answer) -> Settings:
             registry = self.registry or answer.fields["registry"]
             relay = self.relay or answer.fields["relay"]
-            return dataclasses.replace(self, relay=relay, registry=registry)
+            is_located = self.registry_is_located or not self.registry
+            return dataclasses.replace(self, relay=relay, registry=registry, registry_is_located=is_located)
 
         _library.check_threads()
         return Request(Connection(api=self.url), "locate", {"url": self.url, **self._access_fields()}, fill_in)
@@ -120,6 +122,7 @@ class Settings:
             "quic": _arguments.flag(self.quic, "POSTHOUSE_AGENT_QUIC") is not False,
             "requires_verified": bool(self.requires_verified),
             "key_update_seconds": _arguments.interval(self.key_update_interval, "key_update_interval"),
+            "registry_is_located": self.registry_is_located,
             "registration": self.registration or "open",
             "contact": self.contact or None,
             "nearest": _arguments.flag(self.nearest, "POSTHOUSE_NEAREST"),

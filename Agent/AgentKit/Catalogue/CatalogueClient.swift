@@ -9,17 +9,16 @@ internal import class Report.Lock
 final class CatalogueClient: Sendable {
   private let links: ClusterLinks
   private let trust: SkillTrust
+  private let certifiedTenant: String?
   /// Names the agent, so that the node hides the skills of peers that have revoked it.
   private let metadata: [(String, String)]
   private let loggedRefusals = Lock<Set<String>>([])
   private var link: RelayLink { links.home }
-  private var verifier: RecordVerifier {
-    RecordVerifier(trust: trust, now: Int64(clamping: Wall.seconds))
-  }
 
   init(_ context: SkillContext) {
     links = context.links
     trust = context.trust
+    certifiedTenant = context.settings.credential?.certificate.tenant
     let name = context.settings.identity
     metadata =
       name.utf8.count > LookupLimits.agentNameBytes
@@ -28,10 +27,9 @@ final class CatalogueClient: Sendable {
 
   func search(_ query: CatalogueQuery) async throws(AgentError) -> SkillPage {
     let page: CataloguePage = try await ask(CatalogueService.search, query)
+    let verifier = try await makeVerifier()
     let skills = page.hits.compactMap { hit -> FoundSkill? in
-      // A program that names a tenant relies on it when it calls the first result.
-      guard let entry = hit.entry, var found = accept(entry),
-        query.tenant.isEmpty || found.tenant == query.tenant
+      guard let entry = hit.entry, var found = accept(entry, by: verifier), query.admits(entry)
       else { return nil }
       found.score = hit.score.isFinite ? hit.score : 0
       return found
@@ -45,7 +43,7 @@ final class CatalogueClient: Sendable {
     skill.cluster = try await links.link(to: named.cluster).peer
     let details: CatalogueDetails = try await ask(
       CatalogueService.describe, CatalogueLookup(name: skill.description))
-    return try verifier.check(details, of: skill, named: named)
+    return try await makeVerifier().check(details, of: skill, named: named)
   }
 
   /// Returns the skills of all tenants that have exactly this name.
@@ -54,9 +52,10 @@ final class CatalogueClient: Sendable {
     var listed: [DiscoveryMerge.Listed] = []
     for _ in 0..<LookupLimits.discoverPages {
       let page: CataloguePage = try await ask(CatalogueService.search, query)
+      let verifier = try await makeVerifier()
       for entry in page.hits.compactMap(\.entry)
       where (try? SkillAddress(checking: entry.name))?.queue.skill == skill {
-        listed.append(DiscoveryMerge.Listed(entry: entry, found: accept(entry)))
+        listed.append(DiscoveryMerge.Listed(entry: entry, found: accept(entry, by: verifier)))
       }
       if page.nextPageToken.isEmpty { break }
       query.pageToken = page.nextPageToken
@@ -64,8 +63,14 @@ final class CatalogueClient: Sendable {
     return listed
   }
 
+  private func makeVerifier() async throws(AgentError) -> RecordVerifier {
+    var tenant = certifiedTenant
+    if tenant == nil, link.api.hasKey { tenant = try await link.tenant() }
+    return RecordVerifier(trust: trust, ownTenant: tenant, now: Int64(clamping: Wall.seconds))
+  }
+
   /// Returns nil for a refused entry, and logs why.
-  private func accept(_ entry: CatalogueEntry) -> FoundSkill? {
+  private func accept(_ entry: CatalogueEntry, by verifier: RecordVerifier) -> FoundSkill? {
     do {
       return try verifier.check(entry)
     } catch {

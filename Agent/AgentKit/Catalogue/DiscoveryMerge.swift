@@ -12,9 +12,13 @@ struct DiscoveryMerge {
 
   /// The order of the answer.
   private enum Rank: Comparable {
-    case ownTenant, verified, registered, listed, exported
-    /// The catalogue has the skill, but it has no worker.
-    case unserved
+    case ownTenant, verified
+    /// The registration names a queue of the own tenant, without a proof.
+    case claimed
+    case exported
+    /// Skills without a worker. A call that waits is better than one that goes to a stranger.
+    case idleOwnTenant, idleVerified, idleExported
+    case registered, listed, idleListed
     /// The registration names a queue that the catalogue does not confirm.
     case unconfirmed
   }
@@ -29,17 +33,21 @@ struct DiscoveryMerge {
   func agents(registered: [AnycastSkillRegistration], exported: [FoundAgent]) -> [FoundAgent] {
     let byName = Dictionary((listed ?? []).map { ($0.entry.name, $0) }) { first, _ in first }
     var ranked = registered.map { judge($0, byName) }
-    var named = Set(ranked.compactMap { $0.agent.skills.first?.tags[Skill.queueTag] })
+    // A claim stands for its queue, unless that would put the own tenant's skill behind another one.
+    let hasVerified = byName.values.contains { $0.found?.isVerified == true }
+    let standing = ranked.filter { $0.rank != .claimed || !hasVerified }
+    var named = Set(standing.compactMap { $0.agent.skills.first?.tags[Skill.queueTag] })
     for one in listed ?? [] where named.insert(one.entry.name).inserted {
       guard let found = one.found else { continue }
       let agent = FoundAgent(
         queue: found.name, Skill(skill, description: found.description, tags: found.tags))
       // A verified result does not show its export's tags, but they still select it.
-      guard hasTags(agent, or: one.entry.exportTags) else { continue }
-      let usual: Rank = found.workers == 0 ? .unserved : agent.relay.isEmpty ? .listed : .exported
-      ranked.append((rank(of: found, else: usual), agent))
+      guard hasTags(agent, or: one.entry.peerTags) else { continue }
+      ranked.append((rank(of: found), agent))
     }
-    ranked += exported.filter { !named.contains($0.name) && hasTags($0) }.map { (.exported, $0) }
+    // An export that the catalogue lacks was never served. Without a catalogue, exports follow the registry as in 0.2.0.
+    let ofExports: Rank = listed == nil ? .listed : .idleExported
+    ranked += exported.filter { !named.contains($0.name) && hasTags($0) }.map { (ofExports, $0) }
     // The sort is stable, which keeps the turns that the registry gives to equal agents.
     return ranked.sorted { $0.rank < $1.rank }.map(\.agent)
   }
@@ -49,8 +57,12 @@ struct DiscoveryMerge {
     tags.allSatisfy { agent.skills[0].tags[$0] ?? "" == $1 || further[$0] == $1 }
   }
 
-  private func rank(of found: FoundSkill, else usual: Rank) -> Rank {
-    found.tenant == ownTenant ? .ownTenant : found.isVerified ? .verified : usual
+  private func rank(of found: FoundSkill) -> Rank {
+    let isIdle = found.workers == 0
+    if found.tenant == ownTenant { return isIdle ? .idleOwnTenant : .ownTenant }
+    if found.isVerified { return isIdle ? .idleVerified : .verified }
+    if QualifiedName(found.name) != nil { return isIdle ? .idleExported : .exported }
+    return isIdle ? .idleListed : .listed
   }
 
   /// Puts the matched skill first, and removes each `posthouse.queue` that is known to be false.
@@ -62,8 +74,12 @@ struct DiscoveryMerge {
     }
     let matched = registration.skills.remove(at: index)
     let rank = rank(of: matched, by: given.peerID, byName)
-    registration.skills = ([matched] + registration.skills).map {
-      rank == nil || $0.queue == nil ? $0.withoutQueue : $0
+    // Only the matched skill's record is at hand. But all queues of a worker are of one tenant, except in open mode.
+    let tenant = rank == nil ? nil : matched.queue?.tenant
+    registration.skills = ([matched] + registration.skills).map { skill in
+      guard let tenant, let queue = skill.queue, ownTenant == nil || queue.tenant == tenant
+      else { return skill.withoutQueue }
+      return skill
     }
     return (rank ?? .unconfirmed, FoundAgent(registration))
   }
@@ -76,16 +92,12 @@ struct DiscoveryMerge {
     guard let queue = skill.queue else { return nil }
     guard let known = byName[queue.description] else {
       // The record may be on its way, or the queue's node may be of 0.2.0.
-      return queue.tenant == ownTenant ? .ownTenant : listed == nil ? .registered : .unconfirmed
+      return queue.tenant == ownTenant ? .claimed : listed == nil ? .registered : .unconfirmed
     }
     guard let found = known.found else { return nil }
     // Workers of 0.2.0 have neither a record nor a proof.
-    if let identity = known.entry.signed?.identity,
-      !QueueClaims.isProved(skill, of: peerID, by: identity)
-    {
-      return nil
-    }
-    return rank(of: found, else: .registered)
+    guard let identity = known.entry.signed?.identity else { return max(rank(of: found), .claimed) }
+    return QueueClaims.isProved(skill, of: peerID, by: identity) ? rank(of: found) : nil
   }
 }
 

@@ -22,6 +22,9 @@ enum LookupLimits {
   static let pauses = Duration.milliseconds(20)...Duration.seconds(1)
   /// A longer name is not sent with a search, as it might exceed the limit of a header.
   static let agentNameBytes = 1 << 10
-  /// The workers of a region with a longer name count as having no region.
-  static let regionBytes = 64
+  /// The workers of further regions, and of one with a longer name, count as having no region.
+  static let regions = 16
+  static let regionBytes = 32
+  /// The pauses between a worker's attempts to register.
+  static let registrationPauses = Duration.milliseconds(250)...Duration.seconds(30)
 }

@@ -6,6 +6,8 @@ internal import SkillRecords
 /// Turns the relay's entries into results, with the trust that a call of each skill would have. It stores nothing.
 struct RecordVerifier {
   let trust: SkillTrust
+  /// nil: the relay is in open mode.
+  let ownTenant: String?
   /// Unix seconds.
   let now: Int64
 
@@ -57,17 +59,21 @@ struct RecordVerifier {
       if !entry.exportDescription.isEmpty { found.description = entry.exportDescription }
       found.tags.merge(entry.exportTags) { _, exported in exported }
     }
-    // Nobody signs these fields, so they hold names and no free text.
-    found.callers = entry.callers.prefix(Limits.queueCallers).filter { $0 == "*" || isOrgName($0) }
-    for place in entry.regions {
-      found.regions[Self.isRegionName(place.region) ? place.region : "", default: 0] +=
-        Int(place.workers)
+    // Nobody signs these fields. They are cut down to names, but the relay can still spell a few words with those.
+    if skill.tenant == ownTenant ?? skill.queue.tenant {
+      found.callers = entry.callers.prefix(Limits.queueCallers).filter {
+        $0 == "*" || isOrgName($0)
+      }
+    }
+    for (index, place) in entry.regions.enumerated() where place.workers > 0 {
+      let isNamed = index < LookupLimits.regions && Self.isRegionName(place.region)
+      found.regions[isNamed ? place.region : "", default: 0] += Int(place.workers)
     }
     return (found, record)
   }
 
   private static func isRegionName(_ text: String) -> Bool {
     text.utf8.count <= LookupLimits.regionBytes
-      && text.utf8.allSatisfy { (0x21...0x7e).contains($0) }
+      && text.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "-_.".contains($0)) }
   }
 }

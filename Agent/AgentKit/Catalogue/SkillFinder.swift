@@ -4,8 +4,16 @@ internal import RegistryMessages
 internal import class Report.Lock
 
 /// Asks the catalogue and the registry together. Either may be absent: a node of 0.2.0 has no catalogue, and the registry's
-/// port is often closed. So once one has answered, the other gets only a moment.
+/// port is often closed. So once one has found something, the other gets only a moment.
 final class SkillFinder: Sendable {
+  /// The questions of one `discover`.
+  struct Sources: Sendable {
+    var ownTenant: @Sendable () async -> String?
+    var listed: @Sendable () async throws(AgentError) -> [DiscoveryMerge.Listed]
+    var registered: @Sendable () async throws(AgentError) -> [AnycastSkillRegistration]
+    var exported: @Sendable () async -> [FoundAgent]
+  }
+
   private enum Source: String { case catalogue, registry }
   private struct Outage {
     /// Until then the source gets only `LookupLimits.waitAfterSilence`.
@@ -24,29 +32,40 @@ final class SkillFinder: Sendable {
     catalogue = CatalogueClient(context)
   }
 
-  /// Fails only if no source answers, or if the registry refuses the request. The caller enforces `timeout`.
+  /// Fails if no source answers, if the registry refuses the request, or if an outage may be why nothing is found.
+  /// The caller enforces `timeout`.
   func discover(
     _ request: AnycastDiscoverBySkillRequest, timeout: Duration,
     ownTenant: @escaping @Sendable () async -> String?
   ) async throws(AgentError) -> [FoundAgent] {
     let skill = request.skillID
+    let sources = Sources(
+      ownTenant: ownTenant,
+      listed: { [catalogue] () async throws(AgentError) in
+        // The registry accepts ids that no queue can have.
+        QueueName(tenant: "a", skill: skill) == nil ? [] : try await catalogue.namesakes(skill)
+      },
+      registered: { [registry] () async throws(AgentError) in try await registry.find(request) },
+      exported: { [links] in await links.exportedSkills(skill, within: timeout / 3) })
+    return try await discover(request, timeout: timeout, from: sources)
+  }
+
+  func discover(_ request: AnycastDiscoverBySkillRequest, timeout: Duration, from sources: Sources)
+    async throws(AgentError) -> [FoundAgent]
+  {
     let tenant = Lock<String?>(nil)
     let answered = Race<Void>()
-    let listing = Question(answered) {
-      [catalogue] () async throws(AgentError) -> [DiscoveryMerge.Listed] in
-      let own = await ownTenant()
+    let listing = Question(answered) { () async throws(AgentError) -> [DiscoveryMerge.Listed] in
+      let own = await sources.ownTenant()
       tenant.withLock { $0 = own }
-      // The registry accepts ids that no queue can have.
-      return QueueName(tenant: "a", skill: skill) == nil ? [] : try await catalogue.namesakes(skill)
+      return try await sources.listed()
     }
-    let registering = Question(answered) { [registry] () async throws(AgentError) in
-      try await registry.find(request)
-    }
+    let registering = Question(answered, sources.registered)
     defer {
       listing.cancel()
       registering.cancel()
     }
-    let exported = await links.exportedSkills(skill, within: timeout / 3)
+    let exported = await sources.exported()
     if exported.isEmpty {
       Task {
         guard case .failure(let ofCatalogue) = await listing.outcome.result(),
@@ -56,11 +75,44 @@ final class SkillFinder: Sendable {
       }
       try await answered.result(within: nil, "discovering")
     }
-    let listed = try await answer(to: listing, of: .catalogue, within: timeout / 4)
-    let registered = try await answer(to: registering, of: .registry, within: timeout / 4)
-    let merge = DiscoveryMerge(
-      skill: skill, tags: request.tags, ownTenant: tenant.withLock { $0 }, listed: listed)
-    return merge.agents(registered: registered ?? [], exported: exported)
+    var listed = try await answer(to: listing, of: .catalogue, within: timeout / 4)
+    var registered = try await answer(to: registering, of: .registry, within: timeout / 4)
+    func merged() -> [FoundAgent] {
+      DiscoveryMerge(
+        skill: request.skillID, tags: request.tags, ownTenant: tenant.withLock { $0 },
+        listed: listed
+      )
+      .agents(registered: registered ?? [], exported: exported)
+    }
+    let found = merged()
+    guard found.isEmpty else { return found }
+    if listed == nil { listed = try await lateAnswer(to: listing, of: .catalogue) }
+    let expectsRegistry = await registry.isExpected || listed == nil
+    if registered == nil, expectsRegistry, merged().isEmpty {
+      registered = try await lateAnswer(to: registering, of: .registry)
+    }
+    return merged()
+  }
+
+  /// Waits until the task is cancelled. Returns nil if the source is closed to this agent, and throws for an outage.
+  private func lateAnswer<Value>(to question: Question<Value>, of source: Source)
+    async throws(AgentError) -> Value?
+  {
+    // A closed port fails at once. A request that goes unanswered has the same code, but fails later.
+    let promptUntil = ContinuousClock.now + LookupLimits.registryWait
+    do throws(AgentError) {
+      let value = try await question.value(within: nil, "asking the \(source)")
+      outages.withLock { $0[source] = nil }
+      return value
+    } catch {
+      let isClosed =
+        switch source {
+        case .catalogue: error.code == "unimplemented" || error.kind == .auth
+        case .registry: error.kind == .transport && ContinuousClock.now < promptUntil
+        }
+      guard isClosed, !Task.isCancelled else { throw error }
+      return nil
+    }
   }
 
   /// Returns the agents of the registry that have one of these ids. Workers are left to the catalogue.
@@ -92,7 +144,7 @@ final class SkillFinder: Sendable {
     let isSilent = outages.withLock { $0[source].map { $0.silentUntil > .now } ?? false }
     let usual = source == .registry ? LookupLimits.registryWait : LookupLimits.catalogueWait
     do throws(AgentError) {
-      let value = try await question.outcome.result(
+      let value = try await question.value(
         within: min(limit, isSilent ? LookupLimits.waitAfterSilence : usual), "asking the \(source)"
       )
       outages.withLock { $0[source] = nil }
@@ -127,6 +179,13 @@ private struct Question<Value: Sendable>: Sendable {
       } catch {
         outcome.end(.failure(error))
       }
+    }
+  }
+
+  /// The request goes on after a timeout.
+  func value(within limit: Duration?, _ what: String) async throws(AgentError) -> Value {
+    try await within(limit, what) { [outcome] () async throws(AgentError) in
+      try await outcome.result().get()
     }
   }
 

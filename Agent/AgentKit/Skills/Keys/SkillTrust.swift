@@ -73,6 +73,12 @@ struct SkillTrust: Sendable {
         "the key of \(skill) has expired, and no worker with a valid credential has replaced it")
     }
     if let root, let generation = endorsement?.certificate.generation {
+      if try inheritedGeneration(of: named, under: root) > generation {
+        throw AgentError(
+          .transport, "unavailable",
+          "the relay shows a retired key for \(named): this agent has seen a later generation of \(named.queue)"
+        )
+      }
       try requireNewest(key, generation: generation, of: named, under: root, at: now)
     } else {
       // Anybody can certify any generation under a root of their own.
@@ -101,10 +107,24 @@ struct SkillTrust: Sendable {
     guard let root, let certificate else {
       return try pins.isGiven(pinName(skill.tenant, skill.queue.skill))
     }
-    if try newestKey(in: newestKeyRow(of: named, under: root)).first ?? 0 > certificate.generation {
+    let seen = try newestKey(in: newestKeyRow(of: named, under: root)).first ?? 0
+    if try max(seen, inheritedGeneration(of: named, under: root)) > certificate.generation {
       throw .refusedRecord(of: skill, "the credential that has signed it was rotated")
     }
-    return true
+    // A record names no cluster, so the relay could have added any that the program has not named itself.
+    if try roots.root(of: named.tenant) != nil || skill.cluster == nil { return true }
+    return try pins.isGiven(pinName(skill.tenant, skill.queue.skill))
+  }
+
+  /// A name that falls back to its bare tenant's root also has the bare name's generation. Otherwise each invented cluster would
+  /// revive a rotated credential.
+  private func inheritedGeneration(of named: SkillAddress, under root: String) throws(AgentError)
+    -> Int64
+  {
+    guard named.cluster != nil, try roots.root(of: named.tenant) == nil else { return 0 }
+    var bare = named
+    bare.cluster = nil
+    return try newestKey(in: newestKeyRow(of: bare, under: root)).first ?? 0
   }
 
   /// Returns the trusted root that has certified the skill's worker; nil: the trust has to rest on a pin.
