@@ -237,7 +237,10 @@ public struct Catalogue: Sendable {
   }
 
   private func cost(_ item: CatalogueItem?) -> Int {
-    item.map { $0.encodedSize + CatalogueBudget.overheadBytes } ?? 0
+    guard let item else { return 0 }
+    let labels = item.entry.map { $0.callers.count + $0.exportTags.count } ?? 0
+    return item.encodedSize + CatalogueBudget.overheadBytes
+      + max(0, labels - CatalogueBudget.freeLabels) * CatalogueBudget.labelBytes
   }
 
   // MARK: showing

@@ -4,6 +4,9 @@
 struct CatalogueBudget: Sendable {
   /// What an item costs beyond its encoding.
   static let overheadBytes = 512
+  /// What each caller or export tag costs beyond the first `freeLabels`: its few bytes can take a posting list in the index.
+  static let labelBytes = 32
+  static let freeLabels = 16
 
   private let settings: CatalogueSettings
   private var shares: [Substring: Int] = [:]

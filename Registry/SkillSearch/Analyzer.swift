@@ -4,11 +4,11 @@ internal import Json
 /// The terms of a query, without repetitions.
 struct QueryTerms {
   /// A result has at least one of these.
-  var matching: [String] = []
+  var matching: [Term] = []
   /// These only add to the score of a result.
-  var boosting: [String] = []
+  var boosting: [Term] = []
 
-  var all: [String] { matching + boosting }
+  var all: [Term] { matching + boosting }
 }
 
 /// Turns records and queries into terms, which are the stems of their words.
@@ -26,14 +26,15 @@ struct Analyzer {
     """.split(whereSeparator: \.isWhitespace).map(String.init))
 
   private let stem: @Sendable (String) -> String
-  private var cachedStems: [String: String] = [:]
+  /// Equal strings may differ in their bytes and then in their stems, so an entry holds only for its own spelling.
+  private var cachedStems: [String: (spelling: String, term: Term)] = [:]
 
   init(stem: @escaping @Sendable (String) -> String) { self.stem = stem }
 
-  /// Returns the weighted frequency of each term. Equal records give equal terms, on which removal from the index relies.
-  mutating func frequencies(of entry: CatalogueEntry, _ record: SkillRecord) -> [String: Int] {
-    var frequencies: [String: Int] = [:]
-    func add(_ term: String, weight: Int) {
+  /// Returns the weighted frequency of each term. The same bytes give the same terms, on which removal from the index relies.
+  mutating func frequencies(of entry: CatalogueEntry, _ record: SkillRecord) -> [Term: Int] {
+    var frequencies: [Term: Int] = [:]
+    func add(_ term: Term, weight: Int) {
       guard frequencies.count < SearchLimits.skillTerms || frequencies[term] != nil else { return }
       frequencies[term, default: 0] += weight
     }
@@ -54,7 +55,7 @@ struct Analyzer {
     let words = Tokenizer.words(of: text, isQuery: true)
     let hasOnlyStopWords = words.allSatisfy(Self.stopWords.contains)
     var terms = QueryTerms()
-    var seen: Set<String> = []
+    var seen: Set<Term> = []
     for word in words where seen.count < SearchLimits.queryTerms {
       let isMatching = hasOnlyStopWords || !Self.stopWords.contains(word)
       let term = isMatching ? term(for: word) : Self.termInName(word)
@@ -64,17 +65,20 @@ struct Analyzer {
     return terms
   }
 
-  private static func termInName(_ stopWord: String) -> String { "/" + stopWord }
+  private static func termInName(_ stopWord: String) -> Term { Term("/" + stopWord) }
 
-  private mutating func term(for word: String) -> String {
-    if let cached = cachedStems[word] { return cached }
-    if cachedStems.count >= SearchLimits.cachedStems { cachedStems.removeAll() }
+  private mutating func term(for word: String) -> Term {
+    if let cached = cachedStems[word], cached.spelling.utf8.elementsEqual(word.utf8) {
+      return cached.term
+    }
     // Snowball leaves the plural of an abbreviation without vowels, such as `pdfs`.
     let isPlural =
       word.utf8.count > 3 && word.hasSuffix("s")
       && word.allSatisfy { $0.isASCII && !"aeiouy".contains($0) }
-    let term = stem(isPlural ? String(word.dropLast()) : word)
-    cachedStems[word] = term
+    let term = Term(stem(isPlural ? String(word.dropLast()) : word))
+    guard word.utf8.count <= SearchLimits.cachedWordBytes else { return term }
+    if cachedStems.count >= SearchLimits.cachedStems { cachedStems.removeAll() }
+    cachedStems[word] = (word, term)
     return term
   }
 

@@ -35,10 +35,10 @@ struct PostingLists<Key: Hashable> {
     let place = Self.place(of: number, in: list)
     invariant(place < list.count && list[place].number == number, "a removed posting is listed")
     list.remove(at: place)
-    if list.isEmpty { return }
-    // An array never shrinks by itself.
-    lists[key] = list.count * 8 < list.capacity ? list.map { $0 } : list
+    if !list.isEmpty { lists[key] = list.trimmingCapacity() }
   }
+
+  mutating func removeAll(under key: Key) -> [Posting] { lists.removeValue(forKey: key) ?? [] }
 
   private static func insert(_ posting: Posting, into list: inout [Posting]) {
     guard let last = list.last, last.number > posting.number else { return list.append(posting) }
@@ -51,3 +51,8 @@ struct PostingLists<Key: Hashable> {
 }
 
 extension PostingLists: Sendable where Key: Sendable {}
+
+extension Array {
+  /// An array never shrinks by itself.
+  func trimmingCapacity() -> Self { count * 3 < capacity ? map { $0 } : self }
+}

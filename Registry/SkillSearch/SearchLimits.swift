@@ -10,6 +10,8 @@ public enum SearchLimits {
   public static let skillTerms = 2_048
   /// Code points of a word, as many as a skill's name has. The rest of the word is ignored.
   public static let wordLength = 128
+  /// Code points of one character of a script without spaces, with its marks. The rest is ignored.
+  public static let characterLength = 8
   /// Results of a page when the query has no limit.
   public static let defaultHits = 20
   /// Results of a page; a larger limit means this one.
@@ -18,4 +20,6 @@ public enum SearchLimits {
   public static let pageBytes = 512 << 10
   /// Words whose stems are cached. A full cache is emptied.
   static let cachedStems = 32 << 10
+  /// A longer word is stemmed each time.
+  static let cachedWordBytes = 32
 }

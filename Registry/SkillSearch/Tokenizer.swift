@@ -51,7 +51,9 @@ struct Tokenizer {
   }
 
   private mutating func appendPairs() {
-    let characters = String(String.UnicodeScalarView(scalars)).map(String.init)
+    let characters = String(String.UnicodeScalarView(scalars)).map {
+      String(String.UnicodeScalarView($0.unicodeScalars.prefix(SearchLimits.characterLength)))
+    }
     if !isQuery || characters.count == 1 { words += characters }
     words += zip(characters, characters.dropFirst()).map { $0 + $1 }
   }

@@ -29,14 +29,14 @@ struct WordIndex {
   private static let k1: Float = 1.2
   private static let b: Float = 0.75
 
-  private var postings = PostingLists<String>()
+  private var postings = TermPostings()
   /// By number: the sum of a skill's frequencies.
   private var lengths: [UInt16] = []
 
   var isEmpty: Bool { postings.isEmpty }
 
   /// `number` is a free one, or the next after the highest.
-  mutating func insert(_ number: Int, _ frequencies: [String: Int]) {
+  mutating func insert(_ number: Int, _ frequencies: [Term: Int]) {
     if number == lengths.count { lengths.append(0) }
     lengths[number] = UInt16(clamping: frequencies.values.reduce(0, +))
     for (term, frequency) in frequencies {
@@ -44,7 +44,7 @@ struct WordIndex {
     }
   }
 
-  mutating func remove(_ number: Int, _ frequencies: [String: Int]) {
+  mutating func remove(_ number: Int, _ frequencies: [Term: Int]) {
     for term in frequencies.keys { postings.remove(number, under: term) }
   }
 
