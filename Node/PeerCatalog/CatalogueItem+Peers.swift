@@ -13,6 +13,9 @@ extension CatalogueItem {
 
   /// Reads the item that a peer offers for a skill. Agents check its signature.
   init(offered bytes: [UInt8], for skill: String) throws(Fault) {
+    guard bytes.count <= PeerCatalogLimits.itemBytes else {
+      throw Fault(.tooLarge, "the item of \(skill) exceeds \(PeerCatalogLimits.itemBytes) bytes")
+    }
     guard let queue = QueueName(skill), let sent = try? CatalogueItem(decoding: bytes),
       let entry = sent.entry
     else { throw Fault(.badRequest, "the item of \(skill) is malformed") }

@@ -44,7 +44,7 @@ public struct ExportFeed: Sendable {
       rows = rows.filter { present.contains($0.key) }
       skillsVersion = nextVersion()
     }
-    if let names = all.revoked, names != revoked {
+    if let names = all.revoked, !names.names.hasSameBytes(as: revoked.names) {
       revoked = names
       revokedVersion = nextVersion()
     }

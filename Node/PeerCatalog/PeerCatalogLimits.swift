@@ -1,7 +1,14 @@
 /// The bounds of the exchange of skills' records between peers. `TrustLimits` bounds the exports themselves.
 public enum PeerCatalogLimits {
   /// A page ends with the offer that reaches this size, so that it crosses a slow link within a request's timeout.
+  /// The importer refuses a page that goes on, so a later version cannot raise it.
   public static let pageBytes = 512 << 10
+  /// Of an offer's item, as in gossip. A larger one is not imported.
+  public static let itemBytes = 256 << 10
+  /// A turn of the catalogue's loop ends with the import that brings the changed items to this size.
+  public static let batchBytes = 64 << 10
+  /// One peer's polls that wait for the catalogue; further ones fail as `rate_limited`. Two overlap in a failover.
+  public static let polls = 2
   /// Pages of one poll; the next poll goes on from there.
   public static let pagesPerPoll = 8
   /// Regions of a peer's skill, and the bytes of a region's name. A skill beyond either is not imported.
@@ -11,9 +18,12 @@ public enum PeerCatalogLimits {
   public static let workers: UInt32 = 1_000_000
   /// Bytes of the revoked guests' names in one item. Further guests find the skill, and cannot call it.
   public static let deniedBytes = 8 << 10
+  /// The same in all items of a peer: an eighth of its share of the catalogue.
+  public static let deniedBytesOfPeer = 2 << 20
   /// Refused polls in a row that hide a peer's skills. A single one follows a rotation of this cluster's keys.
   public static let refusals = 2
   /// Requests for schemas that are under way to one peer; further ones fail as `unavailable`.
+  /// The exporter allows a peer as many, and then answers `rate_limited`.
   public static let schemaFetches = 32
   /// Of the answer to such a request: an export and two schemas, in base64.
   public static let schemaAnswerBytes = 1 << 20

@@ -1,11 +1,14 @@
 public import Base
 public import ChannelMessages
+internal import Codec
 public import TrustMessages
 
 /// Follows one peer's `ExportFeed`, and decides which of its skills are in this cluster's catalogue. Times are monotonic.
 public struct PeerImports: Sendable {
   /// For the next poll.
   public private(set) var cursor = ""
+  /// Whether the next page is worth asking for at once.
+  public private(set) var hasMore = false
   /// Whether this cluster has suspended the peer.
   public var isSuspended = false
 
@@ -52,10 +55,12 @@ public struct PeerImports: Sendable {
 
   /// Applies a page, and returns the skills that are left out for their invalid items.
   /// Throws `bad_request` for an export that the peer has not named; the next poll then starts from the beginning.
+  /// Throws `too_large` for a page past `PeerCatalogLimits.pageBytes`.
   public mutating func receive(_ page: TrustCatalogPage, at now: Instant) throws(Fault)
     -> [(skill: String, why: Fault)]
   {
     let isBare = page.cursor.isEmpty
+    if !isBare { try Self.checkSize(of: page) }
     let offered = page.offers.compactMap(\.export).map { name(of: $0.skill) }
     let named = isBare ? offered : page.skills?.names.map(name(of:))
     guard offered.isEmpty || Set(named ?? names).isSuperset(of: offered) else {
@@ -64,10 +69,10 @@ public struct PeerImports: Sendable {
     }
     if let named { keepOnly(named) }
     awaited = page.hasMore ? awaited?.subtracting(offered) ?? [] : []
-    if isBare || page.revoked != nil {
-      revoked = RevokedGuests(page.revoked?.names ?? [])
+    if revoked.update(isBare ? [] : page.revoked?.names, exports: names.count) {
       for (name, export) in exportsByName { listed[name]?.denied = revoked.among(export.callers) }
     }
+    hasMore = page.hasMore && !isBare && !offered.isEmpty
     cursor = page.cursor
     heardAt = now
     refusals = 0
@@ -81,6 +86,18 @@ public struct PeerImports: Sendable {
       }
     }
     return invalid
+  }
+
+  private static func checkSize(of page: TrustCatalogPage) throws(Fault) {
+    var size = 0
+    for var offer in page.offers.dropLast() {
+      // The exporter has measured it with this cluster's name, which may be shorter than its own.
+      offer.export?.peer = ""
+      size += offer.encodedSize
+      guard size < PeerCatalogLimits.pageBytes else {
+        throw Fault(.tooLarge, "the catalog's page exceeds \(PeerCatalogLimits.pageBytes) bytes")
+      }
+    }
   }
 
   private mutating func keepOnly(_ named: [String]) {

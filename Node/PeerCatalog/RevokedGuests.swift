@@ -1,29 +1,61 @@
 /// This cluster's tenants and agents that a peer has revoked.
 struct RevokedGuests {
-  private let byTenant: [String: [String]]
-  /// For an export to all tenants.
-  private let all: [String]
+  /// What the encoding of an item adds to a name, at most.
+  private static let framingBytes = 3
 
-  /// `names`: `tenant` or `tenant/agent`.
-  init(_ names: [String] = []) {
-    byTenant = Dictionary(grouping: names) {
-      String(decoding: $0.utf8.prefix { $0 != UInt8(ascii: "/") }, as: UTF8.self)
+  private var names: [String] = []
+  /// The bound of one item's names.
+  private var itemBytes = PeerCatalogLimits.deniedBytes
+  private var byTenant: [String: (isWhole: Bool, agents: [String])] = [:]
+  /// For an export to all tenants.
+  private var all: [String] = []
+
+  /// Takes names of the form `tenant` or `tenant/agent`, or nil to keep them, and the count of the peer's exports.
+  /// Returns false if `among` answers as before.
+  mutating func update(_ given: [String]?, exports: Int) -> Bool {
+    // Halving, so that a further export seldom changes the items of all others.
+    var bytes = PeerCatalogLimits.deniedBytes
+    while bytes * exports > PeerCatalogLimits.deniedBytesOfPeer { bytes /= 2 }
+    if bytes == itemBytes, given?.hasSameBytes(as: names) ?? true { return false }
+    itemBytes = bytes
+    names = given ?? names
+    byTenant = [:]
+    for name in names {
+      let tenant = String(decoding: name.utf8.prefix { $0 != UInt8(ascii: "/") }, as: UTF8.self)
+      if tenant == name {
+        byTenant[tenant, default: (false, [])].isWhole = true
+      } else {
+        byTenant[tenant, default: (false, [])].agents.append(name)
+      }
     }
-    all = Self.bounded(names)
+    all = guests(of: byTenant.keys.sorted())
+    return true
   }
 
   /// Those who would otherwise find an export with these callers; none stand for all tenants.
   func among(_ callers: [String]) -> [String] {
-    callers.isEmpty ? all : Self.bounded(Set(callers).sorted().flatMap { byTenant[$0] ?? [] })
+    if callers.isEmpty || names.isEmpty { return all }
+    return guests(of: Set(callers.filter { byTenant[$0] != nil }).sorted())
   }
 
-  /// Whole tenants have precedence.
-  private static func bounded(_ names: [String]) -> [String] {
-    let isAgent: (String) -> Bool = { $0.utf8.contains(UInt8(ascii: "/")) }
+  /// As many as fit in an item. Whole tenants have precedence.
+  private func guests(of tenants: [String]) -> [String] {
+    let whole = tenants.filter { byTenant[$0]?.isWhole == true }
+    let groups = [whole] + tenants.compactMap { byTenant[$0]?.agents }
+    var guests: [String] = []
     var size = 0
-    return (names.filter { !isAgent($0) } + names.filter(isAgent)).filter {
-      size += $0.utf8.count
-      return size <= PeerCatalogLimits.deniedBytes
+    for name in groups.joined() {
+      size += name.utf8.count + Self.framingBytes
+      if size > itemBytes { break }
+      guests.append(name)
     }
+    return guests
+  }
+}
+
+extension [String] {
+  /// Agents' names are compared by bytes, whereas `==` unites canonically equivalent spellings.
+  func hasSameBytes(as other: [String]) -> Bool {
+    elementsEqual(other) { $0.utf8.elementsEqual($1.utf8) }
   }
 }

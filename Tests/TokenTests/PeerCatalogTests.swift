@@ -102,6 +102,85 @@ struct PeerCatalogTests {
     #expect(items.map(\.denied) == [[], []])
   }
 
+  @Test("The revoked names in all of a peer's items are bounded together")
+  mutating func deniedTotal() throws {
+    revoked = (0..<20).map { "globex/\($0)" + String(repeating: "a", count: 1_000) } + ["hooli"]
+    offer("acme/x")
+    try poll()
+    for number in 0..<300 { offer("acme/s\(number)") }
+    #expect(try poll().revoked == nil)
+    let sizes = items.map { CatalogueItem(denied: $0.denied).encodedSize }
+    #expect(sizes.reduce(0, +) <= PeerCatalogLimits.deniedBytesOfPeer && Set(sizes).count == 1)
+    #expect(items[0].denied.first == "hooli")
+  }
+
+  @Test("A repeated list of revoked guests rebuilds no item, and another spelling does")
+  mutating func repeatedRevocations() throws {
+    offer("acme/x", to: ["globex"])
+    revoked = ["globex/\u{e9}"]
+    var page = try poll()
+    page.offers = []
+    let before = items[0].denied
+    _ = try imports.receive(page, at: now)
+    let sharesStorage = before.withUnsafeBufferPointer { old in
+      items[0].denied.withUnsafeBufferPointer { $0.baseAddress == old.baseAddress }
+    }
+    #expect(sharesStorage)
+    revoked = ["globex/e\u{301}"]
+    try poll()
+    #expect(Array(items[0].denied[0].utf8) == Array(revoked[0].utf8))
+  }
+
+  @Test("A poll ends at a page without offers") mutating func emptyPage() throws {
+    offer("acme/x", "acme/y")
+    var page = try poll(bytes: 1)
+    #expect(imports.hasMore)
+    page.offers = []
+    _ = try imports.receive(page, at: now)
+    #expect(!imports.hasMore)
+  }
+
+  @Test("A page ends with the offer that fills it") mutating func largePage() throws {
+    offer("acme/x", "acme/y")
+    var page = try poll()
+    page.offers[0].item = [UInt8](repeating: 0, count: PeerCatalogLimits.pageBytes)
+    let fault = #expect(throws: Fault.self) { try imports.receive(page, at: now) }
+    #expect(fault?.code == .tooLarge && names.count == 2)
+    page.offers.reverse()
+    let invalid = try imports.receive(page, at: now)
+    #expect(invalid.map(\.why.code) == [.tooLarge] && names == ["acme/y@host"])
+  }
+
+  @Test("A peer has two polls in flight") func pollsInFlight() throws {
+    var polls = PeerRequests(limit: PeerCatalogLimits.polls)
+    for peer in ["a", "a", "b"] { try polls.begin(for: peer) }
+    let fault = #expect(throws: Fault.self) { try polls.begin(for: "a") }
+    #expect(fault?.code == .rateLimited)
+    polls.end(for: "a")
+    try polls.begin(for: "a")
+  }
+
+  @Test("Changed and removed records are indexed in batches") mutating func batches() throws {
+    for skill in (0..<12).map({ "acme/s\($0)" }) {
+      offer(skill)
+      catalogue[skill] = Self.item(skill, text: String(repeating: "a", count: 8_192))
+    }
+    try poll()
+    var shown: [String: CatalogueItem] = [:]
+    for (peers, expected) in [
+      (["host": imports], [8, 4]), (["host": imports], [12]), ([:], [8, 4]),
+    ] {
+      var round = ImportRound(peers, imported: Array(shown.keys), at: now)
+      var counts: [Int] = []
+      while !round.isFinished {
+        let batch = round.nextBatch { shown[$0] }
+        for (name, item) in batch { shown[name] = item }
+        counts.append(batch.count)
+      }
+      #expect(counts == expected && shown.count == 12 * peers.count)
+    }
+  }
+
   @Test("Two refusals, a suspension or long silence hide a peer's skills")
   mutating func hidden() throws {
     offer("acme/x")

@@ -16,6 +16,8 @@ package final class SkillExporter: @unchecked Sendable {
   @LoopBound private var feeds: [String: ExportFeed]
   /// The peers that may have a feed.
   private var readers: Set<String> = []
+  private var polls = PeerRequests(limit: PeerCatalogLimits.polls)
+  private var schemaFetches = PeerRequests(limit: PeerCatalogLimits.schemaFetches)
 
   package init(_ authority: Authority, catalogue: CatalogueHost) {
     self.authority = authority
@@ -37,15 +39,28 @@ package final class SkillExporter: @unchecked Sendable {
   {
     { [self] result in
       guard case .success(.trust(.catalog(let page))) = result else { return reply(result) }
+      let isPoll = query.schemas.isEmpty
+      do throws(Fault) {
+        if isPoll {
+          try polls.begin(for: page.peer)
+        } else {
+          try schemaFetches.begin(for: page.peer)
+        }
+      } catch {
+        return reply(.failure(error))
+      }
       readers.insert(page.peer)
       let home = authority.loop
       let back = LoopBound(Optional(reply), on: home)
-      let done: Done = { result in
-        home.post { back.value.take()?(result.map { .trust(.catalog($0)) }) }
+      let done: Done = { [self] result in
+        home.post { [self] in
+          if isPoll { polls.end(for: page.peer) } else { schemaFetches.end(for: page.peer) }
+          back.value.take()?(result.map { .trust(.catalog($0)) })
+        }
       }
       catalogue.loop.post { [self] in
         catalogue.whenReady { [self] in
-          guard query.schemas.isEmpty else { return addSchemas(of: query.schemas, to: page, done) }
+          guard isPoll else { return addSchemas(of: query.schemas, to: page, done) }
           done(.success(changes(in: page, since: query.since ?? "")))
         }
       }

@@ -53,6 +53,9 @@ final class SkillImporter: @unchecked Sendable {
   /// Makes the catalogue's imports equal to the peers' exports. After a change, and once a second.
   func publish() {
     followAccounts()
+    // A release waits too, or the rest of the round would claim items after it.
+    isStale = isPublishing
+    if isStale { return }
     guard authority.cluster?.serves(.federation) ?? true else {
       if exchange(&isImporting, with: false) {
         catalogue.loop.post { [catalogue] in catalogue.releaseImports() }
@@ -60,22 +63,27 @@ final class SkillImporter: @unchecked Sendable {
       return
     }
     isImporting = true
-    isStale = exchange(&isPublishing, with: true)
-    if isStale { return }
+    isPublishing = true
     let peers = Dictionary(sources.values.map { ($0.card.name, $0.imports) }) { first, _ in first }
     let now = loop.now.monotonic
     catalogue.loop.post { [self] in
-      for name in catalogue.importedNames()
-      where peers[QualifiedName(name)?.cluster ?? ""]?.keeps(name, at: now) != true {
-        catalogue.removeImport(name)
-      }
-      for imports in peers.values {
-        for item in imports.items(at: now) { catalogue.importItem(item) }
-      }
-      loop.post { [self] in
-        isPublishing = false
-        if isStale { publish() }
-      }
+      run(ImportRound(peers, imported: catalogue.importedNames(), at: now))
+    }
+  }
+
+  /// On the catalogue's loop, one batch in each turn.
+  private func run(_ round: ImportRound) {
+    var round = round
+    for (name, item) in round.nextBatch(lookUp: catalogue.item) {
+      if let item { catalogue.importItem(item) } else { catalogue.removeImport(name) }
+    }
+    guard round.isFinished else {
+      catalogue.loop.post { [self, round] in run(round) }
+      return
+    }
+    loop.post { [self] in
+      isPublishing = false
+      if isStale { publish() }
     }
   }
 
@@ -96,7 +104,7 @@ final class SkillImporter: @unchecked Sendable {
 
   // MARK: polls
 
-  /// Reads what has changed at a peer, and returns all its exports.
+  /// Reads what has changed at a peer, and returns all its exports that have arrived.
   func poll(
     _ peer: RecordAddress, at url: String, pages: Int = PeerCatalogLimits.pagesPerPoll,
     _ done: @escaping Done<[TrustExport]>
@@ -114,7 +122,7 @@ final class SkillImporter: @unchecked Sendable {
         let invalid = try sources[peer]!.imports.receive(page, at: loop.now.monotonic)
         warn(of: invalid, from: peer)
         sources[peer]!.url = url
-        if page.hasMore, pages > 1 {
+        if sources[peer]!.imports.hasMore, pages > 1 {
           poll(peer, at: url, pages: pages - 1, done)
         } else {
           done(.success(sources[peer]!.imports.exports))
