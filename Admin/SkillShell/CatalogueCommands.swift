@@ -44,7 +44,7 @@ enum SearchCommand: AgentCommand {
     }
   }
 
-  /// All pages share one deadline, because a relay can send empty ones without end. `read` gets a token and the time that is left.
+  /// All pages share one deadline, because a relay can send empty ones without end. `read` gets a token and the time left.
   static func readPages(
     limit: Int, within timeout: Duration, _ read: (String?, Duration) throws -> SkillPage
   ) throws -> (found: [FoundSkill], hasMore: Bool) {
