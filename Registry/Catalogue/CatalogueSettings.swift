@@ -18,7 +18,7 @@ public struct CatalogueSettings: Sendable {
   public var shareBytes = 16 << 20
   /// The same bound for all items. Sixteen tenants are required to reach it.
   public var totalBytes = 256 << 20
-  /// How long an item is shown after its record was dropped without a tombstone, and after a restarted node has loaded its queues.
+  /// How long an item is shown after its record was dropped without a tombstone, or after a restarted node has loaded.
   public var gracePeriod = Interval.seconds(3)
   /// How long such an item is shown at most while a node is loading.
   public var loadPeriod = Interval.seconds(60)
