@@ -76,7 +76,7 @@ struct PieceChain {
   }
 
   private func authenticate(_ piece: Piece, sealed: ArraySlice<UInt8>) throws(CryptoFault) {
-    guard let expected = authenticator(of: [piece.form] + piece.data, isLast: piece.isLast) else {
+    guard let expected = authenticator(of: [piece.form], piece.data, isLast: piece.isLast) else {
       return
     }
     guard constantTimeEqual(expected, Array(sealed.prefix(suite.nonceBytes))) else {
@@ -84,9 +84,12 @@ struct PieceChain {
     }
   }
 
-  private func authenticator(of plain: @autoclosure () -> [UInt8], isLast: Bool) -> [UInt8]? {
+  private func authenticator(of plain: [UInt8], _ rest: [UInt8] = [], isLast: Bool) -> [UInt8]? {
     guard let authentication else { return nil }
-    let content = bigEndianBytes(UInt64(id.count)) + associated(isLast) + plain()
+    var content = bigEndianBytes(UInt64(id.count)) + associated(isLast)
+    content.reserveCapacity(content.count + plain.count + rest.count)
+    content += plain
+    content += rest
     return Array(suite.mac(authentication, content).prefix(suite.nonceBytes))
   }
 
