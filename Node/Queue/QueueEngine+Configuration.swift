@@ -70,7 +70,7 @@ extension QueueEngine {
     let entry = configEntry(next)
     termsBudget.spend(bytes: entry.encodedSize)
     write(entry, at: now)
-    if next.callers != before.callers { dismissCallers(at: now) }
+    if next.callers != before.callers || !election.hasFallenBack { dismissCallers(at: now) }
     reporter.noteChange()
     reportIfDue(at: now)
     let concernsAll = next != before

@@ -68,7 +68,11 @@ extension QueueEngine {
         of: call, mayHaveBegun && fault != .deploymentRepeatsAttempt ? .interrupted : .unbegun,
         at: now)
     case .retry:
-      let pause = request.milliseconds > 0 ? Self.bounded(milliseconds: request.milliseconds) : nil
+      var pause = request.milliseconds > 0 ? Self.bounded(milliseconds: request.milliseconds) : nil
+      // After a fallback, workers with credentials return every call of a tenant that their terms leave out.
+      if !mayCall(call.row.tenant) {
+        pause = max(pause ?? 0, Limits.queueBackoffMilliseconds.upperBound)
+      }
       endLease(of: call, .retry(reason, pause: pause, counts: !request.uncounted), at: now)
     case .reject: fail(call, "dead_letter", reason, isDead: true, at: now)
     default:

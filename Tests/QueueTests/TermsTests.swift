@@ -149,6 +149,25 @@ import Testing
     #expect(rig.history == [1, 2, 1] && rig.closed[3] == .forbidden && rig.order == [1])
   }
 
+  @Test("After a fallback, a call that the older replica returns waits for the longest backoff")
+  mutating func fallbackBackoff() throws {
+    rig.attach(3, "tenant2")
+    rig.submit(1, from: 3) {
+      $0.delayMs = 12_000
+      $0.milliseconds = 600_000
+    }
+    rig.stop(20)
+    rig.pass(milliseconds: 12_500)
+    let lease = try #require(rig.leases.last)
+    rig.send(
+      lease.worker,
+      QueueRequest(kind: .retry, tag: lease.response.tag, milliseconds: 1_000, uncounted: true))
+    rig.pass(milliseconds: 29_000)
+    #expect(rig.order == [1])
+    rig.pass(milliseconds: 2_000)
+    #expect(rig.order == [1, 1])
+  }
+
   @Test("Only the newest terms fail the calls of a tenant that they leave out")
   mutating func revocation() {
     rig.start(30, release: 3)
