@@ -42,6 +42,7 @@ struct CallTrustTests {
     let moved = try CallParty(acme) { $0.importedSecret = secret }
     #expect(try caller.refusal(of: moved.serve(plain)) == nil)
     #expect(caller.refusal(of: plain) == "unverified_skill")
+    #expect(caller.refusal(of: plain, named: "acme/work@east") == "unverified_skill")
   }
 
   @Test("The generation in a stranger's certificate retires no key")

@@ -139,7 +139,8 @@ struct SkillTrust: Sendable {
     if verdict == .verified { return root }
     // An identity never expires, so its pin stands in only for a skill that has yet to move to a credential.
     guard !isVerifiedOnly, try pins.isGiven(pinName(skill.tenant, skill.queue.skill)),
-      try store.text(in: newestKeyRow(of: named, under: root)) == nil
+      try store.text(in: newestKeyRow(of: named, under: root)) == nil,
+      try store.text(in: newestKeyRow(of: skill, under: root)) == nil
     else { throw unverified(named, "no credential has endorsed its key") }
     return nil
   }
