@@ -59,7 +59,7 @@ struct DiscoveryTests {
       exported: ["acme/work@east", "bad/work@east", "new/work@east"])
     #expect(
       found == [
-        ":acme/work", ":acme/work@east", ":new/work@east", "b:", "a:old/work", ":idle/work",
+        ":acme/work", "b:", ":acme/work@east", ":new/work@east", "a:old/work", ":idle/work",
       ])
   }
 
@@ -134,6 +134,11 @@ struct DiscoveryTests {
     #expect(await count(given, sources) == 1)
     sources.listed = { () throws(AgentError) in throw outage }
     #expect(await count(given, sources) == nil)
+    var withoutKey = relay.settings("keyless")
+    withoutKey.apiKey = nil
+    let keyless = try Agent(withoutKey)
+    #expect(await count(keyless, sources) == 0)
+    await keyless.close()
     sources = empty
     sources.registered = { () throws(AgentError) in throw outage }
     #expect(await count(given, sources) == 0)

@@ -15,10 +15,10 @@ struct DiscoveryMerge {
     case ownTenant, verified
     /// The registration names a queue of the own tenant, without a proof.
     case claimed
-    case exported
+    case registered, exported
     /// Skills without a worker. A call that waits is better than one that goes to a stranger.
     case idleOwnTenant, idleVerified, idleExported
-    case registered, listed, idleListed
+    case listed, idleListed
     /// The registration names a queue that the catalogue does not confirm.
     case unconfirmed
   }

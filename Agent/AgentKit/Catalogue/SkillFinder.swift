@@ -86,7 +86,11 @@ final class SkillFinder: Sendable {
     }
     let found = merged()
     guard found.isEmpty else { return found }
-    if listed == nil { listed = try await lateAnswer(to: listing, of: .catalogue) }
+    // An agent without a key may use a registry alone, such as one of AgentAnycast, and have no relay.
+    let expectsCatalogue = links.home.api.hasKey || registered == nil
+    if listed == nil, expectsCatalogue {
+      listed = try await lateAnswer(to: listing, of: .catalogue)
+    }
     let expectsRegistry = await registry.isExpected || listed == nil
     if registered == nil, expectsRegistry, merged().isEmpty {
       registered = try await lateAnswer(to: registering, of: .registry)
