@@ -26,7 +26,12 @@ public final class Pattern: @unchecked Sendable {
     let text = PatternTranslator.translate(source)
     var status: Int32 = 0
     var offset = 0
-    guard let code = pcre2_compile_8(text, text.utf8.count, options, &status, &offset, nil) else {
+    // Patterns for JavaScript exclude surrogates by their range, which PCRE2 refuses by default.
+    let context = pcre2_compile_context_create_8(nil)
+    defer { pcre2_compile_context_free_8(context) }
+    pcre2_set_compile_extra_options_8(context, PCRE2_EXTRA_ALLOW_SURROGATE_ESCAPES)
+    guard let code = pcre2_compile_8(text, text.utf8.count, options, &status, &offset, context)
+    else {
       var message = [UInt8](repeating: 0, count: 256)
       pcre2_get_error_message_8(status, &message, message.count)
       throw PatternError(description: String(decoding: message.prefix { $0 != 0 }, as: UTF8.self))

@@ -83,10 +83,13 @@ struct PatternTranslator {
   private mutating func codePoint() -> String {
     if rest.first == "{" { return #"\x"# }
     guard var value = codeUnit() else { return #"\u"# }
+    let afterFirst = rest
     if (0xd800..<0xdc00).contains(value), take(#"\u"#), let low = codeUnit(),
       (0xdc00..<0xe000).contains(low)
     {
       value = 0x10000 + (value - 0xd800) << 10 + (low - 0xdc00)
+    } else {
+      rest = afterFirst
     }
     return "\\x{\(String(value, radix: 16))}"
   }

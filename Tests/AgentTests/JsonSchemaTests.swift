@@ -88,6 +88,7 @@ import Testing
       (#"^[^\S\n]$"#, "\u{a0}", "\n"), (#"^\uD83D\uDE42\u{41}$"#, "🙂A", "A"),
       (#"^\p{Script=Greek}$"#, "α", "a"), (#"^(a|b)\1$"#, "bb", "ab"), ("^[^][[]$", "\n[", "["),
       ("(?is)^a.$", "A\n", "b\n"), (#"^a\0b$"#, "a\0b", "a"), ("^[[:alpha:].]$", ".", ":"),
+      (#"^[^\ud800-\udfff]$"#, "a", "ab"), (#"^[\ud800\u0041]$"#, "A", "B"),
     ])
   func pattern(pattern: String, match: String, other: String) throws {
     let schema = try JsonSchema(schema(pattern: pattern))
