@@ -177,8 +177,8 @@ def records(case):
     )
     caller.trust_skill(till, worker.fingerprints[till.name])
     case.same("a pin verifies a record", (till.is_verified, caller.describe(till).is_verified), (False, True))
-    wrong = [{"words": 5}, {"tags": {"a": 1}}, {"limit": 0}, {"tenant": " "}]
-    case.same("bad queries", [code_of(caller.search, **one) for one in wrong], ["TypeError"] * 2 + ["ValueError"] * 2)
+    wrong = [{"words": 5}, {"tags": {"a": 1}}, {"tags": ["to"]}, {"limit": 0}, {"tenant": " "}]
+    case.same("bad queries", [code_of(caller.search, **one) for one in wrong], ["TypeError"] * 3 + ["ValueError"] * 2)
     case.same("an agent of the registry", code_of(caller.call, FoundSkill(name="peer", kind="agent")), "ValueError")
 
 

@@ -43,6 +43,8 @@ def search(
 ) -> Request[SkillPage]:
     if (limit := _arguments.count(limit, "limit")) < 1:
         raise ValueError("limit must be at least 1")
+    if not isinstance(tags, Mapping | None):
+        raise TypeError(f"tags must be a dict of strings, not {type(tags).__name__}")
     return requests.request(
         "search",
         _read_page,
