@@ -44,7 +44,9 @@ extension ShownError {
     }
     let advice = [
       "invalid_request":
-        "`posthouse skill show` prints the schema. A request is text unless you pass --json.",
+        "`posthouse skill show` prints the schema. --json and --bytes set the form of a request.",
+      "unverified_caller":
+        "Call with a credential whose root the worker trusts, or serve with --allow-unverified.",
       "forbidden": "`posthouse skill search` lists the skills that this credential may call.",
     ]
     self.init(
