@@ -14,10 +14,17 @@ lint:
     # Published names: renaming a message changes the code that others generated. RPCs share a message where they answer alike.
     RPC_REQUEST_RESPONSE_UNIQUE: [Proto/schema/posthouse/v1/admin.proto, Proto/schema/posthouse/cluster]
     # A queue's stream carries all its requests, of which attaching is only the first.
+    # The catalogue's queries and pages are also those of its index and its HTTP routes.
     RPC_REQUEST_STANDARD_NAME:
-      [Proto/schema/posthouse/v1/admin.proto, Proto/schema/posthouse/cluster, Proto/schema/posthouse/v1/queue.proto]
+      - Proto/schema/posthouse/v1/admin.proto
+      - Proto/schema/posthouse/cluster
+      - Proto/schema/posthouse/v1/queue.proto
+      - Proto/schema/posthouse/v1/catalogue.proto
     RPC_RESPONSE_STANDARD_NAME:
-      [Proto/schema/posthouse/v1/admin.proto, Proto/schema/posthouse/cluster, Proto/schema/posthouse/v1/queue.proto]
+      - Proto/schema/posthouse/v1/admin.proto
+      - Proto/schema/posthouse/cluster
+      - Proto/schema/posthouse/v1/queue.proto
+      - Proto/schema/posthouse/v1/catalogue.proto
     # The service's name is in the path of every call between nodes.
     SERVICE_SUFFIX: [Proto/schema/posthouse/cluster]
     # MLS_KIND_NONE says something: a message that is not MLS. So does STATE_GONE.
