@@ -73,7 +73,10 @@ struct ImportLaw {
     ("QueueHost", ["NodeCore", "DataPlane"]),
     ("ControlPlane", ["SlotStore", "NodeCore", "PeerRpc", "DataPlane"]),
     ("CatalogueHost", ["NodeCore", "PeerRpc", "DataPlane", "ControlPlane"]),
-    ("Accounts", ["SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane", "CatalogueHost"]),
+    (
+      "Accounts",
+      ["SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane", "CatalogueHost"]
+    ),
     ("ReplicationHost", ["SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane"]),
     ("CatalogueApi", ["NodeCore", "DataPlane", "CatalogueHost", "Accounts"]),
     ("RegistryHost", ["SlotStore", "NodeCore", "PeerRpc", "ControlPlane", "Accounts"]),
