@@ -1,6 +1,7 @@
 import ChannelMessages
 import Json
 import NodeCore
+import SkillRecords
 import SkillSearch
 
 /// The answers of `/v1/skills`: each record decoded for reading, and as the bytes that were signed.

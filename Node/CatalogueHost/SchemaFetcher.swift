@@ -61,9 +61,7 @@ final class SchemaFetcher {
   private static func request(for item: CatalogueItem) -> (
     request: ClusterSchemasRequest, record: SkillRecord
   )? {
-    guard let entry = item.entry, let signed = entry.signed,
-      let record = try? SkillRecord(decoding: signed.record)
-    else { return nil }
+    guard let entry = item.entry, let record = entry.decodedRecord else { return nil }
     let request = ClusterSchemasRequest(
       name: entry.name, inputDigest: record.inputDigest, outputDigest: record.outputDigest)
     return (request, record)

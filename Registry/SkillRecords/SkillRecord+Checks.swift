@@ -44,6 +44,13 @@ extension SignedSkillRecord {
   }
 }
 
+extension CatalogueEntry {
+  /// The signed record, unverified; nil: there is none, or it is malformed.
+  public var decodedRecord: SkillRecord? {
+    signed.flatMap { try? SkillRecord(decoding: $0.record) }
+  }
+}
+
 extension SkillSchemas {
   /// The digest by which a record names a schema; empty for no schema.
   public static func digest(of schema: [UInt8]) -> [UInt8] { schema.isEmpty ? [] : sha256(schema) }

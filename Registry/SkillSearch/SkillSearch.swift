@@ -1,6 +1,7 @@
 public import Base
 public import ChannelMessages
 internal import Codec
+internal import SkillRecords
 
 /// The catalogue's items, indexed by rights, tags and words (docs/internals/search.md).
 ///
@@ -136,8 +137,8 @@ public struct SkillSearch: Sendable {
     after cursor: Rank?
   ) -> [Rank] {
     let own = Selection(capacity: items.count, viewer.tenant.map { [labels[.tenant($0)]] } ?? [])
-    let pattern = query.pattern.isEmpty ? nil : NamePattern(query.pattern)
-    let pairs = pattern?.pairs ?? 0
+    let pattern = query.pattern.isEmpty ? nil : SkillPattern(query.pattern)
+    let pairs: UInt64 = pattern?.parts.reduce(0) { $0 | NameSketch($1).pairs } ?? 0
     let lowestScore: Float = query.hasWords ? .leastNormalMagnitude : 0
     var ranking = Ranking(first: query.pageSize + 1, after: cursor)
     for number in names.indices {
@@ -157,13 +158,6 @@ public struct SkillSearch: Sendable {
     guard var entry = item(name)?.entry else { invariantFailure("a result has an entry") }
     if let tenant = viewer.tenant, tenant != SkillName(name)?.tenant { entry.callers = [] }
     return entry
-  }
-}
-
-extension CatalogueEntry {
-  /// The signed record, unverified; nil: there is none, or it is malformed.
-  public var decodedRecord: SkillRecord? {
-    signed.flatMap { try? SkillRecord(decoding: $0.record) }
   }
 }
 

@@ -1,5 +1,5 @@
 /// A pattern in which `*` stands for any text. A match takes time linear in the name, whatever the pattern is.
-struct NamePattern {
+public struct SkillPattern {
   /// The text between two stars, which is found by the Knuth-Morris-Pratt algorithm.
   private struct Piece {
     private let bytes: [UInt8]
@@ -32,8 +32,8 @@ struct NamePattern {
     }
   }
 
-  /// The bits of `NameSketch.pairs` that every matching name has.
-  let pairs: UInt64
+  /// The texts around the stars. Every matching name contains all of them.
+  public let parts: [[UInt8]]
   private let prefix: [UInt8]
   private let pieces: [Piece]
   private let suffix: [UInt8]
@@ -41,10 +41,9 @@ struct NamePattern {
   private let includesTenant: Bool
   private let includesCluster: Bool
 
-  init(_ text: String) {
-    let parts = text.utf8.split(separator: UInt8(ascii: "*"), omittingEmptySubsequences: false)
+  public init(_ text: String) {
+    parts = text.utf8.split(separator: UInt8(ascii: "*"), omittingEmptySubsequences: false)
       .map { Array($0) }
-    pairs = parts.reduce(0) { $0 | NameSketch($1).pairs }
     hasStar = parts.count > 1
     prefix = parts[0]
     pieces = parts.dropFirst().dropLast().filter { !$0.isEmpty }.map(Piece.init)
@@ -53,8 +52,8 @@ struct NamePattern {
     includesCluster = includesTenant || text.utf8.contains(UInt8(ascii: "@"))
   }
 
-  /// `text` is a valid `SkillName`.
-  func matches(_ text: String) -> Bool {
+  /// `text` is `tenant/skill` or `tenant/skill@cluster`.
+  public func matches(_ text: String) -> Bool {
     let utf8 = text.utf8
     let name = utf8.span
     var start = includesTenant ? 0 : Self.index(of: "/", in: name, from: 0) + 1
