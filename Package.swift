@@ -326,7 +326,7 @@ let package = Package(
       "AgentStore", "Agent/AgentStore", ["Base", "BaseCrypto", "MLSCrypto", "Report", "CSqlite"]),
     .systemLibrary(name: "CPcre2", path: "Clib/CPcre2", providers: [.apt(["libpcre2-dev"])]),
     adapter("Patterns", "Agent/Patterns", ["CPcre2"]),
-    room("JsonSchema", "Agent/JsonSchema", ["Json", "Patterns"]),
+    room("JsonSchema", "Agent/JsonSchema", ["Base", "Json", "Patterns"]),
     adapter("AgentProcess", "Agent/AgentProcess", ["Report"], cold: true),
     room(
       "Credentials", "Agent/Credentials",

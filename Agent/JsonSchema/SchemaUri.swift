@@ -1,3 +1,5 @@
+internal import Base
+
 /// The value of `$id` or `$ref`, made absolute (RFC 3986 section 5.2). It only ever names a part of the same document.
 struct SchemaUri {
   /// The base of a schema without an `$id`.
@@ -11,7 +13,8 @@ struct SchemaUri {
   init(_ reference: String, base: String) {
     let head = reference.utf8.prefix { $0 != UInt8(ascii: "#") }
     resource = Self.resolve(String(decoding: head, as: UTF8.self), base: base)
-    fragment = Self.percentDecoded(ArraySlice(reference.utf8.dropFirst(head.count + 1)))
+    let escaped = String(decoding: reference.utf8.dropFirst(head.count + 1), as: UTF8.self)
+    fragment = String(decoding: Text.percentDecodeLeniently(escaped), as: UTF8.self)
   }
 
   private static func resolve(_ reference: String, base: String) -> String {
@@ -28,21 +31,5 @@ struct SchemaUri {
     }
     if reference.hasSuffix("/") { path.append("") }
     return (segments.prefix(3) + path).joined(separator: "/")
-  }
-
-  private static func percentDecoded(_ text: ArraySlice<UInt8>) -> String {
-    var rest = text
-    var bytes: [UInt8] = []
-    while let byte = rest.popFirst() {
-      if byte == UInt8(ascii: "%"), rest.count >= 2,
-        let decoded = UInt8(String(decoding: rest.prefix(2), as: UTF8.self), radix: 16)
-      {
-        bytes.append(decoded)
-        rest.removeFirst(2)
-      } else {
-        bytes.append(byte)
-      }
-    }
-    return String(decoding: bytes, as: UTF8.self)
   }
 }

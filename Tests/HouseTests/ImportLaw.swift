@@ -40,7 +40,7 @@ struct ImportLaw {
     ("Node/Trust", ["Base", "Digest", "BaseCrypto", "Codec", "Json", "TrustMessages"]),
     ("Node/PeerCatalog", ["Base", "Codec", "ChannelMessages", "TrustMessages", "SkillRecords"]),
     ("Node/Token", ["Base", "Digest", "Codec", "Json", "Trust", "TrustMessages"]),
-    ("Agent/JsonSchema", ["Json", "Patterns"]),
+    ("Agent/JsonSchema", ["Base", "Json", "Patterns"]),
     ("Agent/MLS", ["Base", "BaseCrypto", "MLSCrypto"]),
     ("Agent/Tasks", ["Base", "Digest", "Codec", "TaskMessages", "WellKnownMessages", "P2P"]),
   ]
