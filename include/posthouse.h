@@ -278,7 +278,7 @@ enum posthouse_command {
   /// Gives the skill's record for the catalogue. It directly follows SERVE or SUPERVISE, with its handle and in the
   /// same posthouse_port_send. Without it a skill is listed by its name alone, unless it has an idle life. The program
   /// checks requests itself, with posthouse_schema_check. Since version 7.
-  ///    0 description        text     What the skill does.
+  ///    0 description        text     The skill's description.
   ///    1 version            text     The skill's version, in any form.
   ///    2 tags               text     A JSON object of strings, or empty.
   ///    3 examples           text     Example requests: a JSON array of strings, or empty.

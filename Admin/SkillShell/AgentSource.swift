@@ -15,7 +15,7 @@ struct AgentSource: Sendable {
       "The agent's name. Default: POSTHOUSE_IDENTITY, the credential's name, or shell."),
   ]
 
-  /// It must be the same in every run, as idempotency keys belong to a name.
+  /// The name must be the same in every run, as idempotency keys belong to a name.
   private static let defaultName = "shell"
 
   private var environment: [String: String]

@@ -281,7 +281,7 @@ struct CancelCommand {
 }
 
 struct ListCommand {
-  /// What the skill does.
+  /// The skill's description.
   let description: String
   /// The skill's version, in any form.
   let version: String

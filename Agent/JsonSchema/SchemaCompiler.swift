@@ -12,7 +12,7 @@ struct SchemaCompiler {
     var ignoresSiblingsOfRef: Bool { self != .draft2019 && self != .draft2020 }
   }
 
-  /// What a subschema inherits from the one around it.
+  /// The settings that a subschema inherits from the one around it.
   private struct Scope {
     var base = SchemaUri.defaultBase
     var resource: SchemaID = 0

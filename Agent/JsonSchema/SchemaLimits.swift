@@ -2,13 +2,13 @@ internal import Json
 
 /// The bounds of a check. A value that exceeds one is refused.
 enum SchemaLimits {
-  /// Of a schema and of a value. A parsed value takes 24 bytes or more for each of its parts.
+  /// The bounds of a schema and of a value. A parsed value takes 24 bytes or more for each of its parts.
   static let json = JsonBounds(depth: 128, values: 4_000_000, keepsDigits: true)
   /// Subschemas that are applied inside each other. It bounds the stack, and allows four for each level of a value.
   static let nesting = 520
   /// So many bytes of a string or a number count as one step.
   static let bytesPerStep = 8
-  /// Of each name, pattern or constant that a message quotes.
+  /// The length of each name, pattern or constant that a message quotes.
   static let quotedCharacters = 80
   /// The values of an `enum` that a message lists.
   static let quotedChoices = 12

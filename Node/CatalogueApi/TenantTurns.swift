@@ -2,7 +2,7 @@ import NodeCore
 
 /// Work that waits, with the tenants in round-robin order: a flood delays another tenant by one piece of work.
 struct TenantTurns<Work> {
-  /// Of one tenant at one node; more: `rate_limited`.
+  /// The waiting requests of one tenant at one node; more: `rate_limited`.
   static var mostWaiting: Int { 256 }
 
   /// No line is empty, and `order` has each line's tenant once.

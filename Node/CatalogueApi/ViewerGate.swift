@@ -5,7 +5,7 @@ import NodeCore
 import SkillSearch
 import Token
 
-/// What a request says about its caller.
+/// The credential and the address of a request's caller.
 struct Presented: Sendable {
   /// The field in which the holder of an unbound key may name its agent, percent-encoded. It can only hide skills.
   static let agentField = "posthouse-agent"

@@ -7,7 +7,7 @@ public struct ImportRound: Sendable {
   /// `item` nil: the import is removed.
   public typealias Step = (name: String, item: CatalogueItem?)
 
-  /// What a step counts as when it indexes nothing.
+  /// The cost of a step that indexes nothing.
   private static let stepBytes = 128
 
   private var steps: ArraySlice<Step> = []

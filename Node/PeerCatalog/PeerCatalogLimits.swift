@@ -3,7 +3,7 @@ public enum PeerCatalogLimits {
   /// A page ends with the offer that reaches this size, so that it crosses a slow link within a request's timeout.
   /// The importer refuses a page that goes on, so a later version cannot raise it.
   public static let pageBytes = 512 << 10
-  /// Of an offer's item, as in gossip. A larger one is not imported.
+  /// The size of an offer's item, as in gossip. A larger one is not imported.
   public static let itemBytes = 256 << 10
   /// A turn of the catalogue's loop ends with the import that brings the changed items to this size.
   public static let batchBytes = 64 << 10
@@ -25,6 +25,6 @@ public enum PeerCatalogLimits {
   /// Requests for schemas that are under way to one peer; further ones fail as `unavailable`.
   /// The exporter allows a peer as many, and then answers `rate_limited`.
   public static let schemaFetches = 32
-  /// Of the answer to such a request: an export and two schemas, in base64.
+  /// The size of the answer to a request for schemas: an export and two schemas, in base64.
   public static let schemaAnswerBytes = 1 << 20
 }

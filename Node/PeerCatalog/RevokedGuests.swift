@@ -1,6 +1,6 @@
 /// This cluster's tenants and agents that a peer has revoked.
 struct RevokedGuests {
-  /// What the encoding of an item adds to a name, at most.
+  /// The bytes that the encoding of an item adds to a name, at most.
   private static let framingBytes = 3
 
   private var names: [String] = []

@@ -34,7 +34,7 @@ public struct Catalogue: Sendable {
   private let settings: CatalogueSettings
   private var term: UInt64 = 0
   private var claims: [String: Claim] = [:]
-  /// What callers see: the live records, and those in `dropped`.
+  /// The items that callers see: the live records, and those in `dropped`.
   private var items: [String: CatalogueItem] = [:]
   private var dropped: DroppedItems
   private var changes: [String] = []

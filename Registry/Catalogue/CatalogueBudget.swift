@@ -2,9 +2,9 @@
 ///
 /// Only the node that issues an item applies the bounds. If a merge refused items, nodes would differ for ever.
 struct CatalogueBudget: Sendable {
-  /// What an item costs beyond its encoding.
+  /// The cost of an item beyond its encoding.
   static let overheadBytes = 512
-  /// What each caller or export tag costs beyond the first `freeLabels`: its few bytes can take a posting list in the index.
+  /// The cost of each caller or export tag beyond the first `freeLabels`: its few bytes can take a posting list in the index.
   static let labelBytes = 32
   static let freeLabels = 16
 

@@ -2,7 +2,8 @@ public import ChannelMessages
 
 /// The large schemas that a node has fetched, by the skill's name. The reader compares them with the record's digests.
 ///
-/// It has two generations. When the young one has half of the bytes, the old one is dropped; a hit moves to the young one.
+/// The cache has two generations. When the young one has half of the bytes, the old one is dropped.
+/// A hit moves to the young one.
 public struct SchemaCache: Sendable {
   private let capacityBytes: Int
   private var young: [String: SkillSchemas] = [:]

@@ -5,13 +5,13 @@ public enum RecordLimits {
   public static let versionBytes = 128
   /// As in the registry.
   public static let tags = 32
-  /// Of a tag's key, and of its value.
+  /// The size of a tag's key, and of its value.
   public static let tagBytes = 256
   public static let examples = 32
   public static let exampleBytes = 2 << 10
-  /// Of the encoded record without its schemas. Every node holds it in memory.
+  /// The size of the encoded record without its schemas. Every node holds it in memory.
   public static let recordBytes = 32 << 10
-  /// Of each of the two schemas.
+  /// The size of each of the two schemas.
   public static let schemaBytes = 128 << 10
   /// A schema up to this size is gossiped with its record. Nodes fetch a larger one by its digest.
   public static let gossipedSchemaBytes = 2 << 10

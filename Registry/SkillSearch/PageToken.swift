@@ -4,7 +4,7 @@ internal import Digest
 
 /// Where a search continues, at any node.
 ///
-/// It carries the first page's statistics, so that a skill keeps its score while others come and go, and is neither repeated nor
+/// A token has the first page's statistics, so a skill keeps its score while others come and go, and is neither repeated nor
 /// skipped. It grants nothing, and so needs no signature: each page checks the viewer's rights again.
 struct PageToken {
   private static let version: UInt8 = 1

@@ -7,7 +7,7 @@ struct Tokenizer {
     case upper, lower, digit
     /// A character of Chinese, Japanese, Korean, Thai, Lao, Khmer or Burmese.
     case unspaced
-    /// It belongs to the character before it.
+    /// A mark belongs to the character before it.
     case mark
     case underscore, separator
     /// A soft hyphen, a joiner or a variation selector.

@@ -1,4 +1,4 @@
-/// What BM25 knows about a collection. The collection is the skills that one viewer sees, so scores reveal no others.
+/// BM25's statistics of a collection. The collection is the skills that one viewer sees, so scores reveal no others.
 struct Statistics {
   var skills: UInt32 = 0
   var totalLength: UInt64 = 0

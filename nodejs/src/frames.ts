@@ -330,7 +330,7 @@ export function encodeCancel(command: CancelCommand): string {
 }
 
 export interface ListCommand {
-  /** What the skill does. */
+  /** The skill's description. */
   description?: string;
   /** The skill's version, in any form. */
   version?: string;

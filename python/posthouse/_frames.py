@@ -335,7 +335,7 @@ def encode_cancel(
 
 def encode_list(
     *,
-    # What the skill does.
+    # The skill's description.
     description: str = "",
     # The skill's version, in any form.
     version: str = "",

@@ -13,7 +13,7 @@ from typing import Any
 
 Value = Any
 Schema = dict[str, Any]
-# What each union has made of each container in one payload, by their ids.
+# The result of each union for each container in one payload, by their ids.
 # Without it, a recursive union would take time that is exponential in the payload's depth.
 Memo = dict[tuple[int, int], Value]
 
@@ -94,7 +94,7 @@ class Definitions:
 
 
 class Shape(abc.ABC):
-    # What fits, in words for an error.
+    # The values that fit, in words for an error.
     expected = "another value"
 
     @abc.abstractmethod

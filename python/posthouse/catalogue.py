@@ -1,4 +1,4 @@
-"""What ``Agent.search`` and ``Agent.describe`` return."""
+"""The results of ``Agent.search`` and ``Agent.describe``."""
 
 from __future__ import annotations
 

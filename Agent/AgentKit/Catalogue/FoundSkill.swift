@@ -29,7 +29,7 @@ public struct FoundSkill: Sendable, Equatable {
   public var regions: [String: Int] = [:]
   /// The other tenants that may call; `"*"`: all. Only the skill's own tenant is shown them.
   public var callers: [String] = []
-  /// Of the key that has signed the record; empty: there is no record.
+  /// The fingerprint of the key that has signed the record; empty: there is no record.
   public var fingerprint = ""
   /// Whether a trusted root or `Agent.trust(skill:fingerprint:)` proves that the skill's workers have written the description,
   /// the tags, the version, the examples and the schemas.

@@ -9,7 +9,7 @@ internal import class Report.Lock
 /// queue's identity signs the agent's peer id and the skill's text.
 final class QueueClaims: Sendable {
   private static let label = "posthouse registration"
-  /// Of the queues that this agent has served, by name.
+  /// The identities of the queues that this agent has served, by name.
   private let identities = Lock<[String: SignatureKey]>([:])
 
   func noteServing(_ queue: QueueName, as identity: SignatureKey) {

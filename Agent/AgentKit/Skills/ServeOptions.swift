@@ -1,7 +1,7 @@
 internal import Base
 
 public struct ServeOptions: Sendable {
-  /// What the skill does. The relay reads it, as it does the tags, the version, the examples and the schemas.
+  /// The skill's description. The relay reads it, as it does the tags, the version, the examples and the schemas.
   public var description = ""
   /// A search can ask for these values.
   public var tags: [String: String] = [:]

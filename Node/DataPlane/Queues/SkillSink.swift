@@ -1,7 +1,7 @@
 package import ChannelMessages
 package import NodeCore
 
-/// What the owner of a queue tells the catalogue.
+/// A report from the owner of a queue to the catalogue.
 package enum SkillNews: Sendable {
   /// The committed terms of the queue, and its healthy workers.
   case listed(QueueName, CatalogueEntry, SkillSchemas)

@@ -20,7 +20,7 @@ final class Worker {
   /// It is neither draining nor stalled.
   private(set) var takesCalls = true
   private(set) var isDraining = false
-  /// It was healthy when the pool last counted.
+  /// The worker was healthy when the pool last counted.
   fileprivate var wasHealthy = false
   /// The time by which its next renewal is overdue.
   private var silentAt = Instant.zero

@@ -7,7 +7,7 @@ struct Presence {
     case steady
     /// Its terms keep their place, but the queue does not fall back to them: it is draining, paused, silent, or only just back.
     case unsteady
-    /// It has drained and closed its stream. Its terms last a moment, as the other replicas may be stopping too.
+    /// The replica has drained and closed its stream. Its terms last a moment, as the others may be stopping too.
     case stopped
     case absent
   }

@@ -4,7 +4,7 @@ import Codec
 import Digest
 import SkillRecords
 
-/// What a replica asks of its queue: who may call, the limits, and the skill's listing.
+/// The settings that a replica asks of its queue: who may call, the limits, and the skill's listing.
 struct Terms {
   /// Without keys.
   let config: QueueConfig

@@ -57,7 +57,7 @@ struct TermsElection {
 
   /// The terms that hold; nil: no worker has configured the queue.
   private(set) var holding: Terms?
-  /// What the log has beside the configuration.
+  /// The listing and the ranks that the log has beside the configuration.
   private(set) var stored = QueueTerms()
   /// By digest, and by worker. Each replica is in the list of one candidate.
   private var candidates: [[UInt8]: Candidate] = [:]
