@@ -39,6 +39,7 @@ TESTS = [
     ("readme", ["readme_commands.py"], (300, 300), "every command of the README"),
     ("dev", ["dev_node.py"], (180, 180), "posthouse dev: the README's program, restarts, taken ports, signals"),
     ("shell-manual", ["skill_shell.py", "--only", "manual"], (120, 120), "the lines of the page on posthouse skill"),
+    ("shell-cluster", ["shell_cluster.py"], (420, 420), "posthouse skill over TLS: a frozen replica and a failover"),
     ("shell", ["skill_shell.py"], (300, 300), "posthouse skill: payloads, failing commands, signals, credentials"),
     ("credential-commands", ["credential_commands.py"], (180, 180), "the commands of the page on credentials"),
     ("skytale", ["skytale.py"], (300, 300), "skytale-sdk 0.3.0 in both modes, three times, over kill -9"),
@@ -227,7 +228,7 @@ HEAVY = {"catalogue-nodes",
          "killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",
          "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions",
          "failover", "python-bounds", "tenant-flood", "switchover", "cluster-restore", "peer-clusters",
-         "catalogue-storm",
+         "catalogue-storm", "shell-cluster",
          "peer-catalogue", "peer-versions"}
 
 # The tests of --http3. docs/quic.md says why others are not among them.
