@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Random changes of skills, rights and exports in two peer clusters of three nodes, whose clients use only TLS.
+"""Random changes of skills, rights and exports in two peer clusters of three nodes, whose clients get TLS addresses.
 
 Within 5 s of each change, every caller finds at every node exactly the listed skills whose queues store its calls.
 Killed and frozen workers leave the catalogue in time, and the catalogue outlasts a failover."""
@@ -82,11 +82,13 @@ class Caller:
             return await asyncio.to_thread(self._list_at, url)
         return {one.name: (one.version, one.workers) for one in await self.agent.search()}
 
-    async def can_call(self, skill: str) -> bool:
-        """A call of a skill without a queue is not refused, but waits."""
+    async def can_call(self, skill: str, exists: bool) -> bool:
+        """A timeout counts as a refusal only for a skill without a queue, whose calls wait."""
         try:
             await self.agent.submit(self.address(skill), "x", timeout=5, wait=1)
-        except posthouse.PosthouseError:
+        except posthouse.PosthouseError as error:
+            if exists and isinstance(error, posthouse.TransportError):
+                raise
             return False
         return True
 
@@ -183,7 +185,7 @@ class Storm:
             listed = {}
             for name, skill in self.skills.items():
                 may_call = caller.may_call(name, skill)
-                ask = functools.partial(caller.can_call, name)
+                ask = functools.partial(caller.can_call, name, skill.exists)
                 checks.append(expect(f"{step}: {caller.name} can call {name}", may_call, ask))
                 if may_call and skill.is_listed:
                     listed[caller.address(name)] = (skill.version, 1 if skill.worker else 0)
