@@ -191,8 +191,9 @@ async def with_asyncio(case):
             yield call.input
 
         await worker.start()
-        while not (page := await worker.search(pattern=case.name)):
-            await asyncio.sleep(0.02)
+        async with asyncio.timeout(30):
+            while not (page := await worker.search(pattern=case.name)):
+                await asyncio.sleep(0.02)
         found = await worker.describe(page[0])
         case.same("a stream's schema", found.output_schema, {"type": "array", "items": found.input_schema})
         job = await worker.submit(found, DAY)
