@@ -5,12 +5,7 @@ import Testing
 
 /// A checkout of json-schema-org/JSON-Schema-Test-Suite beside the project.
 private enum OfficialSuite {
-  static let named = ProcessInfo.processInfo.environment["POSTHOUSE_JSON_SCHEMA_SUITE"]
-  static let shared = (0..<4).reduce(URL(filePath: #filePath)) { url, _ in
-    url.deletingLastPathComponent()
-  }.appending(path: "shared").path
-  static let folder = named ?? shared + "/vectors/json-schema"
-  static let isExpected = named != nil || FileManager.default.fileExists(atPath: shared)
+  static let folder = ProcessInfo.processInfo.environment["POSTHOUSE_JSON_SCHEMA_SUITE"] ?? ""
 
   /// The optional files for behaviour that the check does not have: assertions of content, and draft 4's `1.0`.
   static let excluded = ["content.json", "zeroTerminatedFloats.json"]
@@ -29,8 +24,8 @@ private enum OfficialSuite {
 
 @Suite(
   .enabled(
-    if: OfficialSuite.isExpected,
-    "SKIPPED: needs ../shared, or POSTHOUSE_JSON_SCHEMA_SUITE, for the JSON Schema test suite"))
+    if: !OfficialSuite.folder.isEmpty,
+    "SKIPPED: needs POSTHOUSE_JSON_SCHEMA_SUITE, a checkout of the JSON Schema test suite"))
 struct JsonSchemaSuiteTests {
   @Test(
     "Each case of the official suite passes, or its schema is refused for a documented reason",
