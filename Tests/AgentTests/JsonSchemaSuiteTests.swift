@@ -3,30 +3,16 @@ import Json
 import JsonSchema
 import Testing
 
-/// A checkout of json-schema-org/JSON-Schema-Test-Suite beside the project.
+/// The cases of json-schema-org/JSON-Schema-Test-Suite in Tests/vectors.
 private enum OfficialSuite {
-  static let folder = ProcessInfo.processInfo.environment["POSTHOUSE_JSON_SCHEMA_SUITE"] ?? ""
-
-  /// The optional files for behaviour that the check does not have: assertions of content, and draft 4's `1.0`.
-  static let excluded = ["content.json", "zeroTerminatedFloats.json"]
-
   static func groups(of draft: String) throws -> [JsonValue] {
-    let base = "\(folder)/tests/\(draft)/"
-    let optional = try FileManager.default.contentsOfDirectory(atPath: base + "optional")
-    let files =
-      try FileManager.default.contentsOfDirectory(atPath: base)
-      + optional.filter { !excluded.contains($0) }.map { "optional/" + $0 }
-    return try files.filter { $0.hasSuffix(".json") }.flatMap {
-      try JsonReader.read(Array(Data(contentsOf: URL(filePath: base + $0))), within: .exact).items
-    }
+    let tests = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
+    let data = try Data(contentsOf: tests.appending(path: "vectors/json-schema/\(draft).json"))
+    return try JsonReader.read(Array(data), within: .exact).items.flatMap(\.items)
   }
 }
 
-@Suite(
-  .enabled(
-    if: !OfficialSuite.folder.isEmpty,
-    "SKIPPED: needs POSTHOUSE_JSON_SCHEMA_SUITE, a checkout of the JSON Schema test suite"))
-struct JsonSchemaSuiteTests {
+@Suite struct JsonSchemaSuiteTests {
   @Test(
     "Each case of the official suite passes, or its schema is refused for a documented reason",
     arguments: [
