@@ -47,7 +47,8 @@ final class AgentSession: Sendable {
     return try blocking { [agent] in try await work(agent) }
   }
 
-  private func interrupt(by number: Int32) {
+  /// The default reaction to a stop signal closes the agent, and then ends the process.
+  func interrupt(by number: Int32) {
     isInterrupted.withLock { $0 = true }
     handleSignals { OwnProcess.die(of: $0) }
     Task {

@@ -1,5 +1,6 @@
 internal import AgentKit
 internal import Base
+internal import BaseCrypto
 internal import Control
 internal import Settings
 internal import ShellProcess
@@ -100,10 +101,15 @@ enum SubmitCommand: AgentCommand {
   static func perform(_ call: Call) throws {
     let request = try CallRequest(call, defaultTimeout: .seconds(3_600))
     let options = request.options
+    let key = options.idempotencyKey ?? Text.hex(Random.bytes(16))
     try AgentSession.run(call) { session in
+      session.handleSignals { number in
+        session.log.write(.warning, "the call may be stored: submit it again with --key \(key)")
+        session.interrupt(by: number)
+      }
       let job = try session.wait {
         try await $0.submit(
-          request.skill, request.payload, key: options.idempotencyKey, timeout: options.timeout,
+          request.skill, request.payload, key: key, timeout: options.timeout,
           wait: options.wait ?? .seconds(60), delay: options.delay, affinity: options.affinity,
           group: options.group, strictKey: options.strictKey, trace: options.trace)
       }
