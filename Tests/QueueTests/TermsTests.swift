@@ -168,6 +168,42 @@ import Testing
     #expect(rig.order == [1, 1])
   }
 
+  @Test(
+    "A restart of the only old replica fails no call of a tenant that the new terms admit",
+    arguments: ["at once", "after a crash", "after a failover", "after a fallback", "repeatedly"])
+  mutating func restartedOldReplica(when: String) throws {
+    rig.attach(3, "tenant2")
+    rig.submit(1, from: 3) {
+      $0.delayMs = 3_000_000
+      $0.milliseconds = 3_600_000
+    }
+    if when == "after a fallback" {
+      rig.stop(20)
+      rig.pass(milliseconds: 2_000)
+    }
+    if when == "after a crash" { rig.kill(10) } else { rig.stop(10) }
+    if when != "at once" { rig.pass(milliseconds: 310_000) }
+    if when == "after a failover" { try rig.failOver() }
+    rig.start(30, release: 1)
+    if when == "repeatedly" {
+      rig.kill(30)
+      rig.pass(milliseconds: 310_000)
+      rig.start(40, release: 1)
+    }
+    #expect(rig.history.last == 1 && rig.engine.facts(at: rig.now).waiting == 1)
+  }
+
+  @Test("Terms that return after more than ten minutes revoke as new terms do")
+  mutating func lateReturn() {
+    rig.stop(10)
+    rig.pass(milliseconds: 601_000)
+    rig.attach(3, "tenant2")
+    rig.submit(1, from: 3) { $0.delayMs = 60_000 }
+    #expect(rig.engine.facts(at: rig.now).waiting == 1)
+    rig.start(30, release: 1)
+    #expect(rig.engine.facts(at: rig.now).waiting == 0)
+  }
+
   @Test("Only the newest terms fail the calls of a tenant that they leave out")
   mutating func revocation() {
     rig.start(30, release: 3)

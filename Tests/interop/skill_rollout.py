@@ -50,12 +50,12 @@ async def test_rights(report: Report, deployment: Deployment) -> None:
     def queue(field: str) -> object:
         return deployment.ask("queue", "show", "acme/work")[field]
 
-    await deployment.serve(skills=["work"], callers=["old"])
+    first = await deployment.serve(skills=["work"], callers=["old"])
     new = await deployment.serve(skills=["work"], callers=["new"])
     report.check("the first new replica brings its rights", await admitted() == ["new"])
     async with deployment.agent("new", keys["new"]) as agent:
         await agent.submit("acme/work", {"id": "stored"}, key="stored", delay=600)
-    await deployment.serve(skills=["work"], callers=["old"])
+    second = await deployment.serve(skills=["work"], callers=["old"])
     report.check("a further old replica changes nothing", await admitted() == ["new"])
 
     owner = deployment.owner("work")
@@ -66,6 +66,9 @@ async def test_rights(report: Report, deployment: Deployment) -> None:
     await stop(new)
     await until(lambda: queue("callers") == ["old"], 30)
     report.check("a rollback restores the old rights", await admitted() == ["old"])
+    await stop(first, second)
+    await deployment.serve(skills=["work"], callers=["old"])
+    report.check("the stored call outlasts a restart of the old replicas", queue("waiting") == 1)
     await start_nodes(deployment, owner)
 
 

@@ -62,6 +62,7 @@ struct TermsElection {
   /// By digest, and by worker. Each replica is in the list of one candidate.
   private var candidates: [[UInt8]: Candidate] = [:]
   private var replicas: [UInt64: Replica] = [:]
+  private var formerRivals = FormerRivals()
   private var lastRank: UInt64 = 0
   private var expectedTicksLeft: Int64 = 0
   private var isReviewDue = false
@@ -92,6 +93,7 @@ struct TermsElection {
     holding = terms
     if fault == .ranksForgotten { return stored.rank = 0 }
     lastRank = stored.lastRank
+    for digest in stored.formerRivals { formerRivals.remember(digest) }
     expectedTicksLeft = Presence.absenceTicks
     for rival in stored.rivals {
       candidates[rival.digest] = Candidate(rival.digest, rank: rival.rank, isExpected: true)
@@ -115,6 +117,11 @@ struct TermsElection {
     let appears = isNew && !candidate.isRunning || fault == .lastWorkerWins
     candidate.rank = appears ? nextRank : max(candidate.rank, min(claimed, nextRank))
     lastRank = max(lastRank, candidate.rank)
+    if appears, wasRival(terms.digest) {
+      // An unused rank above these terms makes them a fallback, which fails no stored call.
+      lastRank += 1
+      formerRivals.remember(terms.digest)
+    }
 
     // A credential that has just come into use is likely to expire last.
     let hasNewProof = known.map { $0.proof != terms.proof } ?? isNew
@@ -132,6 +139,10 @@ struct TermsElection {
     isReviewDue = true
   }
 
+  private func wasRival(_ digest: [UInt8]) -> Bool {
+    formerRivals.digests.contains(digest) || stored.rivals.contains { $0.digest == digest }
+  }
+
   mutating func receiveRenewal(from worker: Worker) {
     guard worker.isConfigured, let replica = replicas[worker.id] else { return }
     update(replica) { $0.renew(by: worker) }
@@ -144,6 +155,7 @@ struct TermsElection {
 
   mutating func tick() {
     for replica in replicas.values { update(replica) { $0.tick() } }
+    if formerRivals.tick() { isReviewDue = true }
     guard expectedTicksLeft > 0 else { return }
     expectedTicksLeft -= 1
     guard expectedTicksLeft == 0 else { return }
@@ -187,6 +199,10 @@ struct TermsElection {
     stored.lastRank = lastRank
     stored.rivals = present.filter { $0.isRunning && $0.digest != holding?.digest }
       .prefix(Self.storedRivals).map { QueueRival(digest: $0.digest, rank: $0.rank) }
+    for rival in before.stored.rivals where !stored.rivals.contains(rival) {
+      formerRivals.remember(rival.digest)
+    }
+    stored.formerRivals = formerRivals.digests
     return holding?.digest != before.digest || stored != before.stored
   }
 

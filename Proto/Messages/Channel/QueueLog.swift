@@ -116,6 +116,9 @@ public struct QueueTerms: ProtoMessage {
   public var lastRank: UInt64 = 0
   /// `rivals`, field 4. The newest first.
   public var rivals: [QueueRival] = []
+  /// `former_rivals`, field 5. The digests of terms that have recently been rivals, the oldest
+  /// first.
+  public var formerRivals: [[UInt8]] = []
 
   public static var fullName: String { "posthouse.queue.v1.Terms" }
 
@@ -124,12 +127,14 @@ public struct QueueTerms: ProtoMessage {
     listing: SkillListing? = nil,
     rank: UInt64 = 0,
     lastRank: UInt64 = 0,
-    rivals: [QueueRival] = []
+    rivals: [QueueRival] = [],
+    formerRivals: [[UInt8]] = []
   ) {
     self.listing = listing
     self.rank = rank
     self.lastRank = lastRank
     self.rivals = rivals
+    self.formerRivals = formerRivals
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -145,6 +150,7 @@ public struct QueueTerms: ProtoMessage {
         var value = QueueRival()
         try r.merge(into: &value)
         rivals.append(value)
+      case 42: formerRivals.append(try r.bytes())
       default: try r.skip(_tag)
       }
     }
@@ -156,6 +162,7 @@ public struct QueueTerms: ProtoMessage {
     if rank != 0 { n &+= 1 &+ WireSize.uint64(rank) }
     if lastRank != 0 { n &+= 1 &+ WireSize.uint64(lastRank) }
     for value in rivals { n &+= 1 &+ WireSize.message(value) }
+    for value in formerRivals { n &+= 1 &+ WireSize.bytes(value) }
     return n
   }
 
@@ -175,6 +182,10 @@ public struct QueueTerms: ProtoMessage {
     for value in rivals {
       w.tag(34)
       w.message(value)
+    }
+    for value in formerRivals {
+      w.tag(42)
+      w.bytes(value)
     }
   }
 }
