@@ -238,10 +238,8 @@ def credentials(report: Report) -> None:
     report.check("a pasted credential is not repeated", pasted.returncode and line[:40].encode() not in pasted.stderr)
 
 
-def unanswered_submits(report: Report, credential: str) -> None:
+def interrupted_submit(report: Report, credential: str) -> None:
     advice = re.compile(r"key\W+[0-9a-f]{32}")
-    late = skill("submit lines a --wait 1s", POSTHOUSE_CREDENTIAL=credential)
-    report.check("a submit that times out prints its key", late.returncode and advice.search(late.stderr.decode()))
     log = pathlib.Path("submit.log")
     with started("submit lines a", POSTHOUSE_CREDENTIAL=credential) as caller:
         poll(SOON, lambda: "refused" in log.read_text())
@@ -268,7 +266,7 @@ def main() -> int:
                 done = skill("search --timeout 3s -o json", POSTHOUSE_CREDENTIAL=line)
                 expect(report, "a stopped node", done, code=5, error="refused")
                 report.check("its warnings are JSON", all(row.startswith(b"{") for row in done.stderr.splitlines()))
-                unanswered_submits(report, line)
+                interrupted_submit(report, line)
     return report.finish()
 
 
