@@ -186,9 +186,12 @@ import Testing
     if when == "after a failover" { try rig.failOver() }
     rig.start(30, release: 1)
     if when == "repeatedly" {
-      rig.kill(30)
-      rig.pass(milliseconds: 310_000)
+      rig.pass(milliseconds: 601_000)
+      rig.stop(30)
       rig.start(40, release: 1)
+      rig.kill(40)
+      rig.pass(milliseconds: 11_000)
+      rig.start(50, release: 1)
     }
     #expect(rig.history.last == 1 && rig.engine.facts(at: rig.now).waiting == 1)
   }

@@ -78,6 +78,8 @@ struct TermsElection {
   /// Newer terms than those that hold have appeared, and their replicas may come back.
   var hasFallenBack: Bool { stored.rank < stored.lastRank }
 
+  private var fallbackDigest: [UInt8]? { hasFallenBack ? holding?.digest : nil }
+
   // MARK: the log
 
   /// A node of 0.2.0 writes the configuration without terms. That must not publish the name of an unlisted skill.
@@ -117,11 +119,8 @@ struct TermsElection {
     let appears = isNew && !candidate.isRunning || fault == .lastWorkerWins
     candidate.rank = appears ? nextRank : max(candidate.rank, min(claimed, nextRank))
     lastRank = max(lastRank, candidate.rank)
-    if appears, wasRival(terms.digest) {
-      // An unused rank above these terms makes them a fallback, which fails no stored call.
-      lastRank += 1
-      formerRivals.remember(terms.digest)
-    }
+    // An unused rank above these terms makes them a fallback, which fails no stored call.
+    if appears, wasRival(terms.digest) { lastRank += 1 }
 
     // A credential that has just come into use is likely to expire last.
     let hasNewProof = known.map { $0.proof != terms.proof } ?? isNew
@@ -141,6 +140,7 @@ struct TermsElection {
 
   private func wasRival(_ digest: [UInt8]) -> Bool {
     formerRivals.digests.contains(digest) || stored.rivals.contains { $0.digest == digest }
+      || digest == fallbackDigest
   }
 
   mutating func receiveRenewal(from worker: Worker) {
@@ -191,6 +191,7 @@ struct TermsElection {
     }
     let before = (digest: holding?.digest, stored: stored)
     if let newest = present.first, mayHold(newest) {
+      if let leaving = fallbackDigest, leaving != newest.digest { formerRivals.remember(leaving) }
       newest.reviewProof()
       holding = newest.terms
       stored.listing = holding?.listing
