@@ -176,7 +176,18 @@ def failures(report: Report) -> None:
         expect(report, "a script with CRLF is explained", skill("call windows a"), code=1, error="CRLF")
 
 
+def interrupted_submit(report: Report) -> None:
+    log = pathlib.Path("submit.log")
+    with started("submit unserved a") as caller:
+        report.check("a submit says that it waits for a worker", poll(SOON, lambda: "unserved" in log.read_text()))
+        caller.send_signal(signal.SIGINT)
+        has_ended = caller.wait(SOON) == -signal.SIGINT
+        said = log.read_text()
+        report.check("Ctrl-C makes it print its key", has_ended and re.search("--key [0-9a-f]{32}", said), said)
+
+
 def cancellation(report: Report) -> None:
+    interrupted_submit(report)
     with served("lines --stream -- sh") as worker:
         with started(f'call lines "{HANG}"') as caller:
             ids = running()
@@ -238,16 +249,6 @@ def credentials(report: Report) -> None:
     report.check("a pasted credential is not repeated", pasted.returncode and line[:40].encode() not in pasted.stderr)
 
 
-def interrupted_submit(report: Report, credential: str) -> None:
-    advice = re.compile(r"key\W+[0-9a-f]{32}")
-    log = pathlib.Path("submit.log")
-    with started("submit lines a", POSTHOUSE_CREDENTIAL=credential) as caller:
-        poll(SOON, lambda: "refused" in log.read_text())
-        caller.send_signal(signal.SIGINT)
-        has_ended = caller.wait(SOON) == -signal.SIGINT
-        report.check("an interrupted submit prints its key", has_ended and advice.search(log.read_text()))
-
-
 def main() -> int:
     a = use_package(__doc__)
     report = Report("posthouse skill")
@@ -266,7 +267,6 @@ def main() -> int:
                 done = skill("search --timeout 3s -o json", POSTHOUSE_CREDENTIAL=line)
                 expect(report, "a stopped node", done, code=5, error="refused")
                 report.check("its warnings are JSON", all(row.startswith(b"{") for row in done.stderr.splitlines()))
-                interrupted_submit(report, line)
     return report.finish()
 
 
