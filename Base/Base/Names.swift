@@ -28,11 +28,11 @@ public struct ChannelName: Hashable, Sendable, CustomStringConvertible {
       service: String(decoding: parts[2], as: UTF8.self))
   }
 
-  /// The name of a queue's log, `org//skill`. No agent can name it, as its namespace is empty.
+  /// The name of a queue's log, `org//skill` or `org//skill/region`. No agent can name it, as its namespace is empty.
   public init(logOf queue: QueueName) {
     org = queue.tenant
     namespace = ""
-    service = queue.skill
+    service = queue.path
   }
 
   /// A name as a node stores it: a channel's, or that of a queue's log.
@@ -51,6 +51,8 @@ public struct ChannelName: Hashable, Sendable, CustomStringConvertible {
 public struct QueueName: Hashable, Comparable, Sendable, CustomStringConvertible {
   public let tenant: String
   public let skill: String
+  /// The region of a lane, whose name is `tenant/skill/region`; nil: the skill's main queue.
+  public private(set) var lane: String?
 
   public init?(tenant: String, skill: String) {
     let isPlain = skill.unicodeScalars.allSatisfy {
@@ -62,26 +64,56 @@ public struct QueueName: Hashable, Comparable, Sendable, CustomStringConvertible
     self.skill = skill
   }
 
-  public init?(_ text: String) { self.init(text, separator: "/") }
+  /// From a skill's name. The name of a lane is refused.
+  public init?(_ text: String) {
+    guard let name = QueueName(queueOrLane: text), name.lane == nil else { return nil }
+    self = name
+  }
+
+  public init?(queueOrLane text: String) { self.init(text, separator: "/") }
   /// From the name of its log.
   public init?(log text: String) { self.init(text, separator: "//") }
 
   private init?(_ text: String, separator: String) {
     let tenant = text.utf8.prefix { $0 != 0x2f }
     let bytes = text.utf8
-    guard bytes.count < Limits.channelNameBytes,
+    guard bytes.count <= Limits.channelNameBytes,
       bytes.dropFirst(tenant.count).starts(with: separator.utf8)
     else { return nil }
-    let skill = bytes.dropFirst(tenant.count + separator.utf8.count)
-    self.init(
-      tenant: String(decoding: tenant, as: UTF8.self), skill: String(decoding: skill, as: UTF8.self)
-    )
+    let parts = bytes.dropFirst(tenant.count + separator.utf8.count)
+      .split(separator: 0x2f, maxSplits: 1, omittingEmptySubsequences: false)
+      .map { String(decoding: $0, as: UTF8.self) }
+    let main = QueueName(tenant: String(decoding: tenant, as: UTF8.self), skill: parts[0])
+    guard let name = parts.count == 1 ? main : main?.inLane(parts[1]) else { return nil }
+    self = name
   }
 
-  public var description: String { "\(tenant)/\(skill)" }
+  /// The skill's lane in a region; nil if the region's name is empty, too long, or has control characters.
+  public func inLane(_ region: String) -> QueueName? {
+    var name = self
+    name.lane = region
+    guard (1...Limits.nodeLabelBytes).contains(region.utf8.count),
+      !region.unicodeScalars.contains(where: { $0.properties.generalCategory == .control }),
+      name.description.utf8.count < Limits.channelNameBytes
+    else { return nil }
+    return name
+  }
+
+  /// The skill's main queue.
+  public var main: QueueName {
+    var name = self
+    name.lane = nil
+    return name
+  }
+
+  fileprivate var path: String { lane.map { "\(skill)/\($0)" } ?? skill }
+  public var description: String { "\(tenant)/\(path)" }
   /// The channel as which a key's patterns know the skill: to call is to publish, to serve is to read.
   public var asChannel: String { "\(tenant)/skills/\(skill)" }
-  public static func < (a: Self, b: Self) -> Bool { (a.tenant, a.skill) < (b.tenant, b.skill) }
+
+  public static func < (a: Self, b: Self) -> Bool {
+    (a.tenant, a.skill, a.lane ?? "") < (b.tenant, b.skill, b.lane ?? "")
+  }
 
   /// The fault for a text that is no such name.
   public static func fault(_ text: String) -> Fault {

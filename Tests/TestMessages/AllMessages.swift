@@ -337,6 +337,7 @@ public let allMessages: [any ProtoMessage.Type] = [
   QueueCall.self,
   QueueConfig.self,
   QueueEntry.self,
+  QueueFence.self,
   QueueIndex.self,
   QueueKey.self,
   QueuePiece.self,

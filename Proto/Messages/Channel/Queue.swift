@@ -283,6 +283,8 @@ public struct CallHead: ProtoMessage {
   /// `agreement`, field 15. A key encapsulated to the skill's long-term key; it authenticates each
   /// piece.
   public var agreement: [UInt8] = []
+  /// `lane`, field 16. The region of the lane that the request is for; empty: the main queue.
+  public var lane: String = ""
 
   public static var fullName: String { "posthouse.v1.CallHead" }
 
@@ -302,7 +304,8 @@ public struct CallHead: ProtoMessage {
     deadlineUnix: Int64 = 0,
     replayLimitUnix: Int64 = 0,
     proof: [UInt8] = [],
-    agreement: [UInt8] = []
+    agreement: [UInt8] = [],
+    lane: String = ""
   ) {
     self.agent = agent
     self.publicKey = publicKey
@@ -319,6 +322,7 @@ public struct CallHead: ProtoMessage {
     self.replayLimitUnix = replayLimitUnix
     self.proof = proof
     self.agreement = agreement
+    self.lane = lane
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -339,6 +343,7 @@ public struct CallHead: ProtoMessage {
       case 104: replayLimitUnix = try r.int64()
       case 114: proof = try r.bytes()
       case 122: agreement = try r.bytes()
+      case 130: lane = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -361,6 +366,7 @@ public struct CallHead: ProtoMessage {
     if replayLimitUnix != 0 { n &+= 1 &+ WireSize.int64(replayLimitUnix) }
     if !proof.isEmpty { n &+= 1 &+ WireSize.bytes(proof) }
     if !agreement.isEmpty { n &+= 1 &+ WireSize.bytes(agreement) }
+    if !lane.isEmpty { n &+= 2 &+ WireSize.string(lane) }
     return n
   }
 
@@ -425,6 +431,69 @@ public struct CallHead: ProtoMessage {
       w.tag(122)
       w.bytes(agreement)
     }
+    if !lane.isEmpty {
+      w.tag(130)
+      w.string(lane)
+    }
+  }
+}
+
+/// `posthouse.v1.QueueFence`. A lane issues fences, and a caller repeats them. The lane grants or
+/// extends a worker's lease only while the call's caller has repeated a recent fence. So a caller
+/// that stops repeating fences knows when no worker can hold its calls.
+public struct QueueFence: ProtoMessage {
+  /// `owner`, field 1. Random for each load of the lane.
+  public var owner: UInt64 = 0
+  /// `stamp`, field 2. The lane's own clock.
+  public var stamp: UInt64 = 0
+  /// `lease_ms`, field 3. The longest lease of a worker that the fence allows.
+  public var leaseMs: UInt32 = 0
+
+  public static var fullName: String { "posthouse.v1.QueueFence" }
+
+  public init() {}
+  public init(
+    owner: UInt64 = 0,
+    stamp: UInt64 = 0,
+    leaseMs: UInt32 = 0
+  ) {
+    self.owner = owner
+    self.stamp = stamp
+    self.leaseMs = leaseMs
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 9: owner = try r.fixed64()
+      case 16: stamp = try r.uint64()
+      case 24: leaseMs = try r.uint32()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if owner != 0 { n &+= 1 &+ WireSize.fixed64(owner) }
+    if stamp != 0 { n &+= 1 &+ WireSize.uint64(stamp) }
+    if leaseMs != 0 { n &+= 1 &+ WireSize.uint32(leaseMs) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if owner != 0 {
+      w.tag(9)
+      w.fixed64(owner)
+    }
+    if stamp != 0 {
+      w.tag(16)
+      w.uint64(stamp)
+    }
+    if leaseMs != 0 {
+      w.tag(24)
+      w.uint32(leaseMs)
+    }
   }
 }
 
@@ -432,7 +501,7 @@ public struct CallHead: ProtoMessage {
 public struct QueueRequest: ProtoMessage {
   /// `kind`, field 1.
   public var kind: QueueRequestKind = QueueRequestKind()
-  /// `queue`, field 2. Tenant/skill.
+  /// `queue`, field 2. Tenant/skill; from revision 2 also a lane, tenant/skill/region.
   public var queue: String = ""
   /// `id`, field 3. 16 bytes that name a call.
   public var id: [UInt8] = []
@@ -502,6 +571,20 @@ public struct QueueRequest: ProtoMessage {
   public var rank: UInt64 = 0
   /// `paused`, field 34. RENEW: the worker offers no slots, but is not stopping.
   public var paused: Bool = false
+  /// `fence`, field 35. Revision 2. a caller's SUBMIT or RENEW in a lane: the newest fence that it
+  /// has received.
+  public var fence: QueueFence?
+  /// `earlier_attempts`, field 36. SUBMIT: the attempts that the call may have had in a lane.
+  public var earlierAttempts: UInt32 = 0
+  /// `follower`, field 37. OPEN of a main queue, between nodes only: the region of the lane that
+  /// follows it.
+  public var follower: String = ""
+  /// `has_callers`, field 38. A follower's OPEN or RENEW: the lane is in use, so workers should
+  /// attach to it.
+  public var hasCallers: Bool = false
+  /// `busy_elsewhere`, field 39. A worker's OPEN or RENEW: slots that are not offered, as the
+  /// skill's other queues use them.
+  public var busyElsewhere: UInt32 = 0
 
   public static var fullName: String { "posthouse.v1.QueueRequest" }
 
@@ -540,7 +623,12 @@ public struct QueueRequest: ProtoMessage {
     progress: [UInt8] = [],
     listing: [UInt8] = [],
     rank: UInt64 = 0,
-    paused: Bool = false
+    paused: Bool = false,
+    fence: QueueFence? = nil,
+    earlierAttempts: UInt32 = 0,
+    follower: String = "",
+    hasCallers: Bool = false,
+    busyElsewhere: UInt32 = 0
   ) {
     self.kind = kind
     self.queue = queue
@@ -576,6 +664,11 @@ public struct QueueRequest: ProtoMessage {
     self.listing = listing
     self.rank = rank
     self.paused = paused
+    self.fence = fence
+    self.earlierAttempts = earlierAttempts
+    self.follower = follower
+    self.hasCallers = hasCallers
+    self.busyElsewhere = busyElsewhere
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -625,6 +718,14 @@ public struct QueueRequest: ProtoMessage {
       case 258: listing = try r.bytes()
       case 264: rank = try r.uint64()
       case 272: paused = try r.bool()
+      case 282:
+        var value = fence ?? QueueFence()
+        try r.merge(into: &value)
+        fence = value
+      case 288: earlierAttempts = try r.uint32()
+      case 298: follower = try r.string()
+      case 304: hasCallers = try r.bool()
+      case 312: busyElsewhere = try r.uint32()
       default: try r.skip(_tag)
       }
     }
@@ -668,6 +769,11 @@ public struct QueueRequest: ProtoMessage {
     if !listing.isEmpty { n &+= 2 &+ WireSize.bytes(listing) }
     if rank != 0 { n &+= 2 &+ WireSize.uint64(rank) }
     if paused { n &+= 2 &+ WireSize.bool(paused) }
+    if let value = fence { n &+= 2 &+ WireSize.message(value) }
+    if earlierAttempts != 0 { n &+= 2 &+ WireSize.uint32(earlierAttempts) }
+    if !follower.isEmpty { n &+= 2 &+ WireSize.string(follower) }
+    if hasCallers { n &+= 2 &+ WireSize.bool(hasCallers) }
+    if busyElsewhere != 0 { n &+= 2 &+ WireSize.uint32(busyElsewhere) }
     return n
   }
 
@@ -809,6 +915,26 @@ public struct QueueRequest: ProtoMessage {
       w.tag(272)
       w.bool(paused)
     }
+    if let value = fence {
+      w.tag(282)
+      w.message(value)
+    }
+    if earlierAttempts != 0 {
+      w.tag(288)
+      w.uint32(earlierAttempts)
+    }
+    if !follower.isEmpty {
+      w.tag(298)
+      w.string(follower)
+    }
+    if hasCallers {
+      w.tag(304)
+      w.bool(hasCallers)
+    }
+    if busyElsewhere != 0 {
+      w.tag(312)
+      w.uint32(busyElsewhere)
+    }
   }
 }
 
@@ -929,6 +1055,18 @@ public struct QueueResponse: ProtoMessage {
   /// `rank`, field 24. CONFIG: of the worker's terms among those of the other replicas; 0:
   /// unchanged.
   public var rank: UInt64 = 0
+  /// `lane`, field 25. Revision 2. NEAREST: the region of the client's lane; empty: it has none.
+  public var lane: String = ""
+  /// `lanes`, field 26. CONFIG of a main queue, to a worker: the regions whose lanes are in use.
+  public var lanes: [String] = []
+  /// `lanes_closed`, field 27. CONFIG: calls must use the main queue, as a worker cannot attach to
+  /// lanes.
+  public var lanesClosed: Bool = false
+  /// `fence`, field 28. A lane's CONFIG, STORED or RENEWED, to a caller.
+  public var fence: QueueFence?
+  /// `unrenewed`, field 29. A lane's RENEWED, to a worker: the leases that this answer does not
+  /// extend.
+  public var unrenewed: [UInt64] = []
 
   public static var fullName: String { "posthouse.v1.QueueResponse" }
 
@@ -957,7 +1095,12 @@ public struct QueueResponse: ProtoMessage {
     group: UInt64 = 0,
     asksFirst: Bool = false,
     alone: Bool = false,
-    rank: UInt64 = 0
+    rank: UInt64 = 0,
+    lane: String = "",
+    lanes: [String] = [],
+    lanesClosed: Bool = false,
+    fence: QueueFence? = nil,
+    unrenewed: [UInt64] = []
   ) {
     self.kind = kind
     self.tag = tag
@@ -983,6 +1126,11 @@ public struct QueueResponse: ProtoMessage {
     self.asksFirst = asksFirst
     self.alone = alone
     self.rank = rank
+    self.lane = lane
+    self.lanes = lanes
+    self.lanesClosed = lanesClosed
+    self.fence = fence
+    self.unrenewed = unrenewed
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1018,6 +1166,18 @@ public struct QueueResponse: ProtoMessage {
       case 176: asksFirst = try r.bool()
       case 184: alone = try r.bool()
       case 192: rank = try r.uint64()
+      case 202: lane = try r.string()
+      case 210: lanes.append(try r.string())
+      case 216: lanesClosed = try r.bool()
+      case 226:
+        var value = fence ?? QueueFence()
+        try r.merge(into: &value)
+        fence = value
+      case 233: unrenewed.append(try r.fixed64())
+      case 234:
+        var values: [UInt64] = []
+        try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
+        unrenewed += values
       default: try r.skip(_tag)
       }
     }
@@ -1049,6 +1209,13 @@ public struct QueueResponse: ProtoMessage {
     if asksFirst { n &+= 2 &+ WireSize.bool(asksFirst) }
     if alone { n &+= 2 &+ WireSize.bool(alone) }
     if rank != 0 { n &+= 2 &+ WireSize.uint64(rank) }
+    if !lane.isEmpty { n &+= 2 &+ WireSize.string(lane) }
+    for value in lanes { n &+= 2 &+ WireSize.string(value) }
+    if lanesClosed { n &+= 2 &+ WireSize.bool(lanesClosed) }
+    if let value = fence { n &+= 2 &+ WireSize.message(value) }
+    if !unrenewed.isEmpty {
+      n &+= 2 &+ WireSize.delimited(WireSize.packed(unrenewed) { WireSize.fixed64($0) })
+    }
     return n
   }
 
@@ -1149,6 +1316,27 @@ public struct QueueResponse: ProtoMessage {
       w.tag(192)
       w.uint64(rank)
     }
+    if !lane.isEmpty {
+      w.tag(202)
+      w.string(lane)
+    }
+    for value in lanes {
+      w.tag(210)
+      w.string(value)
+    }
+    if lanesClosed {
+      w.tag(216)
+      w.bool(lanesClosed)
+    }
+    if let value = fence {
+      w.tag(226)
+      w.message(value)
+    }
+    if !unrenewed.isEmpty {
+      w.tag(234)
+      w.length(WireSize.packed(unrenewed) { WireSize.fixed64($0) })
+      for value in unrenewed { w.fixed64(value) }
+    }
   }
 }
 
@@ -1176,6 +1364,9 @@ public struct QueueResponseKind: ProtoEnum {
   @inlinable public static var status: Self { Self(rawValue: 7) }
   /// `KIND_BEGUN`. Tag: the handler may start.
   @inlinable public static var begun: Self { Self(rawValue: 8) }
+  /// `KIND_NEAREST`. Revision 2. lane. The client's own node sends it before CONFIG, and when that
+  /// lane changes.
+  @inlinable public static var nearest: Self { Self(rawValue: 9) }
   public var name: String? {
     switch rawValue {
     case 0: "KIND_UNSPECIFIED"
@@ -1187,6 +1378,7 @@ public struct QueueResponseKind: ProtoEnum {
     case 6: "KIND_RENEWED"
     case 7: "KIND_STATUS"
     case 8: "KIND_BEGUN"
+    case 9: "KIND_NEAREST"
     default: nil
     }
   }
@@ -1255,7 +1447,7 @@ public enum QueueService {
   /// first request is OPEN. A client whose stream ends attaches again, and repeats what has no
   /// answer: every request is idempotent. Both sides state their revision of the protocol. A node
   /// of revision 0 (Posthouse 0.2.0) ignores the fields of revision 1, and closes the stream at one
-  /// of its kinds.
+  /// of its kinds. Revision 2 adds lanes: docs/internals/lanes.md.
   public static let attach = MethodDescriptor(
     path: "/posthouse.v1.QueueService/Attach",
     clientStreaming: true, serverStreaming: true)
