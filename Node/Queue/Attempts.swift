@@ -58,6 +58,15 @@ extension QueueCall {
     return row
   }
 
+  /// Counts the attempts that a new call may have had in a lane. One attempt is always left: only the caller knows whether
+  /// the call may run again.
+  mutating func inherit(_ earlier: UInt32, _ config: QueueConfig) {
+    let earlier = min(earlier, Limits.laneEarlierAttempts)
+    attempts = min(earlier, max(config.maxAttempts, 1) - 1)
+    uncounted = earlier - attempts
+    reason = "the call has moved from another region's queue"
+  }
+
   private mutating func refundAttempt() {
     attempts -= 1
     uncounted &+= 1

@@ -34,6 +34,8 @@ final class Call: Hashable, Comparable {
   var tick: Int64?
   /// Its place among the calls that may run.
   var ticket: ReadyCalls.Ticket?
+  /// The region from which it was submitted; nil: an earlier owner has stored it.
+  var region: String?
   var isInGroup = false
   /// A call whose worker has vanished may share a worker with other such calls from this time on.
   var sharesAt: Instant?

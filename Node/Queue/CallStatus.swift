@@ -46,6 +46,8 @@ extension QueueResponse {
         "the skill has no healthy worker"
       } else if call.ticket == nil, call.row.place != 0 {
         "an earlier call of its group has not ended"
+      } else if call.ticket == nil, call.row.notBeforeUnixMs == 0 {
+        "its caller has yet to confirm that it still waits"
       } else {
         "no worker has a free slot for it"
       }

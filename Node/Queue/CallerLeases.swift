@@ -11,10 +11,13 @@ struct CallerLeases {
     /// The caller's stream, and the stamp of its newest OPEN.
     private(set) var client: UInt64?
     private(set) var openedAt: UInt64 = 0
-    fileprivate var milliseconds = Limits.queueCallerLeaseMilliseconds
+    private(set) var milliseconds = Limits.queueCallerLeaseMilliseconds
     fileprivate var silentMilliseconds: Int64 = 0
     /// Its open calls.
     fileprivate var calls: Set<Call> = []
+    /// In a lane: those of them that wait for a newer fence.
+    var parked: Set<Call> = []
+    var fence = CallerFence()
 
     fileprivate init(id: UInt64) { self.id = id }
 
@@ -45,6 +48,13 @@ struct CallerLeases {
   private var leases: [UInt64: Lease] = [:]
   private var ticks: Int64 = 0
 
+  subscript(caller: UInt64) -> Lease? { leases[caller] }
+
+  /// The leases that have open calls and meet a condition, in order.
+  func withCalls(where isMeant: (Lease) -> Bool) -> [Lease] {
+    leases.values.filter { !$0.calls.isEmpty && isMeant($0) }.sorted { $0.id < $1.id }
+  }
+
   /// A new lease lasts in full, so a caller has time to find a new owner.
   mutating func lease(of caller: UInt64) -> Lease {
     if let known = leases[caller] { return known }
@@ -58,8 +68,9 @@ struct CallerLeases {
     guard call.row.caller != 0 else { return }
     if call.row.keyed ? call.row.state == .uploading : call.row.state.isOpen {
       lease(of: call.row.caller).calls.insert(call)
-    } else {
-      leases[call.row.caller]?.calls.remove(call)
+    } else if let lease = leases[call.row.caller] {
+      lease.calls.remove(call)
+      lease.parked.remove(call)
     }
   }
 

@@ -25,11 +25,16 @@ public struct QueueClient: Sendable, Equatable {
   public var agent: String
   /// The region of that node; empty: it has none.
   public var region: String
+  /// Between that node and the queue's owner.
+  public var roundTrip: Interval
 
-  public init(tenant: String, agent: String = "", region: String = "") {
+  public init(
+    tenant: String, agent: String = "", region: String = "", roundTrip: Interval = .seconds(0)
+  ) {
     self.tenant = tenant
     self.agent = agent
     self.region = region
+    self.roundTrip = roundTrip
   }
 }
 
@@ -51,6 +56,12 @@ public enum QueueFault: String, CaseIterable, Sendable {
   case lastWorkerWins = "last-worker-wins"
   case termsLeftBehind = "terms-left-behind"
   case ranksForgotten = "ranks-forgotten"
+  case newOwnerUnfenced = "new-owner-unfenced"
+  case renewalUnfenced = "renewal-unfenced"
+  case fenceAgesFromReceipt = "fence-ages-from-receipt"
+  case fenceAllowsAnyLease = "fence-allows-any-lease"
+  case lostLaneTrusted = "lost-lane-trusted"
+  case regionsIgnored = "regions-ignored"
 }
 
 /// The figures of a queue.

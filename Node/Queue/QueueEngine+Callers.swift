@@ -106,9 +106,16 @@ extension QueueEngine {
       // The idempotency key names an earlier submission. One that has failed, was refused or is incomplete is replaced instead.
       call = known
       // The digest comes with the last piece.
-      if request.strict, !piece.last { return sendStored(piece.index &+ 1, of: request, to: id) }
+      if request.strict, !piece.last {
+        return sendStored(piece.index &+ 1, of: request, to: id, at: now)
+      }
     } else {
       guard piece.index == 0 else { throw Fault(.notFound, "the queue does not have the call") }
+      if following.isClosed {
+        let (code, reason) = Self.laneClosed
+        return sendEnded(
+          request.tag, code, reason, to: id, attempt: request.earlierAttempts, frees: piece.cost)
+      }
       try admit(request, of: caller)
       if let known, known.row.state == .uploading {
         fail(
@@ -116,9 +123,10 @@ extension QueueEngine {
       }
       let row = makeRow(request, from: id, time: known?.time(now) ?? now.unixMilliseconds)
       call = try add(piece, of: request, to: row, bytes: 0, at: now)
+      call.region = caller.region
       totals.submitted += 1
     }
-    sendStored(call.row.state == .uploading ? call.row.inputs : .max, of: request, to: id)
+    sendStored(call.row.state == .uploading ? call.row.inputs : .max, of: request, to: id, at: now)
     watch(call, Call.Cursor(client: id, tag: request.tag, side: .output))
   }
 
@@ -134,13 +142,15 @@ extension QueueEngine {
     // A key that is bound to an agent has one turn, whatever its streams claim.
     if row.agent.isEmpty { row.share = client.share }
     row.caller = client.lease?.id ?? 0
+    if request.earlierAttempts > 0 { row.inherit(request.earlierAttempts, table.config) }
     if request.grouped, request.affinity != 0 { row.place = scheduler.groups.nextPlace() }
     if request.delayMs > 0 {
       row.notBeforeUnixMs = time + Self.bounded(milliseconds: request.delayMs)
     }
-    // A nested call goes ahead of others, so it has to name a real lease.
-    if request.parent != 0, table.leases.values.contains(where: { $0[request.parent] != nil }),
-      row.tenant == name.tenant
+    // A nested call goes ahead of others, so it has to name a real lease. That of another queue cannot be checked.
+    if request.parent != 0, row.tenant == name.tenant,
+      SlotDeadlocks.isElsewhere(request.parent)
+        || table.leases.values.contains(where: { $0[request.parent] != nil })
     {
       row.parent = request.parent
     }
@@ -152,6 +162,9 @@ extension QueueEngine {
   }
 
   private func admit(_ request: QueueRequest, of caller: QueueClient) throws(Fault) {
+    if isLane, request.keyed || request.grouped || request.affinity != 0 || request.delayMs > 0 {
+      throw Fault(.badRequest, "a call with a key, a group or a delay must use the main queue")
+    }
     guard table.config.keys.contains(where: { $0.id == request.keyID }) else {
       throw Fault(.conflict, "the key that the call is sealed to has been replaced: call again")
     }
@@ -201,7 +214,8 @@ extension QueueEngine {
   /// Has a caller follow a call, or tells it how the call has failed.
   private mutating func watch(_ call: Call, _ cursor: Call.Cursor) {
     if call.row.state.isOpen || call.row.state == .done { return follow(call, cursor) }
-    sendEnded(cursor.tag, call.row.code, call.row.reason, to: cursor.client)
+    sendEnded(
+      cursor.tag, call.row.code, call.row.reason, to: cursor.client, attempt: call.row.starts)
   }
 
   // MARK: outcomes
@@ -225,9 +239,11 @@ extension QueueEngine {
       isDead ? call.time(now) + Limits.queueKeepSeconds * 1_000 : retention(of: call, at: now)
     let before = call.row
     write(row, at: now)
-    totals.failed += 1
+    if code != Self.laneClosed.code { totals.failed += 1 }
     if before.state == .leased { revoke(before, of: call, code, reason) }
-    for cursor in call.cursors { sendEnded(cursor.tag, code, reason, to: cursor.client) }
+    for cursor in call.cursors {
+      sendEnded(cursor.tag, code, reason, to: cursor.client, attempt: row.starts)
+    }
     unfollow(call) { _ in true }
   }
 

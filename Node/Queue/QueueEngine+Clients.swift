@@ -7,13 +7,20 @@ extension QueueEngine {
   public mutating func attach(
     _ id: UInt64, _ identity: QueueClient, _ open: QueueRequest, at now: Now
   ) {
-    clients[id] = Client(identity: identity)
+    if isLane, !enterLane(id, identity, open, at: now) { return }
+    clients[id] = Client(identity: identity, knowsLanes: open.revision >= 2)
     guard open.worker == 0 ? mayCall(identity.tenant) : identity.tenant == name.tenant else {
       return close(id, Self.refusal(name, of: identity.tenant, isWorker: open.worker != 0))
     }
     // The client may know of changes at a newer owner: it gets no answer before a commit proves that there is none.
-    if exists { write(QueueEntry(), at: now) }
-    if open.worker != 0 { attachWorker(id, open, at: now) } else { attachCaller(id, open) }
+    if hasLog { write(QueueEntry(), at: now) }
+    if !open.follower.isEmpty {
+      attachFollower(id, open, at: now)
+    } else if open.worker != 0 {
+      attachWorker(id, open, at: now)
+    } else {
+      attachCaller(id, open)
+    }
     sendConfig(to: id, at: now)
   }
 
@@ -22,18 +29,19 @@ extension QueueEngine {
     Fault(
       .forbidden,
       isWorker
-        ? "only agents of \(name.tenant) may serve \(name)"
-        : "no skill \(name) is open to tenant \(tenant)")
+        ? "only agents of \(name.tenant) may serve \(name.main)"
+        : "no skill \(name.main) is open to tenant \(tenant)")
   }
 
   /// Forgets a stream that has ended. A worker's leases last: it may come back.
   public mutating func detach(_ id: UInt64, at now: Now) {
+    earlyCallers.remove(id)
     guard let worker = forget(id)?.worker, fault == .leaseEndsWithStream else { return }
     for call in leases(of: worker.id) { endLease(of: call, .vanished, at: now) }
   }
 
   mutating func close(_ id: UInt64, _ fault: Fault) {
-    if forget(id) != nil { emit(.close(id, fault)) }
+    if forget(id) != nil || earlyCallers.remove(id) { emit(.close(id, fault)) }
   }
 
   private mutating func forget(_ id: UInt64) -> Client? {
@@ -44,20 +52,25 @@ extension QueueEngine {
       election.detach(worker)
     }
     client.lease?.detach()
+    followers.remove(id)
     return client
   }
 
   public mutating func receive(_ request: QueueRequest, from id: UInt64, at now: Now) {
-    guard let (identity, worker) = clients[id].map({ ($0.identity, $0.worker) }) else { return }
     do throws(Fault) {
+      guard let (identity, worker) = clients[id].map({ ($0.identity, $0.worker) }) else {
+        return try earlyCallers.receive(request, from: id)
+      }
       try count(from: id)
       clients[id]!.lease?.renew(by: request)
+      if isLane, let fence = request.fence { receive(fence, from: id, at: now) }
       if let piece = request.piece { try admit(piece, from: id) }
       switch (request.kind, worker) {
       case (.credit, _):
         clients[id]!.credit = min(clients[id]!.credit + request.credit, Limits.queueStreamWindow)
         for call in exchange(&clients[id]!.starved, with: []).sorted() { markDirty(call) }
       case (_, let worker?): try receive(request, from: id, worker, at: now)
+      case (_, nil) where followers.contains(id): try receive(request, fromFollower: id, at: now)
       case (_, nil): try receive(request, from: id, identity, at: now)
       }
     } catch {
@@ -90,42 +103,54 @@ extension QueueEngine {
   // MARK: answers
 
   /// Answers a request with a piece.
-  mutating func sendStored(_ count: UInt32, of request: QueueRequest, to id: UInt64) {
-    emit(
-      .send(QueueResponse(kind: .stored, tag: request.tag, count: count), to: id),
-      frees: request.piece?.cost ?? 0)
+  mutating func sendStored(_ count: UInt32, of request: QueueRequest, to id: UInt64, at now: Now) {
+    let response = QueueResponse(
+      kind: .stored, tag: request.tag, count: count, fence: fence(for: id, at: now))
+    emit(.send(response, to: id), frees: request.piece?.cost ?? 0)
   }
 
   mutating func sendEnded(
-    _ tag: UInt64, _ code: String, _ reason: String, to id: UInt64, frees: Int = 0
+    _ tag: UInt64, _ code: String, _ reason: String, to id: UInt64, attempt: UInt32 = 0,
+    frees: Int = 0
   ) {
-    emit(
-      .send(QueueResponse(kind: .ended, tag: tag, code: code, reason: reason), to: id), frees: frees
-    )
+    let response = QueueResponse(
+      kind: .ended, tag: tag, attempt: attempt, code: code, reason: reason)
+    emit(.send(response, to: id), frees: frees)
   }
 
   mutating func sendConfig(to id: UInt64, at now: Now) {
-    guard let client = clients[id] else { return }
+    guard let client = clients[id], !(isLane && following.isWaiting) else { return }
     var shown = table.config
-    if client.worker == nil {
+    if client.worker == nil, !followers.contains(id) {
       shown = QueueConfig(identity: shown.identity, keys: shown.keys.suffix(1))
       for at in shown.keys.indices { shown.keys[at].wrapped = [] }
+      if client.knowsLanes { shown.maxAttempts = table.config.maxAttempts }
     }
     // A replica without the skill's secret gives up if there is no worker to ask, so a stalled one counts for it.
     let workers =
       client.worker == nil ? workerCount(at: now) : UInt32(scheduler.workers.configuredCount)
-    let response = QueueResponse(
+    var response = QueueResponse(
       kind: .config, config: shown, workers: workers, revision: Limits.queueRevision,
-      rank: client.worker.map { election.rank(of: $0.id) } ?? 0)
+      rank: client.worker.map { election.rank(of: $0.id) } ?? 0, fence: fence(for: id, at: now))
+    if client.knowsLanes {
+      response.lanes = client.worker == nil ? [] : followers.lanesInUse
+      response.lanesClosed = isLane ? following.isClosed : followers.areLanesClosed
+    }
     emit(.send(response, to: id))
   }
 
-  mutating func sendRenewed(_ stamp: UInt64, to id: UInt64, at now: Now) {
-    emit(.send(QueueResponse(kind: .renewed, stamp: stamp, workers: workerCount(at: now)), to: id))
+  mutating func sendRenewed(
+    _ stamp: UInt64, except unrenewed: [UInt64] = [], to id: UInt64, at now: Now
+  ) {
+    let response = QueueResponse(
+      kind: .renewed, stamp: stamp, workers: workerCount(at: now), fence: fence(for: id, at: now),
+      unrenewed: unrenewed)
+    emit(.send(response, to: id))
   }
 
   func workerCount(at now: Now) -> UInt32 {
-    UInt32(scheduler.workers.healthy(at: now.monotonic).count)
+    let healthy = UInt32(scheduler.workers.healthy(at: now.monotonic).count)
+    return max(healthy, following.expectedWorkers(at: now.monotonic))
   }
 
   // MARK: cursors

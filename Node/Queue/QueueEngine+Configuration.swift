@@ -9,6 +9,10 @@ extension QueueEngine {
     throws(Fault)
   {
     let asked = request.config ?? QueueConfig()
+    if isLane {
+      worker.isConfigured = exists && asked.identity == table.config.identity
+      return
+    }
     let sizes =
       asked.keys.flatMap { [$0.publicKey.count, $0.signature.count, $0.wrapped.count] } + [
         asked.identity.count
@@ -57,7 +61,8 @@ extension QueueEngine {
 
   /// One entry has both the rights and the listing, so that no crash leaves one replica's rights with another's record.
   func configEntry(_ config: QueueConfig) -> QueueEntry {
-    QueueEntry(config: config, terms: election.stored.encoded())
+    let terms = isLane ? QueueTerms(history: fences.history) : election.stored
+    return QueueEntry(config: config, terms: terms.encoded())
   }
 
   /// Stores the result of the election, and tells those whom it concerns.
@@ -80,7 +85,7 @@ extension QueueEngine {
   }
 
   /// Cuts off the tenants that may no longer call. A fallback lets their accepted calls run, as it may last only for a restart.
-  private mutating func dismissCallers(at now: Now) {
+  mutating func dismissCallers(at now: Now) {
     for (id, client) in clients.sorted(by: { $0.key < $1.key })
     where !mayCall(client.identity.tenant) {
       close(id, Self.refusal(name, of: client.identity.tenant, isWorker: false))
@@ -106,6 +111,7 @@ extension QueueEngine {
   public mutating func repeatReport() { reporter.repeatReport() }
 
   mutating func reportIfDue(at now: Now) {
+    if isLane { return }
     if scheduler.workers.recount(at: now.monotonic) { reporter.noteChange() }
     guard reporter.isDue else { return }
     let workers = scheduler.workers.healthy(at: now.monotonic)

@@ -43,7 +43,7 @@ extension QueueEngine {
   public mutating func facts(at now: Now) -> QueueFacts {
     let workers = scheduler.workers.healthy(at: now.monotonic)
     return QueueFacts(
-      workers: workers.count, slots: workers.reduce(0) { $0 + $1.slots },
+      workers: workers.count, slots: workers.reduce(0) { $0 + $1.slots + $1.busyElsewhere },
       waiting: table.count(.waiting) + table.count(.uploading), running: table.count(.leased),
       finished: table.count(.done) + table.count(.failed), dead: table.count(.dead),
       bytes: table.log.bytes,

@@ -16,6 +16,8 @@ extension QueueEngine {
     guard worker.stamp == 0 || worker.stamp < open.stamp else { return close(id, replaced) }
     if let older = worker.client { close(older, replaced) }
     worker.attach(id, in: clients[id]!.identity.region, open)
+    scheduler.workers.locate(worker, roundTrip: clients[id]!.identity.roundTrip)
+    fences.leaseMilliseconds = max(fences.leaseMilliseconds, worker.leaseMilliseconds)
     clients[id]!.worker = worker
     // A lease from an earlier stream that the worker does not name has never reached it.
     let named = Set(open.leases)
@@ -88,15 +90,29 @@ extension QueueEngine {
     where table.leases[worker.id]?[lease] == nil {
       sendEnded(lease, "lease_lost", "the lease has ended", to: id)
     }
+    extendLeases(of: worker, at: now)
+  }
+
+  /// Answers the worker's newest renewal.
+  mutating func extendLeases(of worker: Worker, at now: Now) {
+    guard let id = worker.client else { return }
     // A lease that the worker does not name is on its way there. If it comes too late, the worker says that it has not begun.
     let held = leases(of: worker.id)
+    var unrenewed: [UInt64] = []
     for call in held {
+      if let caller = unfencedCaller(of: call, lease: call.row.leaseMs, at: now),
+        fault != .renewalUnfenced
+      {
+        unrenewed.append(call.row.lease)
+        park(call, of: caller, at: now)
+        continue
+      }
       call.holdsUntil = now.monotonic + .milliseconds(Int64(call.row.leaseMs))
       reschedule(call, at: now)
     }
     // The commit proves that this node still owns the queue.
     if !held.isEmpty, fault != .renewalNotLogged { write(QueueEntry(), at: now) }
-    sendRenewed(request.stamp, to: id, at: now)
+    sendRenewed(worker.stamp, except: unrenewed, to: id, at: now)
   }
 
   private mutating func output(_ request: QueueRequest, of call: Call, from id: UInt64, at now: Now)
@@ -130,7 +146,7 @@ extension QueueEngine {
         fail(call, error.code.rawValue, error.detail, at: now)
       }
     }
-    sendStored(row.outputs, of: request, to: id)
+    sendStored(row.outputs, of: request, to: id, at: now)
   }
 
   // MARK: granting and ending leases
@@ -138,9 +154,13 @@ extension QueueEngine {
   mutating func dispatch(at now: Now) {
     if awaitsSpace { return }
     while let (call, worker) = scheduler.next(
-      in: table, at: now, hasCredit: { [clients] in clients[$0]!.credit > 0 }),
-      let piece = piece(0, .input, of: call)
+      in: table, at: now, hasCredit: { [clients] in clients[$0]!.credit > 0 })
     {
+      if let caller = unfencedCaller(of: call, lease: worker.leaseMilliseconds, at: now) {
+        park(call, of: caller, at: now)
+        continue
+      }
+      guard let piece = piece(0, .input, of: call) else { return }
       scheduler.noteLease(of: call, to: worker)
       if call.row.affinity != 0 {
         for row in scheduler.routes.assign(call.row.affinity, to: worker, in: table, at: now) {
@@ -191,6 +211,7 @@ extension QueueEngine {
     write(row, at: now)
     if row.attempts == before.attempts { totals.retries += 1 }
     revoke(before, of: call, "lease_lost", end.reason)
+    returnIfClosed(call, at: now)
   }
 
   /// Tells the worker of a lease that has ended.

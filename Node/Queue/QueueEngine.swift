@@ -11,6 +11,7 @@ import Codec
 public struct QueueEngine {
   struct Client {
     let identity: QueueClient
+    let knowsLanes: Bool
     /// Bytes that may be sent to it.
     var credit = Limits.queueStreamWindow
     /// Bytes of its pieces that are not committed.
@@ -34,6 +35,7 @@ public struct QueueEngine {
   }
 
   public let name: QueueName
+  let isLane: Bool
   public var effects: [QueueEffect] = []
   /// The tenant has reached its limit of stored bytes: open calls go on, new ones are refused.
   public var isFull = false
@@ -52,6 +54,11 @@ public struct QueueEngine {
   var reporter = SkillReporter()
   var callerLeases = CallerLeases()
   var deadlocks = SlotDeadlocks()
+  /// Only a main queue uses this part, and only a lane the next three.
+  var followers = Followers()
+  var following = Following()
+  var earlyCallers = EarlyCallers()
+  var fences: Fences
   private var timers: CallTimers
   private var clock: ClockSteps
   var clients: [UInt64: Client] = [:]
@@ -66,12 +73,14 @@ public struct QueueEngine {
   private var compactAt = Instant.zero
   private var isCompacting = false
 
-  /// `firstLease`: random, so that no lease has the number of an earlier one.
+  /// `firstLease`: random, so that no lease has the number of an earlier one, or of one in another queue.
   public init(_ name: QueueName, firstLease: UInt64, at now: Now, fault: QueueFault? = nil) {
     self.name = name
     lastLease = firstLease >> 1
     self.fault = fault
-    scheduler = Scheduler(fault: fault)
+    isLane = name.lane != nil
+    fences = Fences(random: firstLease, fault: fault)
+    scheduler = Scheduler(workers: WorkerPool(home: name.lane), fault: fault)
     election = TermsElection(fault: fault)
     timers = CallTimers(at: now.monotonic)
     clock = ClockSteps(at: now)
@@ -82,7 +91,21 @@ public struct QueueEngine {
   public var exists: Bool { !table.config.identity.isEmpty }
   /// Whether the queue can leave memory without anybody noticing.
   public var isIdle: Bool {
-    clients.isEmpty && table.calls.isEmpty && table.log.committed == table.log.next
+    // A lane without callers does not keep its main queue from expiring.
+    clients.count == (exists ? followers.count : 0) && followers.lanesInUse.isEmpty
+      && earlyCallers.isEmpty && table.calls.isEmpty && table.log.committed == table.log.next
+  }
+  /// Seconds of `isIdle` after which the queue is deleted; 0: never.
+  public var idleSeconds: UInt32 {
+    let seconds = table.config.idleSeconds
+    return isLane && !(1...Limits.laneIdleSeconds).contains(seconds)
+      ? Limits.laneIdleSeconds : seconds
+  }
+  /// A lane whose main queue was deleted has a log, although it does not exist.
+  public var hasLog: Bool { table.log.next > 0 }
+  /// Whether a call has no outcome yet.
+  public var hasOpenCalls: Bool {
+    table.count(.uploading) + table.count(.waiting) + table.count(.leased) > 0
   }
 
   // MARK: the log
@@ -99,7 +122,7 @@ public struct QueueEngine {
     let entry = try entry(summary.entry, sequence)
     if entry.config != nil {
       guard let terms = try? QueueTerms(decoding: entry.terms) else { throw unreadable(sequence) }
-      election.replay(terms)
+      if isLane { fences.replay(terms) } else { election.replay(terms) }
     }
     table.apply(
       entry, bytes: Int(summary.entryBytes),
@@ -121,7 +144,11 @@ public struct QueueEngine {
   }
 
   /// Ends the replay. Each lease lasts in full from here on, as the last owner may have renewed it a moment ago.
-  public mutating func begin(at now: Now) {
+  /// `nextSequence`: of the next entry; nil: it follows the last one without a gap.
+  public mutating func begin(at now: Now, nextSequence: UInt64? = nil) {
+    if isLane, fences.begin(table.log, nextSequence: nextSequence), hasLog {
+      write(configEntry(table.config), at: now)
+    }
     let calls = table.calls.values.sorted {
       ($0.row.createdUnixMs, $0.number) < ($1.row.createdUnixMs, $1.number)
     }
@@ -138,6 +165,7 @@ public struct QueueEngine {
     for call in calls where !table.isWhole(call) {
       fail(call, "damaged", "a part of the call is missing from the queue's log", at: now)
     }
+    if isLane { return tickLane(at: now) }
     if exists {
       election.begin(with: table.config)
       reporter.noteChange()
@@ -244,6 +272,7 @@ public struct QueueEngine {
     // Before the pool forgets a worker that has left.
     tickTerms(at: now)
     scheduler.workers.tick()
+    if isLane { tickLane(at: now) } else { reviewFollowers(at: now) }
     for call in timers.takeDue(at: now.monotonic) { expire(call, at: now) }
     for call in callerLeases.tick() { abandon(call, at: now) }
     for call in deadlocks.victims(in: table, scheduler, at: now.monotonic) {

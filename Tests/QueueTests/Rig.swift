@@ -25,6 +25,13 @@ struct Rig {
     attach(1, "acme")
   }
 
+  /// A queue without clients.
+  init(named name: String) {
+    engine = QueueEngine(QueueName(queueOrLane: name)!, firstLease: 0, at: now)
+    maxAttempts = 3
+    engine.begin(at: now)
+  }
+
   static func id(_ number: UInt8) -> [UInt8] { .init(repeating: number, count: 16) }
 
   mutating func attach(
@@ -104,13 +111,18 @@ struct Rig {
 
   /// Gives the log to a new engine, to which only the caller attaches. `first`: the log is trimmed before this sequence.
   mutating func failOver(from first: UInt64 = 0) throws {
+    try reload(first..<UInt64.max)
+    attach(1, "acme")
+  }
+
+  /// Gives a part of the log to a new engine without clients.
+  mutating func reload(_ part: Range<UInt64> = 0..<UInt64.max, nextSequence: UInt64? = nil) throws {
     engine = QueueEngine(engine.name, firstLease: UInt64(log.count) << 20, at: now)
-    for (sequence, bytes) in log where sequence >= first {
+    for (sequence, bytes) in log where part.contains(sequence) {
       try engine.replay(bytes, sequence: sequence, at: now)
     }
-    engine.begin(at: now)
+    engine.begin(at: now, nextSequence: nextSequence)
     renewing = [:]
-    attach(1, "acme")
   }
 
   mutating func settle() {

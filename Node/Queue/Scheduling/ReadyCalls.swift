@@ -1,8 +1,8 @@
 import Base
 import ChannelMessages
 
-/// The calls that the same workers can take. If the first call of a lane finds no worker, none of its calls would.
-struct Lane: Hashable, Comparable {
+/// The calls that the same workers can take. If the first call of a track finds no worker, none of its calls would.
+struct Track: Hashable, Comparable {
   enum Kind: Hashable, Comparable {
     /// A handler of this queue holds a slot while it waits for the call.
     case nested
@@ -15,12 +15,12 @@ struct Lane: Hashable, Comparable {
   var worker: UInt64
   var kind: Kind
 
-  static func < (a: Lane, b: Lane) -> Bool { (a.kind, a.worker) < (b.kind, b.worker) }
+  static func < (a: Track, b: Track) -> Bool { (a.kind, a.worker) < (b.kind, b.worker) }
 }
 
 /// The calls that may run, in fair order: tenants in turn, a tenant's callers in turn, and a caller's calls by age.
 ///
-/// One round decides between the lanes, so a caller gains nothing by using several. The lanes of a single worker are ordered by a
+/// One round decides between the tracks, so a caller gains nothing by using several. The tracks of a single worker are ordered by a
 /// round of their own, so that a caller's turns at other workers cannot starve its calls there. Operations
 /// take logarithmic time, amortised.
 struct ReadyCalls {
@@ -30,13 +30,13 @@ struct ReadyCalls {
     fileprivate let seat: Seat
     fileprivate let seatAtWorker: Seat?
     fileprivate let since: Instant
-    let lane: Lane
+    let track: Track
 
-    /// Orders the first calls of different lanes.
+    /// Orders the first calls of different tracks.
     func isBefore(_ other: Ticket) -> Bool { rank < other.rank }
 
     private var rank: (tenant: Instant, kind: Int, caller: Instant, since: Instant, number: Int) {
-      (seat.tenant.servedAt, lane.kind == .nested ? 0 : 1, seat.caller.servedAt, since, number)
+      (seat.tenant.servedAt, track.kind == .nested ? 0 : 1, seat.caller.servedAt, since, number)
     }
   }
 
@@ -60,7 +60,7 @@ struct ReadyCalls {
   private let round = Turn()
   /// By worker. Each has waiting calls.
   private var roundsAtWorkers: [UInt64: Turn] = [:]
-  private var byLane: [Lane: TurnOrder<TurnOrder<Line>>] = [:]
+  private var byTrack: [Track: TurnOrder<TurnOrder<Line>>] = [:]
   private var all = Line()
   /// Entries in all lines: two for each call, and those left behind.
   private var entries = 0
@@ -68,26 +68,26 @@ struct ReadyCalls {
   private(set) var count = 0
   private(set) var callerCount = 0
 
-  var lanes: [Lane] { byLane.keys.sorted() }
+  var tracks: [Track] { byTrack.keys.sorted() }
 
   mutating func oldest() -> Call? { all.first(entries: &entries) }
 
-  mutating func first(in lane: Lane) -> Call? {
-    let order = byLane[lane]
+  mutating func first(in track: Track) -> Call? {
+    let order = byTrack[track]
     let call = order?.first { callers in callers.first { $0.first(entries: &entries) } }
-    if call == nil { byLane[lane] = nil }
+    if call == nil { byTrack[track] = nil }
     return call
   }
 
-  /// Adds a call, or moves it to another lane.
-  mutating func set(_ call: Call, of name: Turn.Name, in lane: Lane, at now: Now) {
-    if call.ticket?.lane == lane { return }
+  /// Adds a call, or moves it to another track.
+  mutating func set(_ call: Call, of name: Turn.Name, in track: Track, at now: Now) {
+    if call.ticket?.track == track { return }
     let seat = Seat(of: name, in: round)
     if seat.caller.calls == 1 { callerCount += 1 }
     var seatAtWorker: Seat?
-    if lane.worker != 0 {
-      seatAtWorker = Seat(of: name, in: roundsAtWorkers[lane.worker] ?? Turn())
-      roundsAtWorkers[lane.worker] = seatAtWorker?.round
+    if track.worker != 0 {
+      seatAtWorker = Seat(of: name, in: roundsAtWorkers[track.worker] ?? Turn())
+      roundsAtWorkers[track.worker] = seatAtWorker?.round
     }
     remove(call)
     count += 1
@@ -95,7 +95,7 @@ struct ReadyCalls {
     let age = call.time(now) &- call.row.createdUnixMs
     let since = Instant(nanoseconds: (now.monotonicMilliseconds &- age) &* 1_000_000)
     call.ticket = Ticket(
-      number: lastTicket, seat: seat, seatAtWorker: seatAtWorker, since: since, lane: lane)
+      number: lastTicket, seat: seat, seatAtWorker: seatAtWorker, since: since, track: track)
     enter(call)
   }
 
@@ -103,11 +103,11 @@ struct ReadyCalls {
     guard let ticket = call.ticket.take() else { return }
     ticket.seat.leave()
     ticket.seatAtWorker?.leave()
-    if ticket.seatAtWorker?.round.calls == 0 { roundsAtWorkers[ticket.lane.worker] = nil }
+    if ticket.seatAtWorker?.round.calls == 0 { roundsAtWorkers[ticket.track.worker] = nil }
     if ticket.seat.caller.calls == 0 { callerCount -= 1 }
     count -= 1
     _ = oldest()
-    _ = first(in: ticket.lane)
+    _ = first(in: ticket.track)
     if entries > 4 * count + 256 { rebuild() }
   }
 
@@ -118,8 +118,8 @@ struct ReadyCalls {
 
   private mutating func enter(_ call: Call) {
     guard let ticket = call.ticket else { invariantFailure("a call joins a line without a ticket") }
-    let order = byLane[ticket.lane] ?? TurnOrder()
-    byLane[ticket.lane] = order
+    let order = byTrack[ticket.track] ?? TurnOrder()
+    byTrack[ticket.track] = order
     let seat = ticket.seatAtWorker ?? ticket.seat
     let callers = order.value(of: seat.tenant, orMake: TurnOrder.init)
     callers.value(of: seat.caller, orMake: Line.init).add(call, ticket)
@@ -131,7 +131,7 @@ struct ReadyCalls {
   private mutating func rebuild() {
     let old = exchange(&all, with: Line())
     var oldEntries = exchange(&entries, with: 0)
-    byLane = [:]
+    byTrack = [:]
     while let call = old.first(entries: &oldEntries) {
       old.removeFirst()
       enter(call)

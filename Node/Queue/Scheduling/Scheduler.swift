@@ -3,7 +3,7 @@ import ChannelMessages
 
 /// Decides which call runs next, and on which worker. docs/internals/queues.md gives the rules and their reasons.
 struct Scheduler {
-  var workers = WorkerPool()
+  var workers: WorkerPool
   var ready = ReadyCalls()
   var groups = CallGroups()
   var routes = AffinityRoutes()
@@ -36,8 +36,8 @@ struct Scheduler {
       call.sharesAt = now.monotonic + .seconds(Limits.queueApartSeconds)
     }
     let name = Turn.Name(tenant: call.row.tenant, agent: call.row.agent, share: call.row.share)
-    let lane = lane(of: call, in: table, at: now.monotonic)
-    ready.set(call, of: fault == .firstComeFirstServed ? Turn.Name() : name, in: lane, at: now)
+    let track = track(of: call, in: table, at: now.monotonic)
+    ready.set(call, of: fault == .firstComeFirstServed ? Turn.Name() : name, in: track, at: now)
     return call.sharesAt.flatMap { $0 > now.monotonic ? $0 : nil }
   }
 
@@ -45,38 +45,55 @@ struct Scheduler {
   mutating func next(in table: CallTable, at now: Now, hasCredit: (UInt64) -> Bool) -> (
     call: Call, worker: Worker
   )? {
-    guard ready.count > 0 else { return nil }
+    guard ready.count > 0, let oldest = ready.oldest() else { return nil }
     var best: (call: Call, ticket: ReadyCalls.Ticket, worker: Worker)?
     for call in firstCalls(in: table, at: now) {
       guard let ticket = call.ticket, best.map({ ticket.isBefore($0.ticket) }) ?? true else {
         continue
       }
       func fits(_ worker: Worker) -> Bool {
-        canTake(worker, ticket.lane.kind, in: table, at: now.monotonic)
+        canTake(worker, ticket.track.kind, in: table, at: now.monotonic)
           && worker.client.map(hasCredit) == true
       }
       let worker =
-        ticket.lane.worker == 0
-        ? workers.choose(avoiding: call.row.worker, where: fits)
-        : workers[ticket.lane.worker].flatMap { fits($0) ? $0 : nil }
+        ticket.track.worker == 0
+        ? chooseWorker(for: call, oldest: oldest, at: now, where: fits)
+        : workers[ticket.track.worker].flatMap { fits($0) ? $0 : nil }
       if let worker { best = (call, ticket, worker) }
     }
     return best.map { ($0.call, $0.worker) }
   }
 
+  private func chooseWorker(for call: Call, oldest: Call, at now: Now, where fits: (Worker) -> Bool)
+    -> Worker?
+  {
+    let last = call.row.worker
+    guard workers.spansRegions, fault != .regionsIgnored else {
+      return workers.choose(avoiding: last, where: fits)
+    }
+    guard workers.home != nil else {
+      return workers.choose(in: call.region, avoiding: last) { $0.id != last && fits($0) }
+        ?? workers.choose(avoiding: last, where: fits)
+    }
+    // The oldest call decides, or young calls whose turn it is would keep a backlog from spilling over.
+    let waited = Interval.milliseconds(oldest.time(now) - oldest.row.createdUnixMs)
+    return workers.nearestRegion(after: waited, at: now.monotonic, where: fits)
+      .flatMap { workers.choose(in: $0, avoiding: last, where: fits) }
+  }
+
   /// Ends the turns that the answer of `next` has used.
   mutating func noteLease(of call: Call, to worker: Worker) {
     ready.endTurn(of: call)
-    if call.ticket?.lane.worker == 0 { workers.endTurn(of: worker) }
+    if call.ticket?.track.worker == 0 { workers.endTurn(of: worker) }
   }
 
-  /// The first call of each lane. A call whose key has got a route, or has lost its worker, changes lanes here.
+  /// The first call of each track. A call whose key has got a route, or has lost its worker, changes tracks here.
   private mutating func firstCalls(in table: CallTable, at now: Now) -> [Call] {
     var calls: [Call] = []
     var hasMoved = false
-    for lane in ready.lanes {
-      while let call = ready.first(in: lane) {
-        if self.lane(of: call, in: table, at: now.monotonic) == lane {
+    for track in ready.tracks {
+      while let call = ready.first(in: track) {
+        if self.track(of: call, in: table, at: now.monotonic) == track {
           calls.append(call)
           break
         }
@@ -87,20 +104,20 @@ struct Scheduler {
     return hasMoved ? firstCalls(in: table, at: now) : calls
   }
 
-  func lane(of call: Call, in table: CallTable, at now: Instant) -> Lane {
-    var lane = Lane(worker: 0, kind: call.row.parent == 0 ? .plain : .nested)
+  func track(of call: Call, in table: CallTable, at now: Instant) -> Track {
+    var track = Track(worker: 0, kind: call.row.parent == 0 ? .plain : .nested)
     if let id = AffinityRoutes.worker(of: call.row.affinity, in: table),
       workers[id]?.keepsRoutes == true, fault != .routesForgotten
     {
-      lane.worker = id
+      track.worker = id
     }
     if let sharesAt = call.sharesAt, fault != .suspectsTogether {
-      lane.kind = .suspect(slotsEach: now < sharesAt ? .max : slotsEach(of: call, table.config))
+      track.kind = .suspect(slotsEach: now < sharesAt ? .max : slotsEach(of: call, table.config))
     }
-    return lane
+    return track
   }
 
-  private func canTake(_ worker: Worker, _ kind: Lane.Kind, in table: CallTable, at now: Instant)
+  private func canTake(_ worker: Worker, _ kind: Track.Kind, in table: CallTable, at now: Instant)
     -> Bool
   {
     guard fault == .silentWorkerLeased ? worker.isConfigured : worker.isHealthy(at: now),

@@ -10,6 +10,9 @@ struct SlotDeadlocks {
   /// What the last search has found. A handler may go on without its nested call, so one finding is not enough.
   private var found: Set<Call> = []
 
+  /// Whether a parent is a lease of another of the skill's queues. No lease's own number has the top bit.
+  static func isElsewhere(_ parent: UInt64) -> Bool { parent >> 63 == 1 }
+
   /// Returns the calls to fail: those of one handler, whose slot then lets the others go on.
   mutating func victims(in table: CallTable, _ scheduler: Scheduler, at now: Instant) -> [Call] {
     guard now >= searchAt, !scheduler.workers.expectsWorker else { return [] }
@@ -32,7 +35,7 @@ struct SlotDeadlocks {
     guard table.nested.contains(where: { $0.row.state == .waiting }) else { return [] }
     let workers = scheduler.workers.healthy(at: now)
     let leases = Set(table.leases.values.flatMap(\.keys))
-    var calls = table.nested.filter { leases.contains($0.row.parent) }
+    var calls = table.nested.filter { leases.contains($0.row.parent) || isElsewhere($0.row.parent) }
     while true {
       let blocked = Set(calls.map(\.row.parent))
       let jammed = Set(
@@ -44,7 +47,7 @@ struct SlotDeadlocks {
         let call = scheduler.groups.obstacle(of: nested) ?? nested
         if call.row.state == .leased { return blocked.contains(call.row.lease) }
         guard call.ticket != nil, !jammed.isEmpty else { return false }
-        let worker = scheduler.lane(of: call, in: table, at: now).worker
+        let worker = scheduler.track(of: call, in: table, at: now).worker
         return worker == 0 ? jammed.count == workers.count : jammed.contains(worker)
       }
       if rest.count == calls.count { return rest.filter { $0.row.state == .waiting } }

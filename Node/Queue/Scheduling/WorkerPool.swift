@@ -8,15 +8,22 @@ final class Worker {
   private(set) var client: UInt64?
   /// The region of that stream's node.
   private(set) var region = ""
+  /// In a lane: the round trip to that region; zero for the lane's own.
+  fileprivate var distance = Interval.seconds(0)
   private(set) var revision: UInt32 = 0
-  private(set) var leaseMilliseconds: UInt32 = 0
+  fileprivate(set) var leaseMilliseconds: UInt32 = 0
   private(set) var slots = 0
   /// Further slots that return once cancelled handlers have ended.
   private(set) var lingering = 0
+  /// Further slots that the skill's other queues use.
+  private(set) var busyElsewhere = 0
   /// The newest time of its clock.
   private(set) var stamp: UInt64 = 0
   /// It has shown the queue's identity on its present stream.
-  var isConfigured = false
+  var isConfigured = false {
+    didSet { if isConfigured { wasConfigured = true } }
+  }
+  fileprivate var wasConfigured = false
   /// It is neither draining nor stalled.
   private(set) var takesCalls = true
   private(set) var isDraining = false
@@ -58,7 +65,8 @@ final class Worker {
     stamp = request.stamp
     slots = min(Int(request.slots), Limits.queueSlots)
     lingering = Int(request.lingering)
-    takesCalls = slots + lingering > 0
+    busyElsewhere = min(Int(request.busyElsewhere), Limits.queueSlots)
+    takesCalls = slots + lingering + busyElsewhere > 0
     isDraining = !takesCalls && !request.paused
     let silence = min(Int64(leaseMilliseconds) / 2, Limits.queueSilenceMilliseconds)
     silentAt = now + .milliseconds(silence)
@@ -75,12 +83,26 @@ struct WorkerPool {
   private var byID: [UInt64: Worker] = [:]
   private var order: [Worker] = []
   private var turn = 0
+  /// The same among the workers of each region.
+  private var regionalTurns: [String: Int] = [:]
+  /// A lane's region; nil: the queue is a main queue.
+  let home: String?
+  /// Workers of several regions have attached.
+  private(set) var spansRegions = false
+
+  init(home: String?) { self.home = home }
 
   subscript(id: UInt64) -> Worker? { byID[id] }
 
   var configuredCount: Int { order.count(where: \.isConfigured) }
   /// A worker is between two streams.
   var expectsWorker: Bool { order.contains { $0.client == nil && $0.keepsRoutes } }
+
+  var longestLeaseMilliseconds: UInt32 { order.lazy.map(\.leaseMilliseconds).max() ?? 0 }
+  /// A running worker of the skill cannot attach to lanes.
+  var hasWorkerWithoutLanes: Bool {
+    order.contains { $0.revision < 2 && $0.wasConfigured && $0.ticksLeft > 0 }
+  }
 
   func healthy(at now: Instant) -> [Worker] { order.filter { $0.isHealthy(at: now) } }
 
@@ -92,9 +114,21 @@ struct WorkerPool {
     return worker
   }
 
+  /// Takes the place of a worker that has attached. The newest round trip holds for all workers of its region.
+  mutating func locate(_ worker: Worker, roundTrip: Interval) {
+    let bounds = Limits.laneSpillMilliseconds
+    let distance = min(
+      max(roundTrip, .milliseconds(bounds.lowerBound)), .milliseconds(bounds.upperBound))
+    for other in order where other.region == worker.region {
+      other.distance = worker.region == home ? .seconds(0) : distance
+    }
+    spansRegions = order.contains { $0.client != nil && $0.region != worker.region }
+  }
+
   /// Gives a worker of the last owner time to attach before its affinity keys move.
   mutating func expect(_ id: UInt64, leaseMilliseconds: UInt32) {
     let time = min(Int64(leaseMilliseconds), Limits.queueSilenceMilliseconds)
+    worker(id).leaseMilliseconds = leaseMilliseconds
     worker(id).ticksLeft = time / Limits.queueTickMilliseconds
   }
 
@@ -116,12 +150,30 @@ struct WorkerPool {
     if order.count > byID.count { order.removeAll { byID[$0.id] == nil } }
   }
 
-  /// The next worker in turn that fits. The worker `avoided` is the last choice.
-  func choose(avoiding avoided: UInt64, where fits: (Worker) -> Bool) -> Worker? {
+  /// The nearest region with a worker that fits. A call passes a healthy worker only once it has waited for the longer way.
+  func nearestRegion(after waited: Interval, at now: Instant, where fits: (Worker) -> Bool)
+    -> String?
+  {
+    var nearest: Worker?
+    for worker in order where nearest.map({ worker.distance < $0.distance }) ?? true {
+      if fits(worker) { nearest = worker }
+    }
+    guard let nearest else { return nil }
+    let isEarly =
+      waited < nearest.distance
+      && order.contains { $0.distance < nearest.distance && $0.isHealthy(at: now) }
+    return isEarly ? nil : nearest.region
+  }
+
+  /// The next worker in turn that fits, in one region or in any. The worker `avoided` is the last choice.
+  func choose(in region: String? = nil, avoiding avoided: UInt64, where fits: (Worker) -> Bool)
+    -> Worker?
+  {
+    let turn = region.flatMap { regionalTurns[$0] } ?? turn
     var lastChoice: Worker?
     for step in order.indices {
       let worker = order[(turn + step) % order.count]
-      guard fits(worker) else { continue }
+      guard region == nil || worker.region == region, fits(worker) else { continue }
       if worker.id != avoided { return worker }
       lastChoice = worker
     }
@@ -130,5 +182,6 @@ struct WorkerPool {
 
   mutating func endTurn(of worker: Worker) {
     turn = (order.firstIndex { $0 === worker } ?? 0) + 1
+    if spansRegions { regionalTurns[worker.region] = turn }
   }
 }

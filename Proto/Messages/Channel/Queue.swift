@@ -448,6 +448,10 @@ public struct QueueFence: ProtoMessage {
   public var stamp: UInt64 = 0
   /// `lease_ms`, field 3. The longest lease of a worker that the fence allows.
   public var leaseMs: UInt32 = 0
+  /// `history`, field 4. Random; changes when the lane's log has lost entries.
+  public var history: UInt64 = 0
+  /// `sequence`, field 5. The end of that log.
+  public var sequence: UInt64 = 0
 
   public static var fullName: String { "posthouse.v1.QueueFence" }
 
@@ -455,11 +459,15 @@ public struct QueueFence: ProtoMessage {
   public init(
     owner: UInt64 = 0,
     stamp: UInt64 = 0,
-    leaseMs: UInt32 = 0
+    leaseMs: UInt32 = 0,
+    history: UInt64 = 0,
+    sequence: UInt64 = 0
   ) {
     self.owner = owner
     self.stamp = stamp
     self.leaseMs = leaseMs
+    self.history = history
+    self.sequence = sequence
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -468,6 +476,8 @@ public struct QueueFence: ProtoMessage {
       case 9: owner = try r.fixed64()
       case 16: stamp = try r.uint64()
       case 24: leaseMs = try r.uint32()
+      case 33: history = try r.fixed64()
+      case 40: sequence = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -478,6 +488,8 @@ public struct QueueFence: ProtoMessage {
     if owner != 0 { n &+= 1 &+ WireSize.fixed64(owner) }
     if stamp != 0 { n &+= 1 &+ WireSize.uint64(stamp) }
     if leaseMs != 0 { n &+= 1 &+ WireSize.uint32(leaseMs) }
+    if history != 0 { n &+= 1 &+ WireSize.fixed64(history) }
+    if sequence != 0 { n &+= 1 &+ WireSize.uint64(sequence) }
     return n
   }
 
@@ -493,6 +505,14 @@ public struct QueueFence: ProtoMessage {
     if leaseMs != 0 {
       w.tag(24)
       w.uint32(leaseMs)
+    }
+    if history != 0 {
+      w.tag(33)
+      w.fixed64(history)
+    }
+    if sequence != 0 {
+      w.tag(40)
+      w.uint64(sequence)
     }
   }
 }
@@ -571,8 +591,8 @@ public struct QueueRequest: ProtoMessage {
   public var rank: UInt64 = 0
   /// `paused`, field 34. RENEW: the worker offers no slots, but is not stopping.
   public var paused: Bool = false
-  /// `fence`, field 35. Revision 2. a caller's SUBMIT or RENEW in a lane: the newest fence that it
-  /// has received.
+  /// `fence`, field 35. Revision 2. A caller's SUBMIT or RENEW in a lane: the newest fence that it
+  /// has received. Its OPEN, if it has open calls: the last fence that it has repeated.
   public var fence: QueueFence?
   /// `earlier_attempts`, field 36. SUBMIT: the attempts that the call may have had in a lane.
   public var earlierAttempts: UInt32 = 0

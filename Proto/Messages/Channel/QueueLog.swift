@@ -119,6 +119,8 @@ public struct QueueTerms: ProtoMessage {
   /// `former_rivals`, field 5. The digests of terms that have recently been rivals, the oldest
   /// first.
   public var formerRivals: [[UInt8]] = []
+  /// `history`, field 6. The only field in a lane: the history of its fences.
+  public var history: UInt64 = 0
 
   public static var fullName: String { "posthouse.queue.v1.Terms" }
 
@@ -128,13 +130,15 @@ public struct QueueTerms: ProtoMessage {
     rank: UInt64 = 0,
     lastRank: UInt64 = 0,
     rivals: [QueueRival] = [],
-    formerRivals: [[UInt8]] = []
+    formerRivals: [[UInt8]] = [],
+    history: UInt64 = 0
   ) {
     self.listing = listing
     self.rank = rank
     self.lastRank = lastRank
     self.rivals = rivals
     self.formerRivals = formerRivals
+    self.history = history
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -151,6 +155,7 @@ public struct QueueTerms: ProtoMessage {
         try r.merge(into: &value)
         rivals.append(value)
       case 42: formerRivals.append(try r.bytes())
+      case 49: history = try r.fixed64()
       default: try r.skip(_tag)
       }
     }
@@ -163,6 +168,7 @@ public struct QueueTerms: ProtoMessage {
     if lastRank != 0 { n &+= 1 &+ WireSize.uint64(lastRank) }
     for value in rivals { n &+= 1 &+ WireSize.message(value) }
     for value in formerRivals { n &+= 1 &+ WireSize.bytes(value) }
+    if history != 0 { n &+= 1 &+ WireSize.fixed64(history) }
     return n
   }
 
@@ -186,6 +192,10 @@ public struct QueueTerms: ProtoMessage {
     for value in formerRivals {
       w.tag(42)
       w.bytes(value)
+    }
+    if history != 0 {
+      w.tag(49)
+      w.fixed64(history)
     }
   }
 }

@@ -1,0 +1,87 @@
+import Base
+import ChannelMessages
+
+/// A lane's record of one caller's fences.
+struct CallerFence {
+  /// The newest fence of this load that the caller has repeated, and the newest that it was sent.
+  fileprivate var repeated: QueueFence?
+  fileprivate var issued: QueueFence?
+}
+
+/// Issues the fences of one load of a lane, and decides which leases they allow (docs/internals/lanes.md).
+struct Fences {
+  /// Names the lane's log for as long as it has lost no entry; 0: the log is empty.
+  private(set) var history: UInt64 = 0
+  /// The longest lease of the lane's workers.
+  var leaseMilliseconds: UInt32 = 0
+  private let owner: UInt64
+  /// The end of the log as it was loaded.
+  private var loaded: (sequence: UInt64, serial: Int) = (1, 0)
+  private let fault: QueueFault?
+
+  init(random: UInt64, fault: QueueFault?) {
+    owner = random | 1
+    self.fault = fault
+  }
+
+  // MARK: lost entries
+
+  mutating func replay(_ terms: QueueTerms) { history = terms.history }
+
+  /// Ends the replay. Returns whether a new history begins, as the log is empty or ends in a gap.
+  mutating func begin(_ log: QueueLog, nextSequence: UInt64?) -> Bool {
+    let end = log.next > log.first ? log[log.next - 1].sequence + 1 : 1
+    loaded = (nextSequence ?? end, log.next)
+    guard history == 0 || loaded.sequence != end else { return false }
+    history = owner
+    return true
+  }
+
+  /// Whether the log may lack leases that were granted under this fence.
+  func hasLostEntries(since fence: QueueFence) -> Bool {
+    fence.owner != owner && (fence.history != history || fence.sequence > loaded.sequence)
+      && fault != .lostLaneTrusted
+  }
+
+  // MARK: callers
+
+  /// Returns a new fence unless the caller has repeated a current one. It must be sent only once `log` is committed.
+  func issue(to caller: CallerLeases.Lease, _ log: QueueLog, at now: Instant) -> QueueFence? {
+    if isCurrent(caller.fence.repeated, at: now) { return nil }
+    caller.fence.issued = QueueFence(
+      owner: owner, stamp: UInt64(clamping: now.nanoseconds), leaseMs: leaseMilliseconds,
+      history: history, sequence: loaded.sequence + UInt64(log.next - loaded.serial))
+    return caller.fence.issued
+  }
+
+  /// Whether the caller has no current fence to repeat.
+  func isDue(_ caller: CallerLeases.Lease, at now: Instant) -> Bool {
+    !isCurrent(caller.fence.repeated, at: now) && !isCurrent(caller.fence.issued, at: now)
+  }
+
+  /// Takes a repeated fence. Returns whether it replaces the caller's last one.
+  func receive(_ fence: QueueFence, from caller: CallerLeases.Lease, at now: Instant) -> Bool {
+    guard fence.owner == owner, fence != caller.fence.repeated,
+      fence.stamp <= now.nanoseconds, fence.stamp >= caller.fence.repeated?.stamp ?? 0
+    else { return false }
+    caller.fence.repeated = fence
+    if fault == .fenceAgesFromReceipt { caller.fence.repeated?.stamp = UInt64(now.nanoseconds) }
+    return true
+  }
+
+  /// Whether a lease of this length on one of the caller's calls may be granted or extended.
+  func allow(_ milliseconds: UInt32, for caller: CallerLeases.Lease, at now: Instant) -> Bool {
+    guard let fence = caller.fence.repeated else { return fault == .newOwnerUnfenced }
+    return age(of: fence, at: now) < .milliseconds(Int64(caller.milliseconds))
+      && (milliseconds <= fence.leaseMs || fault == .fenceAllowsAnyLease)
+  }
+
+  private func isCurrent(_ fence: QueueFence?, at now: Instant) -> Bool {
+    guard let fence, fence.leaseMs >= leaseMilliseconds else { return false }
+    return age(of: fence, at: now) <= .milliseconds(Limits.laneFenceMilliseconds)
+  }
+
+  private func age(of fence: QueueFence, at now: Instant) -> Interval {
+    now - Instant(nanoseconds: Int64(fence.stamp))
+  }
+}

@@ -1,0 +1,148 @@
+public import Base
+public import ChannelMessages
+
+// A lane copies its main queue's configuration, and leases calls only under their callers' fences.
+extension QueueEngine {
+  static let laneClosed = (code: "lane_closed", reason: "the skill's calls must use its main queue")
+
+  /// The host keeps a lane's stream to its main queue in this state, and gives the answers to `receiveMain`.
+  public var followState: FollowState { following.state }
+
+  // MARK: the main queue
+
+  /// Takes the main queue's CONFIG. One of a revision below 2 only closes the lane.
+  public mutating func receiveMain(_ response: QueueResponse, at now: Now) {
+    guard isLane, response.kind == .config else { return }
+    let before = (config: table.config, following: following)
+    following.receive(response)
+    if response.revision >= 2 { adopt(response.config ?? QueueConfig(), at: now) }
+    let hasTurned = following.isClosed != before.following.isClosed
+    if before.following.isWaiting || hasTurned || table.config != before.config {
+      announceConfig(at: now)
+    }
+    guard hasTurned else { return }
+    for call in table.calls.values.sorted() { returnIfClosed(call, at: now) }
+  }
+
+  private mutating func adopt(_ main: QueueConfig, at now: Now) {
+    var next = main.identity.isEmpty ? QueueConfig() : main
+    if next.identity != table.config.identity {
+      discardRequests("the skill's queue has been deleted", at: now) { _ in true }
+      for client in clients.values { client.worker?.isConfigured = false }
+    }
+    // As in `dropUnusedKeys`. The main queue does not know which keys this lane's calls use.
+    let newest = next.keys.suffix(2)
+    let used = table.config.keys.filter { key in
+      table.keyUses[key.id] != nil && !newest.contains { $0.id == key.id }
+    }
+    next.keys = (used + newest).suffix(Limits.queueKeys)
+    for key in (used + newest).dropLast(Limits.queueKeys) {
+      discardRequests("the call's key has been replaced too often", at: now) { $0.keyID == key.id }
+    }
+    guard next != table.config else { return }
+    write(configEntry(next), at: now)
+    dismissCallers(at: now)
+  }
+
+  /// Ends the calls, and deletes the dead letters, that no worker could open any more.
+  private mutating func discardRequests(
+    _ reason: String, at now: Now, where isMeant: (QueueCall) -> Bool
+  ) {
+    for call in table.calls.values.sorted() where isMeant(call.row) {
+      if call.row.state.isOpen { fail(call, "call_lost", reason, at: now) }
+      if call.row.state == .dead { remove(call, at: now) }
+    }
+  }
+
+  private mutating func announceConfig(at now: Now) {
+    for id in clients.keys.sorted() { sendConfig(to: id, at: now) }
+    for stream in earlyCallers.takeAll() {
+      attach(stream.id, stream.identity, stream.open, at: now)
+      for request in stream.requests { receive(request, from: stream.id, at: now) }
+    }
+  }
+
+  /// In a closed lane, gives a call that no worker holds back to its caller.
+  mutating func returnIfClosed(_ call: Call, at now: Now) {
+    guard following.isClosed, call.row.caller != 0,
+      call.row.state == .waiting || call.row.state == .uploading
+    else { return }
+    fail(call, Self.laneClosed.code, Self.laneClosed.reason, at: now)
+  }
+
+  mutating func tickLane(at now: Now) {
+    following.noteUse(
+      hasClients: !clients.isEmpty || !earlyCallers.isEmpty,
+      hasCallers: hasOpenCalls || clients.values.contains { $0.worker == nil }, at: now.monotonic)
+    if exists, following.giveUpWaiting(at: now.monotonic) { announceConfig(at: now) }
+    for id in earlyCallers.overdue(at: now.monotonic) { close(id, EarlyCallers.refusal) }
+    fences.leaseMilliseconds = scheduler.workers.longestLeaseMilliseconds
+    let due = callerLeases.withCalls { fences.isDue($0, at: now.monotonic) }
+    for caller in due { askForFence(of: caller, at: now) }
+  }
+
+  // MARK: clients
+
+  /// Returns whether the stream may attach at once. Otherwise it waits, or has been closed.
+  mutating func enterLane(_ id: UInt64, _ identity: QueueClient, _ open: QueueRequest, at now: Now)
+    -> Bool
+  {
+    guard open.revision >= 2, open.worker != 0 || open.caller != 0 else {
+      emit(.close(id, Fault(.badRequest, "a lane requires a caller or a worker of revision 2")))
+      return false
+    }
+    let isCaller = open.worker == 0
+    if isCaller, let fence = open.fence, fences.hasLostEntries(since: fence) {
+      // A worker may still hold its calls. The caller waits until its fence has expired, as for a lane that is down.
+      emit(.close(id, Fault(.unavailable, "lane \(name) has lost the caller's calls")))
+      return false
+    }
+    following.noteUse(
+      hasClients: true, hasCallers: isCaller && mayCall(identity.tenant), at: now.monotonic)
+    // A worker does not wait, as its leases would run out.
+    guard isCaller, following.isWaiting else { return true }
+    earlyCallers.add(id, identity, open, at: now.monotonic)
+    return false
+  }
+
+  // MARK: fences
+
+  /// The fence for the next answer to a stream; nil: it needs none.
+  func fence(for id: UInt64, at now: Now) -> QueueFence? {
+    guard isLane, exists, let caller = clients[id]?.lease else { return nil }
+    return fences.issue(to: caller, table.log, at: now.monotonic)
+  }
+
+  /// The call's caller, if its fence does not allow a lease of this length. A retried dead letter has no caller.
+  func unfencedCaller(of call: Call, lease milliseconds: UInt32, at now: Now) -> CallerLeases.Lease?
+  {
+    guard isLane, call.row.caller != 0 else { return nil }
+    guard let caller = callerLeases[call.row.caller] else {
+      invariantFailure("an open call in lane \(name) has no caller's lease")
+    }
+    return fences.allow(milliseconds, for: caller, at: now.monotonic) ? nil : caller
+  }
+
+  /// Has a call wait for its caller's next fence, to be leased or to have its lease extended.
+  mutating func park(_ call: Call, of caller: CallerLeases.Lease, at now: Now) {
+    scheduler.ready.remove(call)
+    caller.parked.insert(call)
+    askForFence(of: caller, at: now)
+  }
+
+  private mutating func askForFence(of caller: CallerLeases.Lease, at now: Now) {
+    guard let id = caller.client, fences.isDue(caller, at: now.monotonic) else { return }
+    sendRenewed(0, to: id, at: now)
+  }
+
+  mutating func receive(_ fence: QueueFence, from id: UInt64, at now: Now) {
+    guard let caller = clients[id]?.lease, fences.receive(fence, from: caller, at: now.monotonic)
+    else { return }
+    let calls = exchange(&caller.parked, with: []).sorted()
+    for call in calls { reschedule(call, at: now) }
+    // After a failover, a worker's next renewal might come too late.
+    for holder in Set(calls.filter { $0.row.state == .leased }.map(\.row.worker)).sorted() {
+      if let worker = scheduler.workers[holder] { extendLeases(of: worker, at: now) }
+    }
+  }
+}

@@ -1,0 +1,262 @@
+import Base
+import ChannelMessages
+import Queue
+import Testing
+
+@Suite("A lane") struct LaneTests {
+  @Test("answers only once its main queue has, and reports nothing")
+  func firstAnswer() {
+    var rig = Rig(named: "acme/echo/eu")
+    rig.openCaller(3)
+    rig.pass(milliseconds: 3_000)
+    rig.openCaller()
+    rig.repeatFence()
+    #expect(rig.closed == [3: .unavailable] && rig.sent.isEmpty && !rig.engine.isIdle)
+    #expect(rig.engine.followState == .following(hasCallers: true))
+    rig.answerAsMain()
+    rig.engine.repeatReport()
+    rig.pass(milliseconds: 100)
+    #expect(rig.sent[1]?.map(\.kind) == [.config, .renewed] && rig.reports.isEmpty)
+    #expect(rig.configs(1).last?.config?.keys.map(\.wrapped) == [[]])
+  }
+
+  @Test("works with its stored configuration after a second")
+  func cutOff() throws {
+    var rig = Rig.lane()
+    try rig.reload()
+    rig.openCaller()
+    rig.pass(milliseconds: 900)
+    #expect(rig.configs(1).count == 1)
+    rig.pass(milliseconds: 100)
+    rig.openWorker(2)
+    rig.call(1)
+    #expect(rig.order == [1])
+  }
+
+  @Test("counts the main queue's workers while they attach")
+  func workerCount() {
+    var rig = Rig.lane()
+    rig.answerAsMain { $0.workers = 4 }
+    #expect(rig.status(1).workers == 4)
+    rig.pass(milliseconds: 3_000)
+    #expect(rig.status(1).workers == 0)
+  }
+
+  @Test("stops following and expires without clients")
+  func idle() {
+    var rig = Rig.lane()
+    rig.kill(1)
+    rig.pass(milliseconds: 30_000)
+    #expect(rig.engine.followState == .none && rig.engine.isIdle && rig.engine.idleSeconds == 600)
+  }
+
+  @Test("keeps the keys of its calls, and stores an unchanged configuration once")
+  func keys() {
+    var rig = Rig.lane()
+    rig.call(1)
+    rig.answerAsMain(keys: [8, 9, 10])
+    let entries = rig.log.count
+    rig.pass(milliseconds: 1_100)
+    rig.answerAsMain(keys: [8, 9, 10])
+    #expect(rig.engine.config.keys.map(\.id) == [7, 9, 10] && rig.log.count == entries)
+  }
+
+  @Test("fails its calls when the skill's identity changes", arguments: [[], [2]] as [[UInt8]])
+  func identity(next: [UInt8]) throws {
+    var rig = Rig.lane()
+    rig.openWorker(2)
+    rig.call(1)
+    rig.answerAsMain { $0.config?.identity = next }
+    rig.configure(callers: [])
+    #expect(rig.endings(1) == ["call_lost"] && rig.status(1).workers == 0)
+    try rig.reload()
+    #expect(rig.engine.config.identity == next && rig.engine.hasLog)
+  }
+
+  @Test("applies the main queue's list of callers")
+  func rights() {
+    var rig = Rig.lane()
+    rig.answerAsMain { $0.config?.callers = ["other"] }
+    rig.attach(3, "other", QueueRequest(kind: .open, stamp: 1, revision: 2, caller: 3))
+    rig.submit(1, from: 3)
+    #expect(rig.engine.hasOpenCalls)
+    rig.answerAsMain()
+    #expect(rig.closed == [3: .forbidden] && !rig.engine.hasOpenCalls)
+  }
+
+  @Test("refuses global calls, older clients and followers")
+  func refusals() {
+    var rig = Rig.lane()
+    rig.submit(1) { $0.keyed = true }
+    rig.submit(2) { $0.delayMs = 1 }
+    rig.submit(3) { $0.affinity = 1 }
+    rig.attach(3, "acme")
+    rig.openFollower(4, hasCallers: true)
+    #expect(rig.endings(1) == ["bad_request", "bad_request", "bad_request"])
+    #expect(rig.closed == [3: .badRequest, 4: .badRequest])
+  }
+
+  @Test("returns the calls that no worker holds once it is closed")
+  func closed() {
+    var rig = Rig.lane()
+    rig.openWorker(2)
+    rig.call(1)
+    rig.call(2)
+    rig.answerAsMain { $0.lanesClosed = true }
+    rig.call(3)
+    rig.answer(.retry)
+    #expect(rig.sent[1]?.filter { $0.code == "lane_closed" }.map(\.attempt) == [0, 0, 1])
+    #expect(rig.configs(1).last?.lanesClosed == true && !rig.engine.hasOpenCalls)
+  }
+
+  @Test("spills over to each region after its round trip")
+  func spill() {
+    var rig = Rig.lane()
+    for (id, region) in [(4, "ap"), (3, "us"), (2, "eu")] { rig.openWorker(UInt64(id), in: region) }
+    for number in UInt8(1)...3 { rig.call(number) }
+    for expected: [UInt64] in [[2], [2, 3], [2, 3], [2, 3, 4]] {
+      rig.pass(milliseconds: 100)
+      #expect(rig.holders == expected)
+    }
+  }
+
+  @Test("uses the next region at once when its own workers are gone")
+  func noLocalWorker() {
+    var rig = Rig.lane()
+    for (id, region) in [(4, "ap"), (3, "us"), (2, "eu")] { rig.openWorker(UInt64(id), in: region) }
+    rig.kill(2)
+    rig.call(1)
+    #expect(rig.holders == [3])
+  }
+}
+
+@Suite("A lane's fence") struct LaneFenceRuleTests {
+  @Test("must cover the worker's lease")
+  func longerLease() {
+    var rig = Rig.lane()
+    rig.call(1)
+    rig.openWorker(2, lease: 60_000)
+    #expect(rig.order.isEmpty && rig.fence?.leaseMs == 60_000)
+    rig.repeatFence()
+    #expect(rig.order == [1])
+  }
+
+  @Test("ages from its issue, however often it is repeated")
+  func age() {
+    var rig = Rig.lane()
+    rig.openWorker(2)
+    rig.call(1)
+    let old = rig.fence
+    rig.pass(milliseconds: 14_900)
+    rig.repeatFence(old)
+    #expect(rig.sent[2]?.last?.unrenewed == [])
+    rig.pass(milliseconds: 100)
+    #expect(rig.sent[2]?.last?.unrenewed.count == 1)
+    rig.pass(milliseconds: 2_000)
+    #expect(rig.endings(2) == ["lease_lost"] && rig.order == [1])
+  }
+
+  @Test("must be of the present owner, which then extends the leases at once")
+  func failover() throws {
+    var rig = Rig.lane()
+    rig.openWorker(2)
+    rig.call(1)
+    let old = rig.fence
+    try rig.reload()
+    rig.openCaller(fence: old)
+    rig.answerAsMain()
+    rig.repeatFence(old)
+    rig.openWorker(2)
+    #expect(rig.sent[2]?.last { $0.kind == .renewed }?.unrenewed.count == 1)
+    rig.repeatFence()
+    #expect(rig.sent[2]?.last { $0.kind == .renewed }?.unrenewed == [] && rig.closed.isEmpty)
+  }
+
+  @Test("reveals lost entries", arguments: ["empty", "restored", "gap"])
+  func loss(kind: String) throws {
+    var rig = Rig.lane()
+    rig.openWorker(2)
+    rig.call(1)
+    let end: UInt64 = ["empty": 0, "restored": 2][kind] ?? UInt64(rig.log.count)
+    try rig.reload(0..<end, nextSequence: kind == "restored" ? nil : 1_000)
+    rig.openCaller(fence: rig.fence)
+    rig.openCaller(3)
+    rig.answerAsMain()
+    #expect(rig.closed == [1: .unavailable] && rig.configs(3).count == 1)
+  }
+}
+
+@Suite("A main queue with lanes") struct MainQueueTests {
+  var rig = Rig(named: "acme/echo")
+
+  init() { rig.openWorker(2) }
+
+  @Test("gives a lane its keys, names lanes in use to workers, and is otherwise silent")
+  mutating func followers() {
+    rig.openFollower(5, hasCallers: false)
+    #expect(rig.configs(5).last?.config == rig.engine.config && rig.configs(2).last?.lanes == [])
+    rig.send(5, QueueRequest(kind: .renew, hasCallers: true))
+    #expect(rig.configs(2).last?.lanes == ["eu"])
+    rig.pass(milliseconds: 5_000)
+    #expect(rig.sent[5]?.count == 1)
+    rig.kill(2)
+    #expect(!rig.engine.isIdle)
+    rig.send(5, QueueRequest(kind: .renew))
+    #expect(rig.engine.isIdle)
+  }
+
+  @Test("closes the lanes while an older worker runs")
+  mutating func olderWorker() {
+    rig.openCaller()
+    rig.openFollower(5, hasCallers: true)
+    rig.addWorker(3)
+    rig.pass(milliseconds: 100)
+    #expect(rig.configs(5).last?.lanesClosed == true)
+    rig.kill(3)
+    rig.pass(milliseconds: 1_000)
+    #expect(rig.configs(1).map(\.lanesClosed) == [false, true, false])
+  }
+
+  @Test("counts earlier attempts, and leaves one", arguments: [UInt32(1), 2, 9])
+  mutating func earlierAttempts(count: UInt32) {
+    rig.openCaller()
+    rig.submit(1) { $0.earlierAttempts = count }
+    rig.answer(.retry)
+    #expect(rig.attempts == [count + 1] && rig.endings(1) == (count > 1 ? ["dead_letter"] : []))
+  }
+
+  @Test("keeps the routes of a worker that is busy elsewhere")
+  mutating func busyElsewhere() {
+    rig.openCaller()
+    rig.submit(1) { $0.affinity = 9 }
+    rig.answer()
+    rig.openWorker(3)
+    rig.send(2, QueueRequest(kind: .renew, stamp: rig.stamp, busyElsewhere: 1))
+    rig.submit(2) { $0.affinity = 9 }
+    #expect(rig.status(2).workers == 2 && rig.holders == [2])
+  }
+
+  @Test("finds a deadlock with a parent in a lane")
+  mutating func deadlock() {
+    rig.openCaller()
+    rig.openWorker(3, lease: 10_000)
+    rig.kill(2)
+    rig.renewing = [:]
+    rig.send(3, QueueRequest(kind: .renew, stamp: rig.stamp, busyElsewhere: 1))
+    rig.submit(1) { $0.parent = 1 << 63 | 5 }
+    rig.pass(milliseconds: 2_000)
+    #expect(rig.endings(1) == ["no_free_slot"])
+  }
+
+  @Test("gives the workers of each caller's region turns")
+  mutating func regions() {
+    for (id, region) in [(3, "eu"), (4, "us"), (5, "us")] { rig.openWorker(UInt64(id), in: region) }
+    rig.openCaller(10)
+    rig.openCaller(11, in: "us")
+    for number in UInt8(0)...3 {
+      rig.submit(number, from: 10 + UInt64(number % 2))
+      rig.answer()
+    }
+    #expect(rig.holders == [2, 4, 3, 5])
+  }
+}
