@@ -19,6 +19,8 @@ package struct CallPlan {
   package var isStrict = false
   /// The lease in the same queue whose handler waits for this call; 0: none.
   package var parent: UInt64 = 0
+  /// The attempts that the call may have had in lanes.
+  var earlierAttempts: UInt32 = 0
 
   package init(id: [UInt8], keyID: UInt64, isKeyed: Bool, deadline: Instant) {
     self.id = id
@@ -37,6 +39,6 @@ package struct CallPlan {
   func submission(tag: UInt64) -> QueueRequest {
     QueueRequest(
       kind: .submit, id: id, tag: tag, keyID: keyID, keyed: isKeyed, affinity: affinity,
-      grouped: isGrouped, strict: isStrict, parent: parent)
+      grouped: isGrouped, strict: isStrict, parent: parent, earlierAttempts: earlierAttempts)
   }
 }

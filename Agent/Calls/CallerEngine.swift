@@ -18,6 +18,14 @@ package struct CallerEngine {
     /// The answers to `inquire`.
     case status(UInt64, QueueResponse)
     case cancelled(UInt64, wasFound: Bool)
+
+    var tag: UInt64 {
+      switch self {
+      case .stored(let tag, _), .accepted(let tag), .piece(let tag, _), .failed(let tag, _, _),
+        .status(let tag, _), .cancelled(let tag, _):
+        tag
+      }
+    }
   }
 
   private final class Call {
@@ -28,6 +36,7 @@ package struct CallerEngine {
     /// The relay has the whole request.
     var isStored = false
     var added = 0
+    var isOnePiece = false
     var digest: UInt64 = 0
     /// A request of one piece, which can be submitted again when the relay has lost it.
     var only: [UInt8]?
@@ -64,6 +73,7 @@ package struct CallerEngine {
   package var events: [Event] = []
   package var channel = QueueChannel()
   private let open: QueueRequest
+  private let isLane: Bool
   private var calls: [UInt64: Call] = [:]
   /// The tags of the keyed calls that the relay has not confirmed, by id. No set is empty.
   private var unstored: [[UInt8]: Set<UInt64>] = [:]
@@ -81,12 +91,17 @@ package struct CallerEngine {
 
   /// `id`: random, and not 0. `share`: a hash of the agent's name.
   package init(_ queue: QueueName, id: UInt64, share: UInt64) {
+    isLane = queue.lane != nil
     open = QueueRequest(
       kind: .open, queue: queue.description, revision: Limits.queueRevision, caller: id,
       share: share)
   }
 
   package var isIdle: Bool { calls.isEmpty && cancels.isEmpty && inquiries.isEmpty }
+  /// The caller still holds the long lease of an upload that is over. The next `ping` ends it.
+  var hasSpareLease: Bool {
+    leaseMilliseconds > Limits.queueCallerLeaseMilliseconds && !channel.isBusy
+  }
   private var tags: [UInt64] { calls.sorted { $0.value.number < $1.value.number }.map(\.key) }
 
   // MARK: the program
@@ -105,7 +120,9 @@ package struct CallerEngine {
     guard let call = calls[tag] else { return }
     // An earlier submission with the same key is stored already.
     if call.isStored { return events.append(.stored(tag, pieces: 1)) }
-    if isLast, call.added == 0 { call.only = data }
+    // The dispatcher seals the calls of a lane again, so they need no sealed copy.
+    if isLast, call.added == 0, !isLane { call.only = data }
+    call.isOnePiece = isLast && call.added == 0
     call.added += 1
     call.digest = digest
     channel.add(data, isLast: isLast, to: tag)
@@ -147,6 +164,14 @@ package struct CallerEngine {
     } else {
       cancel(call.plan.id, tag: tag)
     }
+  }
+
+  /// Ends a call without an event, as it goes on in another submission. It is cancelled, unless the queue has ended it.
+  /// Returns the start of the program's wait, and how many pieces of the result the program has yet to take.
+  mutating func release(_ tag: UInt64, hasEnded: Bool) -> (waitsSince: Instant, untaken: Int)? {
+    guard let call = calls[tag] else { return nil }
+    if hasEnded { finish(tag) } else { abandon(tag) }
+    return (call.waitsSince, call.download.untakenCount)
   }
 
   /// `tag` 0: whoever has submitted it.
@@ -279,7 +304,7 @@ package struct CallerEngine {
       setUnstored(false, tag, call.plan)
       events.append(.accepted(tag))
     }
-    if stored.pieces > 0, call.only == nil {
+    if stored.pieces > 0, !call.isOnePiece {
       call.waitsSince = now
       events.append(.stored(tag, pieces: stored.pieces))
     }

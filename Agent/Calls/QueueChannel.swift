@@ -111,6 +111,7 @@ struct Download {
   private var owedBytes = 0
 
   var hasUntaken: Bool { !untaken.isEmpty }
+  var untakenCount: Int { untaken.count }
 
   mutating func receive(_ piece: QueuePiece) {
     next = piece.index + 1

@@ -2,86 +2,41 @@ internal import Base
 internal import BaseCrypto
 internal import Calls
 internal import ChannelMessages
-internal import Loop
-internal import MLSCrypto
 
-/// The host of a `CallerEngine`: seals requests and opens results. On the agent's loop.
-final class SkillCaller: QueueEnd {
-  private final class Call {
-    let handle: Int64
-    let order: CallOrder
-    let begunAt: Instant
-    let deadline: Instant
-    /// The lease whose handler has made the call.
-    let parent: LeaseClaim?
-    /// Set when the engine gets the call, as is `result`.
-    var resultKey: [UInt8] = []
-    var result: ResultReader!
-    /// nil: the call waits for the queue's key, and its pieces in `unsealed`.
-    var request: (chain: PieceChain, session: CallSession)?
-    var unsealed: [Piece] = []
-    /// Only a call with an idempotency key has one.
-    var digest: RequestDigest?
-
-    init(_ handle: Int64, _ order: CallOrder, at now: Instant) {
-      self.handle = handle
-      self.order = order
-      begunAt = now
-      // A handler that is cancelled already passes nothing on, so its cleanup can make calls.
-      let claim = order.parent == 0 ? nil : LeaseClaim.find(order.parent)
-      parent = claim?.isLost == false ? claim : nil
-      let life = order.options.delay.wholeMilliseconds + order.options.timeout.wholeMilliseconds
-      let own = now + .milliseconds(min(life, Limits.queueKeepSeconds * 1_000))
-      let inherited = order.options.idempotencyKey == nil ? parent?.deadline : nil
-      deadline = order.purpose == .start ? min(own, inherited ?? own) : .distantFuture
-    }
-
-    var wait: Interval? { order.options.wait?.boundedInterval }
-    /// When the program stops waiting.
-    var waitsUntil: Instant { min(deadline, wait.map { begunAt + $0 } ?? deadline) }
-  }
-
+/// The host of a `CallDispatcher`: keeps its streams, seals requests and opens results. On the agent's loop.
+final class SkillCaller: HubMember {
   private unowned let hub: SkillHub
   private let skill: SkillAddress
-  private let stream: QueueStream
-  private var engine: CallerEngine
+  /// The skill without the name of the agent's own cluster, so that both spellings have one pin and the same ids. Valid once
+  /// a stream has opened.
+  private var resolved: SkillAddress
+  private var dispatcher: CallDispatcher
+  private var streams: [CallerStream] = []
   /// By tag.
-  private var calls: [UInt64: Call] = [:]
-  /// The tags of the calls that wait for the queue's key, in order.
-  private var waiting: [UInt64] = []
-  /// The tags of the questions about earlier calls that wait for the relay's first answer, which makes `resolved` valid.
-  private var questions: [UInt64] = []
-  /// The configuration on the present stream.
-  private var config: QueueConfig?
+  private var calls: [UInt64: OutgoingCall] = [:]
+  /// The handles of the open probes.
+  private var probes: Set<Int64> = []
   private var sessions: SessionSource
-  /// Handles that wait for the answer to the ping with a stamp, until a time.
-  private var probes: [(handle: Int64, stamp: UInt64?, deadline: Instant)] = []
-  private var pingedAt = Instant.zero
   private var usedAt: Instant
+  private var isClosed = false
   /// Since when the program has waited without a response of the relay; nil: that is logged.
   private var silentSince: Instant?
-  /// When a call first found the skill without a key.
+  /// When a call first found the skill without a key, and since when calls wait for a usable key.
   private var unservedSince: Instant?
+  private var keylessSince: Instant?
   private var hasWarnedOfSkill = false
-  /// The skill without the name of the agent's own cluster, so that both spellings have one pin and the same ids. Valid once
-  /// the stream has opened.
-  private var resolved: SkillAddress {
-    var address = skill
-    address.cluster = stream.link.peer
-    return address
-  }
   private var now: Instant { hub.now.monotonic }
+  private var lastError: AgentError? { streams.compactMap(\.stream.lastError).first }
 
   init(_ skill: SkillAddress, in hub: SkillHub) {
     self.hub = hub
     self.skill = skill
+    resolved = skill
+    resolved.cluster = nil
     usedAt = hub.now.monotonic
     silentSince = usedAt
-    engine = CallerEngine(skill.queue, id: Random.uint64() | 1, share: hub.context.share)
+    dispatcher = CallDispatcher(skill.queue, id: Random.uint64() | 1, share: hub.context.share)
     sessions = SessionSource(to: skill, hub.context)
-    stream = QueueStream(hub.context.links, at: skill.cluster)
-    stream.end = self
-    stream.connect()
   }
 
   // MARK: the program
@@ -89,58 +44,41 @@ final class SkillCaller: QueueEnd {
   /// Returns the call's tag.
   func begin(_ handle: Int64, _ order: CallOrder) throws(AgentError) -> UInt64 {
     let tag = Random.uint64() | 1
-    let call = Call(handle, order, at: now)
+    let call = OutgoingCall(handle, order, at: now)
     if let parent = call.parent, order.options.idempotencyKey == nil {
       let isLive = parent.addListener(tag) { [weak hub] in hub?.cancelNested(handle, tag: tag) }
       guard isLive else { throw .parentLost }
     }
     if order.purpose == .cancel, let key = order.options.idempotencyKey { withdraw(key: key) }
     calls[tag] = call
-    if order.purpose == .start { waiting.append(tag) } else { questions.append(tag) }
     usedAt = now
-    start()
+    dispatcher.begin(
+      tag, call.scope(in: skill.queue), deadline: call.deadline, wait: call.wait, at: usedAt)
+    answerOffers()
     return tag
   }
 
   func add(_ piece: Piece, to tag: UInt64) {
     guard let call = calls[tag], call.order.purpose == .start else { return }
-    guard let session = call.request?.session else { return call.unsealed.append(piece) }
-    let head = call.request?.chain.count == 0 ? head(of: call, in: session) : nil
-    guard let sealed = try? call.request?.chain.seal(piece, head: head) else {
+    guard call.wasSubmitted, !dispatcher.isWaiting(tag) else { return call.unsealed.append(piece) }
+    let window = hub.context.settings.replayWindow
+    guard let sealed = call.seal(piece, replayWindow: window, at: hub.now) else {
       return abandon(tag, .sealing)
     }
-    call.digest?.add(piece)
-    engine.add(
-      head == nil ? sealed : session.encapsulated + sealed, isLast: piece.isLast,
-      digest: piece.isLast ? call.digest?.value ?? 0 : 0, to: tag)
+    let digest = piece.isLast ? call.digest?.value ?? 0 : 0
+    let mayMove = dispatcher.add(sealed, isLast: piece.isLast, digest: digest, to: tag)
+    if mayMove { call.unsealed.append(piece) } else { call.unsealed = [] }
   }
 
-  private func head(of call: Call, in session: CallSession) -> CallHead {
-    let options = call.order.options
-    var head = session.head
-    head.resultKey = call.resultKey
-    head.wantsSecret = call.order.wantsSecret
-    head.traceparent = options.trace.traceparent
-    head.tracestate = options.trace.tracestate
-    head.affinity = options.group ?? options.affinity ?? ""
-    head.grouped = options.group != nil
-    head.submission = Random.uint64() | 1
-    head.submittedUnix = hub.now.wallSeconds
-    head.deadlineUnix = head.submittedUnix + (call.deadline - now).wholeSeconds + 1
-    head.replayLimitUnix =
-      head.deadlineUnix + hub.context.settings.replayWindow.boundedInterval.wholeSeconds
-    return head
-  }
-
-  func take(from tag: UInt64) { engine.take(from: tag, at: now) }
+  func take(from tag: UInt64) { dispatcher.take(from: tag, at: now) }
 
   /// `error` nil: the program has given the call up.
   func abandon(_ tag: UInt64, _ error: AgentError?) {
-    engine.abandon(tag)
+    dispatcher.abandon(tag)
     var error = error
     // The key may be a random one, which the program has no other way to learn.
     if error?.code == "timeout", let order = calls[tag]?.order, order.mode == .submit,
-      calls[tag]?.request != nil, let key = order.options.idempotencyKey
+      calls[tag]?.wasSubmitted == true, let key = order.options.idempotencyKey
     {
       error?.remedy = "submit again, or cancel, with the key \(key)"
     }
@@ -153,9 +91,9 @@ final class SkillCaller: QueueEnd {
     hub.end(call.handle, event)
   }
 
-  /// Fails the calls with this key that the engine does not have yet: they would follow their own cancellation.
+  /// Fails the calls with this key that no queue has yet: they would follow their own cancellation.
   private func withdraw(key: String) {
-    for tag in waiting where calls[tag]?.order.options.idempotencyKey == key {
+    for tag in dispatcher.waiting where calls[tag]?.order.options.idempotencyKey == key {
       abandon(tag, failure("cancelled", "the caller has cancelled the call"))
     }
   }
@@ -164,178 +102,120 @@ final class SkillCaller: QueueEnd {
     withdraw(key: key)
     // Before the stream opens, either may be the one.
     for name in Set([skill, resolved]) {
-      engine.cancel(try hub.context.secrets.keys(ofCallTo: name, key: key).id)
+      dispatcher.cancel(try hub.context.secrets.keys(ofCallTo: name, key: key).id, at: now)
     }
   }
 
-  /// Answers the handle with `queue`, once the relay has taken all that was sent before.
+  /// Answers the handle with `queue`, once the main queue has taken all that was sent before.
   func probe(_ handle: Int64, timeout: Duration) {
     usedAt = now
-    probes.append(
-      (
-        handle, engine.channel.isOpen ? engine.ping() : nil,
-        now + timeout.boundedInterval
-      ))
+    probes.insert(handle)
+    dispatcher.probe(handle, deadline: now + timeout.boundedInterval, at: now)
   }
 
-  /// Checks the queue's key again, as the program has changed whom it trusts.
+  /// Gives up all calls, and ends the handle once their queues have heard of it.
+  func leave(_ handle: Int64) {
+    for tag in calls.keys { abandon(tag, .agentClosed) }
+    probes.insert(handle)
+    dispatcher.drain(handle, deadline: now + AgentLimits.queueFarewell, at: now)
+  }
+
+  /// Checks the queues' keys again, as the program has changed whom it trusts.
   func recheck() {
     sessions.forget()
-    start()
-  }
-
-  /// Hands the questions to the engine, and the waiting calls if the queue has a key.
-  private func start() {
-    if config != nil {
-      for tag in exchange(&questions, with: []) {
-        do throws(AgentError) { try ask(tag) } catch { abandon(tag, error) }
-      }
-    }
-    guard !waiting.isEmpty, let config else { return }
-    let session: CallSession?
-    do throws(AgentError) {
-      session = try sessions.session(for: waiting.count, to: config, of: resolved, at: hub.now)
-    } catch {
-      for tag in exchange(&waiting, with: []) { abandon(tag, error) }
-      return
-    }
-    guard let session else { return }
-    for tag in exchange(&waiting, with: []) {
-      do throws(AgentError) { try start(tag, in: session) } catch { abandon(tag, error) }
-    }
-  }
-
-  /// Returns the call's keys, and prepares to read its result.
-  private func identify(_ call: Call) throws(AgentError) -> CallKeys {
-    let keys = try hub.context.secrets.keys(
-      ofCallTo: resolved, key: call.order.options.idempotencyKey)
-    call.resultKey = keys.resultKeys[0]
-    call.result = ResultReader(keys, mayRestart: call.order.mode == .collect)
-    return keys
-  }
-
-  private func start(_ tag: UInt64, in session: CallSession) throws(AgentError) {
-    guard let call = calls[tag] else { return }
-    let keys = try identify(call)
-    let options = call.order.options
-    var plan = CallPlan(
-      id: keys.id, keyID: session.keyID, isKeyed: options.idempotencyKey != nil,
-      deadline: call.deadline)
-    plan.wait = call.wait
-    plan.isStrict = options.strictKey
-    if options.delay > .zero { plan.notBefore = call.begunAt + options.delay.boundedInterval }
-    if let affinity = options.group ?? options.affinity {
-      plan.affinity = try hub.context.secrets.hash(affinity: affinity, for: resolved)
-      plan.isGrouped = options.group != nil
-    }
-    if let parent = call.parent, call.order.mode != .submit, parent.queue == skill.queue,
-      resolved.cluster == nil
-    {
-      plan.parent = parent.tag
-    }
-    call.request = (
-      PieceChain(key: session.key, id: plan.id, authentication: session.authentication), session
-    )
-    if plan.isKeyed { call.digest = RequestDigest(resultKey: keys.digestKey) }
-    engine.begin(tag, plan, at: call.begunAt)
-    for piece in exchange(&call.unsealed, with: []) { add(piece, to: tag) }
-  }
-
-  private func ask(_ tag: UInt64) throws(AgentError) {
-    guard let call = calls[tag] else { return }
-    let id = try identify(call).id
-    if call.order.purpose == .follow {
-      engine.follow(tag, id: id, wait: call.wait, at: call.begunAt)
-    } else {
-      let cancels = call.order.purpose == .cancel
-      engine.inquire(tag, id: id, cancels: cancels, deadline: call.waitsUntil)
-    }
-  }
-
-  // MARK: the stream
-
-  func receiveOpened() {
-    engine.receiveOpened()
-    if !probes.isEmpty {
-      let stamp = engine.ping()
-      probes = probes.map { ($0.handle, stamp, $0.deadline) }
-    }
+    for stream in streams { stream.keyCheck.restart() }
+    dispatcher.recheckKeys()
     hub.mark(self)
   }
 
-  func receive(_ response: QueueResponse) {
-    silentSince = now
-    if response.kind == .config {
-      config = response.config ?? QueueConfig()
-      sessions.receiveConfig()
-      start()
-    } else if response.kind == .renewed {
-      let isAnswered: (UInt64?) -> Bool = { $0 ?? .max <= response.stamp }
-      for probe in probes where isAnswered(probe.stamp) {
-        hub.end(
-          probe.handle,
-          .queue(exists: config?.identity.isEmpty == false, workers: Int(response.workers)))
-      }
-      probes.removeAll { isAnswered($0.stamp) }
+  // MARK: submissions
+
+  /// Submits the calls, and asks the questions, that a queue is ready for.
+  private func answerOffers() {
+    while let offer = dispatcher.nextOffer(at: now) {
+      do throws(AgentError) { try answer(offer) } catch { abandon(offer.tag, error) }
     }
-    engine.receive(response, at: now)
+  }
+
+  private func answer(_ offer: CallDispatcher.Offer) throws(AgentError) {
+    guard let call = calls[offer.tag], let stream = stream(offer.stream) else { throw .closed }
+    if call.order.purpose != .start {
+      let id = try call.identify(to: resolved, hub.context).id
+      if call.order.purpose == .follow { return dispatcher.follow(offer, id: id) }
+      return dispatcher.inquire(offer, id: id, cancels: call.order.purpose == .cancel)
+    }
+    let session = try sessions.session(
+      to: offer.config, of: resolved, isLane: stream.isLane, &stream.keyCheck, at: hub.now)
+    guard let session else {
+      return dispatcher.refuseKey(of: offer, reason: stream.keyCheck.obstacle?.text ?? "")
+    }
+    let plan = try call.prepare(for: resolved, lane: offer.lane, in: session, hub.context)
+    dispatcher.submit(offer, plan, at: now)
+    for piece in exchange(&call.unsealed, with: []) { add(piece, to: offer.tag) }
+  }
+
+  // MARK: the streams
+
+  private func stream(_ id: CallDispatcher.StreamID) -> CallerStream? {
+    streams.first { $0.id == id }
+  }
+
+  func receiveOpened(_ stream: CallerStream) {
+    resolved.cluster = stream.stream.link.peer
+    dispatcher.receiveOpened(stream.id)
     hub.mark(self)
   }
 
-  func receiveClosed(_ error: AgentError, isFinal: Bool) {
-    engine.receiveClosed()
-    config = nil
-    if isFinal { close(error) }
+  func receive(_ response: QueueResponse, on stream: CallerStream) {
+    if response.kind != .nearest { silentSince = now }
+    dispatcher.receive(response, on: stream.id, at: now)
+    if response.kind == .config { answerOffers() }
+    hub.mark(self)
+  }
+
+  func receiveClosed(_ stream: CallerStream, _ error: AgentError, isFinal: Bool) {
+    dispatcher.receiveClosed(stream.id, at: now)
+    guard isFinal else { return }
+    if !stream.isLane {
+      flush()
+      guard calls.keys.contains(where: dispatcher.isInLane) else { return close(error) }
+      for tag in calls.keys where !dispatcher.isInLane(tag) { abandon(tag, error) }
+      for handle in probes { endProbe(handle, .failed(error)) }
+    }
+    dispatcher.receiveRefusal(of: stream.id, at: now)
+    flush()
   }
 
   func close(_ error: AgentError) {
     flush()
-    stream.close()
+    isClosed = true
+    for stream in exchange(&streams, with: []) { stream.stream.close() }
     for tag in calls.keys { end(tag, .failed(error)) }
-    for probe in exchange(&probes, with: []) { hub.end(probe.handle, .failed(error)) }
+    for handle in probes { endProbe(handle, .failed(error)) }
     hub.forget(self, of: skill)
   }
 
-  func abandonAll(_ error: AgentError) { for tag in calls.keys { abandon(tag, error) } }
-
   func tick() {
-    stream.tick()
-    engine.receiveTick(at: now)
-    if sessions.obstacle != nil { start() }
-    warnOfWaiting()
-    timeOutWaiting()
-    if calls.isEmpty, probes.isEmpty, engine.isIdle, engine.events.isEmpty {
+    for stream in streams { stream.tick() }
+    if calls.isEmpty, probes.isEmpty {
       silentSince = now
-      return now - usedAt > AgentLimits.idleQueue ? close(.closed) : ()
+      if dispatcher.isIdle, now - usedAt > AgentLimits.idleQueue { return close(.closed) }
     }
-    if now - pingedAt > .seconds(1) {
-      pingedAt = now
-      engine.ping()
-    }
+    warnOfWaiting()
+    dispatcher.receiveTick(at: now)
     hub.mark(self)
   }
 
-  /// Fails what has run out of time before the engine got it.
-  private func timeOutWaiting() {
-    for tag in waiting + questions {
-      guard let call = calls[tag], call.waitsUntil <= now else { continue }
-      let silence = "the relay has not answered, and nothing was sent to it"
-      let reason =
-        config == nil ? silence : sessions.obstacle?.text ?? "no worker has ever served the skill"
-      abandon(tag, failure("deadline_exceeded", reason))
-    }
-    waiting.removeAll { calls[$0] == nil }
-    questions.removeAll { calls[$0] == nil }
-    for probe in probes where probe.deadline <= now {
-      hub.end(probe.handle, .failed(failure("deadline_exceeded", "the relay has not answered")))
-    }
-    probes.removeAll { $0.deadline <= now }
-  }
-
   private func warnOfWaiting() {
-    if !waiting.isEmpty, let obstacle = sessions.obstacle {
-      hub.log.warn(.unusableKey, "calls wait for a new queue key: \(obstacle.text)", at: now)
-    } else if !waiting.isEmpty, config != nil, !hasWarnedOfSkill {
+    let obstacle = dispatcher.obstacle
+    let keyless = keylessSince.take() ?? now
+    if case .unusableKey(let reason) = obstacle {
+      keylessSince = keyless
+      // A new key reaches the main queue and the lanes at different times.
+      if !dispatcher.usesLanes || now - keyless >= AgentLimits.unservedWarning {
+        hub.log.warn(.unusableKey, "calls wait for a new queue key: \(reason)", at: now)
+      }
+    } else if obstacle == .unserved, !hasWarnedOfSkill {
       let since = unservedSince ?? now
       unservedSince = since
       if now - since >= AgentLimits.unservedWarning {
@@ -346,7 +226,7 @@ final class SkillCaller: QueueEnd {
     }
     if let since = silentSince, now - since >= AgentLimits.silenceWarning {
       silentSince = nil
-      let cause = stream.lastError.map { ": \($0.text)" } ?? ""
+      let cause = lastError.map { ": \($0.text)" } ?? ""
       hub.log.warn(
         .silentRelay, "calls of \(skill) wait: the relay does not answer\(cause)", at: now)
     }
@@ -355,9 +235,33 @@ final class SkillCaller: QueueEnd {
   // MARK: events
 
   func flush() {
-    while !engine.events.isEmpty { for event in exchange(&engine.events, with: []) { run(event) } }
-    engine.flush(at: now)
-    stream.send(exchange(&engine.channel.outbox, with: []))
+    if isClosed { return }
+    answerOffers()
+    while case let events = dispatcher.takeEvents(), !events.isEmpty {
+      for event in events { run(event) }
+    }
+    dispatcher.flush(at: now)
+    for effect in exchange(&dispatcher.effects, with: []) where !isClosed { run(effect) }
+  }
+
+  private func run(_ effect: CallDispatcher.Effect) {
+    switch effect {
+    case .open(let id, let name):
+      let stream = QueueStream(hub.context.links, at: skill.cluster)
+      streams.append(CallerStream(id, isLane: name.lane != nil, stream, of: self))
+    case .close(let id):
+      stream(id)?.stream.close()
+      streams.removeAll { $0.id == id }
+    case .send(let id, let requests): stream(id)?.stream.send(requests)
+    case .probed(let handle, let exists, let workers):
+      endProbe(handle, .queue(exists: exists, workers: workers))
+    case .probeTimedOut(let handle):
+      endProbe(handle, .failed(failure("deadline_exceeded", "the relay has not answered")))
+    }
+  }
+
+  private func endProbe(_ handle: Int64, _ event: SkillEvent) {
+    if probes.remove(handle) != nil { hub.end(handle, event) }
   }
 
   private func run(_ event: CallerEngine.Event) {
@@ -397,7 +301,7 @@ final class SkillCaller: QueueEnd {
       return AgentError(code == "forbidden" ? .auth : .runtime, code, text)
     }
     return AgentError(
-      .transport, "timeout", text + (stream.lastError.map { "; last error: \($0.text)" } ?? ""))
+      .transport, "timeout", text + (lastError.map { "; last error: \($0.text)" } ?? ""))
   }
 }
 

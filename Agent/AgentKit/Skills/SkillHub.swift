@@ -3,6 +3,14 @@ internal import Loop
 
 internal import class Report.Lock
 
+/// A caller or a worker, as its hub sees it.
+protocol HubMember: AnyObject {
+  /// Sends what has gathered, and reports events.
+  func flush()
+}
+
+extension SkillWorker: HubMember {}
+
 /// The calls and workers of one program, by handle: commands in, events out. The Swift API and the C interface stand on it.
 /// SAFETY: all but `close` and the members marked for any thread runs on the agent's loop.
 package final class SkillHub: @unchecked Sendable {
@@ -23,7 +31,7 @@ package final class SkillHub: @unchecked Sendable {
   /// When the last heartbeat left, and whether the program has run since.
   private let heartbeat = Lock((sentAt: Instant.zero, isTaken: true))
   var log: SkillLog
-  private var marked: [ObjectIdentifier: any QueueEnd] = [:]
+  private var marked: [ObjectIdentifier: any HubMember] = [:]
   private var isRunning = false
   private var isTicking = false
   private var closing: Race<Void>?
@@ -183,7 +191,7 @@ package final class SkillHub: @unchecked Sendable {
   // MARK: turns and ticks
 
   /// Has the end flushed once the input at hand is dealt with.
-  func mark(_ end: any QueueEnd) {
+  func mark(_ end: any HubMember) {
     if marked.isEmpty, !isRunning { context.link.loop.post { [self] in flush() } }
     marked[ObjectIdentifier(end)] = end
   }
@@ -214,10 +222,9 @@ package final class SkillHub: @unchecked Sendable {
     let done = Race<Void>()
     context.link.loop.post { [self] in
       for caller in callers.values {
-        caller.abandonAll(.agentClosed)
         let handle = makeHandle { _ in }
         targets[handle] = .probe
-        caller.probe(handle, timeout: .seconds(AgentLimits.queueFarewell.wholeSeconds))
+        caller.leave(handle)
         mark(caller)
       }
       for worker in workers.values { worker.stop(after: .zero) }

@@ -3,57 +3,68 @@ internal import ChannelMessages
 internal import Credentials
 
 /// A caller's session to one skill. The queue's key is checked when it or the agent's trust changes, not for each call.
+///
+/// The main queue and the lanes share the session. So once a newer key is in use, a lane that still shows the older one fails the
+/// same check as a relay that rolls a key back.
 struct SessionSource {
+  /// What is known of the key that one queue shows.
+  struct Check {
+    /// Why the key cannot be used, if another may soon replace it.
+    fileprivate(set) var obstacle: AgentError?
+    /// Since when no key has been usable.
+    fileprivate var blockedAt: Instant?
+
+    /// The key or the agent's trust has changed.
+    mutating func restart() { obstacle = nil }
+  }
+
   /// Random nonces are safe for 2^32 pieces under one key.
   private static let callsOfSession = 1 << 16
   private let named: SkillAddress
   private let context: SkillContext
   private var current: (session: CallSession, endorsement: Endorsement?, calls: Int)?
-  /// Why the present key cannot be used, if a worker may soon replace it.
-  private(set) var obstacle: AgentError?
-  /// Since when no key has been usable.
-  private var blockedAt: Instant?
 
   init(to skill: SkillAddress, _ context: SkillContext) {
     named = skill
     self.context = context
   }
 
-  mutating func receiveConfig() { obstacle = nil }
+  mutating func forget() { current = nil }
 
-  mutating func forget() {
-    current = nil
-    obstacle = nil
-  }
-
-  /// Returns the session for so many further calls; nil: they have to wait for another key.
-  mutating func session(for calls: Int, to config: QueueConfig, of skill: SkillAddress, at now: Now)
-    throws(AgentError) -> CallSession?
-  {
+  /// Returns the session for one further call; nil: the queue has to show another key.
+  /// No fault of a lane's key is thrown: the lane's copy may be stale, and the main queue decides.
+  mutating func session(
+    to config: QueueConfig, of skill: SkillAddress, isLane: Bool, _ check: inout Check, at now: Now
+  ) throws(AgentError) -> CallSession? {
     if let error = context.settings.credential?.expiry(at: now.wallSeconds) { throw error }
     guard let key = config.keys.last else { return nil }
-    if current?.session.keyID != key.id || current?.calls ?? 0 >= Self.callsOfSession
+    if current?.calls ?? 0 >= Self.callsOfSession
       || current?.endorsement?.hasExpired(at: now.wallSeconds) == true
     {
       current = nil
     }
-    if current == nil, obstacle == nil {
+    if current?.session.keyID != key.id, check.obstacle == nil {
       do throws(AgentError) {
         try open(to: key, identity: config.identity, of: skill, at: now.wallSeconds)
-        blockedAt = nil
       } catch {
-        guard error.code == "unverified_skill" || error.kind == .transport else { throw error }
-        obstacle = error
-        blockedAt = blockedAt ?? now.monotonic
+        guard isLane || error.code == "unverified_skill" || error.kind == .transport else {
+          throw error
+        }
+        check.obstacle = error
+        check.blockedAt = check.blockedAt ?? now.monotonic
       }
     }
-    if let obstacle, obstacle.kind == .auth, let blockedAt,
+    guard let obstacle = check.obstacle else {
+      check.blockedAt = nil
+      current?.calls += 1
+      return current?.session
+    }
+    if !isLane, obstacle.kind == .auth, let blockedAt = check.blockedAt,
       now.monotonic - blockedAt >= AgentLimits.endorsementWait
     {
       throw obstacle
     }
-    current?.calls += calls
-    return current?.session
+    return nil
   }
 
   private mutating func open(
