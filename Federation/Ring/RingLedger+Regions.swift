@@ -19,6 +19,8 @@ public enum RegionError: Error, Equatable, Sendable {
   case otherAttempt
   /// A binding applies a plan, and must not take an operator's staged change along.
   case staged
+  /// The tenant's name has the form under which pools are stored.
+  case reservedName
 }
 
 // A first binding has two steps, as it changes the ids of channels that do not exist yet. `prepare` closes all slots to the
@@ -29,6 +31,7 @@ extension RingLedger {
   public mutating func prepare(
     _ org: String, region: String, used: [UInt16: String], slots count: Int?
   ) throws(RegionError) {
+    if LanePool.isReserved(org) { throw .reservedName }
     if current.regions[org] != nil { throw .otherAttempt }
     // A binding that would be refused interrupts nobody.
     _ = try slots(for: org, region: region, used: used, count: count)
@@ -89,7 +92,7 @@ extension RingLedger {
     }
   }
 
-  /// The slot of the accounts and the used ones, then the following slots that no other binding has, up to `count`.
+  /// The slot of the accounts and the used ones, then the following slots that no other binding and no pool has, up to `count`.
   private func slots(for org: String, region: String, used: [UInt16: String], count: Int?)
     throws(RegionError) -> Set<UInt16>
   {
@@ -98,7 +101,7 @@ extension RingLedger {
     var slots = Set(used.keys).union([accountSlot(org)])
     if slots.count > Limits.regionTenantSlots { throw .tooManyChannels }
     try checkFree(slots.sorted(), for: org, region: region, names: used)
-    let others = current.regions.bindings.filter { $0.org != org }.flatMap(\.channels.slots)
+    let others = current.regions.rows.filter { $0.org != org }.flatMap(\.channels.slots)
     let wanted = max(slots.count, min(count ?? Limits.regionDefaultSlots, Limits.regionTenantSlots))
     let left = Limits.regionSlots - others.count
     if wanted > left { throw .full(left: left) }
@@ -134,6 +137,9 @@ extension RingLedger {
   }
 
   private mutating func stageCurrentNodes() {
-    self = RingLedger(current: current, staged: current.nodes, history: history)
+    var next = RingLedger(current: current, staged: current.nodes, history: history)
+    next.allowsLanes = allowsLanes
+    next.postponeFirstPools()
+    self = next
   }
 }

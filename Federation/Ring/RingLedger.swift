@@ -11,6 +11,8 @@ public struct RingLedger: Hashable, Sendable {
   public private(set) var history: [RingMap]
   /// The version that a staged revert goes back to.
   public private(set) var reverting: UInt64?
+  /// Every node runs a version with lanes, so plans create and open pools. Not stored: the host derives it from the nodes.
+  public var allowsLanes = false
 
   public init(
     current: RingMap = RingMap(), staged: [RingNode]? = nil, stagedReplicas: Int? = nil,
@@ -48,7 +50,31 @@ public struct RingLedger: Hashable, Sendable {
   /// The plan that `apply` would carry out now. With nothing staged: an evening-out of the current nodes, mostly empty.
   public func plan() throws(RingError) -> RingPlan {
     let like = reverting.flatMap { version in history.last { $0.version == version } }
-    return try current.plan(nodes: wanted, replicas: stagedReplicas, like: like)
+    return try current.plan(
+      nodes: wanted, replicas: stagedReplicas, like: like, allowsLanes: allowsLanes)
+  }
+
+  /// Whether `apply` has work with nothing staged: the layout was made by a version that ignored regions.
+  public var needsRegionPlan: Bool { current.needsRegionPlan(allowsLanes: allowsLanes) }
+
+  /// Keeps the next plan from creating a cluster's first pools. That plan also spreads all replicas over the regions, which
+  /// must not be the side effect of a drain, a repair or a binding.
+  public mutating func postponeFirstPools() {
+    if current.regions.pools.isEmpty { allowsLanes = false }
+  }
+
+  /// Whether `updatePools` would change the map.
+  public var hasOutdatedPools: Bool { updatedRegions != current.regions }
+
+  /// Opens or closes the existing pools by `allowsLanes`. Moves no slot.
+  public mutating func updatePools() {
+    guard hasOutdatedPools else { return }
+    current.regions = updatedRegions
+    current.revision += 1
+  }
+
+  private var updatedRegions: RingRegions {
+    current.regions.opening(only: allowsLanes ? current.nodes.pooledRegions : [])
   }
 
   /// Makes the plan the map. `version` is that of the current map: when another apply came first it is another, and
@@ -58,7 +84,7 @@ public struct RingLedger: Hashable, Sendable {
     -> RingPlan
   {
     guard version == current.version else { throw .conflict(current: current.version) }
-    if staged == nil { throw .nothingStaged }
+    if staged == nil, !needsRegionPlan { throw .nothingStaged }
     let plan = try plan()
     for case .leavesRegion(let region, _) in plan.notes { throw .wouldLeave(region: region) }
     if !plan.abandoned.isEmpty, !allowingLoss { throw .wouldLose(slots: plan.abandoned.count) }

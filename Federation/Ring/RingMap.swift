@@ -50,7 +50,7 @@ public struct RingMap: Hashable, Sendable {
   public internal(set) var revision: UInt64 = 0
   /// By id, ascending.
   public internal(set) var nodes: [RingNode] = []
-  /// Tenants whose slots are kept in a region.
+  /// The tenants and pools whose slots are kept in a region.
   public internal(set) var regions = RingRegions()
   var owners: [NodeID]
   var epochs: [UInt64]

@@ -31,6 +31,8 @@ extension RingPlan {
     for (id, slots) in gone.sorted(by: { $0.key < $1.key }) {
       notes.append(.abandoned(node: name(id), slots: slots))
     }
+    let pooled = base.regions.slotsOnlyOfPools.intersection(abandoned.map(\.slot))
+    if !pooled.isEmpty { notes.append(.abandonedPool(slots: pooled.count)) }
     for (id, slots) in staying.sorted(by: { $0.key < $1.key }) {
       notes.append(.stays(node: name(id), slots: slots))
     }
@@ -41,13 +43,13 @@ extension RingPlan {
     if shares.copies < shares.wanted {
       notes.append(.fewNodes(nodes: takers.count, replicas: shares.wanted))
     }
-    if shares.perZone > 1 {
+    let domains = shares.domains
+    if let perZone = domains.zoneLimits.max(), perZone > 1 {
       notes.append(
-        .fewZones(
-          zones: shares.zoneNames.count, replicas: shares.copies, perZone: shares.perZone))
+        .fewZones(zones: domains.zoneNames.count, replicas: shares.copies, perZone: perZone))
     }
     if shares.copies < 2 { return }
-    let full = shares.idealCopies().full
+    let (_, fullZones, fullRegions) = shares.idealCopies()
     var holds = Array(repeating: 0, count: takers.count)
     let index = Dictionary(uniqueKeysWithValues: takers.enumerated().map { ($1.id, $0) })
     for placement in free {
@@ -57,13 +59,19 @@ extension RingPlan {
     }
     let all = shares.copies * shares.slots
     let fair = takers.indices.map { shares.share(of: all, $0).whole }
-    for zone in full.indices where full[zone] && full.count > 1 {
-      let members = takers.indices.filter { shares.zones[$0] == zone }
+    func shortfall(_ isMember: (Int) -> Bool) -> (held: Int, share: Int)? {
+      let members = takers.indices.filter(isMember)
       let share = members.reduce(0) { $0 + fair[$1] }
       let held = members.reduce(0) { $0 + holds[$1] }
-      if share > held + 1 {
-        notes.append(.zoneFull(zone: shares.zoneNames[zone], copies: held, share: share))
-      }
+      return share > held + 1 ? (held, share) : nil
+    }
+    for region in fullRegions.indices where fullRegions[region] && domains.spansRegions {
+      guard let (held, share) = shortfall({ domains.region(of: $0) == region }) else { continue }
+      notes.append(.regionFull(region: domains.regionNames[region], copies: held, share: share))
+    }
+    for zone in fullZones.indices where fullZones[zone] && fullZones.count > 1 {
+      guard let (held, share) = shortfall({ domains.zoneOfNode[$0] == zone }) else { continue }
+      notes.append(.zoneFull(zone: domains.zoneNames[zone], copies: held, share: share))
     }
     var off = takers.indices.filter { shares.isOff(holds[$0], of: all, $0) }
     for i in off where holds[i] == shares.slots && fair[i] > holds[i] {
@@ -96,6 +104,14 @@ extension RingNote: CustomStringConvertible {
     case .zoneFull(let zone, let copies, let share):
       "zone \(zone) holds \(copies) copies, not the \(share) of its weight: copies of a slot are kept in "
         + "distinct zones, so other zones hold more"
+    case .regionFull(let region, let copies, let share):
+      "region \(region) holds \(copies) replicas, not the \(share) of its weight: the replicas of a slot "
+        + "span the regions, so the nodes of smaller regions hold more"
+    case .noPool(let region):
+      "region \(region) gets no lanes: bindings and earlier pools have used up the slots for pools"
+    case .abandonedPool(let slots):
+      "\(slots) of the slots that are given up held a region's lanes, and had no replica outside it: "
+        + "a channel, skill or tenant whose name hashes into them is given up too"
     case .nodeFull(let node, let copies, let share):
       "node \(node) has a copy of each slot, \(copies), not the \(share) of its weight"
     case .uneven(let nodes, let most, let copies, let share):

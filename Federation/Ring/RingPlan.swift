@@ -8,6 +8,8 @@ public enum RingNote: Hashable, Sendable {
   case fewZones(zones: Int, replicas: Int, perZone: Int)
   /// A zone holds as many copies as it may, fewer than its weight asks for; the others hold the rest.
   case zoneFull(zone: String, copies: Int, share: Int)
+  /// The same for a region.
+  case regionFull(region: String, copies: Int, share: Int)
   /// A node is so heavy that it has a copy of every slot, and would hold more by its weight.
   case nodeFull(node: String, copies: Int, share: Int)
   /// So many nodes hold copies that differ from their share by more than one and 2 %, as an effect of the notes before;
@@ -23,6 +25,10 @@ public enum RingNote: Hashable, Sendable {
   case outsideRegion(tenant: String, region: String, nodes: [String], hasTakers: Bool)
   /// The nodes of these bound slots are gone, and no other node of their region takes slots.
   case leavesRegion(region: String, slots: Int)
+  /// No slots are left for the pool of this region.
+  case noPool(region: String)
+  /// So many of the abandoned slots belong to pools.
+  case abandonedPool(slots: Int)
 }
 
 /// One slot that a plan moves.
@@ -39,6 +45,8 @@ public struct RingPlan: Hashable, Sendable {
   /// The nodes as they are to be, by id.
   public let nodes: [RingNode]
   public let replicas: Int
+  /// The bindings, and the pools as they are to be.
+  public let regions: RingRegions
   /// Where each slot is to be.
   public let placements: [Placement]
   /// Slots to hand over that are not on their way there already, by slot.
@@ -57,7 +65,7 @@ public struct RingPlan: Hashable, Sendable {
   /// Whether applying it would change anything.
   public var isEmpty: Bool {
     moves.isEmpty && cancelled == 0 && abandoned.isEmpty && founded == 0 && nodes == base.nodes
-      && replicas == base.replicas
+      && replicas == base.replicas && regions == base.regions
       && placements.indices.allSatisfy { placements[$0] == base.intended(UInt16($0)) }
   }
 
@@ -79,6 +87,7 @@ public struct RingPlan: Hashable, Sendable {
     var next = base
     next.version += 1
     next.revision += 1
+    next.regions = regions
     next.widen(to: replicas)
     for (slot, target) in placements.enumerated() { next.head(for: target, slot, gone: isGone) }
     var named = Set(next.owners)
@@ -123,12 +132,14 @@ extension RingMap {
   /// followers in distinct zones, even as far as zones allow, with few new copies. The same input gives the same plan
   /// on every machine. Cost: tens of milliseconds for 4,096 slots.
   ///
-  /// The slots that bindings keep in a region are shared among that region's nodes in the same way, and all other slots among
-  /// all nodes.
+  /// The slots that bindings and pools keep in a region are shared among that region's nodes in the same way, and all other
+  /// slots among all nodes. In a cluster with pools and three regions, their replicas go to distinct regions first.
   ///
   /// `nodes` are all the nodes there are to be; one that is missing counts as gone. `like`: an earlier map whose
-  /// placements are preferred to the present ones (a revert).
-  public func plan(nodes wanted: [RingNode], replicas: Int? = nil, like: RingMap? = nil)
+  /// placements are preferred to the present ones (a revert). `allowsLanes`: creates and opens pools.
+  public func plan(
+    nodes wanted: [RingNode], replicas: Int? = nil, like: RingMap? = nil, allowsLanes: Bool = false
+  )
     throws(RingError) -> RingPlan
   {
     let replicas = replicas ?? self.replicas
@@ -137,13 +148,21 @@ extension RingMap {
     let takers = nodes.filter(\.takesSlots)
     if takers.isEmpty { throw .noNode }
     let like = like.flatMap { $0.slotBits == slotBits ? $0 : nil }
-    let bound = regions.regionsOfSlots
-    var groups = Dictionary(grouping: 0..<slotCount) { bound[UInt16($0)] ?? "" }
-    let free = groups.removeValue(forKey: "") ?? []
+    let regions =
+      allowsLanes
+      ? regions.addingPools(for: nodes, slotCount: slotCount).opening(only: nodes.pooledRegions)
+      : regions.opening(only: [])
+    let free = regions.freeSlots(of: slotCount, among: nodes).map { Int($0) }
     var placements = Array(repeating: Placement(owner: .none, followers: []), count: slotCount)
-    let shares = share(free, among: takers, replicas: replicas, like: like, &placements)
+    let shares = share(
+      free, among: takers, replicas: replicas, like: like, spansRegions: !regions.pools.isEmpty,
+      &placements)
+    for (region, slots) in Self.grouped(regions.pooledSlots(among: nodes)) {
+      let inside = takers.filter { $0.region == region }
+      share(slots, among: inside, replicas: replicas, like: like, &placements)
+    }
     var leaving: [RingNote] = []
-    for (region, slots) in groups.sorted(by: { $0.key < $1.key }) {
+    for (region, slots) in Self.grouped(regions.regionsOfSlots) {
       let inside = takers.filter { $0.region == region }
       share(
         slots, among: inside.isEmpty ? takers : inside, replicas: replicas, like: like, &placements)
@@ -154,20 +173,31 @@ extension RingMap {
         leaving.append(note)
       }
     }
-    var plan = RingPlan(base: self, nodes: nodes, replicas: replicas, placements: placements)
+    var plan = RingPlan(
+      base: self, nodes: nodes, replicas: replicas, regions: regions, placements: placements)
     plan.count()
     plan.explain(takers, shares, of: free.map { placements[$0] })
     plan.notes += plan.standings.compactMap(\.trouble) + leaving
+    for region in nodes.pooledRegions where allowsLanes && regions.pools[region] == nil {
+      plan.notes.append(.noPool(region: region))
+    }
     return plan
+  }
+
+  /// Regions and their slots, both ascending.
+  private static func grouped(_ regions: [UInt16: String]) -> [(region: String, slots: [Int])] {
+    Dictionary(grouping: regions, by: \.value).sorted { $0.key < $1.key }
+      .map { region, entries in (region, entries.map { Int($0.key) }.sorted()) }
   }
 
   /// Places these slots on these nodes.
   @discardableResult
   private func share(
     _ slots: [Int], among takers: [RingNode], replicas: Int, like: RingMap?,
-    _ placements: inout [Placement]
+    spansRegions: Bool = false, _ placements: inout [Placement]
   ) -> RingShares {
-    let shares = RingShares(nodes: takers, slots: slots.count, replicas: replicas)
+    let shares = RingShares(
+      nodes: takers, slots: slots.count, replicas: replicas, spansRegions: spansRegions)
     let held = holders(of: slots, takers, like: like)
     var planner = RingPlanner(
       shares: shares, ids: takers.map(\.id.value), slots: slots.count, held: held.nodes,

@@ -4,15 +4,20 @@ extension RingPlanner {
   /// Enters or takes out (-1) a copy in the tables.
   mutating func mark(_ slot: Int, _ node: Int, _ change: Int) {
     has[slot * ids.count + node] = change > 0
-    inZone[slot * shares.zoneNames.count + shares.zones[node]] += change
+    inZone[slot * domains.zoneNames.count + domains.zoneOfNode[node]] += change
+    inRegion[slot * domains.regionNames.count + domains.region(of: node)] += change
   }
 
   /// Whether `node` may follow `slot`, in place of `other` (-1: beside all it has).
   func fits(_ slot: Int, _ node: Int, for other: Int) -> Bool {
     if has[slot * ids.count + node] { return false }
-    let zone = shares.zones[node]
-    let freed = other >= 0 && shares.zones[other] == zone ? 1 : 0
-    return inZone[slot * shares.zoneNames.count + zone] - freed < shares.perZone
+    let zone = domains.zoneOfNode[node]
+    let freed = other >= 0 ? domains.zoneOfNode[other] : -1
+    if zone == freed { return true }
+    if inZone[slot * domains.zoneNames.count + zone] >= domains.zoneLimits[zone] { return false }
+    let region = domains.regionOfZone[zone]
+    if freed >= 0, domains.regionOfZone[freed] == region { return true }
+    return inRegion[slot * domains.regionNames.count + region] < domains.regionLimits[region]
   }
 
   func follows(_ slot: Int, _ node: Int) -> Bool {
@@ -45,8 +50,8 @@ extension RingPlanner {
     return false
   }
 
-  /// Lets nodes keep the copies they hold, unless a node became the owner, its zone has enough, or there are too many copies;
-  /// then the node that has most beyond its room gives its copy up.
+  /// Lets nodes keep the copies they hold, unless a node became the owner, its zone or region has enough, or there are too
+  /// many copies; then the node that has most beyond its room gives its copy up.
   mutating func keepFollowers() {
     func kept(_ slot: Int) -> [Int] {
       (slot * heldWide..<(slot + 1) * heldWide).map { held[$0] }

@@ -1,9 +1,10 @@
 internal import Base
 
 /// Finds a placement: owners exactly even by weight with the least movement there can be, then followers in distinct
-/// zones, even, with few new copies. Works on indexes of the nodes that take slots; -1 is nobody.
+/// regions and zones, even, with few new copies. Works on indexes of the nodes that take slots; -1 is nobody.
 struct RingPlanner {
   let shares: RingShares
+  let domains: FailureDomains
   let ids: [UInt64]
   let slots: Int
   let wide: Int
@@ -18,14 +19,16 @@ struct RingPlanner {
   var followed: [Int]
   /// Whether a node has a copy under the plan, as owner or follower: a table of slots by nodes.
   var has: [Bool] = []
-  /// Copies under the plan: a table of slots by zones.
+  /// Copies under the plan: tables of slots by zones, and by regions.
   var inZone: [Int] = []
+  var inRegion: [Int] = []
   /// Followers a node should have.
   var room: [Int] = []
 
   /// `held` has `heldWide` nodes a slot, owner first.
   init(shares: RingShares, ids: [UInt64], slots: Int, held: [Int], heldWide: Int) {
     self.shares = shares
+    domains = shares.domains
     self.ids = ids
     self.slots = slots
     self.held = held
@@ -50,7 +53,8 @@ struct RingPlanner {
     let targets = shares.copyTargets(now: copies, owned: owned)
     room = targets.indices.map { targets[$0] - owned[$0] }
     has = Array(repeating: false, count: slots * ids.count)
-    inZone = Array(repeating: 0, count: slots * shares.zoneNames.count)
+    inZone = Array(repeating: 0, count: slots * domains.zoneNames.count)
+    inRegion = Array(repeating: 0, count: slots * domains.regionNames.count)
     for slot in 0..<slots { mark(slot, owner[slot], 1) }
     keepFollowers()
     fillFollowers()

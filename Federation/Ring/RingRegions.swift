@@ -15,10 +15,17 @@ public struct RegionBinding: Hashable, Sendable {
   public var isBound: Bool { channels.isFinal && !region.isEmpty }
 }
 
-/// The tenants that are bound to a region, or once were. Part of the map, so that one revision orders both.
+/// The tenants that are bound to a region, or once were, and the regions' pools of slots for lanes. Part of the map, so that one
+/// revision orders both.
 public struct RingRegions: Hashable, Sendable {
-  /// By org, ascending.
+  /// The tenants' bindings and the pools as they are stored: by org, ascending.
+  private(set) var rows: [RegionBinding] = []
+  /// The tenants' bindings, by org, ascending.
   public private(set) var bindings: [RegionBinding] = []
+  /// By region.
+  private(set) var pools: [String: LanePool] = [:]
+  /// The region of each slot that a tenant's binding keeps in one. No slot has two: `RingLedger.bind` refuses that.
+  public private(set) var regionsOfSlots: [UInt16: String] = [:]
   /// Indexes of `bindings`, by tenant and by the hash that stands for the org in SLIM names.
   private var byTenant: [TenantID: Int] = [:]
   private var byComponent: [UInt64: Int] = [:]
@@ -26,14 +33,21 @@ public struct RingRegions: Hashable, Sendable {
   public init() {}
 
   init(_ list: [RegionBinding]) {
-    bindings = list.sorted { $0.org.utf8.lexicographicallyPrecedes($1.org.utf8) }
+    rows = list.sorted { $0.org.utf8.lexicographicallyPrecedes($1.org.utf8) }
+    for row in rows {
+      if let pool = LanePool(row) { pools[pool.region] = pool } else { bindings.append(row) }
+    }
     for (at, binding) in bindings.enumerated() {
       byTenant[TenantID(org: binding.org)] = at
       byComponent[componentHash(binding.org)] = at
+      for slot in binding.channels.slots where binding.isBound {
+        regionsOfSlots[slot] = binding.region
+      }
     }
   }
 
-  public var isEmpty: Bool { bindings.isEmpty }
+  /// Whether there is neither a binding nor a pool.
+  public var isEmpty: Bool { rows.isEmpty }
 
   public subscript(org: String) -> RegionBinding? {
     byTenant[TenantID(org: org)].map { bindings[$0] }
@@ -52,24 +66,38 @@ public struct RingRegions: Hashable, Sendable {
   /// The slots of all these tenants' channels.
   public var channelSlots: [TenantID: ChannelSlots] { byTenant.mapValues { bindings[$0].channels } }
 
-  /// The id of the channel `org/namespace/service`.
+  /// The id of the channel `org/namespace/service`, or of a queue's log. A lane's log lies in its region's pool, also when the
+  /// pool is closed or the tenant is bound.
   public func id(of name: ChannelName) -> ChannelID {
-    let hashed = ChannelID(family: .skytale, name: name.description)
-    return isEmpty ? hashed : slots(of: TenantID(org: name.org))?.place(hashed) ?? hashed
+    let text = name.description
+    let hashed = ChannelID(family: .skytale, name: text)
+    if isEmpty { return hashed }
+    if name.namespace.isEmpty, let lane = QueueName(log: text)?.lane {
+      return pool(of: lane)?.place(hashed) ?? hashed
+    }
+    return slots(of: TenantID(org: name.org))?.place(hashed) ?? hashed
   }
 
-  /// The region of each slot that a binding keeps in one. No slot has two: `RingLedger.bind` refuses that.
-  public var regionsOfSlots: [UInt16: String] {
-    var out: [UInt16: String] = [:]
-    for binding in bindings where binding.isBound {
-      for slot in binding.channels.slots { out[slot] = binding.region }
-    }
-    return out
+  /// The regions that have, or once had, a pool, ascending.
+  public var laneRegions: [String] { pools.keys.sorted() }
+
+  /// The slots of the region's lanes, also when the pool is closed.
+  public func pool(of region: String) -> ChannelSlots? { pools[region]?.channels }
+
+  /// Whether this lane may be used: its region's pool is open, its tenant is neither bound nor being bound, and no other
+  /// tenant's binding has taken its slot out of the region. False for a main queue.
+  public func hasLane(_ name: QueueName) -> Bool {
+    guard let region = name.lane, let pool = pools[region], pool.isOpen,
+      self[name.tenant]?.region.isEmpty ?? true
+    else { return false }
+    func isInside(_ slot: UInt16) -> Bool { regionsOfSlots[slot] ?? region == region }
+    return pool.channels.slots.allSatisfy(isInside)
+      || isInside(id(of: ChannelName(logOf: name)).slot)
   }
 
   /// The same bindings with another one for `org`, or without one.
   func setting(_ binding: RegionBinding?, for org: String) -> RingRegions {
-    RingRegions(bindings.filter { $0.org != org } + (binding.map { [$0] } ?? []))
+    RingRegions(rows.filter { $0.org != org } + (binding.map { [$0] } ?? []))
   }
 }
 
@@ -99,8 +127,8 @@ extension RingRegions {
   }
 
   func write(to out: inout ByteWriter) {
-    out.append(varint: UInt64(bindings.count))
-    for binding in bindings {
+    out.append(varint: UInt64(rows.count))
+    for binding in rows {
       out.append(countedUTF8: binding.org)
       out.append(countedUTF8: binding.region)
       out.append(varint: binding.preparedAt)
@@ -133,7 +161,9 @@ extension RingRegions {
       list.append(
         RegionBinding(org: org, region: region, channels: channels, preparedAt: preparedAt))
     }
-    guard !list.isEmpty, slotCount == 1 << Limits.slotBits else { throw RingCodecError.damaged }
     self.init(list)
+    guard !isEmpty, bindings.isEmpty || slotCount == 1 << Limits.slotBits else {
+      throw RingCodecError.damaged
+    }
   }
 }

@@ -2,30 +2,20 @@ internal import Base
 
 /// How many slots, and how many copies, each node should have. Nodes are given and answered by index.
 struct RingShares {
-  /// Nodes that take slots, with their weights and the index of their zone.
+  /// The weights of the nodes that take slots.
   var weights: [Int]
-  var zones: [Int]
-  var zoneNames: [String]
+  var domains: FailureDomains
   var slots: Int
   /// Copies wanted, and copies there can be: no more than nodes.
   var wanted: Int
   var copies: Int
-  /// Copies of one slot in one zone at most.
-  var perZone: Int
 
-  init(nodes: [RingNode], slots: Int, replicas: Int) {
-    let places = Set(nodes.map(\.place)).sorted()
+  init(nodes: [RingNode], slots: Int, replicas: Int, spansRegions: Bool = false) {
     weights = nodes.map(\.weight)
-    zones = nodes.map { node in places.firstIndex(of: node.place)! }
-    zoneNames = places.map(\.text)
     self.slots = slots
     wanted = replicas
     copies = min(replicas, nodes.count)
-    var nodesOfZone = Array(repeating: 0, count: places.count)
-    for zone in zones { nodesOfZone[zone] += 1 }
-    // As few in one zone as can be: 1 when there are zones enough.
-    perZone = 1
-    while nodesOfZone.reduce(0, { $0 + min($1, perZone) }) < copies { perZone += 1 }
+    domains = FailureDomains(nodes: nodes, copies: copies, spansRegions: spansRegions)
   }
 
   var weightSum: Int { weights.reduce(0, +) }
@@ -58,15 +48,17 @@ struct RingShares {
     return targets
   }
 
-  /// Copies to hold, owned ones counted: the weighted share as far as a node (each slot once) and a zone (each slot `perZone`
-  /// times) can hold so many; the rest goes to the others by weight.
+  /// Copies to hold, owned ones counted: the weighted share as far as a node (each slot once), its zone and its region can hold
+  /// so many; the rest goes to the others by weight.
   func copyTargets(now: [Int], owned: [Int]) -> [Int] {
-    let (ideal, capped) = idealCopies()
+    let (ideal, fullZones, fullRegions) = idealCopies()
     var targets = ideal.map { Int($0) }
-    var groups: [[Int]] = capped.indices.filter { capped[$0] }.map { zone in
-      weights.indices.filter { zones[$0] == zone }
-    }
-    groups.append(weights.indices.filter { !capped[zones[$0]] })
+    // Rounding keeps the sum of each full zone, of each full region, and of the rest.
+    let groups = Dictionary(grouping: weights.indices) { node in
+      let zone = domains.zoneOfNode[node]
+      let region = domains.regionOfZone[zone]
+      return fullZones[zone] ? [region, zone] : fullRegions[region] ? [region] : []
+    }.values
     for group in groups {
       let sum = Int(group.reduce(0.0) { $0 + ideal[$1] }.rounded())
       var left = sum - group.reduce(0) { $0 + targets[$1] }
@@ -88,30 +80,42 @@ struct RingShares {
     return targets.indices.map { max(targets[$0], owned[$0]) }
   }
 
-  /// Copies of each node as real numbers, and the zones that are full.
-  func idealCopies() -> (copies: [Double], full: [Bool]) {
-    let room = zoneNames.indices.map { zone in
-      let members = zones.reduce(0) { $0 + ($1 == zone ? 1 : 0) }
-      return Double(min(perZone, members) * slots)
+  /// Copies of each node as real numbers, and the zones and regions that are full. Water-filling: one level rises for all nodes,
+  /// and stops for a zone or region once that is full.
+  func idealCopies() -> (copies: [Double], fullZones: [Bool], fullRegions: [Bool]) {
+    let zones = domains.zoneNames.indices
+    let regions = domains.regionNames.indices
+    let members = zones.map { zone in weights.indices.filter { domains.zoneOfNode[$0] == zone } }
+    let zoneRoom = zones.map { Double(min(domains.zoneLimits[$0], members[$0].count) * slots) }
+    let regionRoom = domains.regionLimits.map { Double($0 * slots) }
+    func held(_ level: Double, node: Int) -> Double {
+      min(Double(slots), level * Double(weights[node]))
     }
-    func filled(_ level: Double, _ zone: Int) -> Double {
+    func held(_ level: Double, zone: Int) -> Double {
+      min(zoneRoom[zone], members[zone].reduce(0.0) { $0 + held(level, node: $1) })
+    }
+    func held(_ level: Double, region: Int) -> Double {
       var sum = 0.0
-      for node in weights.indices where zones[node] == zone {
-        sum += min(Double(slots), level * Double(weights[node]))
+      for zone in zones where domains.regionOfZone[zone] == region {
+        sum += held(level, zone: zone)
       }
-      return sum
+      return min(regionRoom[region], sum)
     }
     let top = Double(slots) + 1
     let level = bisect(top) { level in
-      zoneNames.indices.reduce(0.0) { $0 + min(room[$1], filled(level, $1)) }
-        >= Double(copies * slots)
+      regions.reduce(0.0) { $0 + held(level, region: $1) } >= Double(copies * slots)
     }
-    let full = zoneNames.indices.map { filled(level, $0) >= room[$0] - 1e-6 }
-    let levels = zoneNames.indices.map { zone in
-      full[zone] ? bisect(top) { filled($0, zone) >= room[zone] - 1e-6 } : level
+    let fullRegions = regions.map { held(level, region: $0) >= regionRoom[$0] }
+    let regionLevels = regions.map { region in
+      fullRegions[region] ? bisect(top) { held($0, region: region) >= regionRoom[region] } : level
     }
-    let ideal = weights.indices.map { min(Double(slots), levels[zones[$0]] * Double(weights[$0])) }
-    return (ideal.map { abs($0 - $0.rounded()) < 1e-6 ? $0.rounded() : $0 }, full)
+    var levels = domains.regionOfZone.map { regionLevels[$0] }
+    let fullZones = zones.map { held(levels[$0], zone: $0) >= zoneRoom[$0] - 1e-6 }
+    for zone in zones where fullZones[zone] {
+      levels[zone] = bisect(top) { held($0, zone: zone) >= zoneRoom[zone] - 1e-6 }
+    }
+    let ideal = weights.indices.map { held(levels[domains.zoneOfNode[$0]], node: $0) }
+    return (ideal.map { abs($0 - $0.rounded()) < 1e-6 ? $0.rounded() : $0 }, fullZones, fullRegions)
   }
 
   /// The least level in `0...top` at which `enough` holds; it holds at `top`.

@@ -196,7 +196,7 @@ struct History {
       }
       var perZone: [String: Int] = [:]
       for node in all { perZone[zones[node] ?? "", default: 0] += 1 }
-      if (perZone.values.max() ?? 0) > shares.perZone {
+      if (perZone.values.max() ?? 0) > shares.domains.zoneLimits[0] {
         troubles.append("slot \(slot): \(perZone) in a zone")
       }
     }

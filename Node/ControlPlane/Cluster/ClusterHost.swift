@@ -302,6 +302,7 @@ package final class ClusterHost: @unchecked Sendable {
     if !proof.isAside {
       if !hostsMetadata { syncer.sync() }
       if roster.host == own { admission.showSelf() }
+      admission.updatePools()
     }
     etcd.everySecond()
     proof.showInTurn()

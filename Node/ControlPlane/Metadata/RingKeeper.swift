@@ -274,6 +274,7 @@ package final class RingKeeper: MetadataClient, @unchecked Sendable {
     do throws(Fault) {
       try change.work(&draft)
       draft.renewMoves(toDisksLostSince: now)
+      draft.followVersions()
       write(draft, change)
     } catch {
       confirm(change, .failure(error))

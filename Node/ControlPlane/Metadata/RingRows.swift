@@ -127,6 +127,7 @@ enum RingRows {
       current: current.with(bound), staged: nodes, stagedReplicas: copies > 0 ? copies : nil,
       history: history.sorted { $0.version < $1.version },
       reverting: reverting > 0 ? reverting : nil)
+    draft.ledger.allowsLanes = draft.relays.allowLanes
     return draft
   }
 }

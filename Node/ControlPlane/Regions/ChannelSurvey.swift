@@ -104,6 +104,8 @@ package final class ChannelSurvey: Sendable {
   /// Keeps one slot more than a tenant may have: enough for the refusal.
   private func add(_ id: ChannelID, _ name: String) {
     guard prefixes.contains(where: { name.utf8.starts(with: $0.utf8) }) else { return }
+    // A lane stays in its region's pool, and ends with the binding.
+    if QueueName(log: name)?.lane != nil { return }
     found.change { if $0.count <= Limits.regionTenantSlots { $0[id.slot] = name } }
   }
 }

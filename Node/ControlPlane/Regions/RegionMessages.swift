@@ -12,6 +12,16 @@ extension AdminRegionBinding {
   }
 }
 
+extension AdminRingRegion {
+  init(_ exposure: RegionExposure) {
+    self.init(
+      name: exposure.region, nodes: exposure.nodes,
+      slotsWithoutQuorum: UInt32(exposure.slotsWithoutQuorum), tenants: exposure.tenants,
+      poolSlots: exposure.poolSlots.map(UInt32.init), hasLanes: exposure.hasLanes,
+      displacedBy: exposure.displacedBy)
+  }
+}
+
 extension Fault {
   init(_ error: RegionError, tenant: String) {
     switch error {
@@ -45,6 +55,8 @@ extension Fault {
         .conflict, "\(tenant) keeps the \(count) slots of its first binding: leave --slots out")
     case .otherAttempt:
       self.init(.conflict, "another binding of \(tenant) came in between: try again")
+    case .reservedName:
+      self.init(.badRequest, "\(tenant) cannot be bound: names of this form stand for pools")
     case .staged:
       self.init(.conflict, "something else is staged: posthouse ring plan shows it")
     }

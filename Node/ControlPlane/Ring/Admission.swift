@@ -8,6 +8,7 @@ package final class Admission: ClusterPart, @unchecked Sendable {
   /// Joins wait for each other: each changes the plan of the next.
   private var joins: [PendingJoin] = []
   private var isJoining = false
+  private var isUpdatingPools = false
 
   /// One after the other: where nothing was ever stored in a slot it changes its owner at once, and for that its owner is
   /// asked first.
@@ -27,7 +28,7 @@ package final class Admission: ClusterPart, @unchecked Sendable {
       let asked = loop.now.monotonic
       keeper.change({ [self] draft throws(Fault) in
         if join.request?.knowsRegions == false, !draft.ledger.current.regions.isEmpty {
-          throw Fault(.conflict, "the cluster has bound tenants to regions: upgrade this node")
+          throw Fault(.conflict, "the cluster keeps slots in regions: upgrade this node")
         }
         let isNew = draft.relays[NodeID(relay.nodeID)] == nil
         try Self.admit(relay, stillVacant(vacant, since: asked), &draft)
@@ -85,6 +86,8 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     draft.relays[id]?.losses = max(relay.losses, known?.losses ?? 0)
     guard let node = wanted(relay, in: draft.ledger) else { return }
     if let trouble = node.trouble { throw Fault(.badRequest, trouble) }
+    draft.ledger.allowsLanes = draft.relays.allowLanes
+    if known != nil { draft.ledger.postponeFirstPools() }
     let isFree = draft.ledger.staged == nil
     try asFault { () throws(RingError) in
       try draft.ledger.stage(node)
@@ -121,6 +124,15 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     if tries.isEmpty { return }
     let next = try asFault { () throws(RingError) in try map.finishing(tries) }
     ledger.receive(next)
+  }
+
+  /// Catches up with a change that a node of 0.2.0 has written, such as its own return. Every change here updates the pools.
+  func updatePools() {
+    guard let keeper = cluster.keeper, keeper.head > 0, !isSealed, !isUpdatingPools,
+      keeper.now.ledger.hasOutdatedPools
+    else { return }
+    isUpdatingPools = true
+    keeper.change({ _ in }) { [self] _ in isUpdatingPools = false }
   }
 
   // MARK: vacancy

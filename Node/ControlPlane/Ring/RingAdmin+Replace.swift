@@ -94,6 +94,7 @@ extension RingAdmin {
         }
         // Slots with copies go on at other nodes at once, and then back to this one as far as they are its share.
         draft.ledger.inherit(full)
+        draft.ledger.postponeFirstPools()
         let nodes = draft.ledger.current.nodes
         try asFault { () throws(RingError) in
           try draft.ledger.stage(nodes)

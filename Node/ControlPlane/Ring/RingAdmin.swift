@@ -74,6 +74,8 @@ package struct RingAdmin {
       reply(
         Result { () throws(Fault) in
           var out = try ring(map, request)
+          out.needsRegionPlan =
+            request.name.isEmpty && map.needsRegionPlan(allowsLanes: standing.nodes.allowLanes)
           out.metadataHost = standing.usesEtcd ? "etcd" : standing.nodes[standing.host]?.name ?? ""
           out.shownBy = cluster.name
           addCopies(standing.nodes, to: &out)
@@ -130,9 +132,9 @@ package struct RingAdmin {
         let asked = try AdminPlanRingRequest(request: request)
         let ledger = keeper.now.ledger
         let shown = try plan(ledger, asked.withMoves)
-        successors(ledger, reply) { successors in
+        succession(ledger, reply) { succession in
           var shown = shown
-          shown.inherited = UInt32(successors.count)
+          shown.inherited = UInt32(succession.successors.count)
           shown.abandoned -= min(shown.abandoned, shown.inherited)
           do throws(Fault) { try weighed(ledger, shown, reply) } catch { reply(.failure(error)) }
         }
@@ -180,6 +182,7 @@ package struct RingAdmin {
       ledger.discard()
       return
     }
+    if request.apply { ledger.postponeFirstPools() }
     if request.revertTo > 0 {
       try asFault { () throws(RingError) in try ledger.stageRevert(to: request.revertTo) }
       return
@@ -211,41 +214,23 @@ package struct RingAdmin {
     _ keeper: RingKeeper, _ request: AdminApplyRingRequest, _ reply: @escaping ClusterCalls.Reply
   ) {
     vacancies(keeper.now.ledger) { vacant in
-      successors(keeper.now.ledger, reply) { successors in
-        change(keeper, reply, inherited: successors.count) { ledger throws(Fault) in
-          try RingAdmin.inherit(successors, request.allowLoss, &ledger)
-          return try RingAdmin.apply(request.version, request.allowLoss, vacant(), &ledger)
+      succession(keeper.now.ledger, reply) { succession in
+        change(keeper, reply, inherited: succession.successors.count) { ledger throws(Fault) in
+          let allowLoss = try succession.carryOut(allowLoss: request.allowLoss, &ledger)
+          return try RingAdmin.apply(request.version, allowLoss, vacant(), &ledger)
         }
       }
     }
   }
 
-  /// Gives slots of nodes that are gone to those that have copies.
-  private static func inherit(
-    _ successors: [UInt16: NodeID], _ allowLoss: Bool, _ ledger: inout RingLedger
-  ) throws(Fault) {
-    if successors.isEmpty { return }
-    guard allowLoss else {
-      throw Fault(
-        .notConfirmed,
-        "\(successors.count) slots go on from copies, without messages that only their owner had: "
-          + "say --allow-loss")
-    }
-    // A slot that was handed over meanwhile is its new owner's.
-    let gone = Set(ledger.wanted.filter { $0.state == .gone }.map(\.id))
-    let map = ledger.current
-    ledger.inherit(successors.filter { gone.contains(map.owner(of: $0.key)) })
-  }
-
-  /// For slots whose owner is gone by the staged change, the nodes with the best copies.
-  private func successors(
+  /// Finds out what becomes of the slots whose owner is gone by the staged change. A fault goes to `reply`.
+  private func succession(
     _ ledger: RingLedger, _ reply: @escaping ClusterCalls.Reply,
-    _ done: @escaping ([UInt16: NodeID]) -> Void
+    _ done: @escaping (Succession) -> Void
   ) {
-    guard ledger.staged != nil, let plan = try? ledger.plan() else { return done([:]) }
-    host.inquiry.successors(of: plan.abandoned.map(\.slot), among: plan.nodes) { result in
+    host.inquiry.succession(in: ledger) { result in
       switch result {
-      case .success(let successors): done(successors.nodes)
+      case .success(let succession): done(succession)
       case .failure(let fault): reply(.failure(fault))
       }
     }
@@ -320,12 +305,12 @@ package struct RingAdmin {
       node.state = .gone
       try? staged.stage(node)
     }
-    successors(staged, reply) { successors in forget(keeper, id, request, successors, reply) }
+    succession(staged, reply) { forget(keeper, id, request, $0, reply) }
   }
 
   private func forget(
     _ keeper: RingKeeper, _ id: NodeID, _ request: AdminForgetNodeRequest,
-    _ successors: [UInt16: NodeID], _ reply: @escaping ClusterCalls.Reply
+    _ succession: Succession, _ reply: @escaping ClusterCalls.Reply
   ) {
     let host = host
     change(
@@ -336,7 +321,7 @@ package struct RingAdmin {
         }
         reply(result)
       },
-      inherited: successors.count,
+      inherited: succession.successors.count,
       relays: {
         $0[id]?.forgotten = !request.undo
         // The next word of the node is news, whatever it is, and so the node joins by it.
@@ -350,8 +335,9 @@ package struct RingAdmin {
         throw Fault(.conflict, "something else is staged: posthouse ring plan shows it")
       }
       try asFault { () throws(RingError) in try ledger.stage(gone) }
-      try RingAdmin.inherit(successors, request.allowLoss, &ledger)
-      return try RingAdmin.apply(ledger.current.version, request.allowLoss, [], &ledger)
+      ledger.postponeFirstPools()
+      let allowLoss = try succession.carryOut(allowLoss: request.allowLoss, &ledger)
+      return try RingAdmin.apply(ledger.current.version, allowLoss, [], &ledger)
     }
   }
 
@@ -378,6 +364,7 @@ package struct RingAdmin {
   ) throws(Fault) -> AdminRing {
     var out = try RingAdmin.ring(keeper.now.ledger.current, request)
     out.staged = keeper.now.ledger.staged != nil
+    out.needsRegionPlan = request.name.isEmpty && keeper.now.ledger.needsRegionPlan
     out.metadataHost = host.usesEtcd ? "etcd" : host.name
     out.shownBy = host.name
     RingAdmin.addCopies(host.roster.relays, to: &out)
@@ -406,6 +393,7 @@ package struct RingAdmin {
     out.moving = UInt32(map.movingSlots.count)
     out.nodes = RingAdmin.nodes(map)
     out.bindings = map.standings.map(AdminRegionBinding.init)
+    if request.name.isEmpty { out.regions = map.exposures.map(AdminRingRegion.init) }
     if !request.name.isEmpty {
       guard map.version > 0 else { throw Fault(.unavailable, "there is no map yet") }
       out.slotList = [row(try slot(of: request.name, map), map)]
@@ -413,8 +401,10 @@ package struct RingAdmin {
       out.slotList = (0..<map.slotCount).map { row(UInt16($0), map) }
     }
     let bound = map.regions.regionsOfSlots
+    let pooled = map.regions.pooledSlots(among: map.nodes)
     for at in out.slotList.indices {
       out.slotList[at].region = bound[UInt16(out.slotList[at].slot)] ?? ""
+      out.slotList[at].pool = pooled[UInt16(out.slotList[at].slot)] ?? ""
     }
     return out
   }
@@ -482,6 +472,8 @@ package struct RingAdmin {
     out.replicas = UInt32(plan.replicas)
     out.empty = plan.isEmpty
     out.bindings = plan.standings.map(AdminRegionBinding.init)
+    out.regions = plan.exposures.map(AdminRingRegion.init)
+    out.needsRegionPlan = ledger.needsRegionPlan
     out.nodes = plan.nodes.map { node in
       var row = RingAdmin.row(node)
       let now = map.load(of: node.id)

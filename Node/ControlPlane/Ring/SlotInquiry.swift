@@ -32,11 +32,13 @@ final class SlotInquiry: ClusterPart, @unchecked Sendable {
     let asked = slots.isEmpty ? [] : nodes.filter { $0.state != .gone }.map(\.id)
     let request = ClusterCopiesRequest(slots: SlotList.write(slots))
     gather(asked) { id, end in
-      calls.ask(id, ClusterService.copies, request, timeout: cluster.callTimeout) { end((id, $0)) }
+      // The operator's call must outlast the wait for the other nodes of a lost region.
+      let timeout = isAlive(id) ? cluster.callTimeout : .seconds(2)
+      calls.ask(id, ClusterService.copies, request, timeout: timeout) { end((id, $0)) }
     } then: { [self] (answers: [(NodeID, Result<ClusterCopiesResponse, Fault>)]) in
       // A version without replication has no replicas.
       for case (let id, .failure(let fault)) in answers
-      where fault.code != .unimplemented && members.membership?.member(id)?.state == .alive {
+      where fault.code != .unimplemented && isAlive(id) {
         return done(
           .failure(
             Fault(.unavailable, "\(roster.name(of: id)) does not report its replicas: try again")))
@@ -45,7 +47,11 @@ final class SlotInquiry: ClusterPart, @unchecked Sendable {
     }
   }
 
-  /// Names that this node knows in these slots. `done` from any thread.
+  func isAlive(_ id: NodeID) -> Bool {
+    id == own || members.membership?.member(id)?.state == .alive
+  }
+
+  /// Names that this node knows in these slots, without those of lanes. `done` from any thread.
   private func names(
     in slots: Set<UInt16>, _ done: @escaping @Sendable (ClusterNamesResponse) -> Void
   ) {
@@ -161,11 +167,11 @@ private final class FoundNames: Sendable {
 
   func add(channel name: String) {
     guard let (id, name, _) = ChannelInventory.identity(name, by: regions) else { return }
-    if slots.contains(id.slot) {
+    if slots.contains(id.slot), QueueName(log: name)?.lane == nil {
       names.change { if $0.channels.count < Limits.lostNames { $0.channels.insert(name) } }
     }
     // A SLIM name is kept as hashes: whose it is nobody can say.
-    if let org = ChannelName(name)?.org { add(org: org) }
+    if let org = ChannelName(stored: name)?.org { add(org: org) }
   }
 
   func add(org: String) {

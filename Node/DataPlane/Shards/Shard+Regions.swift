@@ -24,8 +24,10 @@ extension Shard {
   }
 
   /// False: the channel's id names a slot that its tenant may not use, so nothing may be stored or read under that id.
+  /// A lane's log is admitted so that it can be emptied; `RingRegions.hasLane` decides about its streams.
   @inline(__always) package func admits(_ channel: ChannelRef) -> Bool {
-    regions.isEmpty || regions.slots(of: channel)?.contains(channel.id.slot) ?? true
+    regions.bindings.isEmpty || regions.slots(of: channel)?.contains(channel.id.slot) ?? true
+      || QueueName(log: channel.name)?.lane != nil
   }
 }
 

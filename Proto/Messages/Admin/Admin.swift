@@ -4259,6 +4259,8 @@ public struct AdminRingSlot: ProtoMessage {
   public var movingTo: String = ""
   /// `region`, field 6. Where a tenant's binding keeps the slot; empty: anywhere.
   public var region: String = ""
+  /// `pool`, field 7. The region whose pool for lanes keeps the slot there.
+  public var pool: String = ""
 
   public static var fullName: String { "posthouse.v1.RingSlot" }
 
@@ -4269,7 +4271,8 @@ public struct AdminRingSlot: ProtoMessage {
     followers: [String] = [],
     epoch: UInt64 = 0,
     movingTo: String = "",
-    region: String = ""
+    region: String = "",
+    pool: String = ""
   ) {
     self.slot = slot
     self.owner = owner
@@ -4277,6 +4280,7 @@ public struct AdminRingSlot: ProtoMessage {
     self.epoch = epoch
     self.movingTo = movingTo
     self.region = region
+    self.pool = pool
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -4288,6 +4292,7 @@ public struct AdminRingSlot: ProtoMessage {
       case 32: epoch = try r.uint64()
       case 42: movingTo = try r.string()
       case 50: region = try r.string()
+      case 58: pool = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -4301,6 +4306,7 @@ public struct AdminRingSlot: ProtoMessage {
     if epoch != 0 { n &+= 1 &+ WireSize.uint64(epoch) }
     if !movingTo.isEmpty { n &+= 1 &+ WireSize.string(movingTo) }
     if !region.isEmpty { n &+= 1 &+ WireSize.string(region) }
+    if !pool.isEmpty { n &+= 1 &+ WireSize.string(pool) }
     return n
   }
 
@@ -4328,6 +4334,161 @@ public struct AdminRingSlot: ProtoMessage {
     if !region.isEmpty {
       w.tag(50)
       w.string(region)
+    }
+    if !pool.isEmpty {
+      w.tag(58)
+      w.string(pool)
+    }
+  }
+}
+
+/// `posthouse.v1.RingRegion`. What depends on one region, and stops when it is lost.
+public struct AdminRingRegion: ProtoMessage {
+  /// `name`, field 1.
+  public var name: String = ""
+  /// `nodes`, field 2.
+  public var nodes: [String] = []
+  /// `slots_without_quorum`, field 3. Outside bindings and pools.
+  public var slotsWithoutQuorum: UInt32 = 0
+  /// `tenants`, field 4. Bound to it.
+  public var tenants: [String] = []
+  /// `pool_slots`, field 5. Kept in it for its lanes.
+  public var poolSlots: [UInt32] = []
+  /// `has_lanes`, field 6.
+  public var hasLanes: Bool = false
+  /// `displaced_by`, field 7. Tenants of other regions whose bindings have taken slots of its pool.
+  public var displacedBy: [String] = []
+
+  public static var fullName: String { "posthouse.v1.RingRegion" }
+
+  public init() {}
+  public init(
+    name: String = "",
+    nodes: [String] = [],
+    slotsWithoutQuorum: UInt32 = 0,
+    tenants: [String] = [],
+    poolSlots: [UInt32] = [],
+    hasLanes: Bool = false,
+    displacedBy: [String] = []
+  ) {
+    self.name = name
+    self.nodes = nodes
+    self.slotsWithoutQuorum = slotsWithoutQuorum
+    self.tenants = tenants
+    self.poolSlots = poolSlots
+    self.hasLanes = hasLanes
+    self.displacedBy = displacedBy
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: name = try r.string()
+      case 18: nodes.append(try r.string())
+      case 24: slotsWithoutQuorum = try r.uint32()
+      case 34: tenants.append(try r.string())
+      case 40: poolSlots.append(try r.uint32())
+      case 42:
+        var values: [UInt32] = []
+        try r.packed { r throws(WireError) in values.append(try r.uint32()) }
+        poolSlots += values
+      case 48: hasLanes = try r.bool()
+      case 58: displacedBy.append(try r.string())
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !name.isEmpty { n &+= 1 &+ WireSize.string(name) }
+    for value in nodes { n &+= 1 &+ WireSize.string(value) }
+    if slotsWithoutQuorum != 0 { n &+= 1 &+ WireSize.uint32(slotsWithoutQuorum) }
+    for value in tenants { n &+= 1 &+ WireSize.string(value) }
+    if !poolSlots.isEmpty {
+      n &+= 1 &+ WireSize.delimited(WireSize.packed(poolSlots) { WireSize.uint32($0) })
+    }
+    if hasLanes { n &+= 1 &+ WireSize.bool(hasLanes) }
+    for value in displacedBy { n &+= 1 &+ WireSize.string(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !name.isEmpty {
+      w.tag(10)
+      w.string(name)
+    }
+    for value in nodes {
+      w.tag(18)
+      w.string(value)
+    }
+    if slotsWithoutQuorum != 0 {
+      w.tag(24)
+      w.uint32(slotsWithoutQuorum)
+    }
+    for value in tenants {
+      w.tag(34)
+      w.string(value)
+    }
+    if !poolSlots.isEmpty {
+      w.tag(42)
+      w.length(WireSize.packed(poolSlots) { WireSize.uint32($0) })
+      for value in poolSlots { w.uint32(value) }
+    }
+    if hasLanes {
+      w.tag(48)
+      w.bool(hasLanes)
+    }
+    for value in displacedBy {
+      w.tag(58)
+      w.string(value)
+    }
+  }
+}
+
+/// `posthouse.v1.PooledNames`. Names other than lanes that hash into a region's pool.
+public struct AdminPooledNames: ProtoMessage {
+  /// `channels`, field 1. With the main queues of skills.
+  public var channels: UInt32 = 0
+  /// `tenants`, field 2.
+  public var tenants: UInt32 = 0
+
+  public static var fullName: String { "posthouse.v1.PooledNames" }
+
+  public init() {}
+  public init(
+    channels: UInt32 = 0,
+    tenants: UInt32 = 0
+  ) {
+    self.channels = channels
+    self.tenants = tenants
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: channels = try r.uint32()
+      case 16: tenants = try r.uint32()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if channels != 0 { n &+= 1 &+ WireSize.uint32(channels) }
+    if tenants != 0 { n &+= 1 &+ WireSize.uint32(tenants) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if channels != 0 {
+      w.tag(8)
+      w.uint32(channels)
+    }
+    if tenants != 0 {
+      w.tag(16)
+      w.uint32(tenants)
     }
   }
 }
@@ -4574,6 +4735,11 @@ public struct AdminRing: ProtoMessage {
   public var shownBy: String = ""
   /// `bindings`, field 20.
   public var bindings: [AdminRegionBinding] = []
+  /// `regions`, field 21. None in a cluster of one region.
+  public var regions: [AdminRingRegion] = []
+  /// `needs_region_plan`, field 22. Applying a plan would create pools, or spread replicas over
+  /// more regions.
+  public var needsRegionPlan: Bool = false
 
   public static var fullName: String { "posthouse.v1.Ring" }
 
@@ -4589,7 +4755,9 @@ public struct AdminRing: ProtoMessage {
     nodes: [AdminRingNode] = [],
     slotList: [AdminRingSlot] = [],
     shownBy: String = "",
-    bindings: [AdminRegionBinding] = []
+    bindings: [AdminRegionBinding] = [],
+    regions: [AdminRingRegion] = [],
+    needsRegionPlan: Bool = false
   ) {
     self.version = version
     self.revision = revision
@@ -4602,6 +4770,8 @@ public struct AdminRing: ProtoMessage {
     self.slotList = slotList
     self.shownBy = shownBy
     self.bindings = bindings
+    self.regions = regions
+    self.needsRegionPlan = needsRegionPlan
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -4627,6 +4797,11 @@ public struct AdminRing: ProtoMessage {
         var value = AdminRegionBinding()
         try r.merge(into: &value)
         bindings.append(value)
+      case 170:
+        var value = AdminRingRegion()
+        try r.merge(into: &value)
+        regions.append(value)
+      case 176: needsRegionPlan = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -4645,6 +4820,8 @@ public struct AdminRing: ProtoMessage {
     for value in slotList { n &+= 1 &+ WireSize.message(value) }
     if !shownBy.isEmpty { n &+= 1 &+ WireSize.string(shownBy) }
     for value in bindings { n &+= 2 &+ WireSize.message(value) }
+    for value in regions { n &+= 2 &+ WireSize.message(value) }
+    if needsRegionPlan { n &+= 2 &+ WireSize.bool(needsRegionPlan) }
     return n
   }
 
@@ -4692,6 +4869,14 @@ public struct AdminRing: ProtoMessage {
     for value in bindings {
       w.tag(162)
       w.message(value)
+    }
+    for value in regions {
+      w.tag(170)
+      w.message(value)
+    }
+    if needsRegionPlan {
+      w.tag(176)
+      w.bool(needsRegionPlan)
     }
   }
 }
@@ -4826,6 +5011,10 @@ public struct AdminRingPlan: ProtoMessage {
   public var inherited: UInt32 = 0
   /// `bindings`, field 20. As they will be once the slots have moved.
   public var bindings: [AdminRegionBinding] = []
+  /// `regions`, field 21. Likewise.
+  public var regions: [AdminRingRegion] = []
+  /// `needs_region_plan`, field 22. As in Ring: the plan can be applied with nothing staged.
+  public var needsRegionPlan: Bool = false
 
   public static var fullName: String { "posthouse.v1.RingPlan" }
 
@@ -4847,7 +5036,9 @@ public struct AdminRingPlan: ProtoMessage {
     replicas: UInt32 = 0,
     empty: Bool = false,
     inherited: UInt32 = 0,
-    bindings: [AdminRegionBinding] = []
+    bindings: [AdminRegionBinding] = [],
+    regions: [AdminRingRegion] = [],
+    needsRegionPlan: Bool = false
   ) {
     self.version = version
     self.staged = staged
@@ -4866,6 +5057,8 @@ public struct AdminRingPlan: ProtoMessage {
     self.empty = empty
     self.inherited = inherited
     self.bindings = bindings
+    self.regions = regions
+    self.needsRegionPlan = needsRegionPlan
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -4897,6 +5090,11 @@ public struct AdminRingPlan: ProtoMessage {
         var value = AdminRegionBinding()
         try r.merge(into: &value)
         bindings.append(value)
+      case 170:
+        var value = AdminRingRegion()
+        try r.merge(into: &value)
+        regions.append(value)
+      case 176: needsRegionPlan = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -4921,6 +5119,8 @@ public struct AdminRingPlan: ProtoMessage {
     if empty { n &+= 1 &+ WireSize.bool(empty) }
     if inherited != 0 { n &+= 2 &+ WireSize.uint32(inherited) }
     for value in bindings { n &+= 2 &+ WireSize.message(value) }
+    for value in regions { n &+= 2 &+ WireSize.message(value) }
+    if needsRegionPlan { n &+= 2 &+ WireSize.bool(needsRegionPlan) }
     return n
   }
 
@@ -4992,6 +5192,14 @@ public struct AdminRingPlan: ProtoMessage {
     for value in bindings {
       w.tag(162)
       w.message(value)
+    }
+    for value in regions {
+      w.tag(170)
+      w.message(value)
+    }
+    if needsRegionPlan {
+      w.tag(176)
+      w.bool(needsRegionPlan)
     }
   }
 }
@@ -6133,6 +6341,8 @@ public struct AdminNodeReport: ProtoMessage {
   public var federation: TrustPeers?
   /// `issuers`, field 22. Of the node's tenants, at most 20, problems first.
   public var issuers: [TrustIssuerReport] = []
+  /// `pooled`, field 30. In the slots of its region's pool that the node owns.
+  public var pooled: AdminPooledNames?
 
   public static var fullName: String { "posthouse.v1.NodeReport" }
 
@@ -6151,7 +6361,8 @@ public struct AdminNodeReport: ProtoMessage {
     limitUses: [AdminLimitUse] = [],
     replication: AdminReplicationReport? = nil,
     federation: TrustPeers? = nil,
-    issuers: [TrustIssuerReport] = []
+    issuers: [TrustIssuerReport] = [],
+    pooled: AdminPooledNames? = nil
   ) {
     self.name = name
     self.nodeID = nodeID
@@ -6167,6 +6378,7 @@ public struct AdminNodeReport: ProtoMessage {
     self.replication = replication
     self.federation = federation
     self.issuers = issuers
+    self.pooled = pooled
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -6213,6 +6425,10 @@ public struct AdminNodeReport: ProtoMessage {
         var value = TrustIssuerReport()
         try r.merge(into: &value)
         issuers.append(value)
+      case 242:
+        var value = pooled ?? AdminPooledNames()
+        try r.merge(into: &value)
+        pooled = value
       default: try r.skip(_tag)
       }
     }
@@ -6234,6 +6450,7 @@ public struct AdminNodeReport: ProtoMessage {
     if let value = replication { n &+= 1 &+ WireSize.message(value) }
     if let value = federation { n &+= 2 &+ WireSize.message(value) }
     for value in issuers { n &+= 2 &+ WireSize.message(value) }
+    if let value = pooled { n &+= 2 &+ WireSize.message(value) }
     return n
   }
 
@@ -6292,6 +6509,10 @@ public struct AdminNodeReport: ProtoMessage {
     }
     for value in issuers {
       w.tag(178)
+      w.message(value)
+    }
+    if let value = pooled {
+      w.tag(242)
       w.message(value)
     }
   }

@@ -147,7 +147,7 @@ class Fleet:
     def stage(self, name: str) -> subprocess.CompletedProcess[str]:
         """Stages a change that moves no slot: one write to the metadata."""
         self.changes += 1
-        return self.run(name, "ring", "stage", name, "--region", f"r{self.changes}")
+        return self.run(name, "ring", "stage", name, "--zone", f"changed{self.changes}")
 
     def ring_changes(self, *names: str) -> bool:
         """Stages at the first node and applies at the last. True once all of them go by the new map."""
