@@ -62,7 +62,8 @@ extension Check {
       check: "members", grade: .bad,
       text: away.map { "\($0.name) \($0.member == "unknown" ? "never heard from" : $0.member)" }
         .joined(separator: ", "),
-      advice: "start them (systemctl start posthoused); for one that is lost: "
+      advice: RegionOutage(health)?.remedy
+        ?? "start them (systemctl start posthoused); for one that is lost: "
         + (isMetadataWritable(health) ? forgetAdvice(away) : "repair the metadata first"))
   }
 

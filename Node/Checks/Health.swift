@@ -32,6 +32,7 @@ public struct Health: Sendable {
 
   /// Runs every check and returns one line for each that applies.
   public func judge() -> [CheckLine] {
-    CheckLine.lines(Check.all.flatMap { $0.look(self) }, self)
+    let findings = Check.all.flatMap { $0.look(self) }
+    return CheckLine.lines(RegionOutage(self).map { findings.map($0.makeSafe) } ?? findings, self)
   }
 }

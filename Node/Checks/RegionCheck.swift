@@ -1,13 +1,62 @@
 internal import AdminMessages
 
 extension Check {
-  /// Tenants that are bound to regions: whether their slots are there, and with all copies.
+  /// Regions that do not answer, what the loss of each region would stop, and whether bound tenants are in theirs.
   static let regions = Check(name: "regions") { health in
     let bindings = health.ring.bindings
-    let troubles = bindings.compactMap(trouble)
-    guard troubles.isEmpty, !bindings.isEmpty else { return troubles }
-    let text = bindings.count == 1 ? "1 binding is kept" : "\(bindings.count) bindings are kept"
-    return [Finding(check: "regions", grade: .ok, text: text)]
+    let losses = health.regionLosses
+    var problems = bindings.compactMap(trouble)
+    if let outage = RegionOutage(health) { return [outage.finding(losses)] + problems }
+    problems += layoutProblems(losses, health)
+    var facts = describe(losses)
+    if problems.isEmpty, !bindings.isEmpty {
+      facts.append(
+        bindings.count == 1 ? "1 binding is kept" : "\(bindings.count) bindings are kept")
+    }
+    if facts.isEmpty { return problems }
+    // A line with problems shows no finding that is ok.
+    let grade: Finding.Grade = problems.isEmpty ? .ok : .warning
+    return problems + [Finding(check: "regions", grade: grade, text: facts.joined(separator: "; "))]
+  }
+
+  /// Regions whose loss has the same effect share a sentence.
+  private static func describe(_ losses: [RegionLoss]) -> [String] {
+    let sentences = Dictionary(grouping: losses, by: \.stopped).map { stopped, alike in
+      "the loss of \(alike.map(\.region.name).joined(separator: " or ")) would stop \(stopped)"
+    }
+    return sentences.sorted() + (losses.count == 2 ? [RegionLoss.twoRegions] : [])
+  }
+
+  private static func layoutProblems(_ losses: [RegionLoss], _ health: Health) -> [Finding] {
+    var found: [Finding] = []
+    func warn(_ text: String, _ advice: String) {
+      found.append(Finding(check: "regions", grade: .warning, text: text, advice: advice))
+    }
+    let ring = health.ring
+    if ring.needsRegionPlan {
+      warn(
+        "the ring is not laid out by regions yet",
+        "posthouse ring plan, then posthouse ring apply --version \(ring.version)")
+    }
+    for region in ring.regions where !region.displacedBy.isEmpty {
+      let tenants = Readable.list(region.displacedBy)
+      warn(
+        "some skills have no lane in \(region.name), as slots of its pool are bound elsewhere for \(tenants)",
+        "their calls use the main queue; only unbinding \(tenants) frees the slots")
+    }
+    guard ring.regions.count(where: \.hasLanes) >= 3 else { return found }
+    let isSettled = !ring.needsRegionPlan && ring.moving == 0
+    if isSettled, ring.replicas >= 3, ring.regions.contains(where: { $0.slotsWithoutQuorum > 0 }) {
+      warn(
+        "one region holds half or more of a slot's \(ring.replicas) replicas",
+        ring.replicas == 4 ? "use 3 or 5 replicas" : "add nodes to the smaller regions")
+    }
+    if health.members?.metadata?.store == "etcd", let loss = losses.first(where: \.stopsMetadata) {
+      warn(
+        "etcd has no majority without \(loss.region.name)",
+        "if this lasts, install etcd-server on a node of every region")
+    }
+    return found
   }
 
   private static func trouble(_ binding: AdminRegionBinding) -> Finding? {

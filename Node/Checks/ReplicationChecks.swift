@@ -8,20 +8,28 @@ extension Check {
 
   static let slots = Check(name: "slots") { health in
     guard let nodes = health.members?.nodes.filter({ !$0.forgotten }) else { return [] }
-    return [placement(nodes, health.ring)] + health.reports.flatMap { quorums($0, nodes) }
+    return [placement(nodes, health)] + health.reports.flatMap { quorums($0, nodes) }
   }
 
-  private static func placement(_ nodes: [AdminClusterNode], _ ring: AdminRing) -> Finding {
-    let ownerless = nodes.filter { isAway($0) && $0.member != "suspect" && $0.owned > 0 }
-    if !ownerless.isEmpty {
-      let slots = ownerless.reduce(0) { $0 + Int($1.owned) }
+  private static func placement(_ nodes: [AdminClusterNode], _ health: Health) -> Finding {
+    let ring = health.ring
+    let ownerless = nodes.filter { $0.owned > 0 && (isDown($0) || health.isSilent($0)) }
+    let slots = ownerless.reduce(0) { $0 + Int($1.owned) }
+    if ownerless.contains(where: isAway) {
       return Finding(
         check: "slots", grade: .bad,
         text: "\(slots) of \(ring.slots) belong to nodes that are away",
         advice: "start those nodes: nobody else serves these channels; the log of a follower says "
           + "why they do not fail over")
     }
-    let down = Set(nodes.filter(isDown).map(\.nodeID))
+    if !ownerless.isEmpty {
+      return Finding(
+        check: "slots", grade: .warning,
+        text: "\(slots) of \(ring.slots) belong to nodes that did not answer "
+          + "(\(Readable.list(ownerless.map(\.name))))",
+        advice: "check again in a few seconds")
+    }
+    let down = Set(nodes.filter { isDown($0) || health.isSilent($0) }.map(\.nodeID))
     let awaited = ring.nodes.filter { $0.incoming > 0 && down.contains($0.nodeID) }
     if !awaited.isEmpty {
       let count = awaited.reduce(0) { $0 + Int($1.incoming) }

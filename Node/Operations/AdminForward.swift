@@ -12,6 +12,7 @@ package struct AdminForward: Sendable {
   package unowned let node: any OperatedNode
   /// The caller's name in the audit log of the node that answers.
   var actor = ""
+  var timeout = Interval.milliseconds(Limits.clusterCallMilliseconds)
   typealias Answers = [(node: NodeID, answer: Result<[UInt8], Fault>)]
 
   // MARK: asking
@@ -89,9 +90,7 @@ package struct AdminForward: Sendable {
   ) {
     guard let cluster = node.cluster else { return done(.failure(RingAdmin.noCluster)) }
     let body = ClusterOperatorRequest(method: method.path, request: request, actor: actor)
-    cluster.calls.call(
-      peer, ClusterService.admin, body, timeout: .milliseconds(Limits.clusterCallMilliseconds),
-      on: home, done)
+    cluster.calls.call(peer, ClusterService.admin, body, timeout: timeout, on: home, done)
   }
 
   // MARK: answering

@@ -11,6 +11,9 @@ import Token
 
 // How this node is, and how the others say they are: `posthouse check` judges by it.
 extension AdminCalls {
+  /// The wait for another node's report, and so for `check` while a node is cut off.
+  private static let reportTimeout = Interval.seconds(3)
+
   /// The asked node's report first, then those of the other nodes that answer.
   func reports(
     _ request: AdminGetReportsRequest, _ home: EventLoop,
@@ -23,7 +26,8 @@ extension AdminCalls {
       }
       let others = cluster.standing.value.nodes.filter { !$0.value.forgotten }.keys
       let asked = AdminGetReportsRequest(here: true, withActivity: request.withActivity).encoded()
-      let forward = AdminForward(node: node)
+      var forward = AdminForward(node: node)
+      forward.timeout = Self.reportTimeout
       forward.gather(
         AdminService.getReports, asked, from: others.filter { $0 != cluster.own }, home
       ) { answers in
@@ -106,8 +110,11 @@ extension AdminCalls {
           }
           return peer
         }
-        let done = out
-        home.post { reply(done) }
+        PoolCensus.count(on: cluster, in: node.store) { [out] pooled in
+          var done = out
+          done.pooled = pooled
+          home.post { [done] in reply(done) }
+        }
       }
     }
   }

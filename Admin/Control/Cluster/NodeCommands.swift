@@ -186,7 +186,7 @@ enum NodeForget: Command {
     call.renderer.show(
       .record(
         RingView.fields(plan), RingView.json(plan), name: name,
-        notes: [
+        notes: (plan.abandoned > 0 ? plan.notes.map { Note($0, .bad) } : []) + [
           Note(
             "Forgotten. It serves nothing as soon as it hears so; one that can reach no other node does not: end it.",
             .good)

@@ -25,6 +25,9 @@ enum RingShow: Command {
     if ring.shownBy != ring.metadataHost { more += ", this is the map of \(ring.shownBy)" }
     if ring.staged { more += "; a change is staged: posthouse ring plan" }
     if !ring.bindings.isEmpty { more += "; bound tenants: \(RegionView.summary(ring.bindings))" }
+    let lanes = ring.regions.filter(\.hasLanes).map(\.name)
+    if !lanes.isEmpty { more += "; lanes in \(Shown.list(lanes))" }
+    if ring.needsRegionPlan { more += "; not laid out by regions yet: posthouse ring plan" }
     if [.json, .jsonl].contains(call.renderer.form), !listsSlots {
       call.renderer.show(
         .record(
@@ -40,12 +43,15 @@ enum RingShow: Command {
             JsonMember("shown_by", .string(ring.shownBy)),
             JsonMember("nodes", .array(ring.nodes.map { RingView.json($0, plan: false) })),
             JsonMember("bindings", .array(ring.bindings.map { RegionView.json($0) })),
+            JsonMember("regions", .array(ring.regions.map { .object(RingView.members($0)) })),
+            JsonMember("needs_region_plan", .bool(ring.needsRegionPlan)),
           ]), name: "\(ring.version)"))
       return
     }
     if listsSlots {
       let columns: [Column] = [
         .right("SLOT"), .left("OWNER"), .right("EPOCH"), .left("MOVING TO"), .wide("BOUND TO"),
+        .wide("POOL OF"),
       ]
       call.renderer.show(.list(columns, ring.slotList.map(row), more: more))
       return
@@ -57,12 +63,14 @@ enum RingShow: Command {
     ViewRow(
       cells: [
         "\(s.slot)", s.owner, "\(s.epoch)", Shown.orDash(s.movingTo), Shown.orDash(s.region),
+        Shown.orDash(s.pool),
       ],
       json: .object([
         JsonMember("slot", .unsigned(UInt64(s.slot))), JsonMember("owner", .string(s.owner)),
         JsonMember("followers", .strings(s.followers)), JsonMember("epoch", .unsigned(s.epoch)),
         JsonMember("moving_to", s.movingTo.isEmpty ? .null : .string(s.movingTo)),
         JsonMember("region", RegionView.json(region: s.region)),
+        JsonMember("pool", RegionView.json(region: s.pool)),
       ]), name: "\(s.slot)")
   }
 }
@@ -96,6 +104,9 @@ enum RingOwner: Command {
     ]
     var notes: [Note] = []
     if !slot.region.isEmpty { notes.append(Note("A binding keeps the slot in \(slot.region).")) }
+    if !slot.pool.isEmpty {
+      notes.append(Note("The slot is in the pool of \(slot.pool), and has no replica elsewhere."))
+    }
     if !slot.movingTo.isEmpty { notes.append(Note("It is on its way to \(slot.movingTo).")) }
     call.renderer.show(
       .record(fields, RingShow.row(slot).json, name: slot.owner, notes: notes))

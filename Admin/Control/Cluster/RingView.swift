@@ -1,4 +1,5 @@
 internal import AdminMessages
+internal import Checks
 internal import Json
 internal import Settings
 
@@ -60,6 +61,17 @@ enum RingView {
     return .object(members)
   }
 
+  static func members(_ region: AdminRingRegion) -> [JsonMember] {
+    [
+      JsonMember("name", .string(region.name)), JsonMember("nodes", .strings(region.nodes)),
+      JsonMember("slots_without_quorum", .unsigned(UInt64(region.slotsWithoutQuorum))),
+      JsonMember("bound_tenants", .strings(region.tenants)),
+      JsonMember("has_lanes", .bool(region.hasLanes)),
+      JsonMember("pool_slots", .array(region.poolSlots.map { .unsigned(UInt64($0)) })),
+      JsonMember("displaced_by", .strings(region.displacedBy)),
+    ]
+  }
+
   /// A plan as fields: what applying it does.
   static func fields(_ p: AdminRingPlan) -> [Field] {
     var fields = [
@@ -67,6 +79,7 @@ enum RingView {
       Field("Slots to move", "\(p.moves)"),
     ]
     if p.bytes > 0 { fields.append(Field("To copy", "\(p.bytes) bytes")) }
+    if p.needsRegionPlan { fields.append(Field("New replicas", "\(p.newCopies)")) }
     if p.continued > 0 { fields.append(Field("On their way", "\(p.continued)")) }
     if p.cancelled > 0 { fields.append(Field("Moves given up", "\(p.cancelled)")) }
     if p.founded > 0 { fields.append(Field("First owners", "\(p.founded)")) }
@@ -84,8 +97,13 @@ enum RingView {
     return fields
   }
 
-  static func json(_ p: AdminRingPlan) -> JsonValue {
-    .object([
+  /// `list` tells where the metadata is.
+  static func json(_ p: AdminRingPlan, list: AdminListNodesResponse? = nil) -> JsonValue {
+    let regions = p.regions.map { region in
+      let stops = list.map { JsonValue.bool(RegionLoss(region, members: $0).stopsMetadata) }
+      return JsonValue.object(members(region) + [JsonMember("stops_metadata", stops ?? .null)])
+    }
+    return .object([
       JsonMember("version", .unsigned(p.version)), JsonMember("staged", .bool(p.staged)),
       JsonMember("applied", .bool(p.applied)), JsonMember("empty", .bool(p.empty)),
       JsonMember("replicas", .unsigned(UInt64(p.replicas))),
@@ -98,6 +116,8 @@ enum RingView {
       JsonMember("inherited", .unsigned(UInt64(p.inherited))),
       JsonMember("new_copies", .unsigned(UInt64(p.newCopies))),
       JsonMember("bindings", .array(p.bindings.map { RegionView.json($0) })),
+      JsonMember("regions", .array(regions)),
+      JsonMember("needs_region_plan", .bool(p.needsRegionPlan && !p.applied)),
       JsonMember("notes", .strings(p.notes)),
       JsonMember("nodes", .array(p.nodes.map { json($0, plan: true) })),
       JsonMember(
@@ -115,14 +135,22 @@ enum RingView {
   /// Shows the result of every command that changes something.
   static func show(_ call: Call, _ p: AdminRingPlan) {
     var notes = p.notes.map { Note($0, .bad) }
+    // The change may have been applied, so a failure here must not fail the command.
+    let list = p.regions.isEmpty ? nil : try? NodeView.list(call)
+    let losses = p.regions.map {
+      Field("Loss of \($0.name)", "would stop \(RegionLoss($0, members: list).stopped)")
+    }
+    if p.regions.count == 2 { notes.append(Note(RegionLoss.twoRegions)) }
+    if p.needsRegionPlan { notes.append(Note("This plan lays the ring out by regions.")) }
     if p.applied {
       notes.append(Note("Applied: version \(p.version).", .good))
       notes.append(Note("Next: posthouse ring show"))
-    } else if p.staged {
+    } else if p.staged || p.needsRegionPlan {
       notes.append(Note("Next: posthouse ring apply --version \(p.version)"))
     } else {
       notes.append(Note("Nothing is staged."))
     }
-    call.renderer.show(.record(fields(p), json(p), name: "\(p.version)", notes: notes))
+    call.renderer.show(
+      .record(fields(p) + losses, json(p, list: list), name: "\(p.version)", notes: notes))
   }
 }

@@ -14,7 +14,6 @@ extension Health {
     health.status = try link.call(
       AdminService.getStatus, AdminGetStatusRequest(), timeout: timeout)
     if link.isOffline { return health }
-    health.tenants = tenants(health.status, link, timeout)
     do throws(Fault) {
       let answer: AdminGetReportsResponse = try link.call(
         AdminService.getReports, AdminGetReportsRequest(), timeout: timeout)
@@ -27,6 +26,7 @@ extension Health {
     if health.reports.isEmpty {
       health.reports = [AdminNodeReport(name: health.status.nodeName, status: health.status)]
     }
+    health.tenants = health.askForTenants(link, timeout)
     do throws(Fault) {
       let members: AdminListNodesResponse = try link.call(
         AdminService.listNodes, AdminListNodesRequest(), timeout: timeout)
@@ -41,10 +41,13 @@ extension Health {
   }
 
   /// The node's own count says nothing of tenants on other nodes of its cluster.
-  private static func tenants(
-    _ status: AdminNodeStatus, _ link: any AdminLink, _ timeout: Interval
-  ) -> Tenants {
+  private func askForTenants(_ link: any AdminLink, _ timeout: Interval) -> Tenants {
     if status.auth == "open" { return .notAsked }
+    // The list would wait once more for the nodes that have not reported.
+    if missing.contains(where: { $0.code != "unimplemented" }) {
+      let hasSome = reports.contains { $0.status?.tenants ?? 0 > 0 }
+      return hasSome ? .some : .unknown(Fault(.unavailable, "none on the nodes that answer"))
+    }
     do throws(Fault) {
       let page: AdminListTenantsResponse = try link.call(
         AdminService.listTenants, AdminListTenantsRequest(limit: 1), timeout: timeout)
