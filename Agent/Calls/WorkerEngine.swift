@@ -31,13 +31,15 @@ package struct WorkerEngine {
 
   private final class Lease {
     enum Phase {
+      /// The lease has no slot yet, as the worker's other queues may be using it.
+      case waiting
       /// The handler waits for other handlers to end, or for the relay's `begun`.
       case held, asking
       case running
       /// The lease stays until the relay has its result, or has confirmed `parting`.
       case finished
     }
-    var phase = Phase.held
+    var phase = Phase.waiting
     /// When the grant came.
     let since: Instant
     var until: Instant
@@ -45,8 +47,8 @@ package struct WorkerEngine {
     /// The grant, and the pieces that have come, until the handler starts.
     var grant: QueueResponse?
     var pieces: [QueuePiece] = []
-    /// The stamp of the first renewal that has named it.
-    var namedAt: UInt64?
+    /// Renewals from this stamp on extend it.
+    var renewedFrom: UInt64?
     var download = Download()
     var hasAllInput: Bool
     var parting: QueueRequest?
@@ -79,14 +81,28 @@ package struct WorkerEngine {
   private var held: [UInt64] = []
   /// The handlers that still run after the end of their leases.
   private var lingering: [UInt64: (group: UInt64, since: Instant)] = [:]
+  /// The leases in the phase `waiting`, in order.
+  private var waiting: ArraySlice<UInt64> = []
+  /// The number of leases that have a slot: those that are neither waiting nor finished.
+  private(set) var activeCount = 0
+  /// The latest lease that is to run alone.
+  private var isolated: UInt64?
+  /// nil: the worker has no other queue, and all slots are this one's.
+  var offer: SharedSlots.Offer?
   private var isStalled = false
-  private var isDraining = false
+  private(set) var isDraining = false
   /// The slots in the last renewal.
   private var offered = 0
+  /// Whether the last renewal has said that slots will return from other queues; nil: it has withheld none.
+  private var promisedReturn: Bool?
+  /// The identity that the present stream has shown to its lane, and the stamp of the renewal after that.
+  private var joined: (identity: [UInt8], stamp: UInt64)?
+  /// The time of the first renewal since the last response of the queue's owner.
+  private var silentSince: Instant?
   /// Nanoseconds of the monotonic clock; each one is above the last.
   private var stamp: UInt64 = 0
   /// The newest stamp that the relay has answered, and that of the first renewal after `drain`.
-  private var confirmed: UInt64 = 0
+  private(set) var confirmed: UInt64 = 0
   private var drainedAt: UInt64?
 
   /// `id`: random, and not 0.
@@ -109,8 +125,13 @@ package struct WorkerEngine {
   /// Whether the relay has yet to confirm the end of a lease.
   package func holds(_ tag: UInt64) -> Bool { leases[tag] != nil }
 
-  private var takesCalls: Bool { !isStalled && !isDraining }
-  private var slots: Int { takesCalls ? max(concurrency - lingering.count, 0) : 0 }
+  func hasLiveLease(at now: Instant) -> Bool { leases.values.contains { $0.until > now } }
+  func silence(at now: Instant) -> Interval { now - (silentSince ?? now) }
+  var hasJoined: Bool { confirmed >= joined?.stamp ?? .max }
+  var takesCalls: Bool { !isStalled && !isDraining }
+
+  private var slots: Int { slots(within: offer?.limit ?? concurrency) }
+  private func slots(within limit: Int) -> Int { takesCalls ? max(limit - lingering.count, 0) : 0 }
   private var sortedLeases: [(key: UInt64, value: Lease)] { leases.sorted { $0.key < $1.key } }
 
   // MARK: the program
@@ -120,7 +141,7 @@ package struct WorkerEngine {
     _ data: [UInt8], isLast: Bool, outcome: QueueOutcome = .unspecified, to tag: UInt64
   ) {
     guard let lease = leases[tag], lease.phase == .running else { return }
-    if isLast { lease.phase = .finished }
+    if isLast { finish(tag, lease) }
     if outcome != .unspecified { channel.setOutcome(outcome, of: tag) }
     channel.add(data, isLast: isLast, to: tag)
   }
@@ -152,7 +173,7 @@ package struct WorkerEngine {
           kind: .retry, tag: tag, milliseconds: pause, reason: reason, uncounted: !counts)
       case .reject(let reason): QueueRequest(kind: .reject, tag: tag, reason: reason)
       }
-    lease.phase = .finished
+    finish(tag, lease)
     lease.parting = request
     channel.endUpload(tag)
     channel.send(request)
@@ -182,6 +203,11 @@ package struct WorkerEngine {
     drainedAt = drainedAt ?? stamp
   }
 
+  mutating func cancelDrain() {
+    isDraining = false
+    drainedAt = nil
+  }
+
   /// Gives back every call whose handler has not ended.
   package mutating func releaseAll(at now: Instant) {
     for tag in leases.keys.sorted() {
@@ -193,12 +219,13 @@ package struct WorkerEngine {
 
   package mutating func receiveOpened(at now: Instant) {
     revision = nil
+    joined = nil
     channel.open(with: renewal(open, at: now), tags: leases.keys.sorted())
     for (tag, lease) in sortedLeases {
       lease.isProgressSent = false
       if let parting = lease.parting {
         channel.send(parting)
-      } else if lease.phase == .held || lease.phase == .asking {
+      } else if [.waiting, .held, .asking].contains(lease.phase) {
         // The node of this stream may not know `begin`.
         giveBack(tag, .unbegun)
       } else if !lease.hasAllInput {
@@ -210,6 +237,7 @@ package struct WorkerEngine {
 
   package mutating func receiveClosed() {
     channel.close()
+    joined = nil
     revision = nil
   }
 
@@ -218,12 +246,24 @@ package struct WorkerEngine {
     channel.send(QueueRequest(kind: .configure, config: config, listing: listing, rank: rank))
   }
 
+  /// Shows the skill's identity to a lane, which then leases calls. The lane answers only the renewal that follows.
+  package mutating func join(identity: [UInt8], attempts: Int, at now: Instant) {
+    allowsOneAttempt = attempts == 1
+    guard channel.isOpen, !identity.isEmpty else { return }
+    channel.send(QueueRequest(kind: .configure, config: QueueConfig(identity: identity)))
+    if joined?.identity != identity { joined = (identity, renew(at: now)) }
+  }
+
   package mutating func receive(_ response: QueueResponse, at now: Instant) {
+    // These come from the worker's own node, and not from the queue.
+    if response.kind == .nearest || response.kind == .unspecified { return }
+    silentSince = nil
     let tag = response.tag
     if let piece = response.piece { channel.noteReceived(piece) }
     switch response.kind {
     case .config:
       revision = response.revision
+      if joined?.identity != response.config?.identity { joined = nil }
       if response.rank != 0 { rank = response.rank }
     case .lease: accept(response, at: now)
     case .begun:
@@ -247,13 +287,16 @@ package struct WorkerEngine {
       }
     case .renewed:
       confirmed = response.stamp
-      for lease in leases.values where lease.namedAt ?? .max <= response.stamp {
+      let unrenewed = Set(response.unrenewed)
+      for (tag, lease) in leases
+      where lease.renewedFrom ?? .max <= response.stamp && !unrenewed.contains(tag) {
         lease.until = max(lease.until, end(from: response.stamp))
       }
     case .ended:
-      if let lease = remove(tag), lease.phase == .running {
+      if let lease = leases[tag], lease.phase == .running {
         lose(tag, lease, code: response.code, reason: response.reason, at: now)
       }
+      remove(tag)
     default: break
     }
   }
@@ -276,8 +319,42 @@ package struct WorkerEngine {
     for tag in exchange(&held, with: []) {
       if let lease = leases[tag], lease.phase == .held { proceed(tag, lease, at: now) }
     }
-    if channel.isOpen, slots > offered { renew(at: now) }
+    if !takesCalls { giveBackWaiting(waiting.count, at: now) }
+    let isPromiseStale = promisedReturn.map { $0 != (offer?.returning ?? 0 > 0) } ?? false
+    if channel.isOpen, slots > offered || isPromiseStale { renew(at: now) }
     channel.flush()
+  }
+
+  // MARK: slots that are shared with other queues
+
+  var usedSlots: Int { activeCount + lingering.count }
+  var waitingCount: Int { waiting.count }
+
+  func countWaiting(for time: Interval, at now: Instant) -> Int {
+    waiting.prefix { now - leases[$0]!.since >= time }.count
+  }
+
+  /// A handler that has ignored its cancellation for a whole lease may never end.
+  func countStuckHandlers(at now: Instant) -> Int {
+    lingering.values.count { now - $0.since >= duration }
+  }
+
+  /// Whether no other call may start, as one may have crashed its earlier workers.
+  func isolatesCall(at now: Instant) -> Bool {
+    guard let isolated, let lease = leases[isolated], lease.phase != .finished else { return false }
+    return (now - lease.since).nanoseconds < duration.nanoseconds / 2
+  }
+
+  /// Gives a slot to the lease that has waited longest. `flush` starts it.
+  mutating func assignSlot() {
+    let tag = waiting.removeFirst()
+    activate(tag, leases[tag]!)
+    held.append(tag)
+  }
+
+  /// Gives back the leases that have waited longest.
+  mutating func giveBackWaiting(_ count: Int, at now: Instant) {
+    for _ in 0..<count { decline(waiting.first!, at: now) }
   }
 
   // MARK: starting handlers
@@ -288,12 +365,29 @@ package struct WorkerEngine {
     lease.download.receive(piece)
     leases[grant.tag] = lease
     channel.beginUpload(QueueRequest(kind: .output, tag: grant.tag))
-    if leases.count > slots, leases.values.count(where: { $0.phase != .finished }) > slots {
-      // The renewal goes first, so that the call does not come straight back.
-      if offered > slots { renew(at: now) }
-      return giveBack(grant.tag, .unbegun)
+    // The queue extends the lease with the renewals that were already on their way, or reports its end before it answers them.
+    // Without those renewals, a short lease from a far queue would expire first.
+    if revision ?? 0 >= 2, grant.stamp <= stamp { lease.renewedFrom = grant.stamp + 1 }
+    if activeCount + waiting.count >= slots(within: concurrency) {
+      decline(grant.tag, at: now)
+    } else if offer != nil {
+      waiting.append(grant.tag)
+    } else {
+      activate(grant.tag, lease)
+      proceed(grant.tag, lease, at: now)
     }
-    proceed(grant.tag, lease, at: now)
+  }
+
+  private mutating func decline(_ tag: UInt64, at now: Instant) {
+    // The renewal goes first, so that the call does not come straight back.
+    if offered > slots { renew(at: now) }
+    giveBack(tag, .unbegun)
+  }
+
+  private mutating func activate(_ tag: UInt64, _ lease: Lease) {
+    lease.phase = .held
+    activeCount += 1
+    if lease.grant?.alone == true { isolated = tag }
   }
 
   private mutating func proceed(_ tag: UInt64, _ lease: Lease, at now: Instant) {
@@ -316,7 +410,7 @@ package struct WorkerEngine {
       return true
     }
     return lease.grant?.alone == true && (now - lease.since).nanoseconds < duration.nanoseconds / 4
-      && leases.values.contains { $0.phase == .running }
+      && (offer?.hasHandlersElsewhere == true || leases.values.contains { $0.phase == .running })
   }
 
   private mutating func start(_ tag: UInt64, _ lease: Lease, at now: Instant) {
@@ -332,23 +426,29 @@ package struct WorkerEngine {
 
   // MARK: renewing and ending leases
 
-  private mutating func renew(at now: Instant) {
+  /// Returns the renewal's stamp.
+  @discardableResult
+  mutating func renew(at now: Instant) -> UInt64 {
     channel.send(renewal(QueueRequest(kind: .renew), at: now))
+    return stamp
   }
 
   private mutating func renewal(_ head: QueueRequest, at now: Instant) -> QueueRequest {
     stamp = max(stamp + 1, UInt64(clamping: now.nanoseconds))
     offered = slots
+    silentSince = silentSince ?? now
     var request = head
     request.stamp = stamp
     request.slots = UInt32(clamping: slots)
     request.paused = slots == 0 && !isDraining
     request.leases = leases.keys.sorted()
-    // A handler that has ignored its cancellation for a whole lease may never end.
+    let returning = offer?.returning ?? 0
     if takesCalls {
-      request.lingering = UInt32(lingering.values.count { now - $0.since < duration })
+      request.lingering = UInt32(lingering.count - countStuckHandlers(at: now) + returning)
+      request.busyElsewhere = UInt32(offer?.busy ?? 0)
     }
-    for lease in leases.values where lease.namedAt == nil { lease.namedAt = stamp }
+    promisedReturn = request.busyElsewhere > 0 ? returning > 0 : nil
+    for lease in leases.values where lease.renewedFrom == nil { lease.renewedFrom = stamp }
     return request
   }
 
@@ -363,9 +463,17 @@ package struct WorkerEngine {
     events.append(.lost(tag, code: code, reason: reason))
   }
 
-  @discardableResult
-  private mutating func remove(_ tag: UInt64) -> Lease? {
+  private mutating func finish(_ tag: UInt64, _ lease: Lease) {
+    switch exchange(&lease.phase, with: .finished) {
+    case .waiting where waiting.first == tag: waiting.removeFirst()
+    case .waiting: waiting.removeAll { $0 == tag }
+    case .held, .asking, .running: activeCount -= 1
+    case .finished: break
+    }
+  }
+
+  private mutating func remove(_ tag: UInt64) {
     channel.endUpload(tag)
-    return leases.removeValue(forKey: tag)
+    if let lease = leases.removeValue(forKey: tag) { finish(tag, lease) }
   }
 }

@@ -17,8 +17,8 @@ final class CallParty {
   let secrets: SkillSecrets
   let signer = try! SignatureKey.generate(ChannelEngine.suite)
   lazy var keyring = try! QueueKeyring(Self.skill.queue, settings, secrets, trust.roots)
-  private lazy var opener = RequestOpener(
-    Self.skill.queue, trust, requiresAuthentication: settings.credential != nil)
+  /// By lane; the main queue's has the empty name.
+  private var openers: [String: RequestOpener] = [:]
   private let store: AgentStore
 
   /// `root` nil: the process has a plain API key.
@@ -85,7 +85,7 @@ final class CallParty {
   /// Opens the first piece of a request in the session. `isForged`: its maker has only the session's key.
   func open(
     _ session: CallSession, tenant: String = "acme", isForged: Bool = false, submitted: Int64 = now,
-    at time: Int64 = now
+    sealedFor sealedLane: String = "", in lane: String = "", at time: Int64 = now
   )
     throws -> RequestOpener.Request
   {
@@ -93,10 +93,16 @@ final class CallParty {
     var head = session.head
     head.resultKey = Random.bytes(16)
     head.submittedUnix = submitted
+    head.lane = sealedLane
     var chain = PieceChain(
       key: session.key, id: id, authentication: isForged ? nil : session.authentication)
     let sealed = try chain.seal(Piece(form: 1, data: [42], isLast: true), head: head)
     let piece = QueuePiece(data: session.encapsulated + sealed, last: true)
+    let queue = Self.skill.queue.inLane(lane) ?? Self.skill.queue
+    var opener =
+      openers[lane]
+      ?? RequestOpener(queue, trust, requiresAuthentication: settings.credential != nil)
+    defer { openers[lane] = opener }
     opener.forgetVerdicts()
     return try opener.open(
       QueueResponse(piece: piece, id: id, keyID: session.keyID, tenant: tenant), with: keyring,

@@ -11,6 +11,8 @@ package final class LeaseClaim: Sendable {
     var isLost = false
     /// By the tags of nested calls. 0 is the handler's own.
     var listeners: [UInt64: @Sendable () -> Void] = [:]
+    /// The tags of the calls to its own skill that the handler waits for.
+    var selfCalls: Set<UInt64> = []
   }
 
   private static let lastHandle = Lock<Int64>(0)
@@ -18,6 +20,7 @@ package final class LeaseClaim: Sendable {
   private static let open = Lock<[Int64: LeaseClaim]>([:])
 
   let handle = LeaseClaim.makeHandle()
+  /// The main queue or the lane that has granted the lease.
   let queue: QueueName
   let tag: UInt64
   let deadline: Instant
@@ -82,5 +85,20 @@ package final class LeaseClaim: Sendable {
     }
   }
 
-  func removeListener(_ id: UInt64) { state.withLock { $0.listeners[id] = nil } }
+  /// The nested call with this tag has ended.
+  func removeListener(_ id: UInt64) {
+    state.withLock { state in
+      state.listeners[id] = nil
+      state.selfCalls.remove(id)
+    }
+  }
+
+  /// Notes that the handler waits for a call to its own skill, until `removeListener`. Returns the `parent` of that call's
+  /// submission to `target`, in which the top bit marks a lease of another queue.
+  func awaitSelfCall(_ id: UInt64, in target: QueueName) -> UInt64 {
+    state.withLock { _ = $0.selfCalls.insert(id) }
+    return target == queue ? tag : tag | 1 << 63
+  }
+
+  var awaitsSelfCall: Bool { state.withLock { !$0.isLost && !$0.selfCalls.isEmpty } }
 }

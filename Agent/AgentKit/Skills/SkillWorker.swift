@@ -7,22 +7,21 @@ internal import Credentials
 internal import Loop
 internal import MLSCrypto
 
-/// The host of a `WorkerEngine`: configures the queue, rotates its key, opens requests and seals results. On the agent's loop.
+/// The host of `WorkerQueues`: keeps its streams, configures the main queue, rotates its key, and reports the worker's health. On
+/// the agent's loop.
 final class SkillWorker: QueueEnd {
   private unowned let hub: SkillHub
-  private let handle: Int64
+  let handle: Int64
   private let queue: QueueName
   private let options: ServeOptions
   private let record: RecordDraft
+  private let admission: CallAdmission
+  private var queues: WorkerQueues
+  /// The main queue's stream, calls and last configuration.
   private let stream: QueueStream
-  private var engine: WorkerEngine
-  private var keyring: QueueKeyring
-  private var config = QueueConfig()
-  private var opener: RequestOpener
-  /// Only a worker with a credential has one: a plain API key has never required clocks that agree.
-  private var replays: ReplayGuard?
-  /// By tag.
-  private var leases: [UInt64: WorkerLease] = [:]
+  private let main: QueueLeases
+  private var config: QueueConfig?
+  private var lanes: [WorkerLane] = []
   /// When the present stream last sent the configuration.
   private var configuredAt: Instant?
   private var isServing = false
@@ -31,11 +30,11 @@ final class SkillWorker: QueueEnd {
   private var stopsAt: Instant?
   private var isStalled = false
   private var isClosed = false
-  /// The time of the relay's last response, or of the worker's start.
+  /// The time of the main queue's last response, or of the worker's start.
   private var heardAt: Instant
   private var health: SkillHealth?
-  /// The features that the node lacks, and that the log has named.
-  private var missingFeatures: Set<String> = []
+  private var keyring: QueueKeyring { admission.keyring }
+  private var allLeases: [QueueLeases] { [main] + lanes.map(\.leases) }
   private var now: Instant { hub.now.monotonic }
 
   init(_ handle: Int64, _ queue: QueueName, _ options: ServeOptions, in hub: SkillHub)
@@ -44,148 +43,52 @@ final class SkillWorker: QueueEnd {
     try options.check()
     record = try RecordDraft(queue, options)
     if let error = hub.context.settings.credential?.expiry(at: hub.now.wallSeconds) { throw error }
-    keyring = try QueueKeyring(
-      queue, hub.context.settings, hub.context.secrets, hub.context.trust.roots)
+    admission = try CallAdmission(queue, options, in: hub)
     self.hub = hub
     self.handle = handle
     self.queue = queue
     self.options = options
-    replays = hub.context.settings.credential == nil ? nil : ReplayGuard()
-    opener = RequestOpener(
-      queue, hub.context.trust, requiresAuthentication: hub.context.settings.credential != nil)
     heardAt = hub.now.monotonic
-    engine = WorkerEngine(
+    queues = WorkerQueues(
       queue, id: Random.uint64() | 1, leaseMilliseconds: UInt64(options.lease.wholeMilliseconds),
       slots: options.concurrency)
+    main = QueueLeases(queues.main, options, admission, in: hub)
     stream = QueueStream(hub.context.links)
     stream.end = self
     stream.connect()
   }
 
+  /// `lane` nil: the main queue.
+  private func leases(in lane: String?) -> QueueLeases? {
+    lane == nil ? main : lanes.first { $0.leases.queue.name.lane == lane }?.leases
+  }
+
   // MARK: the program
 
   func run(_ command: SkillCommand, for lease: WorkerLease) {
-    // The engine ignores all of these for a lost lease.
-    switch command {
-    case .add(let piece):
-      add(piece, outcome: piece.isFailure ? .error : .unspecified, to: lease)
-      if !piece.isLast { return }
-    case .take: return engine.take(from: lease.tag)
-    case .progress(let piece): return report(progress: piece, of: lease)
-    case .fail(let piece, _) where lease.claim.withdraw():
-      replays?.withdraw(lease.tag)
-      add(piece, outcome: .refusal, to: lease)
-    case .fail(_, isRetryable: true) where !lease.isLastAttempt:
-      engine.giveBack(lease.tag, retry(of: lease, "the handler has failed with a retryable error"))
-    case .fail(let piece, _): add(piece, outcome: .error, to: lease)
-    case .retry where lease.claim.withdraw(): giveBack(unbegun: lease)
-    case .retry(let pause, let counts):
-      if !counts { noteUse(of: "retries that use up no attempt") }
-      let reason = "the handler has asked for a retry"
-      engine.giveBack(lease.tag, retry(of: lease, reason, after: pause, counts: counts))
-    default:
-      // An unsupervised program does not say whether it has begun, and its END never costs an attempt.
-      let isUnbegun = !options.isSupervised || lease.claim.withdraw()
-      if isUnbegun { giveBack(unbegun: lease) } else { engine.giveBack(lease.tag, .interrupted) }
-      lease.claim.lose()
-    }
-    forget(lease)
-  }
-
-  private func add(_ piece: Piece, outcome: QueueOutcome, to lease: WorkerLease) {
-    guard let sealed = try? lease.result.seal(piece) else {
-      let reason = "the worker cannot encrypt the result"
-      return engine.abort(lease.tag, .retry(reason: reason), code: "mls", reason: reason, at: now)
-    }
-    engine.add(sealed, isLast: piece.isLast, outcome: outcome, to: lease.tag)
-  }
-
-  private func report(progress: Piece, of lease: WorkerLease) {
-    guard progress.data.count <= AgentLimits.progressBytes else {
-      let text =
-        "a progress report of \(queue) is dropped: it exceeds \(AgentLimits.progressBytes) bytes"
-      return hub.log.warn(.largeProgress, text, at: now)
-    }
-    noteUse(of: "progress reports")
-    if let sealed = try? lease.result.seal(progress: progress) {
-      engine.report(progress: sealed, of: lease.tag)
-    }
-  }
-
-  /// The relay reads the reason, so it is never the handler's own text.
-  private func retry(
-    of lease: WorkerLease, _ reason: String, after pause: Duration = .zero, counts: Bool = true
-  ) -> WorkerEngine.Parting {
-    let backoff = options.retry?.pauseMilliseconds(after: lease.countedAttempts) ?? 0
-    let milliseconds = pause > .zero ? UInt64(max(pause.wholeMilliseconds, 1)) : backoff
-    return .retry(reason: reason, pauseMilliseconds: milliseconds, counts: counts)
-  }
-
-  private func noteUse(of feature: String) {
-    guard engine.revision == 0, missingFeatures.insert(feature).inserted else { return }
-    hub.context.link.monitor.warn(
-      "the node of \(queue) does not support \(feature): upgrade the relay to 0.3.0 or later")
+    leases(in: lease.claim.queue.lane)?.run(command, for: lease)
   }
 
   /// Takes no more calls. Those that still run after `grace` go to other workers.
   func stop(after grace: Duration) {
     stopsAt = min(stopsAt ?? .distantFuture, now + grace.boundedInterval)
-    engine.drain(at: now)
+    queues.drain(at: now)
     tick()
   }
 
   private func close(_ error: AgentError?) {
     if exchange(&isClosed, with: true) { return }
     stream.close()
-    for lease in leases.values {
-      lose(lease, error ?? .workerStopping)
-      forget(lease)
-    }
+    for lane in lanes { lane.stream.close() }
+    for leases in allLeases { leases.close(error ?? .workerStopping) }
     if let error, isServing {
       hub.context.link.monitor.warn("\(queue) is no longer served: \(error)")
     }
     hub.end(handle, error.map { .failed($0) } ?? .stopped)
   }
 
-  // MARK: the end of a lease
-
-  /// Tells the program that the lease is over. A supervised handler that has begun holds its slot until it has ended.
-  private func lose(_ lease: WorkerLease, _ error: AgentError) {
-    guard lease.lostAt == nil else { return }
-    lease.lostAt = now
-    lease.claim.lose()
-    hub.emit(lease.handle, .failed(error))
-    if !options.isSupervised || lease.claim.begunAt == nil { forget(lease) }
-  }
-
-  private func forget(_ lease: WorkerLease) {
-    leases[lease.tag] = nil
-    lease.claim.close()
-    engine.endHandler(lease.tag)
-    hub.end(lease.handle, nil)
-  }
-
-  private func giveBack(unbegun lease: WorkerLease) {
-    replays?.withdraw(lease.tag)
-    engine.giveBack(lease.tag, .unbegun)
-  }
-
   private func giveBackUnbegun(_ error: AgentError) {
-    for lease in leases.values where lease.claim.withdraw() {
-      giveBack(unbegun: lease)
-      lose(lease, error)
-    }
-  }
-
-  private func timeOutAttempts(after timeout: Duration) {
-    let present = ContinuousClock.now
-    for lease in leases.values where lease.lostAt == nil {
-      guard let begunAt = lease.claim.begunAt, present - begunAt >= timeout else { continue }
-      let reason = "the attempt has exceeded its timeout of \(timeout)"
-      hub.context.link.monitor.warn("a handler of \(queue) is cancelled: \(reason)")
-      engine.abort(
-        lease.tag, retry(of: lease, reason), code: "attempt_timeout", reason: reason, at: now)
-    }
+    for leases in allLeases { leases.giveBackUnbegun(error) }
   }
 
   // MARK: health
@@ -204,14 +107,13 @@ final class SkillWorker: QueueEnd {
   }
 
   /// A worker of an earlier generation could not open new calls, so it offers no slots.
-  private func updateSlots() { engine.setStalled(isStalled || keyring.outdated != nil, at: now) }
+  private func updateSlots() { queues.setStalled(isStalled || keyring.outdated != nil, at: now) }
 
   private var isRelaySilent: Bool { now - heardAt >= AgentLimits.silenceWarning }
 
   /// Whether every slot has a handler that has ignored its cancellation for a whole lease.
   private var areHandlersStuck: Bool {
-    leases.count >= options.concurrency
-      && leases.values.allSatisfy { now - ($0.lostAt ?? now) >= options.lease.boundedInterval }
+    allLeases.reduce(0) { $0 + $1.stuckHandlers } >= options.concurrency
   }
 
   private var condition: (state: SkillHealth.State, reason: String, topic: SkillLog.Topic?) {
@@ -222,11 +124,13 @@ final class SkillWorker: QueueEnd {
     {
       return (.refused, error.description, .refusal)
     }
-    if let error = stream.lastError {
-      if error.kind == .auth { return (.refused, error.description, isServing ? .refusal : nil) }
-      return (.disconnected, error.description, nil)
+    if let error = stream.lastError, error.kind == .auth {
+      return (.refused, error.description, isServing ? .refusal : nil)
     }
-    if isRelaySilent { return (.disconnected, "the relay does not answer", .silentRelay) }
+    if !queues.servesOwnLane(at: now) {
+      if let error = stream.lastError { return (.disconnected, error.description, nil) }
+      if isRelaySilent { return (.disconnected, "the relay does not answer", .silentRelay) }
+    }
     if areHandlersStuck { return (.stalled, "cancelled handlers hold all slots", .stuckHandlers) }
     return isServing ? (.serving, "", nil) : (.starting, "the worker is connecting", nil)
   }
@@ -246,40 +150,40 @@ final class SkillWorker: QueueEnd {
 
   private func receive(_ config: QueueConfig, workers: UInt32) {
     self.config = config
-    guard keyring.receive(config) else { return askForSecret(workers: workers) }
-    opener.forgetSessions(outside: keyring)
+    guard admission.keyring.receive(config) else {
+      return askForSecret(of: config, workers: workers)
+    }
+    main.opener.forgetSessions(outside: keyring)
     updateSlots()
     if let error = keyring.outdated { return isServing ? () : close(error) }
-    if hub.context.settings.credential != nil, engine.revision == 0, !isServing {
+    if hub.context.settings.credential != nil, queues.main.engine.revision == 0, !isServing {
       return close(
         AgentError(
           .runtime, "unimplemented", "the node of \(queue) does not support credentials",
           remedy: "upgrade the relay to 0.3.0 or later"))
     }
     guard configuredAt != nil else { return configure() }
-    if !config.keys.isEmpty, !exchange(&isServing, with: true) {
-      hub.context.secrets.noteServing(queue, with: keyring.source)
-      hub.context.claims.noteServing(queue, as: keyring.signer)
-      updateHealth()
-      hub.emit(handle, .serving(fingerprint: Member.fingerprint(of: config.identity)))
-    }
+    if !config.keys.isEmpty { queues.noteConfigured(at: now) }
   }
 
   /// Judges the callers and the queue's key again, as the program has changed whom it trusts.
   func recheck() {
-    opener.forgetVerdicts()
-    if keyring.receive(config) { updateSlots() }
+    for leases in allLeases { leases.opener.forgetVerdicts() }
+    if let config, admission.keyring.receive(config) { updateSlots() }
+    queues.repeatLaneConfigs()
+    hub.mark(self)
   }
 
   private var needsKey: Bool {
     // A node of revision 0 drops endorsements.
-    keyring.needsKey(at: hub.now.wallSeconds, isEndorsementStored: engine.revision ?? 0 > 0)
+    keyring.needsKey(
+      at: hub.now.wallSeconds, isEndorsementStored: queues.main.engine.revision ?? 0 > 0)
   }
 
   private func configure() {
     configuredAt = now
     let key = needsKey ? try? keyring.makeKey(at: hub.now.wallSeconds) : nil
-    if key != nil, config.keys.count >= Limits.queueKeys {
+    if key != nil, let config, config.keys.count >= Limits.queueKeys {
       hub.log.warn(
         .unusableKey,
         "\(queue) cannot get a new key while stored calls use \(Limits.queueKeys) keys: purge its dead letters",
@@ -288,8 +192,8 @@ final class SkillWorker: QueueEnd {
     guard
       let listing = try? record.listing(signedBy: keyring.signer, hub.context.settings.credential)
     else { return close(.sealing) }
-    engine.listing = listing.encoded()
-    engine.configure(
+    queues.main.engine.listing = listing.encoded()
+    queues.main.engine.configure(
       QueueConfig(
         identity: keyring.identity, keys: key.map { [$0] } ?? [],
         callers: options.callers,
@@ -297,7 +201,7 @@ final class SkillWorker: QueueEnd {
         idleSeconds: UInt32(clamping: options.idleLife.map { max($0.components.seconds, 1) } ?? 0)))
   }
 
-  private func askForSecret(workers: UInt32) {
+  private func askForSecret(of config: QueueConfig, workers: UInt32) {
     let context = hub.context
     let isTrusted = context.trust.isTrusted(identity: config.identity, of: queue)
     if let obstacle = context.secrets.obstacleToHandOver(of: queue, isIdentityTrusted: isTrusted) {
@@ -311,10 +215,10 @@ final class SkillWorker: QueueEnd {
       isAskingForSecret = false
       do throws(AgentError) {
         let secret = Secret(try answer.get())
-        try keyring.adopt(secret, identity: identity)
+        try admission.keyring.adopt(secret, identity: identity)
         try context.secrets.keep(secret, of: queue, unverified: isTrusted ? nil : identity)
         configuredAt = nil
-        receive(config, workers: 0)
+        receive(self.config ?? config, workers: 0)
         hub.mark(self)
       } catch {
         close(
@@ -323,171 +227,119 @@ final class SkillWorker: QueueEnd {
     }
   }
 
-  // MARK: the stream
+  // MARK: lanes
+
+  private func run(_ event: WorkerQueues.Event) {
+    switch event {
+    case .attach(let served):
+      let leases = QueueLeases(served, options, admission, in: hub)
+      lanes.append(WorkerLane(leases, of: self, hub.context.links))
+    case .detach(let served):
+      guard let index = lanes.firstIndex(where: { $0.leases.queue === served }),
+        let region = served.name.lane
+      else { invariantFailure("a worker leaves \(served.name), which is none of its lanes") }
+      lanes.remove(at: index).stream.close()
+      admission.keyring.forget(lane: region)
+      admission.replays?.endLeases(in: region)
+      updateSlots()
+    case .laneConfig(let served, let config): receive(config, ofLane: served)
+    case .ready:
+      isServing = true
+      hub.context.secrets.noteServing(queue, with: keyring.source)
+      hub.context.claims.noteServing(queue, as: keyring.signer)
+      updateHealth()
+      hub.emit(handle, .serving(fingerprint: Member.fingerprint(of: keyring.identity)))
+    }
+  }
+
+  /// A lane with another identity may be behind its main queue, so it is no error.
+  private func receive(_ config: QueueConfig, ofLane served: ServedQueue) {
+    guard let region = served.name.lane else { invariantFailure("\(served.name) is no lane") }
+    let fits = admission.keyring.receive(config, ofLane: region)
+    leases(in: region)?.opener.forgetSessions(outside: keyring)
+    updateSlots()
+    if let error = keyring.outdated, !isServing { return close(error) }
+    if fits { served.engine.join(identity: config.identity, attempts: options.attempts, at: now) }
+  }
+
+  // MARK: the main queue's stream
 
   func receiveOpened() {
     configuredAt = nil
-    engine.receiveOpened(at: now)
-    hub.mark(self)
+    receiveOpened(queues.main)
   }
 
   func receive(_ response: QueueResponse) {
-    heardAt = now
-    engine.receive(response, at: now)
-    if response.kind == .config {
+    if response.kind != .nearest { heardAt = now }
+    receive(response, for: main)
+  }
+
+  func receiveClosed(_ error: AgentError, isFinal: Bool) {
+    receiveClosed(queues.main, error, isFinal: isFinal)
+    if isFinal, !isServing { close(error) }
+  }
+
+  // MARK: all streams
+
+  func receiveOpened(_ served: ServedQueue) {
+    queues.receiveOpened(served, at: now)
+    hub.mark(self)
+  }
+
+  func receive(_ response: QueueResponse, for leases: QueueLeases) {
+    queues.receive(response, from: leases.queue, at: now)
+    leases.note(response)
+    if response.kind == .config, leases === main {
       receive(response.config ?? QueueConfig(), workers: response.workers)
-    } else if response.kind == .stored || response.kind == .ended, !engine.holds(response.tag) {
-      replays?.endLease(
-        response.tag, isCallOver: response.kind == .stored || response.code == "cancelled")
     }
     // Before a later configuration drops the key of a lease.
     runEvents()
     hub.mark(self)
   }
 
-  func receiveClosed(_ error: AgentError, isFinal: Bool) {
-    engine.receiveClosed()
+  func receiveClosed(_ served: ServedQueue, _ error: AgentError, isFinal: Bool) {
+    queues.receiveClosed(served, isRefused: isFinal)
     // Once a worker has served, any refusal can end but that of a revoked API key: a node is repaired, a tenant is resumed, or
     // an issuer renews its token.
-    let isRevoked = error.code == "key_revoked" && hub.context.settings.apiKey != nil
-    if isFinal, !isServing || isRevoked { close(error) }
+    if isFinal, error.code == "key_revoked", hub.context.settings.apiKey != nil { close(error) }
   }
 
   func tick() {
     stream.tick()
+    for lane in lanes { lane.tick() }
     if options.isSupervised { checkForStall() }
-    engine.receiveTick(at: now)
-    if let timeout = options.attemptTimeout { timeOutAttempts(after: timeout) }
+    for leases in allLeases where !lanes.isEmpty {
+      leases.queue.blockedHandlers = leases.blockedHandlers
+    }
+    queues.receiveTick(at: now)
+    if let timeout = options.attemptTimeout {
+      for leases in allLeases { leases.timeOutAttempts(after: timeout) }
+    }
     if let configuredAt, now - configuredAt >= .seconds(1), needsKey { configure() }
     if let stopsAt, now >= stopsAt {
       giveBackUnbegun(.workerStopping)
-      engine.releaseAll(at: now)
+      queues.releaseAll(at: now)
     }
     updateHealth()
     hub.mark(self)
   }
 
-  // MARK: events
-
   func flush() {
-    if isClosed { return }
     repeat {
       runEvents()
-      engine.flush(at: now)
-    } while !engine.events.isEmpty
-    stream.send(exchange(&engine.channel.outbox, with: []))
-    if let stopsAt, engine.isDrained || now > stopsAt + AgentLimits.queueFarewell { close(nil) }
+      if isClosed { return }
+      queues.flush(at: now)
+    } while queues.hasEvents
+    stream.send(exchange(&queues.main.engine.channel.outbox, with: []))
+    for lane in lanes { lane.flush() }
+    guard let stopsAt else { return }
+    if queues.isDrained(at: now) || now > stopsAt + AgentLimits.queueFarewell { close(nil) }
   }
 
   private func runEvents() {
-    for event in exchange(&engine.events, with: []) { run(event) }
+    while !isClosed, !queues.events.isEmpty { run(queues.events.removeFirst()) }
+    if isClosed { return }
+    main.runEvents(for: self)
+    for lane in lanes { lane.leases.runEvents(for: self) }
   }
-
-  private func run(_ event: WorkerEngine.Event) {
-    switch event {
-    case .lease(let grant):
-      do throws(CryptoFault) { try begin(grant) } catch {
-        let reason = "the worker cannot decrypt the request, or its caller is not proved"
-        let binding = grant.agent.isEmpty ? "" : " to be \(grant.agent), whose API key it uses"
-        engine.giveBack(grant.tag, .reject(reason: reason + binding))
-      }
-    case .piece(let tag, let sealed):
-      guard let lease = leases[tag] else { return }
-      guard let piece = try? lease.request.open(sealed.data[...], isLast: sealed.last) else {
-        let reason = "the worker cannot decrypt the request"
-        return engine.abort(tag, .reject(reason: reason), code: "damaged", reason: reason, at: now)
-      }
-      hub.emit(lease.handle, .piece(piece))
-    case .stored(let tag, let pieces):
-      if let lease = leases[tag] { hub.emit(lease.handle, .stored(pieces: pieces)) }
-    case .lost(let tag, let code, let reason):
-      guard let lease = leases[tag] else { return engine.endHandler(tag) }
-      lose(lease, AgentError(.runtime, code, reason))
-    }
-  }
-
-  private func begin(_ grant: QueueResponse) throws(CryptoFault) {
-    let request = try opener.open(grant, with: keyring, at: hub.now.wallSeconds)
-    let head = request.head
-    if let answer = ownAnswer(to: request) {
-      var result = PieceChain(key: Secret(head.resultKey), id: grant.id)
-      let outcome: QueueOutcome = answer.isFailure ? .refusal : .unspecified
-      return engine.add(try result.seal(answer), isLast: true, outcome: outcome, to: grant.tag)
-    }
-    guard mayCall(request.caller.tenant) else {
-      // In a deployment, another replica may admit the tenant.
-      let reason = "the tenant \(request.caller.tenant) is not among this replica's callers"
-      hub.log.warn(.refusedCall, "a call of \(queue) is returned: \(reason)", at: now)
-      return engine.giveBack(
-        grant.tag, .retry(reason: reason, pauseMilliseconds: 1_000, counts: false))
-    }
-    var attempt = grant.attempt
-    switch replays?.begin(head, lease: grant.tag, attempt: attempt, at: hub.now.wallSeconds) {
-    case .refused(let reason):
-      hub.log.warn(.refusedCall, "a call of \(queue) is refused: \(reason)", at: now)
-      return engine.giveBack(grant.tag, .reject(reason: reason))
-    case .starts(let counted): attempt = counted
-    case nil: break
-    }
-    let milliseconds = Int64(min(grant.milliseconds, 1 << 40))
-    let claim = LeaseClaim(grant.tag, in: queue, deadline: now + .milliseconds(milliseconds))
-    if !options.isSupervised { _ = claim.begin() }
-    let lease = WorkerLease(grant, request, claim, attempts: Int(config.maxAttempts))
-    leases[grant.tag] = lease
-    hub.add(lease, of: self)
-    let affinity = head.affinity.isEmpty ? nil : head.affinity
-    let call = CallFacts(
-      id: Text.hex(grant.id), caller: request.caller, attempt: Int(attempt),
-      timeout: .milliseconds(milliseconds),
-      trace: TraceContext(traceparent: head.traceparent, tracestate: head.tracestate),
-      isLastAttempt: lease.isLastAttempt, affinity: head.grouped ? nil : affinity,
-      group: head.grouped ? affinity : nil)
-    hub.emit(handle, .call(lease.handle, call))
-    hub.emit(lease.handle, .piece(request.first))
-  }
-
-  /// The answer to a call that no handler gets.
-  private func ownAnswer(to request: RequestOpener.Request) -> Piece? {
-    let caller = request.caller
-    if let refusal = refusal(of: request) {
-      hub.log.warn(
-        .refusedCall, "a call of \(queue) is refused: \(refusal.debugDescription)", at: now)
-      return Piece(failure: refusal, code: "unverified_caller")
-    }
-    guard request.head.wantsSecret else { return nil }
-    hub.context.link.monitor.warn(
-      "the secret of \(queue) is handed to the replica with the fingerprint \(caller.fingerprint)")
-    return Piece(form: Payload.Kind.bytes.rawValue, data: keyring.secretToHandOver, isLast: true)
-  }
-
-  private func refusal(of request: RequestOpener.Request) -> String? {
-    let caller = request.caller
-    let hasCredential = hub.context.settings.credential != nil
-    if request.head.wantsSecret {
-      // Only a replica gets the secret: an agent that is trusted as a caller may have any name.
-      let isReplica =
-        caller.isVerified && request.head.proof.isEmpty && caller.tenant == queue.tenant
-        && caller.name == hub.context.settings.identity
-      return isReplica && !hasCredential
-        ? nil : "the worker does not trust the key of \(caller.name) as a replica"
-    }
-    if let doubt = request.doubt,
-      options.requiresVerified
-        || hub.context.secrets.requiresVerifiedCallers && !options.allowsUnverified
-    {
-      return "the worker does not trust the key of \(caller.name): \(doubt)"
-    }
-    return nil
-  }
-
-  /// Trust in a tenant's root gives that tenant no right to call. Only the relay knows what is exported to peers.
-  private func mayCall(_ tenant: String) -> Bool {
-    hub.context.settings.credential == nil || tenant == queue.tenant || !isOrgName(tenant)
-      || options.callers.contains { $0 == "*" || $0 == tenant }
-  }
-}
-
-extension AgentError {
-  fileprivate static let workerStopping = AgentError(
-    .runtime, "cancelled", "the worker is stopping")
 }

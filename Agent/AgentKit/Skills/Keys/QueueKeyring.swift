@@ -4,7 +4,7 @@ internal import ChannelMessages
 internal import Credentials
 internal import MLSCrypto
 
-/// A worker's secrets of one queue: unwraps the queue's keys, decides when a new one is due, and makes it.
+/// A worker's secrets of one skill: unwraps the keys of its main queue and its lanes, decides when a new one is due, and makes it.
 struct QueueKeyring {
   struct UnwrappedKey {
     let pair: KeyPair
@@ -19,12 +19,16 @@ struct QueueKeyring {
   private let roots: TrustedRoots
   /// The secrets that the queue may have in generation 1. The first one is in use.
   private var candidates: [(secret: QueueSecret, source: SkillSecrets.Source)] = []
-  /// By id.
+  /// A configuration has decided which secret is in use. From then on only the main queue changes that.
+  private var isSecretChosen = false
+  /// By region: a lane's keys, and the generation of the newest. A lane may be ahead of the main queue's stream, or behind it.
+  private var lanes: [String: (keys: [UInt64: UnwrappedKey], generation: UInt32)] = [:]
+  /// The main queue's, by id.
   private(set) var keys: [UInt64: UnwrappedKey] = [:]
   private var newest: QueueKey?
   /// That of the newest key, unless this agent refuses its certificate.
   private var endorsement: Endorsement?
-  /// The highest generation that a trusted root has certified for the queue. No later configuration lowers it.
+  /// The highest generation that a trusted root has certified in any queue of the skill. No later configuration lowers it.
   private var highestGeneration: UInt32 = 1
   /// The queue is near its limit of keys. The last places are kept for renewals and rotations.
   private var isCrowded = false
@@ -49,7 +53,8 @@ struct QueueKeyring {
 
   /// Set once a worker of a later generation has made the newest key.
   var outdated: AgentError? {
-    let later = max(highestGeneration, endorsement?.certificate.generation ?? 1)
+    let inMain = max(highestGeneration, endorsement?.certificate.generation ?? 1)
+    let later = lanes.values.reduce(inMain) { max($0, $1.generation) }
     guard later > generations.upperBound else { return nil }
     return AgentError(
       .auth, "credential_outdated",
@@ -59,28 +64,68 @@ struct QueueKeyring {
 
   // MARK: the queue's keys
 
-  /// Takes the keys of a configuration. Returns false, and changes nothing, if no secret fits the queue's identity.
+  /// `lane` nil: the main queue.
+  func keys(in lane: String?) -> [UInt64: UnwrappedKey] {
+    guard let lane else { return keys }
+    return lanes[lane]?.keys ?? [:]
+  }
+
+  /// Takes the keys of the main queue. Returns false, and changes nothing, if no secret fits the queue's identity.
   mutating func receive(_ config: QueueConfig) -> Bool {
-    let fitting = candidates.firstIndex { $0.secret.identity.publicKey == config.identity }
-    guard let index = config.identity.isEmpty ? 0 : fitting else { return false }
-    // A key of one secret must not be used on the terms of another.
-    let known = index == 0 ? keys : [:]
-    candidates.swapAt(0, index)
-    keys = [:]
-    for key in config.keys { keys[key.id] = keys[key.id] ?? known[key.id] ?? unwrap(key) }
+    guard chooseSecret(of: config.identity.isEmpty ? identity : config.identity) else {
+      return false
+    }
+    keys = unwrap(config.keys, known: keys)
     isCrowded = config.keys.count >= Limits.queueKeys - 8
     newest = config.keys.last
-    endorsement = nil
-    guard let newest, newest.isSigned(by: identity, for: queue),
-      let found = Endorsement(of: newest, identity: identity, in: queue)
-    else { return true }
+    endorsement = judgeEndorsement(of: newest)
+    return true
+  }
+
+  /// Takes the keys of a lane. Returns false, and forgets the lane, if it has another identity than the worker.
+  mutating func receive(_ config: QueueConfig, ofLane lane: String) -> Bool {
+    guard isSecretChosen ? config.identity == identity : chooseSecret(of: config.identity) else {
+      forget(lane: lane)
+      return false
+    }
+    let generation = judgeEndorsement(of: config.keys.last)?.certificate.generation ?? 1
+    lanes[lane] = (unwrap(config.keys, known: keys(in: lane)), generation)
+    return true
+  }
+
+  mutating func forget(lane: String) { lanes[lane] = nil }
+
+  private mutating func chooseSecret(of identity: [UInt8]) -> Bool {
+    let fitting = candidates.firstIndex { $0.secret.identity.publicKey == identity }
+    guard let fitting else { return false }
+    isSecretChosen = true
+    if fitting == 0 { return true }
+    candidates.swapAt(0, fitting)
+    // A key of one secret must not be used on the terms of another.
+    keys = [:]
+    lanes = [:]
+    return true
+  }
+
+  /// Returns the key's endorsement, unless this agent refuses its certificate, and notes a certified generation.
+  private mutating func judgeEndorsement(of key: QueueKey?) -> Endorsement? {
+    guard let key, key.isSigned(by: identity, for: queue),
+      let found = Endorsement(of: key, identity: identity, in: queue)
+    else { return nil }
     let verdict = roots.judge(found.certificate, of: queue.tenant, at: nil)
-    if case .refused = verdict { return true }
+    if case .refused = verdict { return nil }
     if verdict == .verified {
       highestGeneration = max(highestGeneration, found.certificate.generation)
     }
-    endorsement = found
-    return true
+    return found
+  }
+
+  private func unwrap(_ wrapped: [QueueKey], known: [UInt64: UnwrappedKey]) -> [UInt64:
+    UnwrappedKey]
+  {
+    var keys: [UInt64: UnwrappedKey] = [:]
+    for key in wrapped { keys[key.id] = keys[key.id] ?? known[key.id] ?? unwrap(key) }
+    return keys
   }
 
   private func unwrap(_ key: QueueKey) -> UnwrappedKey? {

@@ -4,7 +4,7 @@ internal import ChannelMessages
 internal import Credentials
 internal import MLSCrypto
 
-/// The sessions of a worker's callers: opens the first piece of a request, and proves who has sent it.
+/// The sessions of a worker's callers in one queue or lane: opens the first piece of a request, and proves who has sent it.
 struct RequestOpener {
   struct Request {
     let head: CallHead
@@ -37,7 +37,8 @@ struct RequestOpener {
   }
 
   mutating func forgetSessions(outside keyring: QueueKeyring) {
-    sessions = sessions.filter { keyring.keys[$0.value.session.keyID] != nil }
+    let keys = keyring.keys(in: queue.lane)
+    sessions = sessions.filter { keys[$0.value.session.keyID] != nil }
   }
 
   func forgetVerdicts() { for known in sessions.values { known.verdict = nil } }
@@ -45,7 +46,7 @@ struct RequestOpener {
   mutating func open(_ lease: QueueResponse, with keyring: QueueKeyring, at now: Int64)
     throws(CryptoFault) -> Request
   {
-    guard let sealed = lease.piece, let key = keyring.keys[lease.keyID],
+    guard let sealed = lease.piece, let key = keyring.keys(in: queue.lane)[lease.keyID],
       sealed.data.count > CallSession.encapsulatedBytes, isTenantName(lease.tenant)
     else { throw .notAuthentic }
     let known = try session(
@@ -55,6 +56,8 @@ struct RequestOpener {
     let whole = try chain.open(bytes, isLast: sealed.last)
     var first = whole
     let head = try first.takeHead()
+    // Otherwise a relay could run one request in several queues at once.
+    guard head.lane == queue.lane ?? "" else { throw .notAuthentic }
     guard lease.agent.isEmpty || lease.agent.utf8.elementsEqual(head.agent.utf8) else {
       throw .notAuthentic
     }
@@ -84,7 +87,7 @@ struct RequestOpener {
     throws(CryptoFault) -> Known
   {
     if let known = sessions[encapsulated], known.session.keyID == keyID { return known }
-    let made = Known(try CallSession(encapsulated, keyID: keyID, pair, of: queue))
+    let made = Known(try CallSession(encapsulated, keyID: keyID, pair, of: queue.main))
     if sessions.count >= AgentLimits.callSessions { sessions = [:] }
     sessions[encapsulated] = made
     return made

@@ -1,0 +1,64 @@
+internal import Base
+internal import ChannelMessages
+internal import Credentials
+
+/// What decides whether a worker runs a call, in all queues of its skill: its keys, its memory of calls, and its rules for
+/// callers. On the agent's loop.
+final class CallAdmission {
+  var keyring: QueueKeyring
+  /// Only a worker with a credential has one: a plain API key has never required clocks that agree.
+  var replays: ReplayGuard?
+  private unowned let hub: SkillHub
+  private let queue: QueueName
+  private let options: ServeOptions
+  private var now: Instant { hub.now.monotonic }
+
+  init(_ queue: QueueName, _ options: ServeOptions, in hub: SkillHub) throws(AgentError) {
+    keyring = try QueueKeyring(
+      queue, hub.context.settings, hub.context.secrets, hub.context.trust.roots)
+    replays = hub.context.settings.credential == nil ? nil : ReplayGuard()
+    self.hub = hub
+    self.queue = queue
+    self.options = options
+  }
+
+  /// The answer to a call that no handler gets.
+  func ownAnswer(to request: RequestOpener.Request) -> Piece? {
+    let caller = request.caller
+    if let refusal = refusal(of: request) {
+      hub.log.warn(
+        .refusedCall, "a call of \(queue) is refused: \(refusal.debugDescription)", at: now)
+      return Piece(failure: refusal, code: "unverified_caller")
+    }
+    guard request.head.wantsSecret else { return nil }
+    hub.context.link.monitor.warn(
+      "the secret of \(queue) is handed to the replica with the fingerprint \(caller.fingerprint)")
+    return Piece(form: Payload.Kind.bytes.rawValue, data: keyring.secretToHandOver, isLast: true)
+  }
+
+  private func refusal(of request: RequestOpener.Request) -> String? {
+    let caller = request.caller
+    let hasCredential = hub.context.settings.credential != nil
+    if request.head.wantsSecret {
+      // Only a replica gets the secret: an agent that is trusted as a caller may have any name.
+      let isReplica =
+        caller.isVerified && request.head.proof.isEmpty && caller.tenant == queue.tenant
+        && caller.name == hub.context.settings.identity
+      return isReplica && !hasCredential
+        ? nil : "the worker does not trust the key of \(caller.name) as a replica"
+    }
+    if let doubt = request.doubt,
+      options.requiresVerified
+        || hub.context.secrets.requiresVerifiedCallers && !options.allowsUnverified
+    {
+      return "the worker does not trust the key of \(caller.name): \(doubt)"
+    }
+    return nil
+  }
+
+  /// Trust in a tenant's root gives that tenant no right to call. Only the relay knows what is exported to peers.
+  func mayCall(_ tenant: String) -> Bool {
+    hub.context.settings.credential == nil || tenant == queue.tenant || !isOrgName(tenant)
+      || options.callers.contains { $0 == "*" || $0 == tenant }
+  }
+}
