@@ -387,7 +387,7 @@ let package = Package(
     suite("LinkTests", ["Link", "Seeded"]),
     suite("RingTests", ["Ownership", "Seeded"], excluding: ["transcripts"]),
     suite("ReplicationTests", ["Replication", "Seeded"]),
-    suite("MetadataTests", ["Metadata", "Seeded"]),
+    suite("MetadataTests", ["Metadata", "Etcd", "Seeded"]),
     suite("MembershipTests", ["Membership", "Seeded"], excluding: ["transcripts"]),
     suite("StoreTests", ["TestKit"]),
     suite("EngineTests", ["TestKit"]),

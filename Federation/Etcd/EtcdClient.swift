@@ -1,4 +1,4 @@
-internal import Base
+public import Base
 internal import Codec
 internal import Grpc
 internal import Http
@@ -27,6 +27,7 @@ struct EtcdFailure: Error {
 public final class EtcdClient {
   let loop: EventLoop
   private let tls: (@Sendable (String) -> Wire?)?
+  private let attemptMilliseconds: Int64
   private var endpoints: [Endpoint] = []
   private var connections: [Endpoint: GrpcClient] = [:]
   private var nearest: Endpoint?
@@ -34,9 +35,13 @@ public final class EtcdClient {
   /// The reason of the last failed request.
   public private(set) var lastFailure = ""
 
-  /// `tls`: as in `GrpcClient`. Host names are resolved on the loop.
-  public init(loop: EventLoop, tls: (@Sendable (String) -> Wire?)? = nil) {
+  /// `tls`: as in `GrpcClient`. Host names are resolved on the loop. `attemptMilliseconds`: the pause between hedged attempts.
+  public init(
+    loop: EventLoop, attemptMilliseconds: Int64 = Limits.etcdAttemptMilliseconds,
+    tls: (@Sendable (String) -> Wire?)? = nil
+  ) {
     self.loop = loop
+    self.attemptMilliseconds = attemptMilliseconds
     self.tls = tls
   }
 
@@ -147,7 +152,7 @@ public final class EtcdClient {
     request.attempts.append((target, call))
     guard request.isHedged else { return }
     let factor: Int64 = request.attempts.count < endpoints.count + Limits.etcdQuickAttempts ? 1 : 4
-    request.retry = loop.schedule(after: .milliseconds(factor * Limits.etcdAttemptMilliseconds)) {
+    request.retry = loop.schedule(after: .milliseconds(factor * attemptMilliseconds)) {
       self.attempt(request)
     }
   }

@@ -6,13 +6,17 @@ internal import Codec
 public struct EtcdRoster: Sendable {
   public struct Node: Sendable {
     public var zone: String
+    public var region: String
     /// nil: the node does not answer.
     public var report: ClusterEtcdReport?
     /// An operator empties the node, and may stop it at any time.
     public var isDrained: Bool
 
-    public init(zone: String, report: ClusterEtcdReport?, isDrained: Bool = false) {
+    public init(
+      zone: String, region: String = "", report: ClusterEtcdReport?, isDrained: Bool = false
+    ) {
       self.zone = zone
+      self.region = region
       self.report = report
       self.isDrained = isDrained
     }
@@ -74,10 +78,13 @@ public struct EtcdRoster: Sendable {
   }
 
   /// The next step; nil when nothing is needed or no step is safe.
+  public var next: Step? { nextRepair ?? nextSpread }
+
+  /// The next step towards three working voters.
   ///
   /// A drained node's member is removed after another node has taken its place. Without such a node it stays while the others
   /// are a quorum: a third voter that may stop is better than none.
-  public var next: Step? {
+  public var nextRepair: Step? {
     if let spent = members.first(where: { isSpent($0) && canRemove($0) }) { return .remove(spent) }
     // etcd 3.4 allows one learner at a time.
     if let learner = members.first(where: { !$0.votes }) {
@@ -97,13 +104,49 @@ public struct EtcdRoster: Sendable {
     return freeNode(drained: true, beside: staying).map { .add(node: $0) }
   }
 
-  /// A node that can take a member, if possible in another zone than those of `others`.
-  private func freeNode(drained: Bool, beside others: [ClusterEtcdMember]) -> UInt64? {
-    let zones = Set(others.compactMap { nodes[$0.node]?.zone })
-    let free = nodes.filter { id, node in
+  /// The next step towards one vote in each of three regions. A vote moves by way of a fourth voter, and only while the voters
+  /// that stay are healthy, so no step leaves etcd less able to lose a member.
+  private var nextSpread: Step? {
+    guard members.allSatisfy({ $0.votes && !isSpent($0) && !isDrained($0) }) else { return nil }
+    let covered = regions(of: members)
+    if members.count > Limits.etcdMembers, covered.count > 1 {
+      let spare = members.filter { member in
+        let rest = members.filter { $0 != member }
+        return rest.allSatisfy(isWell)
+          && regions(of: rest).count >= min(covered.count, Limits.etcdMembers)
+      }
+      // Removing the leader would cost an election.
+      return (spare.last { health(of: $0) != .leads } ?? spare.last).map { .remove($0) }
+    }
+    guard covered.count < Limits.etcdMembers, members.allSatisfy(isWell) else { return nil }
+    return freeNodeOfNewRegion(beside: members).map { .add(node: $0) }
+  }
+
+  private func regions(of some: [ClusterEtcdMember]) -> Set<String> {
+    Set(some.compactMap { nodes[$0.node]?.region })
+  }
+
+  private func freeNodes(drained: Bool) -> [UInt64: Node] {
+    nodes.filter { id, node in
       node.report?.canRun == true && node.isDrained == drained
         && !members.contains { $0.node == id }
     }
+  }
+
+  /// A node that can take a member in a region without any of `others`. nil also unless three named regions can vote: one of two
+  /// would have the majority anyway.
+  private func freeNodeOfNewRegion(beside others: [ClusterEtcdMember]) -> UInt64? {
+    let covered = regions(of: others)
+    let free = freeNodes(drained: false).filter { !covered.contains($0.value.region) }
+    let named = covered.union(free.values.map(\.region)).subtracting([""])
+    return named.count >= Limits.etcdMembers ? free.keys.min() : nil
+  }
+
+  /// A node that can take a member, if possible in another region, or else another zone, than those of `others`.
+  private func freeNode(drained: Bool, beside others: [ClusterEtcdMember]) -> UInt64? {
+    if !drained, let node = freeNodeOfNewRegion(beside: others) { return node }
+    let zones = Set(others.compactMap { nodes[$0.node]?.zone })
+    let free = freeNodes(drained: drained)
     return free.filter { !zones.contains($0.value.zone) }.keys.min() ?? free.keys.min()
   }
 }

@@ -7,8 +7,10 @@ extension Limits {
   public static let etcdRequestMilliseconds: Int64 = 4_000
   /// Milliseconds after which an unanswered request is also sent to the next endpoint. After `etcdQuickAttempts`, which cover
   /// an election, the pause is four times as long.
-  static let etcdAttemptMilliseconds: Int64 = 150
+  public static let etcdAttemptMilliseconds: Int64 = 150
   static let etcdQuickAttempts = 10
+  /// The same with `cluster.profile = "wan"`. A request takes two round trips of up to 200 ms: to the leader, and to its quorum.
+  public static let etcdWanAttemptMilliseconds: Int64 = 600
   /// Bytes of one response; a larger one fails the request.
   static let etcdResponseBytes = 64 << 20
   /// Seconds of the coordinator's lease, which is renewed every second.

@@ -24,7 +24,8 @@ extension EtcdHost {
     for (id, relay) in cluster.roster.relays where !relay.forgotten {
       let report = id == cluster.own ? ownReport : reports[id]
       nodes[id.value] = EtcdRoster.Node(
-        zone: relay.zone, report: report,
+        zone: relay.zone, region: cluster.maps.newest.node(id)?.region ?? relay.region,
+        report: report,
         isDrained: cluster.maps.newest.node(id)?.state == .draining)
     }
     return EtcdRoster(members: record?.members ?? [], nodes: nodes)
@@ -39,12 +40,13 @@ extension EtcdHost {
         + "it. SIGTERM stops it regardless")
   }
 
-  /// This node's member does not vote yet, or the nodes' etcd is about to get another.
+  /// This node's member does not vote yet, or the nodes' etcd is about to get another. A vote that is yet to move to another
+  /// region does not count: a coordinator of an earlier version never moves it.
   var isMemberDue: Bool {
     guard let record, !record.external else { return false }
     let runsMember = record.members.contains { $0.node == cluster.own.value }
     return (runsMember && health != .follows && health != .leads)
-      || record.members.contains { !$0.votes } || roster.next != nil
+      || record.members.contains { !$0.votes } || roster.nextRepair != nil
   }
 
   /// Spares etcd an election when this node, which is about to stop, runs its leader. Calls `done` in time, and maybe again.

@@ -159,7 +159,10 @@ package final class EtcdHost: @unchecked Sendable {
   func connect(to etcd: ClusterEtcd) -> Access {
     var wire: (@Sendable (String) -> Wire?)?
     if etcd.external, let tls { wire = { tls.makeWire(serverName: $0) } }
-    let client = EtcdClient(loop: loop, tls: wire)
+    let pause =
+      cluster.settings.profile == .wan
+      ? Limits.etcdWanAttemptMilliseconds : Limits.etcdAttemptMilliseconds
+    let client = EtcdClient(loop: loop, attemptMilliseconds: pause, tls: wire)
     aim(client, at: etcd)
     let prefix = "/posthouse/\(cluster.clusterName)/\(Text.hex(bigEndianBytes(etcd.id)))/"
     return Access(id: etcd.id, client: client, store: EtcdStore(client, prefix: prefix))
@@ -173,7 +176,16 @@ package final class EtcdHost: @unchecked Sendable {
     let voters = etcd.members.filter(\.votes)
     client.setEndpoints(
       voters.map { folder.socket($0.clientSocket) },
-      nearest: voters.first { $0.node == cluster.own.value }.map { folder.socket($0.clientSocket) })
+      nearest: nearest(of: voters).map { folder.socket($0.clientSocket) })
+  }
+
+  /// This node's own voter, or else the only one of its region, if that node answers.
+  private func nearest(of voters: [ClusterEtcdMember]) -> ClusterEtcdMember? {
+    if let own = voters.first(where: { $0.node == cluster.own.value }) { return own }
+    let near = voters.filter {
+      cluster.roster.relays[NodeID($0.node)]?.region == cluster.settings.region
+    }
+    return near.count == 1 && reports[NodeID(near[0].node)] != nil ? near[0] : nil
   }
 
   private func openTunnel(_ record: ClusterEtcd, _ folder: EtcdFolder) throws(SocketError) {

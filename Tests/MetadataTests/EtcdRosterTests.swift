@@ -4,10 +4,10 @@ import Testing
 
 @Suite("etcd's members change one safe step at a time", .timeLimit(.minutes(10)))
 struct EtcdRosterTests {
-  /// One letter for each node, from node 1 on. Voters: `V` healthy, `A` away, `L` data lost, `F` forgotten. Learners: `v`
+  /// One letter for each node, from node 1 on. Voters: `V` healthy, `C` the leader, `A` away, `L` data lost, `F` forgotten. Learners: `v`
   /// healthy, `s` starting, `a` away. Without a member: `+` can run one, `-` cannot. Drained: `D` a healthy voter, `S` a
   /// stopped one, `*` without a member.
-  private func roster(_ letters: String, zones: [String] = []) -> EtcdRoster {
+  private func roster(_ letters: String, zones: [String] = [], regions: String = "") -> EtcdRoster {
     let numbered = Array(zip(UInt64(1)..., letters))
     let members = numbered.filter { $0.1.isLetter }.map {
       ClusterEtcdMember(node: $0.0, nonce: $0.0, votes: $0.1.isUppercase)
@@ -16,8 +16,10 @@ struct EtcdRosterTests {
     for (id, letter) in numbered where letter != "F" {
       var report = ClusterEtcdReport(etcd: ClusterEtcd(members: members), canRun: letter != "-")
       report.health = "VvD".contains(letter) ? .follows : letter == "L" ? .lost : .unspecified
+      if letter == "C" { report.health = .leads }
       nodes[id] = EtcdRoster.Node(
         zone: zones.isEmpty ? "" : zones[Int(id) - 1],
+        region: String(regions.dropFirst(Int(id) - 1).prefix(1)),
         report: "AaS".contains(letter) ? nil : report,
         isDrained: "DS*".contains(letter))
     }
@@ -37,14 +39,34 @@ struct EtcdRosterTests {
       ("DDA", "wait"), ("DDD-", "wait"), ("DVAA", "wait"),
     ])
   func next(_ letters: String, _ expected: String) {
-    let step =
-      switch roster(letters).next {
-      case .add(let node): "add \(node)"
-      case .promote(let member): "promote \(member.node)"
-      case .remove(let member): "remove \(member.node)"
-      case nil: "wait"
-      }
-    #expect(step == expected)
+    #expect(text(roster(letters).next) == expected)
+  }
+
+  @Test(
+    "Votes spread over three regions, and stay where they are in an outage",
+    arguments: [
+      ("VVV++", "eeeua", "add 4"), ("VVCV+", "eeeua", "remove 2"), ("V+VV+", "eeeua", "add 5"),
+      ("V+VVV", "eeeua", "remove 3"), ("V++VV", "eeeua", "wait"), ("V++++", "eeeua", "add 4"),
+      ("VVV+", "euas", "wait"), ("VVV++", "eeeuu", "wait"), ("VVV+-", "eeeua", "wait"),
+      ("VVV+*", "eeeua", "wait"), ("VVA++", "eeeua", "wait"), ("V++VA+", "eeeuaa", "wait"),
+      ("V+VVA", "eeeua", "wait"), ("A+VVV", "eeeua", "remove 1"), ("V+VD+", "eeuaa", "add 5"),
+      ("V+V-+", "eeuaa", "add 5"), ("V+V-", "eeua", "add 2"),
+    ])
+  func spread(_ letters: String, _ regions: String, _ expected: String) {
+    #expect(text(roster(letters, regions: regions).next) == expected)
+  }
+
+  @Test("Votes that are yet to spread need no repair") func unspread() {
+    #expect(roster("VVV++", regions: "eeeua").nextRepair == nil)
+  }
+
+  private func text(_ step: EtcdRoster.Step?) -> String {
+    switch step {
+    case .add(let node): "add \(node)"
+    case .promote(let member): "promote \(member.node)"
+    case .remove(let member): "remove \(member.node)"
+    case nil: "wait"
+    }
   }
 
   @Test("A new member goes to a zone that has no member")
