@@ -66,6 +66,9 @@ public struct Election: Sendable {
     var losses: [NodeID: UInt64] = [:]
     var unanswered = 0
     var missedVoter = false
+    var hasWinners = false
+    /// The time from which a poll for a silent owner no longer waits for every voter.
+    var closesAt = Instant.distantFuture
   }
 
   public var effects: [Effect] = []
@@ -92,6 +95,7 @@ public struct Election: Sendable {
 
   /// Begins a round for each owner that is silent. `metadata`: the last known state, if this node can lead that owner's failover.
   public mutating func receiveTick(at now: Instant, metadata: (NodeID) -> Metadata?) {
+    closePolls(at: now)
     for owner in watch.receiveTick(at: now) {
       if rounds.values.contains(where: { $0.owner == owner && $0.cause == .silence }) { continue }
       guard let known = metadata(owner) else {
@@ -99,9 +103,21 @@ public struct Election: Sendable {
         continue
       }
       lastRound += 1
-      rounds[lastRound] = Round(owner: owner, cause: .silence, phase: .polling, slots: [])
+      // Each poll waits about as long as all earlier ones together, so a voter that is only slow is heard in the end.
+      let wait = max(Interval(nanoseconds: timeout.nanoseconds / 8), watch.overdue(owner, at: now))
+      rounds[lastRound] = Round(
+        owner: owner, cause: .silence, phase: .polling, slots: [], closesAt: now + wait)
       ask(lastRound, FailoverBallot(owner: owner, in: known.ledger), .polling, at: now)
     }
+  }
+
+  /// Counts the polls that have waited long enough, and that have decided some slots or must be repeated anyway. Voters that were
+  /// lost with the owner, as in the loss of a region, would otherwise delay all its slots by the timeout of their calls.
+  private mutating func closePolls(at now: Instant) {
+    let due = rounds.filter { _, round in
+      round.phase == .polling && round.closesAt <= now && (round.hasWinners || round.missedVoter)
+    }
+    for id in due.keys.sorted() { count(id, at: now) }
   }
 
   /// Begins the round that an owner asks for, and returns its number.
@@ -144,18 +160,21 @@ public struct Election: Sendable {
   }
 
   /// Takes a voter's answer; no votes: it is silent, or abstains. Answers to a poll that come after its count never pass for
-  /// promises.
+  /// promises. `roundTrip`: from the voter to the owner's region.
   public mutating func receiveVotes(
     _ votes: [FailoverVote], arePromises: Bool, from voter: NodeID, lacksSpace: Bool,
-    round id: UInt64, at now: Instant
+    roundTrip: Interval? = nil, round id: UInt64, at now: Instant
   ) {
     guard rounds[id]?.phase == (arePromises ? .promising : .polling) else { return }
     rounds[id]!.ballot!.receive(votes, from: voter)
     if votes.isEmpty { rounds[id]!.missedVoter = true }
     if lacksSpace { rounds[id]!.ballot!.lackingSpace.insert(voter) }
+    if let roundTrip { rounds[id]!.ballot!.receive(roundTrip: roundTrip, from: voter) }
     rounds[id]!.unanswered -= 1
     let ballot = rounds[id]!.ballot!
-    if rounds[id]!.unanswered == 0 || ballot.winners.count == ballot.slots.count {
+    let decided = ballot.winners.count
+    rounds[id]!.hasWinners = decided > 0
+    if rounds[id]!.unanswered == 0 || decided == ballot.slots.count {
       count(id, at: now)
     }
   }

@@ -33,6 +33,11 @@ public struct FailoverBallot: Sendable {
   private var votes: [UInt16: [NodeID: FailoverVote]] = [:]
   /// Voters whose disks are full, or nearly so. They win only where no other replica has the highest rank.
   public var lackingSpace: Set<NodeID> = []
+  /// By region, the shortest round trip to the owner's region that a voter there has measured.
+  private var roundTrips: [String: Interval] = [:]
+
+  /// Regions whose round trips differ by no more than this are equally near, and share the slots.
+  private static let roundTripTolerance = Interval.milliseconds(10)
 
   /// `among`: nil is every slot of the owner. Slots with fewer than three replicas have no quorum, and are left out.
   public init(owner: NodeID, among: Set<UInt16>? = nil, in ledger: RingLedger) {
@@ -59,8 +64,14 @@ public struct FailoverBallot: Sendable {
     }
   }
 
+  /// Takes a voter's round trip to the owner's region.
+  public mutating func receive(roundTrip: Interval, from node: NodeID) {
+    let region = region(of: node)
+    roundTrips[region] = min(roundTrip, roundTrips[region] ?? roundTrip)
+  }
+
   /// The new owner of each decided slot. Of equal replicas those on disks with free space win, then the slot's target, then the
-  /// node that inherits least.
+  /// nearest to the old owner, then the node that inherits least.
   public var winners: [UInt16: NodeID] {
     var winners: [UInt16: NodeID] = [:]
     var shares: [NodeID: Int] = [:]
@@ -68,7 +79,7 @@ public struct FailoverBallot: Sendable {
       var best = candidates(for: slot)
       if !best.allSatisfy(lackingSpace.contains) { best.removeAll(where: lackingSpace.contains) }
       let target = map.move(of: slot)?.target.owner
-      let least = best.min { (shares[$0] ?? 0, $0) < (shares[$1] ?? 0, $1) }
+      let least = nearest(of: best).min { (shares[$0] ?? 0, $0) < (shares[$1] ?? 0, $1) }
       guard let winner = best.first(where: { $0 == target }) ?? least else { continue }
       winners[slot] = winner
       shares[winner, default: 0] += 1
@@ -90,6 +101,17 @@ public struct FailoverBallot: Sendable {
       }
     }
     return (ready, outranked)
+  }
+
+  private func region(of node: NodeID) -> String { map.node(node)?.region ?? "" }
+
+  /// Those of the nodes that are in the owner's region, or else in the nearest one. All of them if a distance is unknown.
+  private func nearest(of nodes: [NodeID]) -> [NodeID] {
+    let local = nodes.filter { region(of: $0) == region(of: owner) }
+    if !local.isEmpty { return local }
+    let trips = nodes.compactMap { roundTrips[region(of: $0)]?.nanoseconds }
+    guard trips.count == nodes.count, let least = trips.min() else { return nodes }
+    return zip(nodes, trips).filter { $1 - least <= Self.roundTripTolerance.nanoseconds }.map(\.0)
   }
 
   private func candidates(for slot: UInt16) -> [NodeID] {

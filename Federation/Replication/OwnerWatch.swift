@@ -49,6 +49,11 @@ public struct OwnerWatch: Sendable {
       && owners[owner].map { (now - $0.since).nanoseconds / times >= timeout.nanoseconds } ?? false
   }
 
+  /// The time by which the owner's silence exceeds the timeout.
+  func overdue(_ owner: NodeID, at now: Instant) -> Interval {
+    now - min(now, (owners[owner]?.since ?? now) + timeout)
+  }
+
   /// Whether the owner has spoken after this time.
   public func isHeard(_ owner: NodeID, after time: Instant) -> Bool {
     heard[owner].map { $0 > time } ?? false

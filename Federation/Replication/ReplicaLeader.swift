@@ -21,6 +21,8 @@ public struct ReplicaLeader: Sendable {
     public var undecided: Set<UInt16> = []
     /// Slots that must not fail over, as a replica that is left out may be the newest.
     public var unmarked: Set<UInt16> = []
+    /// The ring has several regions, so it matters which of two equal replicas wins a failover.
+    public var levelsRanks = false
     public init() {}
   }
 
@@ -278,6 +280,19 @@ public struct ReplicaLeader: Sendable {
     for at in followers.indices { followers[at].sender.renewRanks(of: slots) }
   }
 
+  /// A replica that catches up later gets a higher rank than an equal one, so the farthest follower would inherit idle slots.
+  private mutating func levelRanks() {
+    var slots: Set<UInt16> = []
+    for at in followers.indices {
+      slots.formUnion(exchange(&followers[at].sender.caughtUp, with: []))
+    }
+    guard plan.levelsRanks else { return }
+    let shared = slots.filter { slot in
+      (listeners[slot] ?? []).count { followers[$0].sender.isInSync(slot) } > 1
+    }
+    renewRanks(of: shared.sorted())
+  }
+
   // MARK: outputs
 
   /// Sends what is due, and reports what quorums have reached.
@@ -321,6 +336,7 @@ public struct ReplicaLeader: Sendable {
   /// - Returns: the slots whose quorum has been silent for the hold time, again after each further one. Another node may
   ///   serve them.
   public mutating func receiveTick() -> Set<UInt16> {
+    levelRanks()
     // A follower without replication is not waited for, so acknowledgements may rest on this node alone.
     let layout = followers.contains(where: \.isOld) ? 0 : plan.layout
     for at in followers.indices {

@@ -94,6 +94,8 @@ public struct ReplicaSender: Sendable {
   private let pageBytes: Int
   private let requestBytes: Int
   private let waitingMost: Int
+  /// The slots whose replicas have got in sync since the leader last emptied this set.
+  var caughtUp: Set<UInt16> = []
 
   public init(
     pageBytes: Int = Limits.copyPageBytes, requestBytes: Int = Limits.copyRequestBytes,
@@ -499,6 +501,7 @@ public struct ReplicaSender: Sendable {
     takenPosition = inFlight.removeFirst()
     isExclusive = false
     for slot in ending where slots[slot]?.phase == .inSync {
+      if !slots[slot]!.isConfirmed { caughtUp.insert(slot) }
       slots[slot]!.isConfirmed = true
       slots[slot]!.refusals = 0
     }

@@ -93,6 +93,23 @@ private struct Replicas {
     )
   }
 
+  @Test(
+    "In several regions, replicas that have caught up get one rank, once", arguments: [true, false])
+  mutating func ranks(levels: Bool) {
+    var plan = replicas.leader.plan
+    plan.levelsRanks = levels
+    replicas.leader.receive(plan)
+    for position: UInt64 in [7, 8] {
+      replicas.leader.receivePosition(position)
+      _ = replicas.leader.receiveTick()
+      _ = replicas.advance()
+      for node in [b, c] {
+        if !replicas.wire[node]!.isEmpty { _ = replicas.deliver(to: node) }
+        #expect(replicas.followers[node]!.replicas[0]?.position == (levels ? 7 : 0))
+      }
+    }
+  }
+
   /// Leaves two requests in flight to each follower.
   private mutating func fillWindows() {
     #expect(

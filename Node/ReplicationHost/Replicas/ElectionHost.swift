@@ -131,10 +131,13 @@ package final class ElectionHost: @unchecked Sendable {
     for voter in ballot.voters {
       cluster.calls.ask(voter, ClusterService.vote, request, timeout: limit) { [self] result in
         let answer = try? result.get()
+        let micros = Int64(answer?.roundTripMicros ?? 0)
         update {
           $0.receiveVotes(
             answer?.votes.map(FailoverVote.init) ?? [], arePromises: promises, from: voter,
-            lacksSpace: answer?.lacksSpace == true, round: round, at: now)
+            lacksSpace: answer?.lacksSpace == true,
+            roundTrip: micros > 0 ? Interval(nanoseconds: micros * 1_000) : nil, round: round,
+            at: now)
         }
       }
     }
@@ -182,9 +185,11 @@ package final class ElectionHost: @unchecked Sendable {
     let map = cluster.map.value
     let follower = host.follower!
     let lacksSpace = host.switchover.lacksSpace
+    let micros = roundTripMicros(toRegionOf: owner)
     @Sendable func answer(_ votes: [FailoverVote]) {
-      reply(
-        .success(ClusterVoteResponse(votes: votes.map(ClusterVote.init), lacksSpace: lacksSpace)))
+      let response = ClusterVoteResponse(
+        votes: votes.map(ClusterVote.init), lacksSpace: lacksSpace, roundTripMicros: micros)
+      reply(.success(response))
     }
     if map.revision < request.revision { cluster.maps.wantMap(after: map.revision) }
     update { _ in }
@@ -211,6 +216,15 @@ package final class ElectionHost: @unchecked Sendable {
       // A failover that rests on this promise is a proof of its own.
       host.recovery.forget(cast.value.map(\.slot))
     }
+  }
+
+  /// The median of the round trips that membership has measured to the nodes of the owner's region; 0: there is none.
+  private func roundTripMicros(toRegionOf owner: NodeID) -> UInt32 {
+    let standing = cluster.standing.value
+    let region = standing.nodes[owner]?.region
+    let trips = standing.roundTrips.filter { standing.nodes[$0.key]?.region == region }
+      .map(\.value.median).sorted()
+    return trips.isEmpty ? 0 : UInt32(clamping: trips[trips.count / 2] / 1_000)
   }
 
   private func reopenIfDue() {

@@ -2516,16 +2516,20 @@ public struct ClusterVoteResponse: ProtoMessage {
   public var votes: [ClusterVote] = []
   /// `lacks_space`, field 2. The follower's disk is full, or nearly so.
   public var lacksSpace: Bool = false
+  /// `round_trip_micros`, field 3. From the follower to the owner's region; 0: not measured.
+  public var roundTripMicros: UInt32 = 0
 
   public static var fullName: String { "posthouse.cluster.v1.VoteResponse" }
 
   public init() {}
   public init(
     votes: [ClusterVote] = [],
-    lacksSpace: Bool = false
+    lacksSpace: Bool = false,
+    roundTripMicros: UInt32 = 0
   ) {
     self.votes = votes
     self.lacksSpace = lacksSpace
+    self.roundTripMicros = roundTripMicros
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2536,6 +2540,7 @@ public struct ClusterVoteResponse: ProtoMessage {
         try r.merge(into: &value)
         votes.append(value)
       case 16: lacksSpace = try r.bool()
+      case 24: roundTripMicros = try r.uint32()
       default: try r.skip(_tag)
       }
     }
@@ -2545,6 +2550,7 @@ public struct ClusterVoteResponse: ProtoMessage {
     var n = 0
     for value in votes { n &+= 1 &+ WireSize.message(value) }
     if lacksSpace { n &+= 1 &+ WireSize.bool(lacksSpace) }
+    if roundTripMicros != 0 { n &+= 1 &+ WireSize.uint32(roundTripMicros) }
     return n
   }
 
@@ -2556,6 +2562,10 @@ public struct ClusterVoteResponse: ProtoMessage {
     if lacksSpace {
       w.tag(16)
       w.bool(lacksSpace)
+    }
+    if roundTripMicros != 0 {
+      w.tag(24)
+      w.uint32(roundTripMicros)
     }
   }
 }
