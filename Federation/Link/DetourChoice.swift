@@ -26,6 +26,8 @@ public struct DetourChoice: Sendable {
   /// The third node that the search tries, and since when.
   private var trial: (node: NodeID, since: Instant)?
   private var ticks = 0
+  /// The time at which the budget of trials is full again.
+  private var rested = Instant.zero
 
   public init(patience: Interval, at now: Instant) {
     self.patience = patience
@@ -36,7 +38,8 @@ public struct DetourChoice: Sendable {
   public func canHelp(at now: Instant) -> Bool { way == .direct && !isSilent(at: now) }
 
   /// Returns the ways to ping; may end a detour. `helpers`: the nodes that could carry a detour, the best first.
-  public mutating func tick(at now: Instant, helpers: [NodeID]) -> Set<Way> {
+  /// `isFar`: the peer is in another region, so its trials have a budget.
+  public mutating func tick(at now: Instant, helpers: [NodeID], isFar: Bool = false) -> Set<Way> {
     ticks += 1
     streaks = streaks.filter { [patience] in now - $0.value.last <= patience }
     guard isSilent(at: now) else {
@@ -48,7 +51,8 @@ public struct DetourChoice: Sendable {
       way = .direct
       if ticks % Limits.detourLazyTicks != 0 { return [.direct] }
     }
-    advanceTrial(among: helpers.filter { way != .through($0) }, at: now)
+    let others = helpers.filter { way != .through($0) }
+    guard advanceTrial(among: others, hasBudget: isFar, at: now) else { return [way, .direct] }
     return Set([way, .direct, trial.map { .through($0.node) } ?? .direct])
   }
 
@@ -78,14 +82,23 @@ public struct DetourChoice: Sendable {
 
   public func isSilent(at now: Instant) -> Bool { now - heardAt > patience }
 
-  /// Keeps a helper that answers or has had too little time, and otherwise takes the next one.
-  private mutating func advanceTrial(among helpers: [NodeID], at now: Instant) {
+  /// Keeps a helper that answers or has had too little time, and otherwise takes the next one. False: the next one has to wait.
+  private mutating func advanceTrial(among helpers: [NodeID], hasBudget: Bool, at now: Instant)
+    -> Bool
+  {
     var next = 0
     if let trial, let place = helpers.firstIndex(of: trial.node) {
-      if streaks[.through(trial.node)] != nil || now - trial.since < patience { return }
+      if streaks[.through(trial.node)] != nil || now - trial.since < patience { return true }
       next = (place + 1) % helpers.count
     }
+    if hasBudget, !helpers.isEmpty {
+      let after = max(rested, now) + patience(times: Limits.detourTrialPatiences)
+      let burst = Int64(max(helpers.count, Limits.detourTrialBurst))
+      if after - now > patience(times: Limits.detourTrialPatiences * burst) { return false }
+      rested = after
+    }
     trial = helpers.isEmpty ? nil : (helpers[next], now)
+    return true
   }
 
   private func patience(times: Int64) -> Interval {
@@ -99,4 +112,9 @@ extension Limits {
   /// After a silence of so many patiences, a detour is sought only on every `detourLazyTicks`th tick.
   static let detourEagerPatiences: Int64 = 20
   static let detourLazyTicks = 8
+  /// Trials for a peer of another region: a burst of this many or one for each helper, then one in `detourTrialPatiences`.
+  /// Each costs the peer a TLS handshake. A region's nodes fall silent together, and on busy nodes the handshakes of so many
+  /// searches delay the pings, which starts further searches.
+  static let detourTrialBurst = 6
+  static let detourTrialPatiences: Int64 = 8
 }

@@ -106,7 +106,7 @@ package final class Detours: @unchecked Sendable {
       peer.silentTicks = peer.choice.canHelp(at: now) ? 0 : peer.silentTicks + 1
       if peer.silentTicks > Limits.detourCarrierTicks { peer.carrier?.close() }
       let old = peer.choice.way
-      let ways = peer.choice.tick(at: now, helpers: helpers)
+      let ways = peer.choice.tick(at: now, helpers: helpers, isFar: !near.contains(id))
       if peer.choice.way != old { onChange(Change(peer: id, detour: nil, oldWayWorks: false)) }
       for (way, probe) in peer.probes where !ways.contains(way) && !probe.isWaiting {
         peer.probes[way] = nil

@@ -10,13 +10,14 @@ import Testing
   private struct World {
     var now = Instant.zero
     var choice = DetourChoice(patience: .milliseconds(500), at: .zero)
+    var isFar = false
     var pings: [Way: Int] = [:]
 
     /// Lets time pass, in which the `open` ways answer. Returns the way afterwards.
     @discardableResult mutating func run(_ milliseconds: Int, open: [Way]) -> Way {
       for _ in 0..<milliseconds / 200 {
         now = now + .milliseconds(200)
-        let ways = choice.tick(at: now, helpers: [NodeID(2), NodeID(3)])
+        let ways = choice.tick(at: now, helpers: [NodeID(2), NodeID(3)], isFar: isFar)
         for way in ways { pings[way, default: 0] += 1 }
         for way in open where ways.contains(way) { choice.receiveAnswer(over: way, at: now) }
       }
@@ -35,6 +36,19 @@ import Testing
     #expect(world.run(1_000, open: [Self.b, Self.c]) == Self.b)
     #expect(!world.choice.canHelp(at: world.now))
     world = World()
+    #expect(world.run(1_600, open: [Self.c]) == Self.c)
+  }
+
+  @Test("A slow peer of another region gets few trials, and still finds its detour") func budget() {
+    var world = World(isFar: true)
+    for _ in 0..<60 {
+      world.run(800, open: [])
+      world.run(200, open: [.direct])
+    }
+    // A burst of 6 trials and one every 4 s, with three pings each.
+    #expect(world.pings[Self.b, default: 0] <= 3 * (6 + 15))
+    #expect(world.run(10_000, open: [Self.c]) == Self.c)
+    world = World(isFar: true)
     #expect(world.run(1_600, open: [Self.c]) == Self.c)
   }
 
