@@ -93,7 +93,6 @@ struct ViewerGate {
   }
 
   private func suffices(_ claims: TokenClaims) -> Bool {
-    authority.acceptsUnconfirmed(
-      claims.principal, issued: Instant(nanoseconds: claims.issuedAt * 1_000_000_000), on: shard)
+    authority.acceptsUnconfirmed(claims, isCovered: authority.logsCover(claims), on: shard)
   }
 }

@@ -53,7 +53,7 @@ struct ApiRouter {
     /// The members that a body may have, as in Proto/openapi/token.yaml.
     var members: [String] {
       switch self {
-      case .tokens: ["ttl_seconds", "scope"]
+      case .tokens: ["ttl_seconds", "scope", "adjustable"]
       case .keys: ["label", "scopes", "ttl_seconds"]
       case .agentKeys: ["label", "scopes", "ttl_seconds", "publish", "read"]
       case .channels: ["name", "creator", "replace"]
@@ -125,7 +125,8 @@ struct ApiRouter {
 
   /// The action of a route and method that go together; nil for routes that the token engine does not answer.
   static func action(
-    _ route: Route, _ method: String, query: ApiQuery, body: [UInt8]
+    _ route: Route, _ method: String, query: ApiQuery, body: [UInt8],
+    adjustLife: (Int64) -> Int64 = { $0 }
   ) throws(Fault) -> TokenAction? {
     let post = method == "POST"
     let members = try RequestBody(post || method == "PUT" ? body : [], known: route.members)
@@ -134,9 +135,14 @@ struct ApiRouter {
     case .trust(let route): return .trust(try route.request(method, query, members))
     case .account: return .account(org: nil)
     case .tokens:
-      return .issueToken(
-        ttlSeconds: try members.optionalInteger("ttl_seconds"),
-        scope: try members.optionalString("scope"))
+      var seconds = try members.optionalInteger("ttl_seconds")
+      // A value that no node accepts stays as it is, and is refused.
+      if try members.optionalBool("adjustable") == true, let asked = seconds,
+        (1...Int64(Limits.jwtMaxSeconds)).contains(asked)
+      {
+        seconds = adjustLife(asked)
+      }
+      return .issueToken(ttlSeconds: seconds, scope: try members.optionalString("scope"))
     case .usage:
       return .usage(org: nil, from: try query.day("from"), to: try query.day("to"))
     case .keys where post: return try key(for: nil, members)

@@ -226,6 +226,9 @@ paths:
                   maximum: 2592000
                   description: |
                     Life of the token; 300 when left out. A node may be set to less (`token.max_ttl`, `token.ttl`).
+                adjustable:
+                  type: boolean
+                  description: With an API key, lets the node raise `ttl_seconds` to `token.ttl` and lower it to `token.max_ttl`.
                 scope:
                   type: string
                   maxLength: 128

@@ -12,6 +12,7 @@ public final class TokenApi {
   private let submit: Submit
   private let skills: any SkillRoutes
   private let allowRedacted: Bool
+  private let settings: TokenSettings
   private let relays: (@escaping @Sendable ([UInt8]) -> Void) -> Void
   /// Seconds asked for in, a token out. nil: strangers are refused.
   public typealias TokenForAnyone = (Int64?) throws(Fault) -> TokenReply
@@ -21,12 +22,13 @@ public final class TokenApi {
   /// ask for. `relays` makes the JSON of `GET /v1/relays`, on the loop that `receive` is called on.
   /// `submit` runs a request and calls back once, on the loop that `receive` is called on.
   public init(
-    submit: @escaping Submit, skills: any SkillRoutes, allowRedacted: Bool,
+    settings: TokenSettings, submit: @escaping Submit, skills: any SkillRoutes, allowRedacted: Bool,
     tokenForAnyone: TokenForAnyone? = nil,
     relays: @escaping (@escaping @Sendable ([UInt8]) -> Void) -> Void = {
       $0(JsonValue.object([("relays", .array([]))]).bytes)
     }
   ) {
+    self.settings = settings
     self.submit = submit
     self.skills = skills
     self.relays = relays
@@ -90,7 +92,9 @@ public final class TokenApi {
     do throws(Fault) {
       let query = try ApiQuery(request.query)
       guard
-        let read = try ApiRouter.action(route, request.method, query: query, body: request.body)
+        let read = try ApiRouter.action(
+          route, request.method, query: query, body: request.body, adjustLife: settings.adjustedLife
+        )
       else { throw Fault(.internal, "a route without an action") }
       action = read
     } catch {

@@ -16,6 +16,7 @@ package final class HttpFront: HttpHandler, @unchecked Sendable {
     alternative = quicPort.map { "h3=\":\($0)\"; ma=3600" }
     self.node = node
     api = TokenApi(
+      settings: node.settings.tokenSettings,
       submit: { [unowned node] request, reply in
         node.authority.submit(request) { result in
           if case .failure(let fault) = result {

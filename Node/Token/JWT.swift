@@ -19,6 +19,8 @@ public struct TokenClaims: Hashable, Sendable {
   public var session: UInt64?
 
   public var principal: Principal { Principal(tenant: TenantID(org: org), org: org, key: key) }
+  /// `issuedAt` on the wall clock.
+  public var issued: Instant { .zero + .seconds(issuedAt) }
 
   public init(
     tenant: TenantID, org: String, key: RecordID, scopes: Scopes, issuedAt: Int64, expiresAt: Int64,

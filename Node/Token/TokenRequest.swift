@@ -184,4 +184,9 @@ public struct TokenSettings: Sendable {
     }
     return life
   }
+
+  /// The seconds for a client that leaves the last word to the operator: at least the default, and at most the maximum.
+  public func adjustedLife(_ asked: Int64) -> Int64 {
+    min(max(asked, tokenSeconds), tokenMaxSeconds)
+  }
 }

@@ -171,6 +171,7 @@ TESTS = [
     ("etcd", ["etcd.py"], (240, 1200), "the nodes' own etcd: nodes killed, members stopped, and agents see no error"),
     ("etcd-members", ["etcd_members.py"], (1200, 1200), "members over takeover, lost disks, backups, a lost majority"),
     ("etcd-moves", ["etcd_moves.py"], (900, 900), "the metadata moves: by command, over kill -9, to an etcd with TLS"),
+    ("region-loss", ["region_loss.py"], (300, 600), "etcd's votes span regions; streams open without a far owner"),
     ("etcd-external", ["etcd_external.py"], (180, 180), "an external etcd with a learner, and out of space"),
     ("etcd-leader", ["etcd_leader.py"], (240, 900), "the ring changes when etcd's leader is killed, paused, cut (root)"),
     ("restored", ["restored.py"], (60, 60), "backups put back, alone and in a cluster: new numbers, no key comes back"),

@@ -145,7 +145,7 @@ package struct StreamGate {
     case .anyone: break
     case .tenant(let claims):
       session.bound = claims.binding.map { BoundAccess($0) }
-      confirm(session, Instant(nanoseconds: claims.issuedAt * 1_000_000_000), shard)
+      KeyCheck(gate: self, shard: shard, stream: session.id, claims: claims).begin()
       if let exchanged = claims.session {
         let token = TrustRenewalQuery(tenant: claims.org, session: exchanged)
         ExpiryWatch(gate: self, shard: shard, stream: session.id, token: token).watch(
@@ -154,35 +154,6 @@ package struct StreamGate {
     case .key(let text): identify(session, text, shard, needed)
     }
     return session
-  }
-
-  /// A JWT in date may belong to a key that has ended: nothing is read until the authority has said. When the tenant's
-  /// node does not answer, one that was made a short while ago is good enough, as its key lived then; an older one
-  /// is not. Whoever got in that way goes as soon as that node says that the key has ended.
-  private func confirm(_ session: Session, _ issued: Instant, _ shard: Shard) {
-    session.pause(by: Session.checkPause)
-    let id = session.id
-    authority.submit(
-      TokenRequest(.admin(actor: "stream"), .checkPrincipal(session.principal)), from: shard.loop
-    ) { result in
-      guard let session = shard.sessions.find(id) else { return }
-      switch result {
-      case .success: session.resume(by: Session.checkPause)
-      case .failure(let fault):
-        if fault.code == .unavailable,
-          authority.acceptsUnconfirmed(session.principal, issued: issued, on: shard)
-        {
-          session.resume(by: Session.checkPause)
-        } else if fault.code == .unauthorized, isOpen {
-          // Its signature is ours, its key is unknown.
-          session.bound = nil
-          session.become(Principal.anyone)
-          session.resume(by: Session.checkPause)
-        } else {
-          refuse(session, fault)
-        }
-      }
-    }
   }
 
   /// An API key under `--auth open`: one that is known counts for its tenant, as its JWT would.
@@ -214,7 +185,7 @@ package struct StreamGate {
     }
   }
 
-  private func refuse(_ session: Session, _ fault: Fault) {
+  func refuse(_ session: Session, _ fault: Fault) {
     note(session.call, org: session.principal.org, fault)
     session.end(fault)
   }

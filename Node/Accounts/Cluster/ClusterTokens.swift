@@ -25,6 +25,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
 
   /// Each part is set once, in `init`.
   private(set) var revocations: RevocationLogHost!
+  private(set) var admission: AdmissionHost!
   private(set) var grantRows: GrantReplicas!
   private(set) var history: RevocationHistory!
   package private(set) var recovery: RevocationRecovery!
@@ -39,6 +40,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     self.host = host
     loop = authority.loop
     revocations = RevocationLogHost(self)
+    admission = AdmissionHost(self)
     grantRows = GrantReplicas(self)
     history = RevocationHistory(self)
     recovery = RevocationRecovery(self)
@@ -74,7 +76,10 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     }
     let loop = loop
     host.observers.append { [unowned self] map in
-      loop.post { [self] in revocations.receive(map) }
+      loop.post { [self] in
+        admission.receive(map)
+        revocations.receive(map)
+      }
     }
     loop.post { [self] in tick() }
   }
@@ -141,6 +146,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     for peer in others { revocations.readLog(of: peer) }
     grantRows.compareGrants()
     recovery.askUnheard()
+    admission.tick()
     recovery.spreadHighestBase()
     usage.sendReports()
     signing.tickKeys()
@@ -257,7 +263,6 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     }
     let (asked, done) = parked.track(request, of: tenant, at: to, reply)
     var isOver = false
-    // A stream waits for its check, so the check follows a failover. It changes nothing, and may be asked twice.
     func followOwner() {
       loop.schedule(after: .milliseconds(100)) { [self] in
         if isOver { return }
@@ -266,7 +271,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
         send(request, of: tenant, wait, again: again, reply)
       }
     }
-    if request.action.isStreamCheck { followOwner() }
+    if request.action.followsFailover { followOwner() }
     call(to, asked, wait) { [self] answer in
       guard let reply = done(), !exchange(&isOver, with: true) else { return }
       switch answer {

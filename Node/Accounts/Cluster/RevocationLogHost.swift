@@ -35,7 +35,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   private(set) var slowElsewhere: Set<TenantID> = []
 
   /// The time for which a node still gives its notices of tenants that left.
-  private static let parting = Interval.seconds(3)
+  private static let parting = LocalAdmission.arrival
 
   /// Whether any node's log says that the key is revoked or has expired.
   func hasEnded(_ key: RecordAddress) -> Bool { board.stands(.key(key.record, key.tenant)) }
@@ -195,6 +195,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   }
 
   private func ask(_ peer: NodeID, for query: NoticeQuery) {
+    let asked = loop.now.monotonic
     call(peer, { ($0.readMethod, $0.encode(query)) }, timeout: .seconds(2)) { [self] bytes, wire in
       asking.remove(peer)
       guard let bytes else { return }
@@ -203,7 +204,11 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
         return
       }
       take(page, from: peer)
-      if page.more { readLog(of: peer) }
+      if page.more { return readLog(of: peer) }
+      let place = board.place(peer)
+      if place.epoch == page.epoch, place.last >= page.to {
+        tokens.admission.receiveLog(of: peer, askedAt: asked)
+      }
     }
   }
 

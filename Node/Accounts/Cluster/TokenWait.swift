@@ -26,6 +26,15 @@ extension TokenAction {
     default: false
     }
   }
+
+  /// Whether a request that waits for a silent owner goes to the next owner at once. Agents wait for these, and asking twice
+  /// at most counts twice.
+  var followsFailover: Bool {
+    switch self {
+    case .issueToken, .authenticate, .prove, .trust(.exchange): true
+    default: isStreamCheck
+    }
+  }
 }
 
 /// The calls that this node has forwarded and other nodes may have parked. A call between nodes cannot be cancelled, so one that
