@@ -251,6 +251,7 @@ extension QueueEngine {
   mutating func abandon(_ call: Call, at now: Now) {
     let row = call.row
     let isRepeatable = row.state == .waiting && row.starts == 0 && row.inputs == 1 && row.place == 0
+    // Callers in a lane recognise the reason, so its words are part of the protocol.
     fail(
       call, isRepeatable ? "not_found" : "cancelled", "the caller has not renewed its lease",
       at: now)

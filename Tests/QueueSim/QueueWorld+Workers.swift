@@ -4,7 +4,7 @@ import ChannelMessages
 import Seeded
 
 extension QueueWorld {
-  private static let key = QueueKey(id: 7, number: 1, publicKey: [1], signature: [1], wrapped: [1])
+  static let key = QueueKey(id: 7, number: 1, publicKey: [1], signature: [1], wrapped: [1])
 
   mutating func startWorker() {
     let worker = SimWorker(id: random.next() | 1)

@@ -200,7 +200,8 @@ package struct QueueWorld {
   /// A stream to the owner, or now and then to one that is cut off.
   mutating func connect(as tenant: String) -> SimStream {
     lastStream += 1
-    let stream = SimStream(id: lastStream, tenant: tenant, heardAt: now.monotonic)
+    let stream = SimStream(
+      id: lastStream, client: QueueClient(tenant: tenant), heardAt: now.monotonic)
     let reachesOwner = isCalm || sparesFormerOwners || !random.oneIn(4)
     (reachesOwner ? owners.last : random.pick(owners))?.streams.append(stream)
     return stream

@@ -6,7 +6,7 @@ import Seeded
 /// The committed entries of a queue's log.
 final class SimLog {
   private(set) var entries: [(sequence: UInt64, bytes: [UInt8])] = []
-  private var last: UInt64 = 0
+  private(set) var last: UInt64 = 0
   var bytes: Int { entries.reduce(0) { $0 + $1.bytes.count } }
 
   func append(_ bytes: [UInt8]) -> UInt64 {
@@ -15,13 +15,23 @@ final class SimLog {
     return last
   }
 
+  func copy() -> SimLog {
+    let copy = SimLog()
+    copy.entries = entries
+    copy.last = last
+    return copy
+  }
+
+  /// Leaves the gap of a lost disk.
+  func skipSequences() { last += 1 << 20 }
+
   func trim(before floor: UInt64) { entries.removeAll { $0.sequence < floor } }
 }
 
 /// A client's stream: ordered in both directions, and either end may hear of its break first.
 final class SimStream {
   let id: UInt64
-  let tenant: String
+  let client: QueueClient
   var requests = Fifo<QueueRequest>()
   var responses = Fifo<QueueResponse>()
   var isAttached = false
@@ -29,8 +39,8 @@ final class SimStream {
   var stalledUntil = Instant.zero
   var heardAt: Instant
 
-  init(id: UInt64, tenant: String, heardAt: Instant) {
-    self.tenant = tenant
+  init(id: UInt64, client: QueueClient, heardAt: Instant) {
+    self.client = client
     self.id = id
     self.heardAt = heardAt
   }
@@ -57,11 +67,14 @@ final class SimOwner {
   private var readFrom: UInt64?
   private var stalledUntil = Instant.zero
 
-  init(_ log: SimLog, firstLease: UInt64, at now: Now, fault: QueueFault?) throws(Fault) {
+  init(
+    _ log: SimLog, of name: QueueName = QueueWorld.name, firstLease: UInt64, at now: Now,
+    fault: QueueFault?
+  ) throws(Fault) {
     self.log = log
-    engine = QueueEngine(QueueWorld.name, firstLease: firstLease, at: now, fault: fault)
+    engine = QueueEngine(name, firstLease: firstLease, at: now, fault: fault)
     for (sequence, bytes) in log.entries { try engine.replay(bytes, sequence: sequence, at: now) }
-    engine.begin(at: now)
+    engine.begin(at: now, nextSequence: log.last + 1)
   }
 
   func depose(keeping count: Int) {
@@ -119,7 +132,7 @@ final class SimOwner {
       if exchange(&stream.isAttached, with: true) {
         engine.receive(request, from: stream.id, at: now)
       } else {
-        engine.attach(stream.id, QueueClient(tenant: stream.tenant), request, at: now)
+        engine.attach(stream.id, stream.client, request, at: now)
       }
     }
   }

@@ -7,6 +7,7 @@ import TestKit
 /// `simulate tasks [--seed N] [--seeds M] [--plant NAME]`: agents' daemons.
 /// `simulate agents [--seed N] [--seeds M] [--plant NAME] [--trace]`: agents' channels.
 /// `simulate queue [--seed N] [--seeds M] [--plant NAME]`: a skill's queue.
+/// `simulate lanes [--seed N] [--seeds M] [--plant NAME]`: its lanes in three regions.
 @main struct Main {
   static func main() {
     let words = Array(CommandLine.arguments.dropFirst())
@@ -14,7 +15,9 @@ import TestKit
     if words.first == "catalogue" { return CatalogueRuns(words.dropFirst()).run() }
     if words.first == "tasks" { return TaskRuns(words.dropFirst()).run() }
     if words.first == "agents" { return AgentRuns(words.dropFirst()).run() }
-    if words.first == "queue" { return QueueRuns(words.dropFirst()).run() }
+    if let world = words.first, world == "queue" || world == "lanes" {
+      return QueueRuns(world, words.dropFirst()).run()
+    }
     engine()
   }
 

@@ -2,13 +2,15 @@ import Glibc
 import Queue
 import QueueSim
 
-/// `simulate queue`: a queue with its callers and workers under a seed.
+/// `simulate queue` and `simulate lanes`: queues with their callers and workers under a seed.
 struct QueueRuns {
+  private let world: String
   private var seed: UInt64 = 1
   private var seeds: UInt64 = 500
   private var plant: QueueFault?
 
-  init(_ words: ArraySlice<String>) {
+  init(_ world: String, _ words: ArraySlice<String>) {
+    self.world = world
     var rest = words
     while let name = rest.popFirst() {
       let value = rest.popFirst() ?? ""
@@ -20,7 +22,7 @@ struct QueueRuns {
         if plant == nil {
           Main.stop("plants: \(QueueFault.allCases.map(\.rawValue).joined(separator: ", "))")
         }
-      default: Main.stop("usage: simulate queue [--seed N] [--seeds M] [--plant NAME]")
+      default: Main.stop("usage: simulate \(world) [--seed N] [--seeds M] [--plant NAME]")
       }
     }
   }
@@ -30,11 +32,13 @@ struct QueueRuns {
     var attempts = 0
     var failovers = 0
     for n in seed..<seed + seeds {
-      let outcome = QueueWorld.run(seed: n, fault: plant)
+      let outcome =
+        world == "lanes"
+        ? LaneWorld.run(seed: n, fault: plant) : QueueWorld.run(seed: n, fault: plant)
       if let violation = outcome.violation {
-        print("queue seed \(n): \(violation)")
+        print("\(world) seed \(n): \(violation)")
         print(
-          "replay: swift run -c release simulate queue --seed \(n) --seeds 1\(plant.map { " --plant \($0.rawValue)" } ?? "")"
+          "replay: swift run -c release simulate \(world) --seed \(n) --seeds 1\(plant.map { " --plant \($0.rawValue)" } ?? "")"
         )
         exit(1)
       }
@@ -43,7 +47,7 @@ struct QueueRuns {
       failovers += outcome.failovers
     }
     print(
-      "queue, \(seeds) seeds: \(calls) calls, \(attempts) attempts, \(failovers) failovers, 0 violations"
+      "\(world), \(seeds) seeds: \(calls) calls, \(attempts) attempts, \(failovers) failovers, 0 violations"
     )
   }
 }

@@ -1,0 +1,210 @@
+import Base
+package import Queue
+import Seeded
+
+/// A skill in three regions: the real engines of its main queue and lanes, and of a caller and a worker in each region.
+///
+/// A seed checks that calls stay local and spill over. Then one region has an incident, amid random faults. Afterwards every call
+/// must end, and calls must be local again. `LaneAudit` checks safety throughout.
+package final class LaneWorld {
+  private let audit: LaneAudit
+  private let cluster: LaneCluster
+  private let callers: [LaneCaller]
+  private var workers: [LaneWorker] = []
+  private let lease: UInt64
+  /// The caller in the region of the incident, and its lane.
+  private let victim: LaneCaller
+  private let lane: QueueName
+
+  package static func run(seed: UInt64, fault: QueueFault? = nil) -> QueueWorld.Outcome {
+    let world = LaneWorld(seed: seed, fault: fault)
+    let start = world.cluster.time
+    world.checkLocality()
+    world.checkSpillover()
+    world.cluster.isCalm = false
+    switch seed % 5 {
+    case 0: world.cutRegion()
+    case 1: world.loseLog()
+    case 2: world.deployDuringIsolation()
+    case 3: world.isolateCaller()
+    default: world.runOldWorker()
+    }
+    world.pass(30_000, each: world.disturb)
+    world.recover()
+    world.checkLocality()
+    var outcome = world.audit.outcome
+    outcome.violation?.append(
+      " (second \((world.cluster.time - start).wholeSeconds), incident in \(world.victim.region))")
+    return outcome
+  }
+
+  private init(seed: UInt64, fault: QueueFault?) {
+    audit = LaneAudit(attempts: seed % 4 == 0 ? 1 : 100)
+    let cluster = LaneCluster(seed: seed, audit: audit, fault: fault)
+    self.cluster = cluster
+    callers = LaneCluster.regions.map { LaneCaller(in: $0, of: cluster) }
+    victim = cluster.random.pick(callers)
+    lane = QueueWorld.name.inLane(victim.region)!
+    lease = cluster.random.pick([3_000, 5_000, 10_000])
+    for region in LaneCluster.regions { restartWorker(in: region, lease: lease) }
+  }
+
+  private func pass(
+    _ milliseconds: Int, each step: () -> Void = {}, until isDone: () -> Bool = { false }
+  ) {
+    let end = cluster.time + .milliseconds(Int64(milliseconds))
+    while cluster.time < end, audit.outcome.violation == nil, !isDone() {
+      step()
+      cluster.advance()
+      for worker in workers { worker.advance() }
+      for caller in callers { caller.advance() }
+    }
+  }
+
+  private func expect(within milliseconds: Int, _ what: String, _ isDone: () -> Bool) {
+    pass(milliseconds, until: isDone)
+    if !isDone() { audit.violate("\(what) after \(milliseconds) ms") }
+  }
+
+  private func killWorkers(where isMeant: (LaneWorker) -> Bool) {
+    for worker in workers where isMeant(worker) { worker.crash() }
+    workers.removeAll(where: isMeant)
+  }
+
+  private func restartWorker(in region: String, lease: UInt64) {
+    killWorkers { $0.region == region }
+    workers.append(LaneWorker(in: region, lease: lease, of: cluster))
+  }
+
+  // MARK: a healthy cluster
+
+  /// The first round is a cold one.
+  private func checkLocality() {
+    for round in 0..<4 {
+      let calls = callers.map { $0.call(taking: 0) }
+      expect(within: 10_000, "a healthy cluster has not answered") { audit.openCalls == 0 }
+      pass(round == 0 ? 3_000 : 300)
+      if round > 0, calls.flatMap(\.starts) != LaneCluster.regions {
+        audit.violate("the calls of \(LaneCluster.regions) run in \(calls.map(\.starts))")
+      }
+    }
+  }
+
+  private func checkSpillover() {
+    let flood = (0..<12 * LaneWorker.slots).map { _ in victim.call(taking: 2_000) }
+    pass(1_500)
+    let keyed = victim.call(taking: 0, isKeyed: true)
+    expect(within: 6_000, "the main queue starves behind a lane") { !keyed.starts.isEmpty }
+    expect(within: 15_000, "a backlog remains") { audit.openCalls == 0 }
+    if Set(flood.flatMap(\.starts)).count < 3 {
+      audit.violate("a backlog does not reach all regions")
+    }
+    pass(2_000)
+    let call = victim.call(taking: 200)
+    expect(within: 2_000, "a call has not started") { !call.starts.isEmpty }
+    killWorkers { $0.region == victim.region }
+    expect(within: Int(lease) + 3_000, "a killed worker's call is open") { call.hasEnded }
+    restartWorker(in: victim.region, lease: lease)
+    pass(2_000)
+  }
+
+  // MARK: incidents
+
+  private func cutRegion() {
+    cluster.isCalm = true
+    cluster.cut = (victim.region, cluster.later(25_000...40_000))
+    if cluster.random.oneIn(2) { cluster.failOver(lane, endsFormer: true) }
+    for _ in 0..<8 {
+      let calls = callers.map { $0.call(taking: 0) }
+      expect(within: 5_000, "a local call is open in a cut") { calls.allSatisfy(\.hasEnded) }
+      pass(2_000)
+    }
+    cluster.isCalm = false
+  }
+
+  /// The lane loses its whole log, returns to a backup, or loses its newest entries with a disk.
+  private func loseLog() {
+    let backup = cluster.backUp(lane)
+    victim.call(taking: 40_000)
+    pass(6_000)
+    let replica = cluster.backUp(lane)
+    replica.skipSequences()
+    victim.path.faultyUntil = cluster.time + .seconds(1)
+    victim.call(taking: 40_000)
+    pass(900)
+    cluster.failOver(lane, to: cluster.random.pick([SimLog(), backup, replica]))
+    victim.breakStreams()
+    workers.append(LaneWorker(in: victim.region, lease: lease, of: cluster))
+  }
+
+  /// The caller's requests reach its lane late or never, while the workers go on renewing there.
+  private func isolateCaller() {
+    victim.call(taking: 60_000)
+    pass(2_000)
+    victim.path.lag = .seconds(cluster.random.pick([8, 12, 60]))
+    victim.path.deafFrom = cluster.later(0...4_000)
+    victim.path.faultyUntil = cluster.later(40_000...60_000)
+    pass(cluster.random.within(8_000...14_000))
+    if cluster.random.oneIn(2) { cluster.failOver(lane, endsFormer: true) }
+    pass(cluster.random.below(20_000))
+  }
+
+  /// A worker with a longer lease arrives unknown to the caller, and then the lane freezes.
+  private func deployDuringIsolation() {
+    killWorkers { _ in true }
+    victim.call(taking: 60_000)
+    pass(1_000)
+    victim.path.faultyUntil = cluster.later(40_000...60_000)
+    for region in LaneCluster.regions { restartWorker(in: region, lease: 40_000) }
+    pass(cluster.random.within(5_000...14_000))
+    cluster.freeze(lane, until: cluster.later(10_000...40_000))
+    pass(cluster.random.below(20_000))
+  }
+
+  /// Only a worker that knows no lanes is left for the calls that wait in one.
+  private func runOldWorker() {
+    killWorkers { _ in true }
+    pass(2_000)
+    let call = victim.call(taking: 0)
+    workers.append(LaneWorker(in: victim.region, lease: lease, isOld: true, of: cluster))
+    expect(within: 20_000, "an older worker has not got a lane's call") { call.hasEnded }
+    workers += LaneCluster.regions.map { LaneWorker(in: $0, lease: lease, of: cluster) }
+  }
+
+  // MARK: random faults
+
+  private func disturb() {
+    func every(seconds: Int) -> Bool { cluster.random.oneIn(seconds * 50) }
+    if every(seconds: 1) {
+      let longest = cluster.random.pick([100, 100, 3_000, 40_000])
+      cluster.random.pick(callers + [victim]).call(
+        taking: cluster.random.below(longest), isKeyed: cluster.random.oneIn(5))
+    }
+    if every(seconds: 2), !cluster.links.isEmpty {
+      cluster.random.pick(cluster.links).isGivenUp = true
+    }
+    if every(seconds: 15) { cluster.failOver(lane) }
+    if every(seconds: 60) { cluster.failOver(lane, to: SimLog()) }
+    if every(seconds: 30) { cluster.failOver(lane.main, endsFormer: true) }
+    if every(seconds: 30) { cluster.freeze(lane, until: cluster.later(0...40_000)) }
+    if every(seconds: 15) {
+      restartWorker(
+        in: cluster.random.pick(LaneCluster.regions),
+        lease: cluster.random.pick([2_000, lease, 20_000]))
+    }
+    if every(seconds: 10) {
+      let path = cluster.random.pick(callers.map(\.path) + workers.map(\.path))
+      path.lag = .milliseconds(Int64(cluster.random.below(25_000)))
+      path.deafFrom = cluster.later(0...20_000)
+      path.faultyUntil = cluster.later(0...40_000)
+    }
+  }
+
+  private func recover() {
+    cluster.isCalm = true
+    killWorkers(where: \.isOld)
+    // No fault lasts longer.
+    pass(50_000)
+    expect(within: 180_000, "calls have no outcome") { audit.openCalls == 0 }
+  }
+}
