@@ -20,7 +20,7 @@ struct Track: Hashable, Comparable {
 
 /// The calls that may run, in fair order: tenants in turn, a tenant's callers in turn, and a caller's calls by age.
 ///
-/// One round decides between the tracks, so a caller gains nothing by using several. The tracks of a single worker are ordered by a
+/// One round decides between the tracks, so a caller gains nothing by using several. The tracks of one worker are ordered by a
 /// round of their own, so that a caller's turns at other workers cannot starve its calls there. Operations
 /// take logarithmic time, amortised.
 struct ReadyCalls {
