@@ -48,6 +48,7 @@ public final class ClusterTlsContext: Sendable {
   private let onRefusal: @Sendable (LinkRefusal) -> Void
   private let protocols = ProtocolList([.h2])
   private let counts = RefusalCounts()
+  private let traffic = PeerTraffic()
   private let current: Lock<Loaded>
 
   /// Throws when a file cannot be read, when they do not belong together, and when the certificate would be refused
@@ -71,6 +72,9 @@ public final class ClusterTlsContext: Sendable {
 
   /// Handshakes refused since the context was made, every reason once.
   public var refusals: [(reason: LinkRefusal.Reason, count: Int)] { counts.all }
+
+  /// The bytes sent to each other node since the context was made: TLS records, without handshakes and TCP/IP headers.
+  public var sentBytes: [NodeID: Int] { traffic.sent }
 
   public func count(of reason: LinkRefusal.Reason) -> Int {
     counts.all.first { $0.reason == reason }?.count ?? 0
@@ -103,7 +107,8 @@ public final class ClusterTlsContext: Sendable {
     let counts = counts
     let tell = onRefusal
     return ClusterWire(
-      loaded.handle, keeping: protocols, isServer: isServer, own: loaded.own, expecting: expecting
+      loaded.handle, keeping: protocols, isServer: isServer, own: loaded.own, expecting: expecting,
+      traffic: traffic
     ) { refusal in
       counts.add(refusal.reason)
       tell(refusal)

@@ -8,6 +8,7 @@ internal import Report
 final class ClusterWire: TlsWire {
   private let own: NodeIdentity
   private let expected: NodeID?
+  private let traffic: PeerTraffic
   private let refuse: (LinkRefusal) -> Void
   private var peer = PeerAddress(kind: .remote, text: "?")
   private var node: NodeIdentity?
@@ -18,10 +19,11 @@ final class ClusterWire: TlsWire {
 
   init?(
     _ context: ContextHandle, keeping protocols: ProtocolList, isServer: Bool, own: NodeIdentity,
-    expecting: NodeID?, _ refuse: @escaping (LinkRefusal) -> Void
+    expecting: NodeID?, traffic: PeerTraffic, _ refuse: @escaping (LinkRefusal) -> Void
   ) {
     self.own = own
     expected = expecting
+    self.traffic = traffic
     self.refuse = refuse
     super.init(context, keeping: protocols, isServer: isServer, serverName: nil)
     // The callback that judges the peer finds us by this. The SSL object ends with us.
@@ -45,10 +47,10 @@ final class ClusterWire: TlsWire {
       return .failed(report(.otherProtocol, "the peer does not speak h2 (ALPN)"))
     }
     // Without tickets there is no way round the certificate; if there were one, it would end here.
-    guard node != nil else {
+    guard let node else {
       return .failed(report(.noCertificate, "the peer shows no certificate"))
     }
-    outbox = Outbox(ssl)
+    outbox = Outbox(ssl, counter: traffic.counter(of: node.node))
     return step
   }
 

@@ -7,12 +7,14 @@ internal import Loop
 final class Outbox {
   private let held: UnsafeMutablePointer<posthouse_outbox>
   private var sent = 0
+  private let counter: PeerTraffic.Counter
 
   nonisolated(unsafe) private static let method = posthouse_outbox_method()
 
   /// nil when memory is out: OpenSSL goes on writing to the socket itself.
-  init?(_ ssl: OpaquePointer) {
+  init?(_ ssl: OpaquePointer, counter: PeerTraffic.Counter) {
     guard let method = Outbox.method, let bio = BIO_new(method) else { return nil }
+    self.counter = counter
     held = .allocate(capacity: 1)
     held.initialize(to: posthouse_outbox(bytes: nil, used: 0, room: 0))
     BIO_set_data(bio, held)
@@ -34,6 +36,7 @@ final class Outbox {
       let n = Wire.send(rest, to: descriptor)
       if n < 0 { return n }
       sent += n
+      counter.add(n)
     }
     held.pointee.used = 0
     sent = 0

@@ -1,0 +1,28 @@
+internal import Base
+internal import Report
+internal import Synchronization
+
+/// Counts the bytes of the TLS records that a node sends to each other node after the handshakes. Only a certificate of the
+/// cluster adds a counter.
+final class PeerTraffic: Sendable {
+  /// Shared by all connections to one node, so that a write takes no lock.
+  final class Counter: Sendable {
+    fileprivate let bytes = Atomic<Int>(0)
+
+    func add(_ count: Int) { bytes.wrappingAdd(count, ordering: .relaxed) }
+  }
+
+  private let counters = Lock<[NodeID: Counter]>([:])
+
+  func counter(of node: NodeID) -> Counter {
+    counters.withLock {
+      let counter = $0[node] ?? Counter()
+      $0[node] = counter
+      return counter
+    }
+  }
+
+  var sent: [NodeID: Int] {
+    counters.withLock { $0.mapValues { $0.bytes.load(ordering: .relaxed) } }
+  }
+}
