@@ -228,7 +228,7 @@ let package = Package(
     room(
       "PeerRpc", "Node/PeerRpc",
       [
-        "ClusterMessages", "Tls", "Http", "Grpc", "Link", "NodeCore",
+        "ClusterMessages", "Tls", "Http", "Grpc", "Link", "Membership", "NodeCore",
       ]),
     room(
       "DataPlane", "Node/DataPlane",

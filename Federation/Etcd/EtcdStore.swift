@@ -39,7 +39,11 @@ public final class EtcdStore: MetadataStore {
   }
 
   /// Makes any request but a watch, and passes the answer to `done` instead of `client`.
-  public func ask(_ request: MetadataRequest, _ done: @escaping (MetadataAnswer) -> Void) {
+  /// `serializable`: a member that has a leader answers a `get` from its own state, which may be behind.
+  public func ask(
+    _ request: MetadataRequest, serializable: Bool = false,
+    _ done: @escaping (MetadataAnswer) -> Void
+  ) {
     let keys = keys
     func call<Response: ProtoMessage>(
       _ method: String, _ body: some ProtoMessage, _ type: Response.Type, hedged: Bool = true,
@@ -54,7 +58,9 @@ public final class EtcdStore: MetadataStore {
     }
     switch request {
     case .get(let range, let limit):
-      call("KV/Range", keys.request(range, limit: limit), EtcdRangeResponse.self) {
+      var read = keys.request(range, limit: limit)
+      read.serializable = serializable
+      call("KV/Range", read, EtcdRangeResponse.self) {
         .got($0.kvs.map(keys.entry), more: $0.more, revision: $0.header?.revision ?? 0)
       }
     case .transact(let transaction):

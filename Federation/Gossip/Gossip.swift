@@ -51,14 +51,17 @@ public struct Gossip: Sendable {
   // MARK: rounds
 
   /// Begins a round when it is due, or at once when `now` is forced. Often enough: ten times an interval.
+  /// `skipping` tells by its number whether a peer is left out of the round.
   public mutating func receiveTick(
-    _ registry: inout Registry, forced: Bool = false, at now: Now
+    _ registry: inout Registry, forced: Bool = false, at now: Now,
+    skipping: (Int) -> Bool = { _ in false }
   ) -> [GossipCall] {
     if now.monotonic < nextRound, !forced { return [] }
     nextRound = now.monotonic + jittered(settings.interval)
     var ready = peers.indices.filter {
       peers[$0].phase == .idle && !peers[$0].isGone && (forced || peers[$0].nextAt <= now.monotonic)
     }
+    ready.removeAll(where: skipping)
     var chosen = ready.filter { peers[$0].trust != .everything }
     ready.removeAll { peers[$0].trust != .everything }
     for _ in 0..<settings.fanout where !ready.isEmpty {
@@ -78,6 +81,7 @@ public struct Gossip: Sendable {
     peers[at].exchange += 1
     peers[at].pages = 0
     peers[at].phase = .syncing
+    peers[at].isLevel = false
     peers[at].counts.exchanges += 1
     peers[at].isSweeping = false
     if case .own(let name) = peers[at].trust, peers[at].kind == .posthouse,
@@ -181,6 +185,7 @@ public struct Gossip: Sendable {
     }
     if !isFull, let push = push(at, &registry, at: now) { return push }
     if let repair = repair(response, at, &registry, at: now) { return repair }
+    peers[at].isLevel = response.digest == registry.rootDigest && registry.isLevel(with: vector)
     finish(at, at: now)
     return nil
   }

@@ -41,6 +41,8 @@ public struct GossipPeer: Sendable {
   public internal(set) var lastFailure = ""
   /// Monotonic; nil: never.
   public internal(set) var lastSuccess: Instant?
+  /// The last exchange has ended with equal vectors and digests.
+  public internal(set) var isLevel = false
   public internal(set) var nextAt = Instant.zero
   /// Its vector as of the last answer.
   public internal(set) var vector: [VectorElement]?

@@ -9,6 +9,11 @@ public struct FollowerLink: Sendable {
     var answer: ReplicaAnswer?
   }
 
+  /// The bounds of `heartbeat`: a third of the least timeout of a failover, and of the default between regions.
+  private static let heartbeats =
+    Interval.milliseconds(
+      Limits.copyProbeMilliseconds)...Interval.milliseconds(Limits.failoverWanMilliseconds / 3)
+
   public let id: NodeID
   public internal(set) var sender: ReplicaSender
   public internal(set) var health = FollowerHealth()
@@ -21,6 +26,8 @@ public struct FollowerLink: Sendable {
   private var inFlight = 0
   /// The requests that the follower accepts at a time; 1 until it says otherwise, as it may be of an older version.
   private var window = 1
+  /// The pause after which an empty request goes. The follower chooses it, as its own timeout judges the owner's silence.
+  private var heartbeat = Self.heartbeats.lowerBound
   /// Results of requests that were sent in an earlier attempt count for nothing.
   private(set) var attempt: UInt64
   /// The end of the pause after a failed attempt.
@@ -87,8 +94,7 @@ public struct FollowerLink: Sendable {
         return nil
       }
       let isProbed = health.trouble.isEmpty && sender.wantedCount > 0
-      let probeDue =
-        isProbed ? pace.lastCall + .milliseconds(Limits.copyProbeMilliseconds) : .distantFuture
+      let probeDue = isProbed ? pace.lastCall + heartbeat : .distantFuture
       pace.isNeeded = false
       guard var request = sender.next(at: now, evenEmpty: probeDue <= now) else {
         if inFlight == 0 { wake = min(wake, probeDue, sender.nextClaim) }
@@ -119,6 +125,7 @@ public struct FollowerLink: Sendable {
       inFlight -= 1
       isOld = false
       window = min(max(answer.window, 1), Limits.replicaWindow)
+      heartbeat = min(max(answer.heartbeat, Self.heartbeats.lowerBound), Self.heartbeats.upperBound)
       health.noteAnswer(toCallAt: sentAt, at: now)
       health.declinesSlots = answer.declinesSlots
       pace.noteAnswer(after: now - sentAt)

@@ -1,4 +1,4 @@
-import Base
+public import Base
 
 /// A step of what an owner tells a node that follows its slots. Rows go as operations of a `WriteSet`.
 public enum ReplicaStep: Sendable, Equatable {
@@ -91,6 +91,8 @@ public struct ReplicaAnswer: Sendable, Equatable {
   public var window: Int
   /// The follower is stopping, or its disk is full.
   public var declinesSlots = false
+  /// The longest pause between requests that the follower asks for; 0: it names none.
+  public var heartbeat = Interval(nanoseconds: 0)
 
   public init(
     run: UInt64, holdings: [ReplicaHolding] = [], passedOver: [UInt16] = [], window: Int = 1

@@ -215,4 +215,11 @@ extension Http2Settings {
     settings.stallTimeout = .milliseconds(Limits.linkSilenceMilliseconds)
     return settings
   }
+
+  /// The same with a later PING, for connections that rest between regions. Each request on them has a deadline or a lease.
+  package static var betweenRegions: Http2Settings {
+    var settings = betweenNodes
+    settings.keepalive = .seconds(30)
+    return settings
+  }
 }

@@ -48,6 +48,7 @@ package final class Detours: @unchecked Sendable {
 
   private let loop: EventLoop
   private let tls: ClusterTlsContext
+  private let news: NewsBoard
   private let patience: Interval
   private let onChange: @Sendable (Change) -> Void
   /// The nodes for which, and to which, this node carries detours.
@@ -56,10 +57,11 @@ package final class Detours: @unchecked Sendable {
   @LoopBound private var near: Set<NodeID>
 
   package init(
-    tls: ClusterTlsContext, patience: Interval, index: Int,
+    tls: ClusterTlsContext, news: NewsBoard, patience: Interval, index: Int,
     onChange: @escaping @Sendable (Change) -> Void
   ) throws(SocketError) {
     self.tls = tls
+    self.news = news
     self.patience = patience
     self.onChange = onChange
     loop = try EventLoop.start(index: index, name: "detours")
@@ -99,6 +101,7 @@ package final class Detours: @unchecked Sendable {
 
   private func tick() {
     let now = loop.now.monotonic
+    let spared = takeHeartbeats(at: now)
     let able = peers.filter { $0.value.choice.canHelp(at: now) }.keys.sorted()
     let helpers = able.filter(near.contains) + able.filter { !near.contains($0) }
     for (id, peer) in peers {
@@ -112,9 +115,21 @@ package final class Detours: @unchecked Sendable {
         peer.probes[way] = nil
         probe.close()
       }
-      for way in ways { ping(id, peer, over: way) }
+      for way in ways where !spared.contains(id) { ping(id, peer, over: way) }
     }
     loop.schedule(after: Interval(nanoseconds: patience.nanoseconds * 2 / 5)) { [self] in tick() }
+  }
+
+  /// Counts recent answers to replication as answers to direct pings. Returns the peers that need no ping.
+  private func takeHeartbeats(at now: Instant) -> Set<NodeID> {
+    var spared: Set<NodeID> = []
+    for (id, peer) in peers where peer.choice.way == .direct {
+      guard let answered = news.answeredAt(id), now - answered < patience else { continue }
+      // Dated to this tick, so that a late heartbeat leads to a ping before it leads to a search.
+      peer.choice.receiveAnswer(over: .direct, at: now)
+      spared.insert(id)
+    }
+    return spared
   }
 
   private func ping(_ id: NodeID, _ peer: Peer, over way: DetourChoice.Way) {
@@ -147,10 +162,13 @@ package final class Detours: @unchecked Sendable {
     return WayProbe(local, client(of: id, at: local), entrance: entrance)
   }
 
-  private func client(of id: NodeID, at address: HostPort) -> GrpcClient {
-    GrpcClient(
+  private func client(of id: NodeID, at address: HostPort, isForPings: Bool = true) -> GrpcClient {
+    var settings = Http2Settings.betweenNodes
+    // Pings have deadlines of their own.
+    if isForPings { settings.keepalive = .seconds(Int64(Limits.keepaliveSeconds)) }
+    return GrpcClient(
       loop: loop, endpoint: .tcp(host: address.host, port: address.port),
-      tls: { [tls] _ in tls.makeClientWire(expecting: id) }, settings: Http2Settings.betweenNodes)
+      tls: { [tls] _ in tls.makeClientWire(expecting: id) }, settings: settings)
   }
 
   // MARK: streams
@@ -159,7 +177,8 @@ package final class Detours: @unchecked Sendable {
   private func enter(to id: NodeID, through helper: NodeID) -> TunnelEnd {
     let end = TunnelEnd(mostBytes: Limits.detourBytes)
     guard let peer = peers[helper] else { return end }
-    let carrier = peer.carrier ?? client(of: helper, at: peer.address)
+    let carrier = peer.carrier ?? client(of: helper, at: peer.address, isForPings: false)
+    carrier.closesWhenIdleFor = .seconds(Limits.detourCarrierIdleSeconds)
     peer.carrier = carrier
     let call = carrier.call(Self.method, metadata: [(Self.targetField, "\(id.value)")], end)
     end.attach(call) { call.halfClose() }
@@ -236,6 +255,8 @@ extension Limits {
   package static let detourWanMilliseconds: Int64 = 1_500
   /// Ticks for which a helper may be silent before the connection that carries its detours is closed.
   static let detourCarrierTicks = 3
+  /// The time without a detour after which that connection is closed too. Longer than the pause between two searches.
+  static let detourCarrierIdleSeconds: Int64 = 15
   /// Connections over one detour. A node needs five; further ones are closed.
   static let detourConnections = 32
   /// Bytes that wait at an end of a detour, in each direction, before their sender is paused.

@@ -31,6 +31,8 @@ package final class RegistryHost: @unchecked Sendable {
   var clusterNodes: [Int: NodeID] = [:]
   var clusterPeers: [NodeID: Int] = [:]
   var calls: ClusterCalls?
+  var news: NewsBoard?
+  private var rounds = GossipRounds(.registry)
   private(set) var isSealed = false
   /// The last log line on peers that name too many relays: its time, and the counts in it.
   private var toldAt: Instant?
@@ -163,7 +165,8 @@ package final class RegistryHost: @unchecked Sendable {
 
   private func everyRound() {
     if isSealed { return }
-    for call in gossip.receiveTick(&registry, at: loop.now) { make(call) }
+    let due = rounds.receiveTick(&gossip, &registry, news: news, at: loop.now) { clusterNodes[$0] }
+    for call in due { make(call) }
     tenants.round()
     // Ten looks in an interval, at least one in 100 ms.
     let wait = max(10_000_000, min(settings.interval.nanoseconds / 10, 100_000_000))

@@ -13,6 +13,7 @@ extension RegistryHost {
   /// Before the cluster opens and before `start`.
   package func enter(_ cluster: ClusterHost) {
     calls = cluster.calls
+    news = cluster.news
     let own = cluster.own
     cluster.calls.serve(.gossip) { [self] _, request, reply in
       loop.post { [self] in serve(request, &gossip, &registry, reply) }

@@ -18,6 +18,7 @@ final class TenantRegistryHost: @unchecked Sendable {
   unowned var host: RegistryHost!
   var engine: TenantRegistry
   private var gossip: Gossip
+  private var rounds = GossipRounds(.tenantRegistry)
   private var nodes: [NodeID] = []
   private var hasRows = false
 
@@ -90,9 +91,12 @@ final class TenantRegistryHost: @unchecked Sendable {
   }
 
   func round(forced: Bool = false) {
-    for call in gossip.receiveTick(&engine.registry, forced: forced, at: host.loop.now) {
-      make(call)
-    }
+    let now = host.loop.now
+    let due =
+      forced
+      ? gossip.receiveTick(&engine.registry, forced: true, at: now)
+      : rounds.receiveTick(&gossip, &engine.registry, news: host.news, at: now) { nodes[$0] }
+    for call in due { make(call) }
   }
 
   private func make(_ call: GossipCall) {

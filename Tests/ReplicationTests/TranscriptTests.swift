@@ -14,6 +14,7 @@ private struct Replicas {
   var followers = [b: ReplicaFollower(own: b, run: 1), c: ReplicaFollower(own: c, run: 1)]
   var wire: [NodeID: [(request: ReplicaRequest, call: ReplicaLeader.CallID)]] = [b: [], c: []]
   var now = Instant.zero + .seconds(1)
+  var heartbeat = Interval(nanoseconds: 0)
   private var lines: [String] = []
 
   /// Both replicas are in sync.
@@ -65,7 +66,8 @@ private struct Replicas {
       guard case .changes(_, let position, let followed) = job else { return }
       if followed[0] == nil { outcome.passedOver.insert(0) } else { outcome.note(0, at: position) }
     }
-    if let answer, !losingAnswer {
+    if var answer, !losingAnswer {
+      answer.heartbeat = heartbeat
       leader.receiveAnswer(answer, to: call, at: now)
     } else {
       leader.receiveFault(Fault(.unavailable), of: call, at: now)
@@ -108,6 +110,16 @@ private struct Replicas {
         #expect(replicas.followers[node]!.replicas[0]?.position == (levels ? 7 : 0))
       }
     }
+  }
+
+  @Test(
+    "A follower chooses the pause between heartbeats, within bounds",
+    arguments: [(0, 250), (900, 900), (60_000, 1_333)] as [(Int64, Int64)])
+  mutating func heartbeat(asked: Int64, pause: Int64) {
+    replicas.heartbeat = .milliseconds(asked)
+    #expect(replicas.advance(milliseconds: 250) == ["n2 gets []", "n3 gets []"])
+    #expect(replicas.deliver(to: b) + replicas.advance(milliseconds: pause - 1) == [])
+    #expect(replicas.advance(milliseconds: 1) == ["n2 gets []"])
   }
 
   /// Leaves two requests in flight to each follower.

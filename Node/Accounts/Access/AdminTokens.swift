@@ -199,13 +199,18 @@ package final class AdminTokens: @unchecked Sendable {
     let loop = authority.loop
     ticks += 1
     if ticks % 60 == 0 { expire(at: loop.now.wall) }
+    guard let host = authority.host else { return }
+    let request = bigEndianBytes(list.value.digest)
+    host.news.publish(request, of: .adminTokens)
     let peers = peers
     for (place, peer) in peers.enumerated()
-    where (!compared.contains(peer) || place == ticks % peers.count) && asking.insert(peer).inserted
-    {
-      let request = bigEndianBytes(list.value.digest)
-      authority.host?.calls.call(peer, .adminTokens, request, timeout: .seconds(2), on: loop) {
-        [weak self] result in self?.receive(result, from: peer, at: loop.now.wall)
+    where (!compared.contains(peer) || place == ticks % peers.count) && !asking.contains(peer) {
+      guard let poll = host.news.poll(.adminTokens, of: peer, request: request) else { continue }
+      asking.insert(peer)
+      host.calls.call(peer, .adminTokens, request, timeout: .seconds(2), on: loop) {
+        [weak self, news = host.news] result in
+        if case .success(let bytes) = result, bytes.isEmpty { news.complete(poll) }
+        self?.receive(result, from: peer, at: loop.now.wall)
       }
     }
   }

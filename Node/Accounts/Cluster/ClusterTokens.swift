@@ -143,7 +143,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
 
   private func tick() {
     if plane.isSealed { return }
-    for peer in others { revocations.readLog(of: peer) }
+    for peer in others { revocations.pollLog(of: peer) }
     grantRows.compareGrants()
     recovery.askUnheard()
     admission.tick()

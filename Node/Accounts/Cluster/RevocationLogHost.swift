@@ -18,6 +18,8 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   private var linesRead: [NodeID: UInt64] = [:]
   private var pushes: [NodeID: Push] = [:]
   private var asking: Set<NodeID> = []
+  /// The polls among the reads in `asking`.
+  private var polls: [NodeID: NewsBoard.Poll] = [:]
   private var isPushDue = false
   /// The log here is open to readers.
   private(set) var isLogOpen = false
@@ -29,6 +31,8 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   private(set) var fenced: Set<NodeID> = []
   /// The time at which each node last gave a page of its log.
   private var logReadAt: [NodeID: Instant] = [:]
+  /// Until then a failover waits to see which nodes give pages, so no poll is skipped.
+  private var partingEnd = Instant.zero
   /// Replies that wait until the other nodes have read the log.
   private var unacknowledged: [Unacknowledged] = []
   /// Tenants of other nodes that are over their quota.
@@ -68,6 +72,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   }
 
   private func schedulePush() {
+    host.news.noteChange(of: .revocations)
     if isPushDue { return }
     isPushDue = true
     loop.post { [self] in
@@ -185,6 +190,15 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
     }
   }
 
+  /// Reads on in a node's log, unless the node's heartbeats show that the log has not changed.
+  func pollLog(of peer: NodeID) {
+    guard !fenced.contains(peer), !asking.contains(peer) else { return }
+    let place = board.place(peer)
+    polls[peer] = host.news.poll(
+      .revocations, of: peer, request: bigEndianBytes(place.epoch) + bigEndianBytes(place.last))
+    if polls[peer] != nil || loop.now.monotonic < partingEnd { readLog(of: peer) }
+  }
+
   /// Reads on in a node's log, to its end.
   func readLog(of peer: NodeID) {
     guard !fenced.contains(peer), asking.insert(peer).inserted else { return }
@@ -198,11 +212,13 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
     let asked = loop.now.monotonic
     call(peer, { ($0.readMethod, $0.encode(query)) }, timeout: .seconds(2)) { [self] bytes, wire in
       asking.remove(peer)
+      let poll = polls.removeValue(forKey: peer)
       guard let bytes else { return }
       guard let page = wire.page(bytes) else {
         node.log.error("cannot read a node's revocation log", ["peer": .of("\(peer)")])
         return
       }
+      if page.lines.isEmpty, !page.more { host.news.complete(poll) }
       take(page, from: peer)
       if page.more { return readLog(of: peer) }
       let place = board.place(peer)
@@ -311,6 +327,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
     for node in others where !map.slots(takenFrom: node, since: before).isEmpty {
       if map.load(of: node).owned == 0 { fenced.insert(node) }
       let since = loop.now.monotonic
+      partingEnd = since + Self.parting
       loop.schedule(after: Self.parting) { [self] in
         // A node that answers has taken its old notices back by itself.
         guard logReadAt[node] ?? .zero <= since + .seconds(1) else { return }

@@ -36,9 +36,9 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
       answer(
         .failure(Fault(.unavailable, "the coordinator has changed; the next one ends the rotation"))
       )
-      return fetchKeys()
+      return fetchKeys(isRoutine: true)
     }
-    if keys.next == nil { fetchKeys() }
+    if keys.next == nil { fetchKeys(isRoutine: true) }
     if keys.edition == 0 {
       adopt(keys.founding())
       return
@@ -88,6 +88,7 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
       return false
     }
     node.signing.value = keys
+    host.news.noteChange(of: .signingKeys)
     authority.rotateSigningKey(keys.set)
     hasKeys.value = true
     return true
@@ -192,7 +193,8 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
   }
 
   /// Fetches the host's keys. With etcd, a node without another coordinator asks any node.
-  func fetchKeys(announcedBy sender: NodeID? = nil) {
+  /// `isRoutine`: outside a rotation, a far node whose keys have not changed is not asked.
+  func fetchKeys(announcedBy sender: NodeID? = nil, isRoutine: Bool = false) {
     let isAlone = keyHost == .none || keyHost == host.own || !hasKeys.value
     let from = usesEtcd ? sender ?? (isAlone ? others.randomElement() : nil) ?? keyHost : keyHost
     guard from != .none, from != host.own else { return }
@@ -201,8 +203,10 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
       mustFetchKeysAgain = true
       return
     }
-    isFetchingKeys = true
     let own = node.signing.value
+    let poll = host.news.poll(.signingKeys, of: from, request: Self.mark(of: own))
+    if isRoutine, poll == nil, own.next == nil, hasKeys.value { return }
+    isFetchingKeys = true
     host.calls.call(from, .keys, Self.mark(of: own), timeout: .seconds(2), on: loop) {
       [self] result in
       isFetchingKeys = false
@@ -214,6 +218,7 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
       }
       guard case .success(let bytes) = result else { return }
       if bytes.isEmpty {
+        host.news.complete(poll)
         hasKeys.value = true
         return
       }

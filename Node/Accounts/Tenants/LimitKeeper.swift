@@ -74,6 +74,7 @@ package final class LimitKeeper: @unchecked Sendable {
       board.setOwn(limits: Dictionary(limited) { first, _ in first })
     }
     board.setOwn(stored: node.storage.value.stored)
+    authority.host?.news.publish(place(in: own).encoded(), of: .limits)
     let next = board.decide(at: loop.now.monotonic, owner: owner)
     if next.full != full {
       full = next.full
@@ -110,11 +111,21 @@ package final class LimitKeeper: @unchecked Sendable {
 
   // MARK: between nodes
 
-  private func read(_ peer: NodeID) {
-    guard let cluster = authority.host, reading.insert(peer).inserted else { return }
-    let known = board.tables(of: peer)
-    let request = ClusterLimitsRequest(
+  /// How far the board has a node's tables.
+  private func place(in node: NodeID) -> ClusterLimitsRequest {
+    let known = board.tables(of: node)
+    return ClusterLimitsRequest(
       run: known.run, limitsAfter: known.limits.revision, storedAfter: known.stored.revision)
+  }
+
+  private func read(_ peer: NodeID) {
+    guard let cluster = authority.host, !reading.contains(peer) else { return }
+    let request = place(in: peer)
+    guard let poll = cluster.news.poll(.limits, of: peer, request: request.encoded()) else {
+      // The heartbeat stands for an empty page, which keeps the node's rules of retention alive.
+      return take(ClusterLimitsResponse(run: request.run), from: peer)
+    }
+    reading.insert(peer)
     cluster.calls.call(peer, ClusterService.limits, request, timeout: .seconds(2), on: loop) {
       [self] result in
       reading.remove(peer)
@@ -124,6 +135,9 @@ package final class LimitKeeper: @unchecked Sendable {
         board.tables(of: peer).stored.revision == request.storedAfter, !authority.plane.isSealed
       else { return }
       take(page, from: peer)
+      if page.run == request.run, page.limits.isEmpty, page.stored.isEmpty {
+        cluster.news.complete(poll)
+      }
       if page.more { read(peer) } else if !page.limits.isEmpty || !page.stored.isEmpty { review() }
     }
   }

@@ -59,6 +59,7 @@ package final class ClusterHost: @unchecked Sendable {
   package let tls: ClusterTlsContext
   package let loop: EventLoop
   package let calls: ClusterCalls
+  package let news: NewsBoard
   /// The last map this node has, on disk too; version 0: none yet. From any thread.
   package let map: Guarded<RingMap>
   /// Set once, in `init`; its methods are called on loop 0.
@@ -157,6 +158,7 @@ package final class ClusterHost: @unchecked Sendable {
       throw Fault(.unavailable, "\(error)")
     }
     calls = ClusterCalls(own: own, tls: tls, loop: loop, tap: tap)
+    news = NewsBoard(isEnabled: settings.profile == .wan)
     map = Guarded(RingMap(slotBits: node.slotBits))
     roster = Roster(self)
     maps = MapReceiver(self)
@@ -187,7 +189,7 @@ package final class ClusterHost: @unchecked Sendable {
     admission.serveCalls()
     inquiry.serveCalls()
     RingAdmin.serveCalls(on: self)
-    links = LinkHost(plane: plane, own: own, incarnation: incarnation, tls: tls)
+    links = LinkHost(plane: plane, own: own, incarnation: incarnation, tls: tls, news: news)
     plane.links = links
   }
 
@@ -300,7 +302,7 @@ package final class ClusterHost: @unchecked Sendable {
     if seconds % 2 == 0 { roster.refreshLoad() }
     // A process that is set aside is not the one that the others know.
     if !proof.isAside {
-      if !hostsMetadata { syncer.sync() }
+      if !hostsMetadata { syncer.everySecond() }
       if roster.host == own { admission.showSelf() }
       admission.updatePools()
     }

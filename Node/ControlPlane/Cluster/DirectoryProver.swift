@@ -294,7 +294,14 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
     let isHeld = phase == .held
     let all = roster.linked.keys.sorted()
     let count = min(all.count, isHeld ? Limits.clusterDoubtWitnesses : Limits.clusterWitnesses)
-    let some = (0..<count).map { all[(turn + $0) % all.count] }
+    var some = (0..<count).map { all[(turn + $0) % all.count] }
+    var polls: [NodeID: NewsBoard.Poll] = [:]
+    if !isHeld {
+      for id in some {
+        polls[id] = cluster.news.poll(.directories, of: id, request: shownDirectory().encoded())
+      }
+      some.removeAll { polls[$0] == nil }
+    }
     turn += count
     var places: [HostPort] = []
     if let twin = hold.flatMap({ HostPort($0.twin) }) { places.append(twin) }
@@ -302,6 +309,9 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
     isAsking = true
     show(to: some, at: places, asks: isHeld) { [self] answers in
       isAsking = false
+      for answer in answers where answer.response?.doubt == .unspecified {
+        cluster.news.complete(answer.node.flatMap { polls[$0] })
+      }
       if !isSealed { receiveTurn(answers) }
     }
   }

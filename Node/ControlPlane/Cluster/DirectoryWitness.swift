@@ -1,6 +1,7 @@
 package import ClusterMessages
 import Membership
 package import NodeCore
+import PeerRpc
 import SlotStore
 
 /// Witnesses the other nodes' data directories: it stores what each showed last, and objects when one shows another.
@@ -181,6 +182,8 @@ package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
   }
 
   private func persistKnown(_ ids: [NodeID], synced: Bool) {
+    // Another start or an accepted loss may be an objection to a process that is running.
+    if synced { cluster.news.noteChange(of: .directories) }
     var set = WriteSet()
     for id in ids {
       guard let record = known[id] else { continue }

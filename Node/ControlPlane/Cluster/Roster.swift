@@ -23,6 +23,7 @@ package final class Roster: ClusterPart, @unchecked Sendable {
   /// The address that each node gave of itself in membership packets, since `relays` last changed
   /// for it.
   private(set) var seenMembers: [NodeID: Member] = [:]
+  private let traffic: RegionTraffic
   private var load = ClusterLoad()
   /// How many losses operators have accepted for this node.
   private(set) var accepted: UInt64 = 0
@@ -32,6 +33,7 @@ package final class Roster: ClusterPart, @unchecked Sendable {
 
   override init(_ cluster: ClusterHost) {
     advertised = cluster.settings.advertise ?? cluster.settings.listen
+    traffic = RegionTraffic(of: cluster.settings.region, tls: cluster.tls)
     super.init(cluster)
   }
 
@@ -114,7 +116,7 @@ package final class Roster: ClusterPart, @unchecked Sendable {
     guard settings.detours else { return }
     let patience = Interval.milliseconds(
       settings.profile == .wan ? Limits.detourWanMilliseconds : Limits.detourMilliseconds)
-    detours = try Detours(tls: cluster.tls, patience: patience, index: index) {
+    detours = try Detours(tls: cluster.tls, news: cluster.news, patience: patience, index: index) {
       [unowned self] change in
       loop.post { [self] in apply(change) }
     }
@@ -246,6 +248,8 @@ package final class Roster: ClusterPart, @unchecked Sendable {
     linked = wanted
     if haveMoved { members.receiveMoves() }
     updateDetours()
+    cluster.news.receive(far: Set(linked.keys.filter { relays[$0]?.region != settings.region }))
+    traffic.receive(regions: relays.mapValues(\.region), for: node.metrics)
   }
 
   private func link(_ id: NodeID, _ name: String, _ address: HostPort) {

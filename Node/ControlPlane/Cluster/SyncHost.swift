@@ -10,6 +10,9 @@ import SlotStore
 package final class SyncHost: ClusterPart, @unchecked Sendable {
   typealias Reply = ClusterCalls.Answer<ClusterSyncResponse>
 
+  /// The age at which the free disk space of idle nodes is renewed between regions.
+  private static let loadRefresh = Interval.seconds(30)
+
   /// Syncs in a row that the host of the metadata did not answer.
   private var unanswered = 0
   /// The host of the metadata that a seed named, so that calls know its address.
@@ -27,8 +30,24 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
     if usesEtcd { etcd.refresh() } else if cluster.keeper == nil { sync() }
   }
 
+  /// With etcd the map comes by a watch, so a far coordinator is asked only when a node or its load has changed.
+  func everySecond() {
+    cluster.news.publish(roster.host == own ? state(of: roster.sorted) : [], of: .loads)
+    guard usesEtcd, hasJoined, unanswered == 0, etcd.outage == nil else { return sync() }
+    let poll = cluster.news.poll(
+      .loads, of: roster.host, request: state(of: [roster.shown()]), refresh: Self.loadRefresh)
+    if let poll { sync(poll) }
+  }
+
+  /// What a sync would tell, without the free disk space, which never rests.
+  private func state(of relays: [ClusterRelay]) -> [UInt8] {
+    var state = ClusterState(directory: roster.directory, relays: relays)
+    for index in relays.indices { state.relays[index].load?.diskFreeBytes = 0 }
+    return bigEndianBytes(maps.newest.revision) + state.encoded()
+  }
+
   /// Asks for news, the first time for a place in the map.
-  func sync() {
+  func sync(_ poll: NewsBoard.Poll? = nil) {
     loop.assertCurrent()
     // A node that is bootstrapping must not join meanwhile.
     if isSyncing || isSealed || (bootstrap.isFirstNode && cluster.keeper == nil) { return }
@@ -54,8 +73,9 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
     let isLost = unanswered >= 2 && cluster.seconds % 2 == 0 && !seeds.isEmpty
     if let asked, !isLost {
       calls.ask(asked, ClusterService.sync, request, timeout: cluster.callTimeout) {
-        [self] result in
+        [self, withLoads = request.withLoads] result in
         isSyncing = false
+        if case .success = result, withLoads { cluster.news.complete(poll) }
         if case .success = result { unanswered = 0 } else { unanswered += 1 }
         receiveSync(result, by: asked)
       }

@@ -25,7 +25,8 @@ final class CoordinatorLease {
   }
 
   /// Reads the holder. A candidate renews its own lease, also one of its last run, or takes a free one.
-  func tick(isCandidate: Bool) {
+  /// `readsLocally`: the read may be stale; renewing and taking are decided by etcd's leader all the same.
+  func tick(isCandidate: Bool, readsLocally: Bool = false) {
     if isAsking { return }
     isAsking = true
     let began = loop.now.monotonic
@@ -37,7 +38,7 @@ final class CoordinatorLease {
       }
       onChange()
     }
-    store.ask(.get(.key(Self.key), limit: 1)) { [self] answer in
+    store.ask(.get(.key(Self.key), limit: 1), serializable: readsLocally) { [self] answer in
       guard case .got(let entries, _, _) = answer else { return done(nil) }
       if let entry = entries.first, Self.node(entry) != own { return done(Self.node(entry)) }
       guard isCandidate else { return done(NodeID.none) }

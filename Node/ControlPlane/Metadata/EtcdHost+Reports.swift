@@ -69,15 +69,26 @@ extension EtcdHost {
       if cluster.roster.relays[from]?.forgotten != true { adopt(report.etcd) }
       // The coordinator waits for a learner's first answer.
       if process?.health == .unspecified { process?.examine() }
-      reply(.success(ownReport))
+      reply(.success(publishReport()))
     }
+  }
+
+  private func publishReport() -> ClusterEtcdReport {
+    let report = ownReport
+    cluster.news.publish(report.encoded(), of: .etcd)
+    return report
   }
 
   /// Exchanges reports with the members' nodes, and with one further node in turn.
   func exchangeReports() {
     var nodes = Set((record?.members ?? []).map { NodeID($0.node) })
     if let next = cluster.peerInTurn { nodes.insert(next) }
-    ask(nodes.filter { cluster.roster.linked[$0] != nil }) { [self] in
+    let own = publishReport()
+    var polls: [NodeID: NewsBoard.Poll] = [:]
+    for id in nodes { polls[id] = cluster.news.poll(.etcd, of: id, request: own.encoded()) }
+    let due = nodes.filter { polls[$0] != nil || reports[$0] == nil }
+    ask(due.filter { cluster.roster.linked[$0] != nil }) { [self, polls] in
+      for (id, poll) in polls where reports[id] != nil { cluster.news.complete(poll) }
       guard outage != nil else { return }
       let ahead = reports.first {
         $0.value.etcd?.id == record?.id && $0.value.mapRevision > cluster.maps.newest.revision

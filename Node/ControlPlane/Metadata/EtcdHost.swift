@@ -1,7 +1,9 @@
 import BaseCrypto
 import ClusterMessages
 import Etcd
+import Metadata
 package import NodeCore
+import PeerRpc
 import SlotStore
 package import Tls
 
@@ -14,6 +16,9 @@ package final class EtcdHost: @unchecked Sendable {
     let client: EtcdClient
     let store: EtcdStore
   }
+
+  /// The pause between the coordinator's looks at members that need no change, in a cluster of several regions.
+  private static let restingTendSeconds = 10
 
   unowned let cluster: ClusterHost
   let settings: NodeSettings.MetadataStorage
@@ -32,6 +37,7 @@ package final class EtcdHost: @unchecked Sendable {
   /// After a member has failed here, the node takes no new one before this time.
   private var restsUntil = Instant.zero
   private var isProbing = false
+  private var isGlancing = false
   /// The reason why the last read of etcd failed; nil: etcd answers.
   package private(set) var outage: Fault?
   /// The alarms that an external etcd reported last.
@@ -262,9 +268,25 @@ package final class EtcdHost: @unchecked Sendable {
 
   private func probe() {
     noteCoordinator()
-    lease?.tick(isCandidate: isFit && outage == nil)
-    refresh()
-    tend()
+    // Each linearizable read costs a round of etcd's leader to all regions.
+    let isLocal = cluster.news.hasFarPeers && outage == nil && record?.external == false
+    lease?.tick(isCandidate: isFit && outage == nil, readsLocally: isLocal)
+    if isLocal { glance() } else { refresh() }
+    let isResting = isLocal && !isMemberDue && roster.next == nil
+    if !isResting || cluster.seconds % Self.restingTendSeconds == 0 { tend() }
+  }
+
+  /// Reads the nearest member's own state, and refreshes unless that promptly confirms what the watch has delivered.
+  private func glance() {
+    guard let access, let keeper = cluster.keeper, keeper.isWatching, !isGlancing else {
+      return refresh()
+    }
+    isGlancing = true
+    access.store.ask(.get(.key(RingRows.head), limit: 1), serializable: true) { [self] answer in
+      isGlancing = false
+      if case .got(let entries, _, _) = answer, entries.first?.modified == keeper.head { return }
+      if !cluster.isSealed { refresh() }
+    }
   }
 
   /// Reads etcd, which finds outages and repairs a watch that has gone silent.

@@ -70,6 +70,7 @@ package final class RingKeeper: MetadataClient, @unchecked Sendable {
   private var isHeld = false
   private var waiting: [UInt64: (MetadataAnswer) -> Void] = [:]
   private var watch: UInt64?
+  var isWatching: Bool { watch != nil }
   private var lastToken: UInt64 = 0
 
   /// `known` stands for the state until the store has been read.

@@ -5,7 +5,7 @@ import Http
 package import Link
 package import LinkMail
 package import NodeCore
-import PeerRpc
+package import PeerRpc
 package import Tls
 
 /// The links to all other nodes, on loop 0: mail of this node's shards goes out over them, and what comes in is handed to
@@ -32,6 +32,7 @@ package final class LinkHost: @unchecked Sendable {
   let settings: LinkSession<LinkMail>.Settings
   package let loop: EventLoop
   let tls: ClusterTlsContext
+  private let news: NewsBoard
   /// Where the peers listen, for all loops.
   let endpoints = Guarded<[NodeID: Endpoint]>([:])
   /// The peers that this node hears, for all loops.
@@ -70,6 +71,7 @@ package final class LinkHost: @unchecked Sendable {
   /// any earlier process of this node.
   package init(
     plane: DataPlaneHost, own: NodeID, incarnation: UInt64, tls: ClusterTlsContext,
+    news: NewsBoard = NewsBoard(isEnabled: false),
     settings: LinkSession<LinkMail>.Settings = LinkHost.linkSettings
   ) {
     self.plane = plane
@@ -77,6 +79,7 @@ package final class LinkHost: @unchecked Sendable {
     self.own = own
     self.incarnation = incarnation
     self.tls = tls
+    self.news = news
     self.settings = settings
     loop = node.loops[0]
     inbox = Array(repeating: [], count: node.shardCount)
@@ -349,11 +352,14 @@ package final class LinkHost: @unchecked Sendable {
     guard let endpoint = link.endpoint, !isOver else { return fail(link) }
     let tls = tls
     let peer = link.peer
+    var http = Http2Settings.betweenNodes
+    // Later than the words of a link that rests.
+    if news.isEnabled { http.keepalive = .milliseconds(Limits.linkSilenceMilliseconds * 3 / 4) }
     let client =
       link.client
       ?? GrpcClient(
         loop: loop, endpoint: endpoint, tls: { _ in tls.makeClientWire(expecting: peer) },
-        settings: .betweenNodes)
+        settings: http)
     link.client = client
     let stream = LinkStream(self, link)
     link.stream = stream
@@ -410,7 +416,7 @@ package final class LinkHost: @unchecked Sendable {
       link.refusal = why
       node.log.warn("link connection ended", ["peer": .of(link.name), "why": .of(why)])
     }
-    fail(link, heard: stream.lastHeard)
+    fail(link, heard: lastWord(on: stream))
   }
 
   /// Ends a connection from this side.
@@ -553,9 +559,11 @@ package final class LinkHost: @unchecked Sendable {
       for link in links {
         guard let stream = link.stream, stream.isOpen, link.session?.isUp == true else { continue }
         if stoodStill { stream.excuseSilence() }
+        // A far peer that answers this node's heartbeats hears these instead.
+        let pause = Limits.linkSilenceMilliseconds / (news.answeredAt(link.peer) == nil ? 8 : 2)
         if now - stream.lastHeard > silence {
           drop(stream, "nothing was heard for \(Limits.linkSilenceMilliseconds) ms")
-        } else if now - stream.lastSaid >= .milliseconds(Limits.linkSilenceMilliseconds / 8) {
+        } else if now - stream.lastSaid >= .milliseconds(pause) {
           stream.send(.acknowledged(link.confirmed))
         }
       }
@@ -564,10 +572,16 @@ package final class LinkHost: @unchecked Sendable {
     }
   }
 
+  /// The peer's last sign of life. Its heartbeats count only for as long as a link that works may rest.
+  private func lastWord(on stream: LinkStream) -> Instant {
+    let rest = stream.lastHeard + .milliseconds(Limits.linkSilenceMilliseconds / 2)
+    return max(stream.lastHeard, min(news.heardAt(stream.link.peer), rest, now))
+  }
+
   private func publishContact() {
     let peers = links.filter { $0.isPeer && !$0.isOwn }
     let silent = peers.filter { link in
-      let heard = link.session?.isUp == true ? link.stream?.lastHeard : nil
+      let heard = link.session?.isUp == true ? link.stream.map(lastWord) : nil
       return heard.map { now - $0 > PeerContact.timeout } ?? true
     }
     let lost = silent.filter {

@@ -2,7 +2,7 @@ import NodeCore
 
 /// The peers that a node hears. It tells an owner that is down from a node that is cut off itself.
 struct PeerContact: Sendable {
-  /// Time after which a peer counts as silent. A link that works carries something every 1.5 s at least.
+  /// Time after which a peer counts as silent. A link that works, or replication, carries something every 1.5 s at least.
   static let timeout = Interval.milliseconds(2_500)
 
   /// Time without a link after which a peer counts as lost.

@@ -1,11 +1,13 @@
 import Accounts
 import AdminMessages
 import Console
+import ControlPlane
 import DataPlane
 import Engine
 import Grpc
 import NodeCore
 import RegistryHost
+import Tls
 import Token
 
 /// Measures this node's busiest channels, slowest readers and largest tenants, on demand and from
@@ -26,6 +28,8 @@ final class ActivitySurvey: @unchecked Sendable {
   private var latest = AdminActivity()
   private var tenants: [AdminTenant] = []
   private var tenantsDue = Instant.zero
+  /// The bytes sent to each node when the last survey began.
+  private var sent: [NodeID: Int] = [:]
   private var home: EventLoop { node.loops[0] }
 
   init(node: any OperatedNode) { self.node = node }
@@ -40,7 +44,17 @@ final class ActivitySurvey: @unchecked Sendable {
       began = home.now.monotonic
       var tally = Tally()
       if window < ConsoleLimits.stale { tally.activity.windowNs = window.nanoseconds }
+      tally.activity.sent = measureSent(nanoseconds: tally.activity.windowNs)
       countChannels(shard: 0, from: 0, tally)
+    }
+  }
+
+  private func measureSent(nanoseconds: Int64) -> [AdminPeerRate] {
+    let before = exchange(&sent, with: node.cluster?.tls.sentBytes ?? [:])
+    guard nanoseconds > 0 else { return [] }
+    return sent.map { peer, bytes in
+      let rate = Double(bytes - (before[peer] ?? 0)) * 1e9 / Double(nanoseconds)
+      return AdminPeerRate(nodeID: peer.description, bytesPerSecond: rate)
     }
   }
 

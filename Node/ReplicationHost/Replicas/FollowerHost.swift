@@ -37,6 +37,9 @@ package final class FollowerHost: @unchecked Sendable {
   private unowned let host: SlotHost
   private let store: Store
   private let loop: EventLoop
+  private let news: NewsBoard
+  /// The pause between heartbeats that owners of other regions are asked for.
+  private let farHeartbeatMilliseconds: UInt32
   private let shared: Lock<Shared>
 
   /// Before the node listens for others.
@@ -45,11 +48,16 @@ package final class FollowerHost: @unchecked Sendable {
     self.host = host
     store = cluster.node.store
     loop = cluster.loop
+    news = cluster.news
+    let timeout = cluster.settings.failoverAfter.nanoseconds / 1_000_000
+    farHeartbeatMilliseconds = UInt32(
+      clamping: (timeout > 0 ? timeout : Limits.failoverWanMilliseconds) / 3)
     shared = Lock(Shared(follower: ReplicaFollower(own: cluster.own, run: Random.uint64() | 1)))
     cluster.calls.serve(BinaryCall(ClusterService.copy)) { [self] owner, bytes, reply in
       guard let request = (try? ClusterCopyRequest(decoding: bytes)).map(ReplicaRequest.init) else {
         return reply(.failure(Fault(.badRequest, "a replication request that cannot be read")))
       }
+      let reply = news.receiveRequest(from: owner) ? addingNews(to: reply) : reply
       shared.withLock { shared in
         let inbox = shared.inbox(of: owner)
         inbox.heardAt = Timestamp.monotonic()
@@ -59,6 +67,15 @@ package final class FollowerHost: @unchecked Sendable {
         inbox.requests.append((request, reply))
         serve(owner, inbox, &shared, in: nil)
       }
+    }
+  }
+
+  /// Appends the fields for an owner of another region when the answer leaves, so that a repeated answer has fresh ones too.
+  private func addingNews(to reply: @escaping ClusterCalls.Reply) -> ClusterCalls.Reply {
+    { [self] result in
+      let fields = ClusterCopyResponse(
+        heartbeatMs: farHeartbeatMilliseconds, changes: news.counters)
+      reply(result.map { $0 + fields.encoded() })
     }
   }
 

@@ -47,6 +47,7 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
   private unowned let cluster: ClusterHost
   private unowned let node: NodeContext
   private unowned let plane: DataPlaneHost
+  private let news: NewsBoard
   private let reader: ReplicaReader
   private var feed: CommitFeed!
   /// The plan that the engine has yet to get. It is taken before any write, as writes that follow a map may delete what has left.
@@ -71,6 +72,7 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     self.cluster = cluster
     node = cluster.node
     plane = cluster.plane
+    news = cluster.news
     self.loop = loop
     calls = ClusterCalls(
       own: cluster.own, tls: cluster.tls, loop: loop, serverName: ClusterCalls.replicationName)
@@ -234,9 +236,15 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
       timeout: .milliseconds(Limits.copyCallMilliseconds)
     ) { [self, count = bytes.count] result in
       do throws(Fault) {
-        leader.receiveAnswer(try ReplicaAnswer(decoding: result.get()), to: call, at: now)
+        let bytes = try result.get()
+        guard let answer = try? ClusterCopyResponse(decoding: bytes) else {
+          throw Fault(.conflict, "a follower's answer cannot be read")
+        }
+        leader.receiveAnswer(try ReplicaAnswer(answer), to: call, at: now)
+        news.receiveAnswer(from: call.follower, run: answer.run, counters: answer.changes)
         bytesSent += count
       } catch {
+        news.receiveFailure(of: call.follower)
         leader.receiveFault(error, of: call, at: now)
       }
       turnEnd.request()

@@ -23,15 +23,13 @@ extension ReplicaRequest {
 }
 
 extension ReplicaAnswer {
-  init(decoding bytes: [UInt8]) throws(Fault) {
-    guard let one = try? ClusterCopyResponse(decoding: bytes) else {
-      throw Fault(.conflict, "a follower's answer cannot be read")
-    }
+  init(_ one: ClusterCopyResponse) throws(Fault) {
     self.init(
       run: one.run, holdings: one.holdings.map(ReplicaHolding.init),
       passedOver: try SlotList.read(one.passedOver),
       window: Int(one.window))
     declinesSlots = one.declinesSlots
+    heartbeat = .milliseconds(Int64(one.heartbeatMs))
   }
 
   func encoded() -> [UInt8] {

@@ -6728,6 +6728,8 @@ public struct AdminActivity: ProtoMessage {
   public var gossip: AdminGossip?
   /// `queues`, field 9. The 200 with the most waiting calls and dead letters.
   public var queues: [AdminQueue] = []
+  /// `sent`, field 10. To each other node.
+  public var sent: [AdminPeerRate] = []
 
   public static var fullName: String { "posthouse.v1.Activity" }
 
@@ -6741,7 +6743,8 @@ public struct AdminActivity: ProtoMessage {
     slowReaderCount: UInt64 = 0,
     tenants: [AdminTenant] = [],
     gossip: AdminGossip? = nil,
-    queues: [AdminQueue] = []
+    queues: [AdminQueue] = [],
+    sent: [AdminPeerRate] = []
   ) {
     self.windowNs = windowNs
     self.messagesPerSecond = messagesPerSecond
@@ -6752,6 +6755,7 @@ public struct AdminActivity: ProtoMessage {
     self.tenants = tenants
     self.gossip = gossip
     self.queues = queues
+    self.sent = sent
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -6781,6 +6785,10 @@ public struct AdminActivity: ProtoMessage {
         var value = AdminQueue()
         try r.merge(into: &value)
         queues.append(value)
+      case 82:
+        var value = AdminPeerRate()
+        try r.merge(into: &value)
+        sent.append(value)
       default: try r.skip(_tag)
       }
     }
@@ -6797,6 +6805,7 @@ public struct AdminActivity: ProtoMessage {
     for value in tenants { n &+= 1 &+ WireSize.message(value) }
     if let value = gossip { n &+= 1 &+ WireSize.message(value) }
     for value in queues { n &+= 1 &+ WireSize.message(value) }
+    for value in sent { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -6836,6 +6845,57 @@ public struct AdminActivity: ProtoMessage {
     for value in queues {
       w.tag(74)
       w.message(value)
+    }
+    for value in sent {
+      w.tag(82)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.v1.PeerRate`.
+public struct AdminPeerRate: ProtoMessage {
+  /// `node_id`, field 1.
+  public var nodeID: String = ""
+  /// `bytes_per_second`, field 2.
+  public var bytesPerSecond: Double = 0
+
+  public static var fullName: String { "posthouse.v1.PeerRate" }
+
+  public init() {}
+  public init(
+    nodeID: String = "",
+    bytesPerSecond: Double = 0
+  ) {
+    self.nodeID = nodeID
+    self.bytesPerSecond = bytesPerSecond
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: nodeID = try r.string()
+      case 17: bytesPerSecond = try r.double()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !nodeID.isEmpty { n &+= 1 &+ WireSize.string(nodeID) }
+    if bytesPerSecond.bitPattern != 0 { n &+= 1 &+ WireSize.double(bytesPerSecond) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !nodeID.isEmpty {
+      w.tag(10)
+      w.string(nodeID)
+    }
+    if bytesPerSecond.bitPattern != 0 {
+      w.tag(17)
+      w.double(bytesPerSecond)
     }
   }
 }

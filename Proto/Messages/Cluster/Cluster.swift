@@ -2175,6 +2175,11 @@ public struct ClusterCopyResponse: ProtoMessage {
   public var declinesSlots: Bool = false
   /// `window`, field 5. Requests that it accepts at a time on a stream; 0: one.
   public var window: UInt32 = 0
+  /// `heartbeat_ms`, field 6. The longest pause between requests that it asks for; 0: 250.
+  public var heartbeatMs: UInt32 = 0
+  /// `changes`, field 7. To an owner of another region: counters by NewsBoard.Topic, which spare it
+  /// polls.
+  public var changes: [UInt32] = []
 
   public static var fullName: String { "posthouse.cluster.v1.CopyResponse" }
 
@@ -2184,13 +2189,17 @@ public struct ClusterCopyResponse: ProtoMessage {
     holdings: [ClusterCopyHolding] = [],
     passedOver: [UInt8] = [],
     declinesSlots: Bool = false,
-    window: UInt32 = 0
+    window: UInt32 = 0,
+    heartbeatMs: UInt32 = 0,
+    changes: [UInt32] = []
   ) {
     self.run = run
     self.holdings = holdings
     self.passedOver = passedOver
     self.declinesSlots = declinesSlots
     self.window = window
+    self.heartbeatMs = heartbeatMs
+    self.changes = changes
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2204,6 +2213,12 @@ public struct ClusterCopyResponse: ProtoMessage {
       case 26: passedOver = try r.bytes()
       case 32: declinesSlots = try r.bool()
       case 40: window = try r.uint32()
+      case 48: heartbeatMs = try r.uint32()
+      case 56: changes.append(try r.uint32())
+      case 58:
+        var values: [UInt32] = []
+        try r.packed { r throws(WireError) in values.append(try r.uint32()) }
+        changes += values
       default: try r.skip(_tag)
       }
     }
@@ -2216,6 +2231,10 @@ public struct ClusterCopyResponse: ProtoMessage {
     if !passedOver.isEmpty { n &+= 1 &+ WireSize.bytes(passedOver) }
     if declinesSlots { n &+= 1 &+ WireSize.bool(declinesSlots) }
     if window != 0 { n &+= 1 &+ WireSize.uint32(window) }
+    if heartbeatMs != 0 { n &+= 1 &+ WireSize.uint32(heartbeatMs) }
+    if !changes.isEmpty {
+      n &+= 1 &+ WireSize.delimited(WireSize.packed(changes) { WireSize.uint32($0) })
+    }
     return n
   }
 
@@ -2239,6 +2258,15 @@ public struct ClusterCopyResponse: ProtoMessage {
     if window != 0 {
       w.tag(40)
       w.uint32(window)
+    }
+    if heartbeatMs != 0 {
+      w.tag(48)
+      w.uint32(heartbeatMs)
+    }
+    if !changes.isEmpty {
+      w.tag(58)
+      w.length(WireSize.packed(changes) { WireSize.uint32($0) })
+      for value in changes { w.uint32(value) }
     }
   }
 }

@@ -184,6 +184,8 @@ public struct EtcdRangeRequest: ProtoMessage {
   public var rangeEnd: [UInt8] = []
   /// `limit`, field 3.
   public var limit: UInt64 = 0
+  /// `serializable`, field 7.
+  public var serializable: Bool = false
 
   public static var fullName: String { "etcdserverpb.RangeRequest" }
 
@@ -191,11 +193,13 @@ public struct EtcdRangeRequest: ProtoMessage {
   public init(
     key: [UInt8] = [],
     rangeEnd: [UInt8] = [],
-    limit: UInt64 = 0
+    limit: UInt64 = 0,
+    serializable: Bool = false
   ) {
     self.key = key
     self.rangeEnd = rangeEnd
     self.limit = limit
+    self.serializable = serializable
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -204,6 +208,7 @@ public struct EtcdRangeRequest: ProtoMessage {
       case 10: key = try r.bytes()
       case 18: rangeEnd = try r.bytes()
       case 24: limit = try r.uint64()
+      case 56: serializable = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -214,6 +219,7 @@ public struct EtcdRangeRequest: ProtoMessage {
     if !key.isEmpty { n &+= 1 &+ WireSize.bytes(key) }
     if !rangeEnd.isEmpty { n &+= 1 &+ WireSize.bytes(rangeEnd) }
     if limit != 0 { n &+= 1 &+ WireSize.uint64(limit) }
+    if serializable { n &+= 1 &+ WireSize.bool(serializable) }
     return n
   }
 
@@ -229,6 +235,10 @@ public struct EtcdRangeRequest: ProtoMessage {
     if limit != 0 {
       w.tag(24)
       w.uint64(limit)
+    }
+    if serializable {
+      w.tag(56)
+      w.bool(serializable)
     }
   }
 }

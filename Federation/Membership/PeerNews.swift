@@ -1,0 +1,116 @@
+public import Base
+
+/// Decides which periodic polls of far nodes can be skipped.
+///
+/// A node counts the changes of each topic that others poll, and its answers to replication heartbeats carry the counters. A poll
+/// is skipped while it would repeat a completed one: the same request, the same counter, and heartbeats without a gap since.
+/// Whenever that is not known, as with an older or a silent node, the poll is made.
+public struct PeerNews: Sendable {
+  /// The time for which an answer speaks for its node: one and a half of the longest heartbeat interval.
+  public static let life = Interval.seconds(2)
+
+  /// A poll, with what was known before it began.
+  public struct Poll: Sendable {
+    fileprivate let peer: NodeID
+    fileprivate let topic: Int
+    /// nil: the peer's counter was not known, so the poll spares no later one.
+    fileprivate let version: Version?
+    fileprivate let began: Instant
+  }
+
+  fileprivate struct Version: Equatable, Sendable {
+    let streak: UInt64
+    let counter: UInt32
+    let request: [UInt8]
+  }
+
+  private struct Answer: Sendable {
+    /// Names the answers of one process that have come without a gap or a failure.
+    let streak: UInt64
+    let run: UInt64
+    let counters: [UInt32]
+    let at: Instant
+  }
+
+  private struct Peer: Sendable {
+    var answer: Answer?
+    /// The last request or answer.
+    var heardAt = Instant.zero
+    /// The last completed poll of each topic.
+    var polls: [Int: Poll] = [:]
+  }
+
+  /// This node's changes, by topic.
+  public private(set) var counters: [UInt32]
+  private var states: [Int: [UInt8]] = [:]
+  private var far: [NodeID: Peer] = [:]
+  private var lastStreak: UInt64 = 0
+
+  public init(topics: Int) { counters = Array(repeating: 0, count: topics) }
+
+  public var hasFarPeers: Bool { !far.isEmpty }
+  public func isFar(_ peer: NodeID) -> Bool { far[peer] != nil }
+
+  public mutating func receive(far peers: Set<NodeID>) {
+    far = Dictionary(uniqueKeysWithValues: peers.map { ($0, far[$0] ?? Peer()) })
+  }
+
+  // MARK: this node's changes
+
+  public mutating func noteChange(of topic: Int) { counters[topic] &+= 1 }
+
+  /// Counts a change if `state` differs from the topic's last one.
+  public mutating func publish(_ state: [UInt8], of topic: Int) {
+    if states.updateValue(state, forKey: topic) != state { noteChange(of: topic) }
+  }
+
+  // MARK: heartbeats
+
+  public mutating func receiveRequest(from peer: NodeID, at now: Instant) {
+    far[peer]?.heardAt = now
+  }
+
+  /// `run` names the peer's process. An older version sends no counters.
+  public mutating func receiveAnswer(
+    from peer: NodeID, run: UInt64, counters: [UInt32], at now: Instant
+  ) {
+    if counters.isEmpty { return receiveFailure(of: peer) }
+    lastStreak += 1
+    let streak = freshAnswer(of: peer, at: now).flatMap { $0.run == run ? $0.streak : nil }
+    far[peer]?.answer = Answer(streak: streak ?? lastStreak, run: run, counters: counters, at: now)
+    far[peer]?.heardAt = now
+  }
+
+  public mutating func receiveFailure(of peer: NodeID) { far[peer]?.answer = nil }
+
+  /// The time of the peer's last answer; nil: none speaks for it any more.
+  public func answeredAt(_ peer: NodeID, at now: Instant) -> Instant? {
+    freshAnswer(of: peer, at: now)?.at
+  }
+
+  /// The time of the peer's last request or answer; zero without one.
+  public func heardAt(_ peer: NodeID) -> Instant { far[peer]?.heardAt ?? .zero }
+
+  private func freshAnswer(of peer: NodeID, at now: Instant) -> Answer? {
+    far[peer]?.answer.flatMap { now - $0.at <= Self.life ? $0 : nil }
+  }
+
+  // MARK: polls
+
+  /// Returns the poll to make, or nil if it would repeat one that began less than `refresh` ago.
+  public func poll(
+    _ topic: Int, of peer: NodeID, request: [UInt8], refresh: Interval, at now: Instant
+  ) -> Poll? {
+    guard let answer = freshAnswer(of: peer, at: now), topic < answer.counters.count else {
+      return Poll(peer: peer, topic: topic, version: nil, began: now)
+    }
+    let version = Version(streak: answer.streak, counter: answer.counters[topic], request: request)
+    if let last = far[peer]?.polls[topic], last.version == version, now - last.began < refresh {
+      return nil
+    }
+    return Poll(peer: peer, topic: topic, version: version, began: now)
+  }
+
+  /// Notes that a poll has succeeded, and has left nothing to fetch.
+  public mutating func complete(_ poll: Poll) { far[poll.peer]?.polls[poll.topic] = poll }
+}

@@ -1,0 +1,77 @@
+package import Membership
+package import NodeCore
+
+/// Shares a node's `PeerNews` between its loops; see there for the rules. From any thread.
+package final class NewsBoard: Sendable {
+  package typealias Poll = PeerNews.Poll
+
+  /// What nodes poll each other for. The raw value is the index in `CopyResponse.changes`, so new topics go at the end.
+  package enum Topic: Int, CaseIterable {
+    case revocations, limits, signingKeys, adminTokens, directories, loads, etcd, registry
+    case tenantRegistry
+  }
+
+  /// The time after which a poll is repeated although nothing has changed.
+  package static let refresh = Interval.minutes(5)
+
+  private let news = Lock(PeerNews(topics: Topic.allCases.count))
+  /// False: no peer counts as far, and replication takes no lock here.
+  package let isEnabled: Bool
+
+  package init(isEnabled: Bool) { self.isEnabled = isEnabled }
+
+  package var hasFarPeers: Bool { news.withLock { $0.hasFarPeers } }
+  package var counters: [UInt32] { news.withLock { $0.counters } }
+
+  package func receive(far: Set<NodeID>) {
+    if isEnabled { news.withLock { $0.receive(far: far) } }
+  }
+
+  package func noteChange(of topic: Topic) { news.withLock { $0.noteChange(of: topic.rawValue) } }
+
+  package func publish(_ state: @autoclosure () -> [UInt8], of topic: Topic) {
+    guard isEnabled else { return }
+    let state = state()
+    news.withLock { $0.publish(state, of: topic.rawValue) }
+  }
+
+  /// Returns whether the peer is far.
+  package func receiveRequest(from peer: NodeID) -> Bool {
+    guard isEnabled else { return false }
+    return news.withLock {
+      $0.receiveRequest(from: peer, at: Timestamp.monotonic())
+      return $0.isFar(peer)
+    }
+  }
+
+  package func receiveAnswer(from peer: NodeID, run: UInt64, counters: [UInt32]) {
+    guard isEnabled else { return }
+    news.withLock {
+      $0.receiveAnswer(from: peer, run: run, counters: counters, at: Timestamp.monotonic())
+    }
+  }
+
+  package func receiveFailure(of peer: NodeID) { news.withLock { $0.receiveFailure(of: peer) } }
+
+  package func answeredAt(_ peer: NodeID) -> Instant? {
+    news.withLock { $0.answeredAt(peer, at: Timestamp.monotonic()) }
+  }
+
+  package func heardAt(_ peer: NodeID) -> Instant { news.withLock { $0.heardAt(peer) } }
+
+  /// Returns the poll to make; nil: it is skipped.
+  package func poll(
+    _ topic: Topic, of peer: NodeID, request: @autoclosure () -> [UInt8],
+    refresh: Interval = NewsBoard.refresh
+  ) -> Poll? {
+    let request = isEnabled ? request() : []
+    return news.withLock {
+      $0.poll(
+        topic.rawValue, of: peer, request: request, refresh: refresh, at: Timestamp.monotonic())
+    }
+  }
+
+  package func complete(_ poll: Poll?) {
+    if let poll { news.withLock { $0.complete(poll) } }
+  }
+}

@@ -1,0 +1,38 @@
+import Gossip
+import NodeCore
+import PeerRpc
+import Registry
+
+/// Begins the rounds of one registry's gossip, and leaves out the far nodes that are known to have the same records.
+struct GossipRounds {
+  private let topic: NewsBoard.Topic
+  /// The last exchange with each node, by the number of the peer.
+  private var polls: [Int: NewsBoard.Poll] = [:]
+
+  init(_ topic: NewsBoard.Topic) { self.topic = topic }
+
+  /// `node` gives the cluster's node for the number of a peer.
+  mutating func receiveTick(
+    _ gossip: inout Gossip, _ registry: inout Registry, news: NewsBoard?, at now: Now,
+    node: (Int) -> NodeID?
+  ) -> [GossipCall] {
+    guard let news, news.hasFarPeers else { return gossip.receiveTick(&registry, at: now) }
+    let state = bigEndianBytes(registry.changes)
+    news.publish(state, of: topic)
+    // Exchanges also tell that the origins of records are alive.
+    let hasOrigins = registry.origins.count > 1 || registry.localCount > 0
+    let beat = Interval(nanoseconds: registry.settings.originTimeout.nanoseconds / 4)
+    let refresh = hasOrigins ? min(beat, NewsBoard.refresh) : NewsBoard.refresh
+    for peer in polls.keys where gossip.peers[peer].isLevel {
+      news.complete(polls.removeValue(forKey: peer))
+    }
+    var due: [Int: NewsBoard.Poll] = [:]
+    let calls = gossip.receiveTick(&registry, at: now) { peer in
+      guard let id = node(peer) else { return false }
+      due[peer] = news.poll(topic, of: id, request: state, refresh: refresh)
+      return due[peer] == nil
+    }
+    for call in calls { polls[call.peer] = due[call.peer] }
+    return calls
+  }
+}

@@ -1,0 +1,93 @@
+import Base
+import Membership
+import Testing
+
+@Suite("Polls of far nodes")
+struct PeerNewsTests {
+  /// A node that has completed a poll of topic 0 at its one far peer.
+  final class Poller {
+    let peer = NodeID(2)
+    var news = PeerNews(topics: 2)
+    var now = Instant.zero
+    var request: [UInt8] = [1]
+    var due: PeerNews.Poll? {
+      news.poll(0, of: peer, request: request, refresh: .seconds(60), at: now)
+    }
+
+    init() throws {
+      news.receive(far: [peer])
+      beat()
+      try complete()
+    }
+
+    func complete() throws { news.complete(try #require(due)) }
+
+    func beat(after seconds: Int64 = 1, run: UInt64 = 1, _ counters: [UInt32] = [0, 0]) {
+      now = now + .seconds(seconds)
+      news.receiveAnswer(from: peer, run: run, counters: counters, at: now)
+    }
+  }
+
+  @Test("A poll is skipped until its refresh, whatever other topics do") func skipped() throws {
+    let node = try Poller()
+    for second: UInt32 in 1..<60 {
+      node.beat([0, second])
+      #expect(node.due == nil)
+    }
+    node.beat()
+    #expect(node.due != nil)
+  }
+
+  enum Cause: CaseIterable { case change, request, restart, gap, failure }
+
+  @Test("A poll is due until it has completed", arguments: Cause.allCases)
+  func due(after cause: Cause) throws {
+    let node = try Poller()
+    switch cause {
+    case .change: node.beat([1, 0])
+    case .request: node.request = [2]
+    case .restart: node.beat(run: 2)
+    case .gap: node.beat(after: 3)
+    case .failure:
+      node.news.receiveFailure(of: node.peer)
+      node.beat()
+    }
+    #expect(node.due != nil)
+    try node.complete()
+    #expect(node.due == nil)
+  }
+
+  enum Stranger: CaseIterable { case silent, older, near }
+
+  @Test("A node without fresh counters is always polled", arguments: Stranger.allCases)
+  func always(_ kind: Stranger) throws {
+    let node = try Poller()
+    switch kind {
+    case .silent:
+      node.now = node.now + .seconds(3)
+      node.news.receiveRequest(from: node.peer, at: node.now)
+    case .older: node.beat([])
+    case .near:
+      node.news.receive(far: [])
+      node.beat()
+    }
+    try node.complete()
+    #expect(node.due != nil)
+    #expect(node.news.answeredAt(node.peer, at: node.now) == nil)
+  }
+
+  @Test("A change during a poll is not taken as read") func crossing() throws {
+    let node = try Poller()
+    node.beat([1, 0])
+    let poll = try #require(node.due)
+    node.beat([2, 0])
+    node.news.complete(poll)
+    #expect(node.due != nil)
+  }
+
+  @Test("Only a different state counts as a change") func states() {
+    var news = PeerNews(topics: 2)
+    for state: UInt8 in [1, 1, 2, 2, 1] { news.publish([state], of: 1) }
+    #expect(news.counters == [0, 3])
+  }
+}
