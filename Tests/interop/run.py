@@ -187,6 +187,7 @@ TESTS = [
     ("manual-cluster", ["manual_cluster.py"], (180, 180), "the manual's commands for lost disks, machines, addresses"),
     ("copies", ["copies.py"], (180, 600), "lost disks: nodes go on from copies on others"),
     ("majority", ["majority.py"], (240, 3600), "answers by a majority: an owner's disk is lost under load, and no message"),
+    ("region-traffic", ["region_traffic.py"], (300, 600), "idle regions send little, and still hear of changes"),
     ("regions", ["regions.py"], (240, 600), "a bound tenant's messages and keys are on its region's disks alone"),
     ("failover", ["failover.py"], (400, 25200), "an owner killed, paused, cut off, its disk deleted: others serve (root)"),
     ("cluster-power", ["cluster_powercut.py"], (400, 3600), "all nodes lose power, and one its disk: nothing synced is lost"),
