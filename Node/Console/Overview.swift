@@ -28,7 +28,7 @@ public struct Overview {
       ("time_ms", .milliseconds(health.wall.nanoseconds)), ("checks", checks), ("ring", ring),
       ("nodes", nodes), ("channels", channels), ("slow_readers", slowReaders),
       ("slow_reader_count", .count(slow)), ("tenants", tenants), ("queues", queues),
-      ("federation", federation), ("events", events),
+      ("federation", federation), ("events", events), ("regions", RegionRows(health).json),
     ]).bytes
   }
 
@@ -227,11 +227,11 @@ public struct Overview {
 }
 
 extension JsonValue {
-  fileprivate static func rate(_ value: Double) -> Self { .number((value * 10).rounded() / 10) }
+  static func rate(_ value: Double) -> Self { .number((value * 10).rounded() / 10) }
   fileprivate static func milliseconds(_ nanoseconds: Int64) -> Self {
     .integer(nanoseconds / 1_000_000)
   }
-  fileprivate static func rows<Row>(
+  static func rows<Row>(
     _ rows: [Row], _ members: (Row) -> [(name: String, value: JsonValue)]
   ) -> Self {
     .array(rows.map { .object(members($0)) })

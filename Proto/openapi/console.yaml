@@ -41,7 +41,7 @@ components:
     Overview:
       type: object
       required: [node, cluster, time_ms, checks, ring, nodes, channels, slow_readers, slow_reader_count, tenants,
-        queues, federation, events]
+        queues, federation, events, regions]
       properties:
         node: {type: string, description: "The node that answers."}
         cluster: {type: string, description: "Empty without a cluster."}
@@ -56,6 +56,27 @@ components:
         queues: {type: array, maxItems: 200, items: {$ref: "#/components/schemas/Queue"}}
         federation: {$ref: "#/components/schemas/Federation"}
         events: {type: array, maxItems: 100, items: {$ref: "#/components/schemas/Event"}}
+        regions: {type: array, items: {$ref: "#/components/schemas/Region"}, description: "Empty with one region."}
+    Region:
+      type: object
+      required: [name, nodes, nodes_up, slots, votes, loss_stops, loss_stops_others, round_trips_us,
+        sent_bytes_per_second]
+      properties:
+        name: {type: string}
+        nodes: {type: integer}
+        nodes_up: {type: integer}
+        slots: {type: integer, description: "Owned by its nodes."}
+        votes: {type: integer, description: "In the etcd that the nodes run."}
+        loss_stops: {type: string, description: "What its loss would stop, as `posthouse check` says it."}
+        loss_stops_others: {type: boolean, description: "That includes unbound slots or the metadata."}
+        round_trips_us:
+          type: array
+          items: {type: [integer, "null"]}
+          description: "To each region, in the order of `regions`: the median over the links that are up."
+        sent_bytes_per_second:
+          type: array
+          items: {type: [number, "null"]}
+          description: "To each region, by the nodes that report; without TCP/IP headers."
     Federation:
       type: object
       required: [name, peers, guests]

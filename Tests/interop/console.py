@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """The console in Chromium. On three nodes: sign-in, traffic, gossip, a node that dies and returns; with --counts proof
 also a frozen node, a move, a failover and slow gossip. On one node with many channels, shown as 50 nodes:
-hostile names, speed.
+hostile names, speed. On three regions: their figures, and the loss of one.
 
 --screenshots DIR  with --counts proof, writes the pictures of docs/console.md"""
 
@@ -240,6 +240,32 @@ def three_nodes(report: Report, a: argparse.Namespace, browser: Browser) -> None
             c.process.wait(60)
 
 
+def three_regions(report: Report, a: argparse.Namespace, browser: Browser) -> None:
+    with tempfile.TemporaryDirectory(prefix="posthouse-console-") as home:
+        c = Cluster(a, 3, home, "open", "--regions", "eu,us,ap", *EMBEDDED, *NO_FAILOVER)
+        try:
+            report.check("three regions", c.ready.wait(90))
+            token = c.json("n1", "admin", "token")["token"]
+            tab = Tab(browser, c.nodes["n1"]["http"])
+            tab.sign_in(token)
+            tab.open("Regions")
+            report.check("each with its nodes", tab.shows("#region-list", "ap 1 of 1", "eu 1 of 1", "us 1 of 1"))
+            first = "#region-list tbody tr:nth-child(2)"
+            report.check("what a loss would stop", tab.shows(first, "eu", "affects other regions", "the metadata"))
+            measured = tab.until(lambda: all(tab.text("#region-pairs").count(unit) == 6 for unit in (" ms", "B/s")))
+            report.check("round trips and traffic of six pairs", measured)
+            regions = overview(c.nodes["n1"]["http"], token)["regions"]
+            report.check("the regions' slots add up", sum(region["slots"] for region in regions) == 4096, regions)
+            c.run("kill", "n3")
+            report.check("a region dies", tab.shows("#region-list", "ap 0 of 1"))
+            report.check("and has no figures", tab.shows("#region-pairs", "ap eu – –", "eu ap –"))
+            report.check("no script error, violation or outside request", not tab.faults(), tab.faults())
+            tab.page.close()
+        finally:
+            c.run("down")
+            c.process.wait(60)
+
+
 def slow_gossip(report: Report, a: argparse.Namespace, browser: Browser) -> None:
     with tempfile.TemporaryDirectory(prefix="posthouse-console-") as home:
         c = Cluster(a, 2, home, "open", "--set", "federation.interval=60s")
@@ -276,7 +302,10 @@ def as_fifty_nodes(real: dict[str, Any]) -> dict[str, Any]:
     moves = [{"node": name, "slots": 1 + now % 80, "to": names} for name in names]
     use = {"state": "active", "messages_today": now % 999, "bytes_today": now, "messages_quota": 999, "bytes_quota": 0}
     use |= {"stored_bytes": now, "stored_quota": 0}
+    region = {"nodes": 10, "nodes_up": 9, "slots": 819, "votes": 1, "loss_stops": HOSTILE, "loss_stops_others": False}
+    region |= {"round_trips_us": [now % 99_999] * 5, "sent_bytes_per_second": [now % 9_999] * 5}
     return real | {
+        "regions": [region | {"name": name} for name in (HOSTILE, "", "eu", "us", "ap")],
         "nodes": [member(n) for n in range(50)],
         "ring": {"version": 50, "slots": 4096, "replicas": 3, "moving": moves},
         "events": [move | {"time_ms": now, "kind": "move"} for move in moves * 2],
@@ -305,7 +334,7 @@ def cost(report: Report, node: Node, token: str) -> None:
 def speed(report: Report, tab: Tab) -> None:
     tab.open("Cluster")
     tab.page.reload()
-    for view in ("Network", "Traffic", "Queues", "Cluster"):
+    for view in ("Regions", "Network", "Traffic", "Queues", "Cluster"):
         tab.page.wait_for_timeout(5_000)
         tab.page.evaluate("(view) => (location.hash = view)", view.lower())
     tab.page.wait_for_timeout(3_000)
@@ -346,6 +375,9 @@ def many_channels(report: Report, a: argparse.Namespace, browser: Browser) -> No
             tab.page.reload()
             report.check("a tenant named <script> is a word", tab.shows("#tenants td", "<script>"))
             report.check("and no element", tab.page.locator("main script, main img").count() == 0)
+            tab.open("Regions")
+            shown = tab.shows("#region-list", f"{spelled} 9 of 10 819 1 {spelled}")
+            report.check("a region's name is text", shown and tab.shows("#region-pairs", f"{spelled} no region"))
             tab.open("Network")
             tab.page.select_option("#links select", "node-03")
             report.check("50 nodes: the links of one", tab.shows("#links", "49 links", "node-03 node-07 down"))
@@ -369,6 +401,7 @@ def main() -> int:
         return report.absent("chromium")
     with chromium() as browser:
         three_nodes(report, a, browser)
+        three_regions(report, a, browser)
         if a.counts == "proof":
             slow_gossip(report, a, browser)
         many_channels(report, a, browser)

@@ -12,6 +12,8 @@ import { badge, card, html, note, table, visible } from "./dom.js";
  *   hosts_metadata: boolean, slots: number, follows: number, copies_wanted: number, copies_whole: number,
  *   report: Report | null}} Member
  * @typedef {{node: string, slots: number, to: string[]}} Move
+ * @typedef {{name: string, nodes: number, nodes_up: number, slots: number, votes: number, loss_stops: string,
+ *   loss_stops_others: boolean, round_trips_us: (number | null)[], sent_bytes_per_second: (number | null)[]}} Region
  *
  * @typedef {object} Overview
  * @property {string} node
@@ -20,6 +22,7 @@ import { badge, card, html, note, table, visible } from "./dom.js";
  * @property {Check[]} checks
  * @property {{version: number, slots: number, replicas: number, moving: Move[]} | null} ring
  * @property {Member[]} nodes
+ * @property {Region[]} regions
  * @property {{name: string, tenant: string, node: string, messages_per_second: number, bytes_per_second: number,
  *   subscribers: number}[]} channels
  * @property {{channel: string, node: string, reader: string, behind: number, stalled_ms: number}[]} slow_readers
@@ -180,6 +183,34 @@ function events({ ring, events, node }) {
   return card("events", "Moves and failovers", `seen by ${node} since it started`, list);
 }
 
+/** @param {string} name */
+const regionName = (name) => name || "no region";
+
+/** @type {Card} */
+function regions({ regions, ring }) {
+  const headings = ["Region", "Nodes up", ">Slots owned", ">etcd votes", "Its loss would stop"];
+  const list = table(headings, regions, ring ? "All nodes are in one region." : ALONE, (region) => [
+    html("strong", {}, regionName(region.name)),
+    badge(region.nodes_up === region.nodes ? "ok" : region.nodes_up ? "warning" : "bad", `${region.nodes_up} of ${region.nodes}`),
+    count(region.slots), count(region.votes),
+    [region.loss_stops_others ? badge("warning", "affects other regions") : "", ` ${region.loss_stops}`],
+  ]);
+  return card("region-list", "Regions", "", list);
+}
+
+/** @type {Card} */
+function regionPairs({ regions }) {
+  const pairs = regions
+    .flatMap((from) => regions.map((to, at) => ({ from, to, trip: from.round_trips_us[at], sent: from.sent_bytes_per_second[at] })))
+    .filter(({ from, to }) => from !== to);
+  const most = pairs.reduce((most, { sent }) => Math.max(most, sent ?? 0), 1);
+  const list = table(["From", "To", ">Median round trip", ">Sent"], pairs, "There is no other region.", ({ from, to, trip, sent }) => [
+    regionName(from.name), regionName(to.name), trip === null ? UNKNOWN : `${(trip / 1000).toFixed(1)} ms`,
+    sent === null ? UNKNOWN : [`${size(sent)}/s`, charts.bar(sent / most)],
+  ]);
+  return card("region-pairs", "Between regions", "all traffic between nodes, with this page's own", list);
+}
+
 /** @type {Record<string, string>} */
 const LINK_TONES = { down: "bad", congested: "warning", up: "ok" };
 
@@ -312,6 +343,7 @@ function guests({ federation, time_ms }) {
  */
 export const VIEWS = {
   "#cluster": [figures, health, ring, nodes, events],
+  "#regions": [figures, regions, regionPairs],
   "#network": [figures, matrix, links, gossip],
   "#traffic": [figures, channels, readers, tenants],
   "#queues": [figures, queues],
