@@ -9,7 +9,7 @@ enum WorkerLimits {
   static let laneGrace = Interval.seconds(30)
   /// How long a start waits for the worker's own lane after the main queue has accepted the worker.
   static let laneWait = Interval.seconds(2)
-  /// The silence of the main queue after which a worker starts without it, and of its own lane after which it does not serve that.
+  /// The silence after which a worker starts without its main queue, or no longer counts its own lane as served.
   static let cutOff = Interval.seconds(3)
   /// The silence after which neither a drain nor a free slot waits for a queue.
   static let unreachable = Interval.seconds(1)

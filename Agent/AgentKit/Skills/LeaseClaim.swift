@@ -94,10 +94,10 @@ package final class LeaseClaim: Sendable {
   }
 
   /// Notes that the handler waits for a call to its own skill, until `removeListener`. Returns the `parent` of that call's
-  /// submission to `target`, in which the top bit marks a lease of another queue.
-  func awaitSelfCall(_ id: UInt64, in target: QueueName) -> UInt64 {
+  /// submission to `lane` (nil: the main queue). Its top bit marks a lease of another queue.
+  func awaitSelfCall(_ id: UInt64, in lane: String?) -> UInt64 {
     state.withLock { _ = $0.selfCalls.insert(id) }
-    return target == queue ? tag : tag | 1 << 63
+    return lane == queue.lane ? tag : tag | 1 << 63
   }
 
   var awaitsSelfCall: Bool { state.withLock { !$0.isLost && !$0.selfCalls.isEmpty } }

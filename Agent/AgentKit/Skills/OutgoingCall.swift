@@ -59,7 +59,8 @@ final class OutgoingCall {
 
   /// Begins a submission, whose pieces `seal` then expects from the first on. `lane` nil: to the main queue.
   func prepare(
-    for skill: SkillAddress, lane: String?, in session: CallSession, _ context: SkillContext
+    _ tag: UInt64, for skill: SkillAddress, lane: String?, in session: CallSession,
+    _ context: SkillContext
   ) throws(AgentError) -> CallPlan {
     let keys = try identify(to: skill, context)
     let options = order.options
@@ -72,10 +73,8 @@ final class OutgoingCall {
       plan.affinity = try context.secrets.hash(affinity: affinity, for: skill)
       plan.isGrouped = options.group != nil
     }
-    if let parent, order.mode != .submit, parent.queue.main == skill.queue,
-      parent.queue.lane == lane, skill.cluster == nil
-    {
-      plan.parent = parent.tag
+    if let parent, order.mode != .submit, parent.queue.main == skill.queue, skill.cluster == nil {
+      plan.parent = parent.awaitSelfCall(tag, in: lane)
     }
     let chain = PieceChain(key: session.key, id: plan.id, authentication: session.authentication)
     request = (chain, session, lane)

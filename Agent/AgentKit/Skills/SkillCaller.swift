@@ -149,7 +149,8 @@ final class SkillCaller: HubMember {
     guard let session else {
       return dispatcher.refuseKey(of: offer, reason: stream.keyCheck.obstacle?.text ?? "")
     }
-    let plan = try call.prepare(for: resolved, lane: offer.lane, in: session, hub.context)
+    let plan = try call.prepare(
+      offer.tag, for: resolved, lane: offer.lane, in: session, hub.context)
     dispatcher.submit(offer, plan, at: now)
     for piece in exchange(&call.unsealed, with: []) { add(piece, to: offer.tag) }
   }

@@ -9,8 +9,6 @@ protocol HubMember: AnyObject {
   func flush()
 }
 
-extension SkillWorker: HubMember {}
-
 /// The calls and workers of one program, by handle: commands in, events out. The Swift API and the C interface stand on it.
 /// SAFETY: all but `close` and the members marked for any thread runs on the agent's loop.
 package final class SkillHub: @unchecked Sendable {

@@ -9,7 +9,7 @@ internal import MLSCrypto
 
 /// The host of `WorkerQueues`: keeps its streams, configures the main queue, rotates its key, and reports the worker's health. On
 /// the agent's loop.
-final class SkillWorker: QueueEnd {
+final class SkillWorker: HubMember, QueueEnd {
   private unowned let hub: SkillHub
   let handle: Int64
   private let queue: QueueName

@@ -4,7 +4,7 @@ internal import ChannelMessages
 internal import Credentials
 internal import MLSCrypto
 
-/// A worker's secrets of one skill: unwraps the keys of its main queue and its lanes, decides when a new one is due, and makes it.
+/// A worker's secrets of one skill: unwraps the keys of its queues, decides when a new one is due, and makes it.
 struct QueueKeyring {
   struct UnwrappedKey {
     let pair: KeyPair
