@@ -193,7 +193,9 @@ public struct Overview {
   /// The queues that the page shows: those with the most waiting calls and dead letters.
   public static func busiest(_ queues: [AdminQueue]) -> [AdminQueue] {
     Array(
-      queues.sorted { ($1.waiting + $1.dead, $0.name) < ($0.waiting + $0.dead, $1.name) }.prefix(
+      queues.totalsBySkill.sorted {
+        ($1.waiting + $1.dead, $0.name) < ($0.waiting + $0.dead, $1.name)
+      }.prefix(
         ConsoleLimits.queues))
   }
 

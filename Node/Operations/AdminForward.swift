@@ -123,7 +123,7 @@ package struct AdminForward: Sendable {
       return false
     }
     func isOwn(queue text: String) throws(Fault) -> Bool {
-      guard let name = QueueName(text) else { throw QueueName.fault(text) }
+      guard let name = QueueName(queueOrLane: text) else { throw QueueName.fault(text) }
       return try isOwn(ChannelName(logOf: name).description)
     }
     let queues = QueueAdmin(node: node, actor: calls.actor)

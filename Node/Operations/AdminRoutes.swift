@@ -48,7 +48,9 @@ package struct AdminRoutes {
       QueueAdmin(node: node, actor: $0.actor).change($1, $2, $3)
     }
     audited(server, AdminService.setLimits) { calls($0).setLimits($1, $2, $3) }
-    audited(server, AdminService.deleteChannel) { calls($0).deleteChannel($1, $2, $3) }
+    audited(server, AdminService.deleteChannel) {
+      QueueAdmin(node: node, actor: $0.actor).deleteChannel($1, $2, $3)
+    }
     audited(server, AdminService.rotateSigningKey, AdminRotateSigningKeyRequest.self) {
       caller, request, home, reply in
       node.authority.rotateSigningKey(sparing: request.spareLiveTokens, actor: caller.actor) {

@@ -1,13 +1,15 @@
 import Accounts
 import AdminMessages
 import ChannelMessages
+import Console
 import ControlPlane
 import DataPlane
 import Digest
 import NodeCore
 import Queue
 
-/// Operators' calls about queues. Whichever node is asked, the owner answers. Replies come on `home`.
+/// Operators' calls about queues. Whichever node is asked, the owners of the main queue and its lanes answer.
+/// Replies come on `home`.
 struct QueueAdmin: Sendable {
   typealias Reply<Response> = @Sendable (Result<Response, Fault>) -> Void
   unowned let node: any OperatedNode
@@ -34,7 +36,13 @@ struct QueueAdmin: Sendable {
           queues += page.queues
           isCut = isCut || !page.next.isEmpty
         } catch {
-          missing.append(AdminMissingNode(id, in: node.cluster, error))
+          var row = AdminMissingNode(id, in: node.cluster, error)
+          if let region = cluster.map.value.node(id)?.region,
+            node.regions.value.pool(of: region) != nil
+          {
+            row.why += " (region \(region))"
+          }
+          missing.append(row)
         }
       }
       var page = Self.page(queues, isCut: isCut)
@@ -56,12 +64,13 @@ struct QueueAdmin: Sendable {
   }
 
   private static func page(_ queues: [AdminQueue], isCut: Bool) -> AdminListQueuesResponse {
-    let first = Array(queues.sorted { $0.name < $1.name }.prefix(Limits.queueListRows))
+    let skills = queues.totalsBySkill
+    let first = Array(skills.prefix(Limits.queueListRows))
     return AdminListQueuesResponse(
-      queues: first, next: isCut || first.count < queues.count ? first.last?.name ?? "" : "")
+      queues: first, next: isCut || first.count < skills.count ? first.last?.name ?? "" : "")
   }
 
-  /// This node's queues, without their settings. `done` on loop 0.
+  /// This node's queues and lanes, without their settings. `done` on loop 0.
   func all(_ done: @escaping @Sendable ([AdminQueue]) -> Void) {
     let found = Guarded<[AdminQueue]>([])
     let left = CountDown(node.shardCount) { node.loops[0].post { done(found.value) } }
@@ -75,7 +84,7 @@ struct QueueAdmin: Sendable {
   private func describe(_ view: QueueView) -> AdminQueue {
     let facts = view.facts
     var queue = AdminQueue(
-      name: view.name.description, node: node.cluster?.name ?? node.settings.nodeName)
+      name: view.name.main.description, node: node.cluster?.name ?? node.settings.nodeName)
     queue.workers = UInt64(facts.workers)
     queue.slots = UInt64(facts.slots)
     queue.bytes = UInt64(facts.bytes)
@@ -87,15 +96,35 @@ struct QueueAdmin: Sendable {
     queue.failed = UInt64(facts.totals.failed)
     queue.retries = UInt64(facts.totals.retries)
     queue.oldestWaitingNs = facts.oldestWaitingMilliseconds * 1_000_000
+    if let region = view.name.lane {
+      let lane = AdminQueueLane(
+        region: region, node: queue.node, workers: queue.workers, waiting: queue.waiting,
+        running: queue.running, dead: queue.dead, completed: queue.completed)
+      queue.lanes = [lane]
+      queue.node = ""
+    }
     return queue
   }
 
-  // MARK: one queue
+  // MARK: one skill
 
   func get(_ request: AdminGetQueueRequest, _ home: EventLoop, _ reply: @escaping Reply<AdminQueue>)
   {
-    toOwner(of: request.name, AdminService.getQueue, request.encoded(), home, reply) {
-      getHere(request, home, reply)
+    guard let skill = QueueName(request.name) else {
+      return reply(.failure(QueueName.fault(request.name)))
+    }
+    QueueAnswers<AdminQueue>.gather(from: [skill] + lanes(of: skill), at: node) { name, done in
+      let part = AdminGetQueueRequest(name: name.description)
+      forward.toOwner(of: log(of: name), AdminService.getQueue, part.encoded(), home, done) {
+        getHere(part, home, done)
+      }
+    } then: { answers in
+      guard var queue = answers.found.totalsBySkill.first else {
+        return reply(.failure(answers.fault))
+      }
+      queue.deadLetters = Array(queue.deadLetters.prefix(Limits.queueListRows))
+      queue.missing = answers.missing
+      reply(.success(queue))
     }
   }
 
@@ -103,10 +132,55 @@ struct QueueAdmin: Sendable {
     _ request: AdminChangeQueueRequest, _ home: EventLoop,
     _ reply: @escaping Reply<AdminChangeQueueResponse>
   ) {
-    toOwner(of: request.name, AdminService.changeQueue, request.encoded(), home, reply) {
-      changeHere(request, home, reply)
+    guard let skill = QueueName(request.name) else {
+      return reply(.failure(QueueName.fault(request.name)))
+    }
+    QueueAnswers<AdminChangeQueueResponse>.gather(from: [skill] + lanes(of: skill), at: node) {
+      name, done in
+      let part = AdminChangeQueueRequest(
+        name: name.description, change: request.change, id: request.id)
+      forward.toOwner(of: log(of: name), AdminService.changeQueue, part.encoded(), home, done) {
+        changeHere(part, home, done)
+      }
+    } then: { answers in
+      if answers.found.isEmpty { return reply(.failure(answers.fault)) }
+      let calls = answers.found.reduce(0) { $0 &+ $1.calls }
+      // A single call has been found, so the silent nodes do not matter.
+      let missing = request.id.isEmpty ? answers.missing : []
+      reply(.success(AdminChangeQueueResponse(calls: calls, missing: missing)))
     }
   }
+
+  /// Deletes a channel. If it is the log of a main queue, the logs of its lanes follow: a lane that went first would copy the
+  /// keys again.
+  func deleteChannel(
+    _ request: AdminDeleteChannelRequest, _ home: EventLoop,
+    _ reply: @escaping Reply<AdminDeleteChannelResponse>
+  ) {
+    let calls = AdminCalls(node: node, actor: actor)
+    calls.deleteChannel(request, home) { main in
+      guard let skill = QueueName(log: request.name), skill.lane == nil else { return reply(main) }
+      if case .failure(let fault) = main, fault.code != .notFound { return reply(main) }
+      QueueAnswers<AdminDeleteChannelResponse>.gather(from: lanes(of: skill), at: node) {
+        name, done in
+        let log = ChannelName(logOf: name).description
+        calls.deleteChannel(AdminDeleteChannelRequest(name: log, confirm: true), home, done)
+      } then: { answers in
+        if case .failure = main, answers.found.isEmpty { return reply(main) }
+        let messages = answers.found.reduce((try? main.get().messages) ?? 0) { $0 &+ $1.messages }
+        reply(.success(AdminDeleteChannelResponse(messages: messages, missing: answers.missing)))
+      }
+    }
+  }
+
+  /// The lanes that the skill may have. Those of a bound tenant erase themselves, and it must not depend on other regions.
+  private func lanes(of skill: QueueName) -> [QueueName] {
+    let regions = node.regions.value
+    return regions[skill.tenant]?.isBound == true
+      ? [] : regions.laneRegions.compactMap(skill.inLane)
+  }
+
+  // MARK: one queue or lane of this node
 
   func getHere(
     _ request: AdminGetQueueRequest, _ home: EventLoop, _ reply: @escaping Reply<AdminQueue>
@@ -160,15 +234,6 @@ struct QueueAdmin: Sendable {
     node.regions.value.id(of: ChannelName(logOf: name))
   }
 
-  private func toOwner<Response: ProtoMessage & Sendable>(
-    of text: String, _ method: MethodDescriptor, _ request: [UInt8], _ home: EventLoop,
-    _ reply: @escaping Reply<Response>,
-    here: @escaping @Sendable () -> Void
-  ) {
-    guard let name = QueueName(text) else { return here() }
-    forward.toOwner(of: log(of: name), method, request, home, reply, here: here)
-  }
-
   private func onShard<Response: Sendable>(
     of text: String, _ home: EventLoop, _ reply: @escaping Reply<Response>,
     _ work:
@@ -176,7 +241,9 @@ struct QueueAdmin: Sendable {
       Void
   ) {
     let done: Reply<Response> = { result in home.post { reply(result) } }
-    guard let name = QueueName(text) else { return done(.failure(QueueName.fault(text))) }
+    guard let name = QueueName(queueOrLane: text) else {
+      return done(.failure(QueueName.fault(text)))
+    }
     let shard = node.plane.shard(of: log(of: name))
     shard.loop.post {
       do throws(Fault) { try work(name, shard.queues, done) } catch { done(.failure(error)) }

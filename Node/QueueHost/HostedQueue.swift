@@ -48,6 +48,11 @@ final class HostedQueue: @unchecked Sendable {
   /// Operators' changes that are not durable yet.
   private var changes: [UInt64: (Result<Int, Fault>) -> Void] = [:]
   private var lastChange: UInt64 = 0
+  private let isLane: Bool
+  /// A lane's stream to its main queue, while the engine wants one.
+  private var follower: LaneFollower?
+  /// Set while the ring does not allow this lane.
+  private var drain: LaneDrain?
   private var now: Now { shard.loop.now }
 
   init(
@@ -58,6 +63,7 @@ final class HostedQueue: @unchecked Sendable {
     self.host = host
     self.channel = channel
     self.session = session
+    isLane = name.lane != nil
     boundEngine = LoopBound(
       QueueEngine(name, firstLease: Random.uint64(), at: shard.loop.now), on: shard.loop)
     busyAt = shard.loop.now.monotonic
@@ -95,7 +101,7 @@ final class HostedQueue: @unchecked Sendable {
       guard let entry = loader.nextEntry() else {
         loader = LogLoader(0..<0)
         indexer.resume(at: end)
-        return serve()
+        return serve(from: end)
       }
       indexer.replay(entry)
       do throws(Fault) { try engine.replay(entry.summary, sequence: entry.sequence, at: now) } catch
@@ -106,9 +112,10 @@ final class HostedQueue: @unchecked Sendable {
     shard.loop.post { [self] in if !isDropped { load(before: end) } }
   }
 
-  private func serve() {
+  private func serve(from sequence: UInt64) {
     phase = .serving
-    engine.begin(at: now)
+    engine.begin(at: now, nextSequence: sequence)
+    if isLane { followRing() }
     for mail in exchange(&early, with: []) { receive(mail) }
     host.mark(self)
   }
@@ -148,7 +155,12 @@ final class HostedQueue: @unchecked Sendable {
     }
     if !isMarked { updateSpace() }
     switch mail {
-    case .attach(let id, _, let client, let open): engine.attach(id, client, open, at: now)
+    case .attach(let id, _, let client, let open):
+      guard drain == nil || engine.facts(at: now).hasCallsOfClients else {
+        // The stream must not hear of its end before `attach` has returned.
+        return shard.loop.post { [host, name = engine.name] in host.end(id, .noLane(name)) }
+      }
+      engine.attach(id, client, open, at: now)
     case .request(let id, let request): engine.receive(request, from: id, at: now)
     case .detach(let id): engine.detach(id, at: now)
     case .response, .end: invariantFailure("a queue gets mail for a stream")
@@ -181,6 +193,9 @@ final class HostedQueue: @unchecked Sendable {
   func change(
     _ change: QueueEngine.Change, id: [UInt8], _ done: @escaping (Result<Int, Fault>) -> Void
   ) {
+    if change == .retry, drain != nil, engine.facts(at: now).dead > 0 {
+      return done(.failure(Fault(.conflict, "lane \(engine.name) is closed, and has no workers")))
+    }
     lastChange += 1
     changes[lastChange] = done
     engine.change(change, id: id, token: lastChange, at: now)
@@ -196,13 +211,79 @@ final class HostedQueue: @unchecked Sendable {
     if let state = shard.engine.channelState(channel.id) { indexer.forget(before: state.oldest) }
     engine.receiveTick(at: now)
     host.mark(self)
+    if isLane { followRing() }
+    if drain != nil { return finishDrain() }
     if !engine.isIdle { return busyAt = now.monotonic }
-    let life = Int64(engine.config.idleSeconds)
+    let life = Int64(engine.idleSeconds)
     guard !exists || life > 0 && now.monotonic - busyAt > .seconds(life) else { return }
     // The catalogue may have asked whether the queue exists.
     if !exists { advance() }
-    host.drop(self, .queueMoves, reloads: false)
-    if exists { shard.delete(channel) { _ in } }
+    erase(.queueMoves)
+  }
+
+  private func erase(_ fault: Fault) {
+    host.drop(self, fault, reloads: false)
+    if engine.hasLog { host.deleteLog(of: engine.name) }
+  }
+
+  // MARK: lanes
+
+  /// Closes a lane that the ring does not allow, which returns its waiting calls to their callers.
+  private func followRing() {
+    guard !shard.regions.hasLane(engine.name) else {
+      // A new stream brings the main queue's word on whether the lane is open.
+      if drain.take() != nil { follower.take()?.close() }
+      return
+    }
+    drain = drain ?? LaneDrain(at: now.monotonic)
+    engine.receiveMain(QueueResponse(kind: .config, lanesClosed: true), at: now)
+  }
+
+  /// Erases a lane that has drained. Dead letters keep it, unless the tenant's data must leave the region.
+  private func finishDrain() {
+    let name = engine.name
+    let facts = engine.facts(at: now)
+    let isBound = shard.regions[name.tenant]?.isBound == true
+    guard
+      drain?.isOver(facts, hasClients: !clients.isEmpty, isBound: isBound, at: now.monotonic)
+        == true
+    else { return }
+    if facts.dead > 0, !isBound {
+      for id in clients.sorted() {
+        engine.detach(id, at: now)
+        host.end(id, .noLane(name))
+      }
+      return
+    }
+    if facts.dead + facts.running > 0 {
+      shard.node.log.warn(
+        "erasing a lane with calls, as its tenant is bound to a region",
+        [
+          "lane": .of(name.description), "running": .of(facts.running),
+          "dead_letters": .of(facts.dead),
+        ])
+    }
+    erase(.noLane(name))
+  }
+
+  private func followMainQueue() {
+    let state = engine.followState
+    if state == .none {
+      follower.take()?.close()
+    } else if let follower {
+      follower.report(state)
+    } else {
+      follower = LaneFollower(of: engine.name, in: state, on: shard) { [unowned self] in
+        receiveMain($0)
+      }
+    }
+  }
+
+  private func receiveMain(_ response: QueueResponse) {
+    var response = response
+    if drain != nil { response.lanesClosed = true }
+    engine.receiveMain(response, at: now)
+    host.mark(self)
   }
 
   // MARK: effects
@@ -211,6 +292,7 @@ final class HostedQueue: @unchecked Sendable {
     guard isServing else { return }
     engine.advance(at: now)
     for effect in exchange(&engine.effects, with: []) where isServing { run(effect) }
+    if isLane, isServing { followMainQueue() }
   }
 
   private func run(_ effect: QueueEffect) {
@@ -247,6 +329,7 @@ final class HostedQueue: @unchecked Sendable {
   /// Called by `QueueHost.drop`.
   func close(_ fault: Fault) {
     phase = .dropped
+    follower.take()?.close()
     shard.engine.receiveClose(session, at: now)
     for token in changes.keys.sorted() { changes.removeValue(forKey: token)?(.failure(fault)) }
   }

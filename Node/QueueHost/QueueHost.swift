@@ -8,6 +8,17 @@ package import Queue
 
 /// The queues whose logs are channels of one shard. A queue that exists stays in memory while its slot is this node's.
 package final class QueueHost: ShardQueues, @unchecked Sendable {
+  /// A tenant's main queues, or its lanes in one region. Each has `Limits.queuesOfTenant` to itself.
+  private struct Share: Hashable {
+    let tenant: String
+    let lane: String?
+
+    init(of name: QueueName) {
+      tenant = name.tenant
+      lane = name.lane
+    }
+  }
+
   private static let loadPoll = Interval.milliseconds(20)
 
   /// The shard holds it.
@@ -18,7 +29,7 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   @LoopBound private var bySession: [HostedQueue?]
   private var freePlaces: [Int] = []
   private var generation: UInt32 = 0
-  private var ofTenant: [String: Int] = [:]
+  private var counts: [Share: Int] = [:]
   private var marked: [HostedQueue] = []
   /// Queues that have failed, and when they are loaded again.
   @LoopBound private var dormant: [QueueName: Instant]
@@ -52,7 +63,17 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     let channel = shard.channel(ChannelName(logOf: name))
     if case .node = route(of: channel.id) { return }
     guard shard.owner(of: channel.id) == shard.index else { return }
-    if mayWrite(to: channel) { make(name, channel).begin() } else { retryLater(name) }
+    if mayWrite(to: channel) { return make(name, channel).begin() }
+    // A suspended tenant's lane is never loaded, and has no clients to drain.
+    let isForbidden = name.lane != nil && shard.regions[name.tenant]?.isBound == true
+    if isForbidden, isSuspendedHere(channel) { deleteLog(of: name) } else { retryLater(name) }
+  }
+
+  /// After a failure the queue is loaded again, and decides anew.
+  func deleteLog(of name: QueueName) {
+    shard.delete(shard.channel(ChannelName(logOf: name))) { [self] fault in
+      if let fault, fault.code != .notFound { retryLater(name) }
+    }
   }
 
   package func resume(_ tenant: TenantID) {
@@ -68,7 +89,7 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     queues[name] = queue
     bySession[place] = queue
     dormant[name] = nil
-    ofTenant[name.tenant, default: 0] += 1
+    counts[Share(of: name), default: 0] += 1
     scheduleTick()
     return queue
   }
@@ -79,7 +100,7 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     queues[name] = nil
     bySession[queue.session.index] = nil
     freePlaces.append(queue.session.index)
-    ofTenant[name.tenant] = ofTenant[name.tenant].flatMap { $0 > 1 ? $0 - 1 : nil }
+    counts[Share(of: name)] = counts[Share(of: name)].flatMap { $0 > 1 ? $0 - 1 : nil }
     pastTotals += queue.engine.facts(at: shard.loop.now).totals
     queue.close(fault)
     for id in queue.clients.sorted() { end(id, fault) }
@@ -155,13 +176,16 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     guard route(of: channel.id) == .here, shard.owner(of: channel.id) == shard.index else {
       throw .queueMoves
     }
+    // Until this loop has the map with the pool, the lane's log would get another id.
+    if let region = name.lane, shard.regions.pool(of: region) == nil { throw .queueMoves }
     guard channel.archived else {
       throw Fault(.unimplemented, "the node has no queues, as its archive is off")
     }
     if shard.ended.tenants.contains(channel.tenant) {
       throw QueueEngine.refusal(name, of: client.tenant, isWorker: isWorker)
     }
-    guard queues[name] != nil || ofTenant[name.tenant] ?? 0 < Limits.queuesOfTenant else {
+    guard queues[name] != nil || counts[Share(of: name)] ?? 0 < Limits.queuesOfTenant else {
+      if name.lane != nil { throw .noLane(name) }
       throw Fault(.quotaExceeded, "tenant \(name.tenant) has too many queues")
     }
     return queues[name]

@@ -123,8 +123,16 @@ extension NodeHost {
     func gauge(_ name: String, _ help: String, _ read: @escaping @Sendable (QueueFacts) -> Int) {
       metrics.gauge(name, help) { Double(facts.value.queues.reduce(0) { $0 + read($1.facts) }) }
     }
-    gauge("posthouse_queues", "Queues of skills that this node owns") { _ in 1 }
-    gauge("posthouse_queue_workers", "Workers at those queues") { $0.workers }
+    metrics.gauge("posthouse_queues", "Queues of skills that this node owns") {
+      Double(facts.value.queues.count { $0.name.lane == nil })
+    }
+    metrics.gauge("posthouse_queue_lanes", "Regional lanes of queues that this node owns") {
+      Double(facts.value.queues.count { $0.name.lane != nil })
+    }
+    // A lane's workers are at its main queue too.
+    metrics.gauge("posthouse_queue_workers", "Workers at those queues") {
+      Double(facts.value.queues.reduce(0) { $0 + ($1.name.lane == nil ? $1.facts.workers : 0) })
+    }
     gauge("posthouse_queue_waiting_calls", "Calls that wait for a worker") { $0.waiting }
     gauge("posthouse_queue_running_calls", "Calls that a worker has") { $0.running }
     gauge("posthouse_queue_dead_letters", "Calls that are kept after their last attempt") {

@@ -87,6 +87,7 @@ public let allMessages: [any ProtoMessage.Type] = [
   AdminPurgeOriginRequest.self,
   AdminPurgeOriginResponse.self,
   AdminQueue.self,
+  AdminQueueLane.self,
   AdminQuota.self,
   AdminRegionBinding.self,
   AdminRegisteredSkill.self,

@@ -69,6 +69,7 @@ TESTS = [
     ("queue-disk", ["queue_disk.py"], (240, 240), "a full disk refuses new calls only, and their space comes back (root)"),
     ("queue-restart", ["queue_restart.py"], (240, 240), "a restart under 1,000 skills of one key, and with a backlog"),
     ("queue-failover", ["queue_failover.py"], (600, 600), "calls follow a failover or a detour as channels do (root)"),
+    ("skill-lanes", ["skill_lanes.py"], (400, 400), "calls stay in their region; queue commands and bindings cover lanes"),
     ("skill-sick", ["skill_sick.py"], (420, 1500), "replicas freeze, crash and are redeployed: harmless calls get results"),
     ("skill-rollout", ["skill_rollout.py"], (480, 480), "rights and records follow a deployment, a failover and a rollback"),
     ("catalogue-manual", ["catalogue_manual.py"], (120, 120), "the code of docs/catalogue.md"),
@@ -224,7 +225,7 @@ ALONE = {"readme", "python-calls", "slow-subscriber", "join-million", "badclient
          "slim-slow", "slim-drain", "slim-kill", "p2p-hostile", "proxy_path", "move-stall", "stop-stall"}
 
 # Several nodes under load: one of these at a time.
-HEAVY = {"catalogue-nodes",
+HEAVY = {"catalogue-nodes", "skill-lanes",
          "skill-rollout", "skill-storm", "queue-failover", "queue-restart", "helm-chart", "helm-starts", "helm-changes",
          "skill-sick", "skill-fairness", "skill-versions", "credential-containers", "member-versions",
          "killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",

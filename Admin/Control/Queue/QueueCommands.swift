@@ -35,6 +35,7 @@ enum QueueShow: Command {
     let queue: AdminQueue = try call.link().call(
       AdminService.getQueue, AdminGetQueueRequest(name: call.word(0)), timeout: try call.timeout())
     call.renderer.show(QueueView.record(queue))
+    call.reportMissing(queue.missing, "not counted: the calls at")
   }
 }
 
@@ -72,12 +73,13 @@ enum QueueDelete: Command {
     let text = call.word(0)
     guard let name = QueueName(text) else { throw QueueName.fault(text) }
     try call.confirm("Deleting queue \(name)", name: text)
-    let _: AdminDeleteChannelResponse = try call.link().call(
+    let deleted: AdminDeleteChannelResponse = try call.link().call(
       AdminService.deleteChannel,
       AdminDeleteChannelRequest(name: ChannelName(logOf: name).description, confirm: true),
       timeout: try call.timeout())
     call.renderer.show(
       .record([Field("Deleted", text)], .object([JsonMember("queue", .string(text))]), name: text))
+    call.reportMissing(deleted.missing, "perhaps not deleted: the calls at")
   }
 }
 
@@ -94,5 +96,13 @@ extension Call {
         .object([
           JsonMember("queue", .string(word(0))), JsonMember("calls", .unsigned(changed.calls)),
         ]), name: word(0)))
+    reportMissing(changed.missing, "perhaps not changed: the calls at")
+  }
+
+  /// Names the parts of a queue that a command has not reached.
+  fileprivate func reportMissing(_ nodes: [AdminMissingNode], _ lead: String) {
+    if nodes.isEmpty { return }
+    renderer.showMissing(nodes.map { ($0.name, $0.why) }, lead)
+    outcome = .unreachable
   }
 }

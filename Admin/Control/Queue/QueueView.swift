@@ -36,6 +36,7 @@ enum QueueView {
     ]
     return [JsonMember("queue", .string(queue.name)), JsonMember("node", .string(queue.node))]
       + counts.map { JsonMember($0, .unsigned($1)) }
+      + [JsonMember("lanes", .array(queue.lanes.map(json)))]
   }
 
   static func record(_ queue: AdminQueue) -> View {
@@ -56,6 +57,12 @@ enum QueueView {
         "\(queue.completed) completed, \(queue.failed) failed, \(queue.retries) retries"),
       Field("Size", Shown.size(queue.bytes)),
     ]
+    let lanes = queue.lanes.map {
+      Field(
+        "Lane \($0.region)",
+        "\($0.waiting) waiting, \($0.running) running, \($0.dead) dead, \($0.completed) completed, at \($0.node)"
+      )
+    }
     var notes = queue.deadLetters.prefix(shownLetters).map {
       Note(
         "dead letter \($0.id) from \($0.tenant), \(Shown.time($0.createdUnixNs)): \($0.reason)",
@@ -70,7 +77,17 @@ enum QueueView {
       JsonMember("fingerprint", .string(queue.fingerprint)),
       JsonMember("dead_letters", .array(queue.deadLetters.map(json))),
     ]
-    return .record(fields, .object(members(queue) + more), name: queue.name, notes: notes)
+    return .record(fields + lanes, .object(members(queue) + more), name: queue.name, notes: notes)
+  }
+
+  private static func json(_ lane: AdminQueueLane) -> JsonValue {
+    .object([
+      JsonMember("region", .string(lane.region)), JsonMember("node", .string(lane.node)),
+      JsonMember("workers", .unsigned(lane.workers)),
+      JsonMember("waiting", .unsigned(lane.waiting)),
+      JsonMember("running", .unsigned(lane.running)), JsonMember("dead", .unsigned(lane.dead)),
+      JsonMember("completed", .unsigned(lane.completed)),
+    ])
   }
 
   private static func json(_ letter: AdminDeadLetter) -> JsonValue {

@@ -334,6 +334,7 @@ package final class ClusterHost: @unchecked Sendable {
         trips[id] = (least.nanoseconds, median.nanoseconds)
       }
     }
+    links?.roundTrips.value = trips.mapValues { Interval(nanoseconds: $0.least) }
     let relays = roster.relays
     let host = roster.host
     let difference = members.clocks.largest(at: loop.now.monotonic)

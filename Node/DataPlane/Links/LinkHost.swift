@@ -37,6 +37,8 @@ package final class LinkHost: @unchecked Sendable {
   let endpoints = Guarded<[NodeID: Endpoint]>([:])
   /// The peers that this node hears, for all loops.
   let contact = Guarded(PeerContact())
+  /// The shortest round trips that the membership protocol has measured.
+  package let roundTrips = Guarded<[NodeID: Interval]>([:])
   /// The links by index; the first is this node itself. A peer that was removed keeps its place.
   @LoopBound package private(set) var links: [NodeLink]
   @LoopBound private var byNode: [NodeID: NodeLink]
@@ -587,7 +589,11 @@ package final class LinkHost: @unchecked Sendable {
     let lost = silent.filter {
       $0.session?.isUp != true && now - $0.since > PeerContact.lossTimeout
     }
+    let down = Set(silent.filter { $0.session?.isUp != true }.map(\.peer))
+    let hasChanged = down != contact.value.down
     contact.value = PeerContact(
-      peerCount: peers.count, silent: Set(silent.map(\.peer)), lost: Set(lost.map(\.peer)))
+      peerCount: peers.count, silent: Set(silent.map(\.peer)), down: down,
+      lost: Set(lost.map(\.peer)))
+    if hasChanged { plane.eachShard { $0.queueForwarder.receiveRouteChange() } }
   }
 }

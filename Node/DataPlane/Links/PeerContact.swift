@@ -10,6 +10,8 @@ struct PeerContact: Sendable {
 
   var peerCount = 0
   var silent: Set<NodeID> = []
+  /// The silent peers whose link is down.
+  var down: Set<NodeID> = []
   /// The silent peers whose link has been down for `lossTimeout`.
   var lost: Set<NodeID> = []
 
@@ -23,5 +25,17 @@ struct PeerContact: Sendable {
     if lost.contains(owner), 2 * reached <= 1 + peerCount { return true }
     guard silent.contains(owner), peerCount > 1 else { return false }
     return !hasDetours || 2 * reached <= peerCount
+  }
+
+  /// Whether, in a cluster of several regions, the other nodes of this node's region cannot reach `owner` either. Agents then
+  /// stay, as the region's lanes still work. `regions` has the region of each node, this one included.
+  func sharesFault(
+    withRegion own: String, owner: NodeID, regions: [NodeID: String], hasDetours: Bool
+  ) -> Bool {
+    let near = regions.filter { $0.value == own }.keys
+    guard !own.isEmpty, near.count < regions.count,
+      2 * near.count(where: silent.contains) < near.count
+    else { return false }
+    return hasDetours || regions.allSatisfy { $1 != regions[owner] || silent.contains($0) }
   }
 }

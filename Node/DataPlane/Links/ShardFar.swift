@@ -158,8 +158,11 @@ package final class ShardFar: @unchecked Sendable {
 
   /// Takes a newer map. Requests to nodes that own a channel no longer go to the new owners.
   func receive(_ next: RingMap) {
+    let before = (shard.regions, shard.ownRegion)
     guard routes.receive(next) else { return }
     shard.receive(next.regions)
+    shard.queueStreamBudget.scale = 1 + next.regions.laneRegions.count
+    if before != (shard.regions, shard.ownRegion) { shard.announceLanes() }
     followOwners()
   }
 

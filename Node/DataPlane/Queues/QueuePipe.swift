@@ -11,54 +11,61 @@ final class QueuePipe: GrpcClientHandler {
   static let limits = GrpcLimits(messageBytes: Limits.messageBytes)
   static let (tenantField, agentField) = ("posthouse-tenant", "posthouse-agent")
   static let regionField = "posthouse-region"
+  /// Marks a lane's own stream. An agent can write any request, but no metadata between nodes.
+  static let followerField = "posthouse-follower"
   /// nil: the pipe is closed.
-  private var session: QueueSession?
+  private var stream: (any ForwardedStream)?
   private var call: GrpcClientCall?
   private let connection: QueueForwarder.Connection
 
-  init(for session: QueueSession, _ client: QueueClient, over connection: QueueForwarder.Connection)
-  {
+  init(
+    for stream: any ForwardedStream, _ client: QueueClient,
+    over connection: QueueForwarder.Connection
+  ) {
     self.connection = connection
     connection.pipes += 1
-    self.session = session
-    let metadata = [
+    self.stream = stream
+    var metadata = [
       (Self.tenantField, client.tenant), (Self.agentField, Text.hex(Array(client.agent.utf8))),
       (Self.regionField, Text.hex(Array(client.region.utf8))),
     ]
+    if stream.isFollower { metadata.append((Self.followerField, "1")) }
     call = connection.client.call(Self.path, metadata: metadata, limits: Self.limits, self)
   }
 
-  var isOpen: Bool { session != nil }
+  var isOpen: Bool { stream != nil }
 
   func send(_ bytes: UnsafeRawBufferPointer) {
     call?.send(unsafe framed(bytes))
-    if call?.queuedBytes ?? 0 > Limits.queueStreamWindow { session?.pause(by: Session.farPause) }
+    if call?.queuedBytes ?? 0 > Limits.queueStreamWindow { stream?.receiveCongestion(true) }
   }
 
+  func send(_ request: QueueRequest) { call?.send(request.framed()) }
+
   func close() {
-    if session.take() != nil { connection.pipes -= 1 }
+    if stream.take() != nil { connection.pipes -= 1 }
     call.take()?.cancel()
   }
 
   func receiveDrained(_ bytes: Int, on call: GrpcClientCall) {
-    if call.queuedBytes <= Limits.queueStreamWindow / 2 { session?.resume(by: Session.farPause) }
+    if call.queuedBytes <= Limits.queueStreamWindow / 2 { stream?.receiveCongestion(false) }
   }
 
   func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcClientCall) {
-    session?.receiveResponse(unsafe framed(bytes))
+    stream?.receiveResponse(unsafe framed(bytes))
   }
 
   func receiveStatus(_ status: GrpcStatus, _ message: String, on call: GrpcClientCall) {
     self.call = nil
-    guard let session else { return }
+    guard let stream else { return }
     close()
     if let code = call.trailers["posthouse-code"].flatMap({ FaultCode(rawValue: $0) }) {
-      session.receiveQueueEnd(Fault(code, String(message.trimmingPrefix(code.rawValue + ": "))))
+      stream.receiveQueueEnd(Fault(code, String(message.trimmingPrefix(code.rawValue + ": "))))
     } else if status == .unimplemented {
-      session.receiveQueueEnd(
+      stream.receiveQueueEnd(
         Fault(.unimplemented, "the node that has the queue runs a version without queues"))
     } else {
-      session.receiveOwnerFailure(
+      stream.receiveOwnerFailure(
         Fault(.unavailable, "the node that has the queue does not answer: \(message)"),
         wait: NodeLimits.queueUnreachableWait)
     }
@@ -69,7 +76,8 @@ final class QueuePipe: GrpcClientHandler {
 final class QueuePeerStream: GrpcHandler, QueueReceiver {
   private let streams: QueueStreams
   private let call: GrpcCall
-  private let client: QueueClient
+  private var client: QueueClient
+  private let isFollower: Bool
   private var id: UInt64?
 
   /// nil: the call is refused.
@@ -88,12 +96,14 @@ final class QueuePeerStream: GrpcHandler, QueueReceiver {
     client = QueueClient(
       tenant: tenant, agent: String(decoding: agent, as: UTF8.self),
       region: stated.map { String(decoding: $0, as: UTF8.self) } ?? shard.region(of: peer) ?? "")
+    client.roundTrip = shard.roundTrip(to: peer)
+    isFollower = call.metadata(QueuePipe.followerField) != nil
   }
 
   func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
     do throws(Fault) {
       if let id { return try unsafe streams.pass(bytes, from: id) }
-      let (name, open) = try unsafe QueueStreams.opening(bytes)
+      let (name, open) = try unsafe QueueStreams.opening(bytes, mayFollow: isFollower)
       id = streams.attach(self, to: name, as: client, open)
     } catch {
       receiveQueueEnd(error)

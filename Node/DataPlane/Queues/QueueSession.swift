@@ -14,7 +14,7 @@ import TrustMessages
 ///
 /// A stream never changes its owner: it ends when its route changes, and the client attaches again. While the owner is down, the
 /// client gets heartbeats, which tell it that this node is not the cause (docs/internals/queue-faults.md).
-package final class QueueSession: Session, GrpcHandler, QueueReceiver {
+package final class QueueSession: Session, GrpcHandler, ForwardedStream {
   package static let path = QueueService.attach.path
 
   private enum Way {
@@ -24,16 +24,11 @@ package final class QueueSession: Session, GrpcHandler, QueueReceiver {
     case waiting(TimerID)
   }
 
-  private struct Route: Equatable {
-    let slot: UInt16
-    let target: SlotRoute
-    /// The address of the target, if that is another node.
-    let endpoint: Endpoint?
-  }
-
   private var way: Way?
   /// The route at the time when the stream was attached.
-  private var route: Route?
+  private var route: QueueRoute?
+  /// The skill, and the region in the last NEAREST; nil: the client cannot use lanes.
+  private var nearest: (skill: QueueName, region: String)?
   private var isWorker = false
   private var isAnswered = false
   /// The time of the first forwarded request since the last response or heartbeat.
@@ -66,6 +61,10 @@ package final class QueueSession: Session, GrpcHandler, QueueReceiver {
     let (name, open) = try unsafe QueueStreams.opening(bytes)
     isWorker = open.worker != 0
     try bound?.binding.require(isWorker ? .read : .publish, name.asChannel)
+    // The owner decides on a lane that has a pool, as it may have calls left after it was closed.
+    if let region = name.lane, principal.isOfPeer || shard.regions.pool(of: region) == nil {
+      throw .noLane(name)
+    }
     if principal.isOfPeer, bound?.hosts.isEmpty != false {
       held = unsafe Bytes(bytes)
       pause(by: Session.grantPause)
@@ -73,23 +72,35 @@ package final class QueueSession: Session, GrpcHandler, QueueReceiver {
     }
     let client = QueueClient(
       tenant: principal.anonymous ? name.tenant : principal.org, agent: bound?.binding.agent ?? "",
-      region: isWorker ? shard.ownRegion : "")
-    let route = findRoute(of: shard.channel(ChannelName(logOf: name)).id.slot)
+      region: shard.ownRegion)
+    if open.revision >= NodeLimits.laneRevision, !principal.isOfPeer {
+      nearest = (name.main, "")
+      sendNearest(evenIfUnchanged: name.lane != nil)
+    }
+    let route = QueueRoute(to: name, from: shard)
     self.route = route
-    guard let node = route.target.elsewhere else {
+    if route.target.elsewhere == nil {
       return way = .here(client: shard.queueStreams.attach(self, to: name, as: client, open))
     }
-    guard let endpoint = route.endpoint, let links = shard.far?.links else {
+    if route.endpoint == nil {
       return receiveOwnerFailure(.queueMoves, wait: NodeLimits.queueUnreachableWait)
     }
-    let connection = shard.queueForwarder.connection(to: node, at: endpoint, of: links)
-    let pipe = QueuePipe(for: self, client, over: connection)
     // A connection that cannot even be begun fails its call at once.
-    guard pipe.isOpen else { return }
+    guard let pipe = shard.queueForwarder.pipe(for: self, as: client, by: route) else { return }
     way = .far(pipe)
     askedAt = shard.loop.now.monotonic
     shard.queueForwarder.watch(self)
     unsafe pipe.send(bytes)
+  }
+
+  /// Tells the client the region of its lane. This node answers alone, so that it works in a region that is cut off.
+  func sendNearest(evenIfUnchanged: Bool = false) {
+    guard let (skill, sent) = nearest, call.isOpen, !call.isFinished else { return }
+    let region =
+      skill.inLane(shard.ownRegion).map(shard.regions.hasLane) == true ? shard.ownRegion : ""
+    guard evenIfUnchanged || region != sent else { return }
+    nearest = (skill, region)
+    call.send(QueueResponse(kind: .nearest, lane: region).framed())
   }
 
   /// Asks whether the skill is exported to this agent of a peer: before it attaches, and then periodically.
@@ -138,23 +149,27 @@ package final class QueueSession: Session, GrpcHandler, QueueReceiver {
     receiveOwnerFailure(fault, wait: NodeLimits.queueRefusedWait)
   }
 
-  // MARK: the owner's faults
+  var isFollower: Bool { false }
 
-  private func findRoute(of slot: UInt16) -> Route {
-    let target = shard.far?.routes.route(of: slot, for: .sessions) ?? .here
-    let endpoint = target.elsewhere.flatMap { shard.far?.links.endpoints.value[$0] }
-    return Route(slot: slot, target: target, endpoint: endpoint)
+  func receiveCongestion(_ isCongested: Bool) {
+    if isCongested { pause(by: Session.farPause) } else { resume(by: Session.farPause) }
   }
 
-  private var hasRouteChanged: Bool { route.map { $0 != findRoute(of: $0.slot) } ?? false }
+  // MARK: the owner's faults
+
+  private var hasRouteChanged: Bool { route?.review(at: shard, isAnswered: isAnswered) ?? false }
 
   /// Whether the client may fare better at another node.
   private var isCutOff: Bool {
     guard let far = shard.far, let route, !shard.isSealed else { return true }
     let owner = far.routes.owner(of: route.slot)
     if owner == .none, far.routes.isWithheld { return true }
-    return far.links.contact.value.isCutOff(
-      from: owner, hasDetours: shard.node.settings.cluster?.detours == true)
+    let contact = far.links.contact.value
+    let hasDetours = shard.node.settings.cluster?.detours == true
+    guard contact.isCutOff(from: owner, hasDetours: hasDetours) else { return false }
+    let regions = Dictionary((far.routes.map?.nodes ?? []).map { ($0.id, $0.region) }) { $1 }
+    return !contact.sharesFault(
+      withRegion: shard.ownRegion, owner: owner, regions: regions, hasDetours: hasDetours)
   }
 
   /// The owner has not served the stream. A stream that has had no answer waits for another route before it ends, so that its

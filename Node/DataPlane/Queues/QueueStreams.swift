@@ -40,9 +40,11 @@ package final class QueueStreams {
 
   /// Throws `bad_request`.
   func pass(_ bytes: UnsafeRawBufferPointer, from id: UInt64) throws(Fault) {
-    if let owner = attached[id]?.owner {
-      send(.request(id, try unsafe Self.request(bytes)), to: owner)
-    }
+    pass(try unsafe Self.request(bytes), from: id)
+  }
+
+  func pass(_ request: QueueRequest, from id: UInt64) {
+    if let owner = attached[id]?.owner { send(.request(id, request), to: owner) }
   }
 
   func detach(_ id: UInt64) {
@@ -70,10 +72,17 @@ package final class QueueStreams {
   }
 
   /// Reads a stream's first message. Throws `bad_request`.
-  static func opening(_ bytes: UnsafeRawBufferPointer) throws(Fault) -> (QueueName, QueueRequest) {
+  static func opening(_ bytes: UnsafeRawBufferPointer, mayFollow: Bool = false) throws(Fault) -> (
+    QueueName, QueueRequest
+  ) {
     let open = try unsafe request(bytes)
     guard open.kind == .open else { throw Fault(.badRequest, "the first request must be OPEN") }
-    guard let name = QueueName(open.queue) else { throw QueueName.fault(open.queue) }
+    guard mayFollow || open.follower.isEmpty else {
+      throw Fault(.badRequest, "only a node may follow a queue")
+    }
+    guard let name = QueueName(queueOrLane: open.queue),
+      name.lane == nil || open.revision >= NodeLimits.laneRevision
+    else { throw QueueName.fault(open.queue) }
     return (name, open)
   }
 

@@ -52,4 +52,9 @@ extension SessionID {
 
 extension Fault {
   package static let queueMoves = Fault(.unavailable, "the queue is on its way to another node")
+
+  /// To an agent this means only that it must use another of the skill's queues.
+  package static func noLane(_ name: QueueName) -> Fault {
+    Fault(.notFound, "skill \(name.main) has no lane in region \(name.lane ?? "")")
+  }
 }

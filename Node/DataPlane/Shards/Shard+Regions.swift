@@ -15,6 +15,17 @@ extension Shard {
     plane.accounts.receive(next)
   }
 
+  /// Tells the clients of queues whose nearest lane has changed.
+  func announceLanes() { sessions.forEach { ($0 as? QueueSession)?.sendNearest() } }
+
+  /// The shortest round trip to any node of a peer's region, so that a region's workers rank alike.
+  func roundTrip(to peer: NodeID) -> Interval {
+    guard let far, let region = region(of: peer), region != ownRegion else { return .seconds(0) }
+    let measured = far.links.roundTrips.value
+    let trips = far.routes.map?.nodes.compactMap { $0.region == region ? measured[$0.id] : nil }
+    return trips?.min() ?? NodeLimits.unmeasuredRoundTrip
+  }
+
   /// The region that the ring gives a node; nil: the node is not in the ring.
   func region(of node: NodeID) -> String? { far?.routes.map?.nodes.first { $0.id == node }?.region }
 

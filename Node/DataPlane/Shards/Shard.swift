@@ -55,7 +55,7 @@ package final class Shard: @unchecked Sendable {
   /// Channels by name, so that a stream's name turns into an id once.
   @LoopBound private var channels: [String: ChannelRef]
   /// The bindings of tenants to regions, by this loop's map.
-  var regions: RingRegions
+  package internal(set) var regions: RingRegions
   /// Keys and tenants that may not open streams: revoked, suspended, deleted.
   @LoopBound package var ended: RevokedPrincipals
   /// The callers that wait for the end of a channel's deletion, by token.

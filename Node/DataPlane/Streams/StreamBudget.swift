@@ -11,6 +11,8 @@ package struct StreamBudget {
     var left: Double
     var at: Instant
   }
+  /// So many opens cost one token. A worker has a stream to each lane of a skill, beside the one to its main queue.
+  var scale = 1
   private let perSecond: Double
   private let burst: Double
   private var buckets: [RecordID: Bucket] = [:]
@@ -27,8 +29,9 @@ package struct StreamBudget {
     let seconds = Double((now - bucket.at).nanoseconds) / 1e9
     bucket.left = min(burst, bucket.left + max(0, seconds) * perSecond)
     bucket.at = now
-    let granted = bucket.left >= 1
-    if granted { bucket.left -= 1 }
+    let cost = 1 / Double(scale)
+    let granted = bucket.left >= cost
+    if granted { bucket.left -= cost }
     buckets[key] = bucket
     return granted
   }

@@ -2172,20 +2172,28 @@ public struct AdminDeleteChannelRequest: ProtoMessage {
 public struct AdminDeleteChannelResponse: ProtoMessage {
   /// `messages`, field 1.
   public var messages: UInt64 = 0
+  /// `missing`, field 2. For a queue's log: the nodes whose lanes may be left.
+  public var missing: [AdminMissingNode] = []
 
   public static var fullName: String { "posthouse.v1.DeleteChannelResponse" }
 
   public init() {}
   public init(
-    messages: UInt64 = 0
+    messages: UInt64 = 0,
+    missing: [AdminMissingNode] = []
   ) {
     self.messages = messages
+    self.missing = missing
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
     while case let _tag = try r.nextTag(), _tag != 0 {
       switch _tag {
       case 8: messages = try r.uint64()
+      case 18:
+        var value = AdminMissingNode()
+        try r.merge(into: &value)
+        missing.append(value)
       default: try r.skip(_tag)
       }
     }
@@ -2194,6 +2202,7 @@ public struct AdminDeleteChannelResponse: ProtoMessage {
   public var encodedSize: Int {
     var n = 0
     if messages != 0 { n &+= 1 &+ WireSize.uint64(messages) }
+    for value in missing { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -2201,6 +2210,10 @@ public struct AdminDeleteChannelResponse: ProtoMessage {
     if messages != 0 {
       w.tag(8)
       w.uint64(messages)
+    }
+    for value in missing {
+      w.tag(18)
+      w.message(value)
     }
   }
 }
@@ -7595,11 +7608,11 @@ public struct AdminReplaceNodeResponse: ProtoMessage {
   }
 }
 
-/// `posthouse.v1.Queue`. The work queue of a skill.
+/// `posthouse.v1.Queue`. The work queue of a skill. The figures include its lanes.
 public struct AdminQueue: ProtoMessage {
   /// `name`, field 1. Tenant/skill.
   public var name: String = ""
-  /// `node`, field 2.
+  /// `node`, field 2. Of the main queue; empty: only lanes have answered.
   public var node: String = ""
   /// `workers`, field 3.
   public var workers: UInt64 = 0
@@ -7631,6 +7644,10 @@ public struct AdminQueue: ProtoMessage {
   public var fingerprint: String = ""
   /// `dead_letters`, field 17. GetQueue only: the oldest 1,000.
   public var deadLetters: [AdminDeadLetter] = []
+  /// `lanes`, field 18.
+  public var lanes: [AdminQueueLane] = []
+  /// `missing`, field 19. GetQueue only: the nodes whose calls are not counted.
+  public var missing: [AdminMissingNode] = []
 
   public static var fullName: String { "posthouse.v1.Queue" }
 
@@ -7652,7 +7669,9 @@ public struct AdminQueue: ProtoMessage {
     callers: [String] = [],
     maxAttempts: UInt32 = 0,
     fingerprint: String = "",
-    deadLetters: [AdminDeadLetter] = []
+    deadLetters: [AdminDeadLetter] = [],
+    lanes: [AdminQueueLane] = [],
+    missing: [AdminMissingNode] = []
   ) {
     self.name = name
     self.node = node
@@ -7671,6 +7690,8 @@ public struct AdminQueue: ProtoMessage {
     self.maxAttempts = maxAttempts
     self.fingerprint = fingerprint
     self.deadLetters = deadLetters
+    self.lanes = lanes
+    self.missing = missing
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -7696,6 +7717,14 @@ public struct AdminQueue: ProtoMessage {
         var value = AdminDeadLetter()
         try r.merge(into: &value)
         deadLetters.append(value)
+      case 146:
+        var value = AdminQueueLane()
+        try r.merge(into: &value)
+        lanes.append(value)
+      case 154:
+        var value = AdminMissingNode()
+        try r.merge(into: &value)
+        missing.append(value)
       default: try r.skip(_tag)
       }
     }
@@ -7720,6 +7749,8 @@ public struct AdminQueue: ProtoMessage {
     if maxAttempts != 0 { n &+= 1 &+ WireSize.uint32(maxAttempts) }
     if !fingerprint.isEmpty { n &+= 2 &+ WireSize.string(fingerprint) }
     for value in deadLetters { n &+= 2 &+ WireSize.message(value) }
+    for value in lanes { n &+= 2 &+ WireSize.message(value) }
+    for value in missing { n &+= 2 &+ WireSize.message(value) }
     return n
   }
 
@@ -7791,6 +7822,111 @@ public struct AdminQueue: ProtoMessage {
     for value in deadLetters {
       w.tag(138)
       w.message(value)
+    }
+    for value in lanes {
+      w.tag(146)
+      w.message(value)
+    }
+    for value in missing {
+      w.tag(154)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.v1.QueueLane`. One region's share of a queue's figures.
+public struct AdminQueueLane: ProtoMessage {
+  /// `region`, field 1.
+  public var region: String = ""
+  /// `node`, field 2.
+  public var node: String = ""
+  /// `workers`, field 3.
+  public var workers: UInt64 = 0
+  /// `waiting`, field 4.
+  public var waiting: UInt64 = 0
+  /// `running`, field 5.
+  public var running: UInt64 = 0
+  /// `dead`, field 6.
+  public var dead: UInt64 = 0
+  /// `completed`, field 7.
+  public var completed: UInt64 = 0
+
+  public static var fullName: String { "posthouse.v1.QueueLane" }
+
+  public init() {}
+  public init(
+    region: String = "",
+    node: String = "",
+    workers: UInt64 = 0,
+    waiting: UInt64 = 0,
+    running: UInt64 = 0,
+    dead: UInt64 = 0,
+    completed: UInt64 = 0
+  ) {
+    self.region = region
+    self.node = node
+    self.workers = workers
+    self.waiting = waiting
+    self.running = running
+    self.dead = dead
+    self.completed = completed
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: region = try r.string()
+      case 18: node = try r.string()
+      case 24: workers = try r.uint64()
+      case 32: waiting = try r.uint64()
+      case 40: running = try r.uint64()
+      case 48: dead = try r.uint64()
+      case 56: completed = try r.uint64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !region.isEmpty { n &+= 1 &+ WireSize.string(region) }
+    if !node.isEmpty { n &+= 1 &+ WireSize.string(node) }
+    if workers != 0 { n &+= 1 &+ WireSize.uint64(workers) }
+    if waiting != 0 { n &+= 1 &+ WireSize.uint64(waiting) }
+    if running != 0 { n &+= 1 &+ WireSize.uint64(running) }
+    if dead != 0 { n &+= 1 &+ WireSize.uint64(dead) }
+    if completed != 0 { n &+= 1 &+ WireSize.uint64(completed) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !region.isEmpty {
+      w.tag(10)
+      w.string(region)
+    }
+    if !node.isEmpty {
+      w.tag(18)
+      w.string(node)
+    }
+    if workers != 0 {
+      w.tag(24)
+      w.uint64(workers)
+    }
+    if waiting != 0 {
+      w.tag(32)
+      w.uint64(waiting)
+    }
+    if running != 0 {
+      w.tag(40)
+      w.uint64(running)
+    }
+    if dead != 0 {
+      w.tag(48)
+      w.uint64(dead)
+    }
+    if completed != 0 {
+      w.tag(56)
+      w.uint64(completed)
     }
   }
 }
@@ -8090,20 +8226,28 @@ public struct AdminChangeQueueRequest: ProtoMessage {
 public struct AdminChangeQueueResponse: ProtoMessage {
   /// `calls`, field 1.
   public var calls: UInt64 = 0
+  /// `missing`, field 2. The nodes whose calls may be unchanged.
+  public var missing: [AdminMissingNode] = []
 
   public static var fullName: String { "posthouse.v1.ChangeQueueResponse" }
 
   public init() {}
   public init(
-    calls: UInt64 = 0
+    calls: UInt64 = 0,
+    missing: [AdminMissingNode] = []
   ) {
     self.calls = calls
+    self.missing = missing
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
     while case let _tag = try r.nextTag(), _tag != 0 {
       switch _tag {
       case 8: calls = try r.uint64()
+      case 18:
+        var value = AdminMissingNode()
+        try r.merge(into: &value)
+        missing.append(value)
       default: try r.skip(_tag)
       }
     }
@@ -8112,6 +8256,7 @@ public struct AdminChangeQueueResponse: ProtoMessage {
   public var encodedSize: Int {
     var n = 0
     if calls != 0 { n &+= 1 &+ WireSize.uint64(calls) }
+    for value in missing { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -8119,6 +8264,10 @@ public struct AdminChangeQueueResponse: ProtoMessage {
     if calls != 0 {
       w.tag(8)
       w.uint64(calls)
+    }
+    for value in missing {
+      w.tag(18)
+      w.message(value)
     }
   }
 }
