@@ -258,6 +258,8 @@ package struct CallDispatcher {
 
   private mutating func retryBlocked() {
     if blocked.isEmpty { return }
+    // A call that still needs the main queue says so again.
+    queues.main.isAwaited = false
     let newer = exchange(&untried, with: Fifo())
     for call in exchange(&blocked, with: []) + newer { untried.append(call) }
   }
