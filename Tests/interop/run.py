@@ -78,6 +78,8 @@ TESTS = [
     # Its first run builds version 0.2.0.
     ("catalogue-nodes", ["catalogue_nodes.py"], (3600, 3600), "the catalogue through restarts, a failover and a rollback"),
     ("skill-versions", ["skill_versions.py"], (3600, 3600), "agents of 0.2.0 with new ones, through a rolling upgrade"),
+    ("lane-loss", ["skill_lane_loss.py"], (600, 600), "a lane's node freezes or dies in mid-call: no overlap, one result"),
+    ("lane-versions", ["skill_lane_loss.py", "--only", "versions"], (3600, 3600), "agents of 0.2.0 in a cluster with lanes"),
     ("skill-libraries", ["skill_libraries.py"], (240, 240), "mcp, a2a-sdk and agentanycast over skills; an assistant's tools"),
     ("member-versions", ["member_versions.py"], (3600, 3600), "an admin of 0.2.0 among members with credentials"),
     ("trust", ["trust.py"], (180, 180), "members' tenants, roles and keys; guests' grants; used keys leave the directory"),
@@ -231,7 +233,7 @@ HEAVY = {"catalogue-nodes", "skill-lanes",
          "killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",
          "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions",
          "failover", "python-bounds", "tenant-flood", "switchover", "cluster-restore", "peer-clusters",
-         "catalogue-storm", "shell-cluster",
+         "catalogue-storm", "shell-cluster", "lane-loss", "lane-versions",
          "peer-catalogue", "peer-versions"}
 
 # The tests of --http3. docs/quic.md says why others are not among them.
