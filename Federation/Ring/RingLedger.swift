@@ -13,6 +13,9 @@ public struct RingLedger: Hashable, Sendable {
   public private(set) var reverting: UInt64?
   /// Every node runs a version with lanes, so plans create and open pools. Not stored: the host derives it from the nodes.
   public var allowsLanes = false
+  /// Set from `postponeFirstPools` until the change is applied or discarded. Not stored.
+  private var arePoolsPostponed = false
+  private var plansPools: Bool { allowsLanes && !arePoolsPostponed }
 
   public init(
     current: RingMap = RingMap(), staged: [RingNode]? = nil, stagedReplicas: Int? = nil,
@@ -51,16 +54,16 @@ public struct RingLedger: Hashable, Sendable {
   public func plan() throws(RingError) -> RingPlan {
     let like = reverting.flatMap { version in history.last { $0.version == version } }
     return try current.plan(
-      nodes: wanted, replicas: stagedReplicas, like: like, allowsLanes: allowsLanes)
+      nodes: wanted, replicas: stagedReplicas, like: like, allowsLanes: plansPools)
   }
 
   /// Whether `apply` has work with nothing staged: the layout was made by a version that ignored regions.
-  public var needsRegionPlan: Bool { current.needsRegionPlan(allowsLanes: allowsLanes) }
+  public var needsRegionPlan: Bool { current.needsRegionPlan(allowsLanes: plansPools) }
 
   /// Keeps the next plan from creating a cluster's first pools. That plan also spreads all replicas over the regions, which
   /// must not be the side effect of a drain, a repair or a binding.
   public mutating func postponeFirstPools() {
-    if current.regions.pools.isEmpty { allowsLanes = false }
+    arePoolsPostponed = current.regions.pools.isEmpty
   }
 
   /// Whether `updatePools` would change the map.
@@ -107,6 +110,7 @@ public struct RingLedger: Hashable, Sendable {
     staged = nil
     stagedReplicas = nil
     reverting = nil
+    arePoolsPostponed = false
   }
 
   /// Stages the nodes and placements of an earlier version, to be planned and applied like any change. Nodes that are

@@ -390,7 +390,7 @@ private let acme = AdminTenant(
       ("dead", "alive", 0, false, .failed, "members metadata slots"),
       ("alive", "dead", 0, false, .failed, "members slots"),
       ("alive", "left", 0, false, .failed, "members slots"),
-      ("alive", "suspect", 0, false, .failed, "members"),
+      ("alive", "suspect", 0, false, .failed, "members slots"),
       ("alive", "unknown", 0, false, .failed, "members slots"),
       ("self", "alive", 0, false, .done, ""),
       ("alive", "alive", 7, true, .done, "slots ring"),

@@ -87,11 +87,11 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     guard let node = wanted(relay, in: draft.ledger) else { return }
     if let trouble = node.trouble { throw Fault(.badRequest, trouble) }
     draft.ledger.allowsLanes = draft.relays.allowLanes
-    if known != nil { draft.ledger.postponeFirstPools() }
     let isFree = draft.ledger.staged == nil
     try asFault { () throws(RingError) in
       try draft.ledger.stage(node)
       if !isFree { return }
+      if known != nil { draft.ledger.postponeFirstPools() }
       let version = draft.ledger.current.version
       try draft.ledger.apply(version: version)
     }
