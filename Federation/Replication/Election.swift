@@ -220,7 +220,7 @@ public struct Election: Sendable {
     on owner: NodeID, promises: Bool, isPlanned: Bool, isStopping: Bool, at now: Instant
   ) -> Bool {
     guard timeout.nanoseconds > 0 else { return false }
-    return isPlanned ? !isStopping : promises || watch.isSilent(owner, at: now)
+    return isPlanned ? !isStopping : promises || watch.confirmsSilence(of: owner, at: now)
   }
 
   public mutating func notePromise(to owner: NodeID, isPlanned: Bool, at now: Instant) {

@@ -14,6 +14,8 @@ public struct OwnerWatch: Sendable {
   /// The owners of the slots that this node follows.
   private var owners: [NodeID: Owner] = [:]
   private var heard: [NodeID: Instant] = [:]
+  /// The owners in other regions.
+  private var far: Set<NodeID> = []
   private var lastTick = Instant.zero
 
   /// `timeout` 0: no owner ever counts as silent.
@@ -28,6 +30,7 @@ public struct OwnerWatch: Sendable {
     for slot in 0..<UInt16(clamping: map.slotCount) where !followed.contains(map.owner(of: slot)) {
       if map.followerSlice(of: slot).contains(own) { followed.append(map.owner(of: slot)) }
     }
+    far = Set(followed.filter { map.node($0)?.region != map.node(own)?.region })
     owners = Dictionary(
       uniqueKeysWithValues: followed.map { ($0, owners[$0] ?? Owner(since: now)) })
   }
@@ -47,6 +50,15 @@ public struct OwnerWatch: Sendable {
   public func isSilent(_ owner: NodeID, at now: Instant, times: Int64 = 1) -> Bool {
     timeout.nanoseconds > 0 && !stoodStill(at: now)
       && owners[owner].map { (now - $0.since).nanoseconds / times >= timeout.nanoseconds } ?? false
+  }
+
+  /// Whether this node bears out another that finds the owner silent. Heartbeats between regions are up to a third of the timeout
+  /// apart, and so are the followers' last words. Without that allowance the slots would fail over in several rounds.
+  func confirmsSilence(of owner: NodeID, at now: Instant) -> Bool {
+    guard far.contains(owner), let since = owners[owner]?.since else {
+      return isSilent(owner, at: now)
+    }
+    return !stoodStill(at: now) && (now - since).nanoseconds >= timeout.nanoseconds / 3 * 2
   }
 
   /// The time by which the owner's silence exceeds the timeout.

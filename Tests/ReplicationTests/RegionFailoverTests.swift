@@ -44,6 +44,20 @@ import Testing
     #expect(ballot.winners == [0: far, 1: neighbour, 2: far])
   }
 
+  @Test("A voter in another region agrees one heartbeat before its own timeout") func agreement() {
+    let seconds = [neighbour, far].map { voter in
+      var election = Election(own: voter, timeout: .seconds(6), commitTimeout: .seconds(4))
+      election.watch.receive(ledger.current, at: .zero)
+      return (1...Int64(9)).first { second in
+        let now = Instant.zero + .seconds(second)
+        election.receiveTick(at: now) { _ in nil }
+        return election.agrees(
+          on: owner, promises: false, isPlanned: false, isStopping: false, at: now)
+      }
+    }
+    #expect(seconds == [6, 4])
+  }
+
   @Test("A voter that is lost with the owner delays no other slot", arguments: [false, true])
   func lostVoter(farAbstainsFirst: Bool) {
     var election = Election(own: near, timeout: .seconds(4), commitTimeout: .seconds(4))
