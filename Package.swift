@@ -416,12 +416,12 @@ let package = Package(
     .target(
       name: "machine", path: "Tests/machine", cSettings: loadSettings,
       linkerSettings: [.unsafeFlags(simulatedCalls.flatMap { ["-Xlinker", "--wrap=\($0)"] })]),
-    program("simnodes", "Tests/simnodes", ["Relay", "TestKit", "machine"]),
+    program("simnodes", "Tests/simnodes", ["Calls", "Relay", "TestKit", "machine"]),
     program(
       "bench", "Tests/bench", ["TestKit"], cold: true,
       excluding: [
         "agent_peer.js", "agent_peer.py", "agent_scale.py", "calls_peer.py", "mls_peer.py",
-        "search_peer.py",
+        "regions.py", "search_peer.py",
       ]),
     program("searchbench", "Tests/searchbench", ["Report", "SkillSearch", "Stemmer"]),
     loader("loadgen", ["nghttp2"]),

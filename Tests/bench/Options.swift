@@ -69,6 +69,7 @@ struct Options {
       mls       an agent's encryption, beside mls-rs and OpenMLS
       agent     agents that talk through one node, beside skytale-sdk and slim-bindings
       calls     calls of a skill from Python to Python, beside a JetStream work queue with nats-py
+      regions   nine nodes in three distant regions: calls, channels and idle traffic (needs root)
       p2p       libp2p over TCP and QUIC, beside go-libp2p (ops/dev/p2p_venv); tasks between two agents
       quic      HTTP/3: messages beside HTTP/2 with TLS, raw bytes beside ngtcp2's server
       all       relay, durable and idle
@@ -123,7 +124,7 @@ struct Options {
   private mutating func take(_ argument: String, _ rest: inout ArraySlice<String>) -> Bool {
     switch argument {
     case "relay", "archive", "durable", "kept", "idle", "search", "gossip", "cluster", "slim",
-      "slim-idle", "slim-soak", "mls", "agent", "calls", "p2p", "copies", "quic":
+      "slim-idle", "slim-soak", "mls", "agent", "calls", "p2p", "copies", "quic", "regions":
       commands.append(argument)
     case "registry": commands += ["registry", "search"]
     case "all": commands += ["relay", "durable", "idle"]

@@ -21,6 +21,7 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
     var slimIdle: [SlimIdleBench.Cell]?
     var slimSoak: [SlimSoakBench.Cell]?
     var registry: [RegistryBench.Cell]?
+    var regions: [RegionsBench.Row]?
     var search: [SearchBench.Row]?
     var gossip: [GossipBench.Cell]?
     var cluster: [ClusterBench.Cell]?
@@ -144,6 +145,10 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
         let rows = try CallsBench(options: options).run()
         report.calls = rows
         tables.append(CallsBench.table(rows))
+      case "regions":
+        let rows = try RegionsBench(options: options).run()
+        report.regions = rows
+        tables.append(RegionsBench.table(rows))
       case "quic":
         let cells = try QuicBench(options: options).run()
         report.quic = cells
@@ -194,6 +199,7 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
       "gossip": [], "mls": ["mlsbench"], "p2p": ["p2ppeer", "agentanycastd", "taskload"],
       "agent": ["agentbench", "libposthouse_agent.so"], "quic": ["httpload", "grpcpeer"],
       "calls": ["libposthouse_agent.so"], "search": ["searchbench"],
+      "regions": ["posthouse", "libposthouse_agent.so"],
     ]
     let needed = Set(options.commands.flatMap { others[$0] ?? loaders }).sorted()
     let needsNode = !Set(options.commands).isSubset(of: ["gossip", "mls", "p2p", "search"])

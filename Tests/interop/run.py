@@ -90,6 +90,9 @@ TESTS = [
     ("credential-containers", ["credential_containers.py"], (420, 900), "read-only replicas: each key runs once (root)"),
     ("agent-failover", ["agent_failover.py"], (180, 180), "agents with three nodes' addresses: one killed, one stopped"),
     ("agent-nearest", ["agent_nearest.py"], (180, 900), "agents find the nearest of three regions, fail over, return"),
+    ("region-calls", ["region_calls.py"], (900, 900), "nine nodes in three regions: round trips and spill-over (root)"),
+    ("region-outages", ["region_outages.py"], (1500, 1500), "each region is cut off, and one is killed (root)"),
+    ("region-upgrade", ["region_upgrade.py"], (3600, 3600), "three regions are upgraded from 0.2.0 under load (root)"),
     ("agent-quic", ["agent_quic.py"], (180, 600), "agents on QUIC: UDP blocked, UDP cut, a change of address"),
     ("networks", ["networks.py"], (240, 240), "names with many addresses, proxies, CA stores, a changed IP address (root)"),
     ("sdk-credentials", ["sdk_credentials.py"], (240, 240), "Python and C with a credential: no disk, CA, expiry, paths"),
@@ -223,7 +226,8 @@ PROOF = {"slim-versions", "cluster-cut", "p2p-peers", "p2p-relay", "upgrade", "e
 
 # They measure rates or delays, or bind the ports of the documents, or are about the milliseconds in which an app has no
 # connection (what 3.3.8 publishes then is lost in the app): nothing runs beside them.
-ALONE = {"readme", "python-calls", "slow-subscriber", "join-million", "badclients", "drain", "takeover", "slim",
+ALONE = {"region-calls", "region-outages", "region-upgrade",
+         "readme", "python-calls", "slow-subscriber", "join-million", "badclients", "drain", "takeover", "slim",
          "slim-slow", "slim-drain", "slim-kill", "p2p-hostile", "proxy_path", "move-stall", "stop-stall"}
 
 # Several nodes under load: one of these at a time.
