@@ -54,7 +54,8 @@ def configurations(report: Report, programs: str) -> None:
                               capture_output=True, text=True, env={"HOME": "/"}, timeout=30)
         report.check(f"{file.relative_to(ROOT)} is one that posthoused takes", done.returncode == 0,
                      done.stderr if done.returncode else "")
-    clusters = [("three-nodes", ""), ("two-regions", ""), ("federated", "alpha"), ("federated", "beta")]
+    clusters = [("three-nodes", ""), ("two-regions", ""), ("three-regions", ""),
+                ("federated", "alpha"), ("federated", "beta")]
     for folder, side in clusters:
         nodes = [tomllib.loads(file.read_text()) for file in files
                  if file.parent.name == folder and file.name.startswith(side)]
