@@ -52,7 +52,7 @@ static uint16_t last_port = 40000;
 static struct packet *in_flight;
 static struct queue held;
 static bool is_cut[MACHINES][MACHINES], is_off[MACHINES];
-static int64_t latencies[MACHINES][MACHINES];
+static int64_t latencies[MACHINES][MACHINES], distances[MACHINES][MACHINES];
 
 static struct file *make_file(enum file_kind kind, int machine) {
   if (file_count == MOST_DESCRIPTORS || machine < 0) abort();
@@ -126,6 +126,7 @@ static void transmit(struct file *from, enum packet_kind kind, const void *bytes
   if (count) memcpy(packet->bytes, bytes, count);
   int64_t usual = latencies[from->machine][from->peer->machine];
   int64_t arrival = current_time() + draw_delay(usual ? usual : 100 * MICROSECONDS);
+  arrival += distances[from->machine][from->peer->machine];
   if (arrival > from->last_arrival) from->last_arrival = arrival;
   packet->arrival = from->last_arrival;
   struct packet **link = &in_flight;
@@ -199,6 +200,7 @@ void network_set_power(int machine, bool on) {
 }
 
 void machine_set_latency(int from, int to, int64_t nanoseconds) { latencies[from][to] = nanoseconds; }
+void machine_set_distance(int from, int to, int64_t nanoseconds) { distances[from][to] = nanoseconds; }
 
 void machine_reset_connections(int one, int other) {
   for (int i = 0; i < file_count; i++) {

@@ -45,7 +45,10 @@ struct ClusterCheck {
     // These nodes are open, have no backups by the admin API, and may have wrong clocks.
     let ignored: Set = ["auth", "backups", "restore", "clocks"]
     expect("finds no problem") { lines in
-      lines.allSatisfy { $0.grade == .ok || ignored.contains($0.check) }
+      // Small regions get a warning.
+      lines.allSatisfy {
+        $0.grade == .ok || ignored.contains($0.check) || $0.check == "regions" && $0.grade != .bad
+      }
     }
   }
 

@@ -35,7 +35,7 @@ final class Episodes {
   }
 
   func runOne() {
-    switch world.onlyRestores ? 10 : world.random.below(15) {
+    switch world.scenario == .restores ? 10 : world.random.below(15) {
     case 0...1 where !world.isPair: world.random.oneIn(4) ? rebootedFollower() : singleFault()
     case 2 where !world.isPair: world.random.oneIn(3) ? lostTarget() : lostDisk()
     case 3...4 where world.isSynced: blackout()
@@ -149,7 +149,7 @@ final class Episodes {
     world.awaitCalm()
   }
 
-  private func overlappingFaults() {
+  func overlappingFaults() {
     together(
       (0...world.random.below(4)).map { _ in
         { [self] in
@@ -343,7 +343,7 @@ final class Episodes {
   }
 
   /// Cuts directions, or ends these cuts; other faults may keep the same directions cut.
-  private func cut(_ directions: [(from: Int32, to: Int32)], _ isCut: Bool) {
+  func cut(_ directions: [(from: Int32, to: Int32)], _ isCut: Bool) {
     for (from, to) in directions {
       cuts[[from, to], default: 0] += isCut ? 1 : -1
       machine_cut(from, to, cuts[[from, to]]! > 0)

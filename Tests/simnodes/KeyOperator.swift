@@ -38,7 +38,7 @@ final class KeyOperator {
     self.world = world
     clients = NodeClients(in: world)
     holders = NodeClients(in: world)
-    let made: AdminCreateTenantResponse? = ask(
+    let made: AdminCreateTenantResponse? = try? clients.any().unary(
       AdminService.createTenant, AdminCreateTenantRequest(tenant: tenant, withoutKey: true))
     if made == nil { world.fail("a cluster at rest makes no tenant") }
   }

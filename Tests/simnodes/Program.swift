@@ -3,7 +3,7 @@ import FoundationEssentials
 import Glibc
 import machine
 
-/// `simnodes [--seed N] [--seeds M] [--jobs J] [--plant NAME] [--restores] [--verbose]`: whole nodes on simulated
+/// `simnodes [--seed N] [--seeds M] [--jobs J] [--plant NAME] [--restores | --regions] [--verbose]`: whole nodes on simulated
 /// machines, a process for each seed. Exit status 1: a promise was broken.
 /// `simnodes --plants` lists the planted bugs.
 @main struct Program {
@@ -11,8 +11,7 @@ import machine
   var count: UInt64 = 1
   var jobs = 1
   var plant: Plant?
-  /// Every episode is a restore.
-  var onlyRestores = false
+  var scenario = Scenario.mixed
   var isVerbose = false
 
   static func main() throws {
@@ -31,7 +30,8 @@ import machine
       case "--seeds": program.count = max(1, value { UInt32($0).map(UInt64.init) })
       case "--jobs": program.jobs = max(1, value { Int($0) })
       case "--plant": program.plant = value { Plant(rawValue: $0) }
-      case "--restores": program.onlyRestores = true
+      case "--restores": program.scenario = .restores
+      case "--regions": program.scenario = .regions
       case "--verbose": program.isVerbose = true
       case "--plants": return print(Plant.allCases.map(\.rawValue).joined(separator: "\n"))
       default: usage("unknown option \(name)")
@@ -43,7 +43,7 @@ import machine
   private static func usage(_ problem: String) -> Never {
     print(problem)
     print(
-      "usage: simnodes [--seed N] [--seeds M] [--jobs J] [--plant NAME] [--restores] [--verbose] | --plants"
+      "usage: simnodes [--seed N] [--seeds M] [--jobs J] [--plant NAME] [--restores | --regions] [--verbose] | --plants"
     )
     exit(2)
   }
@@ -75,7 +75,8 @@ import machine
         exitStatus = max(exitStatus, [0, SIGILL, SIGTRAP].contains(signal) ? 1 : 2)
         let planted = plant.map { " --plant \($0.rawValue)" } ?? ""
         print(
-          "replay: simnodes --seed \(seed)\(planted)\(onlyRestores ? " --restores" : "") --verbose")
+          "replay: simnodes --seed \(seed)\(planted)\(scenario == .mixed ? "" : " --\(scenario)") --verbose"
+        )
       }
       try? FileManager.default.removeItem(atPath: folder)
     }
@@ -89,8 +90,8 @@ import machine
     if child > 0 { return child }
     // A fiber that never waits would keep the run from ending.
     alarm(600)
-    let world = World(seed: seed, home: home, plant: plant, isVerbose: isVerbose)
-    world.onlyRestores = onlyRestores
+    let world = World(
+      seed: seed, home: home, scenario: scenario, plant: plant, isVerbose: isVerbose)
     guard machine_run(seed, runFiber, FiberWork { world.run() }.pointer),
       let data = try? JSONEncoder().encode(world.outcome),
       (try? data.write(to: URL(filePath: world.folder + "/outcome"))) != nil
@@ -99,11 +100,23 @@ import machine
   }
 }
 
+enum Scenario {
+  /// Episodes of all kinds, in one region.
+  case mixed
+  /// Every episode is a restore.
+  case restores
+  /// Three distant regions with callers and workers, of which one region is lost.
+  case regions
+}
+
 /// The figures of runs without a violation.
 struct Outcome: Codable, CustomStringConvertible {
   var acknowledged = 0
   var delivered = 0
   var keyChanges = 0
+  var calls = 0
+  /// The calls that their callers have moved out of a lost lane.
+  var movedCalls = 0
   var faults = 0
   var restores = 0
   /// The restores after which an operator had to decide.
@@ -122,6 +135,8 @@ struct Outcome: Codable, CustomStringConvertible {
     acknowledged += other.acknowledged
     delivered += other.delivered
     keyChanges += other.keyChanges
+    calls += other.calls
+    movedCalls += other.movedCalls
     faults += other.faults
     restores += other.restores
     decisions += other.decisions
@@ -135,6 +150,7 @@ struct Outcome: Codable, CustomStringConvertible {
 
   var description: String {
     "\(acknowledged) acknowledged, \(delivered) delivered, \(keyChanges) key changes, \(faults) faults, "
+      + (calls > 0 ? "\(calls) calls, \(movedCalls) of them moved, " : "")
       + "\(restores) restores, \(decisions) decisions, \(removals) removals, "
       + "\(failovers) failovers, \(handOvers) hand-overs, longest wait \(longestWaitMilliseconds) ms, "
       + "longest stall \(longestStallMilliseconds) ms, 0 violations; digest \(String(digest, radix: 16))"

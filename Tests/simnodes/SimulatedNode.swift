@@ -15,8 +15,9 @@ import machine
 
 /// A machine that runs the product's `NodeHost`.
 final class SimulatedNode: @unchecked Sendable {
-  static let most = 5
+  static let most = 9
   let number: Int32
+  let region: Region?
   private unowned let world: World
   /// nil: no process runs, or it does not serve yet.
   private(set) var host: NodeHost?
@@ -28,7 +29,8 @@ final class SimulatedNode: @unchecked Sendable {
   private var starts = 0
   private var endSignal = Signal()
 
-  init(_ number: Int32, in world: World) {
+  init(_ number: Int32, region: Region? = nil, in world: World) {
+    self.region = region
     self.number = number
     self.world = world
   }
@@ -60,14 +62,16 @@ final class SimulatedNode: @unchecked Sendable {
   private var arguments: [String] {
     let isFirstNode = number == 1 && starts == 1
     let seeds = world.nodes.filter { $0 !== self }.map(\.clusterAddress)
-    let settings =
+    let loops = (region == nil ? 2 : 1) * (world.seed % 8 == 7 ? 2 : 1)
+    var settings =
       [
-        "loops=\(world.seed % 8 == 7 ? 4 : 2)", "loop_block=1", "disk.min_free=1MiB",
+        "loops=\(loops)", "loop_block=1", "disk.min_free=1MiB",
         "cluster.scrub_interval=0s",
         "cluster.detours=\(world.hasDetours)", "registry.ttl=10s",
         "archive.durability=\(world.isSynced ? "synced" : "written")",
       ] + (world.isPair ? [] : ["cluster.metadata=etcd://\(SimulatedEtcd.endpoint)"])
       + (world.isManualPair ? ["cluster.failover_after=0s"] : [])
+    if let region { settings += ["cluster.region=\(region)", "cluster.profile=wan"] }
     return [
       "--data", data, "--node-name", name, "--grpc", "\(agentEndpoint)", "--http", "off",
       "--registry", world.hasRegistry ? "\(registryEndpoint)" : "off", "--auth", "open",

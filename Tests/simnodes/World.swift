@@ -18,7 +18,7 @@ import machine
 @testable import ReplicationHost
 @testable import SlotStore
 
-/// One run: two to five nodes and an etcd, agents and an operator, a few episodes of faults, and the checks.
+/// One run: two to nine nodes and an etcd, agents and an operator, a few episodes of faults, and the checks.
 final class World: @unchecked Sendable {
   static let slotBits = 4
   let seed: UInt64
@@ -39,7 +39,7 @@ final class World: @unchecked Sendable {
   var isPair: Bool { nodes.count == 2 }
   /// A pair whose nodes do not take a restored owner's slots without an operator.
   var isManualPair: Bool { isPair && seed % 2 == 0 }
-  var onlyRestores = false
+  let scenario: Scenario
   var outcome = Outcome()
   /// The times from a backup to the end of its restore in which changes of keys may be lost.
   var rollbacks: [Range<Instant>] = []
@@ -59,7 +59,8 @@ final class World: @unchecked Sendable {
   private var maps: [UInt64: RingMap] = [:]
   private(set) var newestMap = RingMap(slotBits: World.slotBits)
 
-  init(seed: UInt64, home: String, plant: Plant?, isVerbose: Bool) {
+  init(seed: UInt64, home: String, scenario: Scenario, plant: Plant?, isVerbose: Bool) {
+    self.scenario = scenario
     self.seed = seed
     self.home = home
     self.plant = plant
@@ -68,8 +69,13 @@ final class World: @unchecked Sendable {
     hasDetours = random.oneIn(2)
     isSynced = random.oneIn(2)
     hasRegistry = random.oneIn(4)
-    hasWildClocks = random.oneIn(4)
-    nodes = (1...random.pick([2, 3, 3, 3, 3, 3, 3, 4, 4, 5])).map { SimulatedNode($0, in: self) }
+    // The deadlines of calls need clocks that agree.
+    hasWildClocks = random.oneIn(4) && scenario != .regions
+    if scenario == .regions {
+      nodes = zip(1..., Region.drawLayout(&random)).map { SimulatedNode($0, region: $1, in: self) }
+    } else {
+      nodes = (1...random.pick([2, 3, 3, 3, 3, 3, 3, 4, 4, 5])).map { SimulatedNode($0, in: self) }
+    }
   }
 
   func run() {
@@ -91,8 +97,12 @@ final class World: @unchecked Sendable {
     for agent in skilled { spawn(agent.run) }
     let faults = { [self] in
       let episodes = Episodes(in: self)
-      if random.oneIn(4) { episodes.plannedMoves() }
-      for _ in 0..<3 { episodes.runOne() }
+      if scenario == .regions {
+        RegionLoss(episodes: episodes, tenant: organisation, in: self).run()
+      } else {
+        if random.oneIn(4) { episodes.plannedMoves() }
+        for _ in 0..<3 { episodes.runOne() }
+      }
       awaitCalm()
       isEnding = true
     }
@@ -117,6 +127,7 @@ final class World: @unchecked Sendable {
         fail("\(error)")
       }
     }
+    if scenario == .regions { Region.setDistances(in: self) }
     for node in nodes {
       setClock(of: node)
       for other in nodes where other !== node {
@@ -136,10 +147,16 @@ final class World: @unchecked Sendable {
     machine_set_clock_offset(node.number, Int64(random.within(-most...most)) * 1_000_000)
   }
 
-  /// Draws a name whose slot the small ring has.
+  /// Draws a name whose slot the small ring has, outside the regions' pools.
   func name(_ prefix: String, slot: (String) -> UInt16) -> String {
     (random.below(1 << 30)...).lazy.map { prefix + String($0) }
-      .first { Int(slot($0)) < 1 << World.slotBits }!
+      .first { Int(slot($0)) < 1 << World.slotBits && !isInPool(slot($0)) }!
+  }
+
+  func isInPool(_ slot: UInt16) -> Bool {
+    newestMap.regions.laneRegions.contains {
+      newestMap.regions.pool(of: $0)?.contains(slot) == true
+    }
   }
 
   // MARK: reports
@@ -172,7 +189,9 @@ final class World: @unchecked Sendable {
     if elapsed < busyUntil { return sleep(Interval(nanoseconds: Int64(random.below(2_000_000)))) }
     let signal = Signal()
     resting.append(signal)
-    _ = signal.wait(milliseconds: random.within(1...milliseconds))
+    // Between regions, failovers and faults last longer.
+    let longest = milliseconds * (scenario == .regions ? 4 : 1)
+    _ = signal.wait(milliseconds: random.within(1...longest))
     resting.removeAll { $0 === signal }
   }
 
@@ -242,7 +261,10 @@ final class World: @unchecked Sendable {
       if !host.moves!.sources.isEmpty || !host.moves!.targets.isEmpty {
         return "\(host.name) has moves under way"
       }
-      if copies.inSync != (isPair ? 1 : 2) * owned {
+      // A region with fewer than three nodes has fewer replicas of its pool.
+      let wanted = (0..<UInt16(map.slotCount)).filter { map.owner(of: $0) == host.own }
+        .map { isInPool($0) ? map.followerSlice(of: $0).count : isPair ? 1 : 2 }
+      if copies.inSync != wanted.reduce(0, +) {
         return "\(host.name) has \(copies.inSync) copies of \(owned) slots"
       }
     }

@@ -7,7 +7,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define MACHINES 8
+#define MACHINES 16
 
 typedef void *(*machine_work)(void *);
 
@@ -30,6 +30,8 @@ void machine_cut(int from, int to, bool cut);
 void machine_reset_connections(int one, int other);
 /// Sets the longest usual time of a packet.
 void machine_set_latency(int from, int to, int64_t nanoseconds);
+/// Sets a fixed time that each packet needs on top of that.
+void machine_set_distance(int from, int to, int64_t nanoseconds);
 
 /// Blocks, or lets go on, the machine's writes and syncs.
 void machine_hang_disk(int machine, bool hangs);

@@ -1,0 +1,153 @@
+import Base
+import Digest
+import Ring
+import TestKit
+import machine
+
+/// The episode of a run with `--regions`: agents call a skill in every region, and one region is lost and returns.
+final class RegionLoss {
+  private enum Kind: CaseIterable { case cut, kill, powerOff, pause }
+
+  /// The time in which the other regions work again, and the longest pause of local calls.
+  private static let recoveryLimit = Interval.seconds(15)
+  private static let localLimit = Interval.seconds(5)
+  private let episodes: Episodes
+  private unowned let world: World
+  private let ledger: CallLedger
+  private var callers: [Region: SiteCaller] = [:]
+  /// The regions whose calls are held to `localLimit`.
+  private var timedRegions = Set(Region.allCases)
+  private var isOver = false
+
+  init(episodes: Episodes, tenant: String, in world: World) {
+    self.episodes = episodes
+    self.world = world
+    let log = world.name("\(tenant)//skill") { ChannelID(family: .skytale, name: $0).slot }
+    ledger = CallLedger(QueueName(log: log)!, in: world)
+  }
+
+  func run() {
+    checkPlacement()
+    together(Region.allCases.map { region in { self.startAgents(in: region) } })
+    let callers = Region.allCases.flatMap { region in
+      [{ self.makeShortCalls(from: region) }, { self.makeLongCalls(from: region) }]
+    }
+    together(callers + [faults])
+  }
+
+  private func checkPlacement() {
+    let map = world.newestMap
+    if map.regions.laneRegions.count != Region.allCases.count { world.fail("a region has no pool") }
+    for slot in 0..<UInt16(map.slotCount) {
+      let regions = Set(
+        ([map.owner(of: slot)] + map.followerSlice(of: slot)).map { world.node($0).region })
+      if regions.count != (world.isInPool(slot) ? 1 : 3) {
+        world.fail("slot \(slot) has its replicas in \(regions.count) regions")
+      }
+    }
+  }
+
+  // MARK: calls
+
+  private func startAgents(in region: Region) {
+    var worker: SiteWorker?
+    spawn(on: region.site) { [self] in
+      let caller = SiteCaller(in: region, ledger, world)
+      callers[region] = caller
+      worker = SiteWorker(in: region, ledger, world)
+    }
+    world.expect("the worker in \(region) serves") { worker?.isReady == true }
+    world.expect("a call in \(region) needs no other region", within: .seconds(5)) {
+      let began = elapsed
+      return call(from: region).worker == region && elapsed - began < Region.eu.roundTrip(to: .us)
+    }
+  }
+
+  @discardableResult
+  private func call(from region: Region, isKeyed: Bool = false, work: Interval = .milliseconds(1))
+    -> CallLedger.Call
+  {
+    let call = ledger.makeCall(isKeyed: isKeyed, work: work)
+    callers[region]?.begin(call)
+    world.expect("call \(call.number) from \(region) has a result", within: .seconds(150)) {
+      call.isDone
+    }
+    return call
+  }
+
+  private func makeShortCalls(from region: Region) {
+    while !isOver {
+      let began = elapsed
+      let number = call(from: region).number
+      if timedRegions.contains(region), elapsed - began > Self.localLimit {
+        world.fail("call \(number) within \(region) takes \(elapsed - began)")
+      }
+      world.rest(upTo: 600)
+    }
+  }
+
+  private func makeLongCalls(from region: Region) {
+    while !isOver {
+      call(from: region, isKeyed: world.random.oneIn(3), work: episodes.duration(upTo: 6_000))
+    }
+  }
+
+  // MARK: faults
+
+  /// A quarter of the runs have further faults of single nodes, and no time limits.
+  private func faults() {
+    let lost = world.random.pick(Region.allCases)
+    let kind = world.random.pick(Kind.allCases + [.cut])
+    let time = Interval.milliseconds(
+      Int64(world.random.pick([0, 4, 4, 10, 26]) * 1_000 + world.random.below(8_000)))
+    let isAlone = !world.random.oneIn(4)
+    sleep(episodes.duration(upTo: 1_000))
+    episodes.announce("\(kind) region \(lost) for \(time)")
+    timedRegions = timedRegions.filter { isAlone && (kind == .cut || $0 != lost) }
+    together([
+      { self.strike(kind, lost, for: time) },
+      { isAlone ? self.expectRecovery(without: lost) : self.episodes.overlappingFaults() },
+    ])
+    isOver = true
+  }
+
+  private func strike(_ kind: Kind, _ region: Region, for time: Interval) {
+    let others = Region.allCases.filter { $0 != region }.flatMap { $0.machines(in: world) }
+    let border = region.machines(in: world).flatMap { inside in
+      (others + [etcdMachine]).flatMap { [(inside, $0), ($0, inside)] }
+    }
+    let nodes = kind == .cut ? [] : region.nodes(in: world).filter { !$0.isStruck }
+    for isLost in [true, false] {
+      if kind == .cut { episodes.cut(border, isLost) }
+      for node in nodes {
+        node.isStruck = isLost
+        switch kind {
+        case .pause: machine_pause(node.number, isLost)
+        case .powerOff where isLost: node.powerOff(keepingWrites: !world.isSynced)
+        default: isLost ? node.kill() : node.start()
+        }
+      }
+      if isLost { sleep(time) }
+    }
+  }
+
+  /// Every channel, and the skill's main queue, answer in another region.
+  private func expectRecovery(without lost: Region) {
+    let began = elapsed
+    let region = world.random.pick(Region.allCases.filter { $0 != lost })
+    let entry = world.random.pick(region.nodes(in: world))
+    let publishers = world.channels.map { channel in
+      { [world] in
+        world.expect("slot \(channel.slot) answers without \(lost)", within: Self.recoveryLimit) {
+          Publisher(channel, in: world).publishOnce(at: entry, within: Self.recoveryLimit)
+        }
+      }
+    }
+    together(publishers + [{ self.call(from: region, isKeyed: true) }])
+    let wait = elapsed - began
+    if wait > Self.recoveryLimit {
+      world.fail("\(region) works only \(wait) after the loss of \(lost)")
+    }
+    world.outcome.longestWaitMilliseconds = wait.nanoseconds / 1_000_000
+  }
+}
