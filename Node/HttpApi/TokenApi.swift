@@ -13,7 +13,7 @@ public final class TokenApi {
   private let skills: any SkillRoutes
   private let allowRedacted: Bool
   private let settings: TokenSettings
-  private let relays: (@escaping @Sendable ([UInt8]) -> Void) -> Void
+  private let relays: (_ authority: String, @escaping @Sendable ([UInt8]) -> Void) -> Void
   /// Seconds asked for in, a token out. nil: strangers are refused.
   public typealias TokenForAnyone = (Int64?) throws(Fault) -> TokenReply
   private let tokenForAnyone: TokenForAnyone?
@@ -24,8 +24,8 @@ public final class TokenApi {
   public init(
     settings: TokenSettings, submit: @escaping Submit, skills: any SkillRoutes, allowRedacted: Bool,
     tokenForAnyone: TokenForAnyone? = nil,
-    relays: @escaping (@escaping @Sendable ([UInt8]) -> Void) -> Void = {
-      $0(JsonValue.object([("relays", .array([]))]).bytes)
+    relays: @escaping (_ authority: String, @escaping @Sendable ([UInt8]) -> Void) -> Void = {
+      $1(JsonValue.object([("relays", .array([]))]).bytes)
     }
   ) {
     self.settings = settings
@@ -79,7 +79,7 @@ public final class TokenApi {
     if text.isEmpty, route != .tokens || tokenForAnyone == nil { throw Fault(.unauthorized) }
     let caller: TokenCaller =
       allowRedacted && text == JWT.hiddenKey ? .redacted(peer: peer) : .bearer(text, peer: peer)
-    if route == .relays { return listRelays(caller, responder) }
+    if route == .relays { return listRelays(caller, at: request.header("host") ?? "", responder) }
     if ["POST", "PUT"].contains(request.method), !request.body.isEmpty,
       !ApiRouter.isJson(request.header("content-type"))
     {
@@ -135,14 +135,14 @@ public final class TokenApi {
     tokenForAnyone != nil && fault.code == .unauthorized
   }
 
-  private func listRelays(_ caller: TokenCaller, _ responder: HttpResponder) {
+  private func listRelays(_ caller: TokenCaller, at authority: String, _ responder: HttpResponder) {
     submit(TokenRequest(caller, .authenticate)) { [self] result in
       if case .failure(let fault) = result, !isWelcomeStranger(fault) {
         respond(ApiAnswer(fault, wall: responder.loop.now.wall), responder)
         return
       }
       let holder = LoopBound(responder, on: responder.loop)
-      relays { holder.value.respond(Self.response(json: $0)) }
+      relays(authority) { holder.value.respond(Self.response(json: $0)) }
     }
   }
 

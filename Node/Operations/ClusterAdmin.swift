@@ -96,7 +96,13 @@ enum ClusterAdmin {
   // MARK: for clients that choose the nearest
 
   /// `GET /v1/relays`: the nodes that serve agents, as JSON. A node of its own lists itself.
-  static func relays(_ node: any OperatedNode, _ done: @escaping @Sendable ([UInt8]) -> Void) {
+  ///
+  /// A wildcard host is replaced with the host of the node's cluster address, or outside a cluster with that of `authority`,
+  /// the request's `Host`. With nil for `authority`, wildcards stay.
+  static func relays(
+    _ node: any OperatedNode, askedAt authority: String?,
+    _ done: @escaping @Sendable ([UInt8]) -> Void
+  ) {
     guard let cluster = node.cluster else {
       let addresses = node.context.publicAddresses.value
       node.plane.gatherFacts { facts in
@@ -105,6 +111,11 @@ enum ClusterAdmin {
         relay.load = ClusterLoad(
           sessions: UInt64(facts.sessions), channels: UInt64(facts.channels),
           draining: node.readiness.isDraining)
+        if let authority {
+          let asked = HostPort(authority) ?? HostPort(authority + ":0")
+          relay.replaceWildcards(
+            with: asked.flatMap { $0.isWildcard ? nil : $0.host } ?? "localhost")
+        }
         done(text([(relay, "self", nil, 0)]))
       }
       return
@@ -113,6 +124,10 @@ enum ClusterAdmin {
     let map = cluster.map.value
     let rows = standing.nodes.filter { !$0.value.forgotten }.map { id, relay in
       let member = id == cluster.own ? "self" : standing.members[id].map { "\($0)" } ?? "unknown"
+      var relay = relay
+      if authority != nil, let host = HostPort(relay.address)?.host {
+        relay.replaceWildcards(with: host)
+      }
       return (relay, member, standing.roundTrips[id]?.median, map.load(of: id).owned)
     }.sorted { $0.0.name < $1.0.name }
     let answer = text(rows)
@@ -147,5 +162,14 @@ enum ClusterAdmin {
       ])
     }
     return JsonValue.object([("relays", .array(relays))]).bytes
+  }
+}
+
+extension ClusterRelay {
+  fileprivate mutating func replaceWildcards(with host: String) {
+    for listener in [\Self.grpc, \.grpcTls, \.http, \.httpTls, \.quic, \.registry] {
+      guard let bound = HostPort(self[keyPath: listener]), bound.isWildcard else { continue }
+      self[keyPath: listener] = HostPort(host: host, port: bound.port).description
+    }
   }
 }

@@ -31,7 +31,9 @@ package final class HttpFront: HttpHandler, @unchecked Sendable {
         : { [unowned node] (ttl) throws(Fault) in
           try node.authority.tokenForAnyone(ttlSeconds: ttl, at: node.loops[0].now.wall)
         },
-      relays: { [unowned node] done in ClusterAdmin.relays(node, done) })
+      relays: { [unowned node] authority, done in
+        ClusterAdmin.relays(node, askedAt: authority, done)
+      })
   }
 
   package func receive(_ request: HttpRequest, _ responder: HttpResponder) {

@@ -68,7 +68,8 @@ struct TrustAdmin: Sendable {
   }
 
   private func nameByNodes(_ card: TrustCard, until end: Instant) {
-    ClusterAdmin.relays(calls.node) { list in
+    // Peers may not reach the cluster's network. So a wildcard stays, and the operator is asked for a URL.
+    ClusterAdmin.relays(calls.node, askedAt: nil) { list in
       let nodes = JsonValue(parsing: list)?["relays"]?.items ?? []
       let urls = nodes.compactMap { node in
         node["http_tls"]?.text.map { "https://" + $0 } ?? node["http"]?.text.map { "http://" + $0 }
