@@ -8,9 +8,11 @@ struct AddressChoice: Sendable {
     var restsUntil: ContinuousClock.Instant?
     /// Number of the last try; 0: none yet.
     var tried = 0
+    var hasAnswered = false
   }
   private var places: [Place]
   private(set) var current = 0
+  private var preferred: Int?
   private var tries = 0
 
   /// - Precondition: there is an address.
@@ -23,8 +25,16 @@ struct AddressChoice: Sendable {
     places[index].restsUntil.map { now < $0 } ?? false
   }
 
+  /// Tries this address next. If it has ever answered, it is also tried again after each rest; else a firewall may hide it.
+  mutating func prefer(_ index: Int) {
+    preferred = index
+    current = index
+    places[index].restsUntil = nil
+  }
+
   /// The address for the next call. It stays the same while it works.
   mutating func pick(at now: ContinuousClock.Instant) -> Int {
+    if let preferred, places[preferred].hasAnswered, !rests(preferred, now) { current = preferred }
     if rests(current, now) {
       let awake = places.indices.first { !rests($0, now) }
       let oldest = places.indices.min { places[$0].tried < places[$1].tried }
@@ -44,6 +54,7 @@ struct AddressChoice: Sendable {
   }
 
   mutating func noteAnswer(of index: Int) {
+    places[index].hasAnswered = true
     places[index].failures = 0
     places[index].restsUntil = nil
   }

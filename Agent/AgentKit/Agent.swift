@@ -54,7 +54,7 @@ public actor Agent {
     do throws(AgentError) {
       let key = try Agent.loadKey(store, settings.identity)
       let link = try RelayLink(settings)
-      let registry = try RegistryLink(settings, key, on: link.loop)
+      let registry = try RegistryLink(settings, key, beside: link)
       signatureKey = key
       self.link = link
       self.registry = registry

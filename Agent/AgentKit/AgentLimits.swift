@@ -36,9 +36,14 @@ enum AgentLimits {
   static let listPause = Duration.seconds(300)
   /// Listed nodes that an agent measures; further ones are ignored.
   static let listedRelays = 16
-  /// A route on which calls fail so often within this time is avoided for as long, whatever its health checks say.
+  /// A route on which calls fail so often within this time is avoided for as long, unless its node says that it is sound.
   static let routeFailures = 3
   static let routeRest = Interval.seconds(60)
+  /// Between two questions for the fitness of the node in use.
+  static let fitnessPause = Interval.seconds(2)
+  /// An agent leaves an isolated node for a farther one when that has answered for so long. After a cut, an agent may reach
+  /// other regions some seconds before its node does.
+  static let fartherAfter = Interval.seconds(10)
   /// A call that waits for its retry looks this often whether the agent has moved.
   static let moveCheck = Duration.milliseconds(100)
 

@@ -4,8 +4,8 @@ internal import FoundationEssentials
 
 /// Where an agent's relay is, who the agent is, and where it keeps its state.
 public struct AgentSettings: Sendable {
-  /// gRPC addresses of the relay's nodes, the preferred one first: `https://HOST:PORT`; `http://` for a relay on this machine.
-  /// The agent uses the first that answers, and the next one when that fails; but see `nearest`.
+  /// gRPC addresses of the relay's nodes: `https://HOST:PORT`; `http://` for a relay on this machine.
+  /// The agent starts at the first that answers, and moves to the nearest node; see `nearest`.
   public var relays: [String]
   /// Addresses of the token API, used in the same way.
   public var apis: [String]
@@ -33,8 +33,8 @@ public struct AgentSettings: Sendable {
   public var contact: String?
   /// Whether this agent tells the senders of messages how far its program has read.
   public var tellsReading = true
-  /// Whether the agent measures the nodes that the relay lists and uses the nearest. nil: yes with one address in `relays`, no
-  /// with several, which are an order of preference. true also lets an agent behind a plaintext proxy go to nodes directly.
+  /// Whether the agent measures the nodes that the relay lists and uses the nearest. nil: yes. false: `relays` are an
+  /// order of preference. true also lets an agent behind a plaintext proxy go to nodes directly.
   public var nearest: Bool?
   /// Whether an agent that measures its nodes uses QUIC in place of TLS over TCP, where a node offers it and UDP gets through.
   public var quic = true

@@ -5,34 +5,44 @@ internal import GrpcMessages
 
 /// One call of `grpc.health.v1.Health/Check`. It carries no credential. Belongs to the client's loop.
 final class HealthCheck: GrpcClientHandler {
-  private let isNamed: Bool
-  private let done: (Bool) -> Void
-  private var isServing = false
+  private typealias Done = (HealthServingStatus?, GrpcStatus, GrpcClientCall) -> Void
+  private let done: Done
+  private var answer: HealthServingStatus?
 
   /// Tells `done` once whether the node serves. The call has no deadline: it ends with its connection.
   static func run(_ route: RelayRoute, on client: GrpcClient, _ done: @escaping (Bool) -> Void) {
-    let check = HealthCheck(isNamed: route.isNamed, done)
-    // Not `ask`, whose retry could connect a client again after its close.
-    let call = client.call(HealthService.check.path, check)
-    call.send(HealthCheckRequest().framed())
+    ask("", on: client) { answer, status, call in
+      switch status {
+      case .ok: done(answer == .serving)
+      // A proxy at a named address may pass the channel service only.
+      case .unimplemented, .unauthenticated, .permissionDenied:
+        done(route.isNamed && call.reason != .httpPort)
+      default: done(false)
+      }
+    }
+  }
+
+  /// Tells `done` once what the node says of itself.
+  static func askFitness(on client: GrpcClient, _ done: @escaping (NodeFitness) -> Void) {
+    ask("posthouse.entry", on: client) { answer, _, _ in
+      done(answer == .serving ? .sound : answer == .notServing ? .isolated : .unknown)
+    }
+  }
+
+  private static func ask(_ service: String, on client: GrpcClient, _ done: @escaping Done) {
+    // Not `GrpcClient.ask`, whose retry could connect a client again after its close.
+    let call = client.call(HealthService.check.path, HealthCheck(done))
+    call.send(HealthCheckRequest(service: service).framed())
     call.halfClose()
   }
 
-  private init(isNamed: Bool, _ done: @escaping (Bool) -> Void) {
-    self.isNamed = isNamed
-    self.done = done
-  }
+  private init(_ done: @escaping Done) { self.done = done }
 
   func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcClientCall) {
-    isServing = (try? HealthCheckResponse(decoding: [UInt8](bytes)))?.status == .serving
+    answer = (try? HealthCheckResponse(decoding: [UInt8](bytes)))?.status
   }
 
   func receiveStatus(_ status: GrpcStatus, _ message: String, on call: GrpcClientCall) {
-    switch status {
-    case .ok: done(isServing)
-    // A proxy at a named address may pass the channel service only.
-    case .unimplemented, .unauthenticated, .permissionDenied: done(isNamed)
-    default: done(false)
-    }
+    done(answer, status, call)
   }
 }

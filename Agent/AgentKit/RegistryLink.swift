@@ -22,9 +22,13 @@ package actor RegistryLink {
   package nonisolated let peerID: String
   private let loop: AgentLoop
   /// Empty if the registry is off.
-  private let clients: [GrpcClient]
+  private let clients: Lock<FollowingAddresses<GrpcClient>>
+  /// Knows the agent's present node; nil: the agent does not move.
+  private let finder: RelayFinder?
+  /// The token API has named the registry, so every node of its cluster has the same one.
+  private let isLocated: Bool
+  private var followedVersion = 0
   private let sign: Signer
-  private var choice: AddressChoice
   private var lastTime: Int64 = 0
   private var registered: AnycastRegisterSkillsRequest?
   private var token: TokenSource?
@@ -37,12 +41,13 @@ package actor RegistryLink {
   /// Whether the program has given the address, or the registry has ever answered.
   private(set) var isExpected: Bool
 
-  init(_ settings: AgentSettings, _ key: SignatureKey, on loop: AgentLoop) throws(AgentError) {
+  init(_ settings: AgentSettings, _ key: SignatureKey, beside link: RelayLink) throws(AgentError) {
     try self.init(
       AgentSettings.addresses(settings.registry), authority: settings.pinnedAuthorities,
       peerID: PeerName.make(key.publicKey),
       isExpected: ![AgentSettings.localRegistry, settings.locatedRegistry].contains(
-        settings.registry), on: loop
+        settings.registry), isLocated: settings.registry == settings.locatedRegistry,
+      finder: link.finder, on: link.loop
     ) { text throws(AgentError) in
       do throws(CryptoFault) {
         return try key.sign("", text)
@@ -65,7 +70,7 @@ package actor RegistryLink {
 
   private init(
     _ addresses: [String], authority: PinnedAuthorities?, peerID: String, isExpected: Bool,
-    on loop: AgentLoop,
+    isLocated: Bool = false, finder: RelayFinder? = nil, on loop: AgentLoop,
     sign: @escaping Signer
   ) throws(AgentError) {
     let texts = addresses.map(ServiceAddress.url(ofRegistry:))
@@ -75,9 +80,14 @@ package actor RegistryLink {
     self.sign = sign
     self.isExpected = isExpected
     self.peerID = peerID
-    clients = places.map { $0.makeClient(on: loop.events, of: places.count) }
-    for client in clients { client.closesWhenIdleFor = AgentLimits.registryIdle }
-    choice = AddressChoice(count: max(places.count, 1))
+    self.finder = finder
+    self.isLocated = isLocated
+    clients = Lock(
+      FollowingAddresses(places) { [events = loop.events] place, count in
+        let client = place.makeClient(on: events, of: count)
+        client.closesWhenIdleFor = AgentLimits.registryIdle
+        return client
+      })
   }
 
   // MARK: calls
@@ -171,7 +181,7 @@ package actor RegistryLink {
 
   /// Closes the connections. The next call, or the retry of an open one, connects again.
   package nonisolated func disconnect() {
-    loop.post { [clients] in for client in clients { client.close() } }
+    loop.post { [clients] in for client in clients.withLock({ $0.all }) { client.close() } }
   }
 
   // MARK: heartbeats
@@ -218,18 +228,19 @@ package actor RegistryLink {
   private func call<Request: ProtoMessage, Response: ProtoMessage>(
     _ method: MethodDescriptor, _ request: Request
   ) async throws(AgentError) -> Response {
-    if clients.isEmpty { throw .registryOff }
+    if clients.withLock({ $0.all.isEmpty }) { throw .registryOff }
     let bytes = request.encoded()
     let credential = try await token?()
     let bearer = credential.map { [("authorization", "Bearer \($0)")] } ?? []
     var tries = 0
     while true {
       tries += 1
-      let index = choice.pick(at: .now)
+      followAgent()
+      let client = clients.withLock { $0.pick(at: .now) }
       let wellness = Lock(true)
       let feed = CallFeed(loop: loop) { isWell in wellness.withLock { $0 = isWell } }
       let proof = try prove(method.path, bytes)
-      feed.begin { [client = clients[index]] in
+      feed.begin {
         client.ask(
           method.path, framed(bytes), metadata: [("posthouse-proof", proof)] + bearer,
           timeout: .seconds(AgentLimits.registrySeconds), feed)
@@ -237,18 +248,26 @@ package actor RegistryLink {
       do throws(AgentError) {
         guard let answer = try await feed.next()?.first, let read = try? Response(decoding: answer)
         else { throw AgentError(.transport, "internal", "an answer that cannot be read") }
-        choice.noteAnswer(of: index)
+        clients.withLock { $0.note(client, isWell: true, at: .now) }
         isExpected = true
         return read
       } catch {
-        if wellness.withLock({ $0 }) {
-          choice.noteAnswer(of: index)
-          throw error
-        }
-        choice.noteFailure(of: index, at: .now)
-        if tries > clients.count || Task.isCancelled { throw error }
+        let isWell = wellness.withLock { $0 }
+        clients.withLock { $0.note(client, isWell: isWell, at: .now) }
+        if isWell || tries > clients.withLock({ $0.all.count }) || Task.isCancelled { throw error }
       }
     }
+  }
+
+  /// Prefers the registry of the agent's present node. One that the program has given may be another cluster's, and stays.
+  private func followAgent() {
+    guard let finder else { return }
+    if isLocated { loop.post { finder.beginSearch() } }
+    let (place, version) = finder.registry
+    guard exchange(&followedVersion, with: version) != version, let place,
+      let old = clients.withLock({ [isLocated] in $0.follow(place, mayAdd: isLocated) })
+    else { return }
+    loop.post { old.close() }
   }
 
   /// `Node/RegistryHost/PeerProofs.swift` says what is signed. Each time is later than the one before.

@@ -8,6 +8,8 @@ struct RelayChoice: Sendable {
   enum Effect: Equatable {
     /// Asks for one health check on the connection in use; `receiveHeartbeat` takes the result.
     case heartbeat
+    /// Asks the node in use for its fitness; `receiveFitness` takes the result. A survey asks each of its nodes too.
+    case askFitness
     /// Asks for health checks on a new connection for each route; `receiveSample` and `receiveProbeEnd` take the results.
     case beginSurvey([RelayRoute])
     /// Closes the survey's connections.
@@ -49,6 +51,9 @@ struct RelayChoice: Sendable {
   private var failures: [Instant] = []
   /// Routes that passed health checks while calls failed, and the end of their rest.
   private var restsUntil: [RelayRoute: Instant] = [:]
+  /// What each node has last said of itself.
+  private var fitness: [RelayRoute: NodeFitness] = [:]
+  private var nextFitnessCheck = Instant.zero
 
   /// Starts on the first route.
   init(named: [RelayRoute]) {
@@ -69,6 +74,7 @@ struct RelayChoice: Sendable {
     let all = listed.contains(current) ? listed : listed + [current]
     routes = all
     roundTrips = roundTrips.filter { all.contains($0.key) }
+    fitness = fitness.filter { all.contains($0.key) }
     guard reopens else { return }
     endSurvey(&effects)
     openingSurveys = AgentLimits.openingSurveys
@@ -99,10 +105,19 @@ struct RelayChoice: Sendable {
     if !isServing { survey?.roundTrips[route] = nil }
   }
 
+  mutating func receiveFitness(_ said: NodeFitness, of route: RelayRoute, at now: Instant) {
+    let wasIsolated = fitness.updateValue(said, forKey: route) == .isolated
+    if said == .sound || wasIsolated { restsUntil[route] = nil }
+    guard route == current, said == .isolated else { return }
+    nextSurvey = min(nextSurvey, wasIsolated ? now + AgentLimits.surveyWait : now)
+  }
+
   /// Notes a failed call on the route in use. Failures within one second count once.
   mutating func receiveCallFailure(at now: Instant) {
     if let last = failures.last, now - last < .seconds(1) { return }
     nextHeartbeat = now
+    nextFitnessCheck = now
+    guard fitness[current, default: .unknown] == .unknown else { return failures = [now] }
     failures = failures.filter { now - $0 < AgentLimits.routeRest } + [now]
     if failures.count < AgentLimits.routeFailures { return }
     failures = []
@@ -136,6 +151,10 @@ struct RelayChoice: Sendable {
       // A heartbeat may have to make the connection first: three round trips with TLS.
       alarm = alarm ?? now + AgentLimits.heartbeatGrace + currentRoundTrips(3)
       effects.append(.heartbeat)
+      if nextFitnessCheck <= now {
+        nextFitnessCheck = now + AgentLimits.fitnessPause
+        effects.append(.askFitness)
+      }
     }
   }
 
@@ -174,7 +193,7 @@ struct RelayChoice: Sendable {
     fastestHeartbeat = nil
     let rivals = routes.filter { route in
       if route == current { return false }
-      guard let own, restsUntil[current] == nil else { return true }
+      guard let own, isUsable(current) else { return true }
       guard let hoped = isFull ? Interval(nanoseconds: 0) : roundTrips[route]?.min() else {
         return false
       }
@@ -205,6 +224,10 @@ struct RelayChoice: Sendable {
 
   // MARK: the decision
 
+  private func isUsable(_ route: RelayRoute) -> Bool {
+    restsUntil[route] == nil && fitness[route] != .isolated
+  }
+
   private mutating func decide(_ survey: Survey, at now: Instant, _ effects: inout [Effect]) {
     var answering: [RelayRoute: Interval] = [:]
     for (route, time) in survey.roundTrips where routes.contains(route) {
@@ -214,7 +237,7 @@ struct RelayChoice: Sendable {
     let isOpening = openingSurveys > 0
     if isOpening { openingSurveys -= 1 }
     restsUntil = restsUntil.filter { now < $0.value }
-    let usable = answering.filter { restsUntil[$0.key] == nil }
+    let usable = answering.filter { isUsable($0.key) }
     let before = betterSince
     betterSince = [:]
     var targets: [RelayRoute: Interval] = [:]
@@ -226,6 +249,14 @@ struct RelayChoice: Sendable {
       }
     } else if answering[current] == nil, alarms > 0, !survey.hasHeartbeat {
       targets = usable.isEmpty ? answering : usable
+    } else if fitness[current] == .isolated, let own = roundTrip(of: current) {
+      for (route, time) in answering
+      where fitness[route] != .isolated && route.relay != current.relay {
+        let since = before[route] ?? now
+        betterSince[route] = since
+        let isFarther = Self.isClearlyFaster(own, than: time)
+        if !isFarther || now - since >= AgentLimits.fartherAfter { targets[route] = time }
+      }
     } else if restsUntil[current] != nil {
       targets = usable
     }

@@ -9,60 +9,103 @@ internal import class Report.Lock
 /// The host of `RelayChoice`: fetches the relay's list, runs health checks, and holds the connection in use.
 /// SAFETY: all but `position` is touched on the loop only.
 final class RelayFinder: RelaySelector, @unchecked Sendable {
+  private struct Position {
+    var address: String
+    var moves = 0
+    var registry: ServicePlace?
+    /// How often `registry` was set.
+    var registryVersion = 0
+    /// Carries the calls from the first failure until a node passes a health check. It tries each named address, so that a
+    /// program learns what is wrong with them.
+    var fallback: OrderedRelays?
+  }
+
   private let loop: AgentLoop
   private let api: TokenApi
   private let policy: RelayPolicy
   private let authority: PinnedAuthorities?
   private let store = TrustStore.current
-  private let position: Lock<(address: String, moves: Int)>
+  private let warn: @Sendable (String) -> Void
+  private let position: Lock<Position>
   private var choice: RelayChoice
   private var targets: [RelayTarget]
-  private var client: GrpcClient
+  private var connections: NodeConnections
   private var probes: [RelayRoute: GrpcClient] = [:]
   /// By server name. Each has loaded the trusted authorities.
   private var dialers: [String?: Http3Dialer] = [:]
   private var timer = TimerID.none
   private var lister: Task<Void, Never>?
+  /// A route in use has passed a health check.
+  private var hasFoundNode = false
+  private var hasWarned = false
   private var isClosed = false
 
-  init(_ policy: RelayPolicy, authority: PinnedAuthorities?, api: TokenApi, on loop: AgentLoop) {
+  init(
+    _ policy: RelayPolicy, authority: PinnedAuthorities?, api: TokenApi, on loop: AgentLoop,
+    warn: @escaping @Sendable (String) -> Void = { _ in }
+  ) {
     let named = policy.named
     self.loop = loop
     self.api = api
     self.policy = policy
     self.authority = authority
+    self.warn = warn
     targets = named
     choice = RelayChoice(named: named.map(\.route))
-    position = Lock((named[0].route.address, 0))
-    client = named[0].place.makeClient(on: loop.events, of: named.count)
+    position = Lock(Position(address: named[0].route.address))
+    connections = NodeConnections { named[0].place.makeClient(on: loop.events, of: named.count) }
   }
 
   deinit { lister?.cancel() }
 
-  var address: String { position.withLock { $0.address } }
+  var address: String { position.withLock { $0.fallback?.address ?? $0.address } }
   var moves: Int { position.withLock { $0.moves } }
 
+  /// The registry of the node in use. The version rises with each move and each list.
+  var registry: (place: ServicePlace?, version: Int) {
+    position.withLock { ($0.registry, $0.registryVersion) }
+  }
+
   func select() -> RelaySelection {
-    RelaySelection(
-      client: { [self] in clientForCall() },
-      judge: { [weak self, moves] isWell in if !isWell { self?.receiveCallFailure(begunAt: moves) }
+    let (moves, fallback) = position.withLock { ($0.moves, $0.fallback?.select()) }
+    return RelaySelection(
+      client: { [self] use in
+        beginSearch()
+        guard let fallback, !hasFoundNode else { return connections[use] }
+        return fallback.client(use)
+      },
+      judge: { [weak self] isWell in
+        if let fallback { return fallback.judge(isWell) }
+        if !isWell { self?.receiveCallFailure(begunAt: moves) }
       })
   }
 
-  /// Returns the client for a call. The first call starts the search, and does not wait for it.
-  private func clientForCall() -> GrpcClient {
-    if lister == nil {
-      lister = makeLister()
-      advance()
-    }
-    return client
+  /// The first call starts the search, and does not wait for it. On the loop.
+  func beginSearch() {
+    guard lister == nil, !isClosed else { return }
+    lister = makeLister()
+    advance()
   }
 
   /// Notes a failed call, unless the agent has moved since the call began.
   private func receiveCallFailure(begunAt moves: Int) {
-    if moves != self.moves { return }
+    if moves != self.moves || isClosed { return }
+    if !hasFoundNode, policy.relays.count > 1, position.withLock({ $0.fallback == nil }) {
+      let fallback = OrderedRelays(policy.relays, on: loop)
+      fallback.select().judge(false)
+      position.withLock { $0.fallback = fallback }
+    }
     choice.receiveCallFailure(at: now)
     advanceSoon()
+  }
+
+  private func endFallback() {
+    hasFoundNode = true
+    let fallback = position.withLock { position in
+      if position.fallback != nil { position.moves += 1 }
+      return position.fallback.take()
+    }
+    fallback?.close()
   }
 
   func close() {
@@ -70,7 +113,8 @@ final class RelayFinder: RelaySelector, @unchecked Sendable {
     lister?.cancel()
     loop.events.cancel(timer)
     closeProbes()
-    client.close()
+    endFallback()
+    connections.close()
   }
 
   // MARK: the list
@@ -96,6 +140,12 @@ final class RelayFinder: RelaySelector, @unchecked Sendable {
       let listed = policy.targets(in: list).filter { $0.route.quic == nil || dialer($0) != nil }
       let inUse = target(choice.current)
       targets = listed + [inUse].compactMap { $0 }
+      if let present = target(choice.current) { bringServices(to: present) }
+      if list.hasWildcards, !exchange(&hasWarned, with: true), policy.relays.count == 1 {
+        warn(
+          "the relay lists nodes as 0.0.0.0 or [::], and the agent cannot fail over to those: "
+            + "give the agent several addresses, set public.host on the nodes, or upgrade them")
+      }
       var effects: [RelayChoice.Effect] = []
       choice.receiveRoutes(listed.map(\.route), isComplete: list.isComplete, into: &effects)
       advance(after: effects)
@@ -123,6 +173,7 @@ final class RelayFinder: RelaySelector, @unchecked Sendable {
     for effect in effects {
       switch effect {
       case .heartbeat: sendHeartbeat()
+      case .askFitness: askFitness()
       case .beginSurvey(let routes): routes.compactMap(target).forEach(beginProbe)
       case .endSurvey: closeProbes()
       case .move(let route): if let target = target(route) { move(to: target) }
@@ -154,9 +205,18 @@ final class RelayFinder: RelaySelector, @unchecked Sendable {
   }
 
   private func sendHeartbeat() {
-    HealthCheck.run(choice.current, on: client) { [weak self, moves] isServing in
+    HealthCheck.run(choice.current, on: connections[.shared]) { [weak self, moves] isServing in
       guard let self, moves == self.moves else { return }
       choice.receiveHeartbeat(isServing: isServing, at: now)
+      if isServing { endFallback() }
+      advanceSoon()
+    }
+  }
+
+  private func askFitness() {
+    HealthCheck.askFitness(on: connections[.shared]) { [weak self, moves] fitness in
+      guard let self, moves == self.moves else { return }
+      choice.receiveFitness(fitness, of: choice.current, at: now)
       advanceSoon()
     }
   }
@@ -164,6 +224,11 @@ final class RelayFinder: RelaySelector, @unchecked Sendable {
   private func beginProbe(_ target: RelayTarget) {
     let probe = makeClient(target)
     probes[target.route] = probe
+    // Asked first, so that it is known with the first sample.
+    HealthCheck.askFitness(on: probe) { [weak self] fitness in
+      guard let self, probes[target.route] === probe else { return }
+      choice.receiveFitness(fitness, of: target.route, at: now)
+    }
     sample(target.route, on: probe, left: AgentLimits.surveySamples)
   }
 
@@ -189,10 +254,23 @@ final class RelayFinder: RelaySelector, @unchecked Sendable {
 
   /// Ends the calls on the old connection. Readers and publishers resume as after any lost connection.
   private func move(to target: RelayTarget) {
-    let old = client
-    client = makeClient(target)
-    position.withLock { $0 = (target.route.address, $0.moves + 1) }
-    api.setSpare(target.api)
+    let old = connections
+    connections = NodeConnections { makeClient(target) }
+    position.withLock {
+      $0.address = target.route.address
+      $0.moves += 1
+    }
+    bringServices(to: target)
+    endFallback()
     old.close()
+  }
+
+  /// Has sign-in and the registry use this node.
+  private func bringServices(to target: RelayTarget) {
+    if let place = target.api { api.follow(place) }
+    position.withLock {
+      $0.registry = target.registry
+      $0.registryVersion += 1
+    }
   }
 }

@@ -25,15 +25,16 @@ final class RelayLink: Sendable {
     peer = nil
     namedCount = Set(relays.map(\.address)).count
     api = TokenApi(loop: loop, places: apis, SignIn(settings))
-    if settings.nearest ?? (relays.count == 1) {
+    let monitor = ConnectionMonitor(log: settings.logOrStandardError)
+    if settings.nearest != false {
       let policy = RelayPolicy(
         relays: relays, apis: apis, trustsNetwork: settings.nearest == true, usesQuic: settings.quic
       )
-      selector = RelayFinder(policy, authority: settings.pinnedAuthorities, api: api, on: loop)
+      selector = RelayFinder(
+        policy, authority: settings.pinnedAuthorities, api: api, on: loop, warn: monitor.warn)
     } else {
       selector = OrderedRelays(relays, on: loop)
     }
-    let monitor = ConnectionMonitor(log: settings.logOrStandardError)
     self.monitor = monitor
     api.observer = { monitor.receiveApiResult($0) }
   }
@@ -53,6 +54,9 @@ final class RelayLink: Sendable {
 
   var address: String { selector.address }
   var moves: Int { selector.moves }
+
+  /// nil: the agent stays at its named addresses, or is a guest.
+  var finder: RelayFinder? { selector as? RelayFinder }
 
   var connection: ConnectionState { monitor.state(at: address) }
 
@@ -82,7 +86,7 @@ final class RelayLink: Sendable {
 
   /// Notes a failed call of a channel. Returns the error with the address that it comes from.
   func noteFailure(_ error: AgentError) async -> AgentError {
-    if error.kind == .auth { await api.dropToken() }
+    if error.kind == .auth { await api.doubtToken() }
     var named = error
     // The token API's errors name its own address.
     if error.kind == .transport, error.code != "unreachable" {
@@ -126,13 +130,18 @@ final class RelayLink: Sendable {
   /// - Precondition: `credential` has succeeded.
   func select() -> RelaySelection { selector.select() }
 
-  func credential() async throws(AgentError) -> [(String, String)] {
-    guard api.hasKey else { return [] }
+  /// Returns the token for a call; nil: the agent has no key.
+  func credential() async throws(AgentError) -> String? {
+    guard api.hasKey else { return nil }
     let token = try await token()
     if let site = api.site, let relays = selector as? PeerRelays {
       try await relays.locate(site, by: api)
     }
-    return [("authorization", "Bearer \(token)")]
+    return token
+  }
+
+  static func metadata(bearing token: String?) -> [(String, String)] {
+    token.map { [("authorization", "Bearer \($0)")] } ?? []
   }
 
   func read(_ request: ReadRequest) async throws(AgentError) -> CallFeed {
@@ -186,11 +195,11 @@ final class RelayLink: Sendable {
     metadata further: [(String, String)] = []
   ) async throws(AgentError) -> CallFeed {
     if !isOptional { monitor.receiveAttempt() }
-    let metadata = try await credential() + further
+    let metadata = Self.metadata(bearing: try await credential()) + further
     let selection = selector.select()
     let feed = CallFeed(
       loop: loop, patience: patience, isOptional: isOptional, judge: selection.judge)
-    feed.begin { selection.client().call(path, metadata: metadata, feed) }
+    feed.begin { selection.client(.shared).call(path, metadata: metadata, feed) }
     return feed
   }
 }

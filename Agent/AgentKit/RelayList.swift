@@ -19,6 +19,14 @@ struct RelayList: Decodable, Sendable {
     relays.allSatisfy { $0.available == false || $0.grpc != nil || $0.grpcTls != nil }
   }
 
+  /// Whether a node of a cluster is listed with a wildcard for its host, as by version 0.2.0.
+  var hasWildcards: Bool {
+    relays.count > 1
+      && relays.compactMap { $0.grpcTls ?? $0.grpc }.contains {
+        $0.hasPrefix("0.0.0.0:") || $0.hasPrefix("[::]:")
+      }
+  }
+
   /// Takes one node of each region in turn, available nodes first, so that a cut list still covers the regions.
   var acrossRegions: [Node] {
     var counts: [String?: Int] = [:]
@@ -35,8 +43,9 @@ struct RelayList: Decodable, Sendable {
 struct RelayTarget: Sendable {
   var route: RelayRoute
   var place: ServicePlace
-  /// The token API of a listed node.
+  /// The node's token API and registry; nil: they are not known.
   var api: ServicePlace?
+  var registry: ServicePlace?
 }
 
 /// Decides which listed addresses may get an agent's credentials.
@@ -54,12 +63,15 @@ struct RelayPolicy: Sendable {
   func targets(in list: RelayList) -> [RelayTarget] {
     var seen: Set<String> = []
     let own = relays.filter { seen.insert($0.address).inserted }.flatMap { place -> [RelayTarget] in
+      let address = { (node: RelayList.Node) in place.isSecure ? node.grpcTls : node.grpc }
+      let exact = list.relays.first { address($0) == place.endpoint.description }
       // Behind a name or NAT the node is unknown; the nodes of a cluster mostly share their ports.
       let node =
-        list.relays.first { $0.grpcTls == place.endpoint.description }
-        ?? list.relays.first { $0.quic != nil }
-      let route = RelayRoute(relay: place.address, isNamed: true)
-      return withQuic(RelayTarget(route: route, place: place), at: node?.quic)
+        exact ?? list.relays.first { place.atPort(of: address($0))?.address == place.address }
+      let target = RelayTarget(
+        route: RelayRoute(relay: place.address, isNamed: true), place: place,
+        api: self.api(beside: place, exact, in: list), registry: place.registry(at: node?.registry))
+      return withQuic(target, at: (exact ?? list.relays.first { $0.quic != nil })?.quic)
     }
     // The named address leads to the only node already.
     if list.relays.count < 2 { return own }
@@ -71,10 +83,24 @@ struct RelayPolicy: Sendable {
       else { return nil }
       let target = RelayTarget(
         route: RelayRoute(relay: place.address), place: place,
-        api: api?.sibling(plaintext: node.http, tls: node.httpTls))
+        api: api?.sibling(plaintext: node.http, tls: node.httpTls),
+        registry: place.registry(at: node.registry))
       return withQuic(target, at: node.quic)
     }
     return own + listed.prefix(AgentLimits.listedRelays).flatMap { $0 }
+  }
+
+  /// Returns the token API that belongs to a named relay: the named one at its position, else its node's, else one on its host.
+  private func api(beside relay: ServicePlace, _ node: RelayList.Node?, in list: RelayList)
+    -> ServicePlace?
+  {
+    let paired = zip(relays, apis).first { $0.0.address == relay.address }?.1
+    if relays.count == 1 || relays.count == apis.count && paired?.host == relay.host {
+      return paired
+    }
+    let listed = model(apis, plaintext: list.relays.map(\.http))?.sibling(
+      plaintext: node?.http, tls: node?.httpTls)
+    return listed ?? apis.first { $0.host == relay.host }
   }
 
   /// Returns the target and, if it has TLS and no proxy and its node offers QUIC, the same host at the QUIC port.
@@ -85,7 +111,9 @@ struct RelayPolicy: Sendable {
       return [target]
     }
     let route = RelayRoute(relay: target.route.relay, quic: place.authority)
-    return [target, RelayTarget(route: route, place: place, api: target.api)]
+    return [
+      target, RelayTarget(route: route, place: place, api: target.api, registry: target.registry),
+    ]
   }
 
   /// Returns the named place whose security the listed ones inherit; nil: the list is not used. A plaintext address that the

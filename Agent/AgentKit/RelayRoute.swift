@@ -9,3 +9,12 @@ struct RelayRoute: Hashable, Sendable {
 
   var address: String { quic.map { "quic://\($0)" } ?? relay }
 }
+
+/// What a node says of itself (`EntryFitness` at the node).
+enum NodeFitness: Sendable {
+  /// It hears a quorum of its region or of its cluster. Calls that fail there have their cause at other nodes.
+  case sound
+  case isolated
+  /// The node is of version 0.2.0, its cluster has one region, or it has not answered.
+  case unknown
+}

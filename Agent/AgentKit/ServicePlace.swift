@@ -90,6 +90,17 @@ struct ServicePlace: Sendable {
     return place
   }
 
+  /// Returns the registry of this place's node: its host at the listed port, without TLS. nil: it is off, or on another
+  /// machine's loopback.
+  func registry(at listed: String?) -> ServicePlace? {
+    guard let place = atPort(of: listed),
+      endpoint.isLocal || listed.flatMap({ Endpoint($0) })?.isLocal == false
+    else { return nil }
+    var registry = try? ServicePlace("http://" + place.authority, pinned: nil, proxies: proxies)
+    if proxy == nil { registry?.proxy = nil }
+    return registry
+  }
+
   /// The name that certificates must have; nil: the IP address that is dialled.
   var serverName: String? { ServicePlace.isNumeric(host) ? nil : host }
 

@@ -12,8 +12,8 @@ final class TokenApi: Sendable {
   /// On the loop.
   func close() { calls.close() }
 
-  /// Sets the address that is tried when the named ones fail: the API of the listed node in use. On the loop.
-  func setSpare(_ place: ServicePlace?) { calls.setSpare(place) }
+  /// Prefers the token API of the agent's present node.
+  func follow(_ place: ServicePlace) { calls.follow(place) }
 
   /// Whether the agent has any credential.
   var hasKey: Bool { if case .anonymous = calls.signIn { false } else { true } }
@@ -56,7 +56,8 @@ final class TokenApi: Sendable {
 
   /// A JWT for streams.
   func token() async throws(AgentError) -> String { try await calls.keeper.token(calls) }
-  func dropToken() async { await calls.keeper.drop() }
+  func dropToken(_ refused: String? = nil) async { await calls.keeper.drop(refused) }
+  func doubtToken() async { await calls.keeper.doubt() }
   func relays() async throws(AgentError) -> RelayList {
     try await ask("GET", "/v1/relays", String?.none)
   }

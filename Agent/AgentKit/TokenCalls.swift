@@ -13,10 +13,7 @@ final class TokenCalls: Sendable {
   private let state: Lock<State>
 
   private struct State {
-    /// The named addresses, then the spare if there is one.
-    var addresses: [ApiConnections]
-    var namedCount: Int
-    var choice: AddressChoice
+    var addresses: FollowingAddresses<ApiConnections>
     /// The source of a guest's named addresses.
     var site: PeerSite?
     var lastFailure: AgentError?
@@ -29,11 +26,13 @@ final class TokenCalls: Sendable {
   init(loop: AgentLoop, places: [ServicePlace], _ signIn: SignIn) {
     self.loop = loop
     self.signIn = signIn
-    let named = places.map { ApiConnections($0, of: places.count, on: loop.events) }
-    state = Lock(
-      State(
-        addresses: named, namedCount: named.count,
-        choice: AddressChoice(count: max(1, places.count))))
+    state = Lock(State(addresses: Self.addresses(places, on: loop.events)))
+  }
+
+  private static func addresses(_ places: [ServicePlace], on loop: EventLoop) -> FollowingAddresses<
+    ApiConnections
+  > {
+    FollowingAddresses(places) { ApiConnections($0, of: $1, on: loop) }
   }
 
   var isClosed: Bool { state.withLock { $0.isClosed } }
@@ -47,18 +46,12 @@ final class TokenCalls: Sendable {
   /// Calls under way and later ones throw `closed`. On the loop.
   func close() {
     state.withLock { $0.isClosed = true }
-    for address in state.withLock({ $0.addresses }) { address.close() }
+    for address in state.withLock({ $0.addresses.all }) { address.close() }
   }
 
-  /// Sets the address that is tried when the named ones fail. On the loop.
-  func setSpare(_ place: ServicePlace?) {
-    state.withLock { state in
-      let spare =
-        place.map { [ApiConnections($0, of: state.namedCount + 1, on: loop.events)] } ?? []
-      if !spare.isEmpty || state.addresses.count > state.namedCount {
-        replace(from: state.namedCount, with: spare, in: &state)
-      }
-    }
+  /// Prefers the token API of the agent's present node.
+  func follow(_ place: ServicePlace) {
+    if let old = state.withLock({ $0.addresses.follow(place) }) { retire(old) }
   }
 
   /// Takes the addresses of a peer.
@@ -67,22 +60,16 @@ final class TokenCalls: Sendable {
     let places = try ServicePlace.list(site.urls, "token API", pinned: site.authority)
     state.withLock { state in
       state.site = site
-      state.namedCount = places.count
-      replace(
-        from: 0, with: places.map { ApiConnections($0, of: places.count, on: loop.events) },
-        in: &state)
+      state.addresses.all.forEach(retire)
+      state.addresses = Self.addresses(places, on: loop.events)
     }
   }
 
-  private func replace(from first: Int, with others: [ApiConnections], in state: inout State) {
-    // Calls under way get their time: a join cannot be repeated.
-    for old in state.addresses[first...] {
-      loop.events.post { [events = loop.events] in
-        events.schedule(after: .seconds(AgentLimits.apiSeconds)) { old.close() }
-      }
+  /// Calls under way get their time: a join cannot be repeated.
+  private func retire(_ old: ApiConnections) {
+    loop.events.post { [events = loop.events] in
+      events.schedule(after: .seconds(AgentLimits.apiSeconds)) { old.close() }
     }
-    state.addresses[first...] = others[...]
-    state.choice = AddressChoice(count: state.addresses.count)
   }
 
   private func bearer(for call: TokenCall) async throws(AgentError) -> String? {
@@ -105,7 +92,7 @@ final class TokenCalls: Sendable {
     var mayRenew = signIn.isExchange && call.bearer == nil
     while true {
       let bearer = try await bearer(for: call)
-      let address = state.withLock { $0.addresses[$0.choice.pick(at: .now)] }
+      let address = state.withLock { $0.addresses.pick(at: .now) }
       let result = try await attempt(call, bearer, at: address)
       let outcome: TokenCall.Outcome<Answer> = call.outcome(of: result, from: address.name)
       let pause: Duration
@@ -153,7 +140,7 @@ final class TokenCalls: Sendable {
   /// right, and a refused certificate is an outage like any other.
   private func isMisconfigured(_ untrusted: Set<String>) -> Bool {
     state.withLock {
-      !$0.hasAnswered && $0.site == nil && untrusted.isSuperset(of: $0.addresses.map(\.name))
+      !$0.hasAnswered && $0.site == nil && untrusted.isSuperset(of: $0.addresses.all.map(\.name))
     }
   }
 
@@ -165,13 +152,7 @@ final class TokenCalls: Sendable {
 
   private func note(_ failure: AgentError?, at address: ApiConnections, isWell: Bool) {
     let observer = state.withLock { state in
-      if let index = state.addresses.firstIndex(where: { $0 === address }) {
-        if isWell {
-          state.choice.noteAnswer(of: index)
-        } else {
-          state.choice.noteFailure(of: index, at: .now)
-        }
-      }
+      state.addresses.note(address, isWell: isWell, at: .now)
       if isWell { state.hasAnswered = true }
       let isNews = failure != nil || state.lastFailure != nil
       state.lastFailure = failure
@@ -211,7 +192,7 @@ final class TokenCalls: Sendable {
     _ race: Race<Result<HttpAnswer, HttpFailure>>
   ) -> Stream {
     let headers = bearer.map { [("authorization", "Bearer \($0)")] } ?? []
-    let isAlone = state.withLock { $0.addresses.count == 1 }
+    let isAlone = state.withLock { $0.addresses.all.count == 1 }
     let wait = isParked ? TokenApiLimits.waitSeconds : 0
     let timeout = Interval.seconds(
       wait + (isAlone ? AgentLimits.apiSeconds : AgentLimits.apiSecondsOfMany))

@@ -377,7 +377,7 @@ extension NodeHost {
     }
     CatalogueApi.register(on: server, trusted: trusted) { [unowned self] in catalogueApi }
     AdminRoutes(node: self, gate: gate).register(on: server)
-    health.register(on: server)
+    EntryHealth.register(health, of: self, on: server)
     let services = [
       DataPlaneService.serviceName, ChannelService.serviceName, QueueService.serviceName,
       CatalogueService.serviceName, AdminService.serviceName,

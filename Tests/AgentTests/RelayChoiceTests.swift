@@ -1,4 +1,5 @@
 import Base
+import DataPlane
 import Testing
 
 @testable import AgentKit
@@ -16,6 +17,7 @@ private struct Network {
   }
 
   var paths: [RelayRoute: Path]
+  var fitness: [RelayRoute: NodeFitness] = [:]
   var choice: RelayChoice
   /// The delay of a heartbeat behind other data on its connection.
   var backlog: Int64 = 0
@@ -73,6 +75,7 @@ private struct Network {
       case .refuses: heartbeats = [(after(1), .heartbeat(false))]
       case .silent: heartbeats = [(after(10_000), .heartbeat(false))]
       }
+    case .askFitness: tellFitness(of: choice.current)
     case .beginSurvey(let routes): for route in routes { probe(route) }
     case .endSurvey: samples = []
     case .move(let route):
@@ -81,7 +84,20 @@ private struct Network {
     }
   }
 
+  private mutating func tellFitness(of route: RelayRoute) {
+    guard case .answers? = paths[route] else { return }
+    choice.receiveFitness(fitness[route, default: .unknown], of: route, at: now)
+  }
+
+  mutating func failCalls(seconds: Int) {
+    for _ in 0..<seconds {
+      choice.receiveCallFailure(at: now)
+      run(1_000)
+    }
+  }
+
   private mutating func probe(_ route: RelayRoute) {
+    tellFitness(of: route)
     probes += 1
     switch paths[route, default: .silent] {
     case .answers(let time):
@@ -231,6 +247,63 @@ struct RelayChoiceTests {
     network.paths = [near: .answers(5)]
     network.run(2_500)
     #expect(network.moves == [near, middle, near])
+  }
+
+  @Test("An agent stays at a sound node, however many calls fail")
+  func faultBeyond() {
+    var network = Network([near: .answers(5), middle: .answers(5), named: .answers(90)])
+    network.fitness[near] = .sound
+    network.failCalls(seconds: 200)
+    #expect(network.moves.isEmpty)
+  }
+
+  @Test("An isolated node is left for its neighbour at once, also without a failed call")
+  func isolated() {
+    var network = Network([near: .answers(5), named: .answers(90), middle: .answers(6)])
+    network.fitness[near] = .isolated
+    network.run(3_500)
+    #expect(network.moves == [middle])
+  }
+
+  @Test("An isolated node without a neighbour is left later, and used again only when it is sound")
+  func isolatedAlone() {
+    var network = regions
+    network.fitness[near] = .isolated
+    network.failCalls(seconds: 9)
+    #expect(network.moves == [near])
+    network.run(7_000)
+    #expect(network.moves == [near, middle])
+    network.run(400_000)
+    #expect(network.moves == [near, middle])
+    network.fitness[near] = .sound
+    network.run(72_000)
+    #expect(network.moves == [near, middle, near])
+  }
+
+  @Test("An agent that reaches other regions before its node does, after a cut, stays")
+  func healing() {
+    var network = regions
+    let whole = exchange(&network.paths, with: [near: .answers(5)])
+    network.fitness[near] = .isolated
+    network.failCalls(seconds: 40)
+    network.paths = whole
+    network.failCalls(seconds: 8)
+    network.fitness[near] = .sound
+    network.failCalls(seconds: 100)
+    #expect(network.moves == [near])
+  }
+
+  /// Each letter is a node and its region, in upper case if the judging node, which is in `e`, hears it.
+  @Test(
+    "A node is sound while it hears a quorum of its region or of a cluster of several regions",
+    arguments: [
+      ("EEEuuuaaa", EntryFitness.sound), ("EEeuuuaaa", .sound), ("EeeUUUAAA", .sound),
+      ("EUa", .sound), ("EEuu", .sound), ("Eeeuuuaaa", .isolated), ("Eua", .isolated),
+      ("Eee", .isolated), ("EEe", .unknown), ("EEee", .unknown), ("E", .unknown),
+    ])
+  func judgement(nodes: String, expected: EntryFitness) {
+    let heard = nodes.map { (region: $0.lowercased(), isHeard: $0.isUppercase) }
+    #expect(EntryFitness(region: "e", nodes: heard) == expected)
   }
 
   @Test("A node that left the list is kept while it works, and is no target")

@@ -76,6 +76,43 @@ struct RelayPolicyTests {
     #expect(try listed("http://192.0.2.1:1", in: nodes).allSatisfy { $0.route.quic == nil })
   }
 
+  @Test("Each target has its own node's token API, and a registry on no other host")
+  func services() throws {
+    var nodes = two + [node("192.0.2.3")]
+    nodes[0].registry = "127.0.0.1:5"
+    nodes[1].registry = "0.0.0.0:5"
+    nodes[2].registry = "elsewhere.example:6"
+    let policy = RelayPolicy(
+      relays: try ServicePlace.list(
+        ["http://192.0.2.1:1", "http://192.0.2.2:1"], "relay", pinned: nil),
+      apis: [try ServicePlace("http://192.0.2.1:3", pinned: nil)])
+    let targets = policy.targets(in: RelayList(relays: nodes))
+    #expect(targets.map(\.api?.authority) == ["192.0.2.1:3", "192.0.2.2:3", "192.0.2.3:3"])
+    #expect(targets.map(\.registry?.authority) == [nil, "192.0.2.2:5", "192.0.2.3:6"])
+  }
+
+  @Test(
+    "A service follows the agent, and returns after a failure only to an address that has answered")
+  func following() throws {
+    final class Connection: Sendable {}
+    let named = try ServicePlace("http://named.example", pinned: nil)
+    let near = try ServicePlace("http://near.example", pinned: nil)
+    var addresses = FollowingAddresses([named]) { _, _ in Connection() }
+    let now = ContinuousClock.now
+    _ = addresses.follow(near, mayAdd: false)
+    #expect(addresses.all.count == 1)
+    for hasAnswered in [false, true] {
+      _ = addresses.follow(near)
+      let first = addresses.pick(at: now)
+      if hasAnswered { addresses.note(first, isWell: true, at: now) }
+      addresses.note(first, isWell: false, at: now)
+      let picked = [first, addresses.pick(at: now), addresses.pick(at: now + .seconds(60))]
+      #expect(picked.map { $0 === addresses.all[1] } == [true, false, hasAnswered])
+    }
+    let replaced = addresses.follow(named)
+    #expect(replaced != nil && addresses.all.count == 1)
+  }
+
   @Test("A long list is cut, and keeps every region")
   func long() throws {
     let nodes = (1...50).map { node("192.0.2.\($0)", region: $0 < 50 ? "eu" : "us") }

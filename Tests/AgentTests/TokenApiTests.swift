@@ -63,6 +63,25 @@ struct TokenApiTests {
     #"{"error":"\#(text)","code":"\#(code)"}"#
   }
 
+  @Test("A token is renewed unasked, and a valid one is used while its renewal hangs")
+  func renewal() async throws {
+    let server = try ScriptedApi([
+      (200, #"{"token":"first","expires_in":1}"#), (200, #"{"token":"second","expires_in":7200}"#),
+    ])
+    defer { server.end() }
+    try await withApi(server.settings) { api in
+      #expect(try await api.token() == "first")
+      while server.requests.withLock({ $0.count }) < 2 {
+        try await Task.sleep(for: .milliseconds(10))
+      }
+      await api.dropToken("first")
+      #expect(try await api.token() == "second")
+      await api.dropToken("first")
+      await api.doubtToken()
+      #expect(try await api.token() == "second")
+    }
+  }
+
   @Test("Claims, and joins without polling, for names with any characters")
   func joins() async throws {
     let relay = try LocalRelay()

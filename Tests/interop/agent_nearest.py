@@ -26,9 +26,9 @@ def scenario(world: World) -> None:
         report.check("every agent lands on the nearest node", landed == 100)
         report.number(f"{landed} of 100 landed")
 
-    pinned, ordered = world.agent("pinned", far, nearest=False), world.agent("ordered", far, near)
+    pinned, ordered = world.agent("pinned", far, nearest=False), world.agent("ordered", far, near, nearest=False)
     world.pair(pinned, ordered, "still")
-    local, asking = world.agent("local", near), world.agent("asking", far, middle, nearest=True)
+    local, asking = world.agent("local", near), world.agent("asking", far, middle)
     local_channel, _ = world.pair(local, asking, "local")
     flow = Flow(world, far)
     flow.expect("agents that name the farthest node land on the nearest", near.url)

@@ -20,6 +20,8 @@ final class ClusterLinks: Sendable {
   private let guests = Lock<(links: [String: RelayLink], isClosed: Bool)>(([:], false))
   /// Until then a search does not ask for the skills of peers.
   private let quietUntil = Lock(ContinuousClock.now)
+  /// The name of the agent's own cluster, once the token API has said it in this run. Streams then open without that API.
+  private let confirmedName = Lock<String?>(nil)
 
   init(_ home: RelayLink, _ settings: AgentSettings, _ store: AgentStore) {
     self.home = home
@@ -57,7 +59,7 @@ final class ClusterLinks: Sendable {
 
   /// The link to a cluster; nil or its own name: the agent's own. Throws `not_found`.
   func link(to cluster: String?) async throws(AgentError) -> RelayLink {
-    guard let cluster else { return home }
+    guard let cluster, cluster != confirmedName.withLock({ $0 }) else { return home }
     if let known = guests.withLock({ $0.links[cluster] }) { return known }
     return try await peers().isOwn(cluster) ? home : guest(at: cluster)
   }
@@ -79,6 +81,7 @@ final class ClusterLinks: Sendable {
 
   private func peers() async throws(AgentError) -> PeerList {
     let list = try await home.api.peers()
+    confirmedName.withLock { $0 = list.cluster }
     try store.set(Self.ownNameRow, to: list.cluster.isEmpty ? nil : list.cluster)
     return list
   }

@@ -15,10 +15,10 @@ struct RelayClaims: Decodable {
   }
 }
 
-/// Keeps one JWT; calls that want one at the same time share a request. An exchanged token is renewed in the background after
-/// half of its life, as its streams would close at its expiry.
+/// Keeps one JWT; calls that want one at the same time share a request. The token is renewed in the background after half of
+/// its life, and is used until it expires. So an agent outlasts an outage of the token API by at least half a token's life.
 actor TokenKeeper {
-  /// The life of an API key's token. A new one is fetched on demand, after two thirds of it.
+  /// The life that an API key's token is asked for; the node may choose another.
   private static let seconds = 3_600
   /// The API counts refusals against the caller's address, so the channels of an agent share one for this long.
   private static let refusalLife = Duration.seconds(5)
@@ -26,6 +26,15 @@ actor TokenKeeper {
   private static let longestKeyWait = Duration.seconds(3_600)
   /// Between renewals, which come ever sooner while they fail or the issuer's token stays the same.
   private static let shortestPause = Duration.milliseconds(500)
+  /// The longest pause after a renewal that has had no answer.
+  private static let retryPause = Duration.seconds(30)
+  /// How long calls wait for the successor of a doubted token.
+  private static let doubtWait = Duration.seconds(1)
+
+  private struct KeyRequest: Encodable {
+    var ttlSeconds = TokenKeeper.seconds
+    var adjustable = true
+  }
 
   private struct Issued: Decodable {
     var token: String
@@ -34,6 +43,7 @@ actor TokenKeeper {
 
   private var token = ""
   private var usableUntil = ContinuousClock.now
+  private var isDoubted = false
   private var refusal: (error: AgentError, until: ContinuousClock.Instant)?
   /// An issuer's token has signed in; false for API keys and guests.
   private var hasUsedIssuer = false
@@ -47,7 +57,17 @@ actor TokenKeeper {
   /// `refused`: only if it is that one. The next token renews it all the same.
   func drop(_ refused: String? = nil) { if refused ?? token == token { usableUntil = .now } }
 
+  /// Notes a refusal that may concern an earlier token, or one channel or skill. The token stays in use if no other can be had.
+  func doubt() { isDoubted = true }
+
   func token(_ calls: TokenCalls) async throws(AgentError) -> String {
+    if isDoubted, ContinuousClock.now < usableUntil {
+      let result = try? await within(Self.doubtWait, "renewing the token") {
+        await self.refresh(calls)
+      }
+      isDoubted = false
+      if case .failure(let error)? = result, error.kind == .auth { drop() }
+    }
     if ContinuousClock.now < usableUntil { return token }
     if let refusal, ContinuousClock.now < refusal.until { throw refusal.error }
     return try await refresh(calls).get()
@@ -56,16 +76,16 @@ actor TokenKeeper {
   private func refresh(_ calls: TokenCalls) async -> Result<String, AgentError> {
     if let request { return await request.value }
     let running = Task { () -> Result<String, AgentError> in
-      defer {
-        request = nil
-        if calls.signIn.isExchange { scheduleRenewal(calls) }
-      }
+      defer { request = nil }
       do throws(AgentError) {
         (token, usableUntil) = try await fetch(calls)
         refusal = nil
         keyRefusedSince = nil
+        isDoubted = false
+        scheduleRenewal(calls, isOutage: false)
         return .success(token)
       } catch {
+        scheduleRenewal(calls, isOutage: error.kind != .auth)
         // After one sign-in, a stale token means that its issuer is down.
         if error.code == FaultCode.tokenExpired.rawValue, !token.isEmpty {
           return .failure(.issuerIsDown(error.text))
@@ -95,8 +115,9 @@ actor TokenKeeper {
   ) {
     guard case .exchange(let agent, let prove) = calls.signIn else {
       let issued: Issued = try await calls.ask(
-        TokenCall("POST", "/v1/tokens", ["ttl_seconds": Self.seconds]))
-      return (issued.token, .now + .seconds(Self.seconds * 2 / 3))
+        TokenCall("POST", "/v1/tokens", KeyRequest()))
+      let life = max(0, min(issued.expiresIn ?? Self.seconds, Int(Limits.jwtMaxSeconds)))
+      return (issued.token, .now + .seconds(life))
     }
     var proof = try await prove()
     var issued: Issued
@@ -131,12 +152,13 @@ actor TokenKeeper {
     return try await calls.ask(call)
   }
 
-  private func scheduleRenewal(_ calls: TokenCalls) {
+  private func scheduleRenewal(_ calls: TokenCalls, isOutage: Bool) {
     renewal?.cancel()
     let left = ContinuousClock.now.duration(to: usableUntil)
     guard left > .zero else { return }
+    let pause = isOutage ? min(left / 2, Self.retryPause) : left / 2
     renewal = Task { [weak self, weak calls] in
-      try? await Task.sleep(for: max(left / 2, Self.shortestPause))
+      try? await Task.sleep(for: max(pause, Self.shortestPause))
       guard !Task.isCancelled, let calls, !calls.isClosed,
         case .failure(let error)? = await self?.refresh(calls)
       else { return }

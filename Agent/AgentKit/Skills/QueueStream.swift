@@ -32,8 +32,17 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
   /// Why the last stream has ended; nil once the relay answers.
   private(set) var lastError: AgentError?
   private var call: GrpcClientCall?
+  /// The node of a stream that waits for its OPEN, which decides the connection.
+  private var unopened: RelaySelection?
+  /// The token of the last stream.
+  private var token: String?
   private var judge: @Sendable (Bool) -> Void = { _ in }
+  /// The queue's owner has answered on the present stream.
   private var isAnswered = false
+  /// The stream was opened for a lane.
+  private var isLane = false
+  /// The agent's own node has sent NEAREST on the present stream, so the stream's failure is no loss of the relay.
+  private var hasReachedNode = false
   /// The last message was a heartbeat of the agent's own node: that node is well, and the queue's owner has not answered.
   private var isOwnerAway = false
   /// The time at which the owner's absence is logged; nil: the owner answers.
@@ -64,8 +73,8 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
         let found = try await links.link(to: cluster)
         found.loop.post { [self] in link = found }
         found.monitor.receiveAttempt()
-        let metadata = try await found.credential()
-        found.loop.post { [self] in open(metadata) }
+        let token = try await found.credential()
+        found.loop.post { [self] in open(bearing: token) }
       } catch {
         let isFinal =
           error.kind == .auth || error.reason == .noTrustedAddress
@@ -75,7 +84,7 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
     }
   }
 
-  private func open(_ metadata: [(String, String)]) {
+  private func open(bearing token: String?) {
     if isClosed { return }
     let selection = link.select()
     address = link.address
@@ -83,11 +92,17 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
     isAnswered = false
     isOwnerAway = false
     silentSince = now
-    call = selection.client().call(QueueService.attach.path, metadata: metadata, self)
+    self.token = token
+    unopened = selection
     end?.receiveOpened()
   }
 
   func send(_ requests: [QueueRequest]) {
+    if let open = requests.first, let selection = unopened.take(), !isClosed {
+      isLane = QueueName(queueOrLane: open.queue)?.lane != nil
+      call = selection.client(isLane ? .lanes : .shared)
+        .call(QueueService.attach.path, metadata: RelayLink.metadata(bearing: token), self)
+    }
     for request in requests {
       call?.send(request.framed())
       if request.kind == .renew, silentSince == nil { silentSince = now }
@@ -112,6 +127,7 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
       return
     }
     if response.kind == .unspecified { return receiveHeartbeat() }
+    if response.kind == .nearest { return receiveNearest(response) }
     isOwnerAway = false
     warnsAt = nil
     lastError = nil
@@ -127,13 +143,21 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
     end?.receive(response)
   }
 
+  /// NEAREST comes from the agent's own node, and says nothing of the queue's owner.
+  private func receiveNearest(_ response: QueueResponse) {
+    hasReachedNode = true
+    link.monitor.receiveConnected(to: address)
+    end?.receive(response)
+  }
+
   private func receiveHeartbeat() {
     isOwnerAway = true
     judge(true)
     link.monitor.receiveConnected(to: address)
     // A heartbeat also follows requests that have no answer.
     guard silentSince.take() != nil else { return }
-    let text = "\(address) is up, but the node that has the skill's queue does not answer"
+    let queue = isLane ? "a lane of the skill" : "the skill's queue"
+    let text = "\(address) is up, but the node that has \(queue) does not answer"
     lastError = AgentError(.transport, "unavailable", text)
     let due = warnsAt ?? now + .seconds(3)
     warnsAt = now < due ? due : .distantFuture
@@ -169,7 +193,7 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
     // A token may have expired: only a second refusal in a row is final.
     fail(
       error,
-      isFinal: Self.finalCodes.contains(error.code)
+      isFinal: Self.finalCodes.contains(error.code) || isLane && error.code == "not_found"
         || error.kind == .auth && lastError?.kind == .auth)
   }
 
@@ -177,13 +201,18 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
   private func fail(_ error: AgentError, isFinal: Bool, isOfOwner: Bool = false) {
     if isClosed { return }
     let isRepeated = exchange(&lastError, with: error) != nil
+    let isBeyondNode = exchange(&hasReachedNode, with: false) && error.kind == .transport
+    let concernsRelay = !isOfOwner && !isBeyondNode && !(isLane && isFinal)
     silentSince = nil
     end?.receiveClosed(error, isFinal: isFinal)
     if isClosed { return }
     let wait = Duration.milliseconds(exchange(&pause, with: min(2 * pause, Self.pauses.upperBound)))
-    Task { [self, link, moves = link.moves] in
+    Task { [self, link, token, moves = link.moves] in
+      if error.kind == .auth, error.code != "forbidden", let token {
+        await link.api.dropToken(token)
+      }
       // One failure is the usual end of a stream whose queue moves.
-      if isRepeated && !isOfOwner || error.kind == .auth { _ = await link.noteFailure(error) }
+      if isRepeated && concernsRelay || error.kind == .auth { _ = await link.noteFailure(error) }
       await link.rest(wait, begunAt: moves)
       link.loop.post { [self] in connect() }
     }

@@ -111,7 +111,7 @@ class SkytaleClient:
             contact: The ``tenant/namespace`` under which agents that find this one can ask it into their channels.
             tells_reading: Whether the other members learn how far this agent has read.
             nearest: Whether the agent moves to the nearest node that the relay lists. Default: ``POSTHOUSE_NEAREST``,
-                else only with a single relay address.
+                else it does. With False, several addresses are an order of preference.
             quic: Whether the agent uses QUIC at the nearest node. Default: ``POSTHOUSE_AGENT_QUIC``, else True.
             requires_verified: Whether the agent creates and joins only channels that require verified members.
             key_update_interval: Seconds between automatic key updates in a channel. None switches them off.

@@ -74,7 +74,7 @@ class SkytaleChannelManager(MembershipByName):
                 with the relay.
             contact: The ``tenant/namespace`` under which agents that find this one can ask it into their channels.
             nearest: Whether the agent moves to the nearest node that the relay lists. Default: ``POSTHOUSE_NEAREST``,
-                else only with a single relay address.
+                else it does. With False, several addresses are an order of preference.
             quic: Whether the agent uses QUIC at the nearest node. Default: ``POSTHOUSE_AGENT_QUIC``, else True.
             authority: A file with the CA certificates to trust. Default: ``POSTHOUSE_AUTHORITY``, else the system's.
             requires_verified: Whether the agent creates and joins only channels that require verified members.
