@@ -4,9 +4,9 @@ import Testing
 
 @Suite("etcd's members change one safe step at a time", .timeLimit(.minutes(10)))
 struct EtcdRosterTests {
-  /// One letter for each node, from node 1 on. Voters: `V` healthy, `C` the leader, `A` away, `L` data lost, `F` forgotten. Learners: `v`
-  /// healthy, `s` starting, `a` away. Without a member: `+` can run one, `-` cannot. Drained: `D` a healthy voter, `S` a
-  /// stopped one, `*` without a member.
+  /// One letter for each node, from node 1 on. Voters: `V` healthy, `C` the leader, `A` away, `L` data lost, `F` forgotten.
+  /// Learners: `v` healthy, `s` starting, `a` away. Without a member: `+` can run one, `-` cannot.
+  /// Drained: `D` a healthy voter, `S` a stopped one, `*` without a member.
   private func roster(_ letters: String, zones: [String] = [], regions: String = "") -> EtcdRoster {
     let numbered = Array(zip(UInt64(1)..., letters))
     let members = numbered.filter { $0.1.isLetter }.map {

@@ -15,10 +15,14 @@ from kit.node import Node, Publisher, Report, arguments, poll
 OWNER_TIMEOUT = 2
 
 
+def wan_node(programs: str, data: str, keep: bool, extra: list[str]) -> Node:
+    return Node(programs, data=data, keep=keep, extra=[word.replace("profile=local", "profile=wan") for word in extra])
+
+
 def add(f: Fleet, name: str, *settings: str) -> Node:
     """Starts a node in the region that its name begins with."""
     f.settings = (f"cluster.region={name[:2]}", f"cluster.zone={name[:2]}", "loops=2", *settings)
-    return f.add(name)
+    return f.add(name, make=wan_node)
 
 
 def votes(r: Report, f: Fleet) -> None:
