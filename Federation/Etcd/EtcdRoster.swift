@@ -109,7 +109,7 @@ public struct EtcdRoster: Sendable {
   private var nextSpread: Step? {
     guard members.allSatisfy({ $0.votes && !isSpent($0) && !isDrained($0) }) else { return nil }
     let covered = regions(of: members)
-    if members.count > Limits.etcdMembers, covered.count > 1 {
+    if members.count > Limits.etcdMembers, Set(members.map { nodes[$0.node]?.region }).count > 1 {
       let spare = members.filter { member in
         let rest = members.filter { $0 != member }
         return rest.allSatisfy(isWell)
@@ -122,8 +122,9 @@ public struct EtcdRoster: Sendable {
     return freeNodeOfNewRegion(beside: members).map { .add(node: $0) }
   }
 
+  /// A node without a region counts for none.
   private func regions(of some: [ClusterEtcdMember]) -> Set<String> {
-    Set(some.compactMap { nodes[$0.node]?.region })
+    Set(some.compactMap { nodes[$0.node]?.region }).subtracting([""])
   }
 
   private func freeNodes(drained: Bool) -> [UInt64: Node] {
@@ -137,8 +138,10 @@ public struct EtcdRoster: Sendable {
   /// would have the majority anyway.
   private func freeNodeOfNewRegion(beside others: [ClusterEtcdMember]) -> UInt64? {
     let covered = regions(of: others)
-    let free = freeNodes(drained: false).filter { !covered.contains($0.value.region) }
-    let named = covered.union(free.values.map(\.region)).subtracting([""])
+    let free = freeNodes(drained: false).filter {
+      !$0.value.region.isEmpty && !covered.contains($0.value.region)
+    }
+    let named = covered.union(free.values.map(\.region))
     return named.count >= Limits.etcdMembers ? free.keys.min() : nil
   }
 

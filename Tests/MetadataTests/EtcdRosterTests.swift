@@ -19,7 +19,7 @@ struct EtcdRosterTests {
       if letter == "C" { report.health = .leads }
       nodes[id] = EtcdRoster.Node(
         zone: zones.isEmpty ? "" : zones[Int(id) - 1],
-        region: String(regions.dropFirst(Int(id) - 1).prefix(1)),
+        region: String(regions.dropFirst(Int(id) - 1).prefix(1).filter(\.isLetter)),
         report: "AaS".contains(letter) ? nil : report,
         isDrained: "DS*".contains(letter))
     }
@@ -51,6 +51,9 @@ struct EtcdRosterTests {
       ("VVV+*", "eeeua", "wait"), ("VVA++", "eeeua", "wait"), ("V++VA+", "eeeuaa", "wait"),
       ("V+VVA", "eeeua", "wait"), ("A+VVV", "eeeua", "remove 1"), ("V+VD+", "eeuaa", "add 5"),
       ("V+V-+", "eeuaa", "add 5"), ("V+V-", "eeua", "add 2"),
+      // A dot is a node without a region.
+      ("VVV++", "eeeu.", "wait"), ("VVV++", "eeu.a", "add 5"), ("VVV+", ".eua", "add 4"),
+      ("VVVV", ".eua", "remove 1"), ("VVVV++", "...eua", "remove 3"),
     ])
   func spread(_ letters: String, _ regions: String, _ expected: String) {
     #expect(text(roster(letters, regions: regions).next) == expected)

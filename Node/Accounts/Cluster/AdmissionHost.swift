@@ -5,13 +5,14 @@ import Token
 /// Hosts `LocalAdmission`. In a cluster of one region it covers no token, so every stream waits for its tenant's owner.
 final class AdmissionHost: AccountsPart, @unchecked Sendable {
   private var admission = LocalAdmission(startedAt: Timestamp.now())
-  /// The nodes of other regions.
+  /// The nodes of other regions. A node without a region is far from none.
   private var far: Set<NodeID> = []
 
   func receive(_ map: RingMap) {
     loop.assertCurrent()
     let region = map.node(host.own)?.region ?? host.settings.region
-    far = Set(map.nodes.filter { $0.region != region }.map(\.id))
+    let elsewhere = map.nodes.filter { !$0.region.isEmpty && $0.region != region }
+    far = region.isEmpty ? [] : Set(elsewhere.map(\.id))
     admission.receive(
       owners: (0..<map.slotCount).map { map.owner(of: UInt16($0)) }, at: loop.now.monotonic)
   }
