@@ -94,7 +94,7 @@ extension RingRegions {
   }
 
   /// The slots of pools, open or closed, that no tenant's binding has.
-  public var slotsOnlyOfPools: Set<UInt16> {
+  var slotsOnlyOfPools: Set<UInt16> {
     Set(pools.values.flatMap(\.channels.slots)).subtracting(bindings.flatMap(\.channels.slots))
   }
 

@@ -90,7 +90,13 @@ public struct RingLedger: Hashable, Sendable {
     if staged == nil, !needsRegionPlan { throw .nothingStaged }
     let plan = try plan()
     for case .leavesRegion(let region, _) in plan.notes { throw .wouldLeave(region: region) }
-    if !plan.abandoned.isEmpty, !allowingLoss { throw .wouldLose(slots: plan.abandoned.count) }
+    if !plan.abandoned.isEmpty, !allowingLoss {
+      let slots = plan.abandoned.map(\.slot)
+      if current.regions.slotsOnlyOfPools.isSuperset(of: slots) {
+        throw .wouldLosePool(slots: slots)
+      }
+      throw .wouldLose(slots: slots.count)
+    }
     guard let next = plan.applied(to: current) else {
       invariantFailure("a plan of this map is refused by it")
     }

@@ -107,6 +107,9 @@ extension RingNote: CustomStringConvertible {
     case .regionFull(let region, let copies, let share):
       "region \(region) holds \(copies) replicas, not the \(share) of its weight: the replicas of a slot "
         + "span the regions, so the nodes of smaller regions hold more"
+    case .newPool(let region, let replicas):
+      "region \(region) gets a pool for its lanes: about 1 in 1,024 channels, skills and tenants hash into it, "
+        + "and keep \(replicas == 1 ? "1 replica" : "\(replicas) replicas"), only in \(region)"
     case .noPool(let region):
       "region \(region) gets no lanes: bindings and earlier pools have used up the slots for pools"
     case .abandonedPool(let slots):

@@ -25,6 +25,8 @@ public enum RingNote: Hashable, Sendable {
   case outsideRegion(tenant: String, region: String, nodes: [String], hasTakers: Bool)
   /// The nodes of these bound slots are gone, and no other node of their region takes slots.
   case leavesRegion(region: String, slots: Int)
+  /// The plan creates the pool of this region, with so many replicas.
+  case newPool(region: String, replicas: Int)
   /// No slots are left for the pool of this region.
   case noPool(region: String)
   /// So many of the abandoned slots belong to pools.
@@ -178,8 +180,11 @@ extension RingMap {
     plan.count()
     plan.explain(takers, shares, of: free.map { placements[$0] })
     plan.notes += plan.standings.compactMap(\.trouble) + leaving
-    for region in nodes.pooledRegions where allowsLanes && regions.pools[region] == nil {
-      plan.notes.append(.noPool(region: region))
+    for region in nodes.pooledRegions where allowsLanes && self.regions.pools[region] == nil {
+      let copies = min(replicas, takers.count { $0.region == region })
+      let isCreated = regions.pools[region] != nil
+      plan.notes.append(
+        isCreated ? .newPool(region: region, replicas: copies) : .noPool(region: region))
     }
     return plan
   }

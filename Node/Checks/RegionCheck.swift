@@ -44,6 +44,16 @@ extension Check {
         "some skills have no lane in \(region.name), as slots of its pool are bound elsewhere for \(tenants)",
         "their calls use the main queue; only unbinding \(tenants) frees the slots")
     }
+    let takers = ring.nodes.filter { $0.weight > 0 && $0.state == "serving" }
+    let wanted = min(Int(ring.replicas), takers.count)
+    for loss in losses where !loss.region.poolSlots.isEmpty {
+      let region = loss.region.name
+      let replicas = takers.count { $0.region == region }
+      guard replicas < wanted, let names = loss.pooled?.examples, !names.isEmpty else { continue }
+      warn(
+        "names in the pool of \(region) have \(replicas) of \(wanted) replicas, such as \(Readable.list(names))",
+        "add nodes in \(region), or use other names")
+    }
     guard ring.regions.count(where: \.hasLanes) >= 3 else { return found }
     let isSettled = !ring.needsRegionPlan && ring.moving == 0
     if isSettled, ring.replicas >= 3, ring.regions.contains(where: { $0.slotsWithoutQuorum > 0 }) {

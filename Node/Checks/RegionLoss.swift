@@ -7,7 +7,7 @@ public struct RegionLoss: Sendable {
   public let stopsMetadata: Bool
   private let isEmbedded: Bool
   /// The names other than lanes in the region's pool; nil: they were not counted.
-  private let pooled: AdminPooledNames?
+  let pooled: AdminPooledNames?
 
   public init(
     _ region: AdminRingRegion, members: AdminListNodesResponse?, reports: [AdminNodeReport] = []
@@ -22,7 +22,8 @@ public struct RegionLoss: Sendable {
     let counts = reports.filter { region.nodes.contains($0.name) }.compactMap(\.pooled)
     let sum = AdminPooledNames(
       channels: counts.reduce(0) { $0 &+ $1.channels },
-      tenants: counts.reduce(0) { $0 &+ $1.tenants })
+      tenants: counts.reduce(0) { $0 &+ $1.tenants },
+      examples: Array(counts.flatMap(\.examples).prefix(3)))
     pooled = counts.isEmpty ? nil : sum
   }
 

@@ -185,6 +185,9 @@ final class AdminCalls: @unchecked Sendable {
       out.erasedChannels = UInt64(view.channels)
     }
     if let binding = node.regions.value[view.org], binding.isBound { out.region = binding.region }
+    if let map = node.cluster?.map.value {
+      out.pool = map.regions.pooledSlots(among: map.nodes)[view.id.slot] ?? ""
+    }
     return out
   }
 

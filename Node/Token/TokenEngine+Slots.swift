@@ -84,6 +84,12 @@ public enum TokenRows {
     ranges(slot).first { $0.from[0] == RowKind.tenant }!
   }
 
+  /// nil: not the record of a tenant, or that of a deleted one.
+  public static func tenantName(_ row: Row) -> String? {
+    guard case .putTenant(let record)? = Mutation(row), record.state != .deleted else { return nil }
+    return record.org
+  }
+
   /// Keys of everything that tenants of a slot have, usage too: from the first on, before the second; in the order of keys.
   public static func ranges(_ slot: UInt16) -> [(from: [UInt8], to: [UInt8])] {
     let shift = UInt64(64 - Limits.slotBits)

@@ -50,6 +50,16 @@ struct RegionCheckTests {
         + "the loss of us or ap would stop its lanes")
   }
 
+  @Test("Other names in a pool with too few replicas are a warning")
+  mutating func smallPool() throws {
+    health.ring.nodes = ["eu", "us", "ap"].map {
+      AdminRingNode(weight: 1, region: $0, state: "serving")
+    }
+    #expect(try line("regions").grade == .ok)
+    health.reports[1].pooled = AdminPooledNames(tenants: 1, examples: ["acme"])
+    #expect(try line("regions").text.contains("pool of us have 1 of 3 replicas, such as acme"))
+  }
+
   @Test("An upgraded cluster is told to apply a plan")
   mutating func upgraded() throws {
     health.ring.needsRegionPlan = true

@@ -61,6 +61,7 @@ struct PoolTests {
     ledger.allowsLanes = true
     #expect(ledger.needsRegionPlan && !ledger.hasOutdatedPools)
     #expect(ledger.current.exposures.contains { $0.slotsWithoutQuorum > 0 })
+    #expect(try ledger.plan().notes.contains(.newPool(region: "us", replicas: 1)))
     var draining = ledger
     draining.postponeFirstPools()
     #expect(try draining.plan().isEmpty)

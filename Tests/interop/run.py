@@ -195,6 +195,8 @@ TESTS = [
     ("copies", ["copies.py"], (180, 600), "lost disks: nodes go on from copies on others"),
     ("majority", ["majority.py"], (240, 3600), "answers by a majority: an owner's disk is lost under load, and no message"),
     ("region-traffic", ["region_traffic.py"], (300, 600), "idle regions send little, and still hear of changes"),
+    ("region-layout", ["region_layout.py"], (400, 600), "three regions get pools; a lost one is named and forgotten"),
+    ("region-versions", ["region_layout.py", "--old", "build"], (3600, 3600), "regions of 0.2.0: upgrade, plan, rollback"),
     ("regions", ["regions.py"], (240, 600), "a bound tenant's messages and keys are on its region's disks alone"),
     ("failover", ["failover.py"], (400, 25200), "an owner killed, paused, cut off, its disk deleted: others serve (root)"),
     ("cluster-power", ["cluster_powercut.py"], (400, 3600), "all nodes lose power, and one its disk: nothing synced is lost"),
@@ -239,7 +241,7 @@ HEAVY = {"catalogue-nodes", "skill-lanes",
          "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions",
          "agent-regions",
          "failover", "python-bounds", "tenant-flood", "switchover", "cluster-restore", "peer-clusters",
-         "catalogue-storm", "shell-cluster", "lane-loss", "lane-versions",
+         "catalogue-storm", "shell-cluster", "region-layout", "region-versions", "lane-loss", "lane-versions",
          "peer-catalogue", "peer-versions"}
 
 # The tests of --http3. docs/quic.md says why others are not among them.

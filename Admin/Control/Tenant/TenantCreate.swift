@@ -56,6 +56,13 @@ enum TenantCreate: Command {
       fields.append(Field("Region", region))
     }
     var notes: [Note] = []
+    if !tenant.pool.isEmpty {
+      members.append(JsonMember("pool", .string(tenant.pool)))
+      notes.append(
+        Note(
+          "This name hashes into the pool of \(tenant.pool), so the tenant's keys have replicas only there. "
+            + "Choose another name if it must survive the loss of that region.", .bad))
+    }
     if without {
       notes.append(Note("Next: \(call.again("posthouse key create \(tenant.tenant)"))"))
     } else {

@@ -382,6 +382,12 @@ extension Fault {
       self.init(
         .notConfirmed,
         "the archive of \(slots) slots is only on nodes that are gone: say --allow-loss")
+    case .wouldLosePool(let slots):
+      let numbers = slots.map { "\($0)" }.joined(separator: ", ")
+      self.init(
+        .notConfirmed,
+        "no reachable node has slots \(numbers) of a region's pool. A pool holds only lanes, and about 1 in "
+          + "1,024 other channels, skills and tenants: say --allow-loss")
     case .wouldLeave(let region):
       self.init(
         .conflict,

@@ -132,9 +132,9 @@ package struct RingAdmin {
         let asked = try AdminPlanRingRequest(request: request)
         let ledger = keeper.now.ledger
         let shown = try plan(ledger, asked.withMoves)
-        succession(ledger, reply) { succession in
+        successors(ledger, reply) { successors in
           var shown = shown
-          shown.inherited = UInt32(succession.successors.count)
+          shown.inherited = UInt32(successors.count)
           shown.abandoned -= min(shown.abandoned, shown.inherited)
           do throws(Fault) { try weighed(ledger, shown, reply) } catch { reply(.failure(error)) }
         }
@@ -214,23 +214,41 @@ package struct RingAdmin {
     _ keeper: RingKeeper, _ request: AdminApplyRingRequest, _ reply: @escaping ClusterCalls.Reply
   ) {
     vacancies(keeper.now.ledger) { vacant in
-      succession(keeper.now.ledger, reply) { succession in
-        change(keeper, reply, inherited: succession.successors.count) { ledger throws(Fault) in
-          let allowLoss = try succession.carryOut(allowLoss: request.allowLoss, &ledger)
-          return try RingAdmin.apply(request.version, allowLoss, vacant(), &ledger)
+      successors(keeper.now.ledger, reply) { successors in
+        change(keeper, reply, inherited: successors.count) { ledger throws(Fault) in
+          try RingAdmin.inherit(successors, request.allowLoss, &ledger)
+          return try RingAdmin.apply(request.version, request.allowLoss, vacant(), &ledger)
         }
       }
     }
   }
 
-  /// Finds out what becomes of the slots whose owner is gone by the staged change. A fault goes to `reply`.
-  private func succession(
+  /// Gives slots of nodes that are gone to those that have copies.
+  private static func inherit(
+    _ successors: [UInt16: NodeID], _ allowLoss: Bool, _ ledger: inout RingLedger
+  ) throws(Fault) {
+    if successors.isEmpty { return }
+    guard allowLoss else {
+      throw Fault(
+        .notConfirmed,
+        "\(successors.count) slots go on from copies, without messages that only their owner had: "
+          + "say --allow-loss")
+    }
+    // A slot that was handed over meanwhile is its new owner's.
+    let gone = Set(ledger.wanted.filter { $0.state == .gone }.map(\.id))
+    let map = ledger.current
+    ledger.inherit(successors.filter { gone.contains(map.owner(of: $0.key)) })
+  }
+
+  /// For slots whose owner is gone by the staged change, the nodes with the best copies.
+  private func successors(
     _ ledger: RingLedger, _ reply: @escaping ClusterCalls.Reply,
-    _ done: @escaping (Succession) -> Void
+    _ done: @escaping ([UInt16: NodeID]) -> Void
   ) {
-    host.inquiry.succession(in: ledger) { result in
+    guard ledger.staged != nil, let plan = try? ledger.plan() else { return done([:]) }
+    host.inquiry.successors(of: plan.abandoned.map(\.slot), among: plan.nodes) { result in
       switch result {
-      case .success(let succession): done(succession)
+      case .success(let successors): done(successors.nodes)
       case .failure(let fault): reply(.failure(fault))
       }
     }
@@ -305,12 +323,12 @@ package struct RingAdmin {
       node.state = .gone
       try? staged.stage(node)
     }
-    succession(staged, reply) { forget(keeper, id, request, $0, reply) }
+    successors(staged, reply) { successors in forget(keeper, id, request, successors, reply) }
   }
 
   private func forget(
     _ keeper: RingKeeper, _ id: NodeID, _ request: AdminForgetNodeRequest,
-    _ succession: Succession, _ reply: @escaping ClusterCalls.Reply
+    _ successors: [UInt16: NodeID], _ reply: @escaping ClusterCalls.Reply
   ) {
     let host = host
     change(
@@ -321,7 +339,7 @@ package struct RingAdmin {
         }
         reply(result)
       },
-      inherited: succession.successors.count,
+      inherited: successors.count,
       relays: {
         $0[id]?.forgotten = !request.undo
         // The next word of the node is news, whatever it is, and so the node joins by it.
@@ -336,8 +354,8 @@ package struct RingAdmin {
       }
       try asFault { () throws(RingError) in try ledger.stage(gone) }
       ledger.postponeFirstPools()
-      let allowLoss = try succession.carryOut(allowLoss: request.allowLoss, &ledger)
-      return try RingAdmin.apply(ledger.current.version, allowLoss, [], &ledger)
+      try RingAdmin.inherit(successors, request.allowLoss, &ledger)
+      return try RingAdmin.apply(ledger.current.version, request.allowLoss, [], &ledger)
     }
   }
 

@@ -47,7 +47,7 @@ final class SlotInquiry: ClusterPart, @unchecked Sendable {
     }
   }
 
-  func isAlive(_ id: NodeID) -> Bool {
+  private func isAlive(_ id: NodeID) -> Bool {
     id == own || members.membership?.member(id)?.state == .alive
   }
 

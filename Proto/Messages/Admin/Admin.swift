@@ -447,6 +447,8 @@ public struct AdminTenant: ProtoMessage {
   public var limits: AdminTenantLimits?
   /// `stored_bytes`, field 14. Of the messages in its channels, without replicas.
   public var storedBytes: UInt64 = 0
+  /// `pool`, field 40. The region whose pool has its accounts, by the hash of its name.
+  public var pool: String = ""
 
   public static var fullName: String { "posthouse.v1.Tenant" }
 
@@ -465,7 +467,8 @@ public struct AdminTenant: ProtoMessage {
     erasure: String = "",
     erasedChannels: UInt64 = 0,
     limits: AdminTenantLimits? = nil,
-    storedBytes: UInt64 = 0
+    storedBytes: UInt64 = 0,
+    pool: String = ""
   ) {
     self.tenant = tenant
     self.tenantID = tenantID
@@ -481,6 +484,7 @@ public struct AdminTenant: ProtoMessage {
     self.erasedChannels = erasedChannels
     self.limits = limits
     self.storedBytes = storedBytes
+    self.pool = pool
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -506,6 +510,7 @@ public struct AdminTenant: ProtoMessage {
         try r.merge(into: &value)
         limits = value
       case 112: storedBytes = try r.uint64()
+      case 322: pool = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -527,6 +532,7 @@ public struct AdminTenant: ProtoMessage {
     if erasedChannels != 0 { n &+= 1 &+ WireSize.uint64(erasedChannels) }
     if let value = limits { n &+= 1 &+ WireSize.message(value) }
     if storedBytes != 0 { n &+= 1 &+ WireSize.uint64(storedBytes) }
+    if !pool.isEmpty { n &+= 2 &+ WireSize.string(pool) }
     return n
   }
 
@@ -586,6 +592,10 @@ public struct AdminTenant: ProtoMessage {
     if storedBytes != 0 {
       w.tag(112)
       w.uint64(storedBytes)
+    }
+    if !pool.isEmpty {
+      w.tag(322)
+      w.string(pool)
     }
   }
 }
@@ -4465,16 +4475,20 @@ public struct AdminPooledNames: ProtoMessage {
   public var channels: UInt32 = 0
   /// `tenants`, field 2.
   public var tenants: UInt32 = 0
+  /// `examples`, field 3. A few of the names, tenants first.
+  public var examples: [String] = []
 
   public static var fullName: String { "posthouse.v1.PooledNames" }
 
   public init() {}
   public init(
     channels: UInt32 = 0,
-    tenants: UInt32 = 0
+    tenants: UInt32 = 0,
+    examples: [String] = []
   ) {
     self.channels = channels
     self.tenants = tenants
+    self.examples = examples
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -4482,6 +4496,7 @@ public struct AdminPooledNames: ProtoMessage {
       switch _tag {
       case 8: channels = try r.uint32()
       case 16: tenants = try r.uint32()
+      case 26: examples.append(try r.string())
       default: try r.skip(_tag)
       }
     }
@@ -4491,6 +4506,7 @@ public struct AdminPooledNames: ProtoMessage {
     var n = 0
     if channels != 0 { n &+= 1 &+ WireSize.uint32(channels) }
     if tenants != 0 { n &+= 1 &+ WireSize.uint32(tenants) }
+    for value in examples { n &+= 1 &+ WireSize.string(value) }
     return n
   }
 
@@ -4502,6 +4518,10 @@ public struct AdminPooledNames: ProtoMessage {
     if tenants != 0 {
       w.tag(16)
       w.uint32(tenants)
+    }
+    for value in examples {
+      w.tag(26)
+      w.string(value)
     }
   }
 }
