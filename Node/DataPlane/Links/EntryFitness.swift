@@ -13,7 +13,7 @@ package enum EntryFitness: Sendable {
   package init(region: String, nodes: [(region: String, isHeard: Bool)]) {
     let heard = nodes.count { $0.isHeard }
     let local = nodes.filter { $0.region == region }
-    if region.isEmpty || local.count == nodes.count {
+    if region.isEmpty || nodes.allSatisfy({ $0.region == region || $0.region.isEmpty }) {
       self = 2 * heard < nodes.count ? .isolated : .unknown
       return
     }
