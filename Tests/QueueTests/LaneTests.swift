@@ -120,6 +120,18 @@ import Testing
     }
   }
 
+  @Test("gives a retry to another worker, by preference of its own region", arguments: ["eu", "ap"])
+  func retry(third: String) {
+    var rig = Rig.lane()
+    rig.openWorker(2)
+    rig.openWorker(3, in: "us")
+    rig.call(1)
+    rig.openWorker(4, in: third)
+    rig.answer(.retry)
+    rig.pass(milliseconds: 500)
+    #expect(rig.holders == [2, third == "eu" ? 4 : 3])
+  }
+
   @Test("uses the next region at once when its own workers are gone")
   func noLocalWorker() {
     var rig = Rig.lane()

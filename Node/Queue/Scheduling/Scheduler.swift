@@ -77,6 +77,13 @@ struct Scheduler {
     }
     // The oldest call decides, or young calls whose turn it is would keep a backlog from spilling over.
     let waited = Interval.milliseconds(oldest.time(now) - oldest.row.createdUnixMs)
+    // A region's only worker may be the cause of the failure, and would use up all attempts.
+    if last != 0, call.row.starts > 0 {
+      let region = workers.nearestRegion(after: waited, at: now.monotonic) {
+        $0.id != last && fits($0)
+      }
+      if let region { return workers.choose(in: region, avoiding: last, where: fits) }
+    }
     return workers.nearestRegion(after: waited, at: now.monotonic, where: fits)
       .flatMap { workers.choose(in: $0, avoiding: last, where: fits) }
   }
