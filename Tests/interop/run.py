@@ -71,6 +71,7 @@ TESTS = [
     ("queue-failover", ["queue_failover.py"], (600, 600), "calls follow a failover or a detour as channels do (root)"),
     ("skill-lanes", ["skill_lanes.py"], (400, 400), "calls stay in their region; queue commands and bindings cover lanes"),
     ("skill-sick", ["skill_sick.py"], (420, 1500), "replicas freeze, crash and are redeployed: harmless calls get results"),
+    ("skill-lane-workers", ["skill_lane_workers.py"], (480, 480), "replicas share their slots among three regions"),
     ("skill-rollout", ["skill_rollout.py"], (480, 480), "rights and records follow a deployment, a failover and a rollback"),
     ("catalogue-manual", ["catalogue_manual.py"], (120, 120), "the code of docs/catalogue.md"),
     ("catalogue-storm", ["catalogue_storm.py"], (600, 1500), "skills, rights and exports change: found equals callable"),
@@ -235,6 +236,7 @@ ALONE = {"region-calls", "region-outages", "region-upgrade",
 
 # Several nodes under load: one of these at a time.
 HEAVY = {"catalogue-nodes", "skill-lanes",
+         "skill-lane-workers",
          "skill-rollout", "skill-storm", "queue-failover", "queue-restart", "helm-chart", "helm-starts", "helm-changes",
          "skill-sick", "skill-fairness", "skill-versions", "credential-containers", "member-versions",
          "killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",
