@@ -61,8 +61,9 @@ import Testing
     #expect(rig.engine.config.keys.map(\.id) == [7, 9, 10] && rig.log.count == entries)
   }
 
-  @Test("fails its calls when the skill's identity changes", arguments: [[], [2]] as [[UInt8]])
-  func identity(next: [UInt8]) throws {
+  @Test("fails its calls when the skill's identity changes")
+  func identity() throws {
+    let next: [UInt8] = [2]
     var rig = Rig.lane()
     rig.openWorker(2)
     rig.call(1)
@@ -71,6 +72,29 @@ import Testing
     #expect(rig.endings(1) == ["call_lost"] && rig.status(1).workers == 0)
     try rig.reload()
     #expect(rig.engine.config.identity == next && rig.engine.hasLog)
+  }
+
+  @Test("keeps running calls and dead letters while its main queue does not exist")
+  func orphaned() {
+    var rig = Rig.lane()
+    rig.answerAsMain { $0.config?.maxAttempts = 1 }
+    rig.openWorker(2)
+    rig.call(1)
+    rig.answer(.retry)
+    rig.call(2)
+    rig.answerAsMain { $0.config = nil }
+    rig.submit(3)
+    #expect(rig.endings(1) == ["dead_letter", "lane_closed"] && rig.engine.hasOpenCalls)
+    rig.answerAsMain(keys: [8])
+    #expect(rig.configs(1).last?.lanesClosed == false && rig.engine.config.keys.count == 2)
+    #expect(rig.engine.deadLetters(atMost: 2).count == 1)
+  }
+
+  @Test("forgets the keys of a main queue that does not exist, if it has no calls")
+  func emptied() {
+    var rig = Rig.lane()
+    rig.answerAsMain { $0.config = nil }
+    #expect(!rig.engine.exists && rig.engine.hasLog)
   }
 
   @Test("applies the main queue's list of callers")
@@ -120,7 +144,8 @@ import Testing
     }
   }
 
-  @Test("gives a retry to another worker, by preference of its own region", arguments: ["eu", "ap"])
+  @Test(
+    "gives a retry to another worker, by preference of its own region", arguments: ["eu", "ap"])
   func retry(third: String) {
     var rig = Rig.lane()
     rig.openWorker(2)

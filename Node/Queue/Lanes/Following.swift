@@ -42,9 +42,10 @@ struct Following {
     state = .following(hasCallers: now < hasCallersUntil)
   }
 
-  mutating func receive(_ config: QueueResponse) {
+  /// `isOrphaned`: the lane has stored calls, and the main queue no longer exists.
+  mutating func receive(_ config: QueueResponse, isOrphaned: Bool) {
     isWaiting = false
-    isClosed = config.lanesClosed || config.revision < 2
+    isClosed = config.lanesClosed || config.revision < 2 || isOrphaned
     mainWorkers = config.workers
   }
 

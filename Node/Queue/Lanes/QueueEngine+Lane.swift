@@ -14,8 +14,11 @@ extension QueueEngine {
   public mutating func receiveMain(_ response: QueueResponse, at now: Now) {
     guard isLane, response.kind == .config else { return }
     let before = (config: table.config, following: following)
-    following.receive(response)
-    if response.revision >= 2 { adopt(response.config ?? QueueConfig(), at: now) }
+    let main = response.config ?? QueueConfig()
+    // The main queue may have expired without knowing of these calls. Its next worker can still open them.
+    let isOrphaned = main.identity.isEmpty && !table.calls.isEmpty
+    following.receive(response, isOrphaned: isOrphaned)
+    if response.revision >= 2, !isOrphaned { adopt(main, at: now) }
     let hasTurned = following.isClosed != before.following.isClosed
     if before.following.isWaiting || hasTurned || table.config != before.config {
       announceConfig(at: now)
