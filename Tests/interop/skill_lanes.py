@@ -48,10 +48,9 @@ class Skill:
 
     async def agent(self, role: str, region: str) -> Agent:
         node = self.nodes.nodes[region]
-        name = f"{role}-{region}"
-        folder = self.nodes.home / self.tenant / name
+        folder = self.nodes.home / self.tenant / f"{role}-{region}"
         # On loopback all nodes are equally near.
-        agent = Agent(name, f"http://{node.http}", self.key, data_dir=folder, nearest=False)
+        agent = Agent(role, f"http://{node.http}", self.key, data_dir=folder, nearest=False)
         return await self.stack.enter_async_context(agent)
 
     async def worker(self, region: str) -> Agent:
@@ -60,7 +59,7 @@ class Skill:
             if call.input == "long":
                 await self.may_finish.wait()
             if call.input == "fragile" and self.is_broken:
-                raise Retry("broken")
+                raise Retry()
             return region
 
         agent = await self.agent("worker", region)
@@ -121,7 +120,7 @@ async def streams(r: Report, skill: Skill) -> None:
     allowed = key_for(name.replace("/", "/skills/"))
     other = key_for(f"{skill.tenant}/skills/other")
     stranger = skill.nodes.json("eu", "tenant", "create", "stranger")["api_key"]
-    new = {"revision": 2}
+    new = {"revision": 2, "caller": 1, "stamp": 1}
     for claim, key, target, fields, wanted in [
         ("the node names its lane before CONFIG", skill.key, name, new, ["NEAREST eu", "CONFIG"]),
         ("an older client hears of no lane", skill.key, name, {}, ["CONFIG"]),
@@ -220,7 +219,7 @@ async def binding(r: Report, skill: Skill) -> None:
     r.check("each call has run once", skill.started == ["warm", "long", "waiting"], skill.started)
     r.check("the lane is erased", await soon(lambda: not skill.lane_logs()), skill.lane_logs())
     await caller.call(skill.name, "bound")
-    seen = skill.open(skill.key, f"{skill.name}/ap", revision=2)
+    seen = skill.open(skill.key, f"{skill.name}/ap", revision=2, caller=1, stamp=1)
     r.check("a bound tenant gets no lane", seen == ["NEAREST", "NOT_FOUND"] and not skill.lane_logs(), seen)
 
 
@@ -259,6 +258,7 @@ async def run(r: Report, nodes: Fleet, part: str) -> None:
 def main() -> int:
     a = arguments(__doc__ or "", parts=",".join(PARTS))
     r = Report("skill-lanes")
+    os.environ["POSTHOUSE_SKILL_SECRET"] = os.urandom(32).hex()
     with Fleet(a, r) as nodes:
         for region in REGIONS:
             nodes.add(region, make=RegionalNode)
