@@ -12,8 +12,8 @@ from kit.cluster import NODES, Cluster, channel_of, skills, token, whole
 from kit.node import Publisher, Report, arguments, poll
 
 SERIES = re.compile(r'^posthouse_cluster_sent_bytes_total\{from_region="(\w+)",to_region="(\w+)"\} (\S+)$', re.M)
-# For each of the six directed pairs, with etcd's heartbeats.
-RESTING_BYTES_PER_SECOND = 900
+# For each of the six directed pairs, with etcd's heartbeats. Nodes that skip no poll send over 3,000.
+RESTING_BYTES_PER_SECOND = 1_500
 WINDOW_SECONDS = 5
 
 
@@ -52,6 +52,9 @@ def changes(report: Report, c: Cluster, jwt: str) -> None:
     found = poll(20, lambda: all("agent-7" in skills(c, node, "discover", "translate") for node in NODES))
     report.check("a registration reaches every region", found)
     channels = {node: channel_of(c, node) for node in NODES}
+    # A slot of a region's pool has no replica elsewhere.
+    while not c.json("n1", "ring", "owner", channels["n2"])["followers"]:
+        channels["n2"] = channel_of(c, "n2")
     before = sent(c)
     report.check("a large message is stored", is_stored(c, jwt, channels["n2"], 500_000))
     route = [("eu", "us"), ("us", "eu"), ("us", "ap")]
