@@ -33,7 +33,7 @@ def flow(report: Report, c: Cluster, org: str, key: str, home: str) -> None:
 
     def client(name: str, nodes: list[str]) -> SkytaleClient:
         relay, api, registry = (addresses(c, nodes, what) for what in ("grpc", "http", "registry"))
-        return SkytaleClient(relay, os.path.join(home, name), name, key, api, registry=registry)
+        return SkytaleClient(relay, os.path.join(home, name), name, key, api, registry=registry, nearest=False)
 
     name = owned(c, org + "/team/room{}")
     alice, bob = client("alice", ["n1", "n2", "n3"]), client("bob", ["n2", "n3", "n1"])

@@ -5,6 +5,7 @@ another region is down, and take sign-in and the registry along when their own n
 import asyncio
 import contextlib
 import functools
+import json
 import sys
 import time
 from collections.abc import Awaitable, Callable
@@ -12,7 +13,7 @@ from typing import Any
 
 from kit.fleet import Fleet
 from kit.network import enter_own_network, ip
-from kit.node import Node, Report, arguments
+from kit.node import Node, Report, arguments, poll
 from kit.source_sdk import Agent, Call
 
 PORTS = {"eu": 21000, "us": 21010, "ap": 21020}
@@ -118,6 +119,17 @@ def hosts(node: Node, key: str) -> set[str]:
     return {relay[service].rpartition(":")[0] for relay in relays for service in ("grpc", "http", "registry")}
 
 
+def create_tenant(nodes: Fleet, name: str, region: str) -> str:
+    """Returns its key. A cluster that has just formed may refuse at first."""
+
+    def attempt() -> str:
+        done = nodes.run("us", "tenant", "create", name, "--region", region, "-o", "json")
+        print(done.stderr, end="", file=sys.stderr)
+        return "" if done.returncode else done.stdout
+
+    return str(json.loads(poll(60, attempt, 1))["api_key"])
+
+
 def main() -> int:
     a = arguments(__doc__ or "")
     r = Report("agent-regions")
@@ -137,8 +149,8 @@ def main() -> int:
             return sum(node["slots"] > 0 for node in ring["nodes"]) == 3 and not ring["moving"]
 
         nodes.expect("three nodes share the ring", is_settled, 180)
-        key = nodes.json("us", "tenant", "create", "acme", "--region", "us")["api_key"]
-        nodes.nodes["us"].posthouse("tenant", "create", "globex", "--region", "ap")
+        key = create_tenant(nodes, "acme", "us")
+        create_tenant(nodes, "globex", "ap")
         listed = hosts(nodes.nodes["us"], key)
         r.check("a cluster lists the hosts of its cluster addresses", listed == {"127.0.0.1"}, listed)
         asyncio.run(scenario(r, nodes, key))
