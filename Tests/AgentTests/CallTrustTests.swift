@@ -230,8 +230,10 @@ struct CallTrustTests {
     memory.endLease(2, isCallOver: false)
     #expect(start(1, lease: 3) == 2)
     memory.endLease(3, isCallOver: true)
-    #expect(start(2, lease: 4, at: 1_060) == 2)
-    #expect(start(3, lease: 5, at: 1_061) == nil)
+    #expect(start(8, lease: 4, at: 1_060) == 2)
+    #expect(start(16, lease: 5, at: 1_061) == nil)
     #expect(start(1, lease: 6) == nil)
+    // The first call has moved to another queue.
+    #expect(start(2, lease: 7) == 2)
   }
 }

@@ -56,9 +56,9 @@ struct LaneKeysTests {
       memory.begin(CallHead(submission: submission), lease: 1, in: lane, attempt: 1, at: 0)
     }
     _ = start(1, in: nil)
-    _ = start(2, in: "eu")
+    _ = start(8, in: "eu")
     memory.endLease(1, isCallOver: true)
-    #expect(start(2, in: "eu") == .starts(attempt: 2))
+    #expect(start(8, in: "eu") == .starts(attempt: 2))
     #expect(start(1, in: "eu") != .starts(attempt: 2))
   }
 }

@@ -17,6 +17,7 @@ final class OutgoingCall {
   var result: ResultReader!
   /// The latest submission.
   private var request: (chain: PieceChain, session: CallSession, lane: String?)?
+  private var submission = ReplayGuard.submissions(beside: Random.uint64() | 1 << 63).lowerBound
   /// The request so far, while the call waits for a queue or may move to another.
   var unsealed: [Piece] = []
   /// Only a call with an idempotency key has one.
@@ -77,6 +78,7 @@ final class OutgoingCall {
       plan.parent = parent.awaitSelfCall(tag, in: lane)
     }
     let chain = PieceChain(key: session.key, id: plan.id, authentication: session.authentication)
+    if wasSubmitted { submission += 1 }
     request = (chain, session, lane)
     if plan.isKeyed { digest = RequestDigest(resultKey: keys.digestKey) }
     return plan
@@ -101,7 +103,7 @@ final class OutgoingCall {
     head.affinity = options.group ?? options.affinity ?? ""
     head.grouped = options.group != nil
     head.lane = request?.lane ?? ""
-    head.submission = Random.uint64() | 1
+    head.submission = submission
     head.submittedUnix = now.wallSeconds
     head.deadlineUnix = head.submittedUnix + (deadline - now.monotonic).wholeSeconds + 1
     head.replayLimitUnix = head.deadlineUnix + replayWindow.boundedInterval.wholeSeconds

@@ -26,6 +26,11 @@ struct ReplayGuard {
 
   init(capacity: Int = AgentLimits.rememberedCalls) { self.capacity = capacity }
 
+  /// The numbers of one call's submissions, which differ only in their lowest bits. A call that moves takes the next one.
+  static func submissions(beside number: UInt64) -> ClosedRange<UInt64> {
+    (number & ~7)...(number | 7)
+  }
+
   /// `attempt`: by the relay's word.
   mutating func begin(
     _ head: CallHead, lease: UInt64, in lane: String? = nil, attempt: UInt32, at now: Int64
@@ -43,8 +48,13 @@ struct ReplayGuard {
         "the call has already ended at this worker: it is a replay, or comes from a restored backup"
       )
     }
+    // A relay must not get another first attempt by making the caller move its call.
+    let known = Self.submissions(beside: head.submission).reduce(UInt32(0)) { highest, number in
+      let attempt = last(of: number)
+      return max(highest, attempt == Self.over ? 1 : attempt)
+    }
     // Only the retry of a dead letter starts a call after its deadline.
-    let counted = min(max(attempt, before + 1, head.deadlineUnix < earliest ? 2 : 1), Self.over - 1)
+    let counted = min(max(attempt, known + 1, head.deadlineUnix < earliest ? 2 : 1), Self.over - 1)
     leases[LeaseName(lane: lane, tag: lease)] = (head.submission, counted, before)
     remember(counted, of: head.submission)
     return .starts(attempt: counted)
