@@ -77,6 +77,8 @@ package struct CallerEngine {
   private var calls: [UInt64: Call] = [:]
   /// The tags of the keyed calls that the relay has not confirmed, by id. No set is empty.
   private var unstored: [[UInt8]: Set<UInt64>] = [:]
+  /// The tags of a lane's calls whose last piece was large. On a slow network, further pieces delay the lane's fences.
+  private var largeResults: Set<UInt64> = []
   private var inquiries = Inquiries()
   private var lastNumber = 0
   /// Cancellations, each with the stamp of the first ping behind it: the answer to that ping confirms it.
@@ -98,9 +100,10 @@ package struct CallerEngine {
   }
 
   package var isIdle: Bool { calls.isEmpty && cancels.isEmpty && inquiries.isEmpty }
-  /// The caller still holds the long lease of an upload that is over. The next `ping` ends it.
+  private var needsLongLease: Bool { channel.isBusy || !largeResults.isEmpty }
+  /// The caller still holds the long lease of a transfer that is over. The next `ping` ends it.
   var hasSpareLease: Bool {
-    leaseMilliseconds > Limits.queueCallerLeaseMilliseconds && !channel.isBusy
+    leaseMilliseconds > Limits.queueCallerLeaseMilliseconds && !needsLongLease
   }
   private var tags: [UInt64] { calls.sorted { $0.value.number < $1.value.number }.map(\.key) }
 
@@ -200,7 +203,7 @@ package struct CallerEngine {
   @discardableResult
   package mutating func ping() -> UInt64 {
     stamp += 1
-    if !channel.isBusy { leaseMilliseconds = Limits.queueCallerLeaseMilliseconds }
+    if !needsLongLease { leaseMilliseconds = Limits.queueCallerLeaseMilliseconds }
     channel.send(QueueRequest(kind: .renew, milliseconds: leaseMilliseconds, stamp: stamp))
     return stamp
   }
@@ -317,6 +320,11 @@ package struct CallerEngine {
     if exchange(&call.lease, with: lease) != lease { call.download.restart() }
     guard piece.index == call.download.next else { return }
     call.download.receive(piece)
+    if isLane, piece.data.count > Limits.queuePieceBytes / 8 {
+      largeResults.insert(tag)
+    } else if isLane {
+      largeResults.remove(tag)
+    }
     pieceAt = now
     call.movedAt = now
     events.append(.piece(tag, piece))
@@ -384,7 +392,7 @@ package struct CallerEngine {
       request.delayMs = call.plan.notBefore.map(milliseconds) ?? 0
       request.digest = call.digest
     }
-    if channel.isBusy, leaseMilliseconds < Limits.queueUploadLeaseMilliseconds {
+    if needsLongLease, leaseMilliseconds < Limits.queueUploadLeaseMilliseconds {
       leaseMilliseconds = Limits.queueUploadLeaseMilliseconds
       channel.outbox.insert(QueueRequest(kind: .renew, milliseconds: leaseMilliseconds), at: start)
     }
@@ -413,6 +421,7 @@ package struct CallerEngine {
     channel.endUpload(tag)
     guard let call = calls.removeValue(forKey: tag) else { return nil }
     setUnstored(false, tag, call.plan)
+    if isLane { largeResults.remove(tag) }
     return call
   }
 }

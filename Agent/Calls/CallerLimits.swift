@@ -17,6 +17,8 @@ enum CallerLimits {
   static let refusalPause = Interval.seconds(5)
   /// A stream without calls is closed after so long.
   static let unusedStream = Interval.minutes(1)
+  /// A lane honours a fence for so long, or for the long lease of a large transfer. It is part of the protocol.
+  static let fenceMilliseconds: UInt64 = 6_000
   /// Once the last repeated fence is so old, a new one is repeated at once.
   static let staleFence = Interval.seconds(2)
 }

@@ -3,7 +3,7 @@ import ChannelMessages
 
 /// Repeats a lane's fences, and knows from them until when a worker may hold a call of this caller.
 ///
-/// A fence was issued before it was received. The lane honours it for the caller's lease, and a worker's lease that begins in
+/// A fence was issued before it was received. The lane honours it for `life`, and a worker's lease that begins in
 /// that time is at most as long as the fence says.
 struct RepeatedFences {
   private typealias Received = (fence: QueueFence, at: Instant)
@@ -20,6 +20,10 @@ struct RepeatedFences {
   /// The end of grants and renewals by the load that has issued `repeated`, and by all earlier loads of the lane.
   private var grantsUntil = Instant.zero
   private var earlierGrantsUntil = Instant.zero
+
+  private var life: UInt64 {
+    callerLease > Limits.queueCallerLeaseMilliseconds ? callerLease : CallerLimits.fenceMilliseconds
+  }
 
   /// Clocks may differ in rate by a sixteenth, and a worker notices the end of a lease only at a tick.
   private static func withMargin(_ milliseconds: UInt64) -> Interval {
@@ -60,7 +64,7 @@ struct RepeatedFences {
       hasRepeatedOnStream, (pending ?? repeated)?.fence.owner == repeated?.fence.owner
     else { return }
     shortenedAt = nil
-    grantsUntil = min(grantsUntil, now + Self.withMargin(callerLease))
+    grantsUntil = min(grantsUntil, now + Self.withMargin(life))
   }
 
   /// Puts the newest fence into one of the requests that are about to leave.
@@ -74,7 +78,7 @@ struct RepeatedFences {
         requests[index].fence = newest.fence
         noteRepeated(newest)
       }
-      if let repeated { grantsUntil = max(grantsUntil, repeated.at + Self.withMargin(callerLease)) }
+      if let repeated { grantsUntil = max(grantsUntil, repeated.at + Self.withMargin(life)) }
     }
   }
 

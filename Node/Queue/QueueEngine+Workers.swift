@@ -205,6 +205,10 @@ extension QueueEngine {
   mutating func endLease(of call: Call, _ end: LeaseEnd, at now: Now) {
     let before = call.row
     guard let row = before.waitingAgain(after: end, table.config, time: call.time(now)) else {
+      // A fence ends before its caller's lease, and a caller that has gone must leave no dead letter.
+      if unfencedCaller(of: call, lease: before.leaseMs, at: now) != nil {
+        return abandon(call, at: now)
+      }
       let reason = "attempt \(before.starts) was the last: \(end.reason)"
       return fail(call, "dead_letter", reason, isDead: true, at: now)
     }

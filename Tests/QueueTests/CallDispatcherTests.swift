@@ -191,7 +191,7 @@ struct CallDispatcherTests {
     host.silent = ["eu"]
     host.pass(seconds: 5)
     host.call(2)
-    host.pass(seconds: 21)
+    host.pass(seconds: 12)
     #expect(host.submissions.map(\.request.id) == [Rig.id(1), Rig.id(2)])
     host.pass(seconds: 3)
     #expect(host.route == ["eu", "main", "main"] && host.storedPieces == 2)
@@ -215,6 +215,15 @@ struct CallDispatcherTests {
     #expect(host.route.count == (isStored ? 4 : 2))
     host.pass(seconds: 12)
     #expect(host.route == ["eu", "eu", "main", "main"])
+  }
+
+  @Test("asks for the long lease while a large result arrives")
+  func downloadLease() {
+    host.call(1)
+    let piece = QueuePiece(data: [UInt8](repeating: 0, count: 200_000))
+    host.receive(QueueResponse(kind: .data, tag: 1, piece: piece), from: "eu")
+    host.pass(seconds: 3)
+    #expect(host.sent.last { $0.request.kind == .renew }?.request.milliseconds == 120_000)
   }
 
   @Test("reports an unknown outcome for the only attempt")
@@ -274,7 +283,7 @@ struct CallDispatcherTests {
     host.reconnect("eu")
     let lost = QueueResponse(kind: .ended, tag: 1, code: "not_found")
     host.receive(lost, from: "eu")
-    host.pass(seconds: 26)
+    host.pass(seconds: 17)
     #expect(host.route == ["eu"])
     host.pass(seconds: 2)
     host.receive(lost, from: "eu")

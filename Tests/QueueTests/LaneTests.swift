@@ -184,13 +184,24 @@ import Testing
     rig.openWorker(2)
     rig.call(1)
     let old = rig.fence
-    rig.pass(milliseconds: 14_900)
+    rig.pass(milliseconds: 5_900)
     rig.repeatFence(old)
     #expect(rig.sent[2]?.last?.unrenewed == [])
     rig.pass(milliseconds: 100)
     #expect(rig.sent[2]?.last?.unrenewed.count == 1)
     rig.pass(milliseconds: 2_000)
     #expect(rig.endings(2) == ["lease_lost"] && rig.order == [1])
+  }
+
+  @Test("leaves no dead letter when it ends under a last attempt")
+  func lastAttempt() {
+    var rig = Rig.lane()
+    rig.answerAsMain { $0.config?.maxAttempts = 1 }
+    rig.openWorker(2)
+    rig.call(1)
+    rig.answer(.begin)
+    rig.pass(milliseconds: 8_000)
+    #expect(rig.endings(1) == ["cancelled"])
   }
 
   @Test("must be of the present owner, which then extends the leases at once")

@@ -10,6 +10,8 @@ struct CallerFence {
 
 /// Issues the fences of one load of a lane, and decides which leases they allow (docs/internals/lanes.md).
 struct Fences {
+  /// The life of a fence, unless its caller has the long lease of a large transfer. It is part of the protocol: callers wait for it.
+  private static let lifeMilliseconds: UInt64 = 6_000
   /// Names the lane's log for as long as it has lost no entry; 0: the log is empty.
   private(set) var history: UInt64 = 0
   /// The longest lease of the lane's workers.
@@ -72,7 +74,9 @@ struct Fences {
   /// Whether a lease of this length on one of the caller's calls may be granted or extended.
   func allow(_ milliseconds: UInt32, for caller: CallerLeases.Lease, at now: Instant) -> Bool {
     guard let fence = caller.fence.repeated else { return fault == .newOwnerUnfenced }
-    return age(of: fence, at: now) < .milliseconds(Int64(caller.milliseconds))
+    let isBulk = caller.milliseconds > Limits.queueCallerLeaseMilliseconds
+    let life = isBulk ? caller.milliseconds : min(caller.milliseconds, Self.lifeMilliseconds)
+    return age(of: fence, at: now) < .milliseconds(Int64(life))
       && (milliseconds <= fence.leaseMs || fault == .fenceAllowsAnyLease)
   }
 
