@@ -44,7 +44,7 @@ async def strike(r, lab, kind, region):
         errors = await lab.site[region].run(workload.call_spare_skills)
         r.check(f"cut {region}: new streams open inside", not errors, errors[:2])
     lines = [line for line in await checking if line["result"] != "ok" and line["check"] == "regions"]
-    r.check(f"{kind} {region}: check names the region", f"region {region}" in str(lines), lines)
+    r.check(f"{kind} {region}: check names the region", f"no node answers in {region}" in str(lines), lines)
     await asyncio.sleep(began + OUTAGE - now())
     ended = now()
     lab.wan.heal(region)
@@ -66,8 +66,9 @@ async def check_outage(r, lab, kind, region):
         pause = longest_pause([step for found in able for step in found.steps if step.kind == what], began, ended)
         r.check(f"{fault}: each probe `{what}` elsewhere works within {RECOVERY} s", pause[0] <= RECOVERY, pause)
     if kind == "cut":
-        calls = [step for step in histories[region].steps if step.kind == "call"]
-        pause = longest_pause(calls, began, calls[-1].began)
+        # The heal counts too. A call that fails is found at the end.
+        calls = [step for step in histories[region].steps if step.kind == "call" and (step.ended or ended) > began]
+        pause = max((round((step.ended or now()) - step.began, 1), step.probe) for step in calls)
         r.check(f"{fault}: calls inside never pause for {LOCAL_PAUSE} s", pause[0] <= LOCAL_PAUSE, pause)
     with_nodes = histories if kind == "cut" else others
     left = [name for name, found in with_nodes.items() if any(time > began for time in found.abroad)]

@@ -85,7 +85,7 @@ class Workload:
 
     async def watch(self, agent):
         while True:
-            if region_of(await agent._client.orders.current_relay().run_async()) != self.site.region:
+            if region_of(await agent._core.requests.current_relay().run_async()) != self.site.region:
                 self.history.abroad.append(now())
             await asyncio.sleep(PAUSE)
 
@@ -114,7 +114,10 @@ async def begin(site, keys):
 
 
 async def history(site):
-    return site.kept["workload"].history
+    workload = site.kept["workload"]
+    for watcher in filter(asyncio.Task.done, workload.watchers):
+        watcher.result()
+    return workload.history
 
 
 async def call_spare_skills(site):
@@ -134,7 +137,6 @@ async def finish(site):
     deadline = now() + 20
     while sent - set(workload.history.received) and now() < deadline:
         await asyncio.sleep(0.1)
-    return [repr(watcher.exception()) for watcher in workload.watchers if watcher.done()]
 
 
 # In the lab's process.
@@ -153,8 +155,7 @@ async def stuck_probes(lab, seconds):
 
 
 async def finish_and_check(r, lab):
-    errors = await lab.everywhere(finish)
-    r.check("no reader has failed", not any(errors.values()), errors)
+    await lab.everywhere(finish)
     histories = (await lab.everywhere(history)).values()
     steps = [step for found in histories for step in found.steps if step.kind != "sign-in"]
     failed = [step for step in steps if step.error or not step.ended]
