@@ -44,6 +44,8 @@ enum AgentLimits {
   /// An agent leaves an isolated node for a farther one when that has answered for so long. After a cut, an agent may reach
   /// other regions some seconds before its node does.
   static let fartherAfter = Interval.seconds(10)
+  /// While other near nodes are silent too, only this alarm moves an agent farther away. It comes 6 s after the first.
+  static let alarmsBeforeFarther = 3
   /// A call that waits for its retry looks this often whether the agent has moved.
   static let moveCheck = Duration.milliseconds(100)
 

@@ -248,7 +248,9 @@ struct RelayChoice: Sendable {
         if isOpening || now - since >= AgentLimits.betterFor { targets[route] = roundTrip }
       }
     } else if answering[current] == nil, alarms > 0, !survey.hasHeartbeat {
-      targets = usable.isEmpty ? answering : usable
+      targets = (usable.isEmpty ? answering : usable).filter {
+        !awaitsRegion(survey, over: $0.value)
+      }
     } else if fitness[current] == .isolated, let own = roundTrip(of: current) {
       for (route, time) in answering
       where fitness[route] != .isolated && route.relay != current.relay {
@@ -270,6 +272,18 @@ struct RelayChoice: Sendable {
     alarm = nil
     alarms = 0
     effects.append(.move(target))
+  }
+
+  /// Whether a farther route, with this round trip, has to wait. A region's nodes can be busy together for a moment, as when a cut
+  /// heals, and an agent that leaves them pauses its local calls.
+  private func awaitsRegion(_ survey: Survey, over time: Interval) -> Bool {
+    guard fitness[current] == .sound, alarms < AgentLimits.alarmsBeforeFarther,
+      Self.isClearlyFaster(roundTrip(of: current) ?? Interval(nanoseconds: 0), than: time)
+    else { return false }
+    return survey.pending.contains { route in
+      route.relay != current.relay && route.quic == nil && survey.roundTrips[route] == nil
+        && roundTrip(of: route).map { Self.isClearlyFaster($0, than: time) } ?? true
+    }
   }
 
   /// Returns the route with the lowest round trip, or the QUIC route to the same node.

@@ -257,6 +257,19 @@ struct RelayChoiceTests {
     #expect(network.moves.isEmpty)
   }
 
+  @Test("A region whose nodes are all silent is left only after some seconds")
+  func busyRegion() {
+    var network = Network([named: .answers(1), near: .answers(1), middle: .answers(80)])
+    network.fitness[named] = .sound
+    network.run(3_000)
+    network.paths[named] = .silent
+    network.paths[near] = .silent
+    network.run(5_000)
+    #expect(network.moves.isEmpty)
+    network.run(4_000)
+    #expect(network.moves == [middle])
+  }
+
   @Test("An isolated node is left for its neighbour at once, also without a failed call")
   func isolated() {
     var network = Network([near: .answers(5), named: .answers(90), middle: .answers(6)])
