@@ -274,7 +274,7 @@ struct RelayChoice: Sendable {
     effects.append(.move(target))
   }
 
-  /// Whether a farther route, with this round trip, has to wait. A region's nodes can be busy together for a moment, as when a cut
+  /// Whether a farther route, with this round trip, has to wait. A region's nodes can be busy together, as when a cut
   /// heals, and an agent that leaves them pauses its local calls.
   private func awaitsRegion(_ survey: Survey, over time: Interval) -> Bool {
     guard fitness[current] == .sound, alarms < AgentLimits.alarmsBeforeFarther,

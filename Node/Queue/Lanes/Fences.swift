@@ -10,7 +10,7 @@ struct CallerFence {
 
 /// Issues the fences of one load of a lane, and decides which leases they allow (docs/internals/lanes.md).
 struct Fences {
-  /// The life of a fence, unless its caller has the long lease of a large transfer. It is part of the protocol: callers wait for it.
+  /// The life of a fence, unless its caller has the long lease of a large transfer. It is part of the protocol.
   private static let lifeMilliseconds: UInt64 = 6_000
   /// Names the lane's log for as long as it has lost no entry; 0: the log is empty.
   private(set) var history: UInt64 = 0
