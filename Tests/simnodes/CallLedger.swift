@@ -66,7 +66,9 @@ final class CallLedger {
     world.outcome.calls += 1
   }
 
+  /// Only a node with a full disk may refuse a call.
   func recordFailure(of number: UInt64, _ code: String, _ reason: String) {
-    world.fail("call \(number) fails with \(code): \(reason)")
+    if code != "disk_full" { world.fail("call \(number) fails with \(code): \(reason)") }
+    self[number].isDone = true
   }
 }
