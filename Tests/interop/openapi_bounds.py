@@ -133,6 +133,7 @@ class Walk:
             "name": CHANNEL,
             "channel": CHANNEL,
             "token": "skt_inv_none",
+            "adjustable": False,
             "identity": "bob",
             "label": "a key",
             "key_package": b64(b"\0\1\0\5" + bytes(60)),
