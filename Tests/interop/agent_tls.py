@@ -29,9 +29,9 @@ class Nodes:
         self.good, self.bad = (case.enter_context(SecureNode(ARGUMENTS, folder)) for folder in self.folders)
         self.key = self.good.create_tenant("acme")
 
-    def agent(self, name: str, url: str, relay: str | None = None) -> BlockingAgent:
+    def agent(self, name: str, url: str, relay: str | None = None, nearest: bool | None = None) -> BlockingAgent:
         places = {"url": url, "relay": relay, "data_dir": str(self.folders[0] / name), "authority": self.good.authority}
-        agent = self.case.enter_context(BlockingAgent(name, api_key=self.key, **places))
+        agent = self.case.enter_context(BlockingAgent(name, api_key=self.key, nearest=nearest, **places))
         agent.skill("echo")(lambda call: call.input)
         return agent
 
@@ -43,15 +43,17 @@ class Nodes:
 def untrusted(case: Case) -> None:
     n = Nodes(case)
     api, relay = n.bad.tls_url, n.bad.tls_relay
-    # With two relays the agent does not find the trusted node's QUIC port.
     apis, relays = (f"{url},{url.replace('127.0.0.1', 'localhost')}" for url in (api, relay))
     attempts: dict[str, Callable[[], object]] = {
         "one URL": lambda: n.agent("one", api),
         "two URLs": lambda: n.agent("two", apis),
         "a channel": lambda: n.client("member", n.bad).create_channel(case.room, SOON),
         "a call": lambda: n.agent("caller", api, relay).call("acme/echo", timeout=SOON),
-        "a call, at the gRPC port only": lambda: n.agent("half", n.good.tls_url, relays).call("echo", timeout=SOON),
-        "a worker, at the gRPC port only": lambda: n.agent("worker", n.good.tls_url, relays).start(),
+        # With `nearest`, these two would find the trusted node's own ports.
+        "a call, at the gRPC port only": lambda: n.agent("half", n.good.tls_url, relays, False).call(
+            "echo", timeout=SOON
+        ),
+        "a worker, at the gRPC port only": lambda: n.agent("worker", n.good.tls_url, relays, False).start(),
     }
 
     def fails(what: str) -> None:
@@ -73,8 +75,8 @@ def untrusted(case: Case) -> None:
 
 def replaced(case: Case) -> None:
     n = Nodes(case)
-    # A list of relays keeps the agent on TCP. After a move to QUIC it would report that port, which the restart closes.
-    agent = n.agent("steady", n.good.tls_url, f"{n.good.tls_relay},{n.good.tls_relay}")
+    # The agent stays on TCP. After a move to QUIC it would report that port, which the restart closes.
+    agent = n.agent("steady", n.good.tls_url, n.good.tls_relay, nearest=False)
     agent.start()
     own = shutil.copytree(n.folders[0], n.folders[1] / "own", ignore=shutil.ignore_patterns("steady"))
 

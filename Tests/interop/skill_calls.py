@@ -329,9 +329,9 @@ def addresses(case):
     case.same("one address with queues is enough", mixed.call(case.name, "hello", timeout=SOON), "hello")
     closed = case.enter_context(socket.socket())
     closed.bind(("127.0.0.1", 0))
-    patient = agent(case, "patient", relay=f"{wrong},http://127.0.0.1:{closed.getsockname()[1]}")
+    patient = agent(case, "patient", relay=f"{wrong},http://127.0.0.1:{closed.getsockname()[1]}", nearest=False)
     case.same("a call waits for one that is down", code_of(lambda: patient.call(case.name, timeout=1)), "timeout")
-    lost = agent(case, "lost", relay=f"{wrong},{wrong}")
+    lost = agent(case, "lost", relay=f"{wrong},{wrong}", nearest=False)
     case.same("with none a call says so", code_of(lambda: lost.call(case.name, timeout=SOON)), "unimplemented")
 
 

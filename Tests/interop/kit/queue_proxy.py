@@ -33,7 +33,6 @@ class QueueProxy(grpc.GenericRpcHandler):
         self._node = dial(upstream.removeprefix("http://"))
         self._threads = concurrent.futures.ThreadPoolExecutor(8)
         self._server = grpc.server(self._threads, [self])
-        # With a list of relays the agent does not look for the node's own ports.
         urls = [f"http://127.0.0.1:{self._server.add_insecure_port('127.0.0.1:0')}" for _ in range(2)]
         self.settings = {"relay": ",".join(urls), "registry": registry, "nearest": False}
         self._sent: list[Message] = []
