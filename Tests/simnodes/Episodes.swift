@@ -28,6 +28,8 @@ final class Episodes {
   private unowned let world: World
   private let clients: NodeClients
   private var cuts: [[Int32]: Int] = [:]
+  /// The nodes whose drain has ended with an error.
+  private var unansweredDrains: [SimulatedNode] = []
 
   init(in world: World) {
     self.world = world
@@ -45,6 +47,7 @@ final class Episodes {
     case 12 where world.nodes.count > 3: removal()
     default: overlappingFaults()
     }
+    undoLateDrains()
     sleep(duration(upTo: 2_500))
   }
 
@@ -362,9 +365,18 @@ final class Episodes {
       } catch {
         refusal = "\(error)"
         world.note("operator", "\(node.name) is not \(state): \(error)")
-        return state == "draining" && !insists
+        guard state == "draining", !insists else { return false }
+        unansweredDrains.append(node)
+        return true
       }
     }
     if !isDone { world.fail("\(node.name) cannot be staged as \(state): \(refusal)") }
+  }
+
+  /// Undoes drains that have timed out. A paused node reads such a request when it resumes, and carries it out then.
+  func undoLateDrains() {
+    if unansweredDrains.isEmpty { return }
+    sleep(.seconds(2))
+    while let node = unansweredDrains.popLast() { stage(node, as: "serving") }
   }
 }

@@ -108,6 +108,7 @@ final class RegionLoss {
       { self.strike(kind, lost, for: time) },
       { isAlone ? self.expectRecovery(without: lost) : self.episodes.overlappingFaults() },
     ])
+    episodes.undoLateDrains()
     isOver = true
   }
 
