@@ -149,7 +149,7 @@ extension RingLedger {
     let winners = ballot.winners.filter {
       current.epoch(of: $0.key) == ballot.map.epoch(of: $0.key)
     }
-    pass(winners, raisingEpochBy: RingMap.failoverEpochs)
+    transfer(winners, cause: .cleanElection)
     return winners.count
   }
 }

@@ -1,4 +1,5 @@
 public import Base
+public import Ring
 
 /// A follower's record of its replica of one slot. All but `run` and `claimedEpoch` is persisted with the replica's rows.
 public struct Replica: Equatable, Sendable {
@@ -47,9 +48,9 @@ public struct Replica: Equatable, Sendable {
   /// Whether the owner handed the slot over for this epoch, so that the replica lacks nothing.
   public func isHandedOver(for next: UInt64) -> Bool { state == .sealed && next == epoch + 1 }
 
-  /// Whether the replica won the failover that began this epoch, so that it lacks no acknowledged change.
-  public func isElected(for next: UInt64) -> Bool {
-    state != .partial && standing.isElected(for: next)
+  /// Whether the replica won the failover that began the slot's epoch, so that it lacks no acknowledged change.
+  public func isElected(_ slot: UInt16, in map: RingMap) -> Bool {
+    state != .partial && standing.isElected(slot, in: map)
   }
 
   /// Whether the replica has its owner's in-sync mark of this epoch.

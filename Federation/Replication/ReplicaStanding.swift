@@ -70,8 +70,8 @@ public struct ReplicaStanding: Hashable, Sendable {
     promisedVersion == map.version && promisedEpoch == map.epoch(of: slot)
   }
 
-  /// Whether this epoch comes from the failover that the follower promised, so that its replica lacks no acknowledged change.
-  public func isElected(for epoch: UInt64) -> Bool {
-    promisedEpoch > 0 && epoch == promisedEpoch + RingMap.failoverEpochs
+  /// Whether the slot's epoch comes from the failover that the follower promised, so that its replica lacks no acknowledged change.
+  public func isElected(_ slot: UInt16, in map: RingMap) -> Bool {
+    promisedEpoch > 0 && map.isCleanElection(of: slot, after: promisedEpoch)
   }
 }

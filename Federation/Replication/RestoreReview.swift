@@ -279,6 +279,6 @@ extension RingLedger {
       else { continue }
       successors[slot] = heir
     }
-    pass(successors, raisingEpochBy: 2)
+    transfer(successors, cause: .uncleanElection(base: 0))
   }
 }

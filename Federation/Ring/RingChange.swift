@@ -84,6 +84,7 @@ extension RingMap {
     guard bits == slotBits, base == crc32c(encoded) else { throw RingCodecError.otherBase }
     guard (1...Limits.ringReplicas).contains(copies) else { throw RingCodecError.damaged }
     var next = self
+    next.clusterVersion = .unrecorded
     next.version = try r.varint()
     next.revision = try r.varint()
     guard next.revision > revision, next.version >= version else { throw RingCodecError.damaged }
@@ -98,6 +99,7 @@ extension RingMap {
       guard slot > last, slot < slotCount else { throw RingCodecError.damaged }
       last = slot
       try next.readRow(slot, ids, &row, from: &r)
+      if next.epochs[slot] < histories[slot].epoch { next.histories[slot] = OwnerHistory() }
     }
     guard next.namesOnlyItsNodes else { throw RingCodecError.damaged }
     return next

@@ -1,36 +1,35 @@
 public import Base
 
 extension RingMap {
-  /// The rise of a slot's epoch in a failover. A hand-over raises it by one, and an operator who gives an owner up by two.
-  public static let failoverEpochs: UInt64 = 3
-
-  /// Returns the slots that `node` owned in `earlier` and has lost without a hand-over of its own.
+  /// Returns the slots that `node` owned in `earlier` and may have lost without a hand-over of its own. Slots that were abandoned
+  /// with a node that is gone are left out: they have no replica elsewhere, so their rows must stay as they are.
   public func slots(takenFrom node: NodeID, since earlier: RingMap) -> [UInt16] {
     guard earlier.slotBits == slotBits else { return [] }
     return (0..<slotCount).filter {
       earlier.owners[$0] == node && owners[$0] != node && epochs[$0] > earlier.epochs[$0] + 1
+        && succession(of: UInt16($0), since: earlier.epochs[$0]) != .handedOver
     }.map { UInt16($0) }
   }
 
   /// Makes `successor` the slot's owner and the old owner a follower, and adds a move that leads the slot back to its planned
   /// place. The caller has raised the revision.
-  mutating func pass(_ slot: UInt16, to successor: NodeID, raisingEpochBy rise: UInt64) {
+  mutating func transfer(_ slot: UInt16, to successor: NodeID, cause: OwnerChange) {
     let planned = intended(slot)
-    let others = followers(of: Int(slot)).filter { $0 != successor } + [owner(of: slot)]
+    let others = (followers(of: Int(slot)) + [owner(of: slot)]).filter { $0 != successor }
     let isThere = planned.owner == successor
     set(isThere ? planned : Placement(owner: successor, followers: others), of: Int(slot))
     moves[slot] = isThere ? nil : RingMove(target: planned, attempt: revision)
-    epochs[Int(slot)] += rise
+    beginEpoch(of: Int(slot), cause: cause)
   }
 }
 
 extension RingLedger {
-  /// Gives slots to other nodes without a hand-over, in one revision.
-  public mutating func pass(_ successors: [UInt16: NodeID], raisingEpochBy rise: UInt64) {
+  /// Gives slots to the winners of an election, in one revision. A winner may be the present owner, which then begins a new epoch.
+  public mutating func transfer(_ successors: [UInt16: NodeID], cause: OwnerChange) {
     if successors.isEmpty { return }
     var next = current
     next.revision += 1
-    for (slot, successor) in successors { next.pass(slot, to: successor, raisingEpochBy: rise) }
+    for (slot, successor) in successors { next.transfer(slot, to: successor, cause: cause) }
     receive(next)
   }
 

@@ -138,7 +138,7 @@ extension RingLedger {
 
   private mutating func stageCurrentNodes() {
     var next = RingLedger(current: current, staged: current.nodes, history: history)
-    next.allowsLanes = allowsLanes
+    next.lowestVersion = lowestVersion
     next.postponeFirstPools()
     self = next
   }

@@ -11,8 +11,9 @@ public struct RingLedger: Hashable, Sendable {
   public private(set) var history: [RingMap]
   /// The version that a staged revert goes back to.
   public private(set) var reverting: UInt64?
-  /// Every node runs a version with lanes, so plans create and open pools. Not stored: the host derives it from the nodes.
-  public var allowsLanes = false
+  /// The lowest version that any node last ran, which the map's cluster version follows. Not stored: the host derives it.
+  public var lowestVersion = ClusterVersion.unrecorded
+  private var allowsLanes: Bool { lowestVersion >= .lanes }
   /// Set from `postponeFirstPools` until the change is applied or discarded. Not stored.
   private var arePoolsPostponed = false
   private var plansPools: Bool { allowsLanes && !arePoolsPostponed }
@@ -66,14 +67,31 @@ public struct RingLedger: Hashable, Sendable {
     arePoolsPostponed = current.regions.pools.isEmpty
   }
 
-  /// Whether `updatePools` would change the map.
-  public var hasOutdatedPools: Bool { updatedRegions != current.regions }
+  /// Whether `updateClusterVersion` would change the map.
+  public var hasOutdatedClusterVersion: Bool {
+    current.version > 0
+      && (current.clusterVersion != dueVersion || updatedRegions != current.regions)
+  }
 
-  /// Opens or closes the existing pools by `allowsLanes`. Moves no slot.
-  public mutating func updatePools() {
-    guard hasOutdatedPools else { return }
-    current.regions = updatedRegions
+  /// Sets the map's cluster version by `lowestVersion`, and opens or closes the existing pools with it. Moves no slot.
+  public mutating func updateClusterVersion() {
+    guard hasOutdatedClusterVersion else { return }
     current.revision += 1
+    current.clusterVersion = dueVersion
+    current.regions = updatedRegions
+  }
+
+  /// Completes a change that began with the map `before`. The cluster version falls at once, but rises only if the change has
+  /// made a new map anyway: a host that starts on old metadata must not use up a revision that other nodes already have.
+  public mutating func followVersions(since before: RingMap) {
+    if current.revision > before.revision || dueVersion <= current.clusterVersion {
+      updateClusterVersion()
+    }
+  }
+
+  /// An older keeper would drop the version with each of its changes, and the newer keepers would write it again.
+  private var dueVersion: ClusterVersion {
+    lowestVersion >= .firstRecorded ? lowestVersion : .unrecorded
   }
 
   private var updatedRegions: RingRegions {
@@ -102,13 +120,14 @@ public struct RingLedger: Hashable, Sendable {
     }
     if current.version > 0 { history = Array((history + [current]).suffix(Limits.ringHistory)) }
     current = next
+    current.clusterVersion = dueVersion
     discard()
     return plan
   }
 
   /// Gives slots to nodes that have copies of them, as their owner will not come back. The staged change says that it is gone.
-  public mutating func inherit(_ heirs: [UInt16: NodeID]) {
-    if !heirs.isEmpty { current = current.inherited(by: heirs) }
+  public mutating func inherit(_ heirs: [UInt16: NodeID], cause: OwnerChange) {
+    if !heirs.isEmpty { current = current.inherited(by: heirs, cause: cause) }
   }
 
   /// Drops the staged change.

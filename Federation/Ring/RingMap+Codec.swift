@@ -35,7 +35,7 @@ extension RingMap {
     return found == formatWithRegions
   }
 
-  /// Whole map, with its checksum.
+  /// The map without its annex, with a checksum.
   public var encoded: [UInt8] {
     var out = ByteWriter(capacity: 32 << 10)
     out.put(ownFormat, UInt8(slotBits), UInt8(replicas))
@@ -136,7 +136,7 @@ extension RingMap {
 
 extension ByteWriter {
   /// Appends a varint that mostly takes one byte.
-  @inline(__always) fileprivate mutating func append(small value: UInt64) {
+  @inline(__always) mutating func append(small value: UInt64) {
     if value < 0x80 { append(UInt8(truncatingIfNeeded: value)) } else { append(varint: value) }
   }
 }

@@ -52,8 +52,11 @@ public struct RingMap: Hashable, Sendable {
   public internal(set) var nodes: [RingNode] = []
   /// The tenants and pools whose slots are kept in a region.
   public internal(set) var regions = RingRegions()
+  /// Every node last ran this version or a later one. It falls when an older node starts.
+  public internal(set) var clusterVersion = ClusterVersion.unrecorded
   var owners: [NodeID]
   var epochs: [UInt64]
+  var histories: [OwnerHistory]
   /// `replicas - 1` for each slot, `none` where there is none.
   var followers: [NodeID]
   var moves = SlotTable<RingMove>()
@@ -66,6 +69,7 @@ public struct RingMap: Hashable, Sendable {
     self.replicas = replicas
     owners = Array(repeating: .none, count: 1 << slotBits)
     epochs = Array(repeating: 0, count: 1 << slotBits)
+    histories = Array(repeating: OwnerHistory(), count: 1 << slotBits)
     followers = Array(repeating: .none, count: (replicas - 1) << slotBits)
   }
 
@@ -134,7 +138,7 @@ public struct RingMap: Hashable, Sendable {
     for (slot, attempt) in tries {
       let move = try next.takeMove(of: slot, attempt: attempt)
       next.set(move.target, of: Int(slot))
-      next.epochs[Int(slot)] += 1
+      next.beginEpoch(of: Int(slot), cause: .handOver)
     }
     return next
   }
@@ -155,9 +159,8 @@ public struct RingMap: Hashable, Sendable {
     return next
   }
 
-  /// The map after these nodes took slots over from owners that handed over nothing. Their epochs rise by two, so that no heir
-  /// takes this for the end of a hand-over.
-  public func inherited(by heirs: [UInt16: NodeID]) -> RingMap {
+  /// The map after these nodes took slots over from owners that will not come back.
+  public func inherited(by heirs: [UInt16: NodeID], cause: OwnerChange) -> RingMap {
     var next = self
     next.revision += 1
     for (slot, heir) in heirs where place(of: heir) != nil && Int(slot) < slotCount {
@@ -165,7 +168,7 @@ public struct RingMap: Hashable, Sendable {
       next.set(
         Placement(owner: heir, followers: followers(of: Int(slot)).filter { $0 != heir }),
         of: Int(slot))
-      next.epochs[Int(slot)] += 2
+      next.beginEpoch(of: Int(slot), cause: cause)
     }
     return next
   }

@@ -117,7 +117,9 @@ extension RingMap {
     if owner == .none || gone(owner) && owner != target.owner {
       moves[key] = nil
       set(target, of: slot)
-      epochs[slot] += 1
+      // Version 0.2.0 expects an increment of one for a slot that begins empty, too.
+      let cause: OwnerChange = owner == .none ? .firstOwner : .uncleanElection(base: 0)
+      beginEpoch(of: slot, cause: cause, increment: 1)
     } else if owner == target.owner {
       moves[key] = nil
       set(target, of: slot)

@@ -10,6 +10,7 @@ package import Store
 ///     ci   identity: u64 node · varint incarnation · counted cluster
 ///     cb   u64, the incarnation with which the last run began; `ci` also rises within a run
 ///     cm   the last map
+///     ca   its annex; older than the map after a run of version 0.2.0
 ///     cs   the nodes and who hosts the metadata, as `ClusterState` without a map
 ///     ce   the etcd that holds the metadata, as `ClusterEtcd`
 ///     cf   empty; there while this node is forgotten, and serves nothing
@@ -21,6 +22,7 @@ package struct ClusterRows {
   static let identityKey = Array("ci".utf8)
   static let runKey = Array("cb".utf8)
   package static let mapKey = Array("cm".utf8)
+  package static let annexKey = Array("ca".utf8)
   package static let stateKey = Array("cs".utf8)
   static let etcdKey = Array("ce".utf8)
   package static let forgottenKey = Array("cf".utf8)
@@ -97,8 +99,9 @@ package struct ClusterRows {
   /// nil: this node was never in the cluster.
   package func map() throws(Fault) -> RingMap? {
     guard let bytes = try store.get(.meta, key: ClusterRows.mapKey) else { return nil }
+    let annex = try store.get(.meta, key: ClusterRows.annexKey) ?? []
     do throws(RingCodecError) {
-      return try RingMap(bytes)
+      return try RingMap(bytes, annex: annex)
     } catch {
       throw Fault(.damaged, "the map in \(store.path) cannot be read (\(error))")
     }
@@ -160,7 +163,8 @@ package struct ClusterRows {
       set.delete(.meta, key: row.key)
     }
     for key in [
-      ClusterRows.mapKey, ClusterRows.stateKey, ClusterRows.etcdKey, ClusterRows.leavingKey,
+      ClusterRows.mapKey, ClusterRows.annexKey, ClusterRows.stateKey, ClusterRows.etcdKey,
+      ClusterRows.leavingKey,
     ] {
       set.delete(.meta, key: key)
     }

@@ -44,7 +44,8 @@ struct ConsoleTests {
   func failover() throws {
     let map = try planned(nodes)
     var journal = Journal(map: map)
-    journal.receive(map.inherited(by: [0: map.placement(of: 0).followers[0]]), at: .zero)
+    journal.receive(
+      map.inherited(by: [0: map.placement(of: 0).followers[0]], cause: .cleanElection), at: .zero)
     #expect(journal.events.map(\.kind) == [.failover])
   }
 

@@ -79,7 +79,7 @@ final class LinkedNodes {
   /// Gives every slot to an heir as a failover does, and tells one node.
   func failOver(to heir: Int, telling told: Int) {
     map.owners = Array(repeating: nodes[heir].id, count: map.slotCount)
-    map.epochs = map.epochs.map { $0 + RingMap.failoverEpochs }
+    map.epochs = map.epochs.map { $0 + OwnerChange.cleanElection.epochIncrement }
     map.revision += 1
     nodes[told].links.receive(map: map)
   }

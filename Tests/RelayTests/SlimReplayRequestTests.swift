@@ -27,7 +27,9 @@ import Testing
 
   @Test("A request is repeated once after a failover, and once after a new link")
   func repeated() {
-    for next in [contact(2, epoch: 1 + RingMap.failoverEpochs), contact(1, link: 1)] {
+    for next in [
+      contact(2, epoch: 1 + OwnerChange.cleanElection.epochIncrement), contact(1, link: 1),
+    ] {
       var requests = asked(of: contact(1))
       #expect(requests.takeDue(at: at(250)) { _ in contact(1) }.isEmpty)
       #expect(requests.takeDue(at: at(500)) { _ in next }.map(\.0) == [session])
@@ -37,11 +39,19 @@ import Testing
 
   @Test("Hand-overs in a row do not pass for a failover") func handedOver() {
     var requests = asked(of: contact(1))
-    let last = 1 + RingMap.failoverEpochs
+    let last = 1 + OwnerChange.cleanElection.epochIncrement
     for epoch in 2...last {
       requests.receiveMap(revision: epoch) { _ in contact(epoch, epoch: epoch) }
     }
     #expect(requests.takeDue(at: at(250)) { _ in contact(last, epoch: last) }.isEmpty)
+  }
+
+  @Test("The map's record tells elections from hand-overs that were seen at once") func recorded() {
+    for (epoch, election, repeats) in [(4, 0, 0), (3, 3, 1), (6, 4, 1)] as [(UInt64, UInt64, Int)] {
+      var requests = asked(of: contact(1))
+      let next = Contact(node: NodeID(2), generation: 0, epoch: epoch, lastElection: election)
+      #expect(requests.takeDue(at: at(250)) { _ in next }.count == repeats)
+    }
   }
 
   @Test("A request for a group without an owner waits for one, and expires") func ownerless() {

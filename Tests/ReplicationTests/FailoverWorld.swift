@@ -150,7 +150,7 @@ struct FailoverWorld {
       stays && map.followers(of: 0).contains($0.key)
     }
     if !stays, map.owner(of: 0) == id,
-      nodes[id]!.follower.replicas[0]?.isElected(for: map.epoch(of: 0)) != true,
+      nodes[id]!.follower.replicas[0]?.isElected(0, in: map) != true,
       plant == nil
     {
       trouble = "an winner does not know of its election"

@@ -36,7 +36,7 @@ struct MapTests {
     try ledger.apply(version: 1)
     let map = ledger.current
     let bytes = map.encoded
-    #expect(try RingMap(bytes) == map)
+    #expect(try RingMap(bytes, annex: map.encodedAnnex) == map)
     #expect(map.movingSlots.count == 372)
     #expect(bytes.count < 20_000, "\(bytes.count) bytes")
   }
@@ -84,8 +84,14 @@ struct MapTests {
     let second = ledger.current
     let moving = try #require(second.movingSlots.first)
     let third = try second.finishing(moving, attempt: try #require(second.move(of: moving)).attempt)
-    #expect(try first.applying(second.encodedChanges(since: first)) == second)
-    #expect(try second.applying(third.encodedChanges(since: second)) == third)
+    #expect(
+      try first.applying(
+        second.encodedChanges(since: first), annex: second.encodedAnnexChanges(since: first))
+        == second)
+    #expect(
+      try second.applying(
+        third.encodedChanges(since: second), annex: third.encodedAnnexChanges(since: second))
+        == third)
     #expect(third.encodedChanges(since: second).count < 200)
     #expect(throws: RingCodecError.otherBase) {
       try first.applying(third.encodedChanges(since: second))

@@ -8,7 +8,7 @@ extension RingLedger {
   /// Nodes n1, n2, ... in these regions, each in a zone of its own.
   init(regions: [String], slotBits: Int = 6, replicas: Int = 3, allowsLanes: Bool = true) throws {
     self.init(current: RingMap(slotBits: slotBits, replicas: replicas))
-    self.allowsLanes = allowsLanes
+    lowestVersion = allowsLanes ? .lanes : .regions
     for region in regions { try add(region) }
     try apply(version: 0)
   }
@@ -49,8 +49,10 @@ struct PoolTests {
       ledger.hasLane("acme/s/eu") && !ledger.hasLane("acme/s/ap") && !ledger.hasLane("acme/s"))
     #expect(ledger.holders(ledger.slot("acme/s/eu")).map(\.region) == ["eu", "eu"])
     #expect(ledger.holders(ledger.slot("acme/s/us")).map(\.region) == ["us"])
-    #expect(try RingMap(map.encoded) == map)
-    #expect(try before.applying(map.encodedChanges(since: before)) == map)
+    #expect(try RingMap(map.encoded, annex: map.encodedAnnex) == map)
+    #expect(
+      try before.applying(
+        map.encodedChanges(since: before), annex: map.encodedAnnexChanges(since: before)) == map)
     #expect(try RingRegions(decoding: map.regions.encoded) == map.regions)
   }
 
@@ -58,8 +60,9 @@ struct PoolTests {
   func upgrade() throws {
     var ledger = try RingLedger(regions: ["eu", "eu", "eu", "us", "ap"], allowsLanes: false)
     #expect(throws: RingError.nothingStaged) { try ledger.apply(version: 1) }
-    ledger.allowsLanes = true
-    #expect(ledger.needsRegionPlan && !ledger.hasOutdatedPools)
+    ledger.lowestVersion = .lanes
+    ledger.updateClusterVersion()
+    #expect(ledger.needsRegionPlan && ledger.current.regions.isEmpty)
     #expect(ledger.current.exposures.contains { $0.slotsWithoutQuorum > 0 })
     #expect(try ledger.plan().notes.contains(.newPool(region: "us", replicas: 1)))
     var draining = ledger
@@ -78,11 +81,13 @@ struct PoolTests {
     var ledger = try RingLedger(regions: ["eu", "us", "ap", "ap"])
     let before = ledger
     for allowsLanes in [false, true] {
-      ledger.allowsLanes = allowsLanes
-      ledger.updatePools()
+      ledger.lowestVersion = allowsLanes ? .lanes : .regions
+      ledger.updateClusterVersion()
       #expect(ledger.hasLane("acme/s/eu") == allowsLanes)
       #expect(ledger.slot("acme/s/eu") == before.slot("acme/s/eu"))
-      #expect(try ledger.plan().isEmpty && RingMap(ledger.current.encoded) == ledger.current)
+      #expect(
+        try ledger.plan().isEmpty
+          && RingMap(ledger.current.encoded, annex: ledger.current.encodedAnnex) == ledger.current)
     }
     #expect(ledger.current.revision == before.current.revision + 2)
   }

@@ -259,8 +259,10 @@ struct RegionTests {
     let maps = [plain, prepared, cancelled, ledger.current]
     #expect(maps.map { $0.encoded[0] } == [1, 2, 1, 2])
     for (old, new) in zip(maps, maps.dropFirst()) {
-      #expect(try RingMap(new.encoded) == new)
-      #expect(try old.applying(new.encodedChanges(since: old)) == new)
+      #expect(try RingMap(new.encoded, annex: new.encodedAnnex) == new)
+      #expect(
+        try old.applying(new.encodedChanges(since: old), annex: new.encodedAnnexChanges(since: old))
+          == new)
     }
     var row = ledger.current.regions.encoded
     #expect(try RingRegions(decoding: row) == ledger.current.regions)

@@ -47,7 +47,7 @@ struct SpreadTests {
     var ledger = try RingLedger(regions: Self.regions([3, 3, 3]), slotBits: 9, allowsLanes: false)
     var before = ledger
     let missing = Self.holders(ledger).reduce(0) { $0 + 3 - Set($1.map(\.region)).count }
-    ledger.allowsLanes = true
+    ledger.lowestVersion = .lanes
     try RegionTests.settle(&ledger)
     #expect(Self.copied(from: before, to: ledger) <= missing * 105 / 100)
     before = ledger

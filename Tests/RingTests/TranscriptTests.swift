@@ -32,7 +32,9 @@ struct TranscriptTests {
       try out.write(to: url, atomically: true, encoding: .utf8)
     }
     #expect(out == text)
-    #expect(try RingMap(session.ledger.current.encoded) == session.ledger.current)
+    #expect(
+      try RingMap(session.ledger.current.encoded, annex: session.ledger.current.encodedAnnex)
+        == session.ledger.current)
   }
 }
 

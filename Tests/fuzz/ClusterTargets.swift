@@ -49,7 +49,9 @@ struct RingTarget: FuzzTarget {
     }
     if let next = try? base.applying(bytes) {
       accepted = true
-      try check((try? RingMap(next.encoded)) == next, "a change makes what is no map")
+      try check(
+        (try? RingMap(next.encoded, annex: next.encodedAnnex)) == next,
+        "a change makes what is no map")
       try check(next.revision > base.revision, "a change goes back")
     }
     if let nodes = try? RingNode.decode(bytes) {

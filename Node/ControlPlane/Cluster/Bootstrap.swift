@@ -56,7 +56,7 @@ package final class Bootstrap: ClusterPart, @unchecked Sendable {
     calls.setAddress(id, place)
     learn(from: [id]) { [self] state in
       isLearning = false
-      guard let state, !isSealed, let map = try? RingMap(state.map) else { return }
+      guard let state, !isSealed, let map = try? state.ringMap() else { return }
       // Two clusters: this node keeps to its own, unless the other one's map has it too.
       if isOther, map.node(own).map({ $0.state == .gone }) ?? true { return }
       etcd.adopt(state.etcd)
@@ -265,7 +265,7 @@ extension ClusterState {
     var out: ClusterState?
     var revision: UInt64 = 0
     for state in states where !state.map.isEmpty {
-      guard let map = try? RingMap(state.map) else { continue }
+      guard let map = try? state.ringMap() else { continue }
       guard var best = out else {
         out = state
         revision = map.revision
@@ -273,6 +273,7 @@ extension ClusterState {
       }
       if map.revision > revision {
         best.map = state.map
+        best.annex = state.annex
         best.host = state.host
         revision = map.revision
       }
@@ -302,7 +303,7 @@ extension RingKeeper.Draft {
   mutating func take(_ state: ClusterState) throws(Fault) {
     let map: RingMap
     do throws(RingCodecError) {
-      map = try RingMap(state.map)
+      map = try state.ringMap()
     } catch {
       throw Fault(.damaged, "a map that cannot be read (\(error))")
     }

@@ -304,7 +304,7 @@ package final class ClusterHost: @unchecked Sendable {
     if !proof.isAside {
       if !hostsMetadata { syncer.everySecond() }
       if roster.host == own { admission.showSelf() }
-      admission.updatePools()
+      if proof.phase == .proved { admission.updateClusterVersion() }
     }
     etcd.everySecond()
     proof.showInTurn()

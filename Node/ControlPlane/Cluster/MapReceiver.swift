@@ -34,14 +34,14 @@ package final class MapReceiver: ClusterPart, @unchecked Sendable {
     roster.receive(state)
     if !state.map.isEmpty {
       do throws(RingCodecError) {
-        receive(try RingMap(state.map))
+        receive(try state.ringMap())
       } catch {
         node.log.error(
           "cannot read a map of the ring", ["from": .of(sender), "why": .of("\(error)")])
       }
     } else if !state.change.isEmpty {
       do throws(RingCodecError) {
-        receive(try newest.applying(state.change))
+        receive(try newest.applying(state.change, annex: state.annex))
       } catch {
         isWhole = false
       }
@@ -63,6 +63,7 @@ package final class MapReceiver: ClusterPart, @unchecked Sendable {
     isPersisting = true
     let map = newest
     var set = WriteSet(meta: ClusterRows.mapKey, value: map.encoded)
+    set.put(.meta, key: ClusterRows.annexKey, value: map.encodedAnnex)
     let loss: (slots: [UInt16], base: UInt64)?
     do throws(Fault) {
       loss = try inheritLoss(map, into: &set)
@@ -136,7 +137,7 @@ package final class MapReceiver: ClusterPart, @unchecked Sendable {
         var state = ClusterState(
           host: roster.host.value, directory: roster.directory, relays: roster.withoutLoads,
           etcd: etcd.record)
-        if newest.version > 0 { state.map = newest.encoded }
+        if newest.version > 0 { state.set(newest) }
         reply(.success(state))
       }
     }
@@ -172,7 +173,7 @@ package final class MapReceiver: ClusterPart, @unchecked Sendable {
     _ state: ClusterState, _ done: @escaping @Sendable (Result<Void, Fault>) -> Void
   ) {
     etcd.adopt(state.etcd)
-    guard !state.map.isEmpty, let map = try? RingMap(state.map), map.revision > newest.revision
+    guard !state.map.isEmpty, let map = try? state.ringMap(), map.revision > newest.revision
     else { return waitForPersisted(newest.revision, done) }
     node.log.info(
       "another node has a newer map",

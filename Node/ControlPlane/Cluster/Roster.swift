@@ -293,7 +293,7 @@ package final class Roster: ClusterPart, @unchecked Sendable {
       if let seen = seenMembers[NodeID(relay.nodeID)] { relay.address = seen.address }
       return relay
     }
-    if maps.newest.version > 0 { state.map = maps.newest.encoded }
+    if maps.newest.version > 0 { state.set(maps.newest) }
     return state
   }
 }

@@ -291,7 +291,7 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
     guard let keeper = cluster.keeper else { return reply(.failure(Fault(.unavailable))) }
     var state = ClusterState(host: own.value, founding: roster.founding, etcd: etcd.record)
     let map = keeper.now.ledger.current
-    if map.revision > request.revision { state.map = map.encoded }
+    if map.revision > request.revision { state.set(map) }
     state.directory = roster.directory
     if request.directory != roster.directory || request.withLoads {
       state.relays = roster.sorted

@@ -106,9 +106,9 @@ final class KeeperHost: ClusterPart, @unchecked Sendable {
       host: own.value, directory: roster.directory, founding: roster.founding, etcd: etcd.record)
     if map.revision != before.revision {
       if before.version > 0 {
-        state.change = map.encodedChanges(since: before)
+        state.set(map, since: before)
       } else {
-        state.map = map.encoded
+        state.set(map)
       }
     }
     if withNodes { state.relays = roster.sorted }

@@ -275,7 +275,8 @@ package final class RingKeeper: MetadataClient, @unchecked Sendable {
     do throws(Fault) {
       try change.work(&draft)
       draft.renewMoves(toDisksLostSince: now)
-      draft.followVersions()
+      draft.ledger.lowestVersion = draft.relays.lowestVersion
+      draft.ledger.followVersions(since: now.ledger.current)
       write(draft, change)
     } catch {
       confirm(change, .failure(error))

@@ -6,6 +6,7 @@ import NodeCore
 ///
 ///     ring/map                the current map
 ///     ring/regions            the current map's `RingRegions`; maps are stored without theirs
+///     ring/annex              the current map's annex; older than the map after a change by version 0.2.0
 ///     ring/staged             u8 copies, 0: as they are · u64 version a revert goes to, or 0 · nodes
 ///     ring/history/VERSION    16 hex digits; a map
 ///     ring/founding           u64 founding · u64 base, both as in `RingKeeper.Draft`
@@ -28,6 +29,7 @@ enum RingRows {
   static let head = Array("ring/head".utf8)
   static let map = Array("ring/map".utf8)
   static let regions = Array("ring/regions".utf8)
+  static let annex = Array("ring/annex".utf8)
   static let staged = Array("ring/staged".utf8)
   static let founding = Array("ring/founding".utf8)
   static let past = Array("ring/history/".utf8)
@@ -37,7 +39,7 @@ enum RingRows {
 
   /// True for the keys that make up a `Draft`.
   static func isOurs(_ key: [UInt8]) -> Bool {
-    [map, regions, staged, founding, etcd, wantsEtcd].contains(key) || key.starts(with: past)
+    [map, regions, annex, staged, founding, etcd, wantsEtcd].contains(key) || key.starts(with: past)
       || key.starts(with: relay)
   }
 
@@ -45,7 +47,10 @@ enum RingRows {
   static func values(_ draft: RingKeeper.Draft, stored: [[UInt8]: Row]) -> [[UInt8]: [UInt8]] {
     var out: [[UInt8]: [UInt8]] = [:]
     let ledger = draft.ledger
-    if ledger.current.version > 0 { out[map] = ledger.current.with(RingRegions()).encoded }
+    if ledger.current.version > 0 {
+      out[map] = ledger.current.with(RingRegions()).encoded
+      out[annex] = ledger.current.encodedAnnex
+    }
     if !ledger.current.regions.isEmpty { out[regions] = ledger.current.regions.encoded }
     if let nodes = ledger.staged {
       out[staged] =
@@ -120,6 +125,7 @@ enum RingRows {
           draft.relays[NodeID(shown.nodeID)] = shown
         }
       }
+      current = try current.with(annex: rows[annex]?.value ?? [])
     } catch {
       throw Fault(.damaged, "a row of the cluster's metadata cannot be read (\(error))")
     }
@@ -127,7 +133,7 @@ enum RingRows {
       current: current.with(bound), staged: nodes, stagedReplicas: copies > 0 ? copies : nil,
       history: history.sorted { $0.version < $1.version },
       reverting: reverting > 0 ? reverting : nil)
-    draft.ledger.allowsLanes = draft.relays.allowLanes
+    draft.ledger.lowestVersion = draft.relays.lowestVersion
     return draft
   }
 }

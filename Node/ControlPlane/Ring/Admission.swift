@@ -8,7 +8,7 @@ package final class Admission: ClusterPart, @unchecked Sendable {
   /// Joins wait for each other: each changes the plan of the next.
   private var joins: [PendingJoin] = []
   private var isJoining = false
-  private var isUpdatingPools = false
+  private var isUpdatingVersion = false
 
   /// One after the other: where nothing was ever stored in a slot it changes its owner at once, and for that its owner is
   /// asked first.
@@ -58,7 +58,7 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     var state = ClusterState(
       host: own.value, directory: roster.directory, founding: roster.founding, etcd: etcd.record)
     let map = draft.ledger.current
-    if map.revision != join.request?.revision { state.map = map.encoded }
+    if map.revision != join.request?.revision { state.set(map) }
     state.relays = roster.sorted
     join.reply(.success(ClusterSyncResponse(state: state)))
   }
@@ -86,7 +86,7 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     draft.relays[id]?.losses = max(relay.losses, known?.losses ?? 0)
     guard let node = wanted(relay, in: draft.ledger) else { return }
     if let trouble = node.trouble { throw Fault(.badRequest, trouble) }
-    draft.ledger.allowsLanes = draft.relays.allowLanes
+    draft.ledger.lowestVersion = draft.relays.lowestVersion
     let isFree = draft.ledger.staged == nil
     try asFault { () throws(RingError) in
       try draft.ledger.stage(node)
@@ -126,13 +126,13 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     ledger.receive(next)
   }
 
-  /// Catches up with a change that a node of 0.2.0 has written, such as its own return. Every change here updates the pools.
-  func updatePools() {
-    guard let keeper = cluster.keeper, keeper.head > 0, !isSealed, !isUpdatingPools,
-      keeper.now.ledger.hasOutdatedPools
+  /// Raises the cluster version after the last node's upgrade, and lowers it when a node of 0.2.0 has written its own return.
+  func updateClusterVersion() {
+    guard let keeper = cluster.keeper, keeper.head > 0, !isSealed, !isUpdatingVersion,
+      keeper.now.ledger.hasOutdatedClusterVersion
     else { return }
-    isUpdatingPools = true
-    keeper.change({ _ in }) { [self] _ in isUpdatingPools = false }
+    isUpdatingVersion = true
+    keeper.change({ $0.ledger.updateClusterVersion() }) { [self] _ in isUpdatingVersion = false }
   }
 
   // MARK: vacancy
@@ -172,7 +172,9 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     guard let keeper = cluster.keeper else {
       return reply(.failure(Fault(.unavailable, "\(name) does not host the metadata")))
     }
-    func answer(_ map: RingMap) { reply(.success(ClusterMoveResponse(map: map.encoded))) }
+    func answer(_ map: RingMap) {
+      reply(.success(ClusterMoveResponse(map: map.encoded, annex: map.encodedAnnex)))
+    }
     if request.tries.isEmpty {
       return keeper.refresh { fault in
         if let fault { reply(.failure(fault)) } else { answer(keeper.now.ledger.current) }
@@ -224,7 +226,7 @@ package final class Admission: ClusterPart, @unchecked Sendable {
         timeout: .milliseconds(Limits.clusterCallMilliseconds)
       ) { [self] result in
         let answer = result.flatMap { body -> Result<RingMap, Fault> in
-          guard let map = try? RingMap(body.map) else {
+          guard let map = try? RingMap(body.map, annex: body.annex) else {
             return .failure(Fault(.internal, "a map that cannot be read"))
           }
           return .success(map)

@@ -93,7 +93,7 @@ extension RingAdmin {
           throw Fault(.conflict, "something else is staged: posthouse ring plan shows it")
         }
         // Slots with copies go on at other nodes at once, and then back to this one as far as they are its share.
-        draft.ledger.inherit(full)
+        draft.ledger.inherit(full, cause: .uncleanElection(base: 0))
         draft.ledger.postponeFirstPools()
         let nodes = draft.ledger.current.nodes
         try asFault { () throws(RingError) in

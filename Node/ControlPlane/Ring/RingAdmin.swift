@@ -75,7 +75,7 @@ package struct RingAdmin {
         Result { () throws(Fault) in
           var out = try ring(map, request)
           out.needsRegionPlan =
-            request.name.isEmpty && map.needsRegionPlan(allowsLanes: standing.nodes.allowLanes)
+            request.name.isEmpty && map.needsRegionPlan(allowsLanes: map.clusterVersion >= .lanes)
           out.metadataHost = standing.usesEtcd ? "etcd" : standing.nodes[standing.host]?.name ?? ""
           out.shownBy = cluster.name
           addCopies(standing.nodes, to: &out)
@@ -237,7 +237,8 @@ package struct RingAdmin {
     // A slot that was handed over meanwhile is its new owner's.
     let gone = Set(ledger.wanted.filter { $0.state == .gone }.map(\.id))
     let map = ledger.current
-    ledger.inherit(successors.filter { gone.contains(map.owner(of: $0.key)) })
+    ledger.inherit(
+      successors.filter { gone.contains(map.owner(of: $0.key)) }, cause: .uncleanElection(base: 0))
   }
 
   /// For slots whose owner is gone by the staged change, the nodes with the best copies.

@@ -34,7 +34,8 @@ extension SlimHub {
     let owner = far.routes.owner(of: channel.id.slot)
     return .init(
       node: owner, generation: far.generation(of: owner),
-      epoch: far.routes.map?.epoch(of: channel.id.slot) ?? 0)
+      epoch: far.routes.map?.epoch(of: channel.id.slot) ?? 0,
+      lastElection: far.routes.map?.lastElection(of: channel.id.slot))
   }
 
   private func repeatReplayRequestsSoon() {

@@ -9,11 +9,14 @@ struct SlimReplayRequests {
     var node: NodeID
     var generation: UInt32
     var epoch: UInt64
+    /// As `RingMap.lastElection(of:)`.
+    var lastElection: UInt64?
 
     /// Whether a request to the earlier contact may be lost. After a planned hand-over a repetition would only double messages.
     func replaces(_ earlier: Contact) -> Bool {
-      epoch >= earlier.epoch + RingMap.failoverEpochs
-        || node == earlier.node && generation != earlier.generation
+      if node == earlier.node, generation != earlier.generation { return true }
+      if let lastElection { return lastElection > earlier.epoch }
+      return epoch >= earlier.epoch + OwnerChange.cleanElection.epochIncrement
     }
   }
 
@@ -41,7 +44,7 @@ struct SlimReplayRequests {
         isLost: contact.node == .none))
   }
 
-  /// Looks at each map once: between two timed looks, three hand-overs would pass for a failover.
+  /// Looks at each map once: between two timed looks, three hand-overs without a record would pass for a failover.
   mutating func receiveMap(revision next: UInt64, _ contact: (ChannelRef) -> Contact) {
     if next == revision { return }
     revision = next

@@ -74,7 +74,7 @@ package final class ReplicaOpener: @unchecked Sendable {
       taken[slot] = replica
       moves.states.begin(.opening(isHandOver: isHandOver), slot)
       meanwhile[isHandOver ? replica.owner : .none, default: []].append(slot)
-      if replica.isElected(for: epoch), !host.election.isPlanned(replica.owner) {
+      if replica.isElected(slot, in: map), !host.election.isPlanned(replica.owner) {
         failedOver.change { $0 += 1 }
       }
     }
@@ -114,7 +114,7 @@ package final class ReplicaOpener: @unchecked Sendable {
     for (slot, replica) in taken.sorted(by: { $0.key < $1.key }) {
       set.delete(.meta, key: ReplicaRows.key(slot))
       guard doubtful.contains(slot) else { continue }
-      if !replica.isElected(for: map.epoch(of: slot)) { found.lost.append(slot) }
+      if !replica.isElected(slot, in: map) { found.lost.append(slot) }
       if replica.state == .partial {
         let kept = SlotRows.loss(slot)
         store.delete(SlotRows.copied(slot).filter { $0 != kept }, into: &set)

@@ -769,6 +769,8 @@ public struct ClusterState: ProtoMessage {
   /// `founding`, field 6. Drawn when the cluster was founded: tells two of one name apart; 0: not
   /// known.
   public var founding: UInt64 = 0
+  /// `annex`, field 7. Of `map` or `change`: cluster version and owner histories; 0.2.0 sends none.
+  public var annex: [UInt8] = []
   /// `etcd`, field 15. Absent: the metadata is embedded at `host`.
   public var etcd: ClusterEtcd?
 
@@ -782,6 +784,7 @@ public struct ClusterState: ProtoMessage {
     directory: UInt64 = 0,
     relays: [ClusterRelay] = [],
     founding: UInt64 = 0,
+    annex: [UInt8] = [],
     etcd: ClusterEtcd? = nil
   ) {
     self.host = host
@@ -790,6 +793,7 @@ public struct ClusterState: ProtoMessage {
     self.directory = directory
     self.relays = relays
     self.founding = founding
+    self.annex = annex
     self.etcd = etcd
   }
 
@@ -805,6 +809,7 @@ public struct ClusterState: ProtoMessage {
         try r.merge(into: &value)
         relays.append(value)
       case 49: founding = try r.fixed64()
+      case 58: annex = try r.bytes()
       case 122:
         var value = etcd ?? ClusterEtcd()
         try r.merge(into: &value)
@@ -822,6 +827,7 @@ public struct ClusterState: ProtoMessage {
     if directory != 0 { n &+= 1 &+ WireSize.uint64(directory) }
     for value in relays { n &+= 1 &+ WireSize.message(value) }
     if founding != 0 { n &+= 1 &+ WireSize.fixed64(founding) }
+    if !annex.isEmpty { n &+= 1 &+ WireSize.bytes(annex) }
     if let value = etcd { n &+= 1 &+ WireSize.message(value) }
     return n
   }
@@ -850,6 +856,10 @@ public struct ClusterState: ProtoMessage {
     if founding != 0 {
       w.tag(49)
       w.fixed64(founding)
+    }
+    if !annex.isEmpty {
+      w.tag(58)
+      w.bytes(annex)
     }
     if let value = etcd {
       w.tag(122)
@@ -1608,20 +1618,25 @@ public struct ClusterSlotTry: ProtoMessage {
 public struct ClusterMoveResponse: ProtoMessage {
   /// `map`, field 1.
   public var map: [UInt8] = []
+  /// `annex`, field 2. As in State.
+  public var annex: [UInt8] = []
 
   public static var fullName: String { "posthouse.cluster.v1.MoveResponse" }
 
   public init() {}
   public init(
-    map: [UInt8] = []
+    map: [UInt8] = [],
+    annex: [UInt8] = []
   ) {
     self.map = map
+    self.annex = annex
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
     while case let _tag = try r.nextTag(), _tag != 0 {
       switch _tag {
       case 10: map = try r.bytes()
+      case 18: annex = try r.bytes()
       default: try r.skip(_tag)
       }
     }
@@ -1630,6 +1645,7 @@ public struct ClusterMoveResponse: ProtoMessage {
   public var encodedSize: Int {
     var n = 0
     if !map.isEmpty { n &+= 1 &+ WireSize.bytes(map) }
+    if !annex.isEmpty { n &+= 1 &+ WireSize.bytes(annex) }
     return n
   }
 
@@ -1637,6 +1653,10 @@ public struct ClusterMoveResponse: ProtoMessage {
     if !map.isEmpty {
       w.tag(10)
       w.bytes(map)
+    }
+    if !annex.isEmpty {
+      w.tag(18)
+      w.bytes(annex)
     }
   }
 }
