@@ -140,7 +140,7 @@ package struct AdminRoutes {
     for method in RingAdmin.forwarded {
       guarded(server, method) { caller in
         unaryCall { call, bytes, reply in
-          RingAdmin.ask(node.cluster, method, bytes, call.loop) { result in
+          RingAdmin.ask(node.cluster?.admin, method, bytes, call.loop) { result in
             if case .success = result, !Self.reading.contains(method.path) {
               node.audit.record(
                 AuditEntry(
@@ -153,7 +153,7 @@ package struct AdminRoutes {
       }
     }
     unary(server, AdminService.getRing) {
-      RingAdmin.ring(node.cluster, $0, $1, $2)
+      RingAdmin.ring(node.cluster?.admin, $0, $1, $2)
     }
     unary(server, AdminService.listNodes, AdminListNodesRequest.self) { _, loop, reply in
       ClusterAdmin.nodes(node, loop, reply)

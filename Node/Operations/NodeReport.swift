@@ -110,7 +110,7 @@ extension AdminCalls {
           }
           return peer
         }
-        PoolCensus.count(on: cluster, in: node.store) { [out] pooled in
+        PoolCensus.count(at: cluster.own, by: cluster.map.value, in: node.store) { [out] pooled in
           var done = out
           done.pooled = pooled
           home.post { [done] in reply(done) }

@@ -185,8 +185,6 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
       repair = RepairHost(cluster: host)
       context.repair = repair
       AdminForward(node: self).serve(on: host)
-      ChannelSurvey.serve(on: host)
-      TenantBinder.cancelAbandoned(on: host)
       cluster = host
     } else if let known = try ClusterRows(store: store).identity() {
       throw Fault(

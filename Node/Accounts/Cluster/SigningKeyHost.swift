@@ -25,7 +25,7 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
 
   private var keyHost: NodeID { host.standing.value.host }
 
-  private var usesEtcd: Bool { host.standing.value.usesEtcd }
+  private var backend: any MetadataBackend { host.standing.value.backend }
 
   private var path: String { node.settings.data + "/" + SigningKeys.fileName }
 
@@ -111,10 +111,7 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
     let keyHost = keyHost
     guard keyHost == host.own else {
       if keyHost == .none {
-        let why =
-          usesEtcd
-          ? "etcd names no coordinator now: a new key waits" : "nobody hosts the signing keys yet"
-        return reply(.failure(Fault(.unavailable, why)))
+        return reply(.failure(Fault(.unavailable, backend.missingKeyHost)))
       }
       let timeout = Interval.seconds(15)
       let words: [UInt8] = sparing ? [1] : []
@@ -134,7 +131,7 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
       }
       return
     }
-    takeKeysBack(from: usesEtcd ? others : []) { [self] _ in
+    takeKeysBack(from: backend.keyHolders(among: others)) { [self] _ in
       authority.spareTokens(sparing) { [self] fault in
         if let fault { reply(.failure(fault)) } else { announce(reply) }
       }
@@ -158,7 +155,9 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
   func serveKeys(_ bytes: [UInt8], from peer: NodeID, _ reply: @escaping ClusterCalls.Reply) {
     let keys = node.signing.value
     // The host itself may have lost the keys with its disk.
-    guard usesEtcd || keyHost == host.own || keyHost == peer, keys.edition > 0 else {
+    guard backend.passesKeys(involvingHost: keyHost == host.own || keyHost == peer),
+      keys.edition > 0
+    else {
       return reply(.failure(Fault(.unavailable, "this node does not host the signing keys")))
     }
     let isSame = bytes == Self.mark(of: keys)
@@ -196,7 +195,8 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
   /// `isRoutine`: outside a rotation, a far node whose keys have not changed is not asked.
   func fetchKeys(announcedBy sender: NodeID? = nil, isRoutine: Bool = false) {
     let isAlone = keyHost == .none || keyHost == host.own || !hasKeys.value
-    let from = usesEtcd ? sender ?? (isAlone ? others.randomElement() : nil) ?? keyHost : keyHost
+    let from = backend.keySource(
+      host: keyHost, peer: sender ?? (isAlone ? others.randomElement() : nil))
     guard from != .none, from != host.own else { return }
     if isFetchingKeys {
       // They may have changed behind the answer that is on its way.
@@ -228,7 +228,7 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
       }
       // Between two sets of one edition the coordinator's counts.
       let least = node.signing.value.edition + (from == keyHost ? 0 : 1)
-      if usesEtcd, keys.edition < least { return }
+      guard backend.acceptsKeys(areNewer: keys.edition >= least) else { return }
       // The fetch says at once that this node has the keys: a new key waits for that.
       if adopt(keys) { fetchKeys(announcedBy: from) }
     }

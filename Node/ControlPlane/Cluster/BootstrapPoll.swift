@@ -27,22 +27,38 @@ final class BootstrapPoll: ClusterPart, @unchecked Sendable {
 
   /// nil: this run takes part in no election.
   private var election: BootstrapElection?
-  /// The addresses at which the last round found a cluster.
-  private(set) var inCluster: [HostPort] = []
 
-  var isOn: Bool { election != nil && !hasCluster && !isSealed }
+  private unowned let roster: Roster
+  private unowned let seeds: Seeds
+  private unowned let maps: MapReceiver
+  private unowned let bootstrap: Bootstrap
+  private unowned let syncer: SyncHost
+
+  init(
+    _ local: LocalNode, roster: Roster, seeds: Seeds, maps: MapReceiver, bootstrap: Bootstrap,
+    syncer: SyncHost
+  ) {
+    self.roster = roster
+    self.seeds = seeds
+    self.maps = maps
+    self.bootstrap = bootstrap
+    self.syncer = syncer
+    super.init(local)
+  }
+
+  private var isOn: Bool { election != nil && !hasCluster && !isSealed }
   /// This run has helped to bootstrap the cluster.
   var hasVoted: Bool { election.map { $0.own.vote != .none } ?? false }
 
-  private var hasCluster: Bool { maps.newest.version > 0 || bootstrap.isFirstNode }
+  private var hasCluster: Bool { maps.newest.version > 0 || status.isFirstNode }
   /// An answer that is under way may make this node a member, so it must not vote.
   private var isJoining: Bool {
-    cluster.syncer.isSyncing || bootstrap.isLearning || roster.host != .none
+    syncer.isSyncing || bootstrap.isLearning || roster.host != .none
   }
 
   /// Before the node listens for others.
   func serveCalls() {
-    cluster.serve(ClusterService.elect) { [unowned self] _, _, reply in
+    local.serve(ClusterService.elect) { [unowned self] _, _, reply in
       var ballot = ClusterBallot(hasCluster: hasCluster)
       if let own = election?.own, !hasCluster, !isJoining {
         ballot.run = own.run
@@ -54,15 +70,17 @@ final class BootstrapPoll: ClusterPart, @unchecked Sendable {
   }
 
   func begin() {
-    guard cluster.syncer.checkUnused() else { return }
+    guard syncer.checkUnused() else { return }
     do throws(Fault) {
       election = BootstrapElection(
         .init(
-          node: own, run: proof.dataDirectory.run, expected: settings.expect, vote: try rows.vote())
+          node: own, run: status.dataDirectory.run, expected: settings.expect, vote: try rows.vote()
+        )
       )
     } catch {
       return standing.change { $0.fault = error }
     }
+    syncer.limitSeeds(to: [])
     poll()
   }
 
@@ -84,9 +102,10 @@ final class BootstrapPoll: ClusterPart, @unchecked Sendable {
 
   private func receiveRound(_ answers: [Answer]) {
     loop.assertCurrent()
-    inCluster = answers.filter(\.hasCluster).map(\.place)
-    if isJoining || proof.isAside { return }
-    if !inCluster.isEmpty { return cluster.syncer.sync() }
+    let inCluster = answers.filter(\.hasCluster).map(\.place)
+    syncer.limitSeeds(to: inCluster)
+    if isJoining || status.isAside { return }
+    if !inCluster.isEmpty { return syncer.sync() }
     switch election?.receiveRound(answers.compactMap(\.ballot)) {
     case .awaitNodes(let found, let expected):
       let fault = answers.compactMap(\.result.fault).first
@@ -109,7 +128,7 @@ final class BootstrapPoll: ClusterPart, @unchecked Sendable {
   private func report(_ state: String, cause: String? = nil, fault: Fault? = nil) {
     let why = state + (cause.map { "; \($0)" } ?? "")
     node.readiness.setWaiting("not in the cluster yet: \(why)", after: fault)
-    guard cluster.silence.isNews("bootstrap \(state)", at: loop.now.monotonic) else { return }
+    guard local.silence.isNews("bootstrap \(state)", at: loop.now.monotonic) else { return }
     node.log.info("waiting to bootstrap or join a cluster", ["why": .of(why)])
   }
 }

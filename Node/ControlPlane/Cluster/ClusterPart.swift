@@ -3,33 +3,26 @@ import NodeCore
 import PeerRpc
 import SlotStore
 
-/// A part of the `ClusterHost`. Each part owns its state, which belongs to the cluster's loop; the others read it, and change it
-/// through its methods.
+/// A part of the control plane. It owns its state, which belongs to the cluster's loop. It calls the lower parts that its `init`
+/// takes, and reaches higher ones only by its events, the properties named `on...`.
+///
+/// `ClusterHost` owns all parts, and ends the loop before it goes. Their own references are unowned, so that a timer or a call
+/// that is left over keeps no store and no loop alive.
 package class ClusterPart: @unchecked Sendable {
-  unowned let cluster: ClusterHost
-  init(_ cluster: ClusterHost) { self.cluster = cluster }
+  unowned let local: LocalNode
+  init(_ local: LocalNode) { self.local = local }
 
-  final var node: NodeContext { cluster.node }
-  final var plane: DataPlaneHost { cluster.plane }
-  final var settings: NodeSettings.Cluster { cluster.settings }
-  final var own: NodeID { cluster.own }
-  final var name: String { cluster.name }
-  final var loop: EventLoop { cluster.loop }
-  final var calls: ClusterCalls { cluster.calls }
-  final var rows: ClusterRows { cluster.rows }
-  final var map: Guarded<RingMap> { cluster.map }
-  final var standing: Guarded<ClusterHost.Standing> { cluster.standing }
-  final var gate: SlotGate { cluster.gate }
-  final var etcd: EtcdHost { cluster.etcd }
-  final var usesEtcd: Bool { cluster.usesEtcd }
-  final var hostsMetadata: Bool { cluster.hostsMetadata }
-  final var isSealed: Bool { cluster.isSealed }
-  final var roster: Roster { cluster.roster }
-  final var maps: MapReceiver { cluster.maps }
-  final var members: MembershipHost { cluster.members }
-  final var proof: DirectoryProver { cluster.proof }
-  final var witness: DirectoryWitness { cluster.witness }
-  final var bootstrap: Bootstrap { cluster.bootstrap }
-  final var seeds: Seeds { cluster.seeds }
-  final var exile: Exile { cluster.exile }
+  final var node: NodeContext { local.node }
+  final var plane: DataPlaneHost { local.plane }
+  final var settings: NodeSettings.Cluster { local.settings }
+  final var own: NodeID { local.own }
+  final var name: String { local.name }
+  final var loop: EventLoop { local.loop }
+  final var calls: ClusterCalls { local.calls }
+  final var rows: ClusterRows { local.rows }
+  final var map: Guarded<RingMap> { local.map }
+  final var standing: Guarded<ClusterStanding> { local.standing }
+  final var gate: SlotGate { local.gate }
+  final var status: NodeStatus { local.status }
+  final var isSealed: Bool { status.isSealed }
 }

@@ -1,4 +1,4 @@
-package import ClusterMessages
+import ClusterMessages
 import DataPlane
 import Membership
 package import NodeCore
@@ -9,29 +9,37 @@ import SlotStore
 /// a second: who reaches nobody serves as ever. Then it shows the directory to some each second, so that they know how far
 /// it has come, and it hears when another run of it is there.
 package final class DirectoryProver: ClusterPart, @unchecked Sendable {
-  package enum Phase { case asking, proved, held }
-  package private(set) var phase = Phase.asking
-  /// Set in phase `held`, and in no other.
-  package private(set) var hold: DirectoryHold?
-  /// Another run of this node is the node, or that is not known yet: no links, no membership, no call to the metadata's host.
-  package private(set) var isAside = true
   /// The directory has begun anew with this start: an accepted loss.
   private var isRenewed = false
   /// A round is under way.
   private var isAsking = false
   /// The index of the node that is shown the directory next.
   private var turn = 0
-  /// The directory this node runs on, with this start.
-  package private(set) var dataDirectory: ClusterDataDirectory
 
-  init(_ cluster: ClusterHost, on directory: ClusterDataDirectory) {
-    dataDirectory = directory
-    super.init(cluster)
+  /// The data directory is proved, and the node is about to serve.
+  var onProved: () -> Void = {}
+
+  private unowned let metadata: MetadataState
+  private unowned let roster: Roster
+  private unowned let seeds: Seeds
+  private unowned let members: MembershipHost
+  private unowned let maps: MapReceiver
+
+  init(
+    _ local: LocalNode, metadata: MetadataState, roster: Roster, seeds: Seeds,
+    members: MembershipHost, maps: MapReceiver
+  ) {
+    self.metadata = metadata
+    self.roster = roster
+    self.seeds = seeds
+    self.members = members
+    self.maps = maps
+    super.init(local)
   }
 
   /// The directory as others are shown it.
   func shownDirectory() -> ClusterDataDirectory {
-    var out = dataDirectory
+    var out = status.dataDirectory
     out.synced = max(node.store.syncedSequence, out.found)
     out.address = roster.advertised.description
     return out
@@ -67,6 +75,14 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
       }, then: done)
   }
 
+  /// Everything that these nodes have agreed on: the newest map, and of each node what was said last. nil: nothing.
+  func learn(from nodes: [NodeID], _ done: @escaping (ClusterState?) -> Void) {
+    show(to: nodes, at: [], asks: true, withState: true) { answers in
+      let states = answers.filter { $0.node != nil }.compactMap { $0.response?.state }
+      done(ClusterState.merged(states))
+    }
+  }
+
   /// Addresses to ask besides the nodes that are known: seeds, and where this node was.
   private func places(_ last: HostPort?) -> [HostPort] {
     let own = [roster.advertised, settings.listen]
@@ -95,7 +111,7 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
   ) {
     var places: Set<HostPort> = []
     for answer in answers where answer.node != own {
-      guard let known = answer.response?.known, known.run != dataDirectory.run,
+      guard let known = answer.response?.known, known.run != status.dataDirectory.run,
         let place = HostPort(known.address), place != roster.advertised,
         !asked.contains(place)
       else { continue }
@@ -124,7 +140,7 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
       guard let response = answer.response, let from = answer.node else { continue }
       if from == own {
         // By one of its own addresses.
-        if response.known?.run == dataDirectory.run { continue }
+        if response.known?.run == status.dataDirectory.run { continue }
         let place = answer.place?.description ?? response.relay?.address ?? ""
         return .held(DirectoryHold(doubt: .copy, by: place, twin: place))
       }
@@ -134,20 +150,26 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
           by: response.relay?.name ?? roster.name(of: from)))
     }
     // The metadata's own count of accepted losses decides when nobody else has heard of them.
-    if roster.accepted > dataDirectory.losses {
+    if roster.accepted > status.dataDirectory.losses {
       words.append(
         DirectoryWord(doubt: .unspecified, known: .awaited(losses: roster.accepted), by: name))
     }
-    let verdict = DirectoryVerdict(dataDirectory, words)
+    let verdict = DirectoryVerdict(status.dataDirectory, words)
     // Also when nobody answers: others are to know it for another than the one before the backup was put back.
     if isRestored, !isRenewed {
       let losses = words.map { $0.known?.losses ?? 0 }.max() ?? 0
-      return .accepted(losses: max(losses, dataDirectory.losses) + 1)
+      return .accepted(losses: max(losses, status.dataDirectory.losses) + 1)
     }
     return verdict
   }
 
   // MARK: serving
+
+  /// The node goes by another map. Its first one begins the proof.
+  func receiveMap() {
+    if status.phase == .asking { return proveAndServe() }
+    standing.change { $0.isIn = true }
+  }
 
   /// The node has a map, on disk: it shows its directory as the one it goes by, and serves its slots unless somebody knows
   /// better.
@@ -168,7 +190,7 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
   /// Takes the newest map that an answer names, and then serves: this node's slots may have failed over while it was down.
   private func serveSlots(after answers: [ProofAnswer]) {
     let ahead = answers.max { $0.response?.revision ?? 0 < $1.response?.revision ?? 0 }
-    guard !hostsMetadata, roster.host != own, let peer = ahead?.node,
+    guard !metadata.isHostedHere, roster.host != own, let peer = ahead?.node,
       ahead?.response?.revision ?? 0 > map.value.revision
     else { return serveSlots() }
     isAsking = true
@@ -179,30 +201,29 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
   }
 
   private func serveSlots() {
-    if phase == .proved { return }
-    if dataDirectory.isNew {
-      dataDirectory.isNew = false
+    if status.phase == .proved { return }
+    if status.dataDirectory.isNew {
+      status.dataDirectory.isNew = false
       persistDirectory()
     }
-    let wasHeld = hold != nil
-    phase = .proved
-    hold = nil
+    let wasHeld = status.hold != nil
+    status.noteProved()
     roster.refreshOwn()
     node.readiness.setHeld(nil)
     if wasHeld {
       node.log.info("the data directory is the one the cluster knows: serving")
-      node.loops[0].post { [self] in cluster.accounts?.openLog() }
+      node.loops[0].post { [self] in local.accounts?.openLog() }
     }
-    cluster.slots?.beginServing()
-    etcd.apply()
+    local.slots?.beginServing()
+    onProved()
     // Loops go by the map and hand-overs before any thread that waits for `isIn` goes on.
     let isIn: @Sendable () -> Void = { [standing] in standing.change { $0.isIn = true } }
     // A node restored from a backup first asks what ended since, and then lets the loops serve
     // itself.
-    if exile.isOn { return isIn() }
+    if status.isForgotten { return isIn() }
     let map = map.value
     node.loops[0].post { [self] in
-      if cluster.accounts?.isWithheld == true { return isIn() }
+      if local.accounts?.isWithheld == true { return isIn() }
       if wasHeld { gate.restore(owning: { map.owner(of: $0) == self.own }) }
       gate.begin(isIn)
     }
@@ -211,9 +232,8 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
   /// Serves none of this node's slots until the doubt is settled: callers get `unavailable`.
   func hold(_ why: DirectoryHold) {
     loop.assertCurrent()
-    let isNews = hold.map { !$0.isSame(as: why) } ?? true
-    phase = .held
-    hold = why
+    let isNews = status.hold.map { !$0.isSame(as: why) } ?? true
+    status.noteHeld(why)
     calls.isMuted = !why.twin.isEmpty
     setAside(!why.twin.isEmpty)
     if isNews {
@@ -230,14 +250,12 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
 
   /// Sets this process aside, or back: another run has taken this node's place for the others.
   func setAside(_ isAside: Bool) {
-    guard self.isAside != isAside else { return }
-    self.isAside = isAside
+    guard status.isAside != isAside else { return }
+    status.isAside = isAside
     if isAside {
       members.abandon()
-      if let links = cluster.links {
-        let ids = Array(roster.linked.keys)
-        node.loops[0].post { for id in ids { links.removePeer(id) } }
-      }
+      let ids = Array(roster.linked.keys)
+      node.loops[0].post { [links = local.links] in for id in ids { links.removePeer(id) } }
     } else {
       calls.isMuted = false
       roster.linkPeers()
@@ -262,9 +280,9 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
       return node.log.error("cannot persist the loss of the data directory", ["why": .of(error)])
     }
     isRenewed = true
-    dataDirectory.id = rows.newDirectoryID()
-    dataDirectory.losses = losses
-    dataDirectory.isNew = false
+    status.dataDirectory.id = rows.newDirectoryID()
+    status.dataDirectory.losses = losses
+    status.dataDirectory.isNew = false
     persistDirectory { [self] in
       isAsking = false
       proveAndServe()
@@ -275,7 +293,7 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
   private var isRestored: Bool { node.restoration.value?.revocations == .unasked }
 
   private func persistDirectory(_ done: @escaping @Sendable () -> Void = {}) {
-    node.store.submit(ClusterRows.set(dataDirectory), synced: true) { [self] result in
+    node.store.submit(ClusterRows.set(status.dataDirectory), synced: true) { [self] result in
       loop.post { [self] in
         if case .failure(let fault) = result {
           return node.log.error(
@@ -290,27 +308,27 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
 
   /// Once a second: some nodes hear how far this one's disk has come, and all those asked may know better.
   func showInTurn() {
-    guard maps.newest.version > 0, !isAsking, phase != .asking else { return }
-    let isHeld = phase == .held
+    guard maps.newest.version > 0, !isAsking, status.phase != .asking else { return }
+    let isHeld = status.phase == .held
     let all = roster.linked.keys.sorted()
     let count = min(all.count, isHeld ? Limits.clusterDoubtWitnesses : Limits.clusterWitnesses)
     var some = (0..<count).map { all[(turn + $0) % all.count] }
     var polls: [NodeID: NewsBoard.Poll] = [:]
     if !isHeld {
       for id in some {
-        polls[id] = cluster.news.poll(.directories, of: id, request: shownDirectory().encoded())
+        polls[id] = local.news.poll(.directories, of: id, request: shownDirectory().encoded())
       }
       some.removeAll { polls[$0] == nil }
     }
     turn += count
     var places: [HostPort] = []
-    if let twin = hold.flatMap({ HostPort($0.twin) }) { places.append(twin) }
+    if let twin = status.hold.flatMap({ HostPort($0.twin) }) { places.append(twin) }
     if some.isEmpty, places.isEmpty { return }
     isAsking = true
     show(to: some, at: places, asks: isHeld) { [self] answers in
       isAsking = false
       for answer in answers where answer.response?.doubt == .unspecified {
-        cluster.news.complete(answer.node.flatMap { polls[$0] })
+        local.news.complete(answer.node.flatMap { polls[$0] })
       }
       if !isSealed { receiveTurn(answers) }
     }
@@ -319,7 +337,7 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
   /// Looks for nodes that are down at the seeds' addresses. When all nodes restart at new addresses, a seed name may list
   /// these only after each node has started.
   func findMovedNodes() {
-    guard seeds.hasNames, maps.newest.version > 0, !isAside, cluster.seconds % 2 == 0,
+    guard seeds.hasNames, maps.newest.version > 0, !status.isAside, status.seconds % 2 == 0,
       roster.linked.contains(where: {
         $0.value.isNumeric && members.membership?.member($0.key)?.state != .alive
       })
@@ -334,10 +352,10 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
 
   private func receiveTurn(_ answers: [ProofAnswer]) {
     // Only another start ends that.
-    if hold?.isApart == true { return }
+    if status.hold?.isApart == true { return }
     // A held node goes on only by somebody's word.
-    if phase == .held, !answers.contains(where: { $0.response != nil }) { return }
-    switch (verdict(answers), phase) {
+    if status.phase == .held, !answers.contains(where: { $0.response != nil }) { return }
+    switch (verdict(answers), status.phase) {
     case (.proved, .held):
       setAside(false)
       proveAndServe()
@@ -364,7 +382,7 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
         try node.note(highest: taken)
         // Copies that an owner has claimed get that owner's base.
         let slots = SlotLossRows.everySlot.filter { slot in
-          cluster.byMap(slot) == own || cluster.slots?.isUnclaimedAfterRestore(slot) == true
+          local.byMap(slot) == own || local.slots?.isUnclaimedAfterRestore(slot) == true
         }
         try plane.receiveLoss(of: slots, why: .restored)
       }
@@ -374,17 +392,17 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
       return
     }
     node.readiness.setRestored(nil)
-    if !exile.isOn, phase == .proved {
-      gate.restore(owning: { [self] in cluster.byMap($0) == own })
+    if status.mayServe {
+      gate.restore(owning: { [self] in local.byMap($0) == own })
     }
   }
 
   /// Whether the data directory may lack what this node has heard since `time`: it is empty or doubted, or has replaced a lost
   /// one and has no data from before.
   package func mayHaveLostData(since time: Instant) -> Bool {
-    if dataDirectory.isNew || phase == .held || isRenewed { return true }
+    if status.dataDirectory.isNew || status.phase == .held || isRenewed { return true }
     let firstUse = node.dataAge.since
-    return dataDirectory.losses > 0 && (firstUse == .zero || firstUse > time)
+    return status.dataDirectory.losses > 0 && (firstUse == .zero || firstUse > time)
   }
 }
 

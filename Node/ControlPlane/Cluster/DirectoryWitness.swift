@@ -23,6 +23,26 @@ package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
   /// The other nodes' data directories, as this node knows them; on disk too.
   private(set) var known: [NodeID: ClusterDataDirectory] = [:]
 
+  private unowned let metadata: MetadataState
+  private unowned let roster: Roster
+  private unowned let members: MembershipHost
+  private unowned let maps: MapReceiver
+  private unowned let proof: DirectoryProver
+  private unowned let bootstrap: Bootstrap
+
+  init(
+    _ local: LocalNode, metadata: MetadataState, roster: Roster, members: MembershipHost,
+    maps: MapReceiver, proof: DirectoryProver, bootstrap: Bootstrap
+  ) {
+    self.metadata = metadata
+    self.roster = roster
+    self.members = members
+    self.maps = maps
+    self.proof = proof
+    self.bootstrap = bootstrap
+    super.init(local)
+  }
+
   func recall() throws(Fault) {
     known = try rows.known()
     persisted = known.mapValues(\.synced)
@@ -30,7 +50,7 @@ package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
 
   /// Before the node listens for others.
   func serveCalls() {
-    cluster.serve(ClusterService.prove) { [unowned self] request, from, reply throws(Fault) in
+    local.serve(ClusterService.prove) { [unowned self] request, from, reply throws(Fault) in
       reply(.success(try answer(request, from: from)))
     }
   }
@@ -48,12 +68,14 @@ package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
     var answer = ClusterProveResponse()
     answer.relay = roster.shown()
     answer.revision = maps.newest.revision
-    answer.state = request.withState ? roster.fullState() : ClusterState(host: roster.host.value)
+    answer.state =
+      request.withState
+      ? roster.fullState(with: maps.newest) : ClusterState(host: roster.host.value)
     answer.state?.founding = roster.founding
-    answer.state?.etcd = etcd.record
+    answer.state?.etcd = metadata.record
     if from == own {
       answer.known = proof.shownDirectory()
-      if directory.run != proof.dataDirectory.run {
+      if directory.run != status.dataDirectory.run {
         answer.doubt = .copy
         noteTwin(relay.address)
       }
@@ -67,7 +89,7 @@ package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
       // The answer has the directory as known before this request: a node that starts elsewhere
       // asks there, too.
       answer.known = known[from]
-      if relay.answersAlone { cluster.slots?.abstain(for: from) }
+      if relay.answersAlone { local.slots?.abstain(for: from) }
       answer.doubt = examine(directory, relay, of: from, asks: request.asks)
       if answer.doubt != .unspecified { answer.known = known[from] }
     }
@@ -98,7 +120,7 @@ package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
     known[id] = record
     if isNews {
       persistKnown([id], synced: true)
-      cluster.slots?.receiveRestart(of: id)
+      local.slots?.receiveRestart(of: id)
     }
     roster.noteAddress(Member(id: id, address: relay.address, incarnation: relay.incarnation))
     return .unspecified
@@ -107,7 +129,7 @@ package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
   private func note(_ doubt: DirectoryDoubt, of id: NodeID, _ relay: ClusterRelay) {
     let now = loop.now.monotonic
     doubted[id] = Doubted(doubt: doubt, address: relay.address, at: now)
-    guard cluster.silence.isNews("directory \(id) \(relay.address)", at: now) else { return }
+    guard local.silence.isNews("directory \(id) \(relay.address)", at: now) else { return }
     node.log.warn(
       "a node runs on another data directory than it had: none of its slots are served by that",
       ["peer": .of(relay.name), "address": .of(relay.address), "found": .of(doubt.word)])
@@ -117,7 +139,7 @@ package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
   private func noteTwin(_ address: String) {
     let now = loop.now.monotonic
     doubted[own] = Doubted(doubt: .copy, address: address, at: now)
-    guard cluster.silence.isNews("twin \(address)", at: now) else { return }
+    guard local.silence.isNews("twin \(address)", at: now) else { return }
     node.log.error(
       "another node has this node's identity: it runs on a copy of the data directory or of the certificate. End it",
       ["id": .of(own), "address": .of(address)])
@@ -127,7 +149,7 @@ package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
   package func held(_ id: NodeID, _ relay: ClusterRelay) -> (why: String, advice: String)? {
     if relay.forgotten { return nil }
     var ownsSlots: Bool { maps.newest.version == 0 || maps.newest.load(of: id).owned > 0 }
-    if id == own, let hold = proof.hold {
+    if id == own, let hold = status.hold {
       return (
         hold.text(node: name, data: node.settings.data, ownsSlots: ownsSlots),
         hold.advice(node: name, ownsSlots: ownsSlots)
@@ -161,6 +183,20 @@ package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
     )
   }
 
+  /// The node is there, and nobody doubts its data directory.
+  func servesWell(_ id: NodeID) -> Bool {
+    if id == own { return status.phase == .proved }
+    guard members.membership?.member(id)?.state == .alive, roster.relays[id]?.held.isEmpty != false
+    else {
+      return false
+    }
+    // A process that runs elsewhere with the node's identity is not the node.
+    guard let found = doubted[id], loop.now.monotonic - found.at < .seconds(5) else {
+      return true
+    }
+    return found.address != roster.linked[id]?.description
+  }
+
   // MARK: keeping
 
   /// Notes the losses that operators accepted: the next directory of such a node is the right one.
@@ -183,7 +219,7 @@ package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
 
   private func persistKnown(_ ids: [NodeID], synced: Bool) {
     // Another start or an accepted loss may be an objection to a process that is running.
-    if synced { cluster.news.noteChange(of: .directories) }
+    if synced { local.news.noteChange(of: .directories) }
     var set = WriteSet()
     for id in ids {
       guard let record = known[id] else { continue }
@@ -200,7 +236,7 @@ package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
 
   /// Accepts the directories of doubted nodes that own no slot. Such a node votes on a slot only after its copy has caught up.
   func admitLearners() {
-    guard roster.host == own, let keeper = cluster.keeper, proof.phase == .proved,
+    guard roster.host == own, let keeper = metadata.keeper, status.phase == .proved,
       settings.failoverAfter.nanoseconds > 0
     else { return }
     for id in doubted.keys.sorted() where mayLearn(id) {
@@ -230,6 +266,6 @@ package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
     let load = map.load(of: id)
     // The last disk's votes may be needed for the slots of a node that is down.
     return load.owned == 0 && load.copies > 0
-      && map.nodes.allSatisfy { $0.id == id || cluster.servesWell($0.id) }
+      && map.nodes.allSatisfy { $0.id == id || servesWell($0.id) }
   }
 }

@@ -7,17 +7,21 @@ import SlotStore
 /// An operator had this node forgotten: others have its slots, and begin them empty. From the moment it knows, it serves
 /// nothing, also after a restart, until the host of the metadata takes it in again. It goes on asking for that.
 package final class Exile: ClusterPart, @unchecked Sendable {
-  private(set) var state = ExileState()
-  package var isOn: Bool { state.isOn }
+  private unowned let metadata: MetadataState
+  private unowned let members: MembershipHost
+  private unowned let maps: MapReceiver
 
-  func begin() { state.begin() }
-  func noteAsked() { state.noteAsked() }
-  func receiveRefusal(_ text: String, sentAfter times: Int) {
-    state.receiveWord(text, sentAfter: times)
+  init(_ local: LocalNode, metadata: MetadataState, members: MembershipHost, maps: MapReceiver) {
+    self.metadata = metadata
+    self.members = members
+    self.maps = maps
+    super.init(local)
   }
-  func receiveUnanswered() { if let member = state.receiveUnanswered() { withdraw(member) } }
+
+  func noteAsked() { status.exile.noteAsked() }
+  func receiveUnanswered() { if let member = status.exile.receiveUnanswered() { withdraw(member) } }
   func receiveAccepted() {
-    state.receiveTaken()
+    status.exile.receiveTaken()
     comeBack()
   }
 
@@ -39,15 +43,14 @@ package final class Exile: ClusterPart, @unchecked Sendable {
       return
     }
     // The host of the metadata knows better than a member.
-    if hostsMetadata { return renewMembership() }
+    if metadata.isHostedHere { return renewMembership() }
     withdraw("a member")
   }
 
   /// This node is forgotten, as `who` says.
   func withdraw(_ who: String) {
-    guard !isOn, !isSealed, maps.newest.version > 0 else { return }
-    begin()
-    cluster.syncer.setJoined(false)
+    guard !status.isForgotten, !isSealed, maps.newest.version > 0 else { return }
+    status.noteForgotten()
     reportForgotten(who)
     gate.withhold(why: forgottenText)
     write(WriteSet(meta: ClusterRows.forgottenKey, value: []), "that this node was forgotten")
@@ -62,13 +65,14 @@ package final class Exile: ClusterPart, @unchecked Sendable {
 
   /// Taken in again: once the newest map is on disk here, this node goes by it.
   func comeBack() {
-    guard state.mayEnd, !maps.isPersisting, map.value.revision == maps.newest.revision, !isSealed
+    guard status.exile.mayEnd, !maps.isPersisting, map.value.revision == maps.newest.revision,
+      !isSealed
     else { return }
-    state.end()
+    status.exile.end()
     write(WriteSet(meta: ClusterRows.forgottenKey, value: nil), "that this node was admitted again")
     let map = map.value
-    cluster.slots?.updateReplicationTargets()
-    if proof.phase == .proved {
+    local.slots?.updateReplicationTargets()
+    if status.phase == .proved {
       gate.restore(owning: { map.owner(of: $0) == self.own })
     }
     node.readiness.setForgotten(nil)
@@ -78,9 +82,9 @@ package final class Exile: ClusterPart, @unchecked Sendable {
 
   /// Members remember this node as forgotten: only a later life of it is news to them.
   private func renewMembership() {
-    let last = max(cluster.incarnation, members.membership?.me.incarnation ?? 0)
-    state.incarnation = min(last + 1, Limits.memberIncarnation)
-    members.keep(state.incarnation)
+    let last = max(local.incarnation, members.membership?.me.incarnation ?? 0)
+    status.exile.incarnation = min(last + 1, Limits.memberIncarnation)
+    members.keep(status.exile.incarnation)
     members.abandon()
     members.beginMembership()
   }
@@ -92,57 +96,4 @@ package final class Exile: ClusterPart, @unchecked Sendable {
       }
     }
   }
-}
-
-/// Whether this node was forgotten, and how it comes back.
-struct ExileState {
-  private(set) var isOn = false
-  /// A member refuses this node as forgotten, and the host of the metadata has not answered since.
-  private(set) var word: String?
-  /// Syncs in a row since that word that were not answered.
-  private var unanswered = 0
-  /// How often the host of the metadata has answered as it answers nodes of the cluster.
-  private(set) var timesTaken = 0
-  /// The incarnation that membership begins with when the node is taken in again; 0: it never was.
-  var incarnation: UInt64 = 0
-  /// The host of the metadata was asked since the exile began; answers to earlier questions say
-  /// nothing.
-  private var hasAsked = false
-  private var isTaken = false
-
-  mutating func begin() {
-    isOn = true
-    hasAsked = false
-    isTaken = false
-    word = nil
-    unanswered = 0
-  }
-
-  /// A member refuses what was sent to it when the host of the metadata had answered so many times. Who lags behind a
-  /// later answer than that says nothing.
-  mutating func receiveWord(_ text: String, sentAfter times: Int) {
-    if times == timesTaken { word = text }
-  }
-
-  /// The host of the metadata did not answer. What a member said counts with the second time in a row: it may lag behind
-  /// the host, and one answer is lost easily.
-  mutating func receiveUnanswered() -> String? {
-    guard let word else { return nil }
-    unanswered += 1
-    return unanswered >= 2 ? word : nil
-  }
-
-  mutating func noteAsked() { hasAsked = isOn }
-
-  /// The host of the metadata answered as it answers nodes of the cluster.
-  mutating func receiveTaken() {
-    word = nil
-    unanswered = 0
-    timesTaken += 1
-    if isOn, hasAsked { isTaken = true }
-  }
-
-  var mayEnd: Bool { isOn && isTaken }
-
-  mutating func end() { isOn = false }
 }

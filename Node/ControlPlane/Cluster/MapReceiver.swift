@@ -1,5 +1,6 @@
 import ClusterMessages
 import DataPlane
+import Etcd
 package import NodeCore
 import PeerRpc
 import SlotStore
@@ -12,9 +13,27 @@ package final class MapReceiver: ClusterPart, @unchecked Sendable {
   package private(set) var newest: RingMap
   private(set) var isPersisting = false
 
-  override init(_ cluster: ClusterHost) {
-    newest = cluster.map.value
-    super.init(cluster)
+  /// Other targets' listeners to each announced map.
+  var observers: [@Sendable (RingMap) -> Void] = []
+  /// The node goes by another map.
+  var onAnnounced: () -> Void = {}
+  /// A write of the map has ended, and the next has begun if a newer map waits.
+  var onPersisted: () -> Void = {}
+  /// The node goes by a newer record of etcd.
+  var onRecord: () -> Void = {}
+  /// Somebody knows of a newer map.
+  var onBehind: () -> Void = {}
+
+  private unowned let metadata: MetadataState
+  private unowned let roster: Roster
+  private unowned let members: MembershipHost
+
+  init(_ local: LocalNode, metadata: MetadataState, roster: Roster, members: MembershipHost) {
+    self.metadata = metadata
+    self.roster = roster
+    self.members = members
+    newest = local.map.value
+    super.init(local)
   }
 
   /// Persists no further map. For the simulator's planted bug.
@@ -57,6 +76,25 @@ package final class MapReceiver: ClusterPart, @unchecked Sendable {
     persistMap()
   }
 
+  /// Goes by a record of etcd if it is of this cluster and newer than the one here.
+  func adopt(_ news: ClusterEtcd?) {
+    guard let news, news.isNewer(than: metadata.record), !isSealed, newest.version > 0,
+      roster.founding == 0 || news.founding == roster.founding
+    else { return }
+    if news.id != metadata.record?.id {
+      node.log.info("the metadata is in etcd", ["generation": .of(news.generation)])
+      roster.setHost(.none)
+    }
+    metadata.record = news
+    roster.persistState()
+    do throws(Fault) {
+      try rows.keep(news)
+    } catch {
+      node.log.error("cannot persist the members of etcd", ["why": .of(error)])
+    }
+    onRecord()
+  }
+
   /// Writes the newest map, then tells of it. Maps that come meanwhile are written together.
   private func persistMap() {
     if isPersisting || isSealed { return }
@@ -70,7 +108,7 @@ package final class MapReceiver: ClusterPart, @unchecked Sendable {
     } catch {
       return persistMapLater(error)
     }
-    let stored = cluster.slots?.prepare(for: map, into: &set)
+    let stored = local.slots?.prepare(for: map, into: &set)
     node.store.submit(set, synced: true) { [self] result in
       loop.post { [self] in
         if case .failure(let fault) = result { return persistMapLater(fault) }
@@ -79,7 +117,7 @@ package final class MapReceiver: ClusterPart, @unchecked Sendable {
         stored?()
         announce(map)
         if newest.revision > map.revision { persistMap() }
-        exile.comeBack()
+        onPersisted()
       }
     }
   }
@@ -110,7 +148,7 @@ package final class MapReceiver: ClusterPart, @unchecked Sendable {
   func announce(_ map: RingMap) {
     let before = self.map.value
     self.map.value = map
-    cluster.slots?.apply(map, since: before)
+    local.slots?.apply(map, since: before)
     if map.version != before.version || before.revision == 0 {
       let share = map.load(of: own)
       node.log.info(
@@ -120,14 +158,10 @@ package final class MapReceiver: ClusterPart, @unchecked Sendable {
           "slots_here": .of(share.owned), "moving": .of(map.movingSlots.count),
         ])
     }
-    if let links = cluster.links { node.loops[0].post { links.receive(map: map) } }
-    for observer in cluster.observers { observer(map) }
+    node.loops[0].post { [links = local.links] in links.receive(map: map) }
+    for observer in observers { observer(map) }
     members.beginMembership()
-    if proof.phase == .asking {
-      proof.proveAndServe()
-    } else {
-      standing.change { $0.isIn = true }
-    }
+    onAnnounced()
   }
 
   /// Before the node listens for others.
@@ -136,7 +170,7 @@ package final class MapReceiver: ClusterPart, @unchecked Sendable {
       loop.post { [self] in
         var state = ClusterState(
           host: roster.host.value, directory: roster.directory, relays: roster.withoutLoads,
-          etcd: etcd.record)
+          etcd: metadata.record)
         if newest.version > 0 { state.set(newest) }
         reply(.success(state))
       }
@@ -172,13 +206,13 @@ package final class MapReceiver: ClusterPart, @unchecked Sendable {
   private func adopt(
     _ state: ClusterState, _ done: @escaping @Sendable (Result<Void, Fault>) -> Void
   ) {
-    etcd.adopt(state.etcd)
+    adopt(state.etcd)
     guard !state.map.isEmpty, let map = try? state.ringMap(), map.revision > newest.revision
     else { return waitForPersisted(newest.revision, done) }
     node.log.info(
       "another node has a newer map",
       ["revision": .of(map.revision), "instead_of": .of(newest.revision)])
-    guard let keeper = cluster.keeper, hostsMetadata else {
+    guard let keeper = metadata.keeper, metadata.isHostedHere else {
       receive(map)
       return waitForPersisted(map.revision, done)
     }
@@ -209,7 +243,7 @@ package final class MapReceiver: ClusterPart, @unchecked Sendable {
   /// Asks for a newer map, of which somebody knows. From any thread.
   package func wantMap(after revision: UInt64) {
     loop.post { [self] in
-      if newest.revision <= revision { cluster.syncer.askForNews() }
+      if newest.revision <= revision { onBehind() }
     }
   }
 }

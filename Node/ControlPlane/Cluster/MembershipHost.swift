@@ -1,5 +1,6 @@
 import BaseCrypto
 import ClusterMessages
+import DataPlane
 import Membership
 import NodeCore
 import PeerRpc
@@ -12,8 +13,20 @@ package final class MembershipHost: ClusterPart, @unchecked Sendable {
   private var memberTimer = TimerID.none
   package private(set) var clocks = PeerClocks()
 
+  /// A member says that this node was forgotten.
+  var onForgotten: () -> Void = {}
+
+  private unowned let metadata: MetadataState
+  private unowned let roster: Roster
+
+  init(_ local: LocalNode, metadata: MetadataState, roster: Roster) {
+    self.metadata = metadata
+    self.roster = roster
+    super.init(local)
+  }
+
   func beginMembership() {
-    guard membership == nil, !isSealed, !proof.isAside else { return }
+    guard membership == nil, !isSealed, !status.isAside else { return }
     var effects: [MembershipEffect] = []
     let profile: MembershipProfile =
       switch settings.profile {
@@ -24,7 +37,7 @@ package final class MembershipHost: ClusterPart, @unchecked Sendable {
     membership = MembershipEngine(
       me: Member(
         id: own, address: roster.advertised.description,
-        incarnation: max(cluster.incarnation, exile.state.incarnation)),
+        incarnation: max(local.incarnation, status.exile.incarnation)),
       profile: profile, seeds: addresses, random: Random.uint64(), at: loop.now.monotonic,
       into: &effects)
     carry(out: effects)
@@ -97,13 +110,13 @@ package final class MembershipHost: ClusterPart, @unchecked Sendable {
       case .changed(let member): receiveChanged(member)
       case .refuted(let incarnation): keep(incarnation)
       case .twin(let other):
-        if cluster.silence.isNews("twin", at: loop.now.monotonic) {
+        if local.silence.isNews("twin", at: loop.now.monotonic) {
           node.log.error(
             "another node has this node's id: one of them runs on a copy of the other's data or certificate",
             ["id": .of(other.id), "address": .of(other.address)])
         }
       case .forgotten:
-        exile.receiveForgotten()
+        onForgotten()
       case .left: break
       case .wake(let at):
         loop.cancel(memberTimer)
@@ -122,14 +135,14 @@ package final class MembershipHost: ClusterPart, @unchecked Sendable {
       ?? membership?.members.first { $0.address == address }?.id
     // A node that is not in the list yet gets word by others.
     guard let id, roster.linked[id] != nil else { return }
-    let times = exile.state.timesTaken
+    let times = status.exile.timesTaken
     let asked = loop.now.monotonic
     calls.ask(id, .packet, packet.encoded, timeout: .seconds(2)) { [self] result in
       if case .success(let bytes) = result { noteClock(bytes, of: id, asked: asked) }
       guard case .failure(let fault) = result, fault.code == .forbidden, !isSealed else { return }
       // The list of the node that refuses may be behind: the host of the metadata is asked, and
       // only without its answer the refusal counts.
-      exile.receiveRefusal("\(roster.name(of: id)): \(fault)", sentAfter: times)
+      status.exile.receiveWord("\(roster.name(of: id)): \(fault)", sentAfter: times)
     }
   }
 
@@ -148,12 +161,41 @@ package final class MembershipHost: ClusterPart, @unchecked Sendable {
     case .left: node.log.info("a node has left", ["peer": .of(name)])
     case .forgotten: node.log.info("a node was forgotten", ["peer": .of(name)])
     }
-    cluster.refreshStanding()
+    refreshStanding()
+  }
+
+  /// Publishes the nodes and their states for other threads.
+  func refreshStanding() {
+    loop.assertCurrent()
+    var states: [NodeID: MemberState] = [:]
+    var trips: [NodeID: (least: Int64, median: Int64)] = [:]
+    for id in roster.relays.keys {
+      guard let membership, let member = membership.member(id) else {
+        continue
+      }
+      states[id] = member.state
+      if let trip = membership.roundTrip(to: id), let least = trip.least, let median = trip.median {
+        trips[id] = (least.nanoseconds, median.nanoseconds)
+      }
+    }
+    local.links.roundTrips.value = trips.mapValues { Interval(nanoseconds: $0.least) }
+    let relays = roster.relays
+    let host = roster.host
+    let difference = clocks.largest(at: loop.now.monotonic)
+    standing.change {
+      $0.nodes = relays
+      $0.members = states
+      $0.roundTrips = trips
+      $0.host = host
+      $0.detours = roster.detoured.count
+      $0.backend = metadata.backend
+      $0.clockDifference = difference
+    }
   }
 
   func keep(_ incarnation: UInt64) {
     let identity = ClusterRows.Identity(
-      node: own, incarnation: incarnation, cluster: cluster.clusterName)
+      node: own, incarnation: incarnation, cluster: local.clusterName)
     let rows = rows
     node.store.upkeep { [node] _ in
       do throws(Fault) {

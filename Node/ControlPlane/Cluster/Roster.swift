@@ -31,10 +31,20 @@ package final class Roster: ClusterPart, @unchecked Sendable {
   private(set) var founding: UInt64 = 0
   private(set) var advertised: HostPort
 
-  override init(_ cluster: ClusterHost) {
-    advertised = cluster.settings.advertise ?? cluster.settings.listen
-    traffic = RegionTraffic(of: cluster.settings.region, tls: cluster.tls)
-    super.init(cluster)
+  /// Called with a list of nodes before it replaces `relays`.
+  var onNodes: ([NodeID: ClusterRelay]) -> Void = { _ in }
+  /// Some nodes have other addresses than before.
+  var onMoves: () -> Void = {}
+  /// A detour has begun or ended.
+  var onDetour: () -> Void = {}
+
+  private unowned let metadata: MetadataState
+
+  init(_ local: LocalNode, metadata: MetadataState) {
+    self.metadata = metadata
+    advertised = local.settings.advertise ?? local.settings.listen
+    traffic = RegionTraffic(of: local.settings.region, tls: local.tls)
+    super.init(local)
   }
 
   var sorted: [ClusterRelay] { relays.values.sorted { $0.nodeID < $1.nodeID } }
@@ -44,6 +54,14 @@ package final class Roster: ClusterPart, @unchecked Sendable {
     return list
   }
   package func name(of id: NodeID) -> String { relays[id]?.name ?? id.description }
+
+  /// The node that changes the map for this one; `.none`: not known.
+  package var keeperNode: NodeID { metadata.backend.keeperNode(own: own, host: host) }
+
+  /// Another node, a different one each second.
+  var peerInTurn: NodeID? {
+    linked.isEmpty ? nil : linked.keys.sorted()[status.seconds % linked.count]
+  }
 
   // MARK: news
 
@@ -64,7 +82,7 @@ package final class Roster: ClusterPart, @unchecked Sendable {
       host = NodeID(state.host)
       persistState()
     }
-    if state.founding != 0, state.founding != founding, cluster.keeper == nil {
+    if state.founding != 0, state.founding != founding, metadata.keeper == nil {
       founding = state.founding
       persistState()
     }
@@ -116,7 +134,7 @@ package final class Roster: ClusterPart, @unchecked Sendable {
     guard settings.detours else { return }
     let patience = Interval.milliseconds(
       settings.profile == .wan ? Limits.detourWanMilliseconds : Limits.detourMilliseconds)
-    detours = try Detours(tls: cluster.tls, news: cluster.news, patience: patience, index: index) {
+    detours = try Detours(tls: local.tls, news: local.news, patience: patience, index: index) {
       [unowned self] change in
       loop.post { [self] in apply(change) }
     }
@@ -145,10 +163,9 @@ package final class Roster: ClusterPart, @unchecked Sendable {
       node.log.info("a detour has ended", ["peer": .of(name)])
     }
     calls.setDetour(id, address, oldWayWorks: works)
-    cluster.slots?.updateCalls { $0.setDetour(id, address, oldWayWorks: works) }
-    if !proof.isAside { linkPeers() }
-    etcd.apply()
-    cluster.refreshStanding()
+    local.slots?.updateCalls { $0.setDetour(id, address, oldWayWorks: works) }
+    if !status.isAside { linkPeers() }
+    onDetour()
   }
 
   func refreshLoad() {
@@ -156,7 +173,7 @@ package final class Roster: ClusterPart, @unchecked Sendable {
       let draining = node.readiness.isDraining
       let free = UInt64(clamping: node.store.diskFree())
       loop.post { [self] in
-        cluster.slots?.describe(in: &load)
+        local.slots?.describe(in: &load)
         load.sessions = UInt64(facts.sessions)
         load.channels = UInt64(facts.channels)
         load.published = UInt64(facts.counts.published)
@@ -176,12 +193,12 @@ package final class Roster: ClusterPart, @unchecked Sendable {
     out.region = settings.region
     out.weight = UInt32(settings.weight)
     out.address = advertised.description
-    out.incarnation = cluster.incarnation
+    out.incarnation = local.incarnation
     out.commit = PosthouseVersion.commit
     out.load = load
     out.answersAlone = !settings.majority
-    out.losses = max(proof.dataDirectory.losses, accepted)
-    if let hold = proof.hold {
+    out.losses = max(status.dataDirectory.losses, accepted)
+    if let hold = status.hold {
       out.held = hold.doubt.word
       out.doubt = hold.doubt
     }
@@ -196,7 +213,7 @@ package final class Roster: ClusterPart, @unchecked Sendable {
     where relay.address != relays[id]?.address || relay.incarnation != relays[id]?.incarnation {
       seenMembers[id] = nil
     }
-    witness.receiveLosses(next)
+    onNodes(next)
     relays = next
     accepted = max(accepted, next[own]?.losses ?? 0)
     refreshOwn()
@@ -209,8 +226,7 @@ package final class Roster: ClusterPart, @unchecked Sendable {
   func persistState() {
     if isSealed { return }
     var state = ClusterState()
-    // A version without etcd must not take the coordinator for the host of an embedded store.
-    if !usesEtcd { state.host = host.value }
+    state.host = metadata.backend.lastingHost(host).value
     state.founding = founding
     state.relays = withoutLoads
     node.store.submit(WriteSet(meta: ClusterRows.stateKey, value: state.encoded()), synced: false) {
@@ -235,25 +251,25 @@ package final class Roster: ClusterPart, @unchecked Sendable {
     }
     for (id, address) in wanted where linked[id] != address {
       calls.setAddress(id, address)
-      cluster.slots?.updateCalls { $0.setAddress(id, address) }
+      local.slots?.updateCalls { $0.setAddress(id, address) }
       let name = relays[id]?.name ?? ""
-      if !proof.isAside { link(id, name, address) }
+      if !status.isAside { link(id, name, address) }
     }
     for id in linked.keys where wanted[id] == nil {
       calls.remove(id)
-      cluster.slots?.updateCalls { $0.remove(id) }
-      if let links = cluster.links { node.loops[0].post { links.removePeer(id) } }
+      local.slots?.updateCalls { $0.remove(id) }
+      node.loops[0].post { [links = local.links] in links.removePeer(id) }
     }
     let haveMoved = wanted.contains { linked[$0.key] ?? $0.value != $0.value }
     linked = wanted
-    if haveMoved { members.receiveMoves() }
+    if haveMoved { onMoves() }
     updateDetours()
-    cluster.news.receive(far: Set(linked.keys.filter { relays[$0]?.region != settings.region }))
+    local.news.receive(far: Set(linked.keys.filter { relays[$0]?.region != settings.region }))
     traffic.receive(regions: relays.mapValues(\.region), for: node.metrics)
   }
 
   private func link(_ id: NodeID, _ name: String, _ address: HostPort) {
-    guard let links = cluster.links else { return }
+    let links = local.links
     let address = detoured[id]?.address ?? address
     let endpoint = Endpoint.tcp(host: address.host, port: address.port)
     node.loops[0].post { links.setPeer(id, name: name, endpoint: endpoint) }
@@ -283,8 +299,8 @@ package final class Roster: ClusterPart, @unchecked Sendable {
     updatePeers()
   }
 
-  /// The map and the nodes as this node has them.
-  func fullState() -> ClusterState {
+  /// The nodes as this node has them, with a map.
+  func fullState(with map: RingMap) -> ClusterState {
     var state = ClusterState()
     state.host = host.value
     state.directory = directory
@@ -293,7 +309,7 @@ package final class Roster: ClusterPart, @unchecked Sendable {
       if let seen = seenMembers[NodeID(relay.nodeID)] { relay.address = seen.address }
       return relay
     }
-    if maps.newest.version > 0 { state.set(maps.newest) }
+    if map.version > 0 { state.set(map) }
     return state
   }
 }

@@ -10,6 +10,13 @@ final class Seeds: ClusterPart, @unchecked Sendable {
   private var waiters: [() -> Void] = []
   private var timer = TimerID.none
 
+  private unowned let roster: Roster
+
+  init(_ local: LocalNode, roster: Roster) {
+    self.roster = roster
+    super.init(local)
+  }
+
   private var others: [HostPort] {
     settings.seeds.filter { $0 != roster.advertised && $0 != settings.listen }
   }
@@ -46,8 +53,7 @@ final class Seeds: ClusterPart, @unchecked Sendable {
     }
     waiters.append(done)
     for seed in others where !seed.isNumeric && pending.insert(seed).inserted {
-      NameLookup.find(seed.host, on: loop) { [weak cluster] in cluster?.seeds.receive($0, for: seed)
-      }
+      NameLookup.find(seed.host, on: loop) { [weak self] in self?.receive($0, for: seed) }
     }
   }
 

@@ -15,6 +15,21 @@ package final class StartupWatch: ClusterPart, @unchecked Sendable {
   /// The time at which the node got its map.
   private var since: Instant?
 
+  private unowned let metadata: MetadataState
+  private unowned let roster: Roster
+  private unowned let etcd: EtcdHost
+  private unowned let poll: BootstrapPoll
+
+  init(
+    _ local: LocalNode, metadata: MetadataState, roster: Roster, etcd: EtcdHost, poll: BootstrapPoll
+  ) {
+    self.metadata = metadata
+    self.roster = roster
+    self.etcd = etcd
+    self.poll = poll
+    super.init(local)
+  }
+
   /// Returns the reason to wait. From any thread.
   package func probe() -> String? {
     isWanted.value = true
@@ -23,8 +38,8 @@ package final class StartupWatch: ClusterPart, @unchecked Sendable {
 
   /// Before the node listens for others.
   func serveCalls() {
-    cluster.serve(ClusterService.lag) { [unowned self] _, from, reply in
-      reply(.success(ClusterLagResponse(replicas: UInt32(cluster.slots?.lag(of: from) ?? 0))))
+    local.serve(ClusterService.lag) { [unowned self] _, from, reply in
+      reply(.success(ClusterLagResponse(replicas: UInt32(local.slots?.lag(of: from) ?? 0))))
     }
   }
 
@@ -73,16 +88,17 @@ package final class StartupWatch: ClusterPart, @unchecked Sendable {
   /// The change of the cluster that this node's start has caused, and that is still under way.
   private var unfinishedChange: String? {
     let map = map.value
-    if proof.phase != .proved { return "the data directory is not accepted yet" }
+    if status.phase != .proved { return "the data directory is not accepted yet" }
     let incoming = map.movingSlots.count { map.move(of: $0)?.target.owner == own }
     if incoming > 0 { return "\(incoming) slots are moving to this node" }
-    if cluster.poll.hasVoted {
+    if poll.hasVoted {
       if map.nodes.count < settings.expect {
         return "\(map.nodes.count) of \(settings.expect) nodes have joined"
       }
-      let runsEtcd =
-        settings.metadata.mode == .auto && EtcdProcess.program(settings.metadata) != nil
-      if runsEtcd, map.nodes.count >= Limits.etcdMembers, !usesEtcd {
+      let willMove =
+        metadata.backend.movesWithGrowth(settings.metadata)
+        && EtcdProcess.program(settings.metadata) != nil
+      if willMove, map.nodes.count >= Limits.etcdMembers {
         return "the metadata is moving to etcd"
       }
     }

@@ -18,23 +18,52 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
   /// The host of the metadata that a seed named, so that calls know its address.
   private var introduced = NodeID.none
   private(set) var isSyncing = false
-  package private(set) var hasJoined = false
   private var hasTriedDuty = false
   /// Counts the calls to seeds, which take turns.
   private var turn = 0
+  /// The addresses at which the election of the first node has found a cluster; nil: this run takes part in none.
+  private var polled: [HostPort]?
 
-  func setJoined(_ hasJoined: Bool) { self.hasJoined = hasJoined }
+  /// The watch of the store may have missed a change.
+  var onWatchBehind: () -> Void = {}
+
+  private unowned let metadata: MetadataState
+  private unowned let roster: Roster
+  private unowned let seeds: Seeds
+  private unowned let maps: MapReceiver
+  private unowned let exile: Exile
+  private unowned let admission: Admission
+  private unowned let bootstrap: Bootstrap
+
+  init(
+    _ local: LocalNode, metadata: MetadataState, roster: Roster, seeds: Seeds, maps: MapReceiver,
+    exile: Exile, admission: Admission, bootstrap: Bootstrap
+  ) {
+    self.metadata = metadata
+    self.roster = roster
+    self.seeds = seeds
+    self.maps = maps
+    self.exile = exile
+    self.admission = admission
+    self.bootstrap = bootstrap
+    super.init(local)
+  }
+
+  private var backend: any MetadataBackend { metadata.backend }
+
+  /// Has only these seeds asked until the node has a cluster.
+  func limitSeeds(to places: [HostPort]) { polled = places }
   func receiveNewHost() { unanswered = 0 }
 
   func askForNews() {
-    if usesEtcd { etcd.refresh() } else if cluster.keeper == nil { sync() }
+    if backend.isWatched { onWatchBehind() } else if metadata.keeper == nil { sync() }
   }
 
   /// With etcd the map comes by a watch, so a far coordinator is asked only when a node or its load has changed.
   func everySecond() {
-    cluster.news.publish(roster.host == own ? state(of: roster.sorted) : [], of: .loads)
-    guard usesEtcd, hasJoined, unanswered == 0, etcd.outage == nil else { return sync() }
-    let poll = cluster.news.poll(
+    local.news.publish(roster.host == own ? state(of: roster.sorted) : [], of: .loads)
+    guard backend.deliversChanges, status.hasJoined, unanswered == 0 else { return sync() }
+    let poll = local.news.poll(
       .loads, of: roster.host, request: state(of: [roster.shown()]), refresh: Self.loadRefresh)
     if let poll { sync(poll) }
   }
@@ -50,11 +79,11 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
   func sync(_ poll: NewsBoard.Poll? = nil) {
     loop.assertCurrent()
     // A node that is bootstrapping must not join meanwhile.
-    if isSyncing || isSealed || (bootstrap.isFirstNode && cluster.keeper == nil) { return }
+    if isSyncing || isSealed || (status.isFirstNode && metadata.keeper == nil) { return }
     if maps.newest.version == 0, !checkUnused() { return }
     var request = ClusterSyncRequest()
     request.relay = roster.shown()
-    request.joins = !hasJoined
+    request.joins = !status.hasJoined
     request.revision = maps.newest.revision
     request.directory = roster.directory
     request.founding = roster.founding
@@ -62,27 +91,29 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
     let hasHost =
       roster.host != .none && roster.host != own
       && (roster.linked[roster.host] != nil || introduced == roster.host)
-    let asked =
-      usesEtcd && (!hasHost || unanswered > 0) ? cluster.peerInTurn : hasHost ? roster.host : nil
-    // With etcd each node shows the ring itself, with the loads: in a small cluster they are cheap to keep fresh.
+    let asked = backend.syncTarget(
+      host: hasHost ? roster.host : nil, isSilent: unanswered > 0, peerInTurn: roster.peerInTurn)
     request.withLoads =
-      asked == roster.host && (cluster.seconds % 5 == 1 || (usesEtcd && roster.relays.count <= 16))
+      asked == roster.host
+      && (status.seconds % 5 == 1 || backend.wantsFreshLoads(nodeCount: roster.relays.count))
     isSyncing = true
     exile.noteAsked()
     // All nodes may have other addresses than the last time: then a seed says where the host is.
-    let isLost = unanswered >= 2 && cluster.seconds % 2 == 0 && !seeds.isEmpty
+    let isLost = unanswered >= 2 && status.seconds % 2 == 0 && !seeds.isEmpty
     if let asked, !isLost {
-      calls.ask(asked, ClusterService.sync, request, timeout: cluster.callTimeout) {
+      calls.ask(asked, ClusterService.sync, request, timeout: local.callTimeout) {
         [self, withLoads = request.withLoads] result in
         isSyncing = false
-        if case .success = result, withLoads { cluster.news.complete(poll) }
+        if case .success = result, withLoads { local.news.complete(poll) }
         if case .success = result { unanswered = 0 } else { unanswered += 1 }
         receiveSync(result, by: asked)
       }
       return
     }
     // A node does not vote while it asks, so during an election it asks only those that have a cluster.
-    if cluster.poll.isOn { return ask(oneOf: cluster.poll.inCluster, request) }
+    if let polled, maps.newest.version == 0, !status.isFirstNode {
+      return ask(oneOf: polled, request)
+    }
     seeds.refresh { [self] in
       if seeds.addresses.isEmpty, maps.newest.version == 0, let why = seeds.failure {
         reportWaiting(Fault(.unreachable, why), settings.seeds.first)
@@ -95,7 +126,7 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
     guard !places.isEmpty else { return isSyncing = false }
     turn += 1
     let seed = places[turn % places.count]
-    calls.ask(at: seed, ClusterService.sync, request, timeout: cluster.callTimeout) {
+    calls.ask(at: seed, ClusterService.sync, request, timeout: local.callTimeout) {
       [self] result, node in
       isSyncing = false
       // A seed may be this node under another address.
@@ -134,7 +165,7 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
         break
       }
       // The sender has not heard of the move or recovery yet.
-      if state.etcd?.generation ?? 0 < etcd.record?.generation ?? 0 { return }
+      if state.etcd?.generation ?? 0 < metadata.record?.generation ?? 0 { return }
       if let seed, NodeID(state.host) == own {
         // The disk with the metadata is gone: the others have what was agreed on.
         return bootstrap.hearOfCluster(
@@ -149,15 +180,15 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
         roster.rewind()
       }
       receiveNews(state, from: sender)
-      hasJoined = true
+      status.noteJoined()
       exile.receiveAccepted()
       calls.leaveStrangers()
-      cluster.silence.forget("sync")
+      local.silence.forget("sync")
       node.readiness.setWaiting(nil)
       return
     case .failure(let refusal): fault = refusal
     }
-    if !usesEtcd || etcd.outage != nil { standing.change { $0.syncFailures += 1 } }
+    if !backend.deliversChanges { standing.change { $0.syncFailures += 1 } }
     if fault.code != .forbidden { exile.receiveUnanswered() }
     reportWaiting(fault, seed)
     // A seed knows the node that hosts the metadata by now.
@@ -168,8 +199,8 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
   @discardableResult
   private func receiveNews(_ state: ClusterState, from sender: NodeID) -> Bool {
     var news = state
-    if usesEtcd { news.host = 0 }
-    defer { etcd.adopt(state.etcd) }
+    news.host = backend.lastingHost(NodeID(state.host)).value
+    defer { maps.adopt(state.etcd) }
     return maps.receive(news, from: sender)
   }
 
@@ -199,11 +230,11 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
       exile.withdraw("\(asked): \(fault)")
     } else if maps.newest.version == 0 {
       node.readiness.setWaiting("not in the cluster yet: \(asked): \(fault)", after: fault)
-      guard cluster.silence.isNews("join \(asked)", at: loop.now.monotonic) else { return }
+      guard local.silence.isNews("join \(asked)", at: loop.now.monotonic) else { return }
       node.log.warn(
         "not in the cluster yet; trying on",
         ["asked": .of(asked), "why": .of("\(fault.code.rawValue): \(fault)")])
-    } else if !usesEtcd, cluster.silence.isNews("sync", at: loop.now.monotonic) {
+    } else if !backend.isWatched, local.silence.isNews("sync", at: loop.now.monotonic) {
       node.log.warn(
         "the host of the metadata does not answer; serving by the last map",
         ["host": .of(asked), "why": .of("\(fault.code.rawValue): \(fault)")])
@@ -214,13 +245,13 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
 
   /// Before the node listens for others.
   func serveCalls() {
-    cluster.serve(ClusterService.sync) { [unowned self] in serveSync($0, from: $1, $2) }
-    cluster.serve(ClusterService.push) { [unowned self] request, from, reply throws(Fault) in
+    local.serve(ClusterService.sync) { [unowned self] in serveSync($0, from: $1, $2) }
+    local.serve(ClusterService.push) { [unowned self] request, from, reply throws(Fault) in
       guard let state = request.state,
-        usesEtcd ? state.etcd?.id == etcd.record?.id : from == roster.host
+        backend.acceptsPush(state, isFromHost: from == roster.host)
       else { throw Fault(.forbidden, "only the host of the metadata pushes") }
       standing.change { $0.mapPushes += 1 }
-      if !receiveNews(state, from: from) || usesEtcd { askForNews() }
+      if !receiveNews(state, from: from) || backend.isWatched { askForNews() }
       reply(.success(ClusterPushResponse()))
     }
   }
@@ -240,20 +271,19 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
         .failure(
           Fault(
             .unavailable,
-            "\(name) and the caller are of two clusters with the name \(cluster.clusterName)")))
+            "\(name) and the caller are of two clusters with the name \(local.clusterName)")))
     }
-    if usesEtcd, cluster.keeper?.now.relays[from]?.forgotten == true,
-      request.directory > cluster.keeper?.directory ?? 0
-    {
-      return reply(
-        .failure(Fault(.unavailable, "\(name) has an older list of nodes than the caller")))
+    let isBehind =
+      metadata.keeper?.now.relays[from]?.forgotten == true
+      && request.directory > metadata.keeper?.directory ?? 0
+    let ownExile = status.isForgotten ? exile.forgottenText : nil
+    if let refusal = backend.syncRefusal(by: name, isBehind: isBehind, exile: ownExile) {
+      return reply(.failure(refusal))
     }
-    // The caller must not take this node's exile for its own.
-    if usesEtcd, exile.isOn { return reply(.failure(Fault(.unavailable, exile.forgottenText))) }
-    // New nodes go to the coordinator, so that each join is planned after the one before.
     let isForCoordinator =
-      usesEtcd && roster.relays[from] == nil && roster.linked[roster.host] != nil
-    guard let keeper = cluster.keeper, !isForCoordinator else {
+      roster.relays[from] == nil
+      && backend.refersJoin(reachesHost: roster.linked[roster.host] != nil)
+    guard let keeper = metadata.keeper, !isForCoordinator else {
       if let known = roster.relays[from], known.forgotten {
         return reply(.failure(Exile.forgotten(known)))
       }
@@ -267,7 +297,7 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
       state.relays = [known]
       return reply(.success(ClusterSyncResponse(state: state)))
     }
-    if hostsMetadata, request.revision > keeper.now.ledger.current.revision {
+    if metadata.isHostedHere, request.revision > keeper.now.ledger.current.revision {
       return maps.catchUp(with: relay, reply)
     }
     var bare = relay
@@ -280,16 +310,16 @@ package final class SyncHost: ClusterPart, @unchecked Sendable {
       roster.receiveLoad(of: relay)
       if known.encoded() == bare.encoded() { return answer(request, reply) }
     }
-    if let outage = etcd.outage {
+    if let outage = metadata.outage {
       roster.receiveLoad(of: relay)
       return reply(.failure(outage))
     }
-    cluster.admission.enqueue(PendingJoin(relay: bare, request: request, reply: reply))
+    admission.enqueue(PendingJoin(relay: bare, request: request, reply: reply))
   }
 
   private func answer(_ request: ClusterSyncRequest, _ reply: Reply) {
-    guard let keeper = cluster.keeper else { return reply(.failure(Fault(.unavailable))) }
-    var state = ClusterState(host: own.value, founding: roster.founding, etcd: etcd.record)
+    guard let keeper = metadata.keeper else { return reply(.failure(Fault(.unavailable))) }
+    var state = ClusterState(host: own.value, founding: roster.founding, etcd: metadata.record)
     let map = keeper.now.ledger.current
     if map.revision > request.revision { state.set(map) }
     state.directory = roster.directory

@@ -9,8 +9,8 @@ import NodeCore
 extension EtcdHost {
   /// Compacts, then publishes the member list or takes the roster's next step.
   func tend() {
-    guard cluster.roster.host == cluster.own, isFit, outage == nil, !isTending, !cluster.isSealed,
-      let record, !record.external, let access, let keeper = cluster.keeper
+    guard roster.host == local.own, isFit, outage == nil, !isTending, !local.status.isSealed,
+      let record, !record.external, let access, let keeper = metadata.keeper
     else { return }
     if keeper.head >= compactedAt + 2 * Limits.etcdKeptRevisions {
       compactedAt = keeper.head
@@ -25,13 +25,13 @@ extension EtcdHost {
         let members = listed.values.sorted { $0.nonce < $1.nonce }
         if members != record.members { return publish(members, after: record, keeper) }
         let hasLearner = members.contains { !$0.votes }
-        if roster.next == nil, !hasLearner { return endRound() }
+        if etcdRoster.next == nil, !hasLearner { return endRound() }
         // Steps are taken on fresh reports only.
-        let asked = cluster.roster.linked.keys.filter { id in
+        let asked = roster.linked.keys.filter { id in
           members.contains { $0.node == id.value } || (!hasLearner && reports[id] != nil)
         }
         ask(asked) { [self] in
-          guard self.record == record, cluster.roster.host == cluster.own, let step = roster.next
+          guard self.record == record, roster.host == local.own, let step = etcdRoster.next
           else {
             return endRound(again: hasLearner)
           }

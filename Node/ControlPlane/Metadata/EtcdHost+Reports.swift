@@ -10,33 +10,33 @@ extension EtcdHost {
     ClusterEtcdReport(
       etcd: record, mode: settings.mode.rawValue, canRun: canRunMember,
       health: health,
-      mapRevision: cluster.maps.newest.revision)
+      mapRevision: maps.newest.revision)
   }
 
   /// The health of this node's member. With an external etcd, `follows` says that this node reads it.
   private var health: ClusterEtcdReportHealth {
-    if record?.external == true, outage == nil, cluster.roster.host != .none { return .follows }
+    if record?.external == true, outage == nil, roster.host != .none { return .follows }
     return hasLostMember ? .lost : process?.health ?? .unspecified
   }
 
-  var roster: EtcdRoster {
+  var etcdRoster: EtcdRoster {
     var nodes: [UInt64: EtcdRoster.Node] = [:]
-    for (id, relay) in cluster.roster.relays where !relay.forgotten {
-      let report = id == cluster.own ? ownReport : reports[id]
+    for (id, relay) in roster.relays where !relay.forgotten {
+      let report = id == local.own ? ownReport : reports[id]
       nodes[id.value] = EtcdRoster.Node(
-        zone: relay.zone, region: cluster.maps.newest.node(id)?.region ?? relay.region,
+        zone: relay.zone, region: maps.newest.node(id)?.region ?? relay.region,
         report: report,
-        isDrained: cluster.maps.newest.node(id)?.state == .draining)
+        isDrained: maps.newest.node(id)?.state == .draining)
     }
     return EtcdRoster(members: record?.members ?? [], nodes: nodes)
   }
 
   /// The reason why this node must not be stopped yet; nil: there is none.
   package var objectionToStop: Fault? {
-    guard outage == nil, roster.needsVote(of: cluster.own.value) else { return nil }
+    guard outage == nil, etcdRoster.needsVote(of: local.own.value) else { return nil }
     return Fault(
       .conflict,
-      "\(cluster.name) is drained, but etcd still needs its vote: try again when posthouse metadata show no longer lists "
+      "\(local.name) is drained, but etcd still needs its vote: try again when posthouse metadata show no longer lists "
         + "it. SIGTERM stops it regardless")
   }
 
@@ -44,9 +44,9 @@ extension EtcdHost {
   /// region does not count: a coordinator of an earlier version never moves it.
   var isMemberDue: Bool {
     guard let record, !record.external else { return false }
-    let runsMember = record.members.contains { $0.node == cluster.own.value }
+    let runsMember = record.members.contains { $0.node == local.own.value }
     return (runsMember && health != .follows && health != .leads)
-      || record.members.contains { !$0.votes } || roster.nextRepair != nil
+      || record.members.contains { !$0.votes } || etcdRoster.nextRepair != nil
   }
 
   /// Spares etcd an election when this node, which is about to stop, runs its leader. Calls `done` in time, and maybe again.
@@ -59,14 +59,14 @@ extension EtcdHost {
     process.moveLeader(toOneOf: followers, done)
   }
 
-  func name(_ id: NodeID) -> String { cluster.roster.name(of: id) }
+  func name(_ id: NodeID) -> String { roster.name(of: id) }
 
   func serveReports() {
-    cluster.serve(ClusterService.etcd) { [unowned self] report, from, reply in
+    local.serve(ClusterService.etcd) { [unowned self] report, from, reply in
       guard report.encodedSize <= Limits.clusterRelayBytes else {
         return reply(.failure(Fault(.badRequest, "a malformed report")))
       }
-      if cluster.roster.relays[from]?.forgotten != true { adopt(report.etcd) }
+      if roster.relays[from]?.forgotten != true { maps.adopt(report.etcd) }
       // The coordinator waits for a learner's first answer.
       if process?.health == .unspecified { process?.examine() }
       reply(.success(publishReport()))
@@ -75,25 +75,25 @@ extension EtcdHost {
 
   private func publishReport() -> ClusterEtcdReport {
     let report = ownReport
-    cluster.news.publish(report.encoded(), of: .etcd)
+    local.news.publish(report.encoded(), of: .etcd)
     return report
   }
 
   /// Exchanges reports with the members' nodes, and with one further node in turn.
   func exchangeReports() {
     var nodes = Set((record?.members ?? []).map { NodeID($0.node) })
-    if let next = cluster.peerInTurn { nodes.insert(next) }
+    if let next = roster.peerInTurn { nodes.insert(next) }
     let own = publishReport()
     var polls: [NodeID: NewsBoard.Poll] = [:]
-    for id in nodes { polls[id] = cluster.news.poll(.etcd, of: id, request: own.encoded()) }
+    for id in nodes { polls[id] = local.news.poll(.etcd, of: id, request: own.encoded()) }
     let due = nodes.filter { polls[$0] != nil || reports[$0] == nil }
-    ask(due.filter { cluster.roster.linked[$0] != nil }) { [self, polls] in
-      for (id, poll) in polls where reports[id] != nil { cluster.news.complete(poll) }
+    ask(due.filter { roster.linked[$0] != nil }) { [self, polls] in
+      for (id, poll) in polls where reports[id] != nil { local.news.complete(poll) }
       guard outage != nil else { return }
       let ahead = reports.first {
-        $0.value.etcd?.id == record?.id && $0.value.mapRevision > cluster.maps.newest.revision
+        $0.value.etcd?.id == record?.id && $0.value.mapRevision > maps.newest.revision
       }
-      if let ahead { cluster.maps.catchUp(ahead.key) { _ in } }
+      if let ahead { maps.catchUp(ahead.key) { _ in } }
     }
   }
 
@@ -102,10 +102,10 @@ extension EtcdHost {
     let left = CountDown(nodes.count + 1, done)
     let request = ownReport
     for id in nodes {
-      cluster.calls.ask(id, ClusterService.etcd, request, timeout: .seconds(2)) { [self] result in
+      local.calls.ask(id, ClusterService.etcd, request, timeout: .seconds(2)) { [self] result in
         let report = try? result.get()
         reports[id] = report
-        adopt(report?.etcd)
+        maps.adopt(report?.etcd)
         left.step()
       }
     }
@@ -115,26 +115,26 @@ extension EtcdHost {
   /// The metadata's state for operators, as this node sees it.
   package var status: AdminMetadataStatus {
     var out = AdminMetadataStatus(store: "embedded", mode: settings.mode.rawValue)
-    if cluster.roster.host != .none { out.coordinator = name(cluster.roster.host) }
+    if roster.host != .none { out.coordinator = name(roster.host) }
     guard let record else {
       let isMissing = settings.mode == .auto && EtcdProcess.program(settings) == nil
-      out.trouble = isMissing ? "\(cluster.name) has no program \(settings.program)" : obstacle
+      out.trouble = isMissing ? "\(local.name) has no program \(settings.program)" : obstacle
       return out
     }
     out.store = record.external ? "external" : "etcd"
     out.generation = record.generation
     out.alarms = alarms
     if record.external, settings.endpoints.isEmpty {
-      out.trouble = "cluster.metadata of \(cluster.name) does not name the cluster's etcd"
+      out.trouble = "cluster.metadata of \(local.name) does not name the cluster's etcd"
     } else if let outage {
       let isSilent = outage.reason == .etcdSilent
       out.trouble = isSilent ? "etcd does not answer" : "\(outage)"
       if isSilent, record.external, let access { out.trouble += " (\(access.client.lastFailure))" }
     }
-    let roster = roster
+    let etcdRoster = etcdRoster
     out.members = record.members.map { member in
       let state =
-        switch roster.health(of: member) {
+        switch etcdRoster.health(of: member) {
         case .lost: "lost"
         case .fails: "failing"
         case _ where !member.votes: "learner"

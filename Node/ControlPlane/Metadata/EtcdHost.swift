@@ -20,13 +20,20 @@ package final class EtcdHost: @unchecked Sendable {
   /// The pause between the coordinator's looks at members that need no change, in a cluster of several regions.
   private static let restingTendSeconds = 10
 
-  unowned let cluster: ClusterHost
+  unowned let local: LocalNode
+  unowned let metadata: MetadataState
+  unowned let roster: Roster
+  unowned let maps: MapReceiver
+  unowned let proof: DirectoryProver
+  private unowned let members: MembershipHost
+  private unowned let keepers: KeeperHost
+  /// Another node is the coordinator, or none is.
+  var onCoordinator: () -> Void = {}
+
   let settings: NodeSettings.MetadataStorage
   /// For an external etcd.
   package let tls: TlsClientContext?
   package let offer = Guarded(EtcdTunnel.Offer())
-  /// The newest record of the etcd that holds the metadata, on disk too; nil: the metadata is embedded.
-  private(set) var record: ClusterEtcd?
   private(set) var access: Access?
   private(set) var process: EtcdProcess?
   private var lease: CoordinatorLease?
@@ -38,8 +45,6 @@ package final class EtcdHost: @unchecked Sendable {
   private var restsUntil = Instant.zero
   private var isProbing = false
   private var isGlancing = false
-  /// The reason why the last read of etcd failed; nil: etcd answers.
-  package private(set) var outage: Fault?
   /// The alarms that an external etcd reported last.
   private(set) var alarms: [String] = []
   private var isReadingAlarms = false
@@ -54,15 +59,24 @@ package final class EtcdHost: @unchecked Sendable {
   var obstacle = ""
   var nextMove = Instant.zero
 
-  var loop: EventLoop { cluster.loop }
-  var log: Log { cluster.node.log }
+  var record: ClusterEtcd? { metadata.record }
+  package var outage: Fault? { metadata.outage }
+  var loop: EventLoop { local.loop }
+  var log: Log { local.node.log }
 
-  init(cluster: ClusterHost) throws(Fault) {
-    self.cluster = cluster
-    settings = cluster.settings.metadata
+  init(
+    _ local: LocalNode, metadata: MetadataState, roster: Roster, members: MembershipHost,
+    maps: MapReceiver, keepers: KeeperHost, proof: DirectoryProver
+  ) throws(Fault) {
+    self.local = local
+    self.metadata = metadata
+    self.roster = roster
+    self.members = members
+    self.maps = maps
+    self.keepers = keepers
+    self.proof = proof
+    settings = local.settings.metadata
     tls = try Self.tls(settings)
-    if cluster.maps.newest.version > 0 { record = try cluster.rows.etcd() }
-    serveReports()
   }
 
   package static func tls(_ settings: NodeSettings.MetadataStorage) throws(Fault)
@@ -81,7 +95,7 @@ package final class EtcdHost: @unchecked Sendable {
 
   /// The node serves by its own data directory, and has the cluster's signing keys.
   var isFit: Bool {
-    cluster.proof.phase == .proved && !cluster.exile.isOn && cluster.node.signing.value.edition > 0
+    local.status.mayServe && local.node.signing.value.edition > 0
   }
 
   var canRunMember: Bool {
@@ -91,31 +105,9 @@ package final class EtcdHost: @unchecked Sendable {
 
   // MARK: the record
 
-  /// Goes by `news` if it is of this cluster and newer than the record here.
-  func adopt(_ news: ClusterEtcd?) {
-    guard let news, news.isNewer(than: record), !cluster.isSealed, cluster.maps.newest.version > 0,
-      cluster.roster.founding == 0 || news.founding == cluster.roster.founding
-    else { return }
-    if news.id != record?.id {
-      log.info("the metadata is in etcd", ["generation": .of(news.generation)])
-      cluster.roster.setHost(.none)
-    }
-    record = news
-    cluster.roster.persistState()
-    do throws(Fault) {
-      try cluster.rows.keep(news)
-    } catch {
-      log.error("cannot persist the members of etcd", ["why": .of(error)])
-    }
-    apply()
-  }
-
-  /// Drops the record of a cluster that this node gives up before it has connected.
-  func dropRecord() { record = nil }
-
   /// Makes connection, tunnel and member match the record.
   func apply() {
-    guard let record, cluster.bootstrap.isOpen, !cluster.isSealed else { return }
+    guard let record, local.status.stage == .open else { return }
     do {
       if move == nil, folder?.isInPlace == false { dropFolder() }
       if !record.external || folder != nil {
@@ -124,7 +116,7 @@ package final class EtcdHost: @unchecked Sendable {
         runMember(record, folder)
       }
     } catch {
-      if cluster.silence.isNews("etcd folder", at: loop.now.monotonic) {
+      if local.silence.isNews("etcd folder", at: loop.now.monotonic) {
         log.error("the sockets for etcd cannot be made", ["why": .of("\(error)")])
       }
     }
@@ -132,13 +124,13 @@ package final class EtcdHost: @unchecked Sendable {
     let old = access
     let next = connect(to: record)
     access = next
-    outage = nil
+    metadata.outage = nil
     compactedAt = 0
     noteAlarms([])
-    lease = CoordinatorLease(store: next.store, own: cluster.own, loop: loop) { [unowned self] in
+    lease = CoordinatorLease(store: next.store, own: local.own, loop: loop) { [unowned self] in
       noteCoordinator()
     }
-    cluster.metadata.shareMetadata(in: next.store, id: record.id)
+    keepers.shareMetadata(in: next.store, id: record.id)
     old?.client.close()
     probe()
   }
@@ -157,7 +149,7 @@ package final class EtcdHost: @unchecked Sendable {
 
   func openFolder() throws(Fault) -> EtcdFolder {
     if let folder { return folder }
-    let made = try EtcdFolder(data: cluster.node.settings.data)
+    let made = try EtcdFolder(data: local.node.settings.data)
     folder = made
     return made
   }
@@ -166,11 +158,11 @@ package final class EtcdHost: @unchecked Sendable {
     var wire: (@Sendable (String) -> Wire?)?
     if etcd.external, let tls { wire = { tls.makeWire(serverName: $0) } }
     let pause =
-      cluster.settings.profile == .wan
+      local.settings.profile == .wan
       ? Limits.etcdWanAttemptMilliseconds : Limits.etcdAttemptMilliseconds
     let client = EtcdClient(loop: loop, attemptMilliseconds: pause, tls: wire)
     aim(client, at: etcd)
-    let prefix = "/posthouse/\(cluster.clusterName)/\(Text.hex(bigEndianBytes(etcd.id)))/"
+    let prefix = "/posthouse/\(local.clusterName)/\(Text.hex(bigEndianBytes(etcd.id)))/"
     return Access(id: etcd.id, client: client, store: EtcdStore(client, prefix: prefix))
   }
 
@@ -187,9 +179,9 @@ package final class EtcdHost: @unchecked Sendable {
 
   /// This node's own voter, or else the only one of its region, if that node answers.
   private func nearest(of voters: [ClusterEtcdMember]) -> ClusterEtcdMember? {
-    if let own = voters.first(where: { $0.node == cluster.own.value }) { return own }
+    if let own = voters.first(where: { $0.node == local.own.value }) { return own }
     let near = voters.filter {
-      cluster.roster.relays[NodeID($0.node)]?.region == cluster.settings.region
+      roster.relays[NodeID($0.node)]?.region == local.settings.region
     }
     return near.count == 1 && reports[NodeID(near[0].node)] != nil ? near[0] : nil
   }
@@ -197,16 +189,16 @@ package final class EtcdHost: @unchecked Sendable {
   private func openTunnel(_ record: ClusterEtcd, _ folder: EtcdFolder) throws(SocketError) {
     var wanted: [String: EtcdTunnel.Target] = [:]
     var offered = EtcdTunnel.Offer(
-      barred: Set(cluster.roster.relays.filter(\.value.forgotten).keys))
+      barred: Set(roster.relays.filter(\.value.forgotten).keys))
     for member in record.members {
       let id = NodeID(member.node)
       // A forgotten node's vote may be needed for its own removal.
       offered.barred.remove(id)
       let address =
-        cluster.roster.dialAddress(of: id)
-        ?? cluster.roster.relays[id].flatMap { HostPort($0.address) }
+        roster.dialAddress(of: id)
+        ?? roster.relays[id].flatMap { HostPort($0.address) }
       for socket in [member.peerSocket, member.clientSocket] {
-        if id == cluster.own {
+        if id == local.own {
           offered.sockets[socket] = folder.socket(socket)
         } else if let address {
           wanted[socket] = EtcdTunnel.Target(node: id, address: address)
@@ -215,19 +207,19 @@ package final class EtcdHost: @unchecked Sendable {
     }
     offer.value = offered
     if tunnel == nil {
-      tunnel = try EtcdTunnel(folder: folder, tls: cluster.tls, index: loop.index + 3)
+      tunnel = try EtcdTunnel(folder: folder, tls: local.tls, index: loop.index + 3)
     }
     try tunnel?.open(wanted)
   }
 
   /// Starts or stops this node's member. A member runs only on a data directory that the cluster does not doubt.
   private func runMember(_ record: ClusterEtcd, _ folder: EtcdFolder) {
-    let member = record.members.first { $0.node == cluster.own.value }
+    let member = record.members.first { $0.node == local.own.value }
     let data = member.map {
       EtcdFolder.dataName(
-        generation: record.generation, directory: cluster.proof.dataDirectory.id, nonce: $0.nonce)
+        generation: record.generation, directory: local.status.dataDirectory.id, nonce: $0.nonce)
     }
-    let isProved = cluster.proof.phase == .proved
+    let isProved = local.status.phase == .proved
     // etcd goes on for a while with deleted files, and would vote by a log that no restart finds.
     let isDeleted = process.map { member?.votes == true && folder.hasLostLog($0.data) } ?? false
     if let running = process, running.data != data || !isProved || isDeleted {
@@ -250,7 +242,7 @@ package final class EtcdHost: @unchecked Sendable {
     hasLostMember = member.votes && folder.hasLostLog(data)
     if hasLostMember { return }
     process =
-      move?.handOver(member) ?? EtcdProcess(member, of: record, in: folder, on: cluster)
+      move?.handOver(member) ?? EtcdProcess(member, of: record, in: folder, on: local)
   }
 
   // MARK: time
@@ -258,7 +250,7 @@ package final class EtcdHost: @unchecked Sendable {
   func everySecond() {
     if record == nil, settings.mode == .embedded { return }
     apply()
-    if cluster.proof.isAside { return }
+    if local.status.isAside { return }
     process?.examine()
     probe()
     readAlarms()
@@ -269,33 +261,33 @@ package final class EtcdHost: @unchecked Sendable {
   private func probe() {
     noteCoordinator()
     // Each linearizable read costs a round of etcd's leader to all regions.
-    let isLocal = cluster.news.hasFarPeers && outage == nil && record?.external == false
+    let isLocal = local.news.hasFarPeers && outage == nil && record?.external == false
     lease?.tick(isCandidate: isFit && outage == nil, readsLocally: isLocal)
     if isLocal { glance() } else { refresh() }
-    let isResting = isLocal && !isMemberDue && roster.next == nil
-    if !isResting || cluster.seconds % Self.restingTendSeconds == 0 { tend() }
+    let isResting = isLocal && !isMemberDue && etcdRoster.next == nil
+    if !isResting || local.status.seconds % Self.restingTendSeconds == 0 { tend() }
   }
 
   /// Reads the nearest member's own state, and refreshes unless that promptly confirms what the watch has delivered.
   private func glance() {
-    guard let access, let keeper = cluster.keeper, keeper.isWatching, !isGlancing else {
+    guard let access, let keeper = metadata.keeper, keeper.isWatching, !isGlancing else {
       return refresh()
     }
     isGlancing = true
     access.store.ask(.get(.key(RingRows.head), limit: 1), serializable: true) { [self] answer in
       isGlancing = false
       if case .got(let entries, _, _) = answer, entries.first?.modified == keeper.head { return }
-      if !cluster.isSealed { refresh() }
+      if !local.status.isSealed { refresh() }
     }
   }
 
   /// Reads etcd, which finds outages and repairs a watch that has gone silent.
   func refresh() {
-    guard let access, let keeper = cluster.keeper, !isProbing else { return }
+    guard let access, let keeper = metadata.keeper, !isProbing else { return }
     isProbing = true
     keeper.refresh { [self] fault in
       isProbing = false
-      guard access.id == record?.id, !cluster.isSealed else { return }
+      guard access.id == record?.id, !local.status.isSealed else { return }
       if let fault, outage == nil {
         log.warn(
           "etcd does not answer; serving by the last map",
@@ -303,8 +295,8 @@ package final class EtcdHost: @unchecked Sendable {
       } else if fault == nil, outage != nil {
         log.info("etcd answers again")
       }
-      outage = fault
-      cluster.standing.change { $0.isEtcdDown = fault != nil }
+      metadata.outage = fault
+      local.standing.change { $0.isEtcdDown = fault != nil }
     }
   }
 
@@ -314,26 +306,26 @@ package final class EtcdHost: @unchecked Sendable {
     isReadingAlarms = true
     access.client.alarms { [self] found in
       isReadingAlarms = false
-      if let found, access.id == record?.id, !cluster.isSealed { noteAlarms(found) }
+      if let found, access.id == record?.id, !local.status.isSealed { noteAlarms(found) }
     }
   }
 
   private func noteAlarms(_ found: [String]) {
     if found == alarms { return }
     alarms = found
-    cluster.standing.change { $0.etcdAlarms = found.count }
+    local.standing.change { $0.etcdAlarms = found.count }
     if found.isEmpty { return log.info("etcd has no alarm any more") }
     log.error(
       "etcd has an alarm and refuses writes", ["alarms": .of(found.joined(separator: ", "))])
   }
 
   private func noteCoordinator() {
-    guard let holder = lease?.holder, holder != cluster.roster.host, !cluster.isSealed else {
+    guard let holder = lease?.holder, holder != roster.host, !local.status.isSealed else {
       return
     }
-    cluster.roster.setHost(holder)
-    cluster.syncer.receiveNewHost()
-    cluster.refreshStanding()
+    roster.setHost(holder)
+    onCoordinator()
+    members.refreshStanding()
     tend()
   }
 

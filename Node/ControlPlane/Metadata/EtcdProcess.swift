@@ -29,16 +29,16 @@ final class EtcdProcess: @unchecked Sendable {
 
   /// Starts the process.
   init(
-    _ member: ClusterEtcdMember, of etcd: ClusterEtcd, in folder: EtcdFolder, on host: ClusterHost
+    _ member: ClusterEtcdMember, of etcd: ClusterEtcd, in folder: EtcdFolder, on local: LocalNode
   ) {
     self.member = member
     self.etcd = etcd
     self.folder = folder
     data = EtcdFolder.dataName(
-      generation: etcd.generation, directory: host.proof.dataDirectory.id, nonce: member.nonce)
-    settings = host.settings
-    loop = host.loop
-    log = host.node.log
+      generation: etcd.generation, directory: local.status.dataDirectory.id, nonce: member.nonce)
+    settings = local.settings
+    loop = local.loop
+    log = local.node.log
     probe = EtcdClient(loop: loop)
     probe.setEndpoints([folder.socket(member.clientSocket)])
     start()

@@ -7,8 +7,27 @@ import PeerRpc
 
 /// A node with a `RingKeeper` passes the keeper's changes on: to the rest of this node, and to the other nodes.
 final class KeeperHost: ClusterPart, @unchecked Sendable {
-  /// With etcd every node has a keeper; with the embedded store only its host.
-  private(set) var keeper: RingKeeper?
+  private unowned let metadata: MetadataState
+  private unowned let roster: Roster
+  private unowned let members: MembershipHost
+  private unowned let maps: MapReceiver
+  private unowned let exile: Exile
+  private unowned let admission: Admission
+
+  init(
+    _ local: LocalNode, metadata: MetadataState, roster: Roster, members: MembershipHost,
+    maps: MapReceiver, exile: Exile, admission: Admission
+  ) {
+    self.metadata = metadata
+    self.roster = roster
+    self.members = members
+    self.maps = maps
+    self.exile = exile
+    self.admission = admission
+    super.init(local)
+  }
+
+  private var keeper: RingKeeper? { metadata.keeper }
 
   /// Hosts what is on this node's disk, with what others have that is newer, and shows itself in it.
   func takeUpMetadata(_ newer: ClusterState?, _ done: @escaping () -> Void) {
@@ -29,8 +48,8 @@ final class KeeperHost: ClusterPart, @unchecked Sendable {
         return done()
       }
       // A move was committed before this node could write down its record.
-      etcd.adopt(keeper.now.etcd)
-      if usesEtcd { return done() }
+      maps.adopt(keeper.now.etcd)
+      if metadata.hasMoved { return done() }
       keeper.change({ draft throws(Fault) in
         if let newer { try draft.take(newer) }
         if draft.founding == 0 { draft.founding = Random.uint64() | 1 }
@@ -39,13 +58,13 @@ final class KeeperHost: ClusterPart, @unchecked Sendable {
           standing.change { $0.fault = fault }
           return done()
         }
-        if usesEtcd { return done() }
+        if metadata.hasMoved { return done() }
         install(keeper)
-        cluster.syncer.setJoined(true)
+        status.noteJoined()
         let before = maps.newest
         receiveChange()
         push(since: before, withNodes: true)
-        cluster.admission.showSelf()
+        admission.showSelf()
         done()
       }
     }
@@ -59,16 +78,16 @@ final class KeeperHost: ClusterPart, @unchecked Sendable {
       install(RingKeeper(store: store, loop: loop, own: own, known: known))
     }
     keeper?.refusal = { [unowned self] in
-      if proof.isAside { return Fault(.unavailable, "another node has the identity of this one") }
-      return exile.isOn ? Fault(.unavailable, exile.forgottenText) : nil
+      if status.isAside { return Fault(.unavailable, "another node has the identity of this one") }
+      return status.isForgotten ? Fault(.unavailable, exile.forgottenText) : nil
     }
     store.client = keeper
     keeper?.use(store, id: id)
-    cluster.refreshStanding()
+    members.refreshStanding()
   }
 
   private func install(_ keeper: RingKeeper) {
-    self.keeper = keeper
+    metadata.keeper = keeper
     keeper.onChange = { [unowned self] in receiveChange() }
     keeper.onWritten = { [unowned self, unowned keeper] before in
       push(
@@ -83,7 +102,7 @@ final class KeeperHost: ClusterPart, @unchecked Sendable {
     // Another node's push may have been faster than the watch.
     if !keeper.isShared || keeper.directory >= roster.directory { takeNodes(of: keeper) }
     maps.receive(keeper.now.ledger.current)
-    etcd.adopt(keeper.now.etcd)
+    maps.adopt(keeper.now.etcd)
   }
 
   private func takeNodes(of keeper: RingKeeper) {
@@ -103,7 +122,8 @@ final class KeeperHost: ClusterPart, @unchecked Sendable {
     guard let map = keeper?.now.ledger.current, map.revision != before.revision || withNodes
     else { return }
     var state = ClusterState(
-      host: own.value, directory: roster.directory, founding: roster.founding, etcd: etcd.record)
+      host: own.value, directory: roster.directory, founding: roster.founding, etcd: metadata.record
+    )
     if map.revision != before.revision {
       if before.version > 0 {
         state.set(map, since: before)
@@ -114,7 +134,7 @@ final class KeeperHost: ClusterPart, @unchecked Sendable {
     if withNodes { state.relays = roster.sorted }
     for id in roster.linked.keys {
       calls.ask(
-        id, ClusterService.push, ClusterPushRequest(state: state), timeout: cluster.callTimeout
+        id, ClusterService.push, ClusterPushRequest(state: state), timeout: local.callTimeout
       ) { _ in }
     }
   }

@@ -29,7 +29,8 @@ final class MetadataMove: @unchecked Sendable {
   private var access: EtcdHost.Access?
   private var mayBeCommitted = false
   private var done: ((Fault?) -> Void)?
-  private var cluster: ClusterHost { host.cluster }
+  private var local: LocalNode { host.local }
+  private var roster: Roster { host.roster }
 
   init(_ kind: Kind, host: EtcdHost, _ done: @escaping (Fault?) -> Void) {
     self.kind = kind
@@ -38,11 +39,11 @@ final class MetadataMove: @unchecked Sendable {
     source = host.record?.id
     target = ClusterEtcd(
       generation: (host.record?.generation ?? 0) + 1, id: Random.uint64(),
-      founding: host.cluster.roster.founding, external: host.settings.mode == .external)
+      founding: host.roster.founding, external: host.settings.mode == .external)
   }
 
   func begin() {
-    host.ask(Array(cluster.roster.linked.keys)) { [self] in
+    host.ask(Array(roster.linked.keys)) { [self] in
       if done == nil { return }
       do throws(Fault) {
         try checkNodes()
@@ -58,14 +59,14 @@ final class MetadataMove: @unchecked Sendable {
   private func checkNodes() throws(Fault) {
     let mode = host.settings.mode
     if mode == .embedded {
-      throw Fault(.conflict, "\(cluster.name) has cluster.metadata = embedded")
+      throw Fault(.conflict, "\(local.name) has cluster.metadata = embedded")
     }
-    guard host.isFit else { throw Fault(.unavailable, "\(cluster.name) does not serve its slots") }
+    guard host.isFit else { throw Fault(.unavailable, "\(local.name) does not serve its slots") }
     if mode == .auto, !host.canRunMember {
       throw Fault(
-        .conflict, "\(cluster.name) cannot run \(host.settings.program): install etcd-server")
+        .conflict, "\(local.name) cannot run \(host.settings.program): install etcd-server")
     }
-    let reports = cluster.roster.linked.keys.sorted().map {
+    let reports = roster.linked.keys.sorted().map {
       (name: host.name($0), said: host.reports[$0])
     }
     if kind != .move,
@@ -91,9 +92,9 @@ final class MetadataMove: @unchecked Sendable {
     let folder = try host.openFolder()
     // Moves that a crash interrupted have left their members' data.
     if host.record == nil { folder.removeData(through: target.generation) }
-    let member = ClusterEtcdMember(node: cluster.own.value, nonce: Random.uint64(), votes: true)
+    let member = ClusterEtcdMember(node: local.own.value, nonce: Random.uint64(), votes: true)
     target.members = [member]
-    process = EtcdProcess(member, of: target, in: folder, on: cluster)
+    process = EtcdProcess(member, of: target, in: folder, on: local)
   }
 
   /// Gives the running first member to the host, which has adopted the new record.
@@ -121,7 +122,7 @@ final class MetadataMove: @unchecked Sendable {
   private static let overtaken = Fault(.conflict, "the metadata changed meanwhile: try again")
 
   private func copyStore() {
-    guard let keeper = cluster.keeper else { return finish(Self.overtaken) }
+    guard let keeper = host.metadata.keeper else { return finish(Self.overtaken) }
     keeper.hold { [self] result in
       if case .failure(let fault) = result { return finish(fault) }
       var copy = keeper.now
@@ -147,11 +148,11 @@ final class MetadataMove: @unchecked Sendable {
   }
 
   private func copyNodes() {
-    cluster.bootstrap.learn(from: Array(cluster.roster.linked.keys)) { [self] learned in
-      let own = cluster.roster.fullState()
-      let isOurs = learned?.founding == cluster.roster.founding
+    host.proof.learn(from: Array(roster.linked.keys)) { [self] learned in
+      let own = roster.fullState(with: host.maps.newest)
+      let isOurs = learned?.founding == roster.founding
       let states = [own] + [learned].compactMap { isOurs ? $0 : nil }
-      var copy = RingKeeper.Draft(founding: cluster.roster.founding)
+      var copy = RingKeeper.Draft(founding: roster.founding)
       do throws(Fault) {
         // Of two equal entries of a node the first counts, so the newest list goes first.
         try copy.take(ClusterState.merged(states.sorted { $0.directory > $1.directory }) ?? own)
@@ -166,7 +167,7 @@ final class MetadataMove: @unchecked Sendable {
         guard fault == nil, done != nil, host.record?.id == source else {
           return finish(fault ?? Self.overtaken)
         }
-        host.adopt(target)
+        host.maps.adopt(target)
         finish(nil)
       }
     }
@@ -203,15 +204,15 @@ final class MetadataMove: @unchecked Sendable {
 extension EtcdHost {
   /// Starts the move that the settings or a third node's join ask for, or the repair of an etcd that can never work again.
   func moveIfDue() {
-    guard move == nil, isFit, loop.now.monotonic >= nextMove, let keeper = cluster.keeper else {
+    guard move == nil, isFit, loop.now.monotonic >= nextMove, let keeper = metadata.keeper else {
       return
     }
     if record == nil {
       guard keeper.now.wantsEtcd || settings.mode == .external else { return }
     } else {
       // Of the nodes that could repair, the one with the smallest id does.
-      guard outage != nil, roster.isBeyondRepair, canRunMember,
-        cluster.roster.linked.keys.allSatisfy({ $0 > cluster.own || reports[$0]?.canRun == false })
+      guard outage != nil, etcdRoster.isBeyondRepair, canRunMember,
+        roster.linked.keys.allSatisfy({ $0 > local.own || reports[$0]?.canRun == false })
       else { return }
     }
     let began = loop.now.monotonic
@@ -242,12 +243,12 @@ extension EtcdHost {
   }
 
   private func start(_ kind: MetadataMove.Kind, _ done: @escaping (Fault?) -> Void) {
-    if cluster.isSealed { return done(Fault(.draining)) }
+    if local.status.isSealed { return done(Fault(.draining)) }
     let next = MetadataMove(kind, host: self) { [self] fault in
       move = nil
       if fault == nil {
         if kind != .move { log.warn("etcd was lost: a new one holds the nodes' newest map") }
-        ask(Array(cluster.roster.linked.keys)) {}
+        ask(Array(roster.linked.keys)) {}
       }
       done(fault)
     }

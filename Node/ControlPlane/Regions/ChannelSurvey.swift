@@ -10,7 +10,7 @@ import Token
 ///
 /// Requests pass from sessions to shards, and from shards to the disk. The survey looks in the same order, so it finds
 /// every channel that a loop has admitted before that loop took the map.
-package final class ChannelSurvey: Sendable {
+final class ChannelSurvey: Sendable {
 
   private let plane: DataPlaneHost
   private var node: NodeContext { plane.node }
@@ -33,16 +33,16 @@ package final class ChannelSurvey: Sendable {
   }
 
   /// Before the node listens for others.
-  package static func serve(on host: ClusterHost) {
-    host.calls.serve(ClusterService.survey) { [unowned host] request, _, reply in
+  static func serve(on local: LocalNode, maps: MapReceiver) {
+    local.calls.serve(ClusterService.survey) { [unowned local, unowned maps] request, _, reply in
       guard isOrgName(request.tenant)
       else { return reply(.failure(Fault(.badRequest, "a survey wants the name of a tenant"))) }
-      host.loop.post {
-        guard host.proof.phase == .proved, !host.isSealed else {
+      local.loop.post {
+        guard local.status.phase == .proved, !local.status.isSealed else {
           return reply(.failure(Fault(.unavailable, "it does not serve by its data directory")))
         }
-        if request.revision > 0 { host.maps.wantMap(after: request.revision - 1) }
-        ChannelSurvey(host.plane, request, reply).begin()
+        if request.revision > 0 { maps.wantMap(after: request.revision - 1) }
+        ChannelSurvey(local.plane, request, reply).begin()
       }
     }
   }

@@ -6,8 +6,9 @@ import PeerRpc
 import Token
 
 /// Carries out one `BindTenant` call, on the cluster's loop of a node with a keeper (docs/internals/regions.md).
-package final class TenantBinder: @unchecked Sendable {
-  private let host: ClusterHost
+final class TenantBinder: @unchecked Sendable {
+  private let local: LocalNode
+  private let roster: Roster
   private let keeper: RingKeeper
   private let request: AdminBindTenantRequest
   private let done: (Result<RingLedger?, Fault>) -> Void
@@ -22,10 +23,11 @@ package final class TenantBinder: @unchecked Sendable {
 
   /// `done` gets the ledger whose plan was applied; nil: nothing had to change.
   init(
-    _ host: ClusterHost, _ keeper: RingKeeper, _ request: AdminBindTenantRequest,
+    _ local: LocalNode, _ roster: Roster, _ keeper: RingKeeper, _ request: AdminBindTenantRequest,
     _ done: @escaping (Result<RingLedger?, Fault>) -> Void
   ) {
-    self.host = host
+    self.local = local
+    self.roster = roster
     self.keeper = keeper
     self.request = request
     self.done = done
@@ -45,7 +47,7 @@ package final class TenantBinder: @unchecked Sendable {
     // A tenant can be unbound when it is deleted, and when its region's nodes are down.
     if request.region.isEmpty, keeper.now.ledger.current.regions[org] != nil { return change() }
     let lookUp = TokenRequest(.admin(actor: "operator"), .account(org: org))
-    host.plane.accounts.submit(lookUp, from: host.loop) { [self] result in
+    local.plane.accounts.submit(lookUp, from: local.loop) { [self] result in
       switch result {
       case .success where request.isNew:
         done(.failure(Fault(.conflict, "there is a tenant \(org) already")))
@@ -116,7 +118,7 @@ package final class TenantBinder: @unchecked Sendable {
   private func survey(from revision: UInt64, then next: @escaping @Sendable () -> Void) {
     let request = ClusterSurveyRequest(tenant: org, revision: revision)
     gather(members.keys) { id, end in
-      host.calls.ask(
+      local.calls.ask(
         id, ClusterService.survey, request, timeout: .seconds(Limits.regionSurveySeconds)
       ) { [self] in
         end($0.mapError { explain($0, of: id) })
@@ -134,7 +136,7 @@ package final class TenantBinder: @unchecked Sendable {
   }
 
   private func explain(_ fault: Fault, of node: NodeID) -> Fault {
-    let name = host.roster.name(of: node)
+    let name = roster.name(of: node)
     if fault.code == .unimplemented {
       return Fault(.conflict, "\(name) runs a version without regions: upgrade every node first")
     }
@@ -166,7 +168,7 @@ package final class TenantBinder: @unchecked Sendable {
       if case .failure(let fault) = result { return fail(fault) }
       if applied != nil {
         let outcome = request.region.isEmpty ? "unbound" : "bound to \(request.region)"
-        host.node.audit.record(
+        local.node.audit.record(
           AuditEntry(actor: "operator", action: "tenant.region", subject: org, outcome: outcome))
       }
       guard request.isNew else { return done(.success(applied)) }
@@ -187,22 +189,26 @@ package final class TenantBinder: @unchecked Sendable {
 
 extension TenantBinder {
   /// Has the node take back first bindings whose binder has ended before finishing them. Before the node listens for others.
-  package static func cancelAbandoned(on host: ClusterHost) {
+  static func cancelAbandoned(in maps: MapReceiver, metadata: MetadataState) {
     let watched = Guarded<Set<UInt64>>([])
-    host.observers.append { [unowned host] map in
+    maps.observers.append { [unowned maps, unowned metadata] map in
       for binding in map.regions.bindings where binding.preparedAt > 0 {
-        if !watched.value.contains(binding.preparedAt) { cancelLater(binding, host) }
+        if !watched.value.contains(binding.preparedAt) { cancelLater(binding, maps, metadata) }
       }
       watched.value = Set(map.regions.bindings.map(\.preparedAt))
     }
   }
 
-  private static func cancelLater(_ binding: RegionBinding, _ host: ClusterHost) {
-    host.loop.schedule(after: .seconds(Limits.regionPrepareSeconds)) { [unowned host] in
-      guard !host.isSealed, host.maps.newest.regions[binding.org] == binding else { return }
-      host.keeper?.change({ $0.ledger.cancel(binding.org, preparedAt: binding.preparedAt) }) { _ in
+  private static func cancelLater(
+    _ binding: RegionBinding, _ maps: MapReceiver, _ metadata: MetadataState
+  ) {
+    maps.loop.schedule(after: .seconds(Limits.regionPrepareSeconds)) {
+      [unowned maps, unowned metadata] in
+      guard !maps.isSealed, maps.newest.regions[binding.org] == binding else { return }
+      metadata.keeper?.change({ $0.ledger.cancel(binding.org, preparedAt: binding.preparedAt) }) {
+        _ in
       }
-      cancelLater(binding, host)
+      cancelLater(binding, maps, metadata)
     }
   }
 }

@@ -10,6 +10,22 @@ package final class Admission: ClusterPart, @unchecked Sendable {
   private var isJoining = false
   private var isUpdatingVersion = false
 
+  private unowned let metadata: MetadataState
+  private unowned let roster: Roster
+  private unowned let maps: MapReceiver
+  private unowned let inquiry: SlotInquiry
+
+  init(
+    _ local: LocalNode, metadata: MetadataState, roster: Roster, maps: MapReceiver,
+    inquiry: SlotInquiry
+  ) {
+    self.metadata = metadata
+    self.roster = roster
+    self.maps = maps
+    self.inquiry = inquiry
+    super.init(local)
+  }
+
   /// One after the other: where nothing was ever stored in a slot it changes its owner at once, and for that its owner is
   /// asked first.
   func enqueue(_ join: PendingJoin) {
@@ -19,12 +35,12 @@ package final class Admission: ClusterPart, @unchecked Sendable {
   }
 
   private func advanceJoins() {
-    guard !isJoining, !joins.isEmpty, let keeper = cluster.keeper else { return }
+    guard !isJoining, !joins.isEmpty, let keeper = metadata.keeper else { return }
     isJoining = true
     let join = joins.removeFirst()
     vacancies(for: join.relay) { [self] vacant in
       let relay = join.relay
-      let movesToEtcd = settings.metadata.mode == .auto && !usesEtcd
+      let movesToEtcd = metadata.backend.movesWithGrowth(settings.metadata)
       let asked = loop.now.monotonic
       keeper.change({ [self] draft throws(Fault) in
         if join.request?.knowsRegions == false, !draft.ledger.current.regions.isEmpty {
@@ -56,7 +72,8 @@ package final class Admission: ClusterPart, @unchecked Sendable {
         ["peer": .of(join.relay.name)])
     }
     var state = ClusterState(
-      host: own.value, directory: roster.directory, founding: roster.founding, etcd: etcd.record)
+      host: own.value, directory: roster.directory, founding: roster.founding, etcd: metadata.record
+    )
     let map = draft.ledger.current
     if map.revision != join.request?.revision { state.set(map) }
     state.relays = roster.sorted
@@ -128,7 +145,7 @@ package final class Admission: ClusterPart, @unchecked Sendable {
 
   /// Raises the cluster version after the last node's upgrade, and lowers it when a node of 0.2.0 has written its own return.
   func updateClusterVersion() {
-    guard let keeper = cluster.keeper, keeper.head > 0, !isSealed, !isUpdatingVersion,
+    guard let keeper = metadata.keeper, keeper.head > 0, !isSealed, !isUpdatingVersion,
       keeper.now.ledger.hasOutdatedClusterVersion
     else { return }
     isUpdatingVersion = true
@@ -139,21 +156,21 @@ package final class Admission: ClusterPart, @unchecked Sendable {
 
   /// Drops a report of vacant slots that a conflict in etcd has delayed: the slots are then handed over like used ones.
   func stillVacant(_ slots: Set<UInt16>, since reported: Instant) -> Set<UInt16> {
-    usesEtcd && loop.now.monotonic - reported > .seconds(1) ? [] : slots
+    metadata.backend.trustsVacancy(ofAge: loop.now.monotonic - reported) ? slots : []
   }
 
   /// The slots that would move for this node, and have never held anything.
   private func vacancies(
     for relay: ClusterRelay, _ done: @escaping (Set<UInt16>) -> Void
   ) {
-    guard let keeper = cluster.keeper, let node = Self.wanted(relay, in: keeper.now.ledger),
+    guard let keeper = metadata.keeper, let node = Self.wanted(relay, in: keeper.now.ledger),
       keeper.now.ledger.staged == nil, keeper.now.ledger.current.version > 0
     else { return done([]) }
     var ledger = keeper.now.ledger
     guard (try? ledger.stage(node)) != nil, let plan = try? ledger.plan() else { return done([]) }
     // The read waits out an election, which would else lie between the owners' answers and the change.
     keeper.refresh { [self] fault in
-      fault == nil ? cluster.inquiry.vacancies(of: plan, done) : done([])
+      fault == nil ? inquiry.vacancies(of: plan, done) : done([])
     }
   }
 
@@ -161,7 +178,7 @@ package final class Admission: ClusterPart, @unchecked Sendable {
 
   /// Before the node listens for others.
   func serveCalls() {
-    cluster.serve(ClusterService.move) { [unowned self] in serveMove($0, from: $1, $2) }
+    local.serve(ClusterService.move) { [unowned self] in serveMove($0, from: $1, $2) }
   }
 
   /// A slot's owner, and nobody else, says how its hand-over went.
@@ -169,7 +186,7 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     _ request: ClusterMoveRequest, from: NodeID,
     _ reply: @escaping ClusterCalls.Answer<ClusterMoveResponse>
   ) {
-    guard let keeper = cluster.keeper else {
+    guard let keeper = metadata.keeper else {
       return reply(.failure(Fault(.unavailable, "\(name) does not host the metadata")))
     }
     func answer(_ map: RingMap) {
@@ -222,7 +239,7 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     request.tries = tries.map { ClusterSlotTry(slot: UInt32($0.slot), attempt: $0.attempt) }
     loop.post { [self, request] in
       calls.ask(
-        usesEtcd ? own : roster.host, ClusterService.move, request,
+        roster.keeperNode, ClusterService.move, request,
         timeout: .milliseconds(Limits.clusterCallMilliseconds)
       ) { [self] result in
         let answer = result.flatMap { body -> Result<RingMap, Fault> in
@@ -239,7 +256,7 @@ package final class Admission: ClusterPart, @unchecked Sendable {
 
   /// Shows this node in its own list: the host of the metadata has nobody else to tell where it is.
   func showSelf() {
-    guard let keeper = cluster.keeper, !isSealed, joins.isEmpty, !isJoining else { return }
+    guard let keeper = metadata.keeper, !isSealed, joins.isEmpty, !isJoining else { return }
     var me = roster.shown()
     me.load = nil
     if keeper.now.relays[own]?.encoded() == me.encoded() { return }

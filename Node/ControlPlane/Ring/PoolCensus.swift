@@ -12,12 +12,11 @@ package enum PoolCensus {
   /// Counts in the slots of its region's pool that this node owns. `done` runs on any thread, with nil if the node owns none
   /// or cannot read them.
   package static func count(
-    on cluster: ClusterHost, in store: Store,
+    at own: NodeID, by map: RingMap, in store: Store,
     _ done: @escaping @Sendable (AdminPooledNames?) -> Void
   ) {
-    let map = cluster.map.value
-    let pool = map.node(cluster.own).flatMap { map.regions.pool(of: $0.region) }
-    let slots = (pool?.slots ?? []).filter { map.owner(of: $0) == cluster.own }
+    let pool = map.node(own).flatMap { map.regions.pool(of: $0.region) }
+    let slots = (pool?.slots ?? []).filter { map.owner(of: $0) == own }
     if slots.isEmpty { return done(nil) }
     store.read { store in done(try? count(slots, in: store)) }
   }

@@ -19,7 +19,7 @@ extension RingAdmin {
     _ reply: @escaping ClusterCalls.Reply
   ) throws(Fault) {
     let (id, relay) = try find(request.node, keeper)
-    host.calls.ask(id, ClusterService.resolve, request, timeout: host.callTimeout) { result in
+    local.calls.ask(id, ClusterService.resolve, request, timeout: local.callTimeout) { result in
       reply(
         result.map { $0.encoded() }.mapError { fault in
           if fault.code == .conflict { return fault }
@@ -39,9 +39,9 @@ extension RingAdmin {
         .conflict,
         "\(relay.name) was forgotten, and others have its slots: posthouse node join \(relay.name)")
     }
-    if host.servesWell(id) {
+    if witness.servesWell(id) {
       // The node was taken in as a learner before the command came.
-      if relay.losses > 0, host.settings.failoverAfter.nanoseconds > 0 {
+      if relay.losses > 0, local.settings.failoverAfter.nanoseconds > 0 {
         let out = AdminReplaceNodeResponse(node: relay.name, done: request.allowLoss)
         return reply(.success(out.encoded()))
       }
@@ -56,11 +56,10 @@ extension RingAdmin {
     out.node = relay.name
     out.slots = UInt32(slots.count)
     out.address = relay.address
-    out.held = host.witness.held(id, host.roster.relays[id] ?? relay)?.why ?? ""
+    out.held = witness.held(id, roster.relays[id] ?? relay)?.why ?? ""
     let others = map.nodes.filter { $0.id != id }
-    let host = host
     let found = out
-    host.inquiry.successors(of: slots, among: others) { result in
+    inquiry.successors(of: slots, among: others) { result in
       switch result {
       case .success(let successors):
         replace(keeper, id, slots, successors, found, allowLoss: request.allowLoss, reply)
@@ -75,11 +74,10 @@ extension RingAdmin {
   ) {
     var out = found
     out.inherited = UInt32(successors.nodes.count)
-    let host = host
-    host.inquiry.gatherNames(in: slots.filter { successors.nodes[$0] == nil }) { names, silent in
+    inquiry.gatherNames(in: slots.filter { successors.nodes[$0] == nil }) { names, silent in
       out.channels = names.channels
       out.tenants = names.tenants
-      out.silent = silent.map { host.roster.name(of: $0) }.sorted()
+      out.silent = silent.map { roster.name(of: $0) }.sorted()
       guard allowLoss else { return reply(.success(out.encoded())) }
       let answer = out
       keeper.change({ draft throws(Fault) in

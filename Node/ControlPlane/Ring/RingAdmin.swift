@@ -8,8 +8,15 @@ import PeerRpc
 
 /// Answers operators' calls about the ring. With etcd the asked node answers, else the host of the embedded
 /// store; the list of nodes comes from the node that is asked, as it sees them.
-package struct RingAdmin {
-  unowned let host: ClusterHost
+package struct RingAdmin: Sendable {
+  unowned let local: LocalNode
+  unowned let metadata: MetadataState
+  unowned let roster: Roster
+  unowned let members: MembershipHost
+  unowned let inquiry: SlotInquiry
+  unowned let admission: Admission
+  unowned let witness: DirectoryWitness
+  unowned let etcd: EtcdHost
 
   /// Calls that the host of the metadata answers.
   package static let forwarded: [MethodDescriptor] = [
@@ -19,9 +26,9 @@ package struct RingAdmin {
   ]
 
   /// Before the node listens for others.
-  static func serveCalls(on host: ClusterHost) {
-    host.serve(ClusterService.operator) { [unowned host] asked, from, reply in
-      RingAdmin(host: host).serve(asked.method, asked.request, by: from) {
+  func serveCalls() {
+    local.serve(ClusterService.operator) { asked, from, reply in
+      serve(asked.method, asked.request, by: from) {
         reply($0.map { ClusterOperatorResponse(answer: $0) })
       }
     }
@@ -31,27 +38,28 @@ package struct RingAdmin {
 
   /// Passes the call to the host of the metadata; `reply` on `home`.
   package static func ask(
-    _ cluster: ClusterHost?, _ method: MethodDescriptor, _ request: [UInt8], _ home: EventLoop,
+    _ admin: RingAdmin?, _ method: MethodDescriptor, _ request: [UInt8], _ home: EventLoop,
     _ reply: @escaping @Sendable (Result<[UInt8], Fault>) -> Void
   ) {
-    guard let cluster else { return reply(.failure(noCluster)) }
+    guard let admin else { return reply(.failure(noCluster)) }
+    let local = admin.local
     let body = ClusterOperatorRequest(method: method.path, request: request)
-    cluster.loop.post {
-      let asked = cluster.usesEtcd ? cluster.own : cluster.roster.host
+    local.loop.post {
+      let asked = admin.roster.keeperNode
       guard asked != .none else {
-        let fault = Fault(.unavailable, "\(cluster.name) is not in the cluster yet")
+        let fault = Fault(.unavailable, "\(local.name) is not in the cluster yet")
         return home.post { reply(.failure(fault)) }
       }
       let timeout =
         method.path == AdminService.moveMetadata.path
         ? Interval.seconds(2 * Limits.etcdStartSeconds)
         : method == AdminService.bindTenant
-          ? .seconds(Limits.regionCallSeconds) : cluster.callTimeout
-      cluster.calls.ask(asked, ClusterService.operator, body, timeout: timeout) { result in
+          ? .seconds(Limits.regionCallSeconds) : local.callTimeout
+      local.calls.ask(asked, ClusterService.operator, body, timeout: timeout) { result in
         let answer = result.map(\.answer).mapError { fault in
           guard fault.code == .unreachable || fault.code == .deadlineExceeded else { return fault }
           let name =
-            cluster.standing.value.nodes[cluster.standing.value.host]?.name ?? "another node"
+            local.standing.value.nodes[local.standing.value.host]?.name ?? "another node"
           return Fault(
             .unavailable,
             "\(name), which hosts the metadata, does not answer (\(fault)): the ring cannot be changed"
@@ -64,30 +72,32 @@ package struct RingAdmin {
 
   /// The ring as the host of the metadata has it, or as this node does when that does not answer.
   package static func ring(
-    _ cluster: ClusterHost?, _ request: AdminGetRingRequest, _ home: EventLoop,
+    _ admin: RingAdmin?, _ request: AdminGetRingRequest, _ home: EventLoop,
     _ reply: @escaping @Sendable (Result<AdminRing, Fault>) -> Void
   ) {
-    guard let cluster else { return reply(.failure(noCluster)) }
+    guard let admin else { return reply(.failure(noCluster)) }
+    let local = admin.local
     let here: @Sendable () -> Void = {
-      let map = cluster.map.value
-      let standing = cluster.standing.value
+      let map = local.map.value
+      let standing = local.standing.value
       reply(
         Result { () throws(Fault) in
           var out = try ring(map, request)
           out.needsRegionPlan =
             request.name.isEmpty && map.needsRegionPlan(allowsLanes: map.clusterVersion >= .lanes)
-          out.metadataHost = standing.usesEtcd ? "etcd" : standing.nodes[standing.host]?.name ?? ""
-          out.shownBy = cluster.name
+          out.metadataHost = standing.backend.shownPlace(
+            host: standing.nodes[standing.host]?.name ?? "")
+          out.shownBy = local.name
           addCopies(standing.nodes, to: &out)
           return out
         })
     }
     if request.here { return here() }
-    ask(cluster, AdminService.getRing, request.encoded(), home) { result in
+    ask(admin, AdminService.getRing, request.encoded(), home) { result in
       guard case .success(let bytes) = result, let ring = try? AdminRing(decoding: bytes),
         request.name.isEmpty || !ring.slotList.isEmpty
       else {
-        if cluster.map.value.version > 0 { return here() }
+        if local.map.value.version > 0 { return here() }
         return reply(result.flatMap { _ in .failure(Fault(.internal)) })
       }
       reply(.success(ring))
@@ -103,12 +113,12 @@ package struct RingAdmin {
     _ method: String, _ request: [UInt8], by asker: NodeID,
     _ reply: @escaping ClusterCalls.Reply
   ) {
-    guard let keeper = host.keeper else {
-      return reply(.failure(Fault(.unavailable, "\(host.name) does not host the metadata")))
+    guard let keeper = metadata.keeper else {
+      return reply(.failure(Fault(.unavailable, "\(local.name) does not host the metadata")))
     }
     if method == AdminService.moveMetadata.path { return answer(method, request, keeper, reply) }
     // `check` and `ring show` must not wait for an etcd that is known to be away.
-    if method == AdminService.getRing.path, let outage = host.etcd.outage {
+    if method == AdminService.getRing.path, let outage = metadata.outage {
       return reply(.failure(outage))
     }
     keeper.refresh { fault in
@@ -123,8 +133,8 @@ package struct RingAdmin {
     do throws(Fault) {
       switch method {
       case AdminService.moveMetadata.path:
-        host.etcd.serve(try .init(request: request)) { fault in
-          reply(fault.map { .failure($0) } ?? .success(host.etcd.status.encoded()))
+        etcd.serve(try .init(request: request)) { fault in
+          reply(fault.map { .failure($0) } ?? .success(etcd.status.encoded()))
         }
       case AdminService.getRing.path:
         reply(.success(try ring(keeper, try .init(request: request)).encoded()))
@@ -247,7 +257,7 @@ package struct RingAdmin {
     _ done: @escaping ([UInt16: NodeID]) -> Void
   ) {
     guard ledger.staged != nil, let plan = try? ledger.plan() else { return done([:]) }
-    host.inquiry.successors(of: plan.abandoned.map(\.slot), among: plan.nodes) { result in
+    inquiry.successors(of: plan.abandoned.map(\.slot), among: plan.nodes) { result in
       switch result {
       case .success(let successors): done(successors.nodes)
       case .failure(let fault): reply(.failure(fault))
@@ -273,9 +283,9 @@ package struct RingAdmin {
   ) {
     // The change itself reports why it is refused.
     guard ledger.staged != nil, let plan = try? ledger.plan() else { return done { [] } }
-    host.inquiry.vacancies(of: plan) { slots in
-      let reported = host.loop.now.monotonic
-      done { host.admission.stillVacant(slots, since: reported) }
+    inquiry.vacancies(of: plan) { slots in
+      let reported = local.loop.now.monotonic
+      done { admission.stillVacant(slots, since: reported) }
     }
   }
 
@@ -313,7 +323,7 @@ package struct RingAdmin {
         $0.value.name == request.node || $0.key.description == request.node
       })
     else { throw Fault(.notFound, "no node \(request.node)") }
-    if id == host.own, host.hostsMetadata {
+    if id == local.own, metadata.isHostedHere {
       throw Fault(.conflict, "\(request.node) hosts the metadata: it cannot be forgotten")
     }
     if !request.undo, keeper.now.ledger.staged != nil {
@@ -331,12 +341,11 @@ package struct RingAdmin {
     _ keeper: RingKeeper, _ id: NodeID, _ request: AdminForgetNodeRequest,
     _ successors: [UInt16: NodeID], _ reply: @escaping ClusterCalls.Reply
   ) {
-    let host = host
     change(
       keeper,
       { result in
         if case .success = result, !request.undo {
-          host.loop.post { host.members.forgetMember(id) }
+          local.loop.post { members.forgetMember(id) }
         }
         reply(result)
       },
@@ -363,7 +372,7 @@ package struct RingAdmin {
   private func bind(
     _ keeper: RingKeeper, _ request: AdminBindTenantRequest, _ reply: @escaping ClusterCalls.Reply
   ) {
-    TenantBinder(host, keeper, request) { result in
+    TenantBinder(local, roster, keeper, request) { result in
       reply(
         Result { () throws(Fault) in
           let applied = try result.get()
@@ -384,9 +393,9 @@ package struct RingAdmin {
     var out = try RingAdmin.ring(keeper.now.ledger.current, request)
     out.staged = keeper.now.ledger.staged != nil
     out.needsRegionPlan = request.name.isEmpty && keeper.now.ledger.needsRegionPlan
-    out.metadataHost = host.usesEtcd ? "etcd" : host.name
-    out.shownBy = host.name
-    RingAdmin.addCopies(host.roster.relays, to: &out)
+    out.metadataHost = metadata.backend.shownPlace(host: local.name)
+    out.shownBy = local.name
+    RingAdmin.addCopies(roster.relays, to: &out)
     return out
   }
 
@@ -519,8 +528,7 @@ package struct RingAdmin {
     _ ledger: RingLedger, _ shown: AdminRingPlan, _ reply: @escaping ClusterCalls.Reply
   ) throws(Fault) {
     let plan = try asFault { () throws(RingError) in try ledger.plan() }
-    let host = host
-    host.inquiry.weigh(plan) { bytes, silent in
+    inquiry.weigh(plan) { bytes, silent in
       var shown = shown
       shown.bytes = bytes
       for node in silent {

@@ -11,12 +11,21 @@ import Token
 
 /// Asks the nodes what they have of slots, before the ring changes; and answers such questions.
 final class SlotInquiry: ClusterPart, @unchecked Sendable {
+  private unowned let roster: Roster
+  private unowned let members: MembershipHost
+
+  init(_ local: LocalNode, roster: Roster, members: MembershipHost) {
+    self.roster = roster
+    self.members = members
+    super.init(local)
+  }
+
   /// Before the node listens for others.
   func serveCalls() {
-    cluster.serve(ClusterService.names) { [unowned self] request, _, reply throws(Fault) in
+    local.serve(ClusterService.names) { [unowned self] request, _, reply throws(Fault) in
       names(in: Set(try SlotList.read(request.slots))) { reply(.success($0)) }
     }
-    cluster.serve(ClusterService.vacant) { [unowned self] request, _, reply throws(Fault) in
+    local.serve(ClusterService.vacant) { [unowned self] request, _, reply throws(Fault) in
       vacant(try SlotList.read(request.slots)) {
         reply(.success(ClusterVacantResponse(slots: SlotList.write($0))))
       }
@@ -33,7 +42,7 @@ final class SlotInquiry: ClusterPart, @unchecked Sendable {
     let request = ClusterCopiesRequest(slots: SlotList.write(slots))
     gather(asked) { id, end in
       // The operator's call must outlast the wait for the other nodes of a lost region.
-      let timeout = isAlive(id) ? cluster.callTimeout : .seconds(2)
+      let timeout = isAlive(id) ? local.callTimeout : .seconds(2)
       calls.ask(id, ClusterService.copies, request, timeout: timeout) { end((id, $0)) }
     } then: { [self] (answers: [(NodeID, Result<ClusterCopiesResponse, Fault>)]) in
       // A version without replication has no replicas.
@@ -128,7 +137,7 @@ final class SlotInquiry: ClusterPart, @unchecked Sendable {
     _ slots: [UInt16], _ done: @escaping @Sendable ([UInt16]) -> Void
   ) {
     // Slots that this disk does not have may be on the right one.
-    guard proof.phase == .proved else { return done([]) }
+    guard status.phase == .proved else { return done([]) }
     let node = node
     plane.gatherFacts { facts in
       guard facts.sessions == 0, facts.channels == 0, facts.tenants == 0 else { return done([]) }

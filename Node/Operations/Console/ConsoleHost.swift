@@ -122,7 +122,7 @@ package final class ConsoleHost: @unchecked Sendable {
     deadline = nil
     AdminCalls(node: node).report(withActivity: true, loop) { [self] own in
       ClusterAdmin.nodes(node, loop) { [self] members in
-        RingAdmin.ring(node.cluster, AdminGetRingRequest(here: true), loop) { [self] ring in
+        RingAdmin.ring(node.cluster?.admin, AdminGetRingRequest(here: true), loop) { [self] ring in
           answer(own, try? members.get(), try? ring.get())
         }
       }
