@@ -27,7 +27,7 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
   let catalogue: LoopBound<Catalogue>
   /// nil: the node is in no cluster.
   private(set) var nodes: CatalogueNodes?
-  private(set) var fetcher: SchemaFetcher!
+  private(set) lazy var fetcher = SchemaFetcher(self)
   private(set) var isSealed = false
   /// The plane holds this host as its sink.
   private unowned let plane: DataPlaneHost
@@ -48,7 +48,6 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
       throw Fault(.unavailable, "\(error)")
     }
     catalogue = LoopBound(Catalogue(origin: "alone", seed: Random.uint64(), at: loop.now), on: loop)
-    fetcher = SchemaFetcher(self)
     plane.skillSink = self
   }
 

@@ -28,8 +28,8 @@ package protocol OperatedNode: AnyObject, Sendable {
 extension OperatedNode {
   package var loops: [EventLoop] { context.loops }
   package var shardCount: Int { context.shardCount }
-  package var store: Store! { context.store }
-  package var audit: AuditLog! { context.audit }
+  package var store: Store { context.store }
+  package var audit: AuditLog { context.audit }
   package var metrics: Metrics { context.metrics }
   package var readiness: Readiness { context.readiness }
   package var problems: Problems { context.problems }

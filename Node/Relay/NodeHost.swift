@@ -92,7 +92,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
       stopLoops()
       // The servers' methods hold the node, and with it the directory.
       listeners = Listeners()
-      if store != nil { closeStore() }
+      if context.store != nil { closeStore() }
       throw withCure(error)
     }
   }

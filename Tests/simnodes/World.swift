@@ -288,7 +288,7 @@ final class World: @unchecked Sendable {
     let areEqual = poll(.seconds(3), every: .milliseconds(500)) {
       for slot in 0..<UInt16(newestMap.slotCount) {
         let stores = ([newestMap.owner(of: slot)] + newestMap.followerSlice(of: slot)).map {
-          node($0).host!.store!
+          node($0).host!.store
         }
         for range in SlotRows.copied(slot) {
           let rows = stores.map { try? $0.rows(in: range, limitBytes: .max) }

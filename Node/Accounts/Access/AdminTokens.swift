@@ -14,8 +14,9 @@ package final class AdminTokens: @unchecked Sendable {
   /// absent and the digests differ.
   private static let rows = Array("admin-token/".utf8)
 
-  private unowned let authority: Authority
-  var node: NodeContext { authority.node }
+  let node: NodeContext
+  /// nil: the node is in no cluster. Set once, before the node listens.
+  private weak var host: ClusterHost?
   private let list = Guarded(AdminTokenList())
   /// False: a revocation may be missing, so no token is accepted.
   private var isIntact = true
@@ -24,8 +25,8 @@ package final class AdminTokens: @unchecked Sendable {
   private var asking: Set<NodeID> = []
   private var ticks = 0
 
-  init(_ authority: Authority) {
-    self.authority = authority
+  init(_ node: NodeContext) {
+    self.node = node
     var stored: [AdminTokenInfo] = []
     do throws(Fault) {
       try unsafe node.store.scan(.meta, from: Self.rows, to: Store.after(prefix: Self.rows)) {
@@ -150,7 +151,7 @@ package final class AdminTokens: @unchecked Sendable {
   // MARK: other nodes
 
   private var peers: [NodeID] {
-    guard let cluster = authority.host else { return [] }
+    guard let cluster = host else { return [] }
     return cluster.standing.value.nodes.filter { !$0.value.forgotten && $0.key != cluster.own }
       .sorted { $0.value.name < $1.value.name }.map(\.key)
   }
@@ -161,7 +162,7 @@ package final class AdminTokens: @unchecked Sendable {
     _ done: @escaping @Sendable ([AdminMissingNode]) -> Void
   ) {
     let peers = peers
-    guard let cluster = authority.host, !peers.isEmpty else { return home.post { done([]) } }
+    guard let cluster = host, !peers.isEmpty else { return home.post { done([]) } }
     let request =
       bigEndianBytes(UInt64(0)) + AdminListAdminTokensResponse(tokens: [entry]).encoded()
     let missing = Guarded<[AdminMissingNode]>([])
@@ -178,6 +179,7 @@ package final class AdminTokens: @unchecked Sendable {
 
   /// Before the node listens for others.
   func serve(on cluster: ClusterHost) {
+    self.host = cluster
     cluster.calls.serve(.adminTokens) { [unowned self] _, bytes, reply in
       guard bytes.count >= 8,
         let pushed = try? AdminListAdminTokensResponse(decoding: Array(bytes[8...])).tokens
@@ -196,10 +198,10 @@ package final class AdminTokens: @unchecked Sendable {
 
   /// Once a second, on loop 0.
   func tick() {
-    let loop = authority.loop
+    let loop = node.loops[0]
     ticks += 1
     if ticks % 60 == 0 { expire(at: loop.now.wall) }
-    guard let host = authority.host else { return }
+    guard let host else { return }
     let request = bigEndianBytes(list.value.digest)
     host.news.publish(request, of: .adminTokens)
     let peers = peers

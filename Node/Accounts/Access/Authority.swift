@@ -16,8 +16,8 @@ package final class Authority: AccountGate, @unchecked Sendable {
   static let restorer = TokenEngine.restorer
   package let node: NodeContext
   let plane: DataPlaneHost
-  /// Each is set once, before the node listens.
-  package private(set) var adminTokens: AdminTokens!
+  package let adminTokens: AdminTokens
+  // Each of the next four is set once, before the node listens.
   /// nil: the directory of a cluster's node is opened without its cluster.
   package var eraser: TenantEraser?
   /// nil: only the admin socket is served.
@@ -64,7 +64,7 @@ package final class Authority: AccountGate, @unchecked Sendable {
     if engine.damagedRows > 0 {
       node.log.error("damaged token rows are not used", ["rows": .of(engine.damagedRows)])
     }
-    adminTokens = AdminTokens(self)
+    adminTokens = AdminTokens(node)
     plane.accounts = self
   }
 
