@@ -48,7 +48,9 @@ func modern(_ method: String, _ parameters: String = "", revision: String = "202
   @Test("describes itself to a client that has no handshake")
   func discover() throws {
     let result = try #require(try answer(modern("server/discover"))["result"])
-    #expect(result["supportedVersions"]?.items == [.string("2026-07-28")])
+    let revisions = ["2026-07-28", "2025-11-25", "2025-06-18", "2025-03-26", "2024-11-05"]
+    #expect(result["supportedVersions"]?.items == revisions.map { .string($0) })
+    #expect(McpRefusal.revision("2099-01-01").data?["supported"] == result["supportedVersions"])
     #expect(result["resultType"]?.text == "complete")
     #expect(result["_meta"]?["io.modelcontextprotocol/serverInfo"]?["version"]?.text == "1.2.3")
   }

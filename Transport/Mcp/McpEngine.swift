@@ -99,7 +99,7 @@ public struct McpEngine: Sendable {
     finish(
       request,
       [
-        ("supportedVersions", .array(McpRevision.modern.map { .string($0) })),
+        ("supportedVersions", McpRevision.supported),
         ("capabilities", Self.capabilities),
       ] + guidance + Self.freshness)
   }

@@ -7,6 +7,8 @@ enum McpRevision {
   static let greeting = ["2025-11-25", "2025-06-18", "2025-03-26", "2024-11-05"]
   /// Revisions in which each request stands alone.
   static let modern = ["2026-07-28"]
+  /// All revisions, as `server/discover` and the error for an unknown revision list them.
+  static var supported: JsonValue { .array((modern + greeting).map { .string($0) }) }
 
   /// The name of a member of `_meta` that MCP reserves.
   static func key(_ name: String) -> String { "io.modelcontextprotocol/" + name }
@@ -64,10 +66,9 @@ struct McpRefusal: Error {
   }
 
   static func revision(_ wanted: String) -> McpRefusal {
-    let known = (McpRevision.modern + McpRevision.greeting).map { JsonValue.string($0) }
-    return McpRefusal(
+    McpRefusal(
       .noRevision, "MCP \(wanted) is not spoken here",
-      data: .object([("supported", .array(known)), ("requested", .string(wanted))]))
+      data: .object([("supported", McpRevision.supported), ("requested", .string(wanted))]))
   }
 
   func answer(to id: JsonValue) -> JsonValue {
