@@ -49,7 +49,8 @@ class Reader:
         self.exchange = exchange
         self._most = most
         self._has_all = False
-        self._held = 0
+        # Bytes that `whole` has read.
+        self.held = 0
         self._parts: list[Value] = []
         self._is_streamed = False
 
@@ -62,7 +63,7 @@ class Reader:
             if event.code == EVENT_RESTART:
                 pieces = []
                 size = 0
-                self._held = 0
+                self.held = 0
                 self._parts = []
             if event.code != EVENT_PIECE:
                 continue
@@ -72,10 +73,10 @@ class Reader:
                 continue
             pieces.append(event.data)
             size += len(event.data)
-            if self._held + size > self._most:
+            if self.held + size > self._most:
                 raise PosthouseError(f"the request has more than {self._most} bytes", "too_large")
             if not event.form & FORM_CONTINUED or (splits and kind == FORM_BYTES and size >= WINDOW_BYTES):
-                self._held += 0 if splits else size + 64
+                self.held += 0 if splits else size + 64
                 return decode(kind, b"".join(pieces))
         return END
 

@@ -8,6 +8,7 @@ import inspect
 import logging
 from collections.abc import Callable
 
+from . import _service
 from ._calls import Calls
 from ._core import AgentCore
 from ._listing import Listing
@@ -55,6 +56,15 @@ class OfferedSkill:
             raise ValueError(f"the input_schema of the skill {self.listing.name} cannot be used: {error}") from None
         fields = self.listing.fields(docstring(self.handler), request, result)
         self.options = dataclasses.replace(self.options, list_fields=fields, check=check)
+
+    async def start_service(self) -> None:
+        if service := _service.make(self.handler, self.options.concurrency):
+            self.options = dataclasses.replace(self.options, service=service)
+            await service.start()
+
+    async def stop_service(self) -> None:
+        if self.options.service:
+            await self.options.service.stop()
 
     def registry_entry(self, queue: str) -> Skill:
         """The registry can be open to everyone, so it never gets the docstring."""
@@ -118,6 +128,7 @@ class SkillServer:
             if not skill.is_prepared:
                 await _run_hook(skill.on_start)
                 skill.is_prepared = True
+                await skill.start_service()
         listed = []
         for name, skill in skills.items():
             if skill.worker and skill.worker.exchange.is_over:
@@ -186,11 +197,12 @@ class SkillServer:
             skill.worker = None
             if skill.is_prepared:
                 skill.is_prepared = False
-                try:
-                    async with asyncio.timeout(HOOK_SECONDS):
-                        await _run_hook(skill.on_stop)
-                except Exception:
-                    logger.exception("the stop hook of %s has failed or timed out", name)
+                for hook in (skill.stop_service, skill.on_stop):
+                    try:
+                        async with asyncio.timeout(HOOK_SECONDS):
+                            await _run_hook(hook)
+                    except Exception:
+                        logger.exception("the stop hook of %s has failed or timed out", name)
 
     def health(self) -> dict[str, SkillHealth]:
         """Any thread may ask, also while the event loop is blocked."""

@@ -16,6 +16,7 @@ from ._arguments import milliseconds
 from ._payload import PLAIN_TYPES, Reader, Value, encode, send_parts
 from ._port import Exchange, Port
 from ._request_check import RequestCheck
+from ._service import Service
 from ._threads import in_thread
 from .call import Call, Handler, RetryPolicy
 from .errors import PosthouseError
@@ -26,6 +27,8 @@ logger = logging.getLogger("posthouse")
 CLEANUP_SECONDS = 5.0
 # Seconds for a stop hook.
 HOOK_SECONDS = 30.0
+# The most leases that the relay gives one worker.
+MOST_SLOTS = 4_096
 
 # The lease of the handler that runs in this context, or 0. The library ties nested calls to it.
 current_lease = contextvars.ContextVar("posthouse lease", default=0)
@@ -50,6 +53,7 @@ class SkillOptions:
     # The fields of the command LIST. Without them, the catalogue has the skill's name alone.
     list_fields: bytes = b""
     check: RequestCheck | None = None
+    service: Service | None = None
 
     def __post_init__(self) -> None:
         if not isinstance(self.retry, RetryPolicy | None):
@@ -57,9 +61,12 @@ class SkillOptions:
         _arguments.interval(self.attempt_timeout, "attempt_timeout")
 
     def serve_fields(self, skill: str) -> bytes:
+        concurrency = _arguments.count(self.concurrency, "concurrency")
+        if self.service and 0 < concurrency < MOST_SLOTS:
+            concurrency = MOST_SLOTS
         return _frames.encode_serve(
             queue=skill,
-            concurrency=_arguments.count(self.concurrency, "concurrency"),
+            concurrency=concurrency,
             attempts=_arguments.count(self.attempts, "attempts"),
             lease_ms=milliseconds(self.lease, "lease"),
             keep_ms=milliseconds(self.keep, "keep"),
@@ -94,6 +101,7 @@ class Worker:
         # The library bounds these by the skill's concurrency.
         self._attempts: set[Attempt] = set()
         self._became_idle = asyncio.Event()
+        self._wind_downs: list[asyncio.Task[None]] = []
         self.exchange = port.begin(_frames.COMMAND_SERVE, options.serve_fields(skill))
         self.exchange.command(_frames.COMMAND_SUPERVISE, options.supervise_fields())
         if options.list_fields:
@@ -116,6 +124,22 @@ class Worker:
 
     def drain(self, grace: float) -> None:
         """Accepts no more calls, and cancels those that still run after so many seconds. It can only shorten them."""
+        if self.options.service and grace > 0 and self.serving.done():
+            winding = self.port.loop.create_task(self._wind_down(self.options.service, self.port.loop.time() + grace))
+            self._wind_downs.append(winding)
+            self.ended.add_done_callback(lambda _: winding.cancel())
+        else:
+            self._end(grace)
+
+    async def _wind_down(self, service: Service, deadline: float) -> None:
+        try:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout_at(deadline):
+                    await service.wind_down()
+        finally:
+            self._end(max(deadline - self.port.loop.time(), 0))
+
+    def _end(self, grace: float) -> None:
         self.exchange.command(_frames.COMMAND_END, _frames.encode_end(grace_ms=milliseconds(grace)))
 
     async def wait_until_stopped(self) -> None:
@@ -177,6 +201,7 @@ class Attempt:
                 return
             policy = options.retry
             current_lease.set(self._lease.handle)
+            call._service = options.service
             with _trace.answering(call.skill, call.traceparent, call.tracestate):
                 await self._run()
         except (SystemExit, KeyboardInterrupt, GeneratorExit):

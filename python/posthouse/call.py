@@ -11,6 +11,7 @@ from . import _arguments
 from ._frames import LeaseEvent
 from ._payload import END, Reader, Value, encode
 from ._request_check import RequestCheck
+from ._service import Service
 from ._type_variables import Input
 
 PROGRESS_BYTES = 4 << 10
@@ -66,6 +67,7 @@ class Call(Generic[Input]):
         self.tracestate = fields.tracestate
         self._reader = reader
         self._check = check
+        self._service: Service | None = None
 
     async def parts(self) -> AsyncIterator[Input]:
         """Reads the request of a skill with ``stream_input``.
