@@ -10,8 +10,6 @@ public struct ClusterVersion: Hashable, Comparable, Sendable, CustomStringConver
 
   /// Nodes enforce bound keys and exchanged tokens.
   public static let restrictedTokens = ClusterVersion(major: 0, minor: 2)
-  /// Nodes find the channels of tenants that are bound to regions.
-  public static let regions = ClusterVersion(major: 0, minor: 2)
   /// Nodes serve lanes from the regions' pools.
   public static let lanes = ClusterVersion(major: 0, minor: 3)
   /// Nodes record and read the causes of owner changes.

@@ -1132,7 +1132,7 @@ paths:
       description: |
         As `POST /v1/keys`, but the key acts only under this name, which need not be registered. With patterns it may use only
         those channels. Name and patterns have at most 2,048 bytes together. A bound key makes, lists and revokes only keys
-        within its own binding. In a cluster every node must answer, and enforce bound keys.
+        within its own binding. In a cluster every node must run a version that enforces bound keys.
       requestBody:
         required: false
         content:

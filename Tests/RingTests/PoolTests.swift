@@ -8,7 +8,7 @@ extension RingLedger {
   /// Nodes n1, n2, ... in these regions, each in a zone of its own.
   init(regions: [String], slotBits: Int = 6, replicas: Int = 3, allowsLanes: Bool = true) throws {
     self.init(current: RingMap(slotBits: slotBits, replicas: replicas))
-    lowestVersion = allowsLanes ? .lanes : .regions
+    lowestVersion = allowsLanes ? .lanes : .unrecorded
     for region in regions { try add(region) }
     try apply(version: 0)
   }
@@ -81,7 +81,7 @@ struct PoolTests {
     var ledger = try RingLedger(regions: ["eu", "us", "ap", "ap"])
     let before = ledger
     for allowsLanes in [false, true] {
-      ledger.lowestVersion = allowsLanes ? .lanes : .regions
+      ledger.lowestVersion = allowsLanes ? .lanes : .unrecorded
       ledger.updateClusterVersion()
       #expect(ledger.hasLane("acme/s/eu") == allowsLanes)
       #expect(ledger.slot("acme/s/eu") == before.slot("acme/s/eu"))

@@ -1,5 +1,5 @@
 import ClusterMessages
-import NodeCore
+package import NodeCore
 
 // The version's text in a node's entry decides, as a keeper of 0.2.0 would drop a new field when it stores the entry.
 extension [NodeID: ClusterRelay] {
@@ -7,10 +7,13 @@ extension [NodeID: ClusterRelay] {
   var lowestVersion: ClusterVersion {
     values.filter { !$0.forgotten }.map { ClusterVersion(release: $0.version) }.min() ?? .unrecorded
   }
+}
 
-  /// Returns the names of the nodes that keep the cluster below a version, in ascending order.
-  func names(olderThan version: ClusterVersion) -> [String] {
-    values.filter { !$0.forgotten && ClusterVersion(release: $0.version) < version }.map(\.name)
-      .sorted()
+extension ClusterHost {
+  /// Returns the name of a node that keeps the cluster below a version; nil: the cluster has that version. From any thread.
+  package func node(olderThan version: ClusterVersion) -> String? {
+    if map.value.clusterVersion >= version { return nil }
+    return standing.value.nodes.values
+      .filter { !$0.forgotten && ClusterVersion(release: $0.version) < version }.map(\.name).min()
   }
 }
