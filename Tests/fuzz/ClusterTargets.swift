@@ -10,6 +10,7 @@ struct RingTarget: FuzzTarget {
   static let wantedShare = 5_000
   let corpus: [[UInt8]]
   private let base: RingMap
+  private let change: [UInt8]
   private let ours: Set<[UInt8]>
 
   init() {
@@ -28,9 +29,12 @@ struct RingTarget: FuzzTarget {
       }
     }
     base = maps[3]
+    let annexes = maps.map(\.encodedAnnex) + [maps[4].encodedAnnexChanges(since: maps[3])]
     corpus =
       maps.map(\.encoded) + maps[4...].map { $0.encodedChanges(since: maps[3]) }
       + [RingNode.encode(ledger.current.nodes)]
+      + annexes
+    change = maps[4].encodedChanges(since: maps[3])
     ours = Set(corpus)
   }
 
@@ -39,6 +43,11 @@ struct RingTarget: FuzzTarget {
   ) throws(Finding) -> Bool {
     let (bytes, isSealed) = half(of: input, &random) { $0 + bigEndianBytes(crc32c($0)) }
     var accepted = false
+    for case let map? in [try? base.with(annex: bytes), try? base.applying(change, annex: bytes)] {
+      accepted = true
+      let read = try? RingMap(map.encoded, annex: map.encodedAnnex)
+      try check(read == map, "an annex makes what is no map")
+    }
     if let map = try? RingMap(bytes) {
       accepted = true
       try check(isSealed || ours.contains(bytes), "a damaged map passes its checksum")
