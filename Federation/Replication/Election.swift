@@ -216,9 +216,12 @@ public struct Election: Sendable {
   // MARK: the voter
 
   /// Whether this node answers a request for votes. Slots gain nothing by leaving one node that stops for another.
+  /// `isOrdered`: an operator has given the owner up.
   public func agrees(
-    on owner: NodeID, promises: Bool, isPlanned: Bool, isStopping: Bool, at now: Instant
+    on owner: NodeID, promises: Bool, isPlanned: Bool, isOrdered: Bool = false, isStopping: Bool,
+    at now: Instant
   ) -> Bool {
+    if isOrdered { return true }
     guard timeout.nanoseconds > 0 else { return false }
     return isPlanned ? !isStopping : promises || watch.confirmsSilence(of: owner, at: now)
   }

@@ -9,6 +9,16 @@ public enum OwnerChange: Hashable, Sendable {
   /// The new owner may lack acknowledged changes, so sequences continue at `base` or above. With 0 the new owner picks the base.
   case uncleanElection(base: UInt64)
 
+  /// The name that operators see.
+  public var name: String {
+    switch self {
+    case .firstOwner: "first_owner"
+    case .handOver: "hand_over"
+    case .cleanElection: "clean_election"
+    case .uncleanElection: "unclean_election"
+    }
+  }
+
   /// The increment of the slot's epoch, by which version 0.2.0 tells the causes apart.
   public var epochIncrement: UInt64 {
     switch self {

@@ -63,10 +63,13 @@ enum NodeReplace: Command {
     if r.slots == 0 {
       return "Nothing is lost: \(r.node) is filled from copies, and then gets its slots back."
     }
+    let effect =
+      r.clean == r.inherited
+      ? "which have every acknowledged message" : "without messages that only it had"
     let copies =
       r.inherited == 0
       ? ""
-      : "\(r.inherited) slots of \(r.node) go on from copies, without messages that only it had"
+      : "\(r.inherited) slots of \(r.node) go on from copies, \(effect)"
     if r.slots == r.inherited { return copies }
     let lost = "\(r.slots - r.inherited) slots of \(r.node)"
     let names =
@@ -87,7 +90,8 @@ enum NodeReplace: Command {
       .record(
         [
           Field("Node", r.node), Field("Slots", "\(r.slots)"),
-          Field("From copies", "\(r.inherited)"), Field("State", Shown.orDash(r.held)),
+          Field("From copies", "\(r.inherited)"), Field("Without loss", "\(r.clean)"),
+          Field("State", Shown.orDash(r.held)),
           Field("Tenants known", Shown.list(r.tenants)),
           Field("Channels known", Shown.list(r.channels)),
         ],
@@ -95,6 +99,7 @@ enum NodeReplace: Command {
           JsonMember("node", .string(r.node)), JsonMember("done", .bool(r.done)),
           JsonMember("slots", .unsigned(UInt64(r.slots))),
           JsonMember("inherited", .unsigned(UInt64(r.inherited))),
+          JsonMember("clean", .unsigned(UInt64(r.clean))),
           JsonMember("held", .string(r.held)),
           JsonMember("address", .string(r.address)), JsonMember("tenants", .strings(r.tenants)),
           JsonMember("channels", .strings(r.channels)), JsonMember("silent", .strings(r.silent)),

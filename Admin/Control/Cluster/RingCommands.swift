@@ -23,6 +23,7 @@ enum RingShow: Command {
       "Version \(ring.version), revision \(ring.revision): \(ring.slots) slots, "
       + "\(ring.moving) moving; \(ring.metadataHost) hosts the metadata"
     if ring.shownBy != ring.metadataHost { more += ", this is the map of \(ring.shownBy)" }
+    if !ring.clusterVersion.isEmpty { more += "; cluster version \(ring.clusterVersion)" }
     if ring.staged { more += "; a change is staged: posthouse ring plan" }
     if !ring.bindings.isEmpty { more += "; bound tenants: \(RegionView.summary(ring.bindings))" }
     let lanes = ring.regions.filter(\.hasLanes).map(\.name)
@@ -45,13 +46,15 @@ enum RingShow: Command {
             JsonMember("bindings", .array(ring.bindings.map { RegionView.json($0) })),
             JsonMember("regions", .array(ring.regions.map { .object(RingView.members($0)) })),
             JsonMember("needs_region_plan", .bool(ring.needsRegionPlan)),
+            JsonMember(
+              "cluster_version", ring.clusterVersion.isEmpty ? .null : .string(ring.clusterVersion)),
           ]), name: "\(ring.version)"))
       return
     }
     if listsSlots {
       let columns: [Column] = [
         .right("SLOT"), .left("OWNER"), .right("EPOCH"), .left("MOVING TO"), .wide("BOUND TO"),
-        .wide("POOL OF"),
+        .wide("POOL OF"), .wide("CAUSE"),
       ]
       call.renderer.show(.list(columns, ring.slotList.map(row), more: more))
       return
@@ -63,7 +66,7 @@ enum RingShow: Command {
     ViewRow(
       cells: [
         "\(s.slot)", s.owner, "\(s.epoch)", Shown.orDash(s.movingTo), Shown.orDash(s.region),
-        Shown.orDash(s.pool),
+        Shown.orDash(s.pool), Shown.orDash(s.cause),
       ],
       json: .object([
         JsonMember("slot", .unsigned(UInt64(s.slot))), JsonMember("owner", .string(s.owner)),
@@ -71,6 +74,7 @@ enum RingShow: Command {
         JsonMember("moving_to", s.movingTo.isEmpty ? .null : .string(s.movingTo)),
         JsonMember("region", RegionView.json(region: s.region)),
         JsonMember("pool", RegionView.json(region: s.pool)),
+        JsonMember("cause", s.cause.isEmpty ? .null : .string(s.cause)),
       ]), name: "\(s.slot)")
   }
 }
@@ -101,8 +105,12 @@ enum RingOwner: Command {
     }
     let fields = [
       Field("Owner", slot.owner), Field("Slot", "\(slot.slot)"), Field("Epoch", "\(slot.epoch)"),
+      Field("Cause", slot.cause.isEmpty ? "not recorded" : slot.cause),
     ]
     var notes: [Note] = []
+    if slot.cause == "unclean_election" {
+      notes.append(Note("Acknowledged messages may have been lost when this owner took the slot."))
+    }
     if !slot.region.isEmpty { notes.append(Note("A binding keeps the slot in \(slot.region).")) }
     if !slot.pool.isEmpty {
       notes.append(Note("The slot is in the pool of \(slot.pool), and has no replica elsewhere."))

@@ -84,6 +84,7 @@ enum RingView {
     if p.cancelled > 0 { fields.append(Field("Moves given up", "\(p.cancelled)")) }
     if p.founded > 0 { fields.append(Field("First owners", "\(p.founded)")) }
     if p.inherited > 0 { fields.append(Field("From copies", "\(p.inherited) slots")) }
+    if p.clean > 0 { fields.append(Field("Without loss", "\(p.clean) slots")) }
     if p.abandoned > 0 { fields.append(Field("Slots lost", "\(p.abandoned)")) }
     fields.append(
       Field(
@@ -114,6 +115,7 @@ enum RingView {
       JsonMember("founded", .unsigned(UInt64(p.founded))),
       JsonMember("abandoned", .unsigned(UInt64(p.abandoned))),
       JsonMember("inherited", .unsigned(UInt64(p.inherited))),
+      JsonMember("clean", .unsigned(UInt64(p.clean))),
       JsonMember("new_copies", .unsigned(UInt64(p.newCopies))),
       JsonMember("bindings", .array(p.bindings.map { RegionView.json($0) })),
       JsonMember("regions", .array(regions)),

@@ -39,7 +39,7 @@ package final class ClusterHost: @unchecked Sendable {
     members = MembershipHost(local, metadata: metadata, roster: roster)
     maps = MapReceiver(local, metadata: metadata, roster: roster, members: members)
     exile = Exile(local, metadata: metadata, members: members, maps: maps)
-    inquiry = SlotInquiry(local, roster: roster, members: members)
+    inquiry = SlotInquiry(local, roster: roster)
     admission = Admission(local, metadata: metadata, roster: roster, maps: maps, inquiry: inquiry)
     keepers = KeeperHost(
       local, metadata: metadata, roster: roster, members: members, maps: maps, exile: exile,

@@ -133,6 +133,7 @@ package final class MapReceiver: ClusterPart, @unchecked Sendable {
       let last = before.owner(of: slot)
       return map.owner(of: slot) == own && last != own && last != .none
         && map.node(last).map { $0.state == .gone } ?? true
+        && map.succession(of: slot, since: before.epoch(of: slot)) > .clean
     }
     if slots.isEmpty { return nil }
     return (slots, try node.putLoss(of: slots, .ownerGone, into: &set))

@@ -2,6 +2,7 @@ package import AdminMessages
 package import ClusterMessages
 import NodeCore
 import PeerRpc
+import Replication
 
 extension RingAdmin {
   /// Finds a node by its name or id.
@@ -59,7 +60,8 @@ extension RingAdmin {
     out.held = witness.held(id, roster.relays[id] ?? relay)?.why ?? ""
     let others = map.nodes.filter { $0.id != id }
     let found = out
-    inquiry.successors(of: slots, among: others) { result in
+    let poll = SuccessorPoll(local: local, roster: roster, members: members, keeper: keeper)
+    poll.run(for: slots, among: others, commits: request.allowLoss) { result in
       switch result {
       case .success(let successors):
         replace(keeper, id, slots, successors, found, allowLoss: request.allowLoss, reply)
@@ -73,31 +75,18 @@ extension RingAdmin {
     _ found: AdminReplaceNodeResponse, allowLoss: Bool, _ reply: @escaping ClusterCalls.Reply
   ) {
     var out = found
-    out.inherited = UInt32(successors.nodes.count)
-    inquiry.gatherNames(in: slots.filter { successors.nodes[$0] == nil }) { names, silent in
+    let inherited = successors.slots
+    out.inherited = UInt32(inherited.count)
+    out.clean = UInt32(successors.clean.count)
+    inquiry.gatherNames(in: slots.filter { !inherited.contains($0) }) { names, silent in
       out.channels = names.channels
       out.tenants = names.tenants
       out.silent = silent.map { roster.name(of: $0) }.sorted()
       guard allowLoss else { return reply(.success(out.encoded())) }
       let answer = out
-      keeper.change({ draft throws(Fault) in
+      keeper.change({ draft in
         draft.relays[id]?.losses += 1
-        // Slots that were empty are so on the new disk, too.
-        let full = successors.nodes.filter {
-          !successors.empty.contains($0.key) && draft.ledger.current.owner(of: $0.key) == id
-        }
-        if full.isEmpty { return }
-        guard draft.ledger.staged == nil else {
-          throw Fault(.conflict, "something else is staged: posthouse ring plan shows it")
-        }
-        // Slots with copies go on at other nodes at once, and then back to this one as far as they are its share.
-        draft.ledger.inherit(full, cause: .uncleanElection(base: 0))
-        draft.ledger.postponeFirstPools()
-        let nodes = draft.ledger.current.nodes
-        try asFault { () throws(RingError) in
-          try draft.ledger.stage(nodes)
-          try draft.ledger.apply(version: draft.ledger.current.version)
-        }
+        successors.ballot.replaceDisk(of: id, in: &draft.ledger)
       }) { result in
         reply(
           result.map { _ in

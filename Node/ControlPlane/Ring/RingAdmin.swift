@@ -5,6 +5,7 @@ import Etcd
 import Membership
 package import NodeCore
 import PeerRpc
+import Replication
 
 /// Answers operators' calls about the ring. With etcd the asked node answers, else the host of the embedded
 /// store; the list of nodes comes from the node that is asked, as it sees them.
@@ -142,9 +143,10 @@ package struct RingAdmin: Sendable {
         let asked = try AdminPlanRingRequest(request: request)
         let ledger = keeper.now.ledger
         let shown = try plan(ledger, asked.withMoves)
-        successors(ledger, reply) { successors in
+        successors(keeper, ledger, commits: false, reply) { successors in
           var shown = shown
-          shown.inherited = UInt32(successors.count)
+          shown.inherited = UInt32(successors.slots.count)
+          shown.clean = UInt32(successors.clean.count)
           shown.abandoned -= min(shown.abandoned, shown.inherited)
           do throws(Fault) { try weighed(ledger, shown, reply) } catch { reply(.failure(error)) }
         }
@@ -223,43 +225,45 @@ package struct RingAdmin: Sendable {
   private func apply(
     _ keeper: RingKeeper, _ request: AdminApplyRingRequest, _ reply: @escaping ClusterCalls.Reply
   ) {
-    vacancies(keeper.now.ledger) { vacant in
-      successors(keeper.now.ledger, reply) { successors in
-        change(keeper, reply, inherited: successors.count) { ledger throws(Fault) in
+    let commits = request.allowLoss && request.version == keeper.now.ledger.current.version
+    successors(keeper, keeper.now.ledger, commits: commits, reply) { successors in
+      vacancies(keeper.now.ledger) { vacant in
+        change(keeper, reply, successors: successors) { ledger throws(Fault) in
           try RingAdmin.inherit(successors, request.allowLoss, &ledger)
-          return try RingAdmin.apply(request.version, request.allowLoss, vacant(), &ledger)
+          // A new owner cannot tell whether a slot is vacant before it has loaded the slot's tenants.
+          let vacant = vacant().subtracting(successors.slots)
+          return try RingAdmin.apply(request.version, request.allowLoss, vacant, &ledger)
         }
       }
     }
   }
 
-  /// Gives slots of nodes that are gone to those that have copies.
+  /// Gives the slots of nodes that are gone to the nodes that have replicas.
   private static func inherit(
-    _ successors: [UInt16: NodeID], _ allowLoss: Bool, _ ledger: inout RingLedger
+    _ successors: Successors, _ allowLoss: Bool, _ ledger: inout RingLedger
   ) throws(Fault) {
-    if successors.isEmpty { return }
-    guard allowLoss else {
-      throw Fault(
-        .notConfirmed,
-        "\(successors.count) slots go on from copies, without messages that only their owner had: "
-          + "say --allow-loss")
+    let count = successors.slots.count
+    guard allowLoss || count == 0 else {
+      let effect =
+        successors.clean.count == count
+        ? "which have every acknowledged message at this time"
+        : "without messages that only their owner had"
+      throw Fault(.notConfirmed, "\(count) slots go on from copies, \(effect): say --allow-loss")
     }
-    // A slot that was handed over meanwhile is its new owner's.
-    let gone = Set(ledger.wanted.filter { $0.state == .gone }.map(\.id))
-    let map = ledger.current
-    ledger.inherit(
-      successors.filter { gone.contains(map.owner(of: $0.key)) }, cause: .uncleanElection(base: 0))
+    successors.ballot.replaceGoneOwners(in: &ledger)
   }
 
-  /// For slots whose owner is gone by the staged change, the nodes with the best copies.
+  /// Finds new owners for the slots whose owner is gone by the change that `ledger` has staged.
   private func successors(
-    _ ledger: RingLedger, _ reply: @escaping ClusterCalls.Reply,
-    _ done: @escaping ([UInt16: NodeID]) -> Void
+    _ keeper: RingKeeper, _ ledger: RingLedger, commits: Bool,
+    _ reply: @escaping ClusterCalls.Reply,
+    _ done: @escaping (Successors) -> Void
   ) {
-    guard ledger.staged != nil, let plan = try? ledger.plan() else { return done([:]) }
-    inquiry.successors(of: plan.abandoned.map(\.slot), among: plan.nodes) { result in
-      switch result {
-      case .success(let successors): done(successors.nodes)
+    let plan = ledger.staged == nil ? nil : try? ledger.plan()
+    let poll = SuccessorPoll(local: local, roster: roster, members: members, keeper: keeper)
+    poll.run(for: plan?.abandoned.map(\.slot) ?? [], among: plan?.nodes ?? [], commits: commits) {
+      switch $0 {
+      case .success(let successors): done(successors)
       case .failure(let fault): reply(.failure(fault))
       }
     }
@@ -292,7 +296,7 @@ package struct RingAdmin: Sendable {
   /// Answers with the plan of the ledger that `work` returns, which was applied; nil: with what is staged now.
   private func change(
     _ keeper: RingKeeper, _ reply: @escaping ClusterCalls.Reply,
-    inherited: Int = 0,
+    successors: Successors? = nil,
     relays: @escaping (inout [NodeID: ClusterRelay]) -> Void = { _ in },
     _ work: @escaping (inout RingLedger) throws(Fault) -> RingLedger?
   ) {
@@ -306,7 +310,10 @@ package struct RingAdmin: Sendable {
           Result { () throws(Fault) in
             var shown = try plan(applied ?? draft.ledger, false)
             shown.applied = applied != nil
-            shown.inherited = UInt32(applied == nil ? 0 : inherited)
+            if applied != nil, let successors {
+              shown.inherited = UInt32(successors.slots.count)
+              shown.clean = UInt32(successors.clean.count)
+            }
             shown.staged = draft.ledger.staged != nil
             shown.version = draft.ledger.current.version
             return shown.encoded()
@@ -334,12 +341,14 @@ package struct RingAdmin: Sendable {
       node.state = .gone
       try? staged.stage(node)
     }
-    successors(staged, reply) { successors in forget(keeper, id, request, successors, reply) }
+    successors(keeper, staged, commits: request.allowLoss && !request.undo, reply) {
+      forget(keeper, id, request, $0, reply)
+    }
   }
 
   private func forget(
     _ keeper: RingKeeper, _ id: NodeID, _ request: AdminForgetNodeRequest,
-    _ successors: [UInt16: NodeID], _ reply: @escaping ClusterCalls.Reply
+    _ successors: Successors, _ reply: @escaping ClusterCalls.Reply
   ) {
     change(
       keeper,
@@ -349,7 +358,7 @@ package struct RingAdmin: Sendable {
         }
         reply(result)
       },
-      inherited: successors.count,
+      successors: successors,
       relays: {
         $0[id]?.forgotten = !request.undo
         // The next word of the node is news, whatever it is, and so the node joins by it.
@@ -416,6 +425,7 @@ package struct RingAdmin: Sendable {
     var out = AdminRing()
     out.version = map.version
     out.revision = map.revision
+    if map.clusterVersion != .unrecorded { out.clusterVersion = map.clusterVersion.description }
     out.slots = UInt32(map.slotCount)
     out.replicas = UInt32(map.replicas)
     out.moving = UInt32(map.movingSlots.count)
@@ -457,6 +467,7 @@ package struct RingAdmin: Sendable {
     row.owner = name(slot.owner)
     row.followers = slot.placement.followers.map(name)
     row.epoch = slot.epoch
+    row.cause = map.lastChange(of: number)?.name ?? ""
     row.movingTo = slot.move.map { name($0.target.owner) } ?? ""
     return row
   }

@@ -2,21 +2,17 @@ import ClusterMessages
 import DataPlane
 import Digest
 import Engine
-import Membership
 import NodeCore
 import PeerRpc
-import Replication
 import SlotStore
 import Token
 
 /// Asks the nodes what they have of slots, before the ring changes; and answers such questions.
 final class SlotInquiry: ClusterPart, @unchecked Sendable {
   private unowned let roster: Roster
-  private unowned let members: MembershipHost
 
-  init(_ local: LocalNode, roster: Roster, members: MembershipHost) {
+  init(_ local: LocalNode, roster: Roster) {
     self.roster = roster
-    self.members = members
     super.init(local)
   }
 
@@ -30,34 +26,6 @@ final class SlotInquiry: ClusterPart, @unchecked Sendable {
         reply(.success(ClusterVacantResponse(slots: SlotList.write($0))))
       }
     }
-  }
-
-  /// Asks the nodes that stay what they have of slots whose owner will not come back. `done` with the node that has the best copy
-  /// of each; of equals the one that inherits least. A fault: a node that is there does not answer, and may have the best one.
-  func successors(
-    of slots: [UInt16], among nodes: [RingNode],
-    _ done: @escaping (Result<Successors, Fault>) -> Void
-  ) {
-    let asked = slots.isEmpty ? [] : nodes.filter { $0.state != .gone }.map(\.id)
-    let request = ClusterCopiesRequest(slots: SlotList.write(slots))
-    gather(asked) { id, end in
-      // The operator's call must outlast the wait for the other nodes of a lost region.
-      let timeout = isAlive(id) ? local.callTimeout : .seconds(2)
-      calls.ask(id, ClusterService.copies, request, timeout: timeout) { end((id, $0)) }
-    } then: { [self] (answers: [(NodeID, Result<ClusterCopiesResponse, Fault>)]) in
-      // A version without replication has no replicas.
-      for case (let id, .failure(let fault)) in answers
-      where fault.code != .unimplemented && isAlive(id) {
-        return done(
-          .failure(
-            Fault(.unavailable, "\(roster.name(of: id)) does not report its replicas: try again")))
-      }
-      done(.success(Successors(answers.map { ($0, (try? $1.get())?.holdings ?? []) })))
-    }
-  }
-
-  private func isAlive(_ id: NodeID) -> Bool {
-    id == own || members.membership?.member(id)?.state == .alive
   }
 
   /// Names that this node knows in these slots, without those of lanes. `done` from any thread.
@@ -152,14 +120,6 @@ final class SlotInquiry: ClusterPart, @unchecked Sendable {
   }
 }
 
-/// Where slots go on whose owner gives them up.
-struct Successors: Sendable {
-  /// The node that has the best copy of each slot of which there is any.
-  var nodes: [UInt16: NodeID] = [:]
-  /// Slots in which nothing was stored, by every whole copy of them.
-  var empty: Set<UInt16> = []
-}
-
 /// Names in some slots, from several threads.
 private final class FoundNames: Sendable {
   private struct Names {
@@ -204,31 +164,5 @@ private final class FoundNames: Sendable {
   var response: ClusterNamesResponse {
     let found = names.value
     return ClusterNamesResponse(channels: found.channels.sorted(), tenants: found.orgs.sorted())
-  }
-}
-
-extension Successors {
-  /// Gives each slot to the node with the replica of the highest rank; of equals to the one that gets least.
-  fileprivate init(_ reports: [(node: NodeID, holdings: [ClusterCopyHolding])]) {
-    var found: [UInt16: [(rank: ReplicaRank, node: NodeID)]] = [:]
-    for (node, holdings) in reports {
-      for one in holdings {
-        let rank = ReplicaRank(
-          epoch: one.epoch, incarnation: one.incarnation, position: one.position)
-        found[UInt16(clamping: one.slot), default: []].append((rank, node))
-      }
-    }
-    empty = Set(found.keys).subtracting(
-      reports.flatMap(\.holdings).filter { !$0.empty }.map { UInt16(clamping: $0.slot) })
-    var shares: [NodeID: Int] = [:]
-    for (slot, list) in found.sorted(by: { $0.key < $1.key }) {
-      let top = list.map(\.rank).max()
-      let best = list.filter { $0.rank == top || empty.contains(slot) }.map(\.node)
-      guard let heir = best.min(by: { (shares[$0] ?? 0, $0) < (shares[$1] ?? 0, $1) }) else {
-        continue
-      }
-      nodes[slot] = heir
-      shares[heir, default: 0] += 1
-    }
   }
 }

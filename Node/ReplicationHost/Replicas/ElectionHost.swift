@@ -15,8 +15,12 @@ package final class ElectionHost: @unchecked Sendable {
   private var election: Election
   /// The owners' requests for the rounds under way.
   private var requests:
-    [UInt64: (requiresSpace: Bool, reply: ClusterCalls.Answer<ClusterSwitchoverResponse>)] = [:]
+    [UInt64: (
+      requiresSpace: Bool, isOrdered: Bool, reply: ClusterCalls.Answer<ClusterSwitchoverResponse>
+    )] = [:]
   private var isReopening = false
+  /// An operator's call must outlast the wait for a voter, whatever `cluster.failover_after` is.
+  private static let orderedVoteTimeout = Interval.seconds(2)
 
   /// Before the node listens for others.
   init(host: SlotHost) {
@@ -36,16 +40,18 @@ package final class ElectionHost: @unchecked Sendable {
         reply($0.map { _ in ClusterEmpty() })
       }
     }
-    cluster.serve(ClusterService.switchover) { [self] request, owner, reply throws(Fault) in
-      guard timeout.nanoseconds > 0 else {
+    cluster.serve(ClusterService.switchover) { [self] request, caller, reply throws(Fault) in
+      let isOrdered = request.givenUp != 0 && caller == cluster.own
+      let owner = isOrdered ? NodeID(request.givenUp) : caller
+      guard isOrdered || timeout.nanoseconds > 0 else {
         throw Fault(.unimplemented, "\(cluster.name) has failovers off")
       }
-      guard host.isFit, cluster.keeper != nil else {
+      guard isOrdered || host.isFit, cluster.keeper != nil else {
         throw Fault(.unavailable, "\(cluster.name) leads no failover")
       }
       let slots = Set(try SlotList.read(request.slots))
       requests[election.begin(request.commits ? .request : .poll, of: slots, owner: owner)] = (
-        request.requiresSpace, reply
+        request.requiresSpace, isOrdered, reply
       )
       update { _ in }
     }
@@ -123,11 +129,14 @@ package final class ElectionHost: @unchecked Sendable {
   }
 
   private func ask(_ ballot: FailoverBallot, round: UInt64, promises: Bool, isPlanned: Bool) {
+    let isOrdered = requests[round]?.isOrdered == true
     let request = ClusterVoteRequest(
       owner: ballot.owner.value, version: ballot.map.version, revision: ballot.map.revision,
-      slots: SlotList.write(ballot.slots), promises: promises, planned: isPlanned)
+      slots: SlotList.write(ballot.slots), promises: promises, planned: isPlanned,
+      ordered: isOrdered)
     // The owner waits for its switchover no longer than for a failover, and one silent voter must not use that time up.
-    let limit = isPlanned ? Interval(nanoseconds: timeout.nanoseconds / 2) : timeout
+    var limit = isPlanned ? Interval(nanoseconds: timeout.nanoseconds / 2) : timeout
+    if isOrdered { limit = Self.orderedVoteTimeout }
     for voter in ballot.voters {
       cluster.calls.ask(voter, ClusterService.vote, request, timeout: limit) { [self] result in
         let answer = try? result.get()
@@ -196,7 +205,7 @@ package final class ElectionHost: @unchecked Sendable {
     guard host.isFit, map.version == request.version,
       election.agrees(
         on: owner, promises: request.promises, isPlanned: request.planned,
-        isStopping: host.switchover.isStopping, at: now)
+        isOrdered: request.ordered, isStopping: host.switchover.isStopping, at: now)
     else { return answer([]) }
     guard request.promises else {
       let view = follower.view

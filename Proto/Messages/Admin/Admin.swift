@@ -4284,6 +4284,9 @@ public struct AdminRingSlot: ProtoMessage {
   public var region: String = ""
   /// `pool`, field 7. The region whose pool for lanes keeps the slot there.
   public var pool: String = ""
+  /// `cause`, field 8. Of the epoch: first_owner, hand_over, clean_election, unclean_election;
+  /// empty: not recorded.
+  public var cause: String = ""
 
   public static var fullName: String { "posthouse.v1.RingSlot" }
 
@@ -4295,7 +4298,8 @@ public struct AdminRingSlot: ProtoMessage {
     epoch: UInt64 = 0,
     movingTo: String = "",
     region: String = "",
-    pool: String = ""
+    pool: String = "",
+    cause: String = ""
   ) {
     self.slot = slot
     self.owner = owner
@@ -4304,6 +4308,7 @@ public struct AdminRingSlot: ProtoMessage {
     self.movingTo = movingTo
     self.region = region
     self.pool = pool
+    self.cause = cause
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -4316,6 +4321,7 @@ public struct AdminRingSlot: ProtoMessage {
       case 42: movingTo = try r.string()
       case 50: region = try r.string()
       case 58: pool = try r.string()
+      case 66: cause = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -4330,6 +4336,7 @@ public struct AdminRingSlot: ProtoMessage {
     if !movingTo.isEmpty { n &+= 1 &+ WireSize.string(movingTo) }
     if !region.isEmpty { n &+= 1 &+ WireSize.string(region) }
     if !pool.isEmpty { n &+= 1 &+ WireSize.string(pool) }
+    if !cause.isEmpty { n &+= 1 &+ WireSize.string(cause) }
     return n
   }
 
@@ -4361,6 +4368,10 @@ public struct AdminRingSlot: ProtoMessage {
     if !pool.isEmpty {
       w.tag(58)
       w.string(pool)
+    }
+    if !cause.isEmpty {
+      w.tag(66)
+      w.string(cause)
     }
   }
 }
@@ -4773,6 +4784,9 @@ public struct AdminRing: ProtoMessage {
   /// `needs_region_plan`, field 22. Applying a plan would create pools, or spread replicas over
   /// more regions.
   public var needsRegionPlan: Bool = false
+  /// `cluster_version`, field 23. Such as 0.3: every node last ran at least this; empty: some node
+  /// is older than 0.3.0.
+  public var clusterVersion: String = ""
 
   public static var fullName: String { "posthouse.v1.Ring" }
 
@@ -4790,7 +4804,8 @@ public struct AdminRing: ProtoMessage {
     shownBy: String = "",
     bindings: [AdminRegionBinding] = [],
     regions: [AdminRingRegion] = [],
-    needsRegionPlan: Bool = false
+    needsRegionPlan: Bool = false,
+    clusterVersion: String = ""
   ) {
     self.version = version
     self.revision = revision
@@ -4805,6 +4820,7 @@ public struct AdminRing: ProtoMessage {
     self.bindings = bindings
     self.regions = regions
     self.needsRegionPlan = needsRegionPlan
+    self.clusterVersion = clusterVersion
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -4835,6 +4851,7 @@ public struct AdminRing: ProtoMessage {
         try r.merge(into: &value)
         regions.append(value)
       case 176: needsRegionPlan = try r.bool()
+      case 186: clusterVersion = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -4855,6 +4872,7 @@ public struct AdminRing: ProtoMessage {
     for value in bindings { n &+= 2 &+ WireSize.message(value) }
     for value in regions { n &+= 2 &+ WireSize.message(value) }
     if needsRegionPlan { n &+= 2 &+ WireSize.bool(needsRegionPlan) }
+    if !clusterVersion.isEmpty { n &+= 2 &+ WireSize.string(clusterVersion) }
     return n
   }
 
@@ -4910,6 +4928,10 @@ public struct AdminRing: ProtoMessage {
     if needsRegionPlan {
       w.tag(176)
       w.bool(needsRegionPlan)
+    }
+    if !clusterVersion.isEmpty {
+      w.tag(186)
+      w.string(clusterVersion)
     }
   }
 }
@@ -5042,6 +5064,8 @@ public struct AdminRingPlan: ProtoMessage {
   public var empty: Bool = false
   /// `inherited`, field 16. Slots whose owner is gone that go on from copies.
   public var inherited: UInt32 = 0
+  /// `clean`, field 17. Those of `inherited` that provably lose no acknowledged message.
+  public var clean: UInt32 = 0
   /// `bindings`, field 20. As they will be once the slots have moved.
   public var bindings: [AdminRegionBinding] = []
   /// `regions`, field 21. Likewise.
@@ -5069,6 +5093,7 @@ public struct AdminRingPlan: ProtoMessage {
     replicas: UInt32 = 0,
     empty: Bool = false,
     inherited: UInt32 = 0,
+    clean: UInt32 = 0,
     bindings: [AdminRegionBinding] = [],
     regions: [AdminRingRegion] = [],
     needsRegionPlan: Bool = false
@@ -5089,6 +5114,7 @@ public struct AdminRingPlan: ProtoMessage {
     self.replicas = replicas
     self.empty = empty
     self.inherited = inherited
+    self.clean = clean
     self.bindings = bindings
     self.regions = regions
     self.needsRegionPlan = needsRegionPlan
@@ -5119,6 +5145,7 @@ public struct AdminRingPlan: ProtoMessage {
       case 112: replicas = try r.uint32()
       case 120: empty = try r.bool()
       case 128: inherited = try r.uint32()
+      case 136: clean = try r.uint32()
       case 162:
         var value = AdminRegionBinding()
         try r.merge(into: &value)
@@ -5151,6 +5178,7 @@ public struct AdminRingPlan: ProtoMessage {
     if replicas != 0 { n &+= 1 &+ WireSize.uint32(replicas) }
     if empty { n &+= 1 &+ WireSize.bool(empty) }
     if inherited != 0 { n &+= 2 &+ WireSize.uint32(inherited) }
+    if clean != 0 { n &+= 2 &+ WireSize.uint32(clean) }
     for value in bindings { n &+= 2 &+ WireSize.message(value) }
     for value in regions { n &+= 2 &+ WireSize.message(value) }
     if needsRegionPlan { n &+= 2 &+ WireSize.bool(needsRegionPlan) }
@@ -5221,6 +5249,10 @@ public struct AdminRingPlan: ProtoMessage {
     if inherited != 0 {
       w.tag(128)
       w.uint32(inherited)
+    }
+    if clean != 0 {
+      w.tag(136)
+      w.uint32(clean)
     }
     for value in bindings {
       w.tag(162)
@@ -7531,6 +7563,8 @@ public struct AdminReplaceNodeResponse: ProtoMessage {
   public var silent: [String] = []
   /// `inherited`, field 9. Slots that go on from copies on other nodes.
   public var inherited: UInt32 = 0
+  /// `clean`, field 10. Those of `inherited` that provably lose no acknowledged message.
+  public var clean: UInt32 = 0
 
   public static var fullName: String { "posthouse.v1.ReplaceNodeResponse" }
 
@@ -7544,7 +7578,8 @@ public struct AdminReplaceNodeResponse: ProtoMessage {
     channels: [String] = [],
     tenants: [String] = [],
     silent: [String] = [],
-    inherited: UInt32 = 0
+    inherited: UInt32 = 0,
+    clean: UInt32 = 0
   ) {
     self.node = node
     self.done = done
@@ -7555,6 +7590,7 @@ public struct AdminReplaceNodeResponse: ProtoMessage {
     self.tenants = tenants
     self.silent = silent
     self.inherited = inherited
+    self.clean = clean
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -7569,6 +7605,7 @@ public struct AdminReplaceNodeResponse: ProtoMessage {
       case 58: tenants.append(try r.string())
       case 66: silent.append(try r.string())
       case 72: inherited = try r.uint32()
+      case 80: clean = try r.uint32()
       default: try r.skip(_tag)
       }
     }
@@ -7585,6 +7622,7 @@ public struct AdminReplaceNodeResponse: ProtoMessage {
     for value in tenants { n &+= 1 &+ WireSize.string(value) }
     for value in silent { n &+= 1 &+ WireSize.string(value) }
     if inherited != 0 { n &+= 1 &+ WireSize.uint32(inherited) }
+    if clean != 0 { n &+= 1 &+ WireSize.uint32(clean) }
     return n
   }
 
@@ -7624,6 +7662,10 @@ public struct AdminReplaceNodeResponse: ProtoMessage {
     if inherited != 0 {
       w.tag(72)
       w.uint32(inherited)
+    }
+    if clean != 0 {
+      w.tag(80)
+      w.uint32(clean)
     }
   }
 }

@@ -2485,6 +2485,9 @@ public struct ClusterVoteRequest: ProtoMessage {
   public var promises: Bool = false
   /// `planned`, field 6. The owner has asked for the failover, so it need not be silent.
   public var planned: Bool = false
+  /// `ordered`, field 15. An operator has given the owner up, so a follower votes with failovers
+  /// off too.
+  public var ordered: Bool = false
 
   public static var fullName: String { "posthouse.cluster.v1.VoteRequest" }
 
@@ -2495,7 +2498,8 @@ public struct ClusterVoteRequest: ProtoMessage {
     revision: UInt64 = 0,
     slots: [UInt8] = [],
     promises: Bool = false,
-    planned: Bool = false
+    planned: Bool = false,
+    ordered: Bool = false
   ) {
     self.owner = owner
     self.version = version
@@ -2503,6 +2507,7 @@ public struct ClusterVoteRequest: ProtoMessage {
     self.slots = slots
     self.promises = promises
     self.planned = planned
+    self.ordered = ordered
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2514,6 +2519,7 @@ public struct ClusterVoteRequest: ProtoMessage {
       case 34: slots = try r.bytes()
       case 40: promises = try r.bool()
       case 48: planned = try r.bool()
+      case 120: ordered = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -2527,6 +2533,7 @@ public struct ClusterVoteRequest: ProtoMessage {
     if !slots.isEmpty { n &+= 1 &+ WireSize.bytes(slots) }
     if promises { n &+= 1 &+ WireSize.bool(promises) }
     if planned { n &+= 1 &+ WireSize.bool(planned) }
+    if ordered { n &+= 1 &+ WireSize.bool(ordered) }
     return n
   }
 
@@ -2554,6 +2561,10 @@ public struct ClusterVoteRequest: ProtoMessage {
     if planned {
       w.tag(48)
       w.bool(planned)
+    }
+    if ordered {
+      w.tag(120)
+      w.bool(ordered)
     }
   }
 }
@@ -2762,6 +2773,9 @@ public struct ClusterSwitchoverRequest: ProtoMessage {
   public var commits: Bool = false
   /// `requires_space`, field 3. The poll leaves out slots whose new owner would lack free space.
   public var requiresSpace: Bool = false
+  /// `given_up`, field 15. A node to itself: the owner that an operator gives up; 0: the caller
+  /// owns the slots.
+  public var givenUp: UInt64 = 0
 
   public static var fullName: String { "posthouse.cluster.v1.SwitchoverRequest" }
 
@@ -2769,11 +2783,13 @@ public struct ClusterSwitchoverRequest: ProtoMessage {
   public init(
     slots: [UInt8] = [],
     commits: Bool = false,
-    requiresSpace: Bool = false
+    requiresSpace: Bool = false,
+    givenUp: UInt64 = 0
   ) {
     self.slots = slots
     self.commits = commits
     self.requiresSpace = requiresSpace
+    self.givenUp = givenUp
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2782,6 +2798,7 @@ public struct ClusterSwitchoverRequest: ProtoMessage {
       case 10: slots = try r.bytes()
       case 16: commits = try r.bool()
       case 24: requiresSpace = try r.bool()
+      case 121: givenUp = try r.fixed64()
       default: try r.skip(_tag)
       }
     }
@@ -2792,6 +2809,7 @@ public struct ClusterSwitchoverRequest: ProtoMessage {
     if !slots.isEmpty { n &+= 1 &+ WireSize.bytes(slots) }
     if commits { n &+= 1 &+ WireSize.bool(commits) }
     if requiresSpace { n &+= 1 &+ WireSize.bool(requiresSpace) }
+    if givenUp != 0 { n &+= 1 &+ WireSize.fixed64(givenUp) }
     return n
   }
 
@@ -2807,6 +2825,10 @@ public struct ClusterSwitchoverRequest: ProtoMessage {
     if requiresSpace {
       w.tag(24)
       w.bool(requiresSpace)
+    }
+    if givenUp != 0 {
+      w.tag(121)
+      w.fixed64(givenUp)
     }
   }
 }
@@ -4405,8 +4427,8 @@ public enum ClusterService {
   /// `ClusterBookPage -> ClusterBookPlace`. A tenant's owner to every node: new entries of its
   /// revocation log.
   public static let tellBook = Method<ClusterBookPage, ClusterBookPlace>("TellBook")
-  /// `ClusterEmpty -> ClusterEmpty`. A tenant's owner to every node: succeeds where keys' bindings
-  /// are enforced.
+  /// `ClusterEmpty -> ClusterEmpty`. Succeeds where keys' bindings are enforced. Version 0.2.0 asks
+  /// every node; later ones go by the cluster version.
   public static let boundKeys = Method<ClusterEmpty, ClusterEmpty>("BoundKeys")
   /// `ClusterEmpty -> ClusterEmpty`. The same for the tokens of issuers and guests.
   public static let exchangedTokens = Method<ClusterEmpty, ClusterEmpty>("ExchangedTokens")
