@@ -55,7 +55,7 @@ class Lifespan:
     async def _hold(self, server: Server) -> None:
         before = contextvars.copy_context()
         try:
-            async with server.lifespan(server) as state, contextlib.AsyncExitStack() as stack:
+            async with getattr(server, "lifespan", contextlib.nullcontext)(server) as state, contextlib.AsyncExitStack() as stack:
                 self.server = copy.copy(server)
                 self.server.lifespan = lambda _: contextlib.nullcontext(state)
                 await self._share_task_support(stack)
@@ -67,7 +67,7 @@ class Lifespan:
                     await self._closing.wait()
                 finally:
                     for connection in self.connections:
-                        connection.task.cancel()
+                        connection.close()
                 if self.connections:
                     await asyncio.wait([connection.task for connection in self.connections])
         except Exception:
@@ -127,6 +127,7 @@ class Connection:
     def __init__(self, lifespan: Lifespan, *, is_session: bool = False) -> None:
         self._lifespan = lifespan
         self._is_session = is_session
+        self._is_closing = False
         self._input = _Input()
         # By the text of the id that the server sees.
         self._running: dict[str, _Running] = {}
@@ -142,8 +143,13 @@ class Connection:
 
     async def __aexit__(self, *_: object) -> None:
         self.unrelated.close()
-        self.task.cancel()
+        self.close()
         await asyncio.wait([self.task])
+
+    def close(self) -> None:
+        if not self._is_closing:
+            self._is_closing = True
+            self.task.cancel()
 
     def tell(self, message: Json) -> None:
         self._input.queue.put_nowait((messages.load(message), self._context()))
@@ -205,9 +211,12 @@ class Connection:
         for running in self._running.values():
             running.outlet.close()
         if not task.cancelled() and (error := task.exception()):
-            logger.error("a connection of the MCP server %s has failed", self._lifespan.server.name, exc_info=error)
+            logger.error("a connection of an MCP server has failed", exc_info=error)
 
     async def _deliver(self, sent: SessionMessage) -> None:
+        # Version 2 answers cancelled requests with an error that does not say that they may have taken effect.
+        if self._is_closing:
+            return
         message = messages.dump(sent)
         if messages.is_request(message) and not self._is_session:
             text = "this client has no session, so the server cannot send it requests"

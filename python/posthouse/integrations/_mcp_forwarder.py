@@ -16,6 +16,9 @@ from ._mcp_sessions import RESTORE_PAUSE_SECONDS, Place, Sessions
 
 logger = logging.getLogger("posthouse")
 
+# The notifications that only tell a client to fetch something again.
+_RESTORABLE = {"resourceSubscriptions", *(f"{name}ListChanged" for name in messages.LISTS)}
+
 
 class Forwarder:
     """One client's connection. Every request gets one response, unless the client cancels it."""
@@ -28,7 +31,8 @@ class Forwarder:
         # By the client's ids.
         self._requests: dict[object, asyncio.Task[None]] = {}
         self._sessions: Sessions | None = None
-        self._subscriptions = 0
+        # The places of the open subscriptions.
+        self._listening: list[Place] = []
         # The places of tasks and questions.
         self._homes: Recent[Place] = Recent()
         # Two sessions can use one id, so the server's requests get numbers of their own. These map both ways.
@@ -107,7 +111,7 @@ class Forwarder:
             else:
                 await self._ask(request, errand)
         except Exception as error:
-            if errand.losses and not isinstance(error, OutcomeUnknown):
+            if errand.losses and request["method"] != messages.LISTEN and not isinstance(error, OutcomeUnknown):
                 error = OutcomeUnknown(f"an attempt was lost, and then: {error}")
             await self._to_client(messages.failure(request, error))
         finally:
@@ -128,7 +132,10 @@ class Forwarder:
 
     def _home_of(self, request: Json) -> Place | None:
         needed = messages.needed_states(request)
-        return self._homes.get(needed[0]) if needed else None
+        if needed:
+            return self._homes.get(needed[0])
+        # A subscription hears only of the changes that are made at its own replica.
+        return next((place for place in self._listening if place.replica and not place.is_lost), None)
 
     async def _ask(self, request: Json, errand: Errand) -> None:
         home = self._home_of(request)
@@ -145,8 +152,7 @@ class Forwarder:
 
     async def _ask_at(self, place: Place, request: Json, errand: Errand, progress: _Progress) -> None:
         body = {"initialize": None, **place.members, "request": request}
-        # A subscription hears only of the changes that are made at its own replica.
-        may_move = not self._subscriptions and not messages.needed_states(request)
+        may_move = not self._listening and not messages.needed_states(request)
         async with contextlib.aclosing(errand.ask(body, place.replica, may_move=may_move)) as parts:
             async for part in parts:
                 if part == messages.UNKNOWN_SESSION and place.replica:
@@ -170,33 +176,34 @@ class Forwarder:
 
     async def _listen(self, request: Json, errand: Errand) -> None:
         """Subscribes again at another replica, if the client can be told what it may have missed."""
-        replica = (self._home_of(request) or Place()).replica
+        home = (self._home_of(request) or Place()).replica
         agreed: Json | None = None
-        self._subscriptions += 1
-        try:
-            while not errand.is_answered:
-                try:
-                    parts = errand.subscribe({"request": request, "initialize": None}, replica)
-                    async with contextlib.aclosing(parts):
-                        async for part in parts:
-                            is_agreement = part.get("method") == "notifications/subscriptions/acknowledged"
-                            for message in _changes(agreed, part) if agreed and is_agreement else [part]:
-                                await self._to_client(message)
-                            agreed = part if is_agreement else agreed
-                            errand.is_answered |= messages.is_response(part)
-                    if not errand.is_answered:
-                        raise self._no_response()
-                except ReplicaLost:
-                    if _filter_of(agreed).keys() - _RESTORABLE:
-                        raise
-                    await asyncio.sleep(RESTORE_PAUSE_SECONDS)
-                    errand = Errand(self._link, self._timeout)
-                    replica = None
-        finally:
-            self._subscriptions -= 1
+        while True:
+            place = Place()
+            self._listening.append(place)
+            try:
+                parts = errand.subscribe({"request": request, "initialize": None}, home)
+                async with contextlib.aclosing(parts):
+                    async for part in parts:
+                        place.replica = errand.replica
+                        is_agreement = part.get("method") == "notifications/subscriptions/acknowledged"
+                        for message in _changes(agreed, part) if agreed and is_agreement else [part]:
+                            await self._to_client(message)
+                        agreed = part if is_agreement else agreed
+                        errand.is_answered |= messages.is_response(part)
+                if not errand.is_answered:
+                    raise self._no_response()
+                return
+            except ReplicaLost:
+                if _filter_of(agreed).keys() - _RESTORABLE:
+                    raise
+            finally:
+                self._listening.remove(place)
+            await asyncio.sleep(RESTORE_PAUSE_SECONDS)
+            errand = Errand(self._link, self._timeout)
+            home = None
 
 
-_RESTORABLE = {"resourceSubscriptions", *(f"{name}ListChanged" for name in messages.LISTS)}
 
 
 def _filter_of(agreement: Json | None) -> Json:

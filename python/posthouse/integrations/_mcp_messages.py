@@ -27,7 +27,6 @@ UNKNOWN_SESSION = {"unknownSession": True}
 
 
 def load(message: Json) -> SessionMessage:
-    """Raises ``ValueError`` for anything but a message of JSON-RPC."""
     if adapter := getattr(types, "jsonrpc_message_adapter", None):  # version 2
         return SessionMessage(adapter.validate_python(message, by_name=False))
     return SessionMessage(types.JSONRPCMessage.model_validate(message))
@@ -52,7 +51,7 @@ def is_request(message: Json) -> bool:
 
 
 def is_response(message: Json) -> bool:
-    return "method" not in message
+    return "method" not in message and ("result" in message or "error" in message)
 
 
 def is_modern(request: Json) -> bool:

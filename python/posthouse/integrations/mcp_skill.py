@@ -14,6 +14,7 @@ import anyio
 from .. import _arguments
 from ..agent import Agent
 from ..call import Call, Handler
+from ..errors import CallError
 from . import _mcp_backend, _mcp_messages
 from ._bridge_client import Link
 from ._bridge_server import bridge_handler
@@ -44,8 +45,12 @@ async def connect(agent: Agent, skill: str, timeout: float | None = 300.0) -> As
     writing, from_client = anyio.create_memory_object_stream[Any](0)
 
     async def deliver(message: Json) -> None:
+        try:
+            loaded = _mcp_messages.load(message)
+        except ValueError:
+            raise CallError(f"the answer of the skill {skill} is no message of MCP", "invalid_result") from None
         with contextlib.suppress(anyio.BrokenResourceError):
-            await to_client.send(_mcp_messages.load(message))
+            await to_client.send(loaded)
 
     async def forward() -> None:
         async for message in from_client:
@@ -74,7 +79,7 @@ def handler(server: Any) -> Handler:  # noqa: ANN401 - an MCPServer, a FastMCP o
         TypeError: The argument is no such server.
     """
     core = getattr(server, "_lowlevel_server", None) or getattr(server, "_mcp_server", server)
-    if not all(hasattr(core, name) for name in ("lifespan", "run", "create_initialization_options")):
+    if not all(hasattr(core, name) for name in ("run", "create_initialization_options")):
         raise TypeError(f"server must be an MCPServer, a FastMCP or a low-level Server, not {type(server).__name__}")
     return bridge_handler(lambda: _mcp_backend.McpBackend(core))
 
