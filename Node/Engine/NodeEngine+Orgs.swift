@@ -63,12 +63,12 @@ extension NodeEngine {
   public mutating func receiveRetention(_ rules: [OrgHash: OrgRetention]) { orgRetention = rules }
 
   /// Refuses a new message of a full org. A stream that has no answers is closed, so that its messages are not dropped silently.
-  mutating func refuseFull(_ item: Item, _ c: Channel) {
+  mutating func refuseFull(_ item: Item, _ c: Channel, at now: Now) {
     if item.session.kind == .skytale {
       item.session.dropsHeld = true
       end(item.session, Self.storageFull)
     }
-    refuse(item, c, Self.storageFull)
+    refuseForNow(item, c, Self.storageFull, at: now)
   }
 
   /// Notes by how much a confirmed part changes its channel's size. Before the part is applied.

@@ -113,6 +113,24 @@ extension NodeEngine {
     answer(item, c.ref, .refused(fault, winner: winner))
   }
 
+  /// Refuses a publish that its producer may retry.
+  mutating func refuseForNow(_ item: Item, _ c: Channel, _ fault: Fault, at now: Now) {
+    awaitRetry(of: item, c, fault, at: now)
+    refuse(item, c, fault)
+  }
+
+  /// Keeps the producer's later publishes behind the retry of one that is not in the channel.
+  mutating func awaitRetry(of item: Item, _ c: Channel, _ fault: Fault, at now: Now) {
+    let p = item.publication
+    guard item.session.kind == .service else { return }
+    switch c.producers.judge(p.producer, p.producerSequence) {
+    case .same, .lookUp: break
+    case .append, .unknown:
+      retries.receiveRefusal(
+        fault, of: p.producer, p.producerSequence, in: c.ref.id, at: now.monotonic)
+    }
+  }
+
   /// Trouble with the disk: nothing new is ordered.
   var inTrouble: Fault? {
     diskFull ? Fault(.diskFull) : writeFailure
@@ -131,7 +149,7 @@ extension NodeEngine {
   /// Asks for the right, then goes on.
   mutating func admit(_ item: Item, _ principal: Principal, _ c: Channel, at now: Now) {
     if case .broken(let fault) = c.phase {
-      refuse(item, c, fault)
+      refuseForNow(item, c, fault, at: now)
       return
     }
     guard mayUse(principal, c) else {
@@ -147,10 +165,11 @@ extension NodeEngine {
   mutating func accept(_ item: Item, _ c: Channel, at now: Now) {
     if let request = item.publication.request, serve(request, item, c, at: now) { return }
     if !overdueSlots.isEmpty, c.ref.archived, overdueSlots.contains(c.slot) {
+      awaitRetry(of: item, c, NodeEngine.noMajority, at: now)
       return endWithoutMajority(item, c)
     }
     if !fullOrgs.isEmpty, c.ref.archived, fullOrgs.contains(c.org), c.floor == nil {
-      if !isRetry(item, c, at: now) { refuseFull(item, c) }
+      if !isRetry(item, c, at: now) { refuseFull(item, c, at: now) }
       return
     }
     if c.ref.archived, !c.held.isEmpty || diskFull && c.floor == nil || failing || failure != nil {
@@ -158,7 +177,7 @@ extension NodeEngine {
         hold(item, c, at: now)
       } else if !isRetry(item, c, at: now) {
         // Only a publish that is surely not in the channel is refused.
-        refuse(item, c, inTrouble ?? Fault(.unavailable))
+        refuseForNow(item, c, inTrouble ?? Fault(.unavailable), at: now)
       }
       return
     }
@@ -189,6 +208,14 @@ extension NodeEngine {
   }
 
   mutating func order(_ item: Item, _ c: Channel, at now: Now) {
+    if retries.isActive,
+      let fault = retries.admit(
+        item.publication.producer, item.publication.producerSequence, in: c.ref.id,
+        at: now.monotonic)
+    {
+      if !isRetry(item, c, at: now) { refuse(item, c, fault) }
+      return
+    }
     if item.publication.producer != 0, !orderProducer(item, c, at: now) { return }
     if item.publication.mls == .commit {
       orderCommit(item, c, at: now)
@@ -251,7 +278,7 @@ extension NodeEngine {
     switch verdict {
     case .first(let generation, let opens):
       if let fault = refusal(of: p, c, at: now) {
-        refuse(item, c, fault)
+        refuseForNow(item, c, fault, at: now)
         return
       }
       let sequence = c.last + 1
@@ -423,10 +450,10 @@ extension NodeEngine {
     switch lookup {
     case .retry(let c, let item):
       c.lookups -= 1
-      failLookup(item, c, fault)
+      failLookup(item, c, fault, at: now)
     case .producer(let c):
       c.lookups -= 1
-      unblock(c, at: now) { engine, item in engine.failLookup(item, c, fault) }
+      unblock(c, at: now) { engine, item in engine.failLookup(item, c, fault, at: now) }
     case .cursor(let s):
       s.channel.lookups -= 1
       if s.state != .ended { end(s.session, fault) }
@@ -440,8 +467,8 @@ extension NodeEngine {
   }
 
   /// The publish cannot be judged: a caller retries, a stream must end.
-  private mutating func failLookup(_ item: Item, _ c: Channel, _ fault: Fault) {
-    refuse(item, c, fault)
+  private mutating func failLookup(_ item: Item, _ c: Channel, _ fault: Fault, at now: Now) {
+    refuseForNow(item, c, fault, at: now)
     if item.session.kind == .skytale { end(item.session, Fault(.unavailable)) }
   }
 

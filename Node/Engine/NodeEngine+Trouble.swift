@@ -199,7 +199,8 @@ extension NodeEngine {
     if item.session.kind == .skytale {
       hold(item, c, at: now)
     } else {
-      refuse(item, c, fault.code == .diskFull ? fault : Fault(.unavailable, "a write failed"))
+      let refusal = fault.code == .diskFull ? fault : Fault(.unavailable, "a write failed")
+      refuseForNow(item, c, refusal, at: now)
     }
   }
 

@@ -94,6 +94,8 @@ public struct NodeEngine {
   var watermarks = [UInt64](repeating: 0, count: 1 << Limits.slotBits)
   /// Slots that have waited for copies longer than the hold time, and take no publishes.
   var overdueSlots: Set<UInt16> = []
+  /// The refused publishes whose retries are awaited.
+  var retries = RetryFence<ChannelID>()
   /// Slots that another node has taken, until they are released.
   var deposedSlots: Set<UInt16> = []
   var majorityTimer = false

@@ -477,6 +477,11 @@ public struct FarSessions {
     _ effects: inout [FarEffect]
   ) -> Bool {
     guard let pending = far.take(number, of: use) else { return false }
+    if case .refused(let fault, _) = outcome, fault.code.isRetriable,
+      pending.publication.producer != far.producer
+    {
+      use.behindRefusal = (number & ~FarSessions.awaited)..<far.number + 1
+    }
     var result = outcome
     if case .accepted(let sequence, let duplicate) = outcome {
       // A second copy that this node sent is not the publisher's doing.
@@ -598,6 +603,15 @@ public struct FarSessions {
 
   /// The cursor goes first: so the session hears what its publishes bring about.
   private mutating func ask(_ far: Far, _ use: FarUse, _ effects: inout [FarEffect]) {
+    guard sessions[far.id] === far else { return }
+    // The owner that is asked now knows of no refusal, and would let these overtake its retry.
+    var overtakes = false
+    use.pending.forEach {
+      if use.behindRefusal.contains($0.publication.token & ~FarSessions.awaited) { overtakes = true }
+    }
+    if overtakes {
+      return giveUp(far, Fault(.unavailable, "an earlier publish must be retried first"), &effects)
+    }
     use.doubtfulThrough = far.number
     sendCursor(far, use, &effects)
     use.pending.forEach { send($0.publication, far, use, &effects) }

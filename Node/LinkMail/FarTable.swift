@@ -129,6 +129,8 @@ final class FarUse {
   var waits = false
   /// Publishes up to this number were sent again: an earlier owner may have taken them without an answer.
   var doubtfulThrough: UInt64 = 0
+  /// The numbers that were sent behind a publish which its producer may retry, before the refusal came.
+  var behindRefusal: Range<UInt64> = 0..<0
   var cursor: FarCursor?
   /// Publishes without an answer, in the order they came.
   fileprivate(set) var pending = PendingQueue()

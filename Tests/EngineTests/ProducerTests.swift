@@ -148,6 +148,36 @@ struct ProducerTests {
       ])
   }
 
+  @Test("No publish overtakes the retries of refused ones, and other producers go on")
+  func overtaking() {
+    let rig = EngineRig()
+    publish(rig, 1)
+    rig.turn { $0.receiveDisk(full: true, at: $1) }
+    publish(rig, 2)
+    rig.turn { $0.receiveDisk(full: false, at: $1) }
+    _ = rig.hear()
+    publish(rig, 1, producer: 8)
+    for p in [3, 1, 2, 4, 3, 4] as [UInt64] { publish(rig, p, token: p) }
+    #expect(
+      rig.hear() == [
+        "accepted 1 #1 2", "refused 1 #3 disk_full", "accepted 1 #1 1 again", "accepted 1 #2 3",
+        "refused 1 #4 disk_full", "accepted 1 #3 4", "accepted 1 #4 5",
+      ])
+  }
+
+  @Test("A producer that skips a refused number goes on after the fence, however often it tries")
+  func skipping() {
+    let rig = EngineRig()
+    rig.turn { $0.receiveDisk(full: true, at: $1) }
+    publish(rig, 1)
+    rig.turn { $0.receiveDisk(full: false, at: $1) }
+    for p in [2, 3] as [UInt64] {
+      rig.pass(.milliseconds(1_100))
+      publish(rig, p)
+    }
+    #expect(rig.hear() == ["refused 1 #1 disk_full", "refused 1 #1 disk_full", "accepted 1 #1 1"])
+  }
+
   @Test("Sequence zero and one beyond all bounds are refused", arguments: [0, UInt64.max])
   func outOfBounds(_ p: UInt64) {
     let rig = EngineRig()

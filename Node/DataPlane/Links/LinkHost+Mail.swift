@@ -24,6 +24,12 @@ extension LinkHost {
       }
       guard link.generation == one.generation else { continue }
       numbers.note(one.mail, ofMany: node.shardCount > 1)
+      if link.retries.isActive, case .request(let id, let channel, .publish(let p)) = one.mail,
+        link.retries.admit(p.producer, p.producerSequence, in: channel, at: loop.now.monotonic) != nil
+      {
+        put(.refused(one.node, id, channel: channel, token: p.token), for: shard)
+        continue
+      }
       switch enqueue(one.mail, on: link) {
       case .taken: break
       case .full:
@@ -31,6 +37,9 @@ extension LinkHost {
           break
         }
         link.traffic.refused &+= 1
+        link.retries.receiveRefusal(
+          Fault(.unavailable), of: publication.producer, publication.producerSequence, in: channel,
+          at: loop.now.monotonic)
         put(.refused(one.node, id, channel: channel, token: publication.token), for: shard)
       case .unreachable:
         if unreachable.contains(one.node) { break }

@@ -1,3 +1,4 @@
+import Engine
 import Grpc
 import Link
 import LinkMail
@@ -39,6 +40,8 @@ package final class NodeLink {
   /// Channels, by the peer's numbers, for which a publish was refused because another node owns
   /// them: all publishes to them are refused until the peer introduces them anew.
   var refused: Set<UInt32> = []
+  /// The publishes that this link was too full for, by the number of their channel.
+  var retries = RetryFence<UInt32>()
   var isCongested = false
   /// Something came in this turn that is to be confirmed.
   var hasHeard = false

@@ -90,6 +90,7 @@ extension ShardFar {
       let channel = one.channel
       switch one.request {
       case .publish(let publication):
+        if session.refusesOvertaking(publication, channel) { continue }
         shard.publish(session, channel, publication)
       case .subscribe(let wanted):
         if !session.hasEnded, shard.sessions.find(session.id) === session {

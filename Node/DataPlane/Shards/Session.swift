@@ -83,6 +83,9 @@ package class Session {
   func subscribed(_ channel: ChannelRef, token: UInt64, head: UInt64, _ fault: Fault?) {}
   func readEnded(_ channel: ChannelRef) {}
 
+  /// Refuses a publish that would overtake a refused one of its producer. False: the publish may go on.
+  func refusesOvertaking(_ publication: Publication, _ channel: ChannelRef) -> Bool { false }
+
   /// Ends the stream with a fault. The transport then reports the close.
   /// `discarding`: what is queued goes too, for a peer that does not read.
   package func end(_ fault: Fault, discarding: Bool = false) {

@@ -16,8 +16,10 @@ package final class PublishSession: Session, GrpcHandler {
   private var firstToken: UInt64 = 1
   private var halfClosed = false
   private var isRetiring = false
+  private var retries = RetryFence<ChannelID>()
 
   private struct Waiting {
+    var producer: UInt64
     var producerSequence: UInt64
     var answer: PublishResponse?
   }
@@ -36,7 +38,7 @@ package final class PublishSession: Session, GrpcHandler {
     call.connection?.answerFollows = true
     let token = nextToken
     nextToken += 1
-    waiting.append(Waiting(producerSequence: request.producerSequence, answer: nil))
+    waiting.append(Waiting(producer: request.producerID, producerSequence: request.producerSequence))
     if exceedsQuota {
       // The call ends with this answer, so that no later message overtakes a retry of this one.
       isRetiring = true
@@ -91,6 +93,7 @@ package final class PublishSession: Session, GrpcHandler {
         return
       }
     }
+    if retries.isActive, refusesOvertaking(publication, channel) { return }
     if bound != nil { meterPeer(request.payload.count) }
     shard.publish(self, channel, publication)
     shard.brake(self)
@@ -142,12 +145,29 @@ package final class PublishSession: Session, GrpcHandler {
   override func answer(
     _ channel: ChannelRef, token: UInt64, mls: MLSKind, _ outcome: PublishOutcome
   ) {
+    if case .refused(let fault, _) = outcome, let index = place(of: token) {
+      retries.receiveRefusal(
+        fault, of: waiting[index].producer, waiting[index].producerSequence, in: channel.id,
+        at: shard.loop.now.monotonic)
+    }
     settle(token, outcome)
   }
 
+  override func refusesOvertaking(_ publication: Publication, _ channel: ChannelRef) -> Bool {
+    let fault = retries.admit(
+      publication.producer, publication.producerSequence, in: channel.id,
+      at: shard.loop.now.monotonic)
+    if let fault { refuse(publication.token, fault) }
+    return fault != nil
+  }
+
+  /// The request's index in `waiting`; nil: it is answered.
+  private func place(of token: UInt64) -> Int? {
+    token >= firstToken && token - firstToken < UInt64(waiting.count) ? Int(token - firstToken) : nil
+  }
+
   private func settle(_ token: UInt64, _ outcome: PublishOutcome) {
-    guard token >= firstToken, token - firstToken < UInt64(waiting.count) else { return }
-    let index = Int(token - firstToken)
+    guard let index = place(of: token) else { return }
     var response = PublishResponse()
     response.producerSequence = waiting[index].producerSequence
     switch outcome {
