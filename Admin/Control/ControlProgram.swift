@@ -95,7 +95,7 @@ public enum ControlProgram {
     RingRevert.self, RingHistoryShow.self, GossipRtt.self, ClusterInit.self, ClusterResize.self,
     MetadataShow.self, MetadataMove.self, MetadataRecover.self,
     TlsInit.self, TlsIssue.self, TlsCluster.self, TlsShow.self,
-    AdminToken.self, AdminTokenList.self, AdminTokenRevoke.self,
+    AdminToken.self, AdminTokenList.self, AdminTokenRevoke.self, AdminConfirm.self,
     ErrorsList.self, ErrorsLookup.self, ConfigShow.self, VersionShow.self,
     ContextList.self, ContextAdd.self, ContextUse.self, ContextRemove.self,
     CompletionShow.self,

@@ -59,9 +59,11 @@ extension Check {
       guard let since = report.status?.revocationsSinceUnixNs, since != 0 else { return nil }
       return Finding(
         check: "restore", grade: .warning,
-        text: "from a backup: what was revoked, suspended, deleted or rotated since "
+        text: "data may be lost: what was revoked, suspended, deleted or rotated since "
           + "\(Readable.exactTime(since)) may be good again",
-        advice: "do it again: key revoke, tenant suspend, channel revoke, signing-key rotate",
+        advice:
+          "do it again (keys, tenants, grants, invites, issuers, guests, exports, peers, admin tokens, "
+          + "signing keys, removed nodes), then: posthouse admin confirm",
         node: report.name)
     }
   }

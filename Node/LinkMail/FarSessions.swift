@@ -607,7 +607,9 @@ public struct FarSessions {
     // The owner that is asked now knows of no refusal, and would let these overtake its retry.
     var overtakes = false
     use.pending.forEach {
-      if use.behindRefusal.contains($0.publication.token & ~FarSessions.awaited) { overtakes = true }
+      if use.behindRefusal.contains($0.publication.token & ~FarSessions.awaited) {
+        overtakes = true
+      }
     }
     if overtakes {
       return giveUp(far, Fault(.unavailable, "an earlier publish must be retried first"), &effects)

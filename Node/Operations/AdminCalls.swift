@@ -413,7 +413,7 @@ final class AdminCalls: @unchecked Sendable {
       out.draining = node.readiness.isDraining
       out.formatVersion = UInt32(Store.format)
       out.revocationsSinceUnixNs =
-        node.context.restoration.value?.repeatSince(at: Timestamp.now())?.nanoseconds ?? 0
+        node.authority.losses.repeatSince(at: Timestamp.now())?.nanoseconds ?? 0
       let answer = out
       home.post { reply(answer) }
     }

@@ -108,6 +108,9 @@ package struct AdminRoutes {
     audited(server, AdminService.revokeAdminToken, AdminRevokeAdminTokenRequest.self) {
       node.adminTokens.revoke($1.token, by: $0, $2, $3)
     }
+    audited(server, AdminService.confirmRevocations, AdminConfirmRevocationsRequest.self) {
+      node.authority.losses.confirm(actor: $0.actor, $2, $3)
+    }
   }
 
   private func registerRegistry(on server: GrpcServer) {

@@ -58,6 +58,7 @@ extension NodeHost {
           return goOnWaiting()
         }
         authority.cluster?.recovery.recover(goOnWaiting)
+        authority.adminTokens.catchUp(goOnWaiting)
         authority.cluster?.signing.waitForKeys(goOnWaiting)
         readiness.setWaiting(nil)
       }

@@ -148,6 +148,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
       }
     }
     if serving == .all {
+      try authority.losses.recall()
       console = ConsoleHost(node: self)
       authority.limitKeeper = LimitKeeper(authority)
     }

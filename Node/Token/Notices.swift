@@ -48,6 +48,15 @@ public struct NoticeLine: Hashable, Sendable {
     self.notice = notice
     self.stands = stands
   }
+
+  /// Whether somebody has withdrawn a grant or resumed a tenant. A node that merely stops listing a notice, as when its slot
+  /// has another owner, repeats that notice unchanged.
+  public var isReversal: Bool {
+    switch notice {
+    case .granted(_, _, ""), .tenant(_, .active, _): !stands
+    default: false
+    }
+  }
 }
 
 /// Part of a book.

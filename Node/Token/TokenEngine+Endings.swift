@@ -1,7 +1,30 @@
 public import Base
 
-// Accounts from a backup do not know what ended since. The other nodes do.
+// After a possible loss, accounts may lack revocations that other nodes remember.
 extension TokenEngine {
+  /// The slots that have accounts here.
+  public var slots: Set<UInt16> { Set(accounts.byID.keys.map(\.slot)) }
+
+  /// For each slot with accounts from before its `cutoff`, the time of the last dated change before it. A replica is a prefix of
+  /// its slot's history, so no earlier revocation is lost. A nil cutoff leaves the slot out.
+  public func lastChanges(before cutoff: (UInt16) -> Instant?) -> [UInt16: Instant] {
+    var found: [UInt16: Instant] = [:]
+    for (tenant, account) in accounts.byID {
+      guard let end = cutoff(tenant.slot), account.record.created < end else { continue }
+      // Revocations are left out: one that was reapplied has the time of that.
+      let lastKey = account.keys.values.lazy.filter(\.isApiKey).map(\.created).filter { $0 < end }
+        .max()
+      found[tenant.slot] = max(
+        found[tenant.slot] ?? .zero, account.record.created, lastKey ?? .zero)
+    }
+    return found
+  }
+
+  /// The tenant here whose accounts grant the channel to this one.
+  public func grantor(of channel: ChannelID, to tenant: TenantID) -> TenantID? {
+    accounts.granted[tenant]?[channel]
+  }
+
   /// The actions that make these lines true again of the tenants here: ended keys end, tenants are
   /// suspended or deleted, withdrawn grants are withdrawn. In the order of the lines; no action for
   /// what is so already, or is not here.

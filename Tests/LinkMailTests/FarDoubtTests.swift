@@ -37,4 +37,27 @@ import Testing
     #expect(made.contains { if case .event(_, .end) = $0 { true } else { false } } == isInDoubt)
     #expect(made.contains { if case .event(_, .answer) = $0 { true } else { false } } == !isInDoubt)
   }
+
+  @Test("go to no new owner ahead of a refused one's retry", arguments: [0, 9] as [UInt64])
+  func overtaking(producer: UInt64) {
+    var far = FarSessions(loop: 0, writer: 1)
+    let id = SessionID(1)
+    let ref = EngineRig.channel("acme/ns/c")
+    var made: [FarEffect] = []
+    for number in 1...2 as ClosedRange<UInt64> {
+      let publication = Publication(
+        frame: Bytes([UInt8](repeating: 0, count: 32)), hasSuffix: true, type: 1,
+        producer: producer, producerSequence: number, token: number)
+      far.publish(
+        id, EngineRig.principal("acme"), .service, ref, publication, to: NodeID(5), into: &made)
+    }
+    far.receiveRefused(id, channel: 0, token: 1 | FarSessions.awaited, by: NodeID(5), into: &made)
+    made = []
+    far.receiveOwner(of: ref, NodeID(6), into: &made)
+    let isSent = made.contains {
+      if case .mail(_, .request(_, _, .publish)) = $0 { true } else { false }
+    }
+    #expect(isSent == (producer == 0))
+    #expect(made.contains { if case .event(_, .end) = $0 { true } else { false } } == !isSent)
+  }
 }

@@ -279,7 +279,7 @@ struct ClusterTokenTests {
 
     let rows = depart(0)
     #expect(!rows.isEmpty)
-    cluster.on(1) { $0.authority.receiveArrived(rows) }
+    cluster.on(1) { $0.authority.receiveArrived(tenant.slot, rows, after: nil) }
     #expect(cluster.on(1) { $0.authority.knows(tenant) && $0.revocations.board.own.stands(grant) })
     #expect(cluster.on(0) { !$0.authority.knows(tenant) && $0.revocations.board.own.stands(grant) })
     try awaitThat(10) { cluster.on(0) { !$0.revocations.board.own.stands(grant) } }

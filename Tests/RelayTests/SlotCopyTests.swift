@@ -216,7 +216,7 @@ struct SlotCopyTests {
     _ = heir.loops[0].call {
       _ = heir.authority.cluster?.revocations.forget(NodeID(2))
       heir.shards[0].ended.keys = []
-      heir.authority.cluster?.holds.takeAccounts(slot, rows)
+      heir.authority.cluster?.holds.takeAccounts(slot, rows, after: nil)
     }
     #expect(heir.loops[0].call { heir.shards[0].ended.keys.count } == 1)
   }

@@ -26,6 +26,8 @@ public let allMessages: [any ProtoMessage.Type] = [
   AdminChannelRate.self,
   AdminChannelRequest.self,
   AdminClusterNode.self,
+  AdminConfirmRevocationsRequest.self,
+  AdminConfirmRevocationsResponse.self,
   AdminCreateAdminTokenRequest.self,
   AdminCreateAdminTokenResponse.self,
   AdminCreateBackupRequest.self,

@@ -55,7 +55,7 @@ enum BackupRestore: Command {
           Note("Channels go on behind all sequences they had; readers are told what is lost."),
           Note(
             "What was revoked, suspended, deleted or rotated since \(since) is good again: do it again. In a cluster "
-              + "the other nodes know it, and posthouse check says when they do not."),
+              + "newer replicas may have it, and posthouse check says when they may not."),
           Note("Next: posthouse channel verify --data \(target)"),
         ]))
   }

@@ -196,6 +196,29 @@ package final class AdminTokens: @unchecked Sendable {
     }
   }
 
+  /// Reads the other nodes' lists before tokens are accepted, as the one on this disk may be old. Returns once half of them
+  /// have answered, or after a second. Not on a loop.
+  package func catchUp(_ goOn: () -> Bool) {
+    let peers = peers
+    let faults = Guarded<[Fault?]>([])
+    for peer in peers { read(from: peer) { fault in faults.change { $0.append(fault) } } }
+    waitUntil(.seconds(1)) {
+      let ended = faults.value
+      return ended.count == peers.count || 2 * ended.count { $0 == nil } >= peers.count || !goOn()
+    }
+  }
+
+  /// Merges a node's list into the one here. `done` on loop 0.
+  func read(from peer: NodeID, _ done: @escaping @Sendable (Fault?) -> Void) {
+    let loop = node.loops[0]
+    let request = bigEndianBytes(list.value.digest)
+    host?.calls.call(peer, .adminTokens, request, timeout: .seconds(2), on: loop) {
+      [weak self] result in
+      self?.receive(result, from: peer, at: loop.now.wall)
+      done(result.fault)
+    }
+  }
+
   /// Once a second, on loop 0.
   func tick() {
     let loop = node.loops[0]

@@ -12,7 +12,7 @@ package import TrustMessages
 /// from the HTTP API, the admin service and streams that open on any loop.
 package final class Authority: AccountGate, @unchecked Sendable {
   package typealias Reply = (Result<TokenReply, Fault>) -> Void
-  /// The actor of changes that a restored node makes again.
+  /// The actor of changes that are made again after a possible loss.
   static let restorer = TokenEngine.restorer
   package let node: NodeContext
   let plane: DataPlaneHost
@@ -24,6 +24,7 @@ package final class Authority: AccountGate, @unchecked Sendable {
   package var limitKeeper: LimitKeeper?
   package var keyFetcher: KeyFetcher?
   package var skillExporter: SkillExporter?
+  package private(set) lazy var losses = LossWatch(self)
   private lazy var successorGate = SuccessorGate(self)
   let loop: EventLoop
   private var engine: TokenEngine
@@ -65,6 +66,7 @@ package final class Authority: AccountGate, @unchecked Sendable {
       node.log.error("damaged token rows are not used", ["rows": .of(engine.damagedRows)])
     }
     adminTokens = AdminTokens(node)
+    try losses.load()
     plane.accounts = self
   }
 
@@ -343,7 +345,7 @@ package final class Authority: AccountGate, @unchecked Sendable {
     hold(replies, SlotRows.slots(of: set), copies, doubt: "the change is made on one node only")
   }
 
-  /// Whether the request repeats, on a restored disk, a change that other nodes have already.
+  /// Whether the request repeats, after a possible loss, a change that other nodes have already.
   private func isReplay(_ token: UInt64) -> Bool {
     if case .admin(actor: Authority.restorer) = waiting[token]?.request.caller {
       true
@@ -503,9 +505,9 @@ package final class Authority: AccountGate, @unchecked Sendable {
       + slow.filter(isAsked).map { Notice.slow($0) }
   }
 
-  /// The actions that end here what has ended by these notices of other nodes.
-  func endings(_ lines: [NoticeLine]) -> [TokenAction] {
-    engine.endings(lines, wall: loop.now.wall)
+  package func receiveLoss(of slots: [UInt16], base: UInt64) {
+    let loss = SlotLossRow(base: base, wall: Timestamp.now(), why: "")
+    loop.post { [self] in losses.receiveNew(loss, of: slots) }
   }
 
   /// Takes the bindings of a newer map. On loop 0.
@@ -513,13 +515,14 @@ package final class Authority: AccountGate, @unchecked Sendable {
 
   func knows(_ tenant: TenantID) -> Bool { engine.knows(tenant) }
 
-  /// Slots came here, and table `tokens` has these rows of theirs (`TokenRows.ranges`). On loop 0.
-  func receiveArrived(_ rows: [Row]) {
+  /// A slot came here, and table `tokens` has these rows of it (`TokenRows.ranges`). On loop 0.
+  func receiveArrived(_ slot: UInt16, _ rows: [Row], after loss: SlotLossRow?) {
     let tenants = Set(rows.compactMap { TokenRows.tenant(ofKey: $0.key) })
     engine.receiveRows(rows, at: loop.now)
     // This node says from now on whether these tenants are over their quota.
     active.formUnion(tenants)
-    cluster?.revocations.logArrived(Set(tenants.map(\.slot)))
+    if let loss { losses.receive([slot: loss]) }
+    cluster?.review.receiveArrived([slot])
   }
 
   /// These slots are another node's now: their accounts are forgotten, their rows are the caller's to delete.
@@ -529,6 +532,7 @@ package final class Authority: AccountGate, @unchecked Sendable {
       cluster?.revocations.logDeparted(slot, said)
     }
     engine.forget { slots.contains($0.slot) }
+    cluster?.review.receiveDeparted(slots)
     active = active.filter { !slots.contains($0.slot) }
     slow = slow.filter { !slots.contains($0.slot) }
     engine.releaseParked(about: { slots.contains($0.slot) }, into: &effects)
@@ -536,7 +540,10 @@ package final class Authority: AccountGate, @unchecked Sendable {
   }
 
   /// The rows of these slots are copies of other nodes' accounts: nobody is served by them. Before the node serves.
-  package func forgetReplicas(_ slots: Set<UInt16>) { engine.forget { slots.contains($0.slot) } }
+  package func forgetReplicas(_ slots: Set<UInt16>) {
+    engine.forget { slots.contains($0.slot) }
+    cluster?.review.receiveDeparted(slots)
+  }
 
   /// Something is being written for tenants of this slot: the rows are not its last yet.
   package func isChanging(_ slot: UInt16) -> Bool {

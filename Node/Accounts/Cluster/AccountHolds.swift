@@ -1,4 +1,5 @@
 import DataPlane
+import Engine
 import NodeCore
 import Ownership
 import Token
@@ -14,6 +15,7 @@ final class AccountHolds: AccountsPart, SlotAccounts, @unchecked Sendable {
     _ tenant: TenantID, _ refuse: @escaping (Fault) -> Void, _ work: @escaping () -> Void
   ) {
     let ask = TokenAsk(refuse: refuse, work: work)
+    if held[tenant.slot] == nil { return tokens.review.hold(ask, for: tenant.slot) }
     if held[tenant.slot]?.hold(ask, bytes: 0) != true { refuse(Self.moves) }
   }
 
@@ -62,11 +64,13 @@ final class AccountHolds: AccountsPart, SlotAccounts, @unchecked Sendable {
   func dropAccounts(_ slot: UInt16) { authority.receiveDeparted([slot]) }
 
   /// The slot came, with these rows.
-  func takeAccounts(_ slot: UInt16, _ rows: [Row]) {
+  func takeAccounts(_ slot: UInt16, _ rows: [Row], after loss: SlotLossRow?) {
     if rows.isEmpty { return }
     authority.receiveDeparted([slot])
-    authority.receiveArrived(rows)
+    authority.receiveArrived(slot, rows, after: loss)
   }
+
+  func setAwaitingElection(_ slots: Set<UInt16>) { tokens.review.setAwaitingElection(slots) }
 
   /// Parts with the accounts of slots that others have by now.
   func keepAccounts(owning: (UInt16) -> Bool) {

@@ -32,6 +32,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
   private(set) var holds: AccountHolds!
   private(set) var usage: UsageReporter!
   package private(set) var signing: SigningKeyHost!
+  private(set) lazy var review = LossReviewHost(self)
 
   init(_ authority: Authority, _ host: ClusterHost) {
     self.authority = authority
@@ -55,7 +56,10 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     try grantRows.readGrants()
     try usage.readUsage()
     try history.recallRevoked()
-    serve(.ended) { $0.recovery.serveRevoked($2, from: $1, $3) }
+    serve(.ended) { $0.history.serve($2, from: $1, $3) }
+    serve(BinaryCall(ClusterService.confirmRevocations)) { tokens, _, _, reply in
+      tokens.authority.losses.confirmHere { reply($0.map { .failure($0) } ?? .success([])) }
+    }
     serve(.token) { $0.serveToken($2, $3) }
     for wire in RevocationWire.allCases {
       serve(wire.readMethod) { $0.revocations.serveLog($2, wire, from: $1, $3) }
@@ -81,7 +85,10 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
         revocations.receive(map)
       }
     }
-    loop.post { [self] in tick() }
+    loop.post { [self] in
+      review.setAwaitingElection(plane.awaitingElection.value)
+      tick()
+    }
   }
 
   /// A node that has bootstrapped by mistake gets calls from nodes of another cluster. It refuses them, as they would take its
@@ -108,7 +115,6 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
   package var isWithheld: Bool { recovery.isWithheld }
   package func openLog() { revocations.openLog() }
   package func closeLog() { revocations.closeLog() }
-  package func doubtRevocations() { recovery.doubtRevocations() }
   package func takeKeysBack(
     from others: [NodeID], replacing: Bool, _ done: @escaping @Sendable (Bool) -> Void
   ) {
@@ -120,6 +126,8 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
   var map: RingMap { host.map.value }
   /// The nodes of the map but this one.
   var others: [NodeID] { map.nodes.map(\.id).filter { $0 != host.own } }
+  /// The other nodes that may remember revocations.
+  var witnesses: [NodeID] { map.nodes.filter { $0.id != host.own && $0.state != .gone }.map(\.id) }
   /// This node, and the others that own slots.
   private var owners: [NodeID] {
     let map = map
@@ -129,7 +137,8 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
   func owner(_ tenant: TenantID) -> NodeID { links.home.routes.owner(of: tenant.slot) }
   func owns(_ tenant: TenantID) -> Bool { owner(tenant) == host.own }
   private func route(_ tenant: TenantID) -> SlotRoute {
-    links.home.routes.route(of: tenant.slot, for: .accounts)
+    let route = links.home.routes.route(of: tenant.slot, for: .accounts)
+    return route == .here && review.blocks(tenant.slot) ? .held : route
   }
 
   /// Whether the tenant's accounts are loaded here, and are the valid ones.
@@ -146,6 +155,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     for peer in others { revocations.pollLog(of: peer) }
     grantRows.compareGrants()
     recovery.askUnheard()
+    review.advance(retrying: map.nodes.map(\.id))
     admission.tick()
     recovery.spreadHighestBase()
     usage.sendReports()
@@ -393,7 +403,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     let isServed = (0..<UInt16(1 << Limits.slotBits)).allSatisfy {
       host.byMap($0) != host.own || links.home.routes.route(of: $0, for: .accounts) == .here
     }
-    return isServed && revision == map.revision
+    return isServed && !review.blocksAccounts && revision == map.revision
       ? nil : Fault(.unavailable, "slots of node \(host.name) are moving")
   }
 

@@ -1,3 +1,4 @@
+import ControlPlane
 import DataPlane
 import NodeCore
 import SlotStore
@@ -11,6 +12,9 @@ final class GrantReplicas: AccountsPart, @unchecked Sendable {
   private var grantWrites: [[() -> Void]] = []
   /// The revision of the map for which the copies were last compared.
   private var compared: UInt64 = 0
+  /// The nodes that were asked for withdrawals while some log could not be read, and the number of such comparisons.
+  private var asked: Set<NodeID> = []
+  private var missedComparisons = 0
 
   /// Takes note of a row that the accounts have written or deleted.
   func note(_ key: GrantKey, granted: Bool) {
@@ -62,17 +66,47 @@ final class GrantReplicas: AccountsPart, @unchecked Sendable {
   /// Ends copies of grants that no node's log has any more, once every log is read.
   func compareGrants() {
     let revision = map.revision
-    guard tokens.revocations.isLogOpen, compared != revision,
+    guard tokens.revocations.isLogOpen, !tokens.review.blocksAccounts, compared != revision,
       others.allSatisfy({
         tokens.revocations.board.isWhole($0) || tokens.revocations.fenced.contains($0)
       })
-    else { return }
+    else { return askForWithdrawals() }
+    if compared == 0 { tokens.history.compareRevoked() }
     compared = revision
-    for key in grants where !tokens.revocations.board.stands(.grant(key.channel, key.tenant)) {
-      tokens.history.remember(NoticeLine(.granted(key.channel, key.tenant, org: ""), stands: false))
-      keep(key, "", granted: false)
+    for key in grants where !isListed(key) { keep(key, "", granted: false) }
+  }
+
+  private func isListed(_ key: GrantKey) -> Bool {
+    tokens.revocations.board.stands(.grant(key.channel, key.tenant))
+  }
+
+  /// A node that is down must not keep the grants on this disk alive that were withdrawn before this start.
+  private func askForWithdrawals() {
+    if compared != 0 { return }
+    missedComparisons += 1
+    // An ordinary start has read all logs by its third tick.
+    guard missedComparisons > 2, !grants.allSatisfy(isListed) else { return }
+    for peer in others where tokens.revocations.board.isWhole(peer) && asked.insert(peer).inserted {
+      tokens.history.fetch(from: peer, since: .zero) { [self] result in
+        if let answer = try? result.get() {
+          dropWithdrawn(answer.lines)
+        } else {
+          asked.remove(peer)
+        }
+      }
     }
-    tokens.history.compareRevoked()
+  }
+
+  /// Deletes the rows of grants that a node remembers as withdrawn. A row returns if a log lists its grant later.
+  func dropWithdrawn(_ lines: [NoticeLine]) {
+    for line in lines where !line.stands {
+      guard case .granted(let channel, let tenant, _) = line.notice else { continue }
+      let key = GrantKey(channel: channel, tenant: tenant)
+      let isOwn = authority.accounts.grantor(of: channel, to: tenant).map {
+        host.byMap($0.slot) == host.own && !tokens.review.blocks($0.slot)
+      }
+      if isOwn != true, !isListed(key) { keep(key, "", granted: false) }
+    }
   }
 }
 

@@ -2,7 +2,7 @@ import DataPlane
 import NodeCore
 import Token
 
-/// Stores the revocations that this node has heard of, for a node that is restored from a backup without them: one row for each
+/// Stores the revocations that this node has heard of, for a slot that may have lost them: one row for each
 /// key, tenant or grant. Rows stay for `Limits.endedDays`; of more than `Limits.ended` the oldest go.
 final class RevocationHistory: AccountsPart, @unchecked Sendable {
   /// Tenants whose end is kept here.
@@ -26,6 +26,18 @@ final class RevocationHistory: AccountsPart, @unchecked Sendable {
     }
     toRemember.append(line)
     if toRemember.count == 1 { loop.post { [self] in persistRemembered() } }
+  }
+
+  /// No log lists the notice any more. That withdraws no grant, as its owner may have failed. A tenant was either resumed while
+  /// this node was out of reach, or its suspension is lost and its next owner is about to ask.
+  func receiveUnlisted(_ notice: Notice) {
+    guard case .tenant(let tenant, _, _) = notice, revokedTenants.contains(tenant) else { return }
+    loop.schedule(after: .seconds(60)) { [weak self] in
+      guard let self, !plane.isSealed, !tokens.revocations.board.stands(notice.subject) else {
+        return
+      }
+      remember(NoticeLine(notice, stands: false))
+    }
   }
 
   /// One write after the other, so that the last word stays the last.

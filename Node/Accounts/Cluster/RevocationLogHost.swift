@@ -23,6 +23,8 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   private var isPushDue = false
   /// The log here is open to readers.
   private(set) var isLogOpen = false
+  /// The log opens once no accounts here are blocked.
+  private var isOpeningDue = false
   /// The notices about slots that left a moment ago.
   private var partings: [UInt16: Parting] = [:]
   private var lastParting: UInt64 = 0
@@ -46,15 +48,23 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
 
   // MARK: sending
 
-  /// Writes a notice into the log, and sends it to all nodes at the end of this turn.
+  /// Logs a change of the accounts here.
   func append(_ notice: Notice, stands: Bool = true) {
+    let line = NoticeLine(notice, stands: stands)
+    tokens.review.receiveDecided(line)
+    if !stands { tokens.history.remember(line) }
+    write(notice, stands: stands)
+  }
+
+  /// Writes a notice into the log, and sends it to all nodes at the end of this turn.
+  private func write(_ notice: Notice, stands: Bool = true) {
     loop.assertCurrent()
     if case .granted(let channel, let tenant, _) = notice {
       // The accounts have written the row themselves.
       tokens.grantRows.note(GrantKey(channel: channel, tenant: tenant), granted: stands)
     }
     guard board.say(notice, stands: stands) else { return }
-    tokens.history.remember(NoticeLine(notice, stands: stands))
+    if stands { tokens.history.remember(NoticeLine(notice, stands: true)) }
     schedulePush()
   }
 
@@ -62,13 +72,31 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   /// by this node's last log: the node may have been away while tenants went elsewhere, and must
   /// not say again what has ended since.
   func openLog() {
+    isOpeningDue = true
+    openLogIfDue()
+  }
+
+  /// Blocked accounts keep the log closed, unless a change of another tenant must go out (`isUrgent`). Their grants are then left
+  /// out, as they may have been withdrawn.
+  func openLogIfDue(isUrgent: Bool = false) {
+    guard isOpeningDue, isUrgent || !tokens.review.blocksAccounts else { return }
+    isOpeningDue = false
     // A tenant or key that is missing on an empty or old disk has not ended.
     if node.readiness.isHeld { return }
     let isKnown = map.version > 0
-    board.own.replace(
-      authority.notices { !isKnown || host.byMap($0.slot) == host.own })
+    func notices(blocked: Bool) -> [Notice] {
+      authority.notices {
+        (!isKnown || host.byMap($0.slot) == host.own) && tokens.review.blocks($0.slot) == blocked
+      }
+    }
+    let ended = notices(blocked: true).filter { if case .granted = $0 { false } else { true } }
+    board.own.replace(notices(blocked: false) + ended)
     isLogOpen = true
     schedulePush()
+  }
+
+  private func isOpen(to peer: NodeID) -> Bool {
+    isLogOpen && !tokens.recovery.unheard.contains(peer) && !tokens.review.lacks(peer)
   }
 
   private func schedulePush() {
@@ -82,7 +110,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   }
 
   private func push(_ peer: NodeID) {
-    guard isLogOpen, !tokens.recovery.unheard.contains(peer) else { return giveUpPush(peer) }
+    guard isOpen(to: peer) else { return giveUpPush(peer) }
     if pushes[peer] != nil {
       pushes[peer]!.again = true
       return
@@ -127,6 +155,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
 
   /// Calls `reply` once every other node has read the log as it is now, or cannot be reached.
   func whenAcknowledged(_ reply: @escaping () -> Void) {
+    openLogIfDue(isUrgent: true)
     let number = board.own.last
     let nodes = Set(others.filter { linesRead[$0] ?? 0 < number })
     if nodes.isEmpty { return reply() }
@@ -160,7 +189,8 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
     guard let query = wire.query(bytes) else {
       return reply(.failure(Fault(.badRequest)))
     }
-    guard isLogOpen, !tokens.recovery.unheard.contains(peer) else {
+    guard isOpen(to: peer) else {
+      tokens.review.advance(retrying: [peer])
       return reply(.failure(Fault(.unavailable, "this node starts")))
     }
     if query.epoch == board.own.epoch, query.after <= board.own.last {
@@ -239,6 +269,11 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
       page.from = place.last
     }
     guard let lines = board.receive(page, from: peer) else { return }
+    // A log that is read from its beginning may have decisions that a later owner has reversed.
+    let ended = Set(lines.filter { !$0.stands }.map(\.notice.subject))
+    for line in page.lines where line.isReversal {
+      if page.from != 0 || ended.contains(line.notice.subject) { tokens.history.remember(line) }
+    }
     carry(out: lines)
   }
 
@@ -247,7 +282,11 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   }
 
   private func carry(out line: NoticeLine) {
-    tokens.history.remember(line)
+    if line.stands {
+      tokens.history.remember(line)
+    } else {
+      tokens.history.receiveUnlisted(line.notice)
+    }
     switch line.notice {
     case .keyEnded(_, let key, _):
       // A key never comes back.
@@ -294,7 +333,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
         carry(out: NoticeLine(notice, stands: true))
       case .keyEnded, .slow: break
       }
-      append(notice)
+      write(notice)
     }
   }
 
@@ -353,7 +392,10 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   /// Drops a node's log; returns the entries that no longer stand.
   func forget(_ node: NodeID) -> [NoticeLine] { board.forget(node) }
 
-  func closeLog() { isLogOpen = false }
+  func closeLog() {
+    isLogOpen = false
+    isOpeningDue = false
+  }
 
   func receive(_ map: RingMap) {
     let there = Set(map.nodes.map(\.id))

@@ -160,6 +160,14 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
     else {
       return reply(.failure(Fault(.unavailable, "this node does not host the signing keys")))
     }
+    // The asker would give up its newer keys, and a key that was rotated out would be valid again.
+    if keyHost == host.own, map.node(peer) != nil, bytes.count >= 8,
+      UInt64(bigEndianBytes: bytes[..<8]) > keys.edition
+    {
+      return takeKeysBack(from: [peer]) { _ in
+        reply(.failure(Fault(.unavailable, "the host's signing keys were out of date")))
+      }
+    }
     let isSame = bytes == Self.mark(of: keys)
     if isSame { editions[peer] = keys.edition }
     reply(.success(isSame ? [] : keys.encoded))

@@ -11,5 +11,4 @@ package protocol ClusterAccounts: AnyObject, Sendable {
   func closeLog()
   func takeKeysBack(
     from others: [NodeID], replacing: Bool, _ done: @escaping @Sendable (_ isTaken: Bool) -> Void)
-  func doubtRevocations()
 }

@@ -60,10 +60,6 @@ extension ClusterHost {
   package func byMap(_ slot: UInt16) -> NodeID { local.byMap(slot) }
   package func refreshStanding() { members.refreshStanding() }
 
-  /// Has `posthouse check` ask for the revocations to be repeated: a slot has gone back to accounts that may lack some, and the
-  /// other nodes' word was applied before that. From any thread.
-  package func doubtRevocations() { node.loops[0].post { [self] in accounts?.doubtRevocations() } }
-
   /// Nodes that have channels, by the last map. From any thread.
   package var owners: [NodeID] {
     let map = map.value

@@ -7,7 +7,8 @@ extension ClusterState {
   static func merged(_ states: [ClusterState]) -> ClusterState? {
     var out: ClusterState?
     var revision: UInt64 = 0
-    for state in states where !state.map.isEmpty {
+    // The newest list goes first: an older one may not know that a node was forgotten.
+    for state in states.sorted(by: { $0.directory > $1.directory }) where !state.map.isEmpty {
       guard let map = try? state.ringMap() else { continue }
       guard var best = out else {
         out = state

@@ -155,7 +155,7 @@ final class MetadataMove: @unchecked Sendable {
       var copy = RingKeeper.Draft(founding: roster.founding)
       do throws(Fault) {
         // Of two equal entries of a node the first counts, so the newest list goes first.
-        try copy.take(ClusterState.merged(states.sorted { $0.directory > $1.directory }) ?? own)
+        try copy.take(ClusterState.merged(states) ?? own)
       } catch {
         return finish(error)
       }

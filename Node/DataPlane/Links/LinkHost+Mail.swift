@@ -25,7 +25,8 @@ extension LinkHost {
       guard link.generation == one.generation else { continue }
       numbers.note(one.mail, ofMany: node.shardCount > 1)
       if link.retries.isActive, case .request(let id, let channel, .publish(let p)) = one.mail,
-        link.retries.admit(p.producer, p.producerSequence, in: channel, at: loop.now.monotonic) != nil
+        link.retries.admit(p.producer, p.producerSequence, in: channel, at: loop.now.monotonic)
+          != nil
       {
         put(.refused(one.node, id, channel: channel, token: p.token), for: shard)
         continue

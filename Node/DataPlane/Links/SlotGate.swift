@@ -1,4 +1,4 @@
-import Engine
+package import Engine
 package import NodeCore
 import Ownership
 
@@ -52,7 +52,8 @@ package protocol SlotAccounts: AnyObject, Sendable {
   func releaseAccounts(_ slot: UInt16, heldBefore serial: UInt64)
   func partAccounts(_ slot: UInt16, _ over: SlotOverride, areAny: Bool)
   func dropAccounts(_ slot: UInt16)
-  func takeAccounts(_ slot: UInt16, _ rows: [Row])
+  func takeAccounts(_ slot: UInt16, _ rows: [Row], after loss: SlotLossRow?)
+  func setAwaitingElection(_ slots: Set<UInt16>)
   func keepAccounts(owning: (UInt16) -> Bool)
   func withdrawFenced(_ slots: Set<UInt16>)
 }
@@ -263,10 +264,20 @@ package struct SlotGate: Sendable {
     links.loop.post { plane.slotAccounts?.dropAccounts(slot) }
   }
 
+  /// Sets the slots whose accounts are not served, as this disk may have forgotten a revocation. A slot leaves the set after
+  /// its loss is passed, if it has one.
+  package func setAwaitingElection(_ slots: Set<UInt16>) {
+    if plane.awaitingElection.value == slots { return }
+    plane.awaitingElection.value = slots
+    links.loop.post { plane.slotAccounts?.setAwaitingElection(slots) }
+  }
+
   /// The slot's tenants are here. `done` from loop 0, before anybody asks for them.
-  package func takeAccounts(_ slot: UInt16, _ rows: [Row], _ done: @escaping @Sendable () -> Void) {
+  package func takeAccounts(
+    _ slot: UInt16, _ rows: [Row], after loss: SlotLossRow?, _ done: @escaping @Sendable () -> Void
+  ) {
     links.loop.post {
-      plane.slotAccounts?.takeAccounts(slot, rows)
+      plane.slotAccounts?.takeAccounts(slot, rows, after: loss)
       done()
     }
   }

@@ -17,6 +17,8 @@ package protocol AccountGate: AnyObject, Sendable {
   func receive(_ regions: RingRegions)
   func rotateSigningKey(_ keys: SigningKeySet)
   func isChanging(_ slot: UInt16) -> Bool
+  /// These slots go on after a possible loss. From any thread.
+  func receiveLoss(of slots: [UInt16], base: UInt64)
   var tenantCount: Int { get }
   var limitUses: [LimitUse] { get }
 }
@@ -29,6 +31,8 @@ package final class DataPlaneHost: @unchecked Sendable {
   package var links: LinkHost?
   package weak var accounts: (any AccountGate)!
   package weak var slotAccounts: (any SlotAccounts)?
+  /// The last value of `SlotGate.setAwaitingElection`, which may come before `slotAccounts` is set.
+  package let awaitingElection = Guarded<Set<UInt16>>([])
   /// Set before `start`; nil: the node has no catalogue.
   package var skillSink: (any SkillSink)?
   /// The shards' figures as of the last scrape.
@@ -136,6 +140,7 @@ package final class DataPlaneHost: @unchecked Sendable {
     node.log.warn(
       "messages of some slots may be lost: their channels continue at a new base",
       ["slots": .of(slots.count), "why": .of(why.rawValue), "from_sequence": .of(base)])
+    accounts?.receiveLoss(of: slots, base: base)
     for shard in shards {
       let own = slots.filter { Int($0) % node.shardCount == shard.index }
       if own.isEmpty { continue }

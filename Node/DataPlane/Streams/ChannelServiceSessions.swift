@@ -38,7 +38,8 @@ package final class PublishSession: Session, GrpcHandler {
     call.connection?.answerFollows = true
     let token = nextToken
     nextToken += 1
-    waiting.append(Waiting(producer: request.producerID, producerSequence: request.producerSequence))
+    waiting.append(
+      Waiting(producer: request.producerID, producerSequence: request.producerSequence))
     if exceedsQuota {
       // The call ends with this answer, so that no later message overtakes a retry of this one.
       isRetiring = true
@@ -163,7 +164,8 @@ package final class PublishSession: Session, GrpcHandler {
 
   /// The request's index in `waiting`; nil: it is answered.
   private func place(of token: UInt64) -> Int? {
-    token >= firstToken && token - firstToken < UInt64(waiting.count) ? Int(token - firstToken) : nil
+    token >= firstToken && token - firstToken < UInt64(waiting.count)
+      ? Int(token - firstToken) : nil
   }
 
   private func settle(_ token: UInt64, _ outcome: PublishOutcome) {

@@ -299,7 +299,7 @@ extension SlotMoves {
         }
         // The mark may be behind: after an opening that a crash ended, more may be written already.
         let loss = try SlotLossRows(store: store).loss(of: slot)
-        return (head: try store.slotHead(slot), base: loss?.base ?? 0, accounts: accounts)
+        return (head: try store.slotHead(slot), loss: loss, accounts: accounts)
       }
       self.loop.post {
         guard case .success(let found) = found else {
@@ -312,8 +312,8 @@ extension SlotMoves {
           return done()
         }
         self.noteEpoch(epoch, of: slot)
-        self.gate.takeAccounts(slot, found.accounts) { [self] in
-          let begin = SlotBegin(next: found.head + 1, base: found.base, epoch: epoch)
+        self.gate.takeAccounts(slot, found.accounts, after: found.loss) { [self] in
+          let begin = SlotBegin(next: found.head + 1, base: found.loss?.base ?? 0, epoch: epoch)
           self.gate.adopt(slot, begin, revision: revision) { [self] in
             self.loop.post(done)
           }

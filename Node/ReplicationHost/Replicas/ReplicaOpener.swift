@@ -19,8 +19,6 @@ package final class ReplicaOpener: @unchecked Sendable {
     var lost: [UInt16] = []
     var base: UInt64 = 0
     var erased: Set<UInt16> = []
-    /// One of the `lost` slots has accounts as this node's backup had them.
-    var hasRestoredAccounts = false
   }
 
   private unowned let host: SlotHost
@@ -123,17 +121,6 @@ package final class ReplicaOpener: @unchecked Sendable {
         try SlotRows.cutToHeads(slot, in: store, into: &set)
       }
     }
-    if let begun = node.restoration.value?.begun {
-      for slot in found.lost where !found.hasRestoredAccounts {
-        guard let loss = try SlotLossRows(store: store).loss(of: slot), loss.wall >= begun,
-          loss.why == SlotLossReason.restored.rawValue
-        else { continue }
-        for range in SlotRows.accounts(slot) where try !store.rows(in: range, limitBytes: 1).isEmpty
-        {
-          found.hasRestoredAccounts = true
-        }
-      }
-    }
     if !found.lost.isEmpty { found.base = try node.putLoss(of: found.lost, .ownerGone, into: &set) }
     return found
   }
@@ -141,7 +128,6 @@ package final class ReplicaOpener: @unchecked Sendable {
   private func open(_ taken: [UInt16: Replica], _ found: Adoption, _ map: RingMap) {
     let moves = host.moves!
     host.cluster.plane.passLoss(of: found.lost, .ownerGone, base: found.base)
-    if found.hasRestoredAccounts { host.cluster.doubtRevocations() }
     let empty = Set(
       taken.keys.filter {
         !found.used.contains($0) && moves.states[$0] == .opening(isHandOver: false)

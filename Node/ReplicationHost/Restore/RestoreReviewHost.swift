@@ -291,7 +291,6 @@ final class RestoreReviewHost: @unchecked Sendable {
     }
     guard let (successor, slots) = bySuccessor.randomElement() else { return }
     isYielding = true
-    if slots.contains(where: { review.mayRevive(UInt16($0.slot)) }) { cluster.doubtRevocations() }
     let request = ClusterYieldRequest(
       slots: slots.sorted { $0.slot < $1.slot }, highest: node.highestBase.value)
     cluster.calls.ask(successor, ClusterService.reviewed, request, timeout: cluster.callTimeout) {
@@ -330,7 +329,6 @@ final class RestoreReviewHost: @unchecked Sendable {
     case .backup: review.keepBackup()
     case .replicas where answer.unheard.isEmpty:
       review.keepReplicas()
-      if !slots.isEmpty { cluster.doubtRevocations() }
     case .replicas:
       let text =
         "\(answer.unheard.joined(separator: ", ")) may have the newest replicas: start it, or run "

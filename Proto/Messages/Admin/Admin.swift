@@ -128,8 +128,8 @@ public struct AdminNodeStatus: ProtoMessage {
   public var draining: Bool = false
   /// `format_version`, field 19.
   public var formatVersion: UInt32 = 0
-  /// `revocations_since_unix_ns`, field 20. Not 0: the data is a backup's, and no other node knew
-  /// what was revoked since: an operator has to repeat it.
+  /// `revocations_since_unix_ns`, field 20. Not 0: revocations since this time may be lost, and an
+  /// operator has to repeat them.
   public var revocationsSinceUnixNs: Int64 = 0
   /// `advice`, field 21. What to type or to do when it is not ready; empty: the reasons say it.
   public var advice: String = ""
@@ -2802,6 +2802,64 @@ public struct AdminListAdminTokensResponse: ProtoMessage {
 
   public func encode(into w: inout WireWriter) {
     for value in tokens {
+      w.tag(10)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.v1.ConfirmRevocationsRequest`.
+public struct AdminConfirmRevocationsRequest: ProtoMessage {
+
+  public static var fullName: String { "posthouse.v1.ConfirmRevocationsRequest" }
+
+  public init() {}
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
+    }
+  }
+
+  public var encodedSize: Int { 0 }
+
+  public func encode(into w: inout WireWriter) {}
+}
+
+/// `posthouse.v1.ConfirmRevocationsResponse`.
+public struct AdminConfirmRevocationsResponse: ProtoMessage {
+  /// `missing`, field 1. Nodes that may still warn.
+  public var missing: [AdminMissingNode] = []
+
+  public static var fullName: String { "posthouse.v1.ConfirmRevocationsResponse" }
+
+  public init() {}
+  public init(
+    missing: [AdminMissingNode] = []
+  ) {
+    self.missing = missing
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10:
+        var value = AdminMissingNode()
+        try r.merge(into: &value)
+        missing.append(value)
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in missing { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in missing {
       w.tag(10)
       w.message(value)
     }
@@ -8430,6 +8488,11 @@ public enum AdminService {
   public static let revokeAdminToken = MethodDescriptor(
     path: "/posthouse.v1.AdminService/RevokeAdminToken",
     clientStreaming: false, serverStreaming: false)
+  /// `AdminConfirmRevocationsRequest -> AdminConfirmRevocationsResponse`. Ends the warning of
+  /// `revocations_since_unix_ns` on every node that answers.
+  public static let confirmRevocations = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/ConfirmRevocations",
+    clientStreaming: false, serverStreaming: false)
   /// `AdminRotateSigningKeyRequest -> AdminRotateSigningKeyResponse`.
   public static let rotateSigningKey = MethodDescriptor(
     path: "/posthouse.v1.AdminService/RotateSigningKey",
@@ -8603,6 +8666,7 @@ public enum AdminService {
     createAdminToken,
     listAdminTokens,
     revokeAdminToken,
+    confirmRevocations,
     rotateSigningKey,
     drainNode,
     listRegistrations,

@@ -4435,6 +4435,9 @@ public enum ClusterService {
   /// `ClusterEmpty -> ClusterEmpty`. The metadata's host to every node: the signing keys have
   /// changed.
   public static let keysChanged = Method<ClusterEmpty, ClusterEmpty>("KeysChanged")
+  /// `ClusterEmpty -> ClusterEmpty`. Any node to every node: an operator has repeated the
+  /// revocations that a loss may have undone.
+  public static let confirmRevocations = Method<ClusterEmpty, ClusterEmpty>("ConfirmRevocations")
   /// `ClusterEraseRequest -> ClusterEraseResponse`. A deleted tenant's owner to every node: erases
   /// a page of its channels.
   public static let erase = Method<ClusterEraseRequest, ClusterEraseResponse>("Erase")
