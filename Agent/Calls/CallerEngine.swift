@@ -40,6 +40,8 @@ package struct CallerEngine {
     var digest: UInt64 = 0
     /// A request of one piece, which can be submitted again when the relay has lost it.
     var only: [UInt8]?
+    /// The relay has lost an earlier submission, which may have run.
+    var wasLost = false
     var lease: UInt64 = 0
     var download = Download()
     /// The program's wait counts from here: the call's start, or the last progress of a long request.
@@ -66,6 +68,8 @@ package struct CallerEngine {
     }
   }
 
+  /// The reason with which a queue ends the calls of a silent caller. With `not_found`, no handler has seen the call.
+  static let lapsed = "the caller has not renewed its lease"
   private static let answerTime = Interval.milliseconds(500)
   /// How long an overdue call waits for a result that the relay has announced, while no piece arrives.
   private static let resultTime = Interval.seconds(5)
@@ -86,6 +90,8 @@ package struct CallerEngine {
   private var stamp: UInt64 = 0
   /// What the node of the present stream has said of itself. No call is sent before, as the node may lack its features.
   private var node: (revision: UInt32, hasQueue: Bool)?
+  /// By the queue's last word, no call may start twice.
+  private var allowsOneAttempt = false
   private var heardAt = Instant.zero
   /// When the last piece of any result came.
   private var pieceAt = Instant.zero
@@ -265,6 +271,7 @@ package struct CallerEngine {
     switch response.kind {
     case .config:
       let hasQueue = response.config?.identity.isEmpty == false
+      if hasQueue { allowsOneAttempt = response.config?.maxAttempts == 1 }
       guard exchange(&node, with: (response.revision, hasQueue)) == nil else { return }
       for tag in tags { resume(tag) }
       for tag in inquiries.tags { ask(tag) }
@@ -335,8 +342,10 @@ package struct CallerEngine {
     let tag = response.tag
     guard let call = calls[tag] else { return }
     let isLost = response.code == "not_found" && !call.isFollowed
+    let mayHaveRun = response.reason != Self.lapsed
     // A call that is submitted again would fall behind its successors in a group.
-    if isLost, !call.plan.isGrouped, let only = call.only {
+    if isLost, !call.plan.isGrouped, !(mayHaveRun && allowsOneAttempt), let only = call.only {
+      if mayHaveRun { call.wasLost = true }
       call.isStored = false
       setUnstored(true, tag, call.plan)
       channel.endUpload(tag)
@@ -345,6 +354,11 @@ package struct CallerEngine {
       return resume(tag)
     }
     finish(tag)
+    // The refusal alone would say that no handler has seen the call.
+    if call.wasLost, !call.isStored {
+      let reason = "the relay has lost the call, and refuses it again: \(response.reason)"
+      return events.append(.failed(tag, code: "call_lost", reason: reason))
+    }
     events.append(.failed(tag, code: isLost ? "call_lost" : response.code, reason: response.reason))
   }
 

@@ -23,7 +23,7 @@ final class RoutedCall {
     /// nil: the response is the call's outcome.
     init?(_ ended: QueueResponse) {
       // Only the reason tells this from an operator's cancellation.
-      let hasLapsed = ended.reason == "the caller has not renewed its lease"
+      let hasLapsed = ended.reason == CallerEngine.lapsed
       switch ended.code {
       case "lane_closed": self = .closed(attempts: ended.attempt)
       case "not_found": self = hasLapsed ? .unstarted : .dropped

@@ -138,6 +138,8 @@ extension QueueWorld {
         return violate("a call ends twice")
       }
       if code == "dead_letter", mayDie(call) { return }
+      // A caller that returns after its lease cannot tell a dropped call from a lost one.
+      if code == "call_lost", attempts == 1, !call.isKeyed { return }
       // A request of a dead process, still on its way, may replace its successor's incomplete one: the program calls again.
       guard code == "conflict" || code == "call_lost", call.isKeyed, call.pieces.count > 1 else {
         return violate("a harmless call has failed: \(code): \(reason)")

@@ -107,6 +107,22 @@ struct CallerEngineTests {
     #expect(submitted == [2] && failures.first?.hasPrefix("unimplemented") == true)
   }
 
+  @Test(
+    "repeats a lost call only if it may run twice, and never hides the loss",
+    arguments: [1, 3] as [UInt32])
+  mutating func lost(attempts: UInt32) {
+    call(1)
+    connect(revision: 2)
+    let config = QueueConfig(identity: [1], maxAttempts: attempts)
+    engine.receive(QueueResponse(kind: .config, config: config, revision: 2), at: start)
+    engine.receive(QueueResponse(kind: .stored, tag: 1, count: .max), at: start)
+    engine.receive(QueueResponse(kind: .ended, tag: 1, code: "not_found"), at: start)
+    engine.flush(at: start)
+    #expect(submitted == (attempts == 1 ? [1] : [1, 1]))
+    engine.receive(QueueResponse(kind: .ended, tag: 1, code: "conflict"), at: start)
+    #expect(failures.count == 1 && failures[0].hasPrefix("call_lost"))
+  }
+
   @Test("submits no call behind its cancellation")
   mutating func cancelled() {
     call(1)
