@@ -175,6 +175,9 @@ def cluster(a: argparse.Namespace, r: Report) -> None:
         done = subprocess.run([f"{a.bin}/posthouse", *restore], capture_output=True, text=True, timeout=60)
         r.check("a restore", done.returncode == 0, done.stderr)
         r.check("it starts", c.run("start", "n2").returncode == 0)
+        decision = ("backup", "resolve", "n2", "--keep", "backup", "--yes")
+        poll(20, lambda: "backup resolve" in str(c.json("n2", "check")))
+        r.check("the operator keeps the backup", c.posthouse("n1", *decision).returncode == 0)
         good = [n for n in c.nodes if isinstance(account(c, n, bad["api_key"]), dict)]
         r.check("a key that was revoked after the backup is good nowhere", not good, good)
         r.check("others are", all(isinstance(account(c, n, key), dict) for n in c.nodes))
@@ -189,7 +192,9 @@ def cluster(a: argparse.Namespace, r: Report) -> None:
             reader.lost_from,
         )
         checked = c.json("n2", "check")
-        r.check("nothing is to be repeated", not [x for x in checked or [] if x["check"] == "restore"], checked)
+        r.check(
+            "check asks to repeat the other revocations", [x for x in checked or [] if x["check"] == "restore"], checked
+        )
         reader.stop()
     finally:
         c.process.terminate()

@@ -28,7 +28,7 @@ async def outcome(call: Awaitable[object]) -> object:
         return await asyncio.wait_for(call, 90)
     except SkytaleError as error:
         return error.code
-    except asyncio.TimeoutError:
+    except TimeoutError:
         return "hangs"
 
 

@@ -183,6 +183,9 @@ TESTS = [
     ("etcd-external", ["etcd_external.py"], (180, 180), "an external etcd with a learner, and out of space"),
     ("etcd-leader", ["etcd_leader.py"], (240, 900), "the ring changes when etcd's leader is killed, paused, cut (root)"),
     ("restored", ["restored.py"], (60, 60), "backups put back, alone and in a cluster: new numbers, no key comes back"),
+    ("restored-calls", ["restored_calls.py"], (600, 600), "what a restore does to calls, jobs, dead letters and lanes"),
+    ("revocations", ["revocations.py"], (900, 900), "nothing revoked returns without a warning, whatever is lost"),
+    ("publish-retry", ["publish_retry.py"], (90, 90), "the retry of a refused publish is not overtaken"),
     ("cluster-restore", ["cluster_restore.py"], (900, 900), "restores end in sync; newer replicas win, or await a decision"),
     ("directories", ["directories.py"], (180, 180), "nodes on empty, old, copied and other nodes' directories"),
     ("second-bootstrap", ["second_bootstrap.py"], (400, 400), "a node that bootstraps by mistake brings nothing along"),
@@ -244,7 +247,7 @@ HEAVY = {"catalogue-nodes", "skill-lanes",
          "agent-regions",
          "failover", "python-bounds", "tenant-flood", "switchover", "cluster-restore", "peer-clusters",
          "catalogue-storm", "shell-cluster", "region-layout", "region-versions", "lane-loss", "lane-versions",
-         "peer-catalogue", "peer-versions"}
+         "peer-catalogue", "peer-versions", "restored-calls", "revocations"}
 
 # The tests of --http3. docs/quic.md says why others are not among them.
 OVER_HTTP3 = {"health", "skytale", "python", "python-calls", "agent-failover", "mls-talk", "mls-steps", "mls-race",
