@@ -605,13 +605,7 @@ public struct FarSessions {
   private mutating func ask(_ far: Far, _ use: FarUse, _ effects: inout [FarEffect]) {
     guard sessions[far.id] === far else { return }
     // The owner that is asked now knows of no refusal, and would let these overtake its retry.
-    var overtakes = false
-    use.pending.forEach {
-      if use.behindRefusal.contains($0.publication.token & ~FarSessions.awaited) {
-        overtakes = true
-      }
-    }
-    if overtakes {
+    if use.hasPendingBehindRefusal {
       return giveUp(far, Fault(.unavailable, "an earlier publish must be retried first"), &effects)
     }
     use.doubtfulThrough = far.number

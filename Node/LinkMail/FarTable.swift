@@ -131,6 +131,10 @@ final class FarUse {
   var doubtfulThrough: UInt64 = 0
   /// The numbers that were sent behind a publish which its producer may retry, before the refusal came.
   var behindRefusal: Range<UInt64> = 0..<0
+
+  var hasPendingBehindRefusal: Bool {
+    behindRefusal.contains { pending.find($0 | FarSessions.awaited) != nil }
+  }
   var cursor: FarCursor?
   /// Publishes without an answer, in the order they came.
   fileprivate(set) var pending = PendingQueue()

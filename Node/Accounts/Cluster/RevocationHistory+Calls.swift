@@ -73,28 +73,14 @@ extension RevocationHistory {
           if lacks { answer.lacksSince = answer.lacksSince ?? question.since }
           answer.highest = try node.note(highest: question.highest)
           if question.since < .distantFuture { try Self.fill(&answer, question, from: store) }
-          send(answer, to: peer, reply)
+          if host.node(olderThan: .restrictedTokens) != nil {
+            answer.lines = answer.lines.withoutGuests
+          }
+          reply(.success(answer.encoded))
         } catch {
           reply(.failure(error))
         }
       }
-    }
-  }
-
-  /// The question does not tell whether the node knows guests, so it is asked when that matters.
-  private func send(_ answer: RevokedAnswer, to peer: NodeID, _ reply: @escaping ClusterCalls.Reply)
-  {
-    let older = answer.lines.withoutGuests
-    if older == answer.lines { return reply(.success(answer.encoded)) }
-    let method = ClusterTokens.Feature.exchangedTokens.method
-    host.calls.call(peer, method, ClusterEmpty(), timeout: .seconds(1), on: loop) { result in
-      var answer = answer
-      if let fault = result.fault {
-        // The node asks again after a failure, but not after an answer that it cannot read.
-        guard fault.code == .unimplemented else { return reply(.failure(fault)) }
-        answer.lines = older
-      }
-      reply(.success(answer.encoded))
     }
   }
 
