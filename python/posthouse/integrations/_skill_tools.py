@@ -30,8 +30,9 @@ BEST_MATCHES = 10
 PAGE_SKILLS = 100
 PARALLEL_DESCRIPTIONS = 8
 CATALOGUE_SECONDS = 30.0
-# A skill with this tag yields the fragments of one text. A last part that is not text is its structured result.
+# A skill with this tag yields the fragments of one text. A last part `{"result": ...}` replaces them.
 TEXT_STREAM_TAG = {"stream": "text"}
+RESULT = "result"
 
 _WORD = r"[A-Za-z0-9]+(?:[_-][A-Za-z0-9]+)*"
 _PLAIN_NAME = re.compile(rf"(?=[A-Za-z]){_WORD}/{_WORD}(?:@{_WORD})?")
@@ -98,7 +99,8 @@ class SkillTool:
             return result
         if all(isinstance(part, str) for part in result):
             return "".join(result)
-        return result[-1] if all(isinstance(part, str) for part in result[:-1]) else result
+        last = result[-1]
+        return last[RESULT] if isinstance(last, dict) and last.keys() == {RESULT} else result
 
 
 def result_text(result: Value) -> str:

@@ -42,14 +42,25 @@ def as_parameters(schema: object) -> tuple[Schema, bool]:
 
 
 def wrap(schema: Schema, field: str) -> Schema:
-    """The schema of an object whose one field fits this schema. References keep their targets."""
+    """The schema of an object whose one field fits this schema."""
+    inner, hoisted = _move(schema, f"#/properties/{field}")
+    return {"type": "object", "properties": {field: inner}, "required": [field], **hoisted}
+
+
+def text_stream(result: Schema, field: str) -> Schema:
+    """The schema of a list of texts and of an object whose one field is the result."""
+    last, hoisted = _move(wrap(result, field), "#/items/anyOf/1")
+    return {"type": "array", "items": {"anyOf": [{"type": "string"}, last]}, **hoisted}
+
+
+def _move(schema: Schema, place: str) -> tuple[Schema, Schema]:
+    """The schema for this place in another, and its keywords that stay at the top. References keep their targets."""
     inner = copy.deepcopy(schema)
     for one in _subschemas(inner):
         steps = str(one.get("$ref")).split("/")
         if steps[0] == "#" and not (steps[1:] and steps[1] in _DEFINITIONS):
-            one["$ref"] = "/".join(["#", "properties", field, *steps[1:]])
-    hoisted = {key: inner.pop(key) for key in ("$schema", "$id", *_DEFINITIONS) if key in inner}
-    return {"type": "object", "properties": {field: inner}, "required": [field], **hoisted}
+            one["$ref"] = "/".join([place, *steps[1:]])
+    return inner, {key: inner.pop(key) for key in ("$schema", "$id", *_DEFINITIONS) if key in inner}
 
 
 def _inline_root(schema: Schema) -> Schema:

@@ -1,13 +1,19 @@
-"""Encrypted channels as tools for CrewAI: ``Agent(role="Analyst", tools=tools(manager))``."""
+"""CrewAI: ``add_skill`` serves a crew as a skill, and ``tools`` gives skills or channels to an agent."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Unpack, overload
 
 from crewai.tools import BaseTool, tool
 
+from ..agent import Agent
+from ..agent_base import AgentBase
+from ..blocking import BlockingAgent
 from ..skytale.manager import SkytaleChannelManager
+from ._crewai_skills import add_skill as add_skill
+from ._crewai_skills import as_tool, never_cache
+from ._tool_calls import PendingTools, ToolOptions, make_tools
 from ._tools import CHANNELS, FAILURES, RECEIVE, SEND, ChannelTools, explain
 
 # CrewAI refuses a call that equals the one just before it.
@@ -29,11 +35,6 @@ def create_manager(**options: Any) -> SkytaleChannelManager:  # noqa: ANN401 - t
     return SkytaleChannelManager(**options)
 
 
-def _never_cache(_arguments: object = None, _result: object = None) -> bool:
-    """From its cache a crew would read old messages again, and skip a second send of the same text."""
-    return False
-
-
 def _as_text(call: Callable[[], str]) -> str:
     """CrewAI would repeat a call that raises, and so might send a message several times."""
     try:
@@ -42,15 +43,39 @@ def _as_text(call: Callable[[], str]) -> str:
         return explain(error)
 
 
-def tools(manager: SkytaleChannelManager) -> list[BaseTool]:
-    """Makes the tools that send, receive and list channels.
+@overload
+def tools(manager: Agent, *patterns: str, **options: Unpack[ToolOptions]) -> PendingTools[BaseTool]: ...
+@overload
+def tools(manager: BlockingAgent, *patterns: str, **options: Unpack[ToolOptions]) -> list[BaseTool]: ...
+@overload
+def tools(manager: SkytaleChannelManager) -> list[BaseTool]: ...
+def tools(
+    manager: AgentBase | SkytaleChannelManager, *patterns: str, **options: Unpack[ToolOptions]
+) -> list[BaseTool] | PendingTools[BaseTool]:
+    """Makes a tool of each selected skill: ``await tools(agent, "acme/*")``.
 
     Args:
-        manager: The agent whose channels are used.
+        manager: The open agent that makes the calls. A channel manager gets three tools for its channels instead.
+        *patterns: Names of skills, in which ``*`` is any text. Without any, all names match.
+        **options: ``search`` (words), ``tags``, ``tenant``, ``limit``, ``allows_unverified``, and the ``timeout`` of
+            each call in seconds.
 
     Returns:
-        The three tools.
+        The tools. With an ``Agent`` they are awaited.
+
+    Raises:
+        TypeError: An option is unknown, or is given with a channel manager.
+        ValueError: Without ``search``, more than ``limit`` skills match.
+        PosthouseError: The catalogue cannot be read.
     """
+    if isinstance(manager, AgentBase):
+        return make_tools(manager, patterns, options, as_tool)
+    if patterns or options:
+        raise TypeError("only a posthouse.Agent or BlockingAgent can make tools of skills")
+    return _channel_tools(manager)
+
+
+def _channel_tools(manager: SkytaleChannelManager) -> list[BaseTool]:
     own = ChannelTools(manager)
 
     def send(channel: str, message: str) -> str:
@@ -67,5 +92,5 @@ def tools(manager: SkytaleChannelManager) -> list[BaseTool]:
     channels.__doc__ = CHANNELS
     made = [tool("skytale_send")(send), tool("skytale_receive")(receive), tool("skytale_channels")(channels)]
     for one in made:
-        one.cache_function = _never_cache
+        one.cache_function = never_cache
     return made

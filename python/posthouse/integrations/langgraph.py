@@ -1,12 +1,18 @@
-"""Encrypted channels as tools for LangGraph and LangChain: ``create_react_agent(model, tools(manager))``."""
+"""LangGraph and LangChain: ``add_skill`` serves a graph as a skill, and ``tools`` gives it skills or channels."""
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Unpack, overload
 
 from langchain_core.tools import BaseTool, StructuredTool, ToolException
 
+from ..agent import Agent
+from ..agent_base import AgentBase
+from ..blocking import BlockingAgent
 from ..skytale.manager import SkytaleChannelManager
+from ._langgraph_skills import add_skill as add_skill
+from ._langgraph_skills import as_tool
+from ._tool_calls import PendingTools, ToolOptions, make_tools
 from ._tools import CHANNELS, RECEIVE, SEND, ChannelTools, explained
 
 
@@ -25,15 +31,39 @@ def create_manager(**options: Any) -> SkytaleChannelManager:  # noqa: ANN401 - t
     return SkytaleChannelManager(**options)
 
 
-def tools(manager: SkytaleChannelManager) -> list[BaseTool]:
-    """Makes the tools that send, receive and list channels.
+@overload
+def tools(manager: Agent, *patterns: str, **options: Unpack[ToolOptions]) -> PendingTools[BaseTool]: ...
+@overload
+def tools(manager: BlockingAgent, *patterns: str, **options: Unpack[ToolOptions]) -> list[BaseTool]: ...
+@overload
+def tools(manager: SkytaleChannelManager) -> list[BaseTool]: ...
+def tools(
+    manager: AgentBase | SkytaleChannelManager, *patterns: str, **options: Unpack[ToolOptions]
+) -> list[BaseTool] | PendingTools[BaseTool]:
+    """Makes a tool of each selected skill: ``await tools(agent, "acme/*")``.
 
     Args:
-        manager: The agent whose channels are used.
+        manager: The open agent that makes the calls. A channel manager gets three tools for its channels instead.
+        *patterns: Names of skills, in which ``*`` is any text. Without any, all names match.
+        **options: ``search`` (words), ``tags``, ``tenant``, ``limit``, ``allows_unverified``, and the ``timeout`` of
+            each call in seconds.
 
     Returns:
-        The three tools.
+        The tools. With an ``Agent`` they are awaited.
+
+    Raises:
+        TypeError: An option is unknown, or is given with a channel manager.
+        ValueError: Without ``search``, more than ``limit`` skills match.
+        PosthouseError: The catalogue cannot be read.
     """
+    if isinstance(manager, AgentBase):
+        return make_tools(manager, patterns, options, as_tool)
+    if patterns or options:
+        raise TypeError("only a posthouse.Agent or BlockingAgent can make tools of skills")
+    return _channel_tools(manager)
+
+
+def _channel_tools(manager: SkytaleChannelManager) -> list[BaseTool]:
     own = ChannelTools(manager)
 
     def send(channel: str, message: str) -> str:

@@ -1,0 +1,92 @@
+"""Serves the runs of a framework's agent as a skill."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
+from typing import Any
+
+from .._json_values import UNICODE, to_json
+from .._listing import schema_text
+from .._payload import Value
+from ..agent_base import AgentBase
+from ..call import Call
+from ._skill_tools import RESULT, TEXT_STREAM_TAG
+from ._tool_schemas import Schema, text_stream
+
+logger = logging.getLogger("posthouse")
+
+# Gets a fragment of the model's text. Any thread may call it.
+Emit = Callable[[str], None]
+# Runs the agent once, and returns its result. Without an `Emit`, the model does not stream.
+Run = Callable[[Call[Any], Emit | None], Coroutine[Any, Any, Value]]
+# Makes further keyword arguments of one run.
+RunOptions = Callable[[Call[Any]], Mapping[str, Any]]
+
+PROMPT_SCHEMA = {"type": "string", "description": "What the agent is asked, in plain words."}
+
+
+class RunInterrupted(Exception):
+    """A run has paused for a person. Its output so far must not pass for the result."""
+
+    def __init__(self) -> None:
+        super().__init__("the run has stopped for an approval or for more input, which a call cannot give")
+
+
+def prompt_of(call: Call[Any]) -> str:
+    """The user's message. With an ``input_schema`` of the program's own, the request can be any JSON."""
+    return call.input if isinstance(call.input, str) else to_json(call.input, UNICODE)
+
+
+def checked(run_options: RunOptions | None) -> RunOptions:
+    if run_options is not None and not callable(run_options):
+        raise TypeError("run_options must be a function of the call, so that runs share no state")
+    return run_options or (lambda _: {})
+
+
+def derive_schema(skill: str, side: str, derive: Callable[[], Schema]) -> Schema | None:
+    """A framework can run with types that have no schema, so those do not stop the skill."""
+    try:
+        return derive()
+    except Exception as error:
+        logger.warning("the %s schema of the skill %s cannot be derived: %s", side, skill, error)
+        return None
+
+
+def add_runs(agent: AgentBase, name: str, run: Run, stream: bool, options: dict[str, Any]) -> None:
+    """Adds the skill. ``options`` are those of ``Agent.skill``, whose ``output_schema`` is that of a run's result."""
+    if not isinstance(agent, AgentBase):
+        raise TypeError(f"the first argument must be a posthouse.Agent or BlockingAgent, not {type(agent)}")
+
+    async def answer(call: Call) -> Value:
+        return _stream(run, call) if stream else await run(call, None)
+
+    if stream:
+        result = json.loads(schema_text(options.get("output_schema"), "output_schema") or "true")
+        options = options | {
+            "tags": {**(options.get("tags") or {}), **TEXT_STREAM_TAG},
+            "output_schema": text_stream(result if isinstance(result, dict) else {}, RESULT),
+        }
+    agent.skill(name, **options)(answer)
+
+
+async def _stream(run: Run, call: Call[Any]) -> AsyncIterator[Value]:
+    loop = asyncio.get_running_loop()
+    # The model's output bounds this queue. None follows the last fragment.
+    fragments: asyncio.Queue[str | None] = asyncio.Queue()
+
+    def emit(text: str) -> None:
+        if text:
+            loop.call_soon_threadsafe(fragments.put_nowait, str(text))
+
+    running = asyncio.create_task(run(call, emit))
+    running.add_done_callback(lambda _: fragments.put_nowait(None))
+    try:
+        while (fragment := await fragments.get()) is not None:
+            yield fragment
+        yield {RESULT: running.result()}
+    finally:
+        running.cancel()
+        await asyncio.gather(running, return_exceptions=True)

@@ -1,0 +1,110 @@
+"""Pydantic AI: ``add_skill`` serves an agent as a skill, and ``tools`` gives skills to an agent."""
+
+from __future__ import annotations
+
+from typing import Any, Unpack, overload
+
+from pydantic_ai import DeferredToolRequests, Tool, ToolFailed, messages
+from pydantic_ai.agent import AbstractAgent
+
+from .._payload import Value
+from ..agent import Agent
+from ..agent_base import AgentBase
+from ..blocking import BlockingAgent
+from ..call import Call
+from ._agent_skill import PROMPT_SCHEMA, Emit, RunInterrupted, RunOptions, add_runs, checked, derive_schema, prompt_of
+from ._tool_calls import PendingTools, ToolCaller, ToolCallError, ToolOptions, make_tools
+
+
+def add_skill(
+    agent: AgentBase,
+    name: str,
+    served: AbstractAgent[Any, Any],
+    *,
+    stream: bool = False,
+    run_options: RunOptions | None = None,
+    **options: Any,  # noqa: ANN401 - those of Agent.skill
+) -> None:
+    """Serves an agent as a skill, whose request is a prompt and whose result is the run's output.
+
+    Args:
+        agent: The Posthouse agent that serves the skill.
+        name: The skill's name.
+        served: Pydantic AI's agent. Its ``description`` is the default description.
+        stream: Whether the skill yields the model's text as it comes, and then ``{"result": ...}``.
+        run_options: A function of the ``Call`` that returns further arguments of the run, such as ``deps``.
+        **options: The arguments of ``Agent.skill``, such as ``description``.
+
+    Raises:
+        TypeError: An argument has the wrong type.
+        ValueError: The name is blank, or the agent has such a skill already.
+    """
+    if not isinstance(served, AbstractAgent):
+        raise TypeError(f"the third argument must be a pydantic_ai.Agent, not {type(served)}")
+    options_for = checked(run_options)
+
+    async def run(call: Call, emit: Emit | None) -> Value:
+        arguments = {"infer_name": False, **options_for(call)}
+        if emit is None:
+            result = await served.run(prompt_of(call), **arguments)
+        else:
+            async with served.run_stream_events(prompt_of(call), **arguments) as events:
+                async for event in events:
+                    emit(_text_of(event))
+            # The last event carries the result.
+            result = event.result
+        if isinstance(result.output, DeferredToolRequests):
+            raise RunInterrupted
+        return result.output
+
+    derived = {
+        "description": served.description,
+        "input_schema": PROMPT_SCHEMA,
+        "output_schema": derive_schema(name, "output", served.output_json_schema),
+    }
+    add_runs(agent, name, run, stream, derived | options)
+
+
+def _text_of(event: object) -> str:
+    if isinstance(event, messages.PartStartEvent) and isinstance(event.part, messages.TextPart):
+        return str(event.part.content)
+    if isinstance(event, messages.PartDeltaEvent) and isinstance(event.delta, messages.TextPartDelta):
+        return str(event.delta.content_delta)
+    return ""
+
+
+@overload
+def tools(agent: Agent, *patterns: str, **options: Unpack[ToolOptions]) -> PendingTools[Tool[Any]]: ...
+@overload
+def tools(agent: BlockingAgent, *patterns: str, **options: Unpack[ToolOptions]) -> list[Tool[Any]]: ...
+def tools(
+    agent: AgentBase, *patterns: str, **options: Unpack[ToolOptions]
+) -> list[Tool[Any]] | PendingTools[Tool[Any]]:
+    """Makes a tool of each selected skill: ``await tools(agent, "acme/*")``.
+
+    Args:
+        agent: The open agent that makes the calls.
+        *patterns: Names of skills, in which ``*`` is any text. Without any, all names match.
+        **options: ``search`` (words), ``tags``, ``tenant``, ``limit``, ``allows_unverified``, and the ``timeout`` of
+            each call in seconds.
+
+    Returns:
+        The tools. With an ``Agent`` they are awaited.
+
+    Raises:
+        ValueError: Without ``search``, more than ``limit`` skills match.
+        PosthouseError: The catalogue cannot be read.
+    """
+    return make_tools(agent, patterns, options, _as_tool)
+
+
+def _as_tool(caller: ToolCaller) -> Tool[Any]:
+    async def invoke(**arguments: object) -> str:
+        try:
+            return await caller.call(arguments)
+        except ToolCallError as error:
+            # ModelRetry would urge the model to repeat the call, and end the run at the second failure.
+            raise ToolFailed(str(error)) from error
+
+    tool = caller.tool
+    return Tool.from_schema(invoke, tool.name, tool.description, tool.parameters)
