@@ -68,7 +68,7 @@ def a2a(case: Case) -> None:
     ):
         room.send(message)
     bob = case.bob(name)
-    got = gather(lambda: SkytaleA2AAdapter(bob, "bob", "acme").receive_messages("odd"), 2)
+    got = gather(lambda: SkytaleA2AAdapter(bob, "bob").receive_messages("odd"), 2)
     case.same("A2A: odd payloads take no neighbour along", got, [{"n": 1}, {"n": 2}])
     case.check("A2A: they are logged", case.log.has("not a JSON object"))
     bob.close()

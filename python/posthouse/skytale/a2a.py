@@ -33,6 +33,8 @@ PATIENCE = 10.0
 IDLE = 600.0
 # Seconds for the last word in a context: without it the other agent leaves after IDLE.
 FAREWELL = 5.0
+# Seconds for the sign-in that tells the key's tenant, where a method has no timeout for the relay.
+TENANT_SECONDS = 30.0
 
 
 def _parts(message: dict[str, Any]) -> Parts:
@@ -48,20 +50,26 @@ class SkytaleA2AAdapter:
 
     __module__ = "posthouse.integrations.a2a"
 
-    def __init__(self, manager: SkytaleChannelManager, agent_id: str, tenant: str = "org") -> None:
+    def __init__(self, manager: SkytaleChannelManager, agent_id: str, tenant: str | None = None) -> None:
         """Wraps an open agent.
 
         Args:
             manager: The agent whose channels are used.
             agent_id: The ``agentId`` in this agent's messages.
-            tenant: The tenant that the agent's key belongs to.
+            tenant: The tenant of the contexts' channels. Default: that of the agent's key, or ``org`` without a key.
         """
         self._manager = manager
         self._agent_id = agent_id
         self._tenant = tenant
 
-    def _channel_name(self, context_id: str) -> str:
-        return f"{self._tenant}/a2a/{context_id}"
+    def _find_tenant(self, timeout: float | None) -> str:
+        if self._tenant is None:
+            request = self._manager._core.requests.request("tenant", lambda answer: str(answer.fields["tenant"]))
+            self._tenant = request.run(timeout) or "org"
+        return self._tenant
+
+    def _channel_name(self, context_id: str, timeout: float | None = TENANT_SECONDS) -> str:
+        return f"{self._find_tenant(timeout)}/a2a/{context_id}"
 
     def create_context(self, context_id: str, timeout: float | None = None) -> None:
         """Creates the channel of a context, or opens it again.
@@ -75,7 +83,7 @@ class SkytaleA2AAdapter:
             AuthError: The relay refuses the agent's key.
             TransportError: The relay has not answered in time.
         """
-        self._manager.create(self._channel_name(context_id), timeout)
+        self._manager.create(self._channel_name(context_id, timeout), timeout)
 
     def join_context(self, context_id: str, welcome: bytes) -> None:
         """Joins a context with a Welcome.
@@ -102,7 +110,7 @@ class SkytaleA2AAdapter:
             TransportError: No admin has let this agent in before the timeout.
             PosthouseError: The invitation is refused.
         """
-        self._manager.join_with_token(self._channel_name(context_id), token, timeout)
+        self._manager.join_with_token(self._channel_name(context_id, timeout), token, timeout)
 
     def invite(self, context_id: str, max_uses: int = 1, ttl: int = 3600) -> str:
         """Makes a token that lets others ask to join. They are unverified, unless a trusted credential proves them.
@@ -145,7 +153,7 @@ class SkytaleA2AAdapter:
             **more,
         }
         envelope = Envelope(Protocol.A2A, "application/json", json.dumps(message).encode())
-        self._manager.send_envelope(self._channel_name(context_id), envelope, timeout)
+        self._manager.send_envelope(self._channel_name(context_id, timeout), envelope, timeout)
 
     def receive_messages(self, context_id: str, timeout: float | None = 5.0) -> list[dict[str, Any]]:
         """A2A messages that wait; waits for the first one when there is none.
@@ -208,7 +216,7 @@ class SkytaleA2AAdapter:
         if not agents:
             error = _nobody(f"no agent with the skill {skill!r} takes tasks in channels")
             raise error
-        queues = TaskQueues(self._manager._core, self._tenant)
+        queues = TaskQueues(self._manager._core, self._find_tenant(_arguments.remaining(end)))
         queued, older = run_blocking(queues.survey(agents, end))
         if older:
             try:
@@ -277,7 +285,7 @@ class SkytaleA2AAdapter:
             AuthError: The relay refuses the agent's key.
         """
         self._manager._check_open()
-        worker = run_blocking(TaskQueues(self._manager._core, self._tenant).serve(work, CONTEXTS))
+        worker = run_blocking(TaskQueues(self._manager._core, self._find_tenant(None)).serve(work, CONTEXTS))
         try:
             self._manager.register(skills, description)
             self._serve_contexts(work)
