@@ -56,7 +56,7 @@ TESTS = [
     ("python-checkers", ["python_checkers.py"], (300, 300), "mypy and pyright catch mistakes with typed skills"),
     ("python-tools", ["python_tools.py"], (180, 180), "tools for models: errors as text, senders, restarts"),
     ("python-skill-tools", ["python_skill_tools.py"], (120, 120), "skills as tools: names, schemas, results, selection"),
-    ("langchain", ["frameworks.py", "--framework", "langchain"], (600, 600), "LangChain's agents as skills, and skills as their tools"),
+    ("langchain", ["frameworks.py", "--framework", "langchain"], (600, 600), "its agents as skills, and skills as their tools"),
     ("openai-agents", ["frameworks.py", "--framework", "openai_agents"], (600, 600), "the same for the OpenAI Agents SDK"),
     ("pydantic-ai", ["frameworks.py", "--framework", "pydantic_ai"], (600, 600), "the same for Pydantic AI"),
     ("crewai", ["frameworks.py", "--framework", "crewai"], (600, 600), "the same for CrewAI"),
@@ -87,6 +87,8 @@ TESTS = [
     ("lane-loss", ["skill_lane_loss.py"], (600, 600), "a lane's node freezes or dies in mid-call: no overlap, one result"),
     ("lane-versions", ["skill_lane_loss.py", "--only", "versions"], (3600, 3600), "agents of 0.2.0 in a cluster with lanes"),
     ("skill-libraries", ["skill_libraries.py"], (240, 240), "mcp, a2a-sdk and agentanycast over skills; an assistant's tools"),
+    ("a2a-skills", ["a2a_skills.py"], (300, 300), "a2a-sdk over two replicas: tasks, losses, slots, errors, cards, 0.2.0"),
+    ("a2a-tck", ["a2a_tck.py"], (900, 900), "the official A2A TCK, directly and through two replicas"),
     ("member-versions", ["member_versions.py"], (3600, 3600), "an admin of 0.2.0 among members with credentials"),
     ("trust", ["trust.py"], (180, 180), "members' tenants, roles and keys; guests' grants; used keys leave the directory"),
     ("discovery", ["discovery.py"], (180, 180), "discover over TLS and across tenants; a relay cannot forge a record"),
@@ -232,7 +234,8 @@ CORE = {"issuers", "peers", "nodejs", "skytale", "slim", "sidecar", "python", "p
         "readme", "health", "ops", "environment", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
 
 # Only with --counts proof, or when --only names them.
-PROOF = {"slim-versions", "cluster-cut", "p2p-peers", "p2p-relay", "upgrade", "etcd-members", "etcd-moves",
+PROOF = {"a2a-tck",
+         "slim-versions", "cluster-cut", "p2p-peers", "p2p-relay", "upgrade", "etcd-members", "etcd-moves",
          "etcd-leader", "agent-loss", "grpc-http3", "debian13", "cluster-power", "join-million", "p2p-hostile", "slim-slow",
          "slim-windows", "cluster-moves", "move-stall", "stop-stall"}
 
