@@ -70,7 +70,7 @@ class Scene:
             f"tenant suspend {self.suspended}",
             f"tenant delete {self.deleted} --yes",
             f"channel revoke {self.withdrawn} {self.guest}",
-            f"issuer rm {self.tenant} {self.issuer} --yes",
+            f"issuer rm {self.tenant} {self.issuer}",
             f"federation unexport {self.tenant}/work away",
             "federation revoke a/bob@away",
             "federation revoke b@away",
@@ -122,8 +122,7 @@ def clean(s: Scene) -> None:
     s.f.expect("etcd has three voters", lambda: s.f.votes(*THREE))
     s.restore()
     s.expect_revoked()
-    s.calm()
-    s.check("check does not warn", not s.warning(), s.warning())
+    s.check("check does not warn", line(s.f, s.other, "node") and not s.warning(), s.warning())
 
 
 def rollback(s: Scene) -> None:
