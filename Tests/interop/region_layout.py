@@ -123,7 +123,8 @@ def upgrade(f: Fleet, old: str) -> None:
     before = f.json("eu1", "ring", "show")["revision"]
     for name in reversed(NODES):
         switch(f, name, f.a.bin)
-    f.report.check("the upgrade moves nothing", f.json("eu1", "ring", "show")["revision"] == before)
+    f.expect("the cluster version rises", lambda: f.json("eu1", "ring", "show")["cluster_version"])
+    f.report.check("the upgrade moves nothing", f.json("eu1", "ring", "show")["revision"] == before + 1)
     f.expect("check asks for a plan", lambda: "posthouse ring apply" in line(f, "us1", "regions"))
     plan = f.run("us1", "ring", "plan").stdout
     f.report.check("the plan says what a loss stops", "Loss of ap" in plan and "ring apply" in plan, plan)

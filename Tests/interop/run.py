@@ -203,6 +203,8 @@ TESTS = [
     ("compose", ["compose.py"], (400, 400), "the compose file's services form a cluster, and keep it (root)"),
     ("check-outages", ["check_outages.py"], (600, 600), "check and its remedies: no quorum, a node down, a restore"),
     ("manual-cluster", ["manual_cluster.py"], (180, 180), "the manual's commands for lost disks, machines, addresses"),
+    ("successors", ["successors.py"], (600, 600), "forget and replace report a loss only where one is possible"),
+    ("cluster-version", ["successors.py", "--old", "build"], (3600, 3600), "it follows upgrades and rollbacks"),
     ("copies", ["copies.py"], (180, 600), "lost disks: nodes go on from copies on others"),
     ("majority", ["majority.py"], (240, 3600), "answers by a majority: an owner's disk is lost under load, and no message"),
     ("region-traffic", ["region_traffic.py"], (300, 600), "idle regions send little, and still hear of changes"),
@@ -247,7 +249,7 @@ ALONE = {"region-calls", "region-outages", "region-upgrade",
 
 # Several nodes under load: one of these at a time.
 HEAVY = {"catalogue-nodes", "skill-lanes",
-         "skill-lane-workers",
+         "skill-lane-workers", "successors", "cluster-version",
          "skill-rollout", "skill-storm", "queue-failover", "queue-restart", "helm-chart", "helm-starts", "helm-changes",
          "skill-sick", "skill-fairness", "skill-versions", "credential-containers", "member-versions",
          "killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",
