@@ -70,7 +70,7 @@ public struct ReplicaStanding: Hashable, Sendable {
     promisedVersion == map.version && promisedEpoch == map.epoch(of: slot)
   }
 
-  /// Whether the slot's epoch comes from the failover that the follower promised, so that its replica lacks no acknowledged change.
+  /// Whether the slot's epoch comes from the promised failover, so that its replica lacks no acknowledged change.
   public func isElected(_ slot: UInt16, in map: RingMap) -> Bool {
     promisedEpoch > 0 && map.isCleanElection(of: slot, after: promisedEpoch)
   }

@@ -24,7 +24,7 @@ extension RingMap {
 }
 
 extension RingLedger {
-  /// Gives slots to the winners of an election, in one revision. A winner may be the present owner, which then begins a new epoch.
+  /// Gives slots to the winners of an election, in one revision. A winner may be the present owner, in a new epoch.
   public mutating func transfer(_ successors: [UInt16: NodeID], cause: OwnerChange) {
     if successors.isEmpty { return }
     var next = current

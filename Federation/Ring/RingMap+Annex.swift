@@ -8,7 +8,7 @@ internal import Digest
 //   whole:      varint slots; each: history
 //   difference: u32 CRC-32C of the old map's annex · varint slots; each: u16 slot · history
 //   u32 CRC-32C of all before
-//   history: varint epoch · u8 with a bit for each field that is not 0 · those of varint lastClean, lastUnclean, lastUnknown, base
+//   history: varint epoch · u8 with a bit for each nonzero field · those of varint lastClean, lastUnclean, lastUnknown, base
 //
 // The annex of 4,096 slots takes 8 KiB, and 12 KiB once each slot has failed over.
 
