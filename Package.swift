@@ -275,7 +275,7 @@ let package = Package(
       [
         "Digest", "BaseCrypto", "AdminMessages", "ClusterMessages", "Ownership", "Replication",
         "Etcd", "Engine", "LinkMail", "Token", "SlotStore", "NodeCore", "PeerRpc", "DataPlane",
-        "ControlPlane",
+        "ControlPlane", "DiskFiles",
       ]),
     room(
       "Operations", "Node/Operations",

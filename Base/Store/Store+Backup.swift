@@ -36,7 +36,7 @@ extension Store {
   /// Until it is whole the copy has a name with `.unfinished` in it, beside `target`. An unfinished copy is removed when making
   /// it fails, or by the next try when the process ended meanwhile.
   public func checkpoint(
-    to target: String, alsoCopy: [String] = Store.filesWithCopies
+    to target: String, alsoCopy: [String] = Store.filesWithCopies, countsAsBackup: Bool = true
   ) throws(Fault) {
     var target = target
     while target.count > 1, target.hasSuffix("/") { target.removeLast() }
@@ -44,7 +44,7 @@ extension Store {
     if lstat(target, &facts) == 0 { throw Fault(.conflict, "\(target) exists already") }
     if let outage = committer.figures.withLock({ $0.trouble }) { throw outage }
     try makeCopy(target) { (unfinished) throws(Fault) in try fillCheckpoint(unfinished, alsoCopy) }
-    noteBackup()
+    if countsAsBackup { noteBackup() }
   }
 
   private func fillCheckpoint(_ target: String, _ alsoCopy: [String]) throws(Fault) {

@@ -31,10 +31,10 @@ public struct Election: Sendable {
     var losses: [NodeID: UInt64]
 
     /// Changes the map, and returns the number of slots that fail over. A voter that has got a new disk since the metadata was
-    /// read no longer knows its promise.
-    public func apply(to metadata: inout Metadata) -> Int {
+    /// read no longer knows its promise. `highest`: the highest base that the leader knows.
+    public func apply(to metadata: inout Metadata, highest: UInt64 = 0) -> Int {
       ballot.voters.allSatisfy { metadata.losses[$0] == losses[$0] }
-        ? metadata.ledger.failOver(by: ballot) : 0
+        ? metadata.ledger.failOver(by: ballot, highest: highest) : 0
     }
   }
 
@@ -152,6 +152,9 @@ public struct Election: Sendable {
   ) {
     rounds[id]!.phase = phase
     rounds[id]!.ballot = ballot
+    rounds[id]!.ballot!.isOverdue =
+      rounds[id]!.cause == .silence
+      && watch.overdue(ballot.owner, at: now) >= .milliseconds(Limits.recoveryMilliseconds)
     rounds[id]!.unanswered = ballot.voters.count
     if rounds[id]!.unanswered == 0 { return count(id, at: now) }
     effects.append(
@@ -172,9 +175,8 @@ public struct Election: Sendable {
     if let roundTrip { rounds[id]!.ballot!.receive(roundTrip: roundTrip, from: voter) }
     rounds[id]!.unanswered -= 1
     let ballot = rounds[id]!.ballot!
-    let decided = ballot.winners.count
-    rounds[id]!.hasWinners = decided > 0
-    if rounds[id]!.unanswered == 0 || decided == ballot.slots.count {
+    rounds[id]!.hasWinners = !ballot.winners.isEmpty
+    if rounds[id]!.unanswered == 0 || ballot.slots.allSatisfy(ballot.isClean) {
       count(id, at: now)
     }
   }

@@ -12,19 +12,22 @@ public struct FailoverVote: Hashable, Sendable {
   public var isPartial: Bool
   /// `ReplicaStanding.layout`.
   public var layout: UInt64
-  public init(slot: UInt16, epoch: UInt64, rank: ReplicaRank, isPartial: Bool, layout: UInt64) {
+  /// The follower may have lost writes that it has confirmed.
+  public var isUnproven: Bool
+  public init(
+    slot: UInt16, epoch: UInt64, rank: ReplicaRank, isPartial: Bool, layout: UInt64,
+    isUnproven: Bool = false
+  ) {
     self.slot = slot
     self.epoch = epoch
     self.rank = rank
     self.isPartial = isPartial
     self.layout = layout
+    self.isUnproven = isUnproven
   }
 }
 
-/// Counts the votes on the slots of one owner, and names a new owner for each slot that provably loses no acknowledged change.
-///
-/// A marked replica has every change that was answered before the mark. Later answers rest on quorums of the present
-/// followers, and each such quorum has a voter in it. So the replica of the highest rank has all answered changes.
+/// Collects the followers' votes for the `SlotElection` of each slot of a silent owner, and picks one of equal winners.
 public struct FailoverBallot: Sendable {
   public let owner: NodeID
   /// The slots to decide, ascending.
@@ -33,6 +36,8 @@ public struct FailoverBallot: Sendable {
   private var votes: [UInt16: [NodeID: FailoverVote]] = [:]
   /// Voters whose disks are full, or nearly so. They win only where no other replica has the highest rank.
   public var lackingSpace: Set<NodeID> = []
+  /// The owner has had its time to come back and prove what unproven followers cannot.
+  public var isOverdue = false
   /// By region, the shortest round trip to the owner's region that a voter there has measured.
   private var roundTrips: [String: Interval] = [:]
 
@@ -115,13 +120,27 @@ public struct FailoverBallot: Sendable {
   }
 
   private func candidates(for slot: UInt16) -> [NodeID] {
-    let cast = votes[slot] ?? [:]
-    let followers = map.followerSlice(of: slot).count
-    guard cast.count > followers - ReplicaVote.needed(of: followers),
-      cast.values.contains(where: isMarked)
-    else { return [] }
-    let top = cast.values.map(\.rank).max()
-    return cast.filter { $0.value.rank == top && !$0.value.isPartial }.map(\.key)
+    switch outcome(of: slot) {
+    case .clean(let nodes), .unclean(let nodes): nodes
+    case .wait, .needsOperator: []
+    }
+  }
+
+  /// Whether the slot has a winner that provably lacks nothing.
+  public func isClean(_ slot: UInt16) -> Bool {
+    if case .clean = outcome(of: slot) { true } else { false }
+  }
+
+  private func outcome(of slot: UInt16) -> SlotElection.Outcome {
+    let voters = (votes[slot] ?? [:]).mapValues {
+      SlotElection.Voter(
+        rank: $0.rank, trust: $0.isUnproven ? .unproven : .intact, isPartial: $0.isPartial,
+        isMarked: isMarked($0))
+    }
+    var election = SlotElection(
+      owner: owner, followers: Array(map.followerSlice(of: slot)), voters: voters)
+    election.isOverdue = isOverdue
+    return election.outcome
   }
 
   /// Whether the owner marked in sync the replica in this epoch, and the slot has had the same followers ever since.
@@ -141,15 +160,17 @@ public struct FailoverBallot: Sendable {
 
 extension RingLedger {
   /// Gives the ballot's slots to their new owners, as far as the voters' promises still bind. The old owner follows each slot,
-  /// and a move leads the slot back to its planned place.
+  /// and a move leads the slot back to its planned place. `highest`: the highest base that the leader knows.
   /// - Returns: the number of slots.
   @discardableResult
-  public mutating func failOver(by ballot: FailoverBallot) -> Int {
+  public mutating func failOver(by ballot: FailoverBallot, highest: UInt64 = 0) -> Int {
     guard current.version == ballot.map.version else { return 0 }
     let winners = ballot.winners.filter {
       current.epoch(of: $0.key) == ballot.map.epoch(of: $0.key)
     }
-    transfer(winners, cause: .cleanElection)
+    let unclean = ballot.isOverdue ? winners.filter { !ballot.isClean($0.key) } : [:]
+    transfer(winners.filter { unclean[$0.key] == nil }, cause: .cleanElection)
+    transfer(unclean, cause: current.uncleanElection(above: highest))
     return winners.count
   }
 }

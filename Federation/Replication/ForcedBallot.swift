@@ -54,7 +54,7 @@ public struct ForcedBallot: Sendable {
     return winners
   }
 
-  private var cause: OwnerChange { .uncleanElection(base: highestBase + Limits.lossStride) }
+  private var cause: OwnerChange { map.uncleanElection(above: highestBase) }
 
   /// Gives away the slots whose owners are gone by the staged change. A slot that has left its owner meanwhile stays.
   public func replaceGoneOwners(in ledger: inout RingLedger) {

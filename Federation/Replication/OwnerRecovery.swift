@@ -1,198 +1,282 @@
 public import Base
 public import Ring
 
-/// A follower's answer on one slot to an owner that has started.
+/// A node's answer on one slot to an owner that has started.
 public struct ReplicaTestimony: Equatable, Sendable {
-  public var rank: ReplicaRank
-  /// The replica lacks rows, and could not be served.
-  public var isPartial: Bool
-  /// The follower's disk was replaced since its last in-sync mark: it may have confirmed more than `rank`.
-  public var hasForgotten: Bool
+  /// The owner sets `isMarked` by `layout`.
+  public var voter: SlotElection.Voter
+  /// The map version of the replica's in-sync mark in the slot's present epoch; 0: there is none.
+  public var layout: UInt64
 
-  public init(rank: ReplicaRank, isPartial: Bool = false, hasForgotten: Bool = false) {
-    self.rank = rank
-    self.isPartial = isPartial
-    self.hasForgotten = hasForgotten
+  public init(_ voter: SlotElection.Voter, layout: UInt64 = 0) {
+    self.voter = voter
+    self.layout = layout
   }
 }
 
-/// Decides how the slots of a node go on after its start. The node does not count its own disk, which may have been set back or
-/// have lost its last writes: a slot commits nothing, and is not replicated or moved, until its followers are heard.
-///
-/// Once followers that meet every quorum have answered, the highest rank among them and this node has every acknowledged
-/// change. Time decides only when to stop waiting for that proof, and the slot then reports a possible loss.
+/// Collects the votes for the `SlotElection` that each slot of a node needs after its start. Until then the slot is *held*: it
+/// commits nothing, and is not replicated or moved.
 public struct OwnerRecovery: Sendable {
   public enum Verdict: Hashable, Sendable {
-    /// No replica is newer than this disk.
-    case verified
-    /// The newest replica provably lacks nothing: the slot is to fail over.
-    case failOver
-    /// The slot goes to the newest replica that has answered, and on at a new base there. The replicas of the `unheard`
-    /// followers are preserved.
-    case yield(to: NodeID, unheard: Set<NodeID>)
-    /// The slot goes on from this disk; with `mayHaveLost` at a new base. The replicas of the `unheard` followers are preserved.
-    case proceed(unheard: Set<NodeID>, mayHaveLost: Bool)
+    /// This node has won cleanly.
+    case serve
+    /// This node has won uncleanly with a disk of this trust: the slot needs a new base first.
+    /// `isRecorded`: the map names that base.
+    case rebase(ReplicaTrust, isRollback: Bool, isRecorded: Bool)
+    /// `promise` the slot, and record the winner in the map. That is this node only after an unclean election, and
+    /// `receiveCommit` follows then.
+    case yield(to: NodeID, isClean: Bool)
+    /// This node has won a slot that it has promised: the map needs its next version first.
+    case reopen
+    case needsOperator
+  }
+
+  /// The votes on one slot, all from one epoch.
+  private struct Poll {
+    let epoch: UInt64
+    let askedAt: Instant
+    /// The time of the first of `answers`.
+    var answeredAt: Instant?
+    var answers: [NodeID: ReplicaTestimony] = [:]
   }
 
   public let own: NodeID
-  /// The rank of this node's rows of each slot that is not yet compared, owned or not: the map may be as old as the disk. The
-  /// host persists it, so that a second crash does not make these rows count as newer.
-  public private(set) var ranks: [UInt16: ReplicaRank]
-  /// The last run stopped in good order, and had compared all its slots.
-  private let isClean: Bool
+  public private(set) var disk: DiskRecord
+  /// A restored node has not heard the newest map and the highest base yet, so it elects nothing.
+  public var awaitsWitness = false
   private let waitsForQuorum: Bool
-  private let mayFailOver: Bool
-  /// The answers on each slot, all from its epoch in `epochs`.
-  private var answers: [UInt16: [NodeID: ReplicaTestimony]] = [:]
-  private var epochs: [UInt16: UInt64] = [:]
-  /// The time of the first question about each slot, and of the first answer.
-  private var askedAt: [UInt16: Instant] = [:]
-  private var answeredAt: [UInt16: Instant] = [:]
-  /// The number of failovers in which all followers have voted, and that have left each slot with this node.
-  private var elections: [UInt16: Int] = [:]
-  /// An in-sync mark may be on its way. A slot that wins none of so many has no in-sync marks, and yields without that proof.
-  private static let mostElections = 4
+  /// False: this node's slots have no replicas, whatever the map says (`cluster.copies`).
+  private let replicates: Bool
+  private var polls: [UInt16: Poll] = [:]
+  /// The epoch that each unclean election has begun which this run has won and recorded in the map.
+  private var won: [UInt16: UInt64] = [:]
+  private var orders: [UInt16: SlotElection.Order] = [:]
 
-  public init(
-    own: NodeID, ranks: [UInt16: ReplicaRank], isClean: Bool, waitsForQuorum: Bool,
-    mayFailOver: Bool
-  ) {
+  public init(own: NodeID, disk: DiskRecord, waitsForQuorum: Bool = true, replicates: Bool = true) {
     self.own = own
-    self.ranks = ranks
-    self.isClean = isClean
+    self.disk = disk
     self.waitsForQuorum = waitsForQuorum
-    self.mayFailOver = mayFailOver
+    self.replicates = replicates
   }
 
-  /// Ranks this node's rows of every slot at its start. `uncompared`: the ranks that the last run has left. `lastRun`: that run's
-  /// incarnation and last position. `arrived`: the epochs of hand-overs to this node that are complete.
-  public static func ranksAtStart(
-    of own: NodeID, in map: RingMap, replicas: (UInt16) -> Replica?,
-    uncompared: [UInt16: ReplicaRank],
-    lastRun: (incarnation: UInt64, position: UInt64), arrived: [(slot: UInt16, epoch: UInt64)]
-  ) -> [UInt16: ReplicaRank] {
-    // A hand-over that is complete has all of its epoch, and so has what its source keeps.
-    func handedOver(in epoch: UInt64) -> ReplicaRank {
-      ReplicaRank(epoch: epoch + 1, incarnation: 0, position: 0)
-    }
-    var ranks: [UInt16: ReplicaRank] = [:]
-    for slot in 0..<UInt16(clamping: map.slotCount) {
-      if let replica = replicas(slot) {
-        ranks[slot] = replica.state == .sealed ? handedOver(in: replica.epoch) : replica.rank
-      } else {
-        let written = ReplicaRank(
-          epoch: map.epoch(of: slot), incarnation: lastRun.incarnation, position: lastRun.position)
-        ranks[slot] = map.owner(of: slot) == own ? uncompared[slot] ?? written : ReplicaRank.none
-      }
-    }
-    for (slot, epoch) in arrived { ranks[slot] = max(ranks[slot] ?? .none, handedOver(in: epoch)) }
-    return ranks
-  }
-
-  /// The slots that this node owns and has yet to compare, ascending.
+  /// The slots that this node owns and that wait for their election, ascending.
   public func held(in map: RingMap) -> [UInt16] {
-    ranks.keys.filter { Int($0) < map.slotCount && map.owner(of: $0) == own }.sorted()
+    disk.ranks.keys.filter { Int($0) < map.slotCount && map.owner(of: $0) == own }.sorted()
   }
 
-  /// Returns the slots to ask each follower about.
+  // MARK: votes
+
+  /// Returns the slots to ask each node about.
   public mutating func questions(in map: RingMap, at now: Instant) -> [NodeID: [UInt16]] {
     var open: [NodeID: [UInt16]] = [:]
     for slot in held(in: map) {
-      if epochs.updateValue(map.epoch(of: slot), forKey: slot) != map.epoch(of: slot) {
-        answers[slot] = [:]
-        askedAt[slot] = now
-        answeredAt[slot] = nil
-        elections[slot] = nil
+      if polls[slot]?.epoch != map.epoch(of: slot) {
+        polls[slot] = Poll(epoch: map.epoch(of: slot), askedAt: now)
       }
-      for follower in map.followerSlice(of: slot) where answers[slot]![follower] == nil {
-        open[follower, default: []].append(slot)
+      for node in electorate(of: slot, in: map) where polls[slot]!.answers[node] == nil {
+        open[node, default: []].append(slot)
       }
     }
     return open
   }
 
-  /// Takes a follower's answers to questions that were asked by `map`.
+  /// Takes a node's answers to questions that were asked by `map`.
+  /// - Returns: whether `disk` has changed. A contradiction must stand even if its witness is lost.
+  @discardableResult
   public mutating func receive(
     _ some: [UInt16: ReplicaTestimony], from node: NodeID, by map: RingMap, at now: Instant
-  ) {
-    for (slot, testimony) in some where epochs[slot] != nil && epochs[slot] == map.epoch(of: slot) {
-      answers[slot]![node] = testimony
-      if answeredAt[slot] == nil { answeredAt[slot] = now }
+  ) -> Bool {
+    var isSetBack = false
+    for (slot, testimony) in some {
+      guard let rank = disk.ranks[slot], polls[slot]?.epoch == map.epoch(of: slot) else { continue }
+      polls[slot]!.answers[node] = testimony
+      if polls[slot]!.answeredAt == nil { polls[slot]!.answeredAt = now }
+      // Only this node writes in the present epoch.
+      let other = testimony.voter.rank
+      guard other.epoch == map.epoch(of: slot), other.incarnation != 0 else { continue }
+      let trust = disk.trust(in: slot)
+      if trust.witnessed(own: rank, other: other) < trust { isSetBack = true }
+    }
+    if isSetBack { for slot in disk.ranks.keys { disk.lowerTrust(in: slot, to: .unproven) } }
+    return isSetBack
+  }
+
+  /// Asks a node again, and gives it time to answer: it may run on another disk.
+  public mutating func discardAnswers(of node: NodeID, at now: Instant) {
+    for (slot, poll) in polls {
+      var next = Poll(epoch: poll.epoch, askedAt: now, answers: poll.answers)
+      next.answers[node] = nil
+      next.answeredAt = next.answers.isEmpty ? nil : now
+      if poll.answers[node] != nil { polls[slot] = next }
     }
   }
 
-  /// Takes note of slots whose failover has ended with the votes of all followers. Those that stay with this node have found no
-  /// winner.
-  public mutating func receiveUnelected(_ slots: [UInt16]) {
-    for slot in slots { elections[slot, default: 0] += 1 }
+  /// Takes an operator's decision. It lasts for this run.
+  public mutating func receive(_ order: SlotElection.Order, for slots: [UInt16]) {
+    for slot in slots { orders[slot] = order }
   }
 
-  /// The ranks that a follower has answered with.
-  public func ranks(on node: NodeID) -> [UInt16: ReplicaRank] {
-    answers.compactMapValues { $0[node]?.rank }
+  /// Slots may have moved between the backups of two nodes, so any node may have the best replica of a restored slot.
+  private func electorate(of slot: UInt16, in map: RingMap) -> [NodeID] {
+    let followers = replicates ? Array(map.followerSlice(of: slot)) : []
+    guard replicates, map.replicas > 1, disk.trust(in: slot) == .restored else { return followers }
+    return map.nodes.filter { $0.id != own && $0.state != .gone }.map(\.id)
   }
 
-  /// Ends the recovery of slots: their verdict is carried out, or this run has got their rows from another node.
-  /// - Returns: whether any of them was in recovery.
-  @discardableResult
-  public mutating func forget(_ slots: some Sequence<UInt16>) -> Bool {
-    let before = ranks.count
-    for slot in slots {
-      ranks[slot] = nil
-      epochs[slot] = nil
-      answers[slot] = nil
+  /// Returns the election of a held slot as it stands; nil: `questions` has not seen the slot in this epoch.
+  public func election(of slot: UInt16, in map: RingMap, at now: Instant) -> SlotElection? {
+    guard let poll = polls[slot], poll.epoch == map.epoch(of: slot), let rank = disk.ranks[slot]
+    else { return nil }
+    let asked = electorate(of: slot, in: map)
+    let followers = asked.filter(map.followerSlice(of: slot).contains)
+    let trust = disk.trust(in: slot)
+    // A mark of an earlier version says nothing about a follower that was added since.
+    let areAllMarked = followers.allSatisfy { poll.answers[$0]?.layout != 0 }
+    var voters = [own: SlotElection.Voter(rank: rank, trust: trust)]
+    for (node, answer) in poll.answers where asked.contains(node) {
+      var voter = answer.voter
+      voter.isMarked = areAllMarked || answer.layout == map.version
+      if let overwritten = disk.forked[slot] {
+        voter.isMarked = false
+        voter.takesOver = false
+        if overwritten.contains(node) { voter.rank = .none }
+      }
+      voters[node] = voter
     }
-    return ranks.count < before
+    var election = SlotElection(owner: own, followers: followers, voters: voters)
+    election.bystanders = asked.filter { !followers.contains($0) }
+    election.waitsForQuorum = waitsForQuorum
+    let since = election.hasQuorum ? poll.answeredAt ?? now : poll.askedAt
+    election.isOverdue = now - since >= Self.timeout(trust, hasQuorum: election.hasQuorum)
+    // An order answers the question that the operator was asked, and cuts no wait short.
+    if let order = orders[slot], election.outcome == .needsOperator { election.order = order }
+    return election
   }
 
-  /// Returns the slots that need not wait any longer, by verdict. A verdict is repeated until `forget` or a map ends it.
+  private static func timeout(_ trust: ReplicaTrust, hasQuorum: Bool) -> Interval {
+    if trust == .restored { return .seconds(Limits.restoreCompareSeconds) }
+    let isBrief = !hasQuorum && trust.isTrustworthy
+    return .milliseconds(isBrief ? Limits.recoveryAloneMilliseconds : Limits.recoveryMilliseconds)
+  }
+
+  // MARK: verdicts
+
+  /// Returns the slots that wait for no more votes, by verdict. A verdict is repeated until `forget` or a map ends it.
   public func verdicts(in map: RingMap, at now: Instant) -> [Verdict: [UInt16]] {
     var found: [Verdict: [UInt16]] = [:]
-    for slot in held(in: map) where epochs[slot] == map.epoch(of: slot) {
-      if let verdict = verdict(on: slot, Array(map.followerSlice(of: slot)), at: now) {
+    for slot in awaitsWitness ? [] : held(in: map) {
+      guard let election = election(of: slot, in: map, at: now) else { continue }
+      if let verdict = verdict(of: election, on: slot, in: map) {
         found[verdict, default: []].append(slot)
       }
     }
     return found
   }
 
-  private func verdict(on slot: UInt16, _ followers: [NodeID], at now: Instant) -> Verdict? {
-    let heard = answers[slot]!.filter { followers.contains($0.key) }
-    let unheard = Set(followers).subtracting(heard.keys)
-    let newer = heard.filter { $0.value.rank > ranks[slot]! }
-    let hasQuorum = waitsForQuorum && followers.count > 1
-    let needed = ReplicaVote.needed(of: followers.count)
-    // A clean stop leaves nothing behind this disk. Any follower that has seen a later run shows that the volume was set back.
-    if isClean, newer.isEmpty, !hasQuorum || heard.count >= needed { return .verified }
-    let isProven = hasQuorum && heard.count { !$0.value.hasForgotten } > followers.count - needed
-    if !isProven, !unheard.isEmpty {
-      let waited = hasQuorum ? answeredAt[slot].map { now - $0 } : now - askedAt[slot]!
-      let limit = hasQuorum ? Limits.recoveryMilliseconds : Limits.recoveryAloneMilliseconds
-      guard let waited, waited >= .milliseconds(limit) else { return nil }
+  private func verdict(of election: SlotElection, on slot: UInt16, in map: RingMap) -> Verdict? {
+    let isPromised = disk.promisedVersion == map.version && disk.promised.contains(slot)
+    func yield(to winners: [NodeID], isClean: Bool) -> Verdict {
+      let following = winners.filter(election.followers.contains)
+      let equals = following.isEmpty ? winners : following
+      return .yield(to: equals[Int(slot) % equals.count], isClean: isClean)
     }
-    let awaited = isProven ? [] : unheard
-    let usable = newer.filter { !$0.value.isPartial }
-    guard let best = usable.max(by: { ($0.value.rank, $1.key) < ($1.value.rank, $0.key) }) else {
-      let mayHaveLost = !newer.isEmpty || hasQuorum && !isProven
-      return mayHaveLost || !awaited.isEmpty
-        ? .proceed(unheard: awaited, mayHaveLost: mayHaveLost) : .verified
+    let rebase = Verdict.rebase(
+      disk.trust(in: slot), isRollback: orders[slot] == .rollBack,
+      isRecorded: won[slot] == map.epoch(of: slot))
+    if let epoch = won[slot], map.epoch(of: slot) <= epoch {
+      return map.epoch(of: slot) == epoch ? rebase : nil
     }
-    let isLate = now - (answeredAt[slot] ?? now) >= .seconds(Limits.recoveryFailoverSeconds)
-    if isProven, mayFailOver, !isLate, elections[slot] ?? 0 < Self.mostElections {
-      return .failOver
+    switch election.outcome {
+    case .wait: return nil
+    case .needsOperator: return .needsOperator
+    case .clean([own]): return isPromised ? .reopen : .serve
+    // Slots without a quorum do not wait for the metadata, and version 0.2.0 records no base there.
+    case .unclean([own]) where !election.hasQuorum || map.clusterVersion < .elections:
+      return isPromised ? .reopen : rebase
+    case .clean(let winners): return yield(to: winners, isClean: true)
+    case .unclean(let winners): return yield(to: winners, isClean: false)
     }
-    return .yield(to: best.key, unheard: awaited)
+  }
+
+  /// Promises not to serve these slots in this version of the map. The host syncs `disk` before it asks to change the map.
+  /// - Returns: whether the promise is new.
+  @discardableResult
+  public mutating func promise(_ slots: [UInt16], in map: RingMap) -> Bool {
+    if disk.promisedVersion != map.version { disk.promised = [] }
+    disk.promisedVersion = map.version
+    defer { disk.promised.formUnion(slots) }
+    return !disk.promised.isSuperset(of: slots)
+  }
+
+  /// Takes note that the metadata has recorded the unclean elections which this node has won by `map`. A newer map alone would
+  /// not tell them from those of a run that this disk has forgotten.
+  public mutating func receiveCommit(of slots: [UInt16], by map: RingMap) {
+    let increment = OwnerChange.uncleanElection(base: 0).epochIncrement
+    for slot in slots { won[slot] = map.epoch(of: slot) + increment }
+  }
+
+  // MARK: the disk
+
+  /// Ends the recovery of slots: this node has won them, or has got their rows from their owner. `keepingDoubts`: it has only
+  /// voted on them, in an election that takes the place of its own.
+  /// - Returns: whether `disk` has changed.
+  @discardableResult
+  public mutating func forget(_ slots: some Sequence<UInt16>, keepingDoubts: Bool = false) -> Bool {
+    var hasChanged = false
+    for slot in slots {
+      polls[slot] = nil
+      won[slot] = nil
+      orders[slot] = nil
+      if disk.forget(slot, keepingDoubt: keepingDoubts) { hasChanged = true }
+    }
+    return hasChanged
+  }
+
+  /// The doubted slots that this node has won in another node's election.
+  public func inherited(in map: RingMap) -> [UInt16] {
+    disk.doubts.keys.filter {
+      Int($0) < map.slotCount && map.owner(of: $0) == own && disk.ranks[$0] == nil
+    }
+  }
+
+  /// Takes note that this disk has taken the place of a lost one. A followed slot may be this node's by a commit in flight.
+  public mutating func receiveReplacedDisk(in map: RingMap) {
+    for slot in 0..<UInt16(clamping: map.slotCount)
+    where map.owner(of: slot) == own || map.followerSlice(of: slot).contains(own) {
+      disk.ranks[slot] = disk.ranks[slot] ?? ReplicaRank.none
+      disk.lowerTrust(in: slot, to: .replaced)
+    }
+  }
+}
+
+extension RingLedger {
+  /// Gives slots to the winners of their owner's elections, if all promises still bind. `version`: that of the promises; nil from
+  /// version 0.2.0, which gives none. `highest`: the highest base that the voters know.
+  /// - Returns: false, and changes nothing, if the map has changed since.
+  @discardableResult
+  public mutating func yield(
+    _ slots: [(slot: UInt16, epoch: UInt64, winner: NodeID)], of owner: NodeID, version: UInt64?,
+    isClean: Bool, highest: UInt64
+  ) -> Bool {
+    guard version ?? current.version == current.version else { return false }
+    var successors: [UInt16: NodeID] = [:]
+    for (slot, epoch, winner) in slots {
+      guard Int(slot) < current.slotCount, current.owner(of: slot) == owner,
+        current.epoch(of: slot) == epoch, current.node(winner)?.state ?? .gone != .gone
+      else { return false }
+      successors[slot] = winner
+    }
+    transfer(successors, cause: isClean ? .cleanElection : current.uncleanElection(above: highest))
+    return true
   }
 }
 
 extension Limits {
-  /// Milliseconds for which an owner that has crashed waits for further followers after the first has answered. Then its slots
-  /// go on at a new base. Less than `publishHoldSeconds`, so that the publishes which have waited succeed.
+  /// Milliseconds for which an election waits for further voters before it does without them. Less than `publishHoldSeconds`, so
+  /// that the publishes which have waited succeed.
   public static let recoveryMilliseconds: Int64 = 5_000
-  /// Milliseconds for which such an owner waits for followers that its acknowledgements do not rest on.
+  /// Milliseconds for which a trustworthy owner waits for followers that its acknowledgements do not rest on.
   public static let recoveryAloneMilliseconds: Int64 = 250
-  /// Seconds for which such an owner repeats a failover that a voter misses. Then the slot yields, at a new base.
-  public static let recoveryFailoverSeconds: Int64 = 30
   /// Seconds in touch with the metadata after which a node takes its map for current: it owns no further slot from an earlier
   /// run.
   public static let recoverySeconds = 30

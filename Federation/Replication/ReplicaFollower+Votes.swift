@@ -7,12 +7,14 @@ extension ReplicaFollower {
   public func votes(on slots: [UInt16], of owner: NodeID, in view: View) -> [FailoverVote] {
     slots.compactMap { slot in
       let replica = replicas[slot] ?? Replica(owner: owner, epoch: 0, state: .partial)
-      guard follows(slot, of: owner, in: view),
+      let trust = view.doubts[slot] ?? .intact
+      guard follows(slot, of: owner, in: view), trust >= .unproven,
         replica.standing.mayVote(directoryLosses: view.losses)
       else { return nil }
       return FailoverVote(
         slot: slot, epoch: view.map.epoch(of: slot), rank: replica.rank,
-        isPartial: replica.state == .partial, layout: replica.standing.layout)
+        isPartial: replica.state == .partial, layout: replica.standing.layout,
+        isUnproven: !trust.isTrustworthy)
     }
   }
 
@@ -24,13 +26,29 @@ extension ReplicaFollower {
     guard view.map.version == version, !isBusy(with: owner) else { return [] }
     let settled = slots.filter { !isBusy(with: replicas[$0]?.owner ?? owner) }
     let cast = votes(on: settled, of: owner, in: view)
-    for vote in cast {
-      var replica = replicas[vote.slot] ?? Replica(owner: owner, epoch: vote.epoch, state: .partial)
-      replica.run = 0
-      replica.standing.promise(vote.slot, in: view.map)
-      set(replica, of: vote.slot)
-    }
+    for vote in cast { promise(vote.slot, in: view.map) }
     return cast
+  }
+
+  /// Accepts no more changes of the slot in this version of the map. No write of its owner may be under way.
+  public mutating func promise(_ slot: UInt16, in map: RingMap) {
+    var replica =
+      replicas[slot]
+      ?? Replica(owner: map.owner(of: slot), epoch: map.epoch(of: slot), state: .partial)
+    replica.run = 0
+    replica.standing.promise(slot, in: map)
+    set(replica, of: slot)
+  }
+
+  /// Whether this node still has the replicas with which it has won an owner's elections in these epochs.
+  public func canAccept(_ won: [(slot: UInt16, epoch: UInt64, rank: ReplicaRank)], in map: RingMap)
+    -> Bool
+  {
+    won.allSatisfy { slot, epoch, rank in
+      guard Int(slot) < map.slotCount, map.epoch(of: slot) == epoch, let replica = replicas[slot]
+      else { return false }
+      return replica.state != .partial && replica.rank >= rank && !isBusy(with: replica.owner)
+    }
   }
 
   /// The owners to whom a promise binds this node.
@@ -61,13 +79,21 @@ extension ReplicaFollower {
     return slots
   }
 
-  /// Answers an owner that has started; nil: the owner is to ask again.
-  public func testimony(on slot: UInt16, to owner: NodeID, in view: View) -> ReplicaTestimony? {
-    guard follows(slot, of: owner, in: view) else { return nil }
-    let replica = replicas[slot] ?? Replica(owner: owner, epoch: 0, state: .partial)
-    return ReplicaTestimony(
-      rank: replica.rank, isPartial: replica.state == .partial,
-      hasForgotten: replica.standing.hasForgotten(directoryLosses: view.losses))
+  /// Returns this node's vote in an election that the slot's owner holds.
+  public func testimony(on slot: UInt16, allowsFailover: Bool = true, in view: View)
+    -> ReplicaTestimony
+  {
+    let replica = replicas[slot] ?? Replica(owner: .none, epoch: 0, state: .partial)
+    var trust = view.doubts[slot] ?? .intact
+    // A move to this node has erased its replica.
+    if replica.standing.hasForgotten(directoryLosses: view.losses) || !view.isIdle(slot) {
+      trust = min(trust, .replaced)
+    }
+    let voter = SlotElection.Voter(
+      rank: replica.rank, trust: trust, isPartial: replica.state == .partial,
+      takesOver: allowsFailover || trust == .restored)
+    let isMarked = replica.isMarked(in: view.map.epoch(of: slot))
+    return ReplicaTestimony(voter, layout: isMarked ? replica.standing.layout : 0)
   }
 
   /// Returns, by owner, the slots whose replicas the map does not need on this node.
@@ -87,11 +113,20 @@ extension ReplicaFollower {
 
 extension Replica {
   /// The replica that the rows of a slot become which another node has taken. Only their unacknowledged end may differ from
-  /// the new owner's log. `isTrusted`: the data directory is the one that the cluster knows.
-  public init(demotedFrom before: RingMap, by map: RingMap, slot: UInt16, isTrusted: Bool) {
+  /// the new owner's log. `isTrusted`: the data directory is the one that the cluster knows. `run`: this node's incarnation.
+  public init(
+    demotedFrom before: RingMap, by map: RingMap, slot: UInt16, isTrusted: Bool,
+    disk: DiskRecord = DiskRecord(), run: UInt64 = 0
+  ) {
     self.init(
       owner: map.owner(of: slot), epoch: before.epoch(of: slot),
       state: isTrusted ? .consistent : .partial)
+    // The rows keep their rank, in case the new owner loses its disk. An elected owner has all that its run has acknowledged.
+    guard isTrusted else { return }
+    let rank = disk.ranks[slot] ?? ReplicaRank(epoch: epoch, incarnation: run, position: .max)
+    epoch = rank.epoch
+    incarnation = rank.incarnation
+    position = rank.position
   }
 
   /// The replica that the rows of a slot become which was handed over in `epoch`. They have all that was acknowledged, so the

@@ -12,17 +12,21 @@ public struct ReplicaFollower: Sendable {
     public var map: RingMap
     /// The data directory's count of accepted losses.
     public var losses: UInt64
+    /// The trust of each slot that is not intact (`DiskRecord.doubts`).
+    public var doubts: [UInt16: ReplicaTrust]
     /// Whether no move and no other change of the slot's rows is under way on this node.
     public var isIdle: (UInt16) -> Bool
     /// Whether the disk has space for large replicas.
     public var hasSpace: () -> Bool
 
     public init(
-      map: RingMap, losses: UInt64, isIdle: @escaping (UInt16) -> Bool = { _ in true },
+      map: RingMap, losses: UInt64, doubts: [UInt16: ReplicaTrust] = [:],
+      isIdle: @escaping (UInt16) -> Bool = { _ in true },
       hasSpace: @escaping () -> Bool = { true }
     ) {
       self.map = map
       self.losses = losses
+      self.doubts = doubts
       self.isIdle = isIdle
       self.hasSpace = hasSpace
     }

@@ -8,10 +8,6 @@ extension ReplicaLeader.Plan {
     case held
     /// The replica on this node is sealed by an earlier run, and must stay as it is.
     case sealed(on: NodeID)
-    /// The replicas on these nodes may be newer than this disk. They stay as they are, and the slot needs a quorum without them.
-    case preserving(Set<NodeID>)
-    /// The slot commits alone, and all its replicas stay as they are. These nodes are not even claimed.
-    case undecided(awaited: Set<NodeID>)
   }
 
   /// Whether writes may leave before the owner has synced them. After a power cut the replicas are then newer than the owner's
@@ -31,22 +27,15 @@ extension ReplicaLeader.Plan {
     where map.version > 0 && map.owner(of: slot) == own {
       let followers = map.followerSlice(of: slot)
       followerCounts[slot] = followers.count
-      var spared: Set<NodeID> = []
+      var spared: NodeID?
       switch restriction(slot) {
       case nil: break
       case .held:
         held.insert(slot)
         continue
-      case .sealed(let node): spared = [node]
-      case .preserving(let nodes):
-        // A failover would rank the other followers above these.
-        unmarked.insert(slot)
-        spared = nodes
-      case .undecided(let nodes):
-        undecided.insert(slot)
-        spared = nodes
+      case .sealed(let node): spared = node
       }
-      for follower in followers where !spared.contains(follower) {
+      for follower in followers where follower != spared {
         slots[follower, default: [:]][slot] = map.epoch(of: slot)
       }
     }

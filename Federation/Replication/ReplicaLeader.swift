@@ -17,10 +17,6 @@ public struct ReplicaLeader: Sendable {
     public var layout: UInt64 = 0
     /// Slots that commit nothing. No node follows them.
     public var held: Set<UInt16> = []
-    /// Slots whose replicas are left as they are, and not waited for.
-    public var undecided: Set<UInt16> = []
-    /// Slots that must not fail over, as a replica that is left out may be the newest.
-    public var unmarked: Set<UInt16> = []
     /// The ring has several regions, so it matters which of two equal replicas wins a failover.
     public var levelsRanks = false
     public init() {}
@@ -91,7 +87,6 @@ public struct ReplicaLeader: Sendable {
 
   /// Takes a plan, before any write that follows from its map.
   public mutating func receive(_ next: Plan) {
-    let redecided = plan.undecided.symmetricDifference(next.undecided)
     plan = next
     followers.removeAll { next.slots[$0.id] == nil && $0.sender.wantedCount == 0 && !$0.isCalling }
     for id in next.slots.keys.sorted() where index(of: id) == nil {
@@ -101,7 +96,6 @@ public struct ReplicaLeader: Sendable {
     for at in followers.indices {
       followers[at].sender.position = position
       followers[at].sender.receiveWanted(next.slots[followers[at].id] ?? [:])
-      followers[at].sender.compareAgain(redecided)
     }
     indexListeners()
     waits.receiveOwned { next.followerCounts[$0] != nil }
@@ -233,15 +227,13 @@ public struct ReplicaLeader: Sendable {
     hasNews = true
   }
 
-  /// Keeps replicas from being replaced that an operator has to decide on. Two replicas that differ from this disk are not
-  /// replaced at once either: one of them may be all there is.
+  /// Two replicas that differ from this disk are not replaced at once: one of them may be all there is.
   private func guarding(
     _ found: [UInt16: ReplicaStart], of holdings: [ReplicaHolding], on id: NodeID
   )
     -> [UInt16: ReplicaStart]
   {
     var starts = found
-    for slot in starts.keys where plan.undecided.contains(slot) { starts[slot] = .newer }
     for holding in holdings where starts[holding.slot] == .anew && holding.last > 0 {
       let isOtherReplaced = followers.contains {
         $0.id != id && $0.health.trouble.isEmpty && $0.sender.isReplacing(holding.slot)
@@ -340,7 +332,7 @@ public struct ReplicaLeader: Sendable {
     // A follower without replication is not waited for, so acknowledgements may rest on this node alone.
     let layout = followers.contains(where: \.isOld) ? 0 : plan.layout
     for at in followers.indices {
-      followers[at].sender.receiveLayout(layout, except: plan.unmarked)
+      followers[at].sender.receiveLayout(layout)
       followers[at].silentTicks =
         followers[at].sender.wantedCount > 0 ? followers[at].silentTicks + 1 : 0
     }

@@ -80,8 +80,6 @@ public struct ReplicaSender: Sendable {
   private var sealing: Set<UInt16> = []
   /// The map version that in-sync replicas are marked in sync with; nil: not known yet.
   private var layout: UInt64?
-  /// The slots whose marks have layout 0 all the same.
-  private var unmarked: Set<UInt16> = []
   /// The follower's process.
   private(set) var run: UInt64 = 0
   /// Slots whose log is to be read; one at a time is.
@@ -177,22 +175,15 @@ public struct ReplicaSender: Sendable {
     }
   }
 
-  /// Claims slots again whose replicas are to be left alone from here on, or no longer.
-  public mutating func compareAgain(_ some: Set<UInt16>) {
-    restart(some.filter { slots[$0] != nil }, at: .zero)
-  }
-
   /// Marks the in-sync replicas, and each that gets in sync. All acknowledged changes must have been handed in.
   /// `next`: the version of the map whose followers are waited for; 0: this node acknowledges alone.
-  public mutating func receiveLayout(_ next: UInt64, except others: Set<UInt16> = []) {
-    let changed = next == layout ? Array(others.symmetricDifference(unmarked)) : slots.keys
-    layout = next
-    unmarked = others
-    for slot in changed.sorted() where slots[slot]?.phase == .inSync { putMark(slot) }
+  public mutating func receiveLayout(_ next: UInt64) {
+    guard exchange(&layout, with: next) != next else { return }
+    for slot in slots.keys.sorted() where slots[slot]?.phase == .inSync { putMark(slot) }
   }
 
   private mutating func putMark(_ slot: UInt16) {
-    if let layout { put(.mark(slot, layout: unmarked.contains(slot) ? 0 : layout)) }
+    if let layout { put(.mark(slot, layout: layout)) }
   }
 
   /// Takes the steps of slots out of the queue. Their changes are among others there, and lack what went before them: the node is

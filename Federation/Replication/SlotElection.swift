@@ -84,6 +84,14 @@ public struct SlotElection: Sendable {
   /// Whether acknowledgements wait for followers. Two replicas have no quorum that outlives a node.
   public var hasQuorum: Bool { waitsForQuorum && followers.count > 1 }
 
+  /// The followers that have not answered.
+  public var unheard: [NodeID] { followers.filter { voters[$0] == nil } }
+
+  /// The nodes whose replicas outrank the owner's rows, in no order.
+  public var newer: [NodeID] {
+    voters.compactMap { !$1.isPartial && $1.rank > voters[owner]?.rank ?? .none ? $0 : nil }
+  }
+
   /// The voters of the highest rank that can be served. Of equals the owner comes first, and then the trustworthy ones.
   private var best: [NodeID] {
     let top = voters.values.lazy.filter { !$0.isPartial }.map(\.rank).max()
@@ -97,8 +105,11 @@ public struct SlotElection: Sendable {
   private var isProvenByOwner: Bool {
     guard let own = voters[owner], !own.isPartial else { return false }
     let top = voters.values.lazy.map(\.rank).max() ?? own.rank
-    // Without a quorum nobody could prove more, and only a known loss is reported.
-    guard hasQuorum else { return own.trust >= .unproven && top == own.rank && hasWaited }
+    // Without a quorum nobody could prove more than that no replica is newer.
+    guard hasQuorum else {
+      return top == own.rank
+        && (own.trust.isTrustworthy ? hasWaited : own.trust == .unproven && hasHeardAll)
+    }
     switch own.trust.witnessed(own: own.rank, other: top) {
     case .intact: return hasHeardQuorum
     // A snapshot of the volume looks like a power cut, so every follower gets its time.

@@ -166,16 +166,6 @@ package final class NodeContext: @unchecked Sendable {
     }
   }
 
-  /// Puts the loss with what else is to be written.
-  /// - Returns: where the slots' channels go on; for `passLoss`, once it is written.
-  package func putLoss(
-    of slots: [UInt16], _ why: SlotLossReason, into set: inout WriteSet
-  ) throws(Fault) -> UInt64 {
-    let base = try SlotLossRows(store: store).put(slots, why, at: Timestamp.now(), into: &set)
-    highestBase.change { $0 = max($0, base) }
-    return base
-  }
-
   /// The highest base that another node knows of. Waits for the disk.
   /// - Returns: the highest that was known here.
   @discardableResult

@@ -112,9 +112,10 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     }
     if serving == .all { try bindBeforeData() }
     try context.open(options)
+    var recovery: RecoveryRow?
     if serving == .all {
       if try BackupMark(in: settings.data) != nil { try LimitKeeper.pauseRetention(in: store) }
-      context.restoration.value = try Restoration.begin(settings.data, store, log)
+      recovery = try DiskStart.begin(on: context, bootID: seams.bootID)
     }
     try plane.open(faults: seams.engineFaults) { QueueHost(shard: $0) }
     if serving == .all { catalogue = try CatalogueHost(plane: plane, index: shardCount + 8) }
@@ -135,7 +136,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
       peerRelay = try PeerRelay(p2p, data: settings.data, index: shardCount + 6)
       registryHost?.peerRelay = peerRelay
     }
-    if serving == .all { try joinCluster() }
+    if serving == .all { try joinCluster(recovering: recovery) }
     if cluster == nil { authority.forgetReplicas(try SlotRows.replicaSlots(in: store)) }
     if cluster == nil, context.restoration.value?.revocations == .unasked {
       context.receiveRevocations(.missing)
@@ -168,10 +169,8 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     loops[0].post { [self] in everySecond() }
   }
 
-  private func joinCluster() throws(Fault) {
-    if let settings = settings.cluster {
-      let recovery = try RecoveryRow.begin(
-        in: store, isRestored: context.restoration.value?.revocations == .unasked)
+  private func joinCluster(recovering recovery: RecoveryRow?) throws(Fault) {
+    if let settings = settings.cluster, let recovery {
       // The registry's loops have the indexes before this one.
       let host = try ClusterHost(
         plane: plane, settings: settings, index: shardCount + 2, tap: seams.tap)

@@ -8,6 +8,8 @@ struct NodeSeams: Sendable {
   var slotBits = Limits.slotBits
   var logSegmentBytes = Limits.logSegmentBytes
   var blockCacheBytes = Limits.blockCacheBytes
+  /// Names the kernel's boot; nil: the kernel is asked.
+  var bootID: String?
   var engineFaults: EngineFaults = []
   var tap: ClusterCalls.Tap?
 }

@@ -18,11 +18,11 @@ package struct Restoration: Sendable, Equatable {
   package var taken: Instant
   package var begun: Instant
   package var revocations = Revocations.unasked
-  /// False: version 0.1.0 began this restore, and wrote no `RestoredRows`.
+  /// False: version 0.1.0 began this restore, and compared no replicas.
   package var isReviewed = true
 
   package static let key = Array("lr".utf8)
-  /// The row has `begun` of the last restore that wrote `RestoredRows`.
+  /// The row has `begun` of the last restore that a later version began.
   package static let reviewedKey = Array("lv".utf8)
 
   package var value: [UInt8] {

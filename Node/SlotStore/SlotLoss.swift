@@ -6,11 +6,13 @@ package import Store
 package enum SlotLossReason: String, Sendable {
   /// The data directory was restored from a backup.
   case restored
+  /// An operator has kept a backup, and dropped newer replicas.
+  case rolledBack = "rolled back"
   /// An operator accepted a directory that is empty, or older than what this node had.
   case accepted
   /// An operator has the node go on without the end of its log (`archive.accept_torn_tail`).
   case tornTail = "torn tail"
-  /// An operator gave the slot's last owner up.
+  /// The slot has come from another owner by an unclean election.
   case ownerGone = "owner gone"
   /// The owner started after a crash, and could not prove from its followers that its disk has every acknowledged message.
   case unverified
@@ -62,21 +64,23 @@ package struct SlotLossRows {
     set.put(.meta, key: highestKey, value: bigEndianBytes(highest))
   }
 
-  /// Puts the loss of these slots, at a base above every one that is known. `steps`: so many multiples behind the highest.
-  /// - Returns: the base.
-  package func put(
-    _ slots: [UInt16], _ why: SlotLossReason, steps: UInt64 = 1, at wall: Instant,
-    into set: inout WriteSet
-  ) throws(Fault) -> UInt64 {
+  /// Takes so many further bases for used, or half of those that are left.
+  package func skip(_ count: UInt64, into set: inout WriteSet) throws(Fault) {
     let highest = try highest()
-    let stride = Limits.lossStride
-    let last = Limits.maxSequence - Limits.lossStride
-    guard highest < last else { throw Fault(.internal, "no sequences are left behind \(highest)") }
-    let base = highest + min(max(steps, 1), (last - highest) / stride) * stride
+    let left = (Limits.maxSequence - min(highest, Limits.maxSequence)) / Limits.lossStride
+    Self.put(highest: highest + min(count, left / 2) * Limits.lossStride, into: &set)
+  }
+
+  /// Puts the loss of these slots. Only `NewBase` calls it.
+  package static func put(
+    _ slots: [UInt16], _ why: SlotLossReason, base: UInt64, at wall: Instant,
+    into set: inout WriteSet
+  ) throws(Fault) {
+    guard base < Limits.maxSequence else {
+      throw Fault(.internal, "no sequences are left behind \(base)")
+    }
     let row = SlotLossRow(base: base, wall: wall, why: why.rawValue).value
     for slot in slots { set.put(.state, key: SlotLossRow.key(slot), value: row) }
-    Self.put(highest: base, into: &set)
-    return base
   }
 
   package init(store: Store) { self.store = store }

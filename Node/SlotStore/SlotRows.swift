@@ -52,11 +52,6 @@ package enum SlotRows {
   /// counted itself.
   package static func copied(_ slot: UInt16) -> [SlotRange] { all(slot).filter { !isUsage($0) } }
 
-  /// The rows by which two nodes' versions of a slot are compared: the others follow from these, or differ between nodes.
-  package static func compared(_ slot: UInt16) -> [SlotRange] {
-    sealed(slot).filter { !isUsage($0) && $0 != loss(slot) }
-  }
-
   private static func isUsage(_ range: SlotRange) -> Bool {
     range.table == .tokens && range.from.first == UsageRow.kind
   }

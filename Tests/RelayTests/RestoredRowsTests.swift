@@ -1,4 +1,6 @@
 import Base
+import ClusterMessages
+import Codec
 import Engine
 import Loop
 import Ownership
@@ -48,15 +50,34 @@ import Testing
     set.put(.meta, key: SlotMoveRow.copyKey(2), value: SlotMoveRow.value(arrival))
     try store.write(set, synced: false)
 
-    set = WriteSet()
-    try RestoredRows(store: store).begin(into: &set)
-    try store.write(set, synced: false)
+    try DiskStart.noteRestore(BackupMark(taken: Timestamp.now()), in: store)
     let left = try SlotMoveRow.all(in: store)
     #expect(left.intents.isEmpty && left.copies.isEmpty)
     #expect(try ReplicaRows.all(in: store).mapValues(\.state) == [1: .consistent, 2: .partial])
-    let ranks = try RestoredRows(store: store).all().mapValues(\.backup.rank)
+    func start(isBackup: Bool = false, isSynced: Bool = false, boot: String = "a") throws
+      -> RecoveryRow
+    {
+      try RecoveryRow(beginningIn: store, isBackup: isBackup, isSynced: isSynced, bootID: boot)
+    }
+    // A first start, a crash, a power cut under `synced`, and one under `written`.
+    let starts = [
+      try start(), try start(isSynced: true), try start(boot: "b"), try start(boot: "c"),
+    ]
+    #expect(starts.map { $0.disk.trust(in: 0) } == [.intact, .intact, .synced, .unproven])
+    let ranks = try start(isBackup: true).disk.ranks
+    #expect(try SlotLossRows(store: store).bases().isEmpty)
     #expect(ranks.count == 16 && ranks[0]?.incarnation == 9)
     #expect([0, 1, 2].map { ranks[$0]?.epoch } == [3, 2, 0])
+
+    // Version 0.2.0 has left a review, which lasts until the slot's election.
+    let review = ClusterRestoredSlot(backup: ClusterCopyHolding(epoch: 2), cleared: [other.value])
+    let key = RecoveryRow.reviewPrefix + [0, 0]
+    try store.write(WriteSet(meta: key, value: review.encoded()), synced: false)
+    _ = try start()
+    let row = try start()
+    #expect(row.disk.forked == [0: [other]] && row.disk.ranks[0]?.epoch == 2)
+    try store.write(row.write(DiskRecord(), isClean: true), synced: false)
+    #expect(try store.get(.meta, key: key) == nil)
   }
 
   @Test("A map is not announced while the loss of its slots cannot be recorded")
@@ -76,6 +97,6 @@ import Testing
     #expect(cluster.place(of: slot) == 1)
     try mark(bigEndianBytes(UInt64(0)))
     try cluster.until("the map is announced") { cluster.place(of: slot) == 0 }
-    #expect(try SlotLossRows(store: node.store).loss(of: slot)?.base == Limits.lossStride)
+    #expect(try SlotLossRows(store: node.store).loss(of: slot)?.base ?? 0 >= Limits.lossStride)
   }
 }

@@ -16,6 +16,7 @@ import Testing
 @testable import NodeCore
 @testable import Operations
 @testable import Relay
+@testable import ReplicationHost
 @testable import SlotStore
 
 /// Slots whose messages are lost, on real nodes.
@@ -44,7 +45,7 @@ struct SlotLossTests {
     let other = cluster.slot(cluster.channel(at: 0, "empty"))
     let empty = (0...).lazy.map { "acme/t/empty\($0)" }.first { cluster.slot($0) == other }!
     #expect(try publish(cluster.nodes[0], used, ["a", "b"]) == [1, 2])
-    try cluster.nodes[0].plane.receiveLoss(of: [slot, other], why: .accepted)
+    try NewBase.raise(for: [slot, other], .accepted, by: nil, in: cluster.nodes[0].plane)
     #expect(try publish(cluster.nodes[2], used, ["c"]) == [base])
     let wanted = [(slot: slot, to: 1), (slot: other, to: 1)]
     try cluster.ask(wanted)
@@ -59,10 +60,10 @@ struct SlotLossTests {
     try cluster.until("all know it") {
       cluster.nodes.allSatisfy { $0.context.highestBase.value == base }
     }
-    try cluster.nodes[2].plane.receiveLoss(of: [9], why: .accepted)
+    try NewBase.raise(for: [9], .accepted, by: nil, in: cluster.nodes[2].plane)
     #expect(try SlotLossRows(store: cluster.nodes[2].store).loss(of: 9)?.base == base * 2)
     // Channels that are in use go on behind it without a word.
-    try cluster.nodes[1].plane.receiveLoss(of: [slot], why: .accepted)
+    try NewBase.raise(for: [slot], .accepted, by: nil, in: cluster.nodes[1].plane)
     #expect(try publish(cluster.nodes[0], used, ["f"])[0] % base == 0)
   }
 

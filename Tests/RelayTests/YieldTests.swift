@@ -30,19 +30,4 @@ import Testing
     try cluster.until("an answer") { answers.withLock { !$0.isEmpty } }
     #expect(answers.withLock { $0 } == [.conflict])
   }
-
-  @Test("gives an empty replica a new base while a follower is unheard") func empty() throws {
-    let cluster = try TestCluster(1)
-    defer { cluster.end() }
-    let host = cluster.nodes[0].cluster!
-    let state = RestoredSlot(
-      backup: SlotVersion(base: 0, rank: .none, digest: nil), isAfterCrash: true)
-    let row = WriteSet(meta: RestoredRows.key(5), value: ClusterRestoredSlot(state).encoded())
-    try host.node.store.write(row, synced: false)
-    let replica = Replica(owner: NodeID(2), epoch: 0, state: .consistent)
-    var set = WriteSet()
-    let found = try host.slotHost.opener.adopt(
-      [5: replica, 6: replica], host.map.value, into: &set)
-    #expect(found.used.isEmpty && found.lost == [5] && found.base > 0)
-  }
 }

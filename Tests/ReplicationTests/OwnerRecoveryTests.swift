@@ -11,31 +11,40 @@ import Testing
   private let a = NodeID(1)
   private let b = NodeID(2)
   private let c = NodeID(3)
-  private var map = RingMap.simple(owner: a, followers: [b, c], slots: 1)
-  private var recovery = recovery(isClean: false)
+  private var map = RingMap.simple(owner: a, followers: [b, c], slots: 2)
+  private var recovery = OwnerRecovery(own: a, disk: DiskRecord())
 
-  /// The owner's disk has position 10.
-  private static func recovery(isClean: Bool, mayFailOver: Bool = true) -> OwnerRecovery {
-    OwnerRecovery(
-      own: a, ranks: [0: rank(10)], isClean: isClean, waitsForQuorum: true, mayFailOver: mayFailOver
-    )
+  /// The owner's disk has position 10 of slot 0.
+  private mutating func start(
+    _ trust: ReplicaTrust, _ change: (inout DiskRecord) -> Void = { _ in }
+  ) {
+    var disk = DiskRecord()
+    disk.ranks = [0: Self.rank(10)]
+    disk.lowerTrust(in: 0, to: trust)
+    change(&disk)
+    map.clusterVersion = .elections
+    map.replicas = 3
+    map.nodes = ([a] + map.followerSlice(of: 0)).map { RingNode(id: $0, name: "n\($0.value)") }
+    recovery = OwnerRecovery(own: a, disk: disk)
+    _ = recovery.questions(in: map, at: .zero)
   }
   private static func rank(_ position: UInt64, run: UInt64 = 7) -> ReplicaRank {
     ReplicaRank(epoch: 1, incarnation: run, position: position)
   }
 
   private mutating func hear(
-    _ node: NodeID, _ position: UInt64, run: UInt64 = 7, isPartial: Bool = false,
-    hasForgotten: Bool = false
+    _ node: NodeID, _ position: UInt64, run: UInt64 = 7, trust: ReplicaTrust = .intact,
+    isPartial: Bool = false, takesOver: Bool = true
   ) {
-    _ = recovery.questions(in: map, at: .zero)
-    let testimony = ReplicaTestimony(
-      rank: Self.rank(position, run: run), isPartial: isPartial, hasForgotten: hasForgotten)
-    recovery.receive([0: testimony], from: node, by: map, at: .zero)
+    let voter = SlotElection.Voter(
+      rank: Self.rank(position, run: run), trust: trust, isPartial: isPartial, takesOver: takesOver)
+    recovery.receive(
+      [0: ReplicaTestimony(voter, layout: map.version)], from: node, by: map, at: .zero)
   }
 
-  private func verdict(after seconds: Int64 = 0) -> OwnerRecovery.Verdict? {
-    recovery.verdicts(in: map, at: .zero + .seconds(seconds)).keys.first
+  private mutating func verdict(after seconds: Int64 = 0) -> OwnerRecovery.Verdict? {
+    _ = recovery.questions(in: map, at: .zero)
+    return recovery.verdicts(in: map, at: .zero + .seconds(seconds)).keys.first
   }
 
   @Test("It sends writes before its own sync only where a failover can prove the newer replicas")
@@ -49,100 +58,140 @@ import Testing
     #expect(!sends([b]) && !sends([b, c], quorum: false) && !sends([b, c], mayFailOver: false))
   }
 
-  @Test("It goes on once both followers have nothing newer, and never without any answer")
-  mutating func verified() {
-    _ = recovery.questions(in: map, at: .zero)
+  @Test(
+    "Two trustworthy followers prove any disk, and no answer proves none",
+    arguments: ReplicaTrust.allCases)
+  mutating func proven(trust: ReplicaTrust) {
+    start(trust)
     #expect(verdict(after: 1_000) == nil)
     hear(b, 10)
-    #expect(verdict() == nil && recovery.questions(in: map, at: .zero) == [c: [0]])
     hear(c, 99, run: 6)
-    #expect(verdict() == .verified)
+    #expect(verdict() == .serve)
+    hear(c, 11)
+    #expect(verdict() == .yield(to: c, isClean: true))
   }
 
-  @Test("A newer replica wins by a failover, or without one when that finds no winner")
-  mutating func newer() {
+  @Test("An intact disk needs one follower, and a newer one casts doubt on all its slots")
+  mutating func intact() {
+    start(.intact) { $0.ranks[1] = Self.rank(10) }
     hear(b, 10)
-    hear(c, 11)
-    #expect(verdict() == .failOver)
-    for _ in 0..<4 { recovery.receiveUnelected([0]) }
-    #expect(verdict() == .yield(to: c, unheard: []))
+    #expect(verdict() == .serve)
+    hear(b, 11)
+    #expect(verdict() == nil && recovery.disk.trust(in: 1) == .unproven)
+    #expect(verdict(after: 5) == .yield(to: b, isClean: false))
   }
 
-  @Test("A failover that a voter misses is repeated for 30 s")
-  mutating func missedVoter() {
+  @Test("A synced disk loses nothing in a power cut, unless a follower has seen a later run")
+  mutating func powerCut() {
+    start(.synced)
     hear(b, 10)
-    hear(c, 11)
-    #expect(verdict(after: 29) == .failOver)
-    #expect(verdict(after: 30) == .yield(to: c, unheard: []))
+    #expect(verdict(after: 4) == nil)
+    #expect(verdict(after: 5) == .serve)
+    hear(b, 11)
+    #expect(verdict(after: 5) == .yield(to: b, isClean: true))
+    hear(b, 1, run: 8)
+    #expect(verdict(after: 5) == .yield(to: b, isClean: false))
+  }
+
+  @Test("An owner that wins uncleanly serves only in the epoch that its own commit has begun")
+  mutating func unclean() {
+    start(.unproven)
+    hear(b, 10)
+    hear(c, 0, trust: .replaced)
+    #expect(verdict() == .yield(to: a, isClean: false))
+    hear(c, 11, isPartial: true)
+    #expect(verdict() == .yield(to: a, isClean: false))
+    let asked = map
+    map.transfer(0, to: a, cause: map.uncleanElection(above: 0))
+    #expect(verdict(after: 1_000) == nil)
+    recovery.receiveCommit(of: [0], by: asked)
+    #expect(verdict() == .rebase(.unproven, isRollback: false, isRecorded: true))
+  }
+
+  @Test("A slot that is promised to a winner is not served until the map has its next version")
+  mutating func promise() {
+    start(.synced)
+    recovery.promise([0], in: map)
+    hear(b, 10)
+    #expect(verdict(after: 5) == .reopen)
+    map.version += 1
+    #expect(verdict(after: 5) == .serve)
+  }
+
+  @Test("A backup yields to a newer replica, or waits for an operator where failovers are off")
+  mutating func restored() {
+    start(.restored)
+    hear(b, 11)
+    #expect(verdict(after: 8) == .yield(to: b, isClean: false))
+    hear(b, 11, takesOver: false)
+    hear(c, 10, takesOver: false)
+    #expect(verdict() == .needsOperator)
+    recovery.receive(.allowLoss, for: [0])
+    #expect(verdict() == .yield(to: b, isClean: true))
+    recovery.receive(.rollBack, for: [0])
+    #expect(verdict() == .yield(to: a, isClean: false))
   }
 
   @Test(
-    "Rows rank as the last run wrote them, unless that run had not compared them or they were handed over"
+    "A backup that version 0.2.0 has served is dropped only by order, and never for a copy of itself"
   )
-  func ranksAtStart() {
-    func rank(
-      of node: NodeID, _ replica: Replica? = nil, uncompared: [UInt16: ReplicaRank] = [:],
-      arrived: [(UInt16, UInt64)] = []
-    ) -> ReplicaRank? {
-      OwnerRecovery.ranksAtStart(
-        of: node, in: map, replicas: { _ in replica }, uncompared: uncompared, lastRun: (8, 20),
-        arrived: arrived)[0]
-    }
-    let handedOver = ReplicaRank(epoch: 2, incarnation: 0, position: 0)
-    #expect(rank(of: a) == Self.rank(20, run: 8))
-    #expect(rank(of: a, uncompared: [0: Self.rank(10)]) == Self.rank(10))
-    #expect(rank(of: b) == ReplicaRank.none)
-    #expect(
-      rank(of: b, Replica(owner: a, epoch: 1, state: .consistent, incarnation: 7, position: 9))
-        == Self.rank(9))
-    #expect(
-      rank(of: b, Replica(owner: a, epoch: 1, state: .sealed, incarnation: 7, position: 9))
-        == handedOver)
-    #expect(rank(of: b, arrived: [(0, 1)]) == handedOver)
-  }
-
-  @Test("With a follower down it goes on at a new base, and preserves that replica")
-  mutating func followerDown() {
-    hear(b, 10)
-    #expect(verdict(after: 4) == nil)
-    #expect(verdict(after: 5) == .proceed(unheard: [c], mayHaveLost: true))
-    hear(b, 11)
-    #expect(verdict(after: 5) == .yield(to: b, unheard: [c]))
-  }
-
-  @Test("A follower on a new disk, or a newer replica that cannot be served, proves nothing")
-  mutating func unproven() {
-    hear(b, 10)
-    hear(c, 0, hasForgotten: true)
-    #expect(verdict() == .proceed(unheard: [], mayHaveLost: true))
-    hear(c, 11, isPartial: true)
-    #expect(verdict() == .proceed(unheard: [], mayHaveLost: true))
-  }
-
-  @Test("After a clean stop one follower suffices, unless it has seen a later run")
-  mutating func clean() {
-    recovery = Self.recovery(isClean: true)
-    hear(b, 10)
-    #expect(verdict() == .verified)
+  mutating func forked() {
+    start(.restored) { $0.forked[0] = [Self.b] }
     hear(b, 1, run: 8)
-    #expect(verdict() == nil)
-    hear(c, 1, run: 8)
-    #expect(verdict() == .failOver)
+    hear(c, 11)
+    #expect(verdict() == .needsOperator)
+    recovery.receive(.allowLoss, for: [0])
+    #expect(verdict() == .yield(to: c, isClean: false))
   }
 
-  @Test("Of two replicas the owner waits only a moment, and keeps its sequences")
+  @Test("A second start raises neither rank nor trust") func secondStart() {
+    var disk = DiskRecord()
+    disk.start(as: a, in: map, trust: .restored, replicas: { _ in nil }, lastRun: (7, 10))
+    disk.start(as: a, in: map, trust: .intact, replicas: { _ in nil }, lastRun: (8, 20))
+    #expect(disk.ranks[0] == Self.rank(10) && disk.trust(in: 0) == .restored)
+  }
+
+  @Test("A sealed replica has all of its epoch, unless it comes from a backup") func sealed() {
+    func rank(_ state: Replica.State, _ trust: ReplicaTrust) -> ReplicaRank? {
+      var disk = DiskRecord()
+      let replica = Replica(owner: a, epoch: 1, state: state, incarnation: 7, position: 9)
+      disk.start(as: b, in: map, trust: trust, replicas: { _ in replica }, lastRun: (8, 20))
+      return disk.ranks[0]
+    }
+    #expect(rank(.sealed, .intact) == ReplicaRank(epoch: 2, incarnation: 0, position: 0))
+    #expect(rank(.sealed, .restored) == Self.rank(9) && rank(.consistent, .intact) == Self.rank(9))
+    #expect(rank(.partial, .intact) == ReplicaRank.none)
+  }
+
+  @Test("Of two replicas the owner keeps its sequences, unless the other may have more")
   mutating func pair() {
     map = RingMap.simple(owner: a, followers: [b], slots: 1)
-    _ = recovery.questions(in: map, at: .zero)
+    start(.intact)
     #expect(verdict() == nil)
-    #expect(verdict(after: 1) == .proceed(unheard: [b], mayHaveLost: false))
+    #expect(verdict(after: 1) == .serve)
+    start(.unproven)
+    #expect(verdict(after: 5) == .rebase(.unproven, isRollback: false, isRecorded: false))
+    hear(b, 10)
+    #expect(verdict() == .serve)
     hear(b, 11)
-    #expect(verdict() == .yield(to: b, unheard: []))
+    #expect(verdict() == .yield(to: b, isClean: false))
+  }
+
+  @Test("An empty replica needs a base after an unclean election, and takes the map's")
+  mutating func emptyWinner() {
+    let replica = Replica(owner: a, epoch: 1, state: .consistent)
+    map.transfer(0, to: b, cause: map.uncleanElection(above: Limits.lossStride))
+    map.transfer(1, to: b, cause: .handOver)
+    #expect(SlotArrival.needsBase(replica, of: 0, hasRows: false, in: map))
+    #expect(!SlotArrival.needsBase(replica, of: 1, hasRows: false, in: map))
+    let named = 2 * Limits.lossStride
+    #expect(SlotArrival.base(for: [0], in: map, highest: named) { _ in 0 } == named)
+    #expect(SlotArrival.base(for: [0], in: map, highest: 0) { _ in named } > named)
   }
 
   @Test("Answers from before another ownership count for nothing") mutating func otherEpoch() {
+    start(.intact)
     hear(b, 10)
-    hear(c, 10)
     map.epochs[0] = 5
     #expect(recovery.questions(in: map, at: .zero) == [b: [0], c: [0]] && verdict() == nil)
   }

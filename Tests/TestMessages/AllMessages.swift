@@ -264,6 +264,7 @@ public let allMessages: [any ProtoMessage.Type] = [
   ClusterRestoredSlot.self,
   ClusterSchemasRequest.self,
   ClusterSchemasResponse.self,
+  ClusterSetAsideRequest.self,
   ClusterSlotTry.self,
   ClusterState.self,
   ClusterStoredEntry.self,

@@ -7,7 +7,7 @@ import sys
 
 import grpc
 from kit.fleet import Fleet
-from kit.node import Node, Report, Stubs, arguments, bearer, dial, poll
+from kit.node import Report, Stubs, arguments, bearer, dial, poll
 from kit.traffic import publish_texts
 
 THREE = ("n1", "n2", "n3")
@@ -100,7 +100,6 @@ def one(t: Restores) -> None:
     t.send("newer", "n2")
     t.restore("n2")
     t.expect_decision()
-    t.send("dropped", "n2")
     t.apply("n2", "--state", "draining")
     t.f.expect("all other slots leave", lambda: t.f.json("n1", "ring", "show")["moving"] == 1, 180)
     t.f.restart("n2", NO_FAILOVER)
@@ -115,7 +114,7 @@ def one(t: Restores) -> None:
     t.apply("n2", "--state", "serving")
     t.calm("all replicas are in sync")
     t.expect("n2", "old", "newer")
-    t.r.check("check asks to repeat revocations", t.line("restore").get("result") == "warning")
+    t.r.check("no revocation is in doubt", not t.line("restore"), t.line("restore"))
 
     t.channels["n2"] = t.f.name_of("n2", "acme/x/")
     t.send("old", "n2")
@@ -123,11 +122,12 @@ def one(t: Restores) -> None:
     t.send("dropped", "n2")
     t.restore("n2")
     t.expect_decision()
-    t.send("kept", "n2")
     for _ in range(2):
         t.r.check("keep backup", t.f.succeeds("n1", "backup", "resolve", "n2", "--keep", "backup", "--yes"))
     t.calm("all replicas are in sync")
+    t.send("kept", "n2")
     t.expect("n2", "old", "kept")
+    t.r.check("the dropped replicas are not set aside", not t.line("set-aside"))
 
 
 def absent(t: Restores) -> None:
@@ -135,11 +135,11 @@ def absent(t: Restores) -> None:
     t.back_up("n2")
     t.f.nodes["n3"].kill9()
     t.restore("n2")
-    t.send("new", "n2")
-    t.f.expect("check names the follower", lambda: "replicas on n3 may be newer" in str(t.line("rollback")))
+    t.f.expect("check says that the slots wait", lambda: t.line("recovery").get("result") == "bad")
     t.r.check("the metadata is recovered", t.f.succeeds("n1", "metadata", "recover", "--yes"))
-    t.r.check("it is forgotten", t.f.succeeds("n1", "node", "forget", "n3", "--allow-loss", "--yes"))
-    t.r.check("the review ends", poll(60, lambda: t.line("node") and not t.line("rollback")), t.line("rollback"))
+    t.send("new", "n2")
+    t.r.check("the follower is forgotten", t.f.succeeds("n1", "node", "forget", "n3", "--allow-loss", "--yes"))
+    t.r.check("no slot waits", poll(60, lambda: t.line("node") and not t.line("recovery")), t.line("recovery"))
     t.expect("n2", "old", "new")
 
 
@@ -167,29 +167,12 @@ def empty(t: Restores) -> None:
         t.expect(name, "old")
 
 
-def guests(t: Restores) -> None:
-    """The node of the peers' accounts, from a backup that has none of the guests who were revoked since."""
-    f = t.f
-    with Node(f.nodes["n1"].programs) as away:
-        card = away.posthouse("federation", "card", "away").stdout
-    f.nodes["n1"].posthouse("federation", "card", "host")
-    f.nodes["n1"].posthouse("federation", "add", card)
-    owner = f.json("n1", "ring", "owner", "@away")["owner"]
-    t.back_up(owner)
-    for words in ("revoke a/bob@away", "revoke b@away", "revoke c@away", "admit c@away"):
-        f.nodes["n1"].posthouse("federation", *words.split())
-    t.restore(owner)
-    found = poll(20, lambda: isinstance(rows := f.json("n1", "federation", "guests"), list) and rows) or []
-    states = {row["guest"]: row["state"] for row in found}
-    t.r.check("revoked guests stay so", states == {"a/bob@away": "revoked", "b@away": "revoked"}, states)
-
-
 def main() -> int:
     a = arguments(__doc__, only="")
     r = Report("restores in a cluster")
     if not shutil.which("etcd"):
         return r.absent("no etcd")
-    for case in (whole, one, absent, empty, guests):
+    for case in (whole, one, absent, empty):
         settings = () if case in (whole, empty) else (NO_FAILOVER,)
         if a.only in ("", case.__name__):
             with Fleet(a, r, *settings) as f:

@@ -193,6 +193,7 @@ TESTS = [
     ("restored-calls", ["restored_calls.py"], (600, 600), "what a restore does to calls, jobs, dead letters and lanes"),
     ("revocations", ["revocations.py"], (900, 900), "nothing revoked returns without a warning, whatever is lost"),
     ("publish-retry", ["publish_retry.py"], (90, 90), "the retry of a refused publish is not overtaken"),
+    ("recovery", ["recovery.py"], (900, 900), "a crash, a power cut, a snapshot and a restore while a follower is down"),
     ("cluster-restore", ["cluster_restore.py"], (900, 900), "restores end in sync; newer replicas win, or await a decision"),
     ("directories", ["directories.py"], (180, 180), "nodes on empty, old, copied and other nodes' directories"),
     ("second-bootstrap", ["second_bootstrap.py"], (400, 400), "a node that bootstraps by mistake brings nothing along"),

@@ -12,7 +12,7 @@ enum BackupResolve: Command {
     options: [
       CommandOption(
         "--keep", value: "WHICH",
-        "replicas: drop what these slots have accepted since the restore. backup: drop the newer replicas."
+        "replicas: continue from the newer replicas. backup: drop the newer replicas."
       ),
       Call.yes,
     ],
@@ -42,7 +42,7 @@ enum BackupResolve: Command {
     try call.confirm(
       keep == .backup
         ? "Dropping the newer replicas of \(found.slots) slots"
-        : "Dropping what \(found.slots) slots of \(found.node) have accepted since the restore",
+        : "Dropping the restored data of \(found.slots) slots of \(found.node)",
       name: found.node)
     found = try link.call(
       AdminService.resolveRestore, AdminResolveRestoreRequest(node: name, keep: keep),

@@ -273,8 +273,7 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
       "this data directory takes the place of the one that is lost",
       ["slots": .of(slots.count), "loss": .of(Int(clamping: losses))])
     do throws(Fault) {
-      // A restore has done so for all slots.
-      if !isRestored { try plane.receiveLoss(of: slots, why: .accepted) }
+      try local.slots?.receiveReplacedDisk(in: maps.newest)
     } catch {
       isAsking = false
       return node.log.error("cannot persist the loss of the data directory", ["why": .of(error)])
@@ -378,19 +377,13 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
   package func serveRestored(above taken: UInt64?) {
     if isSealed { return }
     do throws(Fault) {
-      if let taken {
-        try node.note(highest: taken)
-        // Copies that an owner has claimed get that owner's base.
-        let slots = SlotLossRows.everySlot.filter { slot in
-          local.byMap(slot) == own || local.slots?.isUnclaimedAfterRestore(slot) == true
-        }
-        try plane.receiveLoss(of: slots, why: .restored)
-      }
+      if let taken { try node.note(highest: taken) }
     } catch {
-      node.log.error("cannot record the loss of the restored slots", ["why": .of(error)])
+      node.log.error("cannot persist the highest base", ["why": .of(error)])
       loop.schedule(after: .seconds(1)) { [self] in serveRestored(above: taken) }
       return
     }
+    local.slots?.receiveWitness()
     node.readiness.setRestored(nil)
     if status.mayServe {
       gate.restore(owning: { [self] in local.byMap($0) == own })

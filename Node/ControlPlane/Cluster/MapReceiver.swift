@@ -102,41 +102,22 @@ package final class MapReceiver: ClusterPart, @unchecked Sendable {
     let map = newest
     var set = WriteSet(meta: ClusterRows.mapKey, value: map.encoded)
     set.put(.meta, key: ClusterRows.annexKey, value: map.encodedAnnex)
-    let loss: (slots: [UInt16], base: UInt64)?
+    let stored: (@Sendable () -> Void)?
     do throws(Fault) {
-      loss = try inheritLoss(map, into: &set)
+      stored = try local.slots?.prepare(for: map, into: &set)
     } catch {
       return persistMapLater(error)
     }
-    let stored = local.slots?.prepare(for: map, into: &set)
     node.store.submit(set, synced: true) { [self] result in
       loop.post { [self] in
         if case .failure(let fault) = result { return persistMapLater(fault) }
         isPersisting = false
-        if let loss { plane.passLoss(of: loss.slots, .ownerGone, base: loss.base) }
         stored?()
         announce(map)
         if newest.revision > map.revision { persistMap() }
         onPersisted()
       }
     }
-  }
-
-  /// Slots that a map gives to this node since an operator gave their last owner up: they begin without what that one had.
-  /// Their loss is kept together with the map. Throws when it cannot be: the slots would then reuse sequences.
-  private func inheritLoss(
-    _ map: RingMap, into set: inout WriteSet
-  ) throws(Fault) -> (slots: [UInt16], base: UInt64)? {
-    let before = self.map.value
-    guard before.version > 0, before.slotCount == map.slotCount else { return nil }
-    let slots = (0..<UInt16(clamping: map.slotCount)).filter { slot in
-      let last = before.owner(of: slot)
-      return map.owner(of: slot) == own && last != own && last != .none
-        && map.node(last).map { $0.state == .gone } ?? true
-        && map.succession(of: slot, since: before.epoch(of: slot)) > .clean
-    }
-    if slots.isEmpty { return nil }
-    return (slots, try node.putLoss(of: slots, .ownerGone, into: &set))
   }
 
   private func persistMapLater(_ fault: Fault) {

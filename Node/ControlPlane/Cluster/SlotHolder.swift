@@ -5,7 +5,7 @@ package import PeerRpc
 /// The part of a node that holds slots: their replicas, hand-overs and failovers. On the cluster's loop.
 package protocol SlotHolder: AnyObject, Sendable {
   /// Adds what must be stored together with a newer map. Returns the work to do once it is stored.
-  func prepare(for map: RingMap, into set: inout WriteSet) -> @Sendable () -> Void
+  func prepare(for map: RingMap, into set: inout WriteSet) throws(Fault) -> @Sendable () -> Void
   /// The node goes by this map now; its loops have not heard of it yet.
   func apply(_ map: RingMap, since before: RingMap)
   /// The node has begun to serve its slots again, or ceased to.
@@ -18,8 +18,10 @@ package protocol SlotHolder: AnyObject, Sendable {
   /// The node acknowledges writes without a quorum, so its slots must not fail over.
   func abstain(for id: NodeID)
   func receiveRestart(of id: NodeID)
-  /// Whether the slot's replica here is from a backup, and no owner has claimed it.
-  func isUnclaimedAfterRestore(_ slot: UInt16) -> Bool
+  /// The data directory takes the place of a lost one. Waits for the disk.
+  func receiveReplacedDisk(in map: RingMap) throws(Fault)
+  /// This restored node has the newest map and the highest base that another node knows.
+  func receiveWitness()
   func describe(in load: inout ClusterLoad)
   /// The number of replicas of this node's slots on another node that could not take over now.
   func lag(of id: NodeID) -> Int

@@ -123,18 +123,7 @@ package final class DataPlaneHost: @unchecked Sendable {
     }
   }
 
-  /// Messages of these slots may be lost with a disk: this is kept, and their channels go on at the next multiple of
-  /// `Limits.lossStride`, so that no sequence ever means two messages; readers hear of it. Before the slots are served. Waits
-  /// for the disk: on no loop but the cluster's.
-  package func receiveLoss(of slots: [UInt16], why: SlotLossReason) throws(Fault) {
-    if slots.isEmpty { return }
-    var set = WriteSet()
-    let base = try node.putLoss(of: slots, why, into: &set)
-    try node.store.write(set, synced: true)
-    passLoss(of: slots, why, base: base)
-  }
-
-  /// The rows are written: tells the engines.
+  /// Tells the engines of a new base, once its rows are written and before the slots are served.
   package func passLoss(of slots: [UInt16], _ why: SlotLossReason, base: UInt64) {
     if slots.isEmpty { return }
     node.log.warn(

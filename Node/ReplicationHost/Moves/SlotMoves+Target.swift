@@ -139,13 +139,12 @@ extension SlotMoves {
     let copy = SlotMoveRow.Copy(id: id, run: run, have: 0, complete: nil)
     var set = WriteSet(meta: SlotMoveRow.copyKey(slot), value: SlotMoveRow.value(copy))
     let before = host.follower.giveUp(slot, into: &set)
-    set.delete(.meta, key: RestoredRows.key(slot))
     gate.set(id.source, of: slot) { [self, set] in
       self.loop.post { [self] in
         self.host.follower.whenIdle(with: before?.owner ?? .none) { [self] in
           self.erase(SlotRows.copied(slot), set) { [self] result in
             states.end(slot)
-            if case .success = result { host.receiveReplicated([slot], replacingBackup: [slot]) }
+            if case .success = result { host.recovery.forget([slot]) }
             guard case .success = result, SlotMoveID(map, slot: slot) == id, sources[slot] == nil
             else { return gate.clear(slot) }
             take(copy)
@@ -368,7 +367,7 @@ extension SlotMoves {
     // The loss came with the map when an operator gave the last owner up.
     if let last = map.node(coming.id.source), last.state != .gone {
       do throws(Fault) {
-        _ = try node.putLoss(of: [coming.slot], .notCopied, into: &set)
+        _ = try NewBase(for: [coming.slot], .notCopied, by: map, on: node, into: &set)
       } catch {
         node.log.error("cannot record the loss of a slot", ["why": .of(error)])
         loop.schedule(after: .seconds(1)) { [self] in self.erase(coming, epoch) }

@@ -59,6 +59,7 @@ package final class ElectionHost: @unchecked Sendable {
 
   private var now: Instant { loop.now.monotonic }
 
+  func notePromise(to owner: NodeID) { election.notePromise(to: owner, isPlanned: true, at: now) }
   func notePlanned(_ owner: NodeID) { election.notePlanned(owner, at: now) }
 
   /// Whether slots that the owner loses at this time leave at its own request.
@@ -113,10 +114,11 @@ package final class ElectionHost: @unchecked Sendable {
         update { $0.receiveCommit(result, round: round, at: now) }
       }
       var count = 0
+      let highest = cluster.node.highestBase.value
       do throws(Fault) {
         try cluster.requireKeeper().change({ draft in
           var metadata = Election.Metadata(draft)
-          count = decision.apply(to: &metadata)
+          count = decision.apply(to: &metadata, highest: highest)
           draft.ledger = metadata.ledger
         }) { receive($0.map { _ in count }) }
       } catch { receive(.failure(error)) }
@@ -223,7 +225,7 @@ package final class ElectionHost: @unchecked Sendable {
         if let fault = $0 { reply(.failure(fault)) } else { answer(cast.value) }
       }
       // A failover that rests on this promise is a proof of its own.
-      host.recovery.forget(cast.value.map(\.slot))
+      host.recovery.forget(cast.value.map(\.slot), keepingDoubts: true)
     }
   }
 

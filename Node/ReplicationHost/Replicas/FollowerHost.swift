@@ -91,7 +91,8 @@ package final class FollowerHost: @unchecked Sendable {
     let moves = host.moves!
     // Large replicas catch up only while there is more free space than the node needs for its own slots.
     return ReplicaFollower.View(
-      map: cluster.map.value, losses: cluster.proof.dataDirectory.losses, isIdle: moves.isIdle
+      map: cluster.map.value, losses: cluster.proof.dataDirectory.losses,
+      doubts: host.recovery.disk.doubts, isIdle: moves.isIdle
     ) {
       cluster.node.store.diskFree() > 2 * cluster.node.settings.storeOptions.minFreeBytes
     }
@@ -143,10 +144,7 @@ package final class FollowerHost: @unchecked Sendable {
       case .accepted:
         if !shared.follower.isBusy(with: owner) { inbox.chain.mend() }
         let write = shared.follower.plan(request, from: owner, in: view)
-        let replaced =
-          write.inSync.isEmpty ? [] : write.inSync.filter { host.review.stages[$0] != nil }
-        let call = Call(
-          write: write, inbox: inbox, reply: reply, isPlain: request.isPlain, replaced: replaced)
+        let call = Call(write: write, inbox: inbox, reply: reply, isPlain: request.isPlain)
         if let batch = ReplicaBatch(withoutBlocking: write, in: store) {
           submit(batch, call, &shared, isInline: true)
         } else {
@@ -162,8 +160,6 @@ package final class FollowerHost: @unchecked Sendable {
     let inbox: Inbox
     let reply: ClusterCalls.Reply
     let isPlain: Bool
-    /// The slots whose replicas come from a backup until this is written.
-    let replaced: [UInt16]
   }
 
   private func prepare(_ call: Call) {
@@ -187,7 +183,6 @@ package final class FollowerHost: @unchecked Sendable {
       ReplicaRows.put($1, of: $0, into: &set)
     }
     answer.declinesSlots = shared.declinesSlots
-    for slot in call.replaced { set.delete(.meta, key: RestoredRows.key(slot)) }
     if set.isEmpty, shared.follower.writeCount(of: call.write.owner) == 1 {
       shared.follower.receiveWritten(call.write, outcome, answer: answer)
       call.reply(.success(answer.encoded()))
@@ -202,7 +197,7 @@ package final class FollowerHost: @unchecked Sendable {
       if case .failure(let fault) = result { return fail(call, fault) }
       if call.isPlain { return receiveWritten(call, outcome, answer) }
       loop.post { [self] in
-        host.receiveReplicated(call.write.inSync, replacingBackup: call.replaced)
+        host.recovery.forget(call.write.inSync)
         receiveWritten(call, outcome, answer)
       }
     }

@@ -76,7 +76,7 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     self.loop = loop
     calls = ClusterCalls(
       own: cluster.own, tls: cluster.tls, loop: loop, serverName: ClusterCalls.replicationName)
-    reader = ReplicaReader(node: cluster.node, loop: loop)
+    reader = ReplicaReader(node: cluster.node, loop: loop, calls: calls)
     isAwaited = Guarded(cluster.settings.majority || mayHold)
     leader = ReplicaLeader(
       run: Random.uint64() | 1, incarnation: cluster.incarnation,
@@ -97,9 +97,7 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
   func receive(_ plan: ReplicaLeader.Plan) {
     if let most = plan.followerCounts.values.max() {
       mostFollowers.change { $0 = max($0, most) }
-      if !plan.held.isEmpty || !plan.unmarked.isEmpty || !plan.undecided.isEmpty {
-        hasHeld.value = true
-      }
+      if !plan.held.isEmpty { hasHeld.value = true }
       isAwaited.value = needsQuorum || hasHeld.value
     }
     let mayFailOver = cluster.settings.failoverAfter.nanoseconds > 0
@@ -213,7 +211,7 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     case .send(let request, let call): send(request, call)
     case .committed(let watermarks): if isAwaited.value { report(watermarks) }
     case .read(let read, let follower):
-      reader.read(read, for: follower) { [self] result in
+      reader.read(read, for: follower, hasQuorum: needsQuorum) { [self] result in
         // The rows that were read may be newer than the changes handed in so far.
         drain()
         leader.receiveRead(result, ticket: read.ticket, for: follower, at: now)

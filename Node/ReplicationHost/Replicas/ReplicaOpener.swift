@@ -6,19 +6,14 @@ import Ownership
 import Replication
 import SlotStore
 
-/// Serves slots from their replicas when the map gives them to this node.
-///
-/// A replica that its owner sealed lacks nothing, and one that won a failover lacks no acknowledged change. When an operator gave
-/// the owner up, no such proof exists, so the channels go on at a new base.
+/// Serves slots from their replicas when the map gives them to this node. `SlotArrival` says which need a new base.
 package final class ReplicaOpener: @unchecked Sendable {
   /// The result of turning replicas into slots of this node.
   struct Adoption {
     /// Slots that have rows, and were not handed over.
     var used: Set<UInt16>
-    /// The slots that may lack acknowledged messages. Their channels go on at `base`.
-    var lost: [UInt16] = []
-    var base: UInt64 = 0
-    var erased: Set<UInt16> = []
+    var base: NewBase
+    var erased: Set<UInt16>
   }
 
   private unowned let host: SlotHost
@@ -46,9 +41,9 @@ package final class ReplicaOpener: @unchecked Sendable {
     host.follower.set(followed)
     if taken.isEmpty { return Set(followed.keys) }
     var set = WriteSet()
-    let found = try adopt(taken, map, into: &set)
+    let found = try adopt(taken, map, on: host.recovery.disk, into: &set)
     try node.store.write(set, synced: true)
-    host.cluster.plane.passLoss(of: found.lost, .ownerGone, base: found.base)
+    found.base.announce(to: host.cluster.plane)
     return Set(followed.keys).union(found.erased)
   }
 
@@ -85,11 +80,11 @@ package final class ReplicaOpener: @unchecked Sendable {
   }
 
   private func prepare(_ taken: [UInt16: Replica], _ map: RingMap) {
-    node.store.read { [self] store in
+    node.store.read { [self, disk = host.recovery.disk] store in
       do throws(Fault) {
         var set = WriteSet()
-        let found = try adopt(taken, map, into: &set)
-        try store.write(set, synced: !found.lost.isEmpty)
+        let found = try adopt(taken, map, on: disk, into: &set)
+        try store.write(set, synced: !found.base.slots.isEmpty)
         loop.post { [self] in open(taken, found, map) }
       } catch {
         node.log.error("cannot open replicas yet", ["why": .of(error)])
@@ -99,35 +94,39 @@ package final class ReplicaOpener: @unchecked Sendable {
   }
 
   /// Makes each replica what it was at one moment, or nothing, and deletes its record. Blocks on the disk.
-  func adopt(_ taken: [UInt16: Replica], _ map: RingMap, into set: inout WriteSet) throws(Fault)
+  func adopt(
+    _ taken: [UInt16: Replica], _ map: RingMap, on disk: DiskRecord, into set: inout WriteSet
+  ) throws(Fault)
     -> Adoption
   {
     let store = node.store!
     let inherited = taken.filter { !$0.value.isHandedOver(for: map.epoch(of: $0.key)) }.keys
-    var found = Adoption(
-      used: try SlotRows.used(of: Array(inherited), in: store).intersection(inherited))
-    // An empty replica proves nothing while a follower is unheard, which may have the slot's first messages.
-    let unproven = try RestoredRows(store: store).all().filter(\.value.isAfterCrash).keys
-    let doubtful = found.used.union(unproven).intersection(inherited)
+    let used = try SlotRows.used(of: Array(inherited), in: store).intersection(inherited)
+    var lost: [UInt16] = []
+    var erased: Set<UInt16> = []
     for (slot, replica) in taken.sorted(by: { $0.key < $1.key }) {
       set.delete(.meta, key: ReplicaRows.key(slot))
-      guard doubtful.contains(slot) else { continue }
-      if !replica.isElected(slot, in: map) { found.lost.append(slot) }
+      if !disk.awaitsVerdict(on: slot),
+        SlotArrival.needsBase(replica, of: slot, hasRows: used.contains(slot), in: map)
+      {
+        lost.append(slot)
+      }
+      guard used.contains(slot) else { continue }
       if replica.state == .partial {
         let kept = SlotRows.loss(slot)
         store.delete(SlotRows.copied(slot).filter { $0 != kept }, into: &set)
-        found.erased.insert(slot)
+        erased.insert(slot)
       } else if replica.state == .ahead {
         try SlotRows.cutToHeads(slot, in: store, into: &set)
       }
     }
-    if !found.lost.isEmpty { found.base = try node.putLoss(of: found.lost, .ownerGone, into: &set) }
-    return found
+    let base = try NewBase(for: lost, .ownerGone, by: map, isRecorded: true, on: node, into: &set)
+    return Adoption(used: used, base: base, erased: erased)
   }
 
   private func open(_ taken: [UInt16: Replica], _ found: Adoption, _ map: RingMap) {
     let moves = host.moves!
-    host.cluster.plane.passLoss(of: found.lost, .ownerGone, base: found.base)
+    found.base.announce(to: host.cluster.plane)
     let empty = Set(
       taken.keys.filter {
         !found.used.contains($0) && moves.states[$0] == .opening(isHandOver: false)

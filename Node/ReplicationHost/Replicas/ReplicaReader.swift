@@ -1,5 +1,7 @@
+import ClusterMessages
 import Engine
 import NodeCore
+import PeerRpc
 import Replication
 import SlotStore
 
@@ -7,17 +9,19 @@ import SlotStore
 final class ReplicaReader: @unchecked Sendable {
   private unowned let node: NodeContext
   private let loop: EventLoop
+  private let calls: ClusterCalls
   /// The time until which the pages read so far use up the rate.
   private var paidUntil = Instant.zero
 
-  init(node: NodeContext, loop: EventLoop) {
+  init(node: NodeContext, loop: EventLoop, calls: ClusterCalls) {
     self.node = node
     self.loop = loop
+    self.calls = calls
   }
 
   /// Calls `done` on the loop, when the rate allows it.
   func read(
-    _ read: ReplicaRead, for follower: NodeID,
+    _ read: ReplicaRead, for follower: NodeID, hasQuorum: Bool,
     _ done: @escaping @Sendable (ReplicaReadResult) -> Void
   ) {
     // The leader hears of a write before its sync, and readers see it after. An empty write waits for that.
@@ -27,9 +31,35 @@ final class ReplicaReader: @unchecked Sendable {
         do throws(Fault) { result = try perform(read, for: follower, in: store) } catch {
           node.log.warn("cannot read a slot for its replicas", ["why": .of(error)])
         }
-        loop.post { [self, result] in pace(result, done) }
+        let late = lateReplicas(in: result, hasQuorum: hasQuorum, store)
+        loop.post { [self, result] in
+          if late.isEmpty { return pace(result, done) }
+          let request = ClusterSetAsideRequest(slots: SlotList.write(late))
+          let timeout = Interval.milliseconds(Limits.copyCallMilliseconds)
+          calls.ask(follower, ClusterService.setAside, request, timeout: timeout) {
+            done($0.fault == nil || $0.fault?.code == .unimplemented ? result : .failed)
+          }
+        }
       }
     }
+  }
+
+  /// Returns the slots whose replicas are about to be overwritten, and may have acknowledged messages that this disk lacks.
+  private func lateReplicas(in result: ReplicaReadResult, hasQuorum: Bool, _ store: Store)
+    -> [UInt16]
+  {
+    guard case .starts(let starts, let holdings) = result else { return [] }
+    return holdings.filter { one in
+      guard starts[one.slot] == .anew, one.last > 0 else { return false }
+      let loss = try? SlotLossRows(store: store).loss(of: one.slot)
+      let isRollback = loss?.why == SlotLossReason.rolledBack.rawValue
+      guard
+        one.mayHaveLostMessages(base: loss?.base ?? 0, isRollback: isRollback, hasQuorum: hasQuorum)
+      else { return false }
+      // An entry whose record retention has dropped here differs too.
+      let page = try? store.slotLog(one.slot, from: one.last, through: one.last, limitBytes: 1)
+      return page?.rows.first?.record != nil || one.last > (try? store.slotHead(one.slot)) ?? 0
+    }.map(\.slot)
   }
 
   private func pace(
@@ -97,7 +127,7 @@ final class ReplicaReader: @unchecked Sendable {
         "to keep the replicas: stop this node, move its data directory away, start it, and run "
         + "posthouse node replace; to keep the backup: apply --replicas 1, then --replicas 3"
       node.log.error(
-        RollbackFinding.logLine, ["node": .of(follower), "slots": .of(newer), "do": .of(cure)])
+        RecoveryReport.logLine, ["node": .of(follower), "slots": .of(newer), "do": .of(cure)])
     }
     return starts
   }

@@ -91,12 +91,32 @@ extension ReplicaHolding {
   }
 }
 
-extension ReplicaTestimony {
-  /// A replica without rows has nothing that its owner could lack.
-  init(_ one: ClusterCopyHolding) {
-    self.init(
-      rank: one.empty && !one.partial ? .none : one.rank, isPartial: one.partial,
-      hasForgotten: one.forgotten)
+extension ClusterCopiesResponse {
+  /// The votes on the slots that were asked about, without those to ask about again.
+  func testimonies(on slots: [UInt16], in map: RingMap) -> [UInt16: ReplicaTestimony] {
+    // Older versions leave out the replicas that they lack.
+    let lacking = ReplicaTestimony(
+      SlotElection.Voter(rank: .none, trust: .unproven, isPartial: true))
+    var found = Dictionary(uniqueKeysWithValues: slots.map { ($0, lacking) })
+    for one in holdings where found[UInt16(clamping: one.slot)] != nil {
+      found[UInt16(one.slot)] = one.later ? nil : testimony(one, in: map)
+    }
+    return found
+  }
+
+  private func testimony(_ one: ClusterCopyHolding, in map: RingMap) -> ReplicaTestimony {
+    // A replica without rows has nothing that its owner could lack.
+    let rank = !one.partial && (one.empty || one.digest == 0) ? .none : one.rank
+    var voter = SlotElection.Voter(
+      rank: rank, trust: .intact, isPartial: one.partial, takesOver: one.takesOver)
+    if let trust = ReplicaTrust(rawValue: UInt8(clamping: one.trust)) {
+      voter.trust = trust
+      return ReplicaTestimony(voter, layout: one.layout)
+    }
+    // Version 0.2.0 names no mark, and does not tell a restored owner whether its own disk was replaced.
+    if one.forgotten || reviews { voter.trust = .replaced }
+    let isInSync = !one.partial && one.epoch == map.epoch(of: UInt16(one.slot))
+    return ReplicaTestimony(voter, layout: isInSync ? .max : 0)
   }
 }
 
@@ -110,12 +130,19 @@ extension ClusterCopyHolding {
       ofOwner: one.isOfOwner, partial: one.isPartial, base: one.base, vouched: one.isMarked)
   }
 
-  /// `used`: the slots that have rows.
-  init(_ one: ReplicaTestimony, of slot: UInt16, in used: Set<UInt16>) {
+  init(_ rank: ReplicaRank, of slot: UInt16) {
     self.init(
-      slot: UInt32(slot), empty: !used.contains(slot), epoch: one.rank.epoch,
-      incarnation: one.rank.incarnation,
-      position: one.rank.position, partial: one.isPartial, forgotten: one.hasForgotten)
+      slot: UInt32(slot), epoch: rank.epoch, incarnation: rank.incarnation, position: rank.position)
+  }
+
+  init(_ one: ReplicaTestimony, of slot: UInt16, isEmpty: Bool) {
+    self.init(one.voter.rank, of: slot)
+    empty = isEmpty
+    partial = one.voter.isPartial
+    takesOver = one.voter.takesOver
+    forgotten = !one.voter.trust.isTrustworthy
+    trust = UInt32(one.voter.trust.rawValue)
+    layout = one.layout
   }
 }
 
@@ -124,7 +151,7 @@ extension FailoverVote {
     self.init(
       slot: UInt16(clamping: one.slot), epoch: one.epoch,
       rank: ReplicaRank(epoch: one.copyEpoch, incarnation: one.incarnation, position: one.position),
-      isPartial: one.partial, layout: one.layout)
+      isPartial: one.partial, layout: one.layout, isUnproven: one.unproven)
   }
 }
 
@@ -133,6 +160,7 @@ extension ClusterVote {
     self.init(
       slot: UInt32(one.slot), epoch: one.epoch, copyEpoch: one.rank.epoch,
       incarnation: one.rank.incarnation,
-      position: one.rank.position, partial: one.isPartial, layout: one.layout)
+      position: one.rank.position, partial: one.isPartial, layout: one.layout,
+      unproven: one.isUnproven)
   }
 }

@@ -6,9 +6,9 @@ package import NodeCore
 import Ownership
 package import PeerRpc
 import Replication
+import SlotStore
 
-/// Holds this node's slots and its replicas of others': it wires moves, replication, failover, and the recovery and review after
-/// a start.
+/// Holds this node's slots and its replicas of others': it wires moves, replication, failover, and the recovery after a start.
 package final class SlotHost: SlotHolder, @unchecked Sendable {
   package unowned let cluster: ClusterHost
   /// Each is set once, in `init`.
@@ -19,7 +19,7 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
   package private(set) var election: ElectionHost!
   package private(set) var switchover: Switchover!
   package private(set) var recovery: RecoveryHost!
-  private(set) var review: RestoreReviewHost!
+  private var setAside: SetAside?
   private var sweeper: ReplicaSweeper!
   /// The basis of the leader's last plan: the map's revision, and whether this node serves.
   private var planned: (revision: UInt64, serves: Bool) = (0, false)
@@ -38,7 +38,7 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
     opener = ReplicaOpener(host: self)
     sweeper = ReplicaSweeper(host: self)
     switchover = Switchover(host: self)
-    review = try RestoreReviewHost(host: self)
+    setAside = SetAside(cluster: cluster, follower: follower)
     recovery = RecoveryHost(host: self, row)
     ReplicaReports.serve(on: self)
     var loop = cluster.node.loops[0]
@@ -49,7 +49,7 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
     } catch {
       throw Fault(.unavailable, "\(error)")
     }
-    let mayHold = cluster.settings.copies && !(review.stages.isEmpty && row.ranks.isEmpty)
+    let mayHold = cluster.settings.copies && !row.disk.ranks.isEmpty
     leader = LeaderHost(cluster: cluster, loop: loop, mayHold: mayHold)
     cluster.node.quorum = leader
     election = ElectionHost(host: self)
@@ -63,28 +63,42 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
   var keeperNode: NodeID { cluster.usesEtcd ? cluster.own : cluster.roster.host }
 
   /// Whether a replica of the slot may be newer than this disk. Such a slot does not move, and none of its replicas is deleted.
-  func isPinned(_ slot: UInt16) -> Bool {
-    review.stages[slot] != nil || recovery.isUncompared(slot)
-  }
-
-  /// Takes note of slots whose rows another node's have replaced. `replacingBackup`: those whose review has ended with that.
-  func receiveReplicated(_ slots: [UInt16], replacingBackup reviewed: [UInt16]) {
-    recovery.forget(slots)
-    if !reviewed.isEmpty { review.receiveReplaced(reviewed) }
-  }
+  func isPinned(_ slot: UInt16) -> Bool { recovery.disk.ranks[slot] != nil }
 
   // MARK: maps
 
-  package func prepare(for map: RingMap, into set: inout WriteSet) -> @Sendable () -> Void {
-    guard cluster.settings.copies, map.node(cluster.own)?.state ?? .gone != .gone else { return {} }
+  package func prepare(for map: RingMap, into set: inout WriteSet) throws(Fault)
+    -> @Sendable () -> Void
+  {
     let before = cluster.map.value
+    recovery.flush()
+    let orphans = follower.read { follower in
+      SlotArrival.orphans(of: cluster.own, in: map, since: before) { follower.replicas[$0] != nil }
+    }.filter { !recovery.disk.awaitsVerdict(on: $0) }
+    let base = try NewBase(for: orphans, .ownerGone, by: map, on: cluster.node, into: &set)
+    let demoted = demote(by: map, since: before, into: &set)
+    return { [self] in
+      base.announce(to: cluster.plane)
+      follower.set(demoted)
+    }
+  }
+
+  /// Turns the slots that other nodes have taken into replicas.
+  private func demote(by map: RingMap, since before: RingMap, into set: inout WriteSet) -> [UInt16:
+    Replica]
+  {
+    guard cluster.settings.copies, map.node(cluster.own)?.state ?? .gone != .gone else {
+      return [:]
+    }
     let isTrusted = !cluster.proof.dataDirectory.isNew && cluster.proof.hold == nil
     var demoted: [UInt16: Replica] = [:]
     for slot in takenSlots(by: map, since: before) where moves.targets[slot] == nil {
-      demoted[slot] = Replica(demotedFrom: before, by: map, slot: slot, isTrusted: isTrusted)
+      demoted[slot] = Replica(
+        demotedFrom: before, by: map, slot: slot, isTrusted: isTrusted, disk: recovery.disk,
+        run: cluster.incarnation)
       ReplicaRows.put(demoted[slot]!, of: slot, into: &set)
     }
-    return { [self, demoted] in follower.set(demoted) }
+    return demoted
   }
 
   /// The order matters. The leader must not read a slot that its last owner still writes; it must have its plan before rows are
@@ -111,7 +125,7 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
   /// hand-overs.
   private func takenSlots(by map: RingMap, since before: RingMap) -> [UInt16] {
     let own = cluster.own
-    let left = (Array(review.stages.keys) + recovery.uncompared).filter {
+    let left = recovery.disk.ranks.keys.filter {
       before.owner(of: $0) == own && map.owner(of: $0) != own && moves.sources[$0] == nil
     }
     return Set(map.slots(takenFrom: own, since: before)).union(left).sorted()
@@ -129,9 +143,8 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
     guard serves else { return leader.receive(ReplicaLeader.Plan()) }
     leader.receive(
       ReplicaLeader.Plan(map, own: cluster.own, waitsForQuorum: cluster.settings.majority) { slot in
-        if recovery.isUncompared(slot) { return .held }
-        return review.restriction(of: slot, in: map)
-          ?? moves.sources[slot].flatMap { $0.isResumed ? .sealed(on: $0.id.target) : nil }
+        if isPinned(slot) { return .held }
+        return moves.sources[slot].flatMap { $0.isResumed ? .sealed(on: $0.id.target) : nil }
       })
   }
 
@@ -146,6 +159,7 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
   package func everySecond(_ count: Int) {
     updateReplicationTargets()
     recovery.advance()
+    setAside?.report()
     secondsInTouch =
       isFit && (cluster.syncer.hasJoined || cluster.hostsMetadata) ? secondsInTouch + 1 : 0
     if secondsInTouch == Limits.recoverySeconds { recovery.forgetOthers() }
@@ -165,12 +179,14 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
   /// A machine that lost power with a request taken resets no connection, and the call would wait for its deadline.
   package func receiveRestart(of id: NodeID) {
     updateCalls { $0.disconnect(id) }
-    review.receiveRestart(of: id)
+    recovery.receiveRestart(of: id)
   }
 
-  package func isUnclaimedAfterRestore(_ slot: UInt16) -> Bool {
-    review.stages[slot] != nil && follower.read { $0.replicas[slot]?.run } ?? 0 == 0
+  package func receiveReplacedDisk(in map: RingMap) throws(Fault) {
+    try recovery.receiveReplacedDisk(in: map)
   }
+
+  package func receiveWitness() { recovery.receiveWitness() }
 
   package func describe(in load: inout ClusterLoad) {
     let facts = leader.facts.value

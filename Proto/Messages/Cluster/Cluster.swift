@@ -2325,6 +2325,11 @@ public struct ClusterCopyHolding: ProtoMessage {
   /// `forgotten`, field 16. In a recovery: the follower's disk was replaced since its last in-sync
   /// mark.
   public var forgotten: Bool = false
+  /// `trust`, field 17. In an election: a `ReplicaTrust`; 0: the node runs version 0.2.0.
+  public var trust: UInt32 = 0
+  /// `layout`, field 18. In an election: the map version of the in-sync mark of this ownership; 0:
+  /// none.
+  public var layout: UInt64 = 0
 
   public static var fullName: String { "posthouse.cluster.v1.CopyHolding" }
 
@@ -2344,7 +2349,9 @@ public struct ClusterCopyHolding: ProtoMessage {
     vouched: Bool = false,
     digest: UInt64? = nil,
     takesOver: Bool = false,
-    forgotten: Bool = false
+    forgotten: Bool = false,
+    trust: UInt32 = 0,
+    layout: UInt64 = 0
   ) {
     self.slot = slot
     self.later = later
@@ -2361,6 +2368,8 @@ public struct ClusterCopyHolding: ProtoMessage {
     self.digest = digest
     self.takesOver = takesOver
     self.forgotten = forgotten
+    self.trust = trust
+    self.layout = layout
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2381,6 +2390,8 @@ public struct ClusterCopyHolding: ProtoMessage {
       case 113: digest = try r.fixed64()
       case 120: takesOver = try r.bool()
       case 128: forgotten = try r.bool()
+      case 136: trust = try r.uint32()
+      case 144: layout = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -2403,6 +2414,8 @@ public struct ClusterCopyHolding: ProtoMessage {
     if let value = digest { n &+= 1 &+ WireSize.fixed64(value) }
     if takesOver { n &+= 1 &+ WireSize.bool(takesOver) }
     if forgotten { n &+= 2 &+ WireSize.bool(forgotten) }
+    if trust != 0 { n &+= 2 &+ WireSize.uint32(trust) }
+    if layout != 0 { n &+= 2 &+ WireSize.uint64(layout) }
     return n
   }
 
@@ -2466,6 +2479,14 @@ public struct ClusterCopyHolding: ProtoMessage {
     if forgotten {
       w.tag(128)
       w.bool(forgotten)
+    }
+    if trust != 0 {
+      w.tag(136)
+      w.uint32(trust)
+    }
+    if layout != 0 {
+      w.tag(144)
+      w.uint64(layout)
     }
   }
 }
@@ -2645,6 +2666,8 @@ public struct ClusterVote: ProtoMessage {
   public var partial: Bool = false
   /// `layout`, field 7. Of the owner's last vouch in `copy_epoch`; 0: none.
   public var layout: UInt64 = 0
+  /// `unproven`, field 8. The follower may have lost writes that it has confirmed.
+  public var unproven: Bool = false
 
   public static var fullName: String { "posthouse.cluster.v1.Vote" }
 
@@ -2656,7 +2679,8 @@ public struct ClusterVote: ProtoMessage {
     incarnation: UInt64 = 0,
     position: UInt64 = 0,
     partial: Bool = false,
-    layout: UInt64 = 0
+    layout: UInt64 = 0,
+    unproven: Bool = false
   ) {
     self.slot = slot
     self.epoch = epoch
@@ -2665,6 +2689,7 @@ public struct ClusterVote: ProtoMessage {
     self.position = position
     self.partial = partial
     self.layout = layout
+    self.unproven = unproven
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2677,6 +2702,7 @@ public struct ClusterVote: ProtoMessage {
       case 40: position = try r.uint64()
       case 48: partial = try r.bool()
       case 56: layout = try r.uint64()
+      case 64: unproven = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -2691,6 +2717,7 @@ public struct ClusterVote: ProtoMessage {
     if position != 0 { n &+= 1 &+ WireSize.uint64(position) }
     if partial { n &+= 1 &+ WireSize.bool(partial) }
     if layout != 0 { n &+= 1 &+ WireSize.uint64(layout) }
+    if unproven { n &+= 1 &+ WireSize.bool(unproven) }
     return n
   }
 
@@ -2722,6 +2749,10 @@ public struct ClusterVote: ProtoMessage {
     if layout != 0 {
       w.tag(56)
       w.uint64(layout)
+    }
+    if unproven {
+      w.tag(64)
+      w.bool(unproven)
     }
   }
 }
@@ -3025,16 +3056,40 @@ public struct ClusterRecovery: ProtoMessage {
   public var uncompared: [ClusterCopyHolding] = []
   /// `clean`, field 2. The run has stopped in good order.
   public var clean: Bool = false
+  /// `trust`, field 3. A `ReplicaTrust` for each slot from 0 on; further slots are intact.
+  public var trust: [UInt8] = []
+  /// `promised`, field 4. As in VacantRequest: the slots whose change of the map may be in flight.
+  public var promised: [UInt8] = []
+  /// `promised_version`, field 5.
+  public var promisedVersion: UInt64 = 0
+  /// `boot`, field 6. Digest of the run's kernel boot and device; 0: version 0.2.0.
+  public var boot: UInt64 = 0
+  /// `files`, field 7. Digest of the identity of the directory's files; 0: unknown.
+  public var files: UInt64 = 0
+  /// `synced`, field 8. The run syncs writes before it acknowledges them.
+  public var synced: Bool = false
 
   public static var fullName: String { "posthouse.cluster.v1.Recovery" }
 
   public init() {}
   public init(
     uncompared: [ClusterCopyHolding] = [],
-    clean: Bool = false
+    clean: Bool = false,
+    trust: [UInt8] = [],
+    promised: [UInt8] = [],
+    promisedVersion: UInt64 = 0,
+    boot: UInt64 = 0,
+    files: UInt64 = 0,
+    synced: Bool = false
   ) {
     self.uncompared = uncompared
     self.clean = clean
+    self.trust = trust
+    self.promised = promised
+    self.promisedVersion = promisedVersion
+    self.boot = boot
+    self.files = files
+    self.synced = synced
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -3045,6 +3100,12 @@ public struct ClusterRecovery: ProtoMessage {
         try r.merge(into: &value)
         uncompared.append(value)
       case 16: clean = try r.bool()
+      case 26: trust = try r.bytes()
+      case 34: promised = try r.bytes()
+      case 40: promisedVersion = try r.uint64()
+      case 49: boot = try r.fixed64()
+      case 57: files = try r.fixed64()
+      case 64: synced = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -3054,6 +3115,12 @@ public struct ClusterRecovery: ProtoMessage {
     var n = 0
     for value in uncompared { n &+= 1 &+ WireSize.message(value) }
     if clean { n &+= 1 &+ WireSize.bool(clean) }
+    if !trust.isEmpty { n &+= 1 &+ WireSize.bytes(trust) }
+    if !promised.isEmpty { n &+= 1 &+ WireSize.bytes(promised) }
+    if promisedVersion != 0 { n &+= 1 &+ WireSize.uint64(promisedVersion) }
+    if boot != 0 { n &+= 1 &+ WireSize.fixed64(boot) }
+    if files != 0 { n &+= 1 &+ WireSize.fixed64(files) }
+    if synced { n &+= 1 &+ WireSize.bool(synced) }
     return n
   }
 
@@ -3066,6 +3133,67 @@ public struct ClusterRecovery: ProtoMessage {
       w.tag(16)
       w.bool(clean)
     }
+    if !trust.isEmpty {
+      w.tag(26)
+      w.bytes(trust)
+    }
+    if !promised.isEmpty {
+      w.tag(34)
+      w.bytes(promised)
+    }
+    if promisedVersion != 0 {
+      w.tag(40)
+      w.uint64(promisedVersion)
+    }
+    if boot != 0 {
+      w.tag(49)
+      w.fixed64(boot)
+    }
+    if files != 0 {
+      w.tag(57)
+      w.fixed64(files)
+    }
+    if synced {
+      w.tag(64)
+      w.bool(synced)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.SetAsideRequest`.
+public struct ClusterSetAsideRequest: ProtoMessage {
+  /// `slots`, field 1. As in VacantRequest.
+  public var slots: [UInt8] = []
+
+  public static var fullName: String { "posthouse.cluster.v1.SetAsideRequest" }
+
+  public init() {}
+  public init(
+    slots: [UInt8] = []
+  ) {
+    self.slots = slots
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: slots = try r.bytes()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !slots.isEmpty { n &+= 1 &+ WireSize.bytes(slots) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !slots.isEmpty {
+      w.tag(10)
+      w.bytes(slots)
+    }
   }
 }
 
@@ -3077,16 +3205,29 @@ public struct ClusterYieldRequest: ProtoMessage {
   public var slots: [ClusterYieldedSlot] = []
   /// `highest`, field 2. The highest base that the owner knows: the slots go on above it.
   public var highest: UInt64 = 0
+  /// `version`, field 3. Of the map in which owner and winner promise; 0: version 0.2.0.
+  public var version: UInt64 = 0
+  /// `clean`, field 4. The winner has every acknowledged change.
+  public var clean: Bool = false
+  /// `checked`, field 5. In place of `slots`: nothing changes, and the call fails if the change
+  /// would.
+  public var checked: [ClusterYieldedSlot] = []
 
   public static var fullName: String { "posthouse.cluster.v1.YieldRequest" }
 
   public init() {}
   public init(
     slots: [ClusterYieldedSlot] = [],
-    highest: UInt64 = 0
+    highest: UInt64 = 0,
+    version: UInt64 = 0,
+    clean: Bool = false,
+    checked: [ClusterYieldedSlot] = []
   ) {
     self.slots = slots
     self.highest = highest
+    self.version = version
+    self.clean = clean
+    self.checked = checked
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -3097,6 +3238,12 @@ public struct ClusterYieldRequest: ProtoMessage {
         try r.merge(into: &value)
         slots.append(value)
       case 16: highest = try r.uint64()
+      case 24: version = try r.uint64()
+      case 32: clean = try r.bool()
+      case 42:
+        var value = ClusterYieldedSlot()
+        try r.merge(into: &value)
+        checked.append(value)
       default: try r.skip(_tag)
       }
     }
@@ -3106,6 +3253,9 @@ public struct ClusterYieldRequest: ProtoMessage {
     var n = 0
     for value in slots { n &+= 1 &+ WireSize.message(value) }
     if highest != 0 { n &+= 1 &+ WireSize.uint64(highest) }
+    if version != 0 { n &+= 1 &+ WireSize.uint64(version) }
+    if clean { n &+= 1 &+ WireSize.bool(clean) }
+    for value in checked { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -3118,6 +3268,18 @@ public struct ClusterYieldRequest: ProtoMessage {
       w.tag(16)
       w.uint64(highest)
     }
+    if version != 0 {
+      w.tag(24)
+      w.uint64(version)
+    }
+    if clean {
+      w.tag(32)
+      w.bool(clean)
+    }
+    for value in checked {
+      w.tag(42)
+      w.message(value)
+    }
   }
 }
 
@@ -3129,8 +3291,10 @@ public struct ClusterYieldedSlot: ProtoMessage {
   public var epoch: UInt64 = 0
   /// `heir`, field 3.
   public var heir: UInt64 = 0
-  /// `preserves`, field 4. A follower has not answered: the new owner reviews the slot in turn.
+  /// `preserves`, field 4. Only version 0.2.0 uses it: a follower has not answered.
   public var preserves: Bool = false
+  /// `replica`, field 5. The rank with which the new owner has won.
+  public var replica: ClusterCopyHolding?
 
   public static var fullName: String { "posthouse.cluster.v1.YieldedSlot" }
 
@@ -3139,12 +3303,14 @@ public struct ClusterYieldedSlot: ProtoMessage {
     slot: UInt32 = 0,
     epoch: UInt64 = 0,
     heir: UInt64 = 0,
-    preserves: Bool = false
+    preserves: Bool = false,
+    replica: ClusterCopyHolding? = nil
   ) {
     self.slot = slot
     self.epoch = epoch
     self.heir = heir
     self.preserves = preserves
+    self.replica = replica
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -3154,6 +3320,10 @@ public struct ClusterYieldedSlot: ProtoMessage {
       case 16: epoch = try r.uint64()
       case 25: heir = try r.fixed64()
       case 32: preserves = try r.bool()
+      case 42:
+        var value = replica ?? ClusterCopyHolding()
+        try r.merge(into: &value)
+        replica = value
       default: try r.skip(_tag)
       }
     }
@@ -3165,6 +3335,7 @@ public struct ClusterYieldedSlot: ProtoMessage {
     if epoch != 0 { n &+= 1 &+ WireSize.uint64(epoch) }
     if heir != 0 { n &+= 1 &+ WireSize.fixed64(heir) }
     if preserves { n &+= 1 &+ WireSize.bool(preserves) }
+    if let value = replica { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -3184,6 +3355,10 @@ public struct ClusterYieldedSlot: ProtoMessage {
     if preserves {
       w.tag(32)
       w.bool(preserves)
+    }
+    if let value = replica {
+      w.tag(42)
+      w.message(value)
     }
   }
 }
@@ -4397,11 +4572,14 @@ public enum ClusterService {
   /// `ClusterSwitchoverRequest -> ClusterSwitchoverResponse`. An owner to the metadata's host:
   /// polls or commits a failover of its own slots.
   public static let switchover = Method<ClusterSwitchoverRequest, ClusterSwitchoverResponse>("Switchover")
-  /// `ClusterYieldRequest -> ClusterEmpty`. A restored owner to a node with newer replicas, before
-  /// it yields slots to that node.
+  /// `ClusterSetAsideRequest -> ClusterEmpty`. An owner to a follower, before it overwrites
+  /// replicas that have messages which it lacks.
+  public static let setAside = Method<ClusterSetAsideRequest, ClusterEmpty>("SetAside")
+  /// `ClusterYieldRequest -> ClusterEmpty`. An owner to the node that has won its election, for
+  /// that node's promise.
   public static let reviewed = Method<ClusterYieldRequest, ClusterEmpty>("Reviewed")
-  /// `ClusterYieldRequest -> ClusterEmpty`. A restored owner to the metadata's host: gives slots to
-  /// nodes with newer replicas.
+  /// `ClusterYieldRequest -> ClusterEmpty`. An owner to the metadata's host: records the result of
+  /// its election in the map.
   public static let yield = Method<ClusterYieldRequest, ClusterEmpty>("Yield")
   /// `ClusterRepairRequest -> ClusterRepairResponse`. A node to the other nodes of a slot: the rows
   /// of a damaged run.

@@ -1,0 +1,126 @@
+import ClusterMessages
+import ControlPlane
+import NodeCore
+import Ownership
+import PeerRpc
+import Replication
+import SlotStore
+
+/// This node's part in elections that another node holds as a slot's owner, or for an operator.
+struct ReplicaReports {
+  private unowned let host: SlotHost
+
+  /// Before the node listens for others.
+  static func serve(on host: SlotHost) {
+    let reports = ReplicaReports(host: host)
+    host.cluster.serve(ClusterService.copies) { request, asker, reply throws(Fault) in
+      try reports.vote(request, of: asker, reply)
+    }
+    host.cluster.serve(ClusterService.reviewed) { request, owner, reply throws(Fault) in
+      try reports.accept(request, from: owner, reply)
+    }
+    host.cluster.serve(ClusterService.yield) { request, owner, reply throws(Fault) in
+      try reports.commit(request, of: owner, reply)
+    }
+  }
+
+  private func vote(
+    _ request: ClusterCopiesRequest, of asker: NodeID,
+    _ reply: @escaping ClusterCalls.Answer<ClusterCopiesResponse>
+  ) throws(Fault) {
+    let cluster = host.cluster
+    let view = host.follower.view
+    let slots = try SlotList.read(request.slots).filter { Int($0) < view.map.slotCount }
+    let isOwner = request.recovers || request.reviews
+    // The right disk of a doubted node may still come, with newer replicas on it.
+    guard !isOwner || cluster.proof.phase == .proved else {
+      throw Fault(.unavailable, "\(cluster.name) does not serve yet")
+    }
+    let later = Set(slots.filter { isOwner && !isSettled($0, for: asker, request, in: view) })
+    let allowsFailover = cluster.settings.failoverAfter.nanoseconds > 0
+    let known = host.follower.read { follower in
+      slots.map { ($0, follower.testimony(on: $0, allowsFailover: allowsFailover, in: view)) }
+    }
+    let highest = cluster.node.highestBase.value
+    cluster.node.store.read { store in
+      let answer = Result { () throws(Fault) in
+        let used = try SlotRows.used(of: slots, in: store)
+        let holdings = known.compactMap { slot, testimony -> ClusterCopyHolding? in
+          if later.contains(slot) { return ClusterCopyHolding(slot: UInt32(slot), later: true) }
+          // Other callers take every replica in the answer for one that can be served.
+          guard request.recovers || !testimony.voter.isPartial else { return nil }
+          return ClusterCopyHolding(testimony, of: slot, isEmpty: !used.contains(slot))
+        }
+        return ClusterCopiesResponse(holdings: holdings, highest: highest)
+      }
+      reply(answer)
+    }
+  }
+
+  /// Rows of the slot's last owner become a replica once this node has the map, and has ended its hand-over.
+  private func isSettled(
+    _ slot: UInt16, for owner: NodeID, _ request: ClusterCopiesRequest,
+    in view: ReplicaFollower.View
+  ) -> Bool {
+    guard view.map.owner(of: slot) == owner else { return false }
+    if request.reviews { return host.moves.sources[slot] == nil && host.moves.states.isIdle(slot) }
+    return view.isIdle(slot) && view.map.followerSlice(of: slot).contains(host.cluster.own)
+  }
+
+  /// Promises the slots that this node has won. It may have lost its disk since it has voted.
+  private func accept(
+    _ request: ClusterYieldRequest, from owner: NodeID,
+    _ reply: @escaping ClusterCalls.Answer<ClusterEmpty>
+  ) throws(Fault) {
+    try host.cluster.node.note(highest: request.highest)
+    let won = request.slots.map { (UInt16(clamping: $0.slot), $0.epoch, $0.replica?.rank ?? .none) }
+    host.follower.whenIdle(with: owner) { [host] in
+      let map = host.cluster.map.value
+      guard request.version == 0 || request.version == map.version else {
+        return reply(.failure(Fault(.unavailable, "\(host.cluster.name) has another map")))
+      }
+      guard host.isFit, host.follower.read({ $0.canAccept(won, in: map) }) else {
+        let text = "\(host.cluster.name) does not serve, or lacks the replicas"
+        return reply(.failure(Fault(.conflict, text)))
+      }
+      let slots = won.map(\.0)
+      host.election.notePromise(to: owner)
+      host.recovery.forget(slots, keepingDoubts: true)
+      host.follower.persist { follower in
+        for slot in slots { follower.promise(slot, in: map) }
+        return slots
+      } then: {
+        reply($0.map { .failure($0) } ?? .success(ClusterEmpty()))
+      }
+    }
+  }
+
+  private func commit(
+    _ request: ClusterYieldRequest, of owner: NodeID,
+    _ reply: @escaping ClusterCalls.Answer<ClusterEmpty>
+  ) throws(Fault) {
+    let node = host.cluster.node
+    try node.note(highest: request.highest)
+    let slots = (request.slots + request.checked).map {
+      (UInt16(clamping: $0.slot), $0.epoch, NodeID($0.heir))
+    }
+    let highest = node.highestBase.value
+    let version = request.version == 0 ? nil : request.version
+    let outdated = Fault(.unavailable, "the map has changed since the election")
+    func record(in ledger: inout RingLedger) -> Bool {
+      ledger.yield(slots, of: owner, version: version, isClean: request.clean, highest: highest)
+    }
+    let keeper = try host.cluster.requireKeeper()
+    guard request.checked.isEmpty else {
+      return keeper.refresh { fault in
+        var copy = keeper.now.ledger
+        reply(
+          fault == nil && record(in: &copy) ? .success(ClusterEmpty()) : .failure(fault ?? outdated)
+        )
+      }
+    }
+    keeper.change({ draft throws(Fault) in
+      if !record(in: &draft.ledger) { throw outdated }
+    }) { reply($0.map { _ in ClusterEmpty() }) }
+  }
+}

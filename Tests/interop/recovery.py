@@ -1,0 +1,117 @@
+#!/usr/bin/env python3
+"""An owner starts while one follower is down. Readers hear of a loss only where one is possible, no operator has to
+decide, and old history is never served beside a node that has more."""
+
+import os
+import pathlib
+import shutil
+import signal
+import subprocess
+import sys
+import time
+import uuid
+
+from cluster_restore import Restores
+from kit.fleet import Fleet
+from kit.node import Node, Report, arguments, read_channel
+
+# No slot fails over while a case takes its nodes down.
+SETTINGS = ("archive.durability=synced", "cluster.failover_after=10s")
+
+
+def reports_loss(t: Restores) -> bool:
+    return any(message.lost_from for message in read_channel(t.f.nodes["n1"].grpc, t.token, t.channels["n1"]))
+
+
+def reboot(node: Node) -> None:
+    """Shows the node another boot id from its next start on, in a mount namespace of its own."""
+    boot = pathlib.Path(node.home, "boot_id")
+    boot.write_text(f"{uuid.uuid4()}\n")
+    script = 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"'
+    command = ["unshare", "--mount", "sh", "-c", script, str(boot), *node.command()]
+    node.command = lambda: command
+
+
+def lose_last_write(t: Restores, keeps_files: bool) -> None:
+    """All nodes stop, and only n3 has the last message. n1 and n2 go on, and n3 comes late."""
+    n1, n2, n3 = t.f.nodes.values()
+    data, copy = pathlib.Path(n1.data), t.f.home / "copy"
+    n2.kill9()
+    os.kill(n1.pid, signal.SIGSTOP)
+    shutil.copytree(data, copy, ignore=shutil.ignore_patterns("etcd*"))
+    os.kill(n1.pid, signal.SIGCONT)
+    t.send("only on n3", "n1")
+    n3.kill9()
+    n1.kill9()
+    for entry in copy.iterdir():
+        if entry.is_dir():
+            shutil.rmtree(data / entry.name)
+        if entry.name != "STAMP" or not keeps_files:
+            entry.replace(data / entry.name)
+    n2.begin()
+    n1.start()
+    n2.finish_start()
+    t.send("new", "n1")
+    n3.start()
+    t.calm("all replicas are in sync without a command")
+    t.expect("n1", "old", "new")
+
+
+def crash(t: Restores) -> None:
+    t.f.nodes["n3"].terminate(30)
+    t.f.nodes["n1"].kill9()
+    t.f.nodes["n1"].start()
+    began = time.monotonic()
+    t.send("new", "n1")
+    t.r.number(f"a publish after the crash took {time.monotonic() - began:.1f} s")
+    t.expect("n1", "old", "new")
+    t.r.check("a crash reports no loss", not reports_loss(t))
+
+
+def power_cut(t: Restores) -> None:
+    """The disks are as if the power had failed while n1 was syncing the last message."""
+    if subprocess.run(["unshare", "--mount", "true"], capture_output=True).returncode != 0:
+        t.r.skip_part("a power cut requires a mount namespace")
+        return
+    for node in t.f.nodes.values():
+        reboot(node)
+    lose_last_write(t, keeps_files=True)
+    t.r.check("a power cut reports no loss", not reports_loss(t) and not t.line("set-aside"))
+
+
+def snapshot(t: Restores) -> None:
+    lose_last_write(t, keeps_files=False)
+    t.r.check("a snapshot reports its loss", reports_loss(t))
+    t.f.expect("check warns of the late replica", lambda: t.line("set-aside").get("result") == "warning")
+    (backup,) = pathlib.Path(t.f.nodes["n3"].data).glob("set-aside-*")
+    moved = backup.rename(t.f.home / "aside")
+    t.f.expect("the warning ends with the backup", lambda: not t.line("set-aside"))
+    files = (path for path in moved.rglob("*") if path.is_file())
+    t.r.check("the backup has the message", any(b"only on n3" in path.read_bytes() for path in files))
+
+
+def restore(t: Restores) -> None:
+    t.back_up("n1")
+    t.f.nodes["n3"].kill9()
+    t.send("newer", "n1")
+    t.restore("n1")
+    t.f.expect("the slots wait for the metadata", lambda: "the map records" in str(t.line("recovery")))
+    t.f.nodes["n3"].start()
+    t.send("new", "n1")
+    t.expect("n1", "old", "newer", "new")
+
+
+def main() -> int:
+    a = arguments(__doc__, only="")
+    r = Report("recovery")
+    if not shutil.which("etcd"):
+        return r.absent("no etcd")
+    for case in (crash, power_cut, snapshot, restore):
+        if a.only in ("", case.__name__):
+            with Fleet(a, r, *SETTINGS) as f:
+                case(Restores(r, f))
+    return r.finish()
+
+
+if __name__ == "__main__":
+    sys.exit(main())
