@@ -117,10 +117,12 @@ struct SlotLossTests {
     try cluster.settle()
     // Each serves once it has heard the others, and goes on behind the numbers that they used.
     try cluster.until("all serve") { cluster.nodes.allSatisfy { $0.readiness.reasons.isEmpty } }
-    let slots = try cluster.nodes.map {
-      try #require(try SlotLossRows(store: $0.store).loss(of: 1)).base
+    for (place, node) in cluster.nodes.enumerated() {
+      let slot = cluster.slot(cluster.channel(at: place, "restored"))
+      try cluster.until("the slot has its new base") {
+        (try? SlotLossRows(store: node.store).loss(of: slot))?.base ?? 0 > base
+      }
     }
-    #expect(slots.allSatisfy { $0 > base }, "\(slots)")
   }
 
   @Test(
