@@ -55,7 +55,10 @@ class Lifespan:
     async def _hold(self, server: Server) -> None:
         before = contextvars.copy_context()
         try:
-            async with getattr(server, "lifespan", contextlib.nullcontext)(server) as state, contextlib.AsyncExitStack() as stack:
+            async with (
+                getattr(server, "lifespan", contextlib.nullcontext)(server) as state,
+                contextlib.AsyncExitStack() as stack,
+            ):
                 self.server = copy.copy(server)
                 self.server.lifespan = lambda _: contextlib.nullcontext(state)
                 await self._share_task_support(stack)

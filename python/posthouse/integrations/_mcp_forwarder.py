@@ -119,6 +119,9 @@ class Forwarder:
                 del self._requests[request["id"]]
 
     async def _initialize(self, request: Json) -> None:
+        if messages.is_modern(request):
+            text = "this revision of MCP has no method initialize"
+            return await self._to_client(messages.error(request, messages.METHOD_NOT_FOUND, text))
         if self._sessions:
             self._sessions.close()
         self._carrier = messages.own_request("ping")
@@ -202,8 +205,6 @@ class Forwarder:
             await asyncio.sleep(RESTORE_PAUSE_SECONDS)
             errand = Errand(self._link, self._timeout)
             home = None
-
-
 
 
 def _filter_of(agreement: Json | None) -> Json:

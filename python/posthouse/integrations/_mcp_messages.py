@@ -56,7 +56,9 @@ def is_response(message: Json) -> bool:
 
 def is_modern(request: Json) -> bool:
     """Whether the request names its revision and needs no session, as those since 2026-07-28 do."""
-    return request["method"] != "initialize" and RESERVED + "protocolVersion" in member(request, "params", "_meta")
+    params = member(request, "params")
+    is_handshake = request["method"] == "initialize" and "protocolVersion" in params
+    return not is_handshake and RESERVED + "protocolVersion" in member(params, "_meta")
 
 
 def notification(method: str, **params: object) -> Json:
