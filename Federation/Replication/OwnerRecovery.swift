@@ -34,7 +34,8 @@ public struct OwnerRecovery: Sendable {
   /// The votes on one slot, all from one epoch.
   private struct Poll {
     let epoch: UInt64
-    let askedAt: Instant
+    let followerCount: Int
+    var askedAt: Instant
     /// The time of the first of `answers`.
     var answeredAt: Instant?
     var answers: [NodeID: ReplicaTestimony] = [:]
@@ -70,8 +71,13 @@ public struct OwnerRecovery: Sendable {
   public mutating func questions(in map: RingMap, at now: Instant) -> [NodeID: [UInt16]] {
     var open: [NodeID: [UInt16]] = [:]
     for slot in held(in: map) {
+      let count = map.followerSlice(of: slot).count
+      // An operator who removes the followers has not proved the disk.
+      if count < min(polls[slot]?.followerCount ?? 0, 2), disk.trust(in: slot) == .unproven {
+        disk.lowerTrust(in: slot, to: .replaced)
+      }
       if polls[slot]?.epoch != map.epoch(of: slot) {
-        polls[slot] = Poll(epoch: map.epoch(of: slot), askedAt: now)
+        polls[slot] = Poll(epoch: map.epoch(of: slot), followerCount: count, askedAt: now)
       }
       for node in electorate(of: slot, in: map) where polls[slot]!.answers[node] == nil {
         open[node, default: []].append(slot)
@@ -104,7 +110,8 @@ public struct OwnerRecovery: Sendable {
   /// Asks a node again, and gives it time to answer: it may run on another disk.
   public mutating func discardAnswers(of node: NodeID, at now: Instant) {
     for (slot, poll) in polls {
-      var next = Poll(epoch: poll.epoch, askedAt: now, answers: poll.answers)
+      var next = poll
+      next.askedAt = now
       next.answers[node] = nil
       next.answeredAt = next.answers.isEmpty ? nil : now
       if poll.answers[node] != nil { polls[slot] = next }

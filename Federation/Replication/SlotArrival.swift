@@ -32,6 +32,14 @@ public enum SlotArrival {
     }
   }
 
+  /// Whether the replica has won the unclean election that began the slot's epoch. A plan that abandons a slot names no base,
+  /// and leaves that of an earlier election in the map.
+  public static func hasWon(_ replica: Replica, _ slot: UInt16, in map: RingMap) -> Bool {
+    let votedIn = max(replica.epoch, replica.standing.promisedEpoch)
+    let increment = OwnerChange.uncleanElection(base: 0).epochIncrement
+    return replica.state != .partial && map.epoch(of: slot) == votedIn + increment
+  }
+
   /// Returns the base at which slots continue after a loss. `highest`: the highest base that this node knows. `present`: the
   /// base in a slot's rows here; nil: there are no rows to go by.
   ///

@@ -177,6 +177,12 @@ import Testing
     #expect(verdict() == .yield(to: b, isClean: false))
   }
 
+  @Test("An unproven disk whose followers are removed needs a base") mutating func shrunk() {
+    start(.unproven)
+    map = RingMap.simple(owner: a, followers: [], slots: 1)
+    #expect(verdict() == .rebase(.replaced, isRollback: false, isRecorded: false))
+  }
+
   @Test("An empty replica needs a base after an unclean election, and takes the map's")
   mutating func emptyWinner() {
     let replica = Replica(owner: a, epoch: 1, state: .consistent)

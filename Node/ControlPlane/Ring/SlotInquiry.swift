@@ -107,13 +107,15 @@ final class SlotInquiry: ClusterPart, @unchecked Sendable {
     // Slots that this disk does not have may be on the right one.
     guard status.phase == .proved else { return done([]) }
     let node = node
+    // Until its election, a slot that is empty on a doubted disk may have messages on its replicas.
+    let doubted = plane.awaitingElection.value
     plane.gatherFacts { facts in
       guard facts.sessions == 0, facts.channels == 0, facts.tenants == 0 else { return done([]) }
       node.store.read { store in
         guard let heads = try? store.slotHeads(below: 1 << node.slotBits),
           let lost = try? SlotLossRows(store: store).bases()
         else { return done([]) }
-        let used = Set(heads.map(\.slot)).union(lost.keys)
+        let used = Set(heads.map(\.slot)).union(lost.keys).union(doubted)
         done(slots.filter { !used.contains($0) })
       }
     }

@@ -8,7 +8,9 @@ import Token
 /// The first steps on a data directory, before anything is served. Each can be repeated after a crash.
 package enum DiskStart {
   /// The multiples of `Limits.lossStride` between two restores of one backup in a cluster, where each node raises several bases.
-  private static let basesPerRestore: UInt64 = 64
+  private static let basesPerRestore: UInt64 = 16
+  /// Steps beyond about a year of age take one base each, so that the sequences suffice for a backup of any age.
+  private static let mostSpacedSteps: UInt64 = 50_000
 
   /// Notes a restore or a torn tail, and judges the disk.
   /// - Returns: the record for the elections of a cluster's node; nil: the node is alone.
@@ -61,7 +63,7 @@ package enum DiskStart {
     let cluster = ClusterRows(store: store)
     if let own = try cluster.identity()?.node, let map = try cluster.map() {
       try abandonMoves(of: own, by: map, in: store, into: &set)
-      skipped += basesPerRestore * UInt64(UInt32(clamping: max(mark.step, 1) - 1))
+      skipped += (basesPerRestore - 1) * min(skipped, mostSpacedSteps)
     }
     try SlotLossRows(store: store).skip(skipped, into: &set)
     try store.write(set, synced: true)

@@ -15,6 +15,8 @@ final class SetAside: @unchecked Sendable {
   /// The ranks of the replicas in this run's last backup, which serves the requests of all owners.
   private var saved: [UInt16: ReplicaRank] = [:]
   private var isSaving = false
+  /// The reason why a backup of this run has failed.
+  private var failure: Fault?
   /// The folder may have backups.
   private var isWatching = true
 
@@ -48,6 +50,7 @@ final class SetAside: @unchecked Sendable {
     isSaving = true
     node.store.upkeep { [self] store in
       let path = "\(store.path)/\(Self.prefix)\(Timestamp.now().nanoseconds / 1_000_000)"
+      var fault: Fault?
       do throws(Fault) {
         guard backups.count < Self.mostBackups else {
           throw Fault(.conflict, "\(Self.mostBackups) earlier backups have not been removed")
@@ -57,14 +60,15 @@ final class SetAside: @unchecked Sendable {
           "replicas have messages that their owner lacks, and are set aside",
           ["slots": .of(slots.count), "directory": .of(path)])
       } catch {
+        fault = error
         node.log.error(
           "cannot set replicas aside: messages that their owner lacks are dropped",
           ["slots": .of(slots.count), "why": .of(error)])
       }
-      loop.post { [self] in
+      loop.post { [self, fault] in
         isSaving = false
         isWatching = true
-        saved = ranks
+        if let fault { failure = fault } else { saved = ranks }
         report()
         done()
       }
@@ -74,6 +78,12 @@ final class SetAside: @unchecked Sendable {
   /// Updates the line of `posthouse check`.
   func report() {
     guard isWatching, !isSaving else { return }
+    if let failure {
+      return node.problems.say(
+        Self.check, isWarning: true,
+        "replicas had messages that their slots went on without, and were dropped: \(failure)",
+        cure: "remove the cause; this warning ends when the node restarts")
+    }
     let found = backups
     isWatching = !found.isEmpty
     if found.isEmpty { return node.problems.end(Self.check) }

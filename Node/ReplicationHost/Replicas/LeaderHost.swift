@@ -181,9 +181,11 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     let now = now
     unsafe set.forEachOperation { _, table, key, _, whole in
       guard let slot = unsafe SlotRows.slot(of: table, key) else { return }
-      // Changes of accounts wait by `confirm`.
-      if (slot, table != .tokens) != last {
-        last = (slot, table != .tokens)
+      // Changes of accounts wait by `confirm`. Nobody waits for a new base, which would put idle slots before those in use.
+      let isBase = unsafe key.first == StateKind.base && table == .state
+      let isAwaited = table != .tokens && !isBase
+      if (slot, isAwaited) != last {
+        last = (slot, isAwaited)
         leader.beginChanges(of: slot, isAwaited: last.isAwaited, at: now)
       }
       unsafe leader.receiveChange(of: slot, whole, isSynced: isSynced)

@@ -120,7 +120,8 @@ package final class ReplicaOpener: @unchecked Sendable {
         try SlotRows.cutToHeads(slot, in: store, into: &set)
       }
     }
-    let base = try NewBase(for: lost, .ownerGone, by: map, isRecorded: true, on: node, into: &set)
+    let hasWon = lost.allSatisfy { SlotArrival.hasWon(taken[$0]!, $0, in: map) }
+    let base = try NewBase(for: lost, .ownerGone, by: map, isRecorded: hasWon, on: node, into: &set)
     return Adoption(used: used, base: base, erased: erased)
   }
 
