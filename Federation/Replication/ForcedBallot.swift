@@ -54,23 +54,25 @@ public struct ForcedBallot: Sendable {
     return winners
   }
 
-  private var cause: OwnerChange { map.uncleanElection(above: highestBase) }
-
   /// Gives away the slots whose owners are gone by the staged change. A slot that has left its owner meanwhile stays.
   public func replaceGoneOwners(in ledger: inout RingLedger) {
     let gone = Set(ledger.wanted.filter { $0.state == .gone }.map(\.id))
     let current = ledger.current
-    ledger.inherit(winners.filter { gone.contains(current.owner(of: $0.key)) }, cause: cause)
+    ledger.inherit(
+      winners.filter { gone.contains(current.owner(of: $0.key)) },
+      cause: current.uncleanElection(above: highestBase))
   }
 
   /// Gives away the slots of an owner that has lost its disk. Moves lead them back, so no plan is made and a staged change
-  /// stays as it is. Empty slots stay too, as they are empty on any disk.
+  /// stays as it is. Empty slots stay too, as they are empty on any disk, and so do slots with an epoch
+  /// that began after the votes.
   public func replaceDisk(of owner: NodeID, in ledger: inout RingLedger) {
     let current = ledger.current
     let due = winners.filter { slot, winner in
       used.contains(slot) && current.owner(of: slot) == owner
+        && current.epoch(of: slot) == map.epoch(of: slot)
         && current.node(winner)?.state ?? .gone != .gone
     }
-    ledger.transfer(due, cause: cause)
+    ledger.transfer(due, cause: current.uncleanElection(above: highestBase))
   }
 }

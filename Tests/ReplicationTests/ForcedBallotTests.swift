@@ -49,6 +49,16 @@ import Testing
     }
   }
 
+  @Test("Old votes take no slot that has returned, and name no base twice")
+  mutating func staleVotes() throws {
+    let votes = ballot([b: 5])
+    ledger.transfer([slots[0]: c], cause: .uncleanElection(base: Limits.lossStride))
+    ledger.receive(try ledger.current.finishing(slots[0], attempt: ledger.current.revision))
+    votes.replaceDisk(of: a, in: &ledger)
+    #expect(slots.map(ledger.current.owner(of:)) == [a, b, b, b])
+    #expect(ledger.current.base(of: slots[1]) == 2 * Limits.lossStride)
+  }
+
   @Test("A slot that has failed over meanwhile keeps its clean election", arguments: [true, false])
   mutating func failedOver(isForgotten: Bool) throws {
     let votes = ballot([b: 5])

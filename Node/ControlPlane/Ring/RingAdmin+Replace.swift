@@ -64,16 +64,17 @@ extension RingAdmin {
     poll.run(for: slots, among: others, commits: request.allowLoss) { result in
       switch result {
       case .success(let successors):
-        replace(keeper, id, slots, successors, found, allowLoss: request.allowLoss, reply)
+        replace(keeper, relay, slots, successors, found, allowLoss: request.allowLoss, reply)
       case .failure(let fault): reply(.failure(fault))
       }
     }
   }
 
   private func replace(
-    _ keeper: RingKeeper, _ id: NodeID, _ slots: [UInt16], _ successors: Successors,
+    _ keeper: RingKeeper, _ relay: ClusterRelay, _ slots: [UInt16], _ successors: Successors,
     _ found: AdminReplaceNodeResponse, allowLoss: Bool, _ reply: @escaping ClusterCalls.Reply
   ) {
+    let id = NodeID(relay.nodeID)
     var out = found
     let inherited = successors.slots
     out.inherited = UInt32(inherited.count)
@@ -85,7 +86,8 @@ extension RingAdmin {
       guard allowLoss else { return reply(.success(out.encoded())) }
       let answer = out
       keeper.change({ draft in
-        draft.relays[id]?.losses += 1
+        // After the failover, the coordinator may have accepted the directory by itself.
+        if draft.relays[id]?.losses == relay.losses { draft.relays[id]?.losses += 1 }
         successors.ballot.replaceDisk(of: id, in: &draft.ledger)
       }) { result in
         reply(
