@@ -77,6 +77,13 @@ final class Publisher {
       && open.isEmpty
   }
 
+  /// Publishes through a node until a message is acknowledged.
+  func insist(at node: SimulatedNode, within limit: Interval = .seconds(60)) {
+    world.expect("\(node.name) acknowledges in slot \(ledger.slot)", within: limit) {
+      publishOnce(at: node, within: .seconds(3))
+    }
+  }
+
   private func nextMessage() -> MessageID {
     lastNumber += 1
     return MessageID(publisher: identity, number: lastNumber)

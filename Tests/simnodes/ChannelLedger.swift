@@ -38,10 +38,8 @@ final class ChannelLedger {
   private(set) var last: UInt64 = 0
   /// The last sequence of the final archive.
   private(set) var archiveEnd: UInt64 = 0
-  /// The sequences that a restore, or an operator's decision, may have dropped. None is ever given to another message.
-  var rolledBack: [Range<UInt64>] = []
-  /// A restore has raised the slot's base, so the sequences may jump.
-  var mayJump = false
+  /// The sequences that a fault, or an operator's decision, may have dropped. None is ever given to another message.
+  private var rolledBack: [Range<UInt64>] = []
 
   init(_ name: String, in world: World) {
     self.name = name
@@ -73,6 +71,9 @@ final class ChannelLedger {
     refused.insert(message)
   }
 
+  /// Excuses the loss of the messages above `floor` that any client has heard of so far.
+  func allowLoss(above floor: UInt64) { rolledBack.append(min(floor, last) + 1..<last + 1) }
+
   private func mayBeLost(_ sequence: UInt64) -> Bool {
     rolledBack.contains { $0.contains(sequence) }
   }
@@ -83,7 +84,7 @@ final class ChannelLedger {
   /// Takes the next message of a read.
   func record(_ response: ReadResponse, due: UInt64) {
     let isJump =
-      (mayJump || world.unverifiedStarts > 0) && response.sequence > due
+      world.outcome.newBases > 0 && response.sequence > due
       && response.sequence % Limits.lossStride == 0
       && response.lostFrom != 0
     guard response.sequence == due || isJump else {

@@ -43,13 +43,18 @@ struct ClusterCheck {
   /// The cluster is at rest with all its replicas: no line about it finds a problem.
   func expectHealthy() {
     // These nodes are open, have no backups by the admin API, and may have wrong clocks.
-    let ignored: Set = ["auth", "backups", "restore", "clocks"]
+    var ignored: Set = ["auth", "backups", "restore", "clocks"]
+    if world.outcome.newBases > 0 { ignored.insert("set-aside") }
     expect("finds no problem") { lines in
       // Small regions get a warning.
       lines.allSatisfy {
         $0.grade == .ok || ignored.contains($0.check) || $0.check == "regions" && $0.grade != .bad
       }
     }
+  }
+
+  func expectWarning(_ check: String) {
+    expect("warns of \(check)") { $0.contains { $0.check == check && $0.grade != .ok } }
   }
 
   /// Returns the line, once it is bad at every node that is up.

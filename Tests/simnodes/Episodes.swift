@@ -13,8 +13,8 @@ import machine
 @testable import Relay
 @testable import ReplicationHost
 
-/// Brings faults about, and ends each of them. At most one disk is lost at a time, and only in a cluster at rest; all other
-/// faults may overlap.
+/// Brings faults about, and ends each of them. An episode that loses disks begins in a cluster at rest; all other faults may
+/// overlap.
 final class Episodes {
   private enum Kind: CaseIterable {
     case kill, stop, pause, isolate, cutOut, cutIn, powerOff
@@ -37,13 +37,14 @@ final class Episodes {
   }
 
   func runOne() {
-    switch world.scenario == .restores ? 10 : world.random.below(15) {
+    switch world.scenario == .restores ? 10 : world.random.below(17) {
     case 0...1 where !world.isPair: world.random.oneIn(4) ? rebootedFollower() : singleFault()
     case 2 where !world.isPair: world.random.oneIn(3) ? lostTarget() : lostDisk()
     case 3...4 where world.isSynced: blackout()
     case 9 where !world.isPair: PlannedStops(world: world).runOne()
     case 10...11: Restores(self, in: world).runOne()
     case 13...14 where !world.isPair: Snapshots(episodes: self, world: world).runOne()
+    case 15...16 where !world.isPair: LateNodes(episodes: self, world: world).runOne()
     case 12 where world.nodes.count > 3: removal()
     default: overlappingFaults()
     }
@@ -72,10 +73,10 @@ final class Episodes {
     let kind = world.random.pick(Kind.ofOwners)
     let victim = world.owner(of: channel.slot)
     let entry = world.random.pick(world.nodes.filter { $0 !== victim })
-    let unverified = world.unverifiedStarts
+    let newBases = world.outcome.newBases
     defer {
       world.awaitCalm()
-      if world.unverifiedStarts > unverified {
+      if world.outcome.newBases > newBases {
         world.fail("\(kind) \(victim.name) alone reports a possible loss")
       }
     }
@@ -107,8 +108,7 @@ final class Episodes {
   }
 
   /// Times the first answer after a fault that strikes at this moment.
-  private func expectAnswer(in channel: ChannelLedger, at entry: SimulatedNode, after fault: String)
-  {
+  func expectAnswer(in channel: ChannelLedger, at entry: SimulatedNode, after fault: String) {
     let began = elapsed
     sleep(.milliseconds(20))
     guard Publisher(channel, in: world).publishOnce(at: entry, within: Self.failoverLimit) else {
@@ -203,18 +203,13 @@ final class Episodes {
     let lagging = followers[1]
     let replacement: SimulatedNode.Replacement = world.random.pick([.empty, .snapshot])
     if replacement == .snapshot { takeBackup(of: victim) }
-    if !isOwnerLost {
-      cut([(owner.number, lagging.number)], true)
-      world.hurry(for: .milliseconds(40))
-      sleep(.milliseconds(40))
-    }
+    if !isOwnerLost { beginLag(of: lagging, behind: owner) }
     announce("\(victim.name) loses its disk, and comes back \(replacement)")
     victim.kill()
     victim.loseDisk(for: replacement)
     if !isOwnerLost {
       owner.powerOff(keepingWrites: true)
-      machine_reset_connections(owner.number, lagging.number)
-      cut([(owner.number, lagging.number)], false)
+      endLag(of: lagging, behind: owner)
     }
     sleep(duration(upTo: 2_000))
     victim.start()
@@ -343,6 +338,19 @@ final class Episodes {
       during { $0 ? node.stop() : node.start() }
     default: during { $0 ? node.kill() : node.start() }
     }
+  }
+
+  /// Lets the owner acknowledge messages that this follower does not get.
+  func beginLag(of follower: SimulatedNode, behind owner: SimulatedNode) {
+    cut([(owner.number, follower.number)], true)
+    world.hurry(for: .milliseconds(40))
+    sleep(.milliseconds(40))
+  }
+
+  /// Drops what the owner has sent meanwhile.
+  func endLag(of follower: SimulatedNode, behind owner: SimulatedNode) {
+    machine_reset_connections(owner.number, follower.number)
+    cut([(owner.number, follower.number)], false)
   }
 
   /// Cuts directions, or ends these cuts; other faults may keep the same directions cut.

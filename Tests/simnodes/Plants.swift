@@ -53,9 +53,14 @@ enum Plant: String, CaseIterable {
   case movedKeysLost = "moved-keys-lost"
   // Restores.
   case newerReplicaOverwritten = "newer-replica-overwritten"
-  case replicasComparedByBase = "replicas-compared-by-base"
+  case lateReplicaDropped = "late-replica-dropped"
+  case uncleanRecordedAsClean = "unclean-recorded-as-clean"
   case checkHidesDecision = "check-hides-decision"
+  // Trust.
   case ownerTrustsItsDisk = "owner-trusts-its-disk"
+  case doubtedFollowerTrusted = "doubted-follower-trusted"
+  case powerCutUnnoticed = "power-cut-unnoticed"
+  case crashTakenForPowerCut = "crash-taken-for-power-cut"
   // The map, and notices.
   case staleMap = "stale-map"
   case mapWithoutCompare = "map-without-compare"
@@ -68,6 +73,8 @@ enum Plant: String, CaseIterable {
     case .answerBeforeMajority: seams.engineFaults = .answerBeforeMajority
     case .deliverBeforeAppend: seams.engineFaults = .deliverBeforeAppend
     case .diskNotSynced: machine_skip_syncs(node.number)
+    case .powerCutUnnoticed: seams.bootID = "0"
+    case .crashTakenForPowerCut: seams.bootID = "\(node.starts)"
     default:
       let bug = PlantedCalls(self, node, world)
       seams.tap = { method, handler in
@@ -115,10 +122,16 @@ private final class PlantedCalls: @unchecked Sendable {
       guard var call = try? SlotMoveCall(bytes) else { break }
       edit(&call)
       return handler(from, call.encoded, reply)
-    case ("Copies", .ownerTrustsItsDisk)
-    where (try? ClusterCopiesRequest(decoding: bytes))?.recovers == true:
-      return reply(.success(ClusterCopiesResponse().encoded()))
-    case ("Copies", _): return handler(from, bytes, editing(reply) { self.edit(review: &$0) })
+    case ("Copies", _):
+      guard let request = try? ClusterCopiesRequest(decoding: bytes), request.recovers else {
+        break
+      }
+      return handler(from, bytes, editing(reply) { self.edit(votes: &$0, to: request) })
+    case ("Yield", .uncleanRecordedAsClean):
+      guard var request = try? ClusterYieldRequest(decoding: bytes) else { break }
+      request.clean = request.slots.allSatisfy { $0.heir != from.value }
+      return handler(from, request.encoded(), reply)
+    case ("SetAside", .lateReplicaDropped): return reply(.success(ClusterEmpty().encoded()))
     case ("Admin", .checkHidesDecision): node.host?.problems.end("rollback")
     case ("Push", .staleMap) where node.number == 2: node.host?.cluster?.maps.stall()
     case (_, .engineUsedOffLoop):
@@ -199,19 +212,20 @@ private final class PlantedCalls: @unchecked Sendable {
     }
   }
 
-  private func edit(review response: inout ClusterCopiesResponse) {
-    guard response.reviews, let store = node.host?.store else { return }
-    if plant == .newerReplicaOverwritten { response.holdings.removeAll { !$0.later } }
-    guard plant == .replicasComparedByBase else { return }
-    for (at, holding) in response.holdings.enumerated() {
-      let base = (try? SlotLossRows(store: store).loss(of: UInt16(holding.slot)))?.base ?? 0
-      response.holdings[at].base = base
-      response.holdings[at].digest = nil
-      response.holdings[at].takesOver = false
+  // MARK: votes and moves
+
+  private func edit(votes response: inout ClusterCopiesResponse, to request: ClusterCopiesRequest) {
+    for at in response.holdings.indices {
+      switch plant {
+      case .newerReplicaOverwritten where request.reviews,
+        .ownerTrustsItsDisk where !request.reviews:
+        response.holdings[at].empty = true
+      case .doubtedFollowerTrusted:
+        response.holdings[at].trust = UInt32(ReplicaTrust.intact.rawValue)
+      default: break
+      }
     }
   }
-
-  // MARK: votes and moves
 
   private func edit(_ response: inout ClusterVoteResponse, to request: ClusterVoteRequest) {
     if plant == .shortestLogWins {

@@ -121,6 +121,7 @@ struct Outcome: Codable, CustomStringConvertible {
   var restores = 0
   /// The restores after which an operator had to decide.
   var decisions = 0
+  var newBases = 0
   var removals = 0
   /// The changes of slots' owners, by their cause.
   var failovers = 0
@@ -140,6 +141,7 @@ struct Outcome: Codable, CustomStringConvertible {
     faults += other.faults
     restores += other.restores
     decisions += other.decisions
+    newBases += other.newBases
     removals += other.removals
     failovers += other.failovers
     handOvers += other.handOvers
@@ -151,7 +153,7 @@ struct Outcome: Codable, CustomStringConvertible {
   var description: String {
     "\(acknowledged) acknowledged, \(delivered) delivered, \(keyChanges) key changes, \(faults) faults, "
       + (calls > 0 ? "\(calls) calls, \(movedCalls) of them moved, " : "")
-      + "\(restores) restores, \(decisions) decisions, \(removals) removals, "
+      + "\(restores) restores, \(decisions) decisions, \(newBases) new bases, \(removals) removals, "
       + "\(failovers) failovers, \(handOvers) hand-overs, longest wait \(longestWaitMilliseconds) ms, "
       + "longest stall \(longestStallMilliseconds) ms, 0 violations; digest \(String(digest, radix: 16))"
   }

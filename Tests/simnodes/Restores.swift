@@ -24,8 +24,6 @@ final class Restores {
   private let episodes: Episodes
   /// The last sequence of each channel that some backup, or a node that is not restored, has.
   private var floors: [String: UInt64] = [:]
-  /// The highest base of any slot before the restore.
-  private var highestBase: UInt64 = 0
 
   init(_ episodes: Episodes, in world: World) {
     self.episodes = episodes
@@ -35,12 +33,10 @@ final class Restores {
   func runOne() {
     world.awaitCalm()
     world.outcome.restores += 1
-    highestBase = world.nodes.map { $0.host!.context.highestBase.value }.max()!
-    for channel in world.channels { channel.mayJump = true }
+    if !world.isPair, world.random.oneIn(6) { return loseSuccessor() }
     let count = world.random.pick([1, 1, 2, world.nodes.count, world.nodes.count])
-    if count == 1, world.isPair ? world.isManualPair : world.random.oneIn(2) {
-      return restoreAndDecide()
-    }
+    if count == 1, world.isManualPair { return restoreAndDecide() }
+    if count == 1, !world.isPair, world.random.oneIn(2) { return restoreBesideAbsentFollower() }
     var victims = [world.owner(of: world.random.pick(world.channels).slot)]
     while victims.count < count {
       victims.append(
@@ -86,68 +82,95 @@ final class Restores {
     ClusterCheck(in: world).expectHealthy()
   }
 
-  /// Restores an owner that goes on from its backup while newer replicas exist: failover is off in a pair, and in a
-  /// larger cluster a follower is down. The owner is drained meanwhile. Then an operator decides.
+  /// Restores an owner of a pair that has failover off. It serves nothing beside the newer replica, and may be drained
+  /// meanwhile. Then an operator decides.
   private func restoreAndDecide() {
-    // Half of the time the owner also has the keys, and one is revoked after the backup.
-    let beside = world.channels.filter {
-      world.owner(of: $0.slot) === world.owner(of: world.keys.slot)
-    }
-    let hasKeys = !beside.isEmpty && world.random.oneIn(2)
     let began = elapsed
-    let channel = world.random.pick(hasKeys ? beside : world.channels)
-    let owner = world.owner(of: channel.slot)
-    let followers = world.newestMap.followerSlice(of: channel.slot).map(world.node)
+    let (channel, owner) = backUpOwner()
+    let follower = world.followers(of: channel.slot)[0]
     let keepsBackup = world.random.oneIn(2)
-    takeBackup(of: owner)
-    if hasKeys { world.keys.awaitRevocation() }
-    publish(to: channel, at: owner)
-    sleep(.milliseconds(200))
     episodes.announce("restore \(owner.name), and keep the \(keepsBackup ? "backup" : "replicas")")
-    let absent = world.isPair ? [] : [followers[0]]
-    for node in [owner] + absent { node.kill() }
+    owner.kill()
     sleep(.milliseconds(50))
     // The replica of a pair follows without a quorum, and may lack the last messages.
-    if !keepsBackup { for node in world.nodes { noteHeads(of: node) } }
-    if keepsBackup || world.isPair { allowRollback(of: [owner]) }
-    // The owner's last requests may still reach the replica.
-    let newest = head(of: channel, on: followers.last!)..<nextBase(of: channel)
-    let own = world.channels.filter { world.newestMap.owner(of: $0.slot) == owner.id }
-    if !keepsBackup { for one in own { one.rolledBack.append(nextBase(of: one)..<UInt64.max) } }
+    if !keepsBackup { noteHeads(of: follower) }
+    allowRollback(of: [owner])
+    let newest = head(of: channel, on: follower)
     world.rollbacks.append(began..<Instant.distantFuture)
     owner.loseDisk(for: .backup)
     owner.start()
     world.expect("\(owner.name) serves") { owner.host != nil }
-    publish(to: channel, at: owner)
-    if !keepsBackup {
-      // Only the sequences of the restored owner's base may be dropped.
-      let end = owner.host!.context.highestBase.value + Limits.lossStride
-      for one in own { one.rolledBack.append(one.rolledBack.removeLast().lowerBound..<end) }
-    }
-    for node in absent { node.start() }
     let isDrained = world.random.oneIn(2)
     if isDrained { episodes.stage(owner, as: "draining") }
-    sleep(.seconds(5))
+    if Publisher(channel, in: world).publishOnce(at: owner, within: .seconds(5)) {
+      channel.fail("the restored \(owner.name) acknowledges beside a newer replica")
+    }
     let line = ClusterCheck(in: world).expectBad("rollback")
     if !line.advice.contains("backup resolve \(owner.name)") { world.fail("check says \(line)") }
-    let preserved = head(of: channel, on: followers.last!)
-    if !newest.contains(preserved) {
-      channel.fail(
-        "the newer replica on \(followers.last!.name) went from \(newest.lowerBound) to \(preserved)"
-      )
+    let preserved = head(of: channel, on: follower)
+    // The owner's last requests may still have reached the replica.
+    if !(newest..<newest + Limits.lossStride / 2).contains(preserved) {
+      channel.fail("the newer replica on \(follower.name) went from \(newest) to \(preserved)")
     }
     decide(on: owner, keepsBackup ? .backup : .replicas)
-    world.expect("the review ends") {
-      owner.host?.slots?.review.stages.keys.contains {
-        world.newestMap.owner(of: $0) == owner.id
-      }
-        == false
-    }
+    world.expect("the decision is carried out") { owner.host?.slots?.recovery.held.isEmpty == true }
     world.rollbacks[world.rollbacks.count - 1] = began..<elapsed + .seconds(1)
     if isDrained { episodes.stage(owner, as: "serving") }
-    world.awaitCalm()
-    ClusterCheck(in: world).expectHealthy()
-    world.keys.checkRolledBack()
+    expectRecovery()
+  }
+
+  /// Restores an owner while a follower is down. The slot goes on from the other follower without an operator. Half of the
+  /// time that follower lags, so that the late replica has to be set aside.
+  private func restoreBesideAbsentFollower() {
+    let began = elapsed
+    let (channel, owner) = backUpOwner()
+    let followers = world.followers(of: channel.slot)
+    let absent = followers[0]
+    let present = followers[1]
+    let lags = world.random.oneIn(2)
+    if lags { episodes.beginLag(of: present, behind: owner) }
+    episodes.announce("restore \(owner.name), while \(absent.name) is down")
+    let lateHead = head(of: channel, on: absent)
+    for node in [owner, absent] { node.kill() }
+    if lags { episodes.endLag(of: present, behind: owner) }
+    sleep(.milliseconds(50))
+    for node in world.nodes { noteHeads(of: node) }
+    let isLateNewer = lags && lateHead > head(of: channel, on: present)
+    allowRollback(of: [owner])
+    world.rollbacks.append(began..<elapsed + .seconds(1))
+    owner.loseDisk(for: .backup)
+    owner.start()
+    Publisher(channel, in: world).insist(at: present, within: .seconds(25))
+    absent.start()
+    expectRecovery()
+    if isLateNewer { ClusterCheck(in: world).expectWarning("set-aside") }
+  }
+
+  /// The node that is to take a restored owner's slot loses its disk: before its promise, before the commit, or soon after.
+  private func loseSuccessor() {
+    let began = elapsed
+    let (channel, owner) = backUpOwner()
+    let followers = world.followers(of: channel.slot)
+    let replacement: SimulatedNode.Replacement = world.random.pick([.empty, .backup])
+    if replacement == .backup { for node in followers { node.takeBackup() } }
+    Publisher(channel, in: world).insist(at: owner)
+    episodes.announce("restore \(owner.name), before its successor loses its disk")
+    owner.kill()
+    owner.loseDisk(for: .backup)
+    owner.start()
+    let successor = awaitSuccessor(of: owner, in: channel.slot, among: followers)
+    world.note("fault", "the successor \(successor.name) comes back \(replacement)")
+    world.mayReportLoss = true
+    successor.kill()
+    for node in world.nodes { noteHeads(of: node) }
+    sleep(.milliseconds(50))
+    allowRollback(of: [owner, successor])
+    world.rollbacks.append(began..<elapsed + .seconds(1))
+    successor.loseDisk(for: replacement)
+    sleep(episodes.duration(upTo: 2_000))
+    successor.start()
+    if replacement == .empty { replaceUnlessAccepted(successor) }
+    expectRecovery()
   }
 
   // MARK: steps
@@ -164,11 +187,58 @@ final class Restores {
     node.takeBackup()
   }
 
-  private func publish(to channel: ChannelLedger, at node: SimulatedNode) {
-    let publisher = Publisher(channel, in: world)
-    world.expect("\(node.name) acknowledges in slot \(channel.slot)") {
-      publisher.publishOnce(at: node, within: .seconds(3))
+  /// Picks a channel whose owner then has a backup, and later messages. Half of the time that owner also has the keys, and one
+  /// is revoked after the backup.
+  private func backUpOwner() -> (ChannelLedger, SimulatedNode) {
+    let beside = world.channels.filter {
+      world.owner(of: $0.slot) === world.owner(of: world.keys.slot)
     }
+    let hasKeys = !beside.isEmpty && world.random.oneIn(2)
+    let channel = world.random.pick(hasKeys ? beside : world.channels)
+    let owner = world.owner(of: channel.slot)
+    takeBackup(of: owner)
+    if hasKeys { world.keys.awaitRevocation() }
+    Publisher(channel, in: world).insist(at: owner)
+    sleep(.milliseconds(200))
+    return (channel, owner)
+  }
+
+  /// Waits for a step of the slot's election. Before any follower has promised, the winner is a guess.
+  private func awaitSuccessor(of owner: SimulatedNode, in slot: UInt16, among: [SimulatedNode])
+    -> SimulatedNode
+  {
+    let isEarly = world.random.oneIn(3)
+    var found: SimulatedNode?
+    poll(.seconds(5), every: .milliseconds(1)) {
+      let map = world.newestMap
+      found = among.first { node in
+        let replica = node.host?.slots?.follower.read { $0.replicas[slot] }
+        return map.owner(of: slot) == node.id || replica?.standing.isPromised(slot, in: map) == true
+      }
+      let hasYielded = owner.host?.slots?.recovery.disk.promised.contains(slot) == true
+      return found != nil || isEarly && hasYielded
+    }
+    if !isEarly { sleep(episodes.duration(upTo: world.random.pick([5, 50, 500]))) }
+    return found ?? world.random.pick(among)
+  }
+
+  /// A node on an empty disk needs `node replace --allow-loss` if some of its slots cannot fail over.
+  private func replaceUnlessAccepted(_ node: SimulatedNode) {
+    if poll(.seconds(4), { node.host?.slots?.isFit == true }) { return }
+    world.note("operator", "replace \(node.name)")
+    let request = AdminReplaceNodeRequest(node: node.name, allowLoss: true).encoded()
+    let clients = NodeClients(in: world)
+    world.expect("\(node.name) is replaced") {
+      (try? clients.any().unary(AdminService.replaceNode.path, request, timeout: .seconds(30)))
+        != nil
+    }
+    world.outcome.decisions += 1
+  }
+
+  private func expectRecovery() {
+    world.awaitCalm()
+    ClusterCheck(in: world).expectHealthy()
+    world.keys.checkRolledBack()
   }
 
   private func decide(on node: SimulatedNode, _ keep: AdminResolveRestoreRequestKeep) {
@@ -200,18 +270,14 @@ final class Restores {
     }
   }
 
-  /// The first multiple of the stride above every sequence that the channel has had.
-  private func nextBase(of channel: ChannelLedger) -> UInt64 {
-    max(channel.last, highestBase) / Limits.lossStride * Limits.lossStride + Limits.lossStride
-  }
-
   /// Lets the channels of restored owners lose what lies above their floors.
   private func allowRollback(of victims: [SimulatedNode]) {
+    world.mayReportLoss = true
     let map = world.newestMap
     for channel in world.channels {
       let owners = [map.owner(of: channel.slot), map.move(of: channel.slot)?.target.owner]
       guard victims.contains(where: { owners.contains($0.id) }) else { continue }
-      channel.rolledBack.append((floors[channel.name] ?? 0) + 1..<nextBase(of: channel))
+      channel.allowLoss(above: floors[channel.name] ?? 0)
     }
   }
 }

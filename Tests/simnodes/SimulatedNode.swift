@@ -26,7 +26,7 @@ final class SimulatedNode: @unchecked Sendable {
   private(set) var hasLostDisk = false
   /// Counts the times that the machine fell silent without closing its connections.
   private(set) var powerCuts = 0
-  private var starts = 0
+  private(set) var starts = 0
   private var endSignal = Signal()
 
   init(_ number: Int32, region: Region? = nil, in world: World) {
@@ -89,12 +89,13 @@ final class SimulatedNode: @unchecked Sendable {
     spawn(on: number) { [self, endSignal] in
       let writer = LogWriter { [self] in
         let line = String(decoding: $0.dropLast(), as: UTF8.self)
-        if line.split(whereSeparator: { !$0.isLetter }).contains("unverified") {
-          world.unverifiedStarts += 1
-        }
         world.note(name, line)
+        if Self.reportsLoss($0) {
+          world.receiveLossReport(line, from: self)
+        }
       }
       var seams = NodeSeams(slotBits: World.slotBits, logSegmentBytes: 128 << 10)
+      seams.bootID = "\(powerCuts)"
       world.plant?.apply(to: &seams, of: self, in: world)
       do throws(Fault) {
         guard
@@ -112,6 +113,10 @@ final class SimulatedNode: @unchecked Sendable {
         world.fail("\(name) does not start: \(error)")
       }
     }
+  }
+
+  private static func reportsLoss(_ line: some Collection<UInt8>) -> Bool {
+    line.indices.contains { line[$0...].starts(with: "messages of some slots may be lost".utf8) }
   }
 
   /// Ends the process as SIGTERM does.
@@ -132,6 +137,7 @@ final class SimulatedNode: @unchecked Sendable {
   func powerOff(keepingWrites: Bool = false) {
     host = nil
     powerCuts += 1
+    if !world.isSynced { world.mayReportLoss = true }
     machine_power_off(number, keepingWrites)
   }
 
@@ -154,6 +160,15 @@ final class SimulatedNode: @unchecked Sendable {
     }
     world.expect("\(name) takes a backup") { outcome.value != nil }
     if case .failure(let fault)? = outcome.value { world.fail("\(name) takes no backup: \(fault)") }
+  }
+
+  /// Makes all writes so far outlast a power cut. Only while the node serves.
+  func syncDisk() {
+    var set = WriteSet()
+    set.delete(.meta, key: Array("no such row".utf8))
+    let isSynced = Guarded(false)
+    host!.store.submit(set, synced: true) { _ in isSynced.value = true }
+    world.expect("\(name) syncs its disk") { isSynced.value }
   }
 
   /// Only while no process runs.

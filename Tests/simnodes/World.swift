@@ -45,8 +45,8 @@ final class World: @unchecked Sendable {
   var rollbacks: [Range<Instant>] = []
   /// `posthouse check` has asked for the revocations since a backup to be repeated.
   var wasToldToRepeatRevocations = false
-  /// Counts the owners that have gone on at a new base, as they had crashed and could not hear all followers.
-  var unverifiedStarts = 0
+  /// The faults since the cluster was last at rest may keep the voters from proving that nothing is lost.
+  var mayReportLoss = false
   private(set) var keys: KeyOperator!
   /// The longest time that a publisher has waited for an answer.
   var longestAnswer = Interval(nanoseconds: 0)
@@ -170,6 +170,12 @@ final class World: @unchecked Sendable {
     _exit(1)
   }
 
+  /// Takes a node's log line about a new base, of which readers will hear.
+  func receiveLossReport(_ line: String, from node: SimulatedNode) {
+    if !mayReportLoss { fail("\(node.name) raises a false alarm: \(line)") }
+    outcome.newBases += 1
+  }
+
   func expect(_ claim: String, within limit: Interval = .seconds(60), _ holds: () -> Bool) {
     if !poll(limit, holds) { fail("not in time: \(claim)") }
   }
@@ -200,6 +206,8 @@ final class World: @unchecked Sendable {
   var clusterHosts: [ClusterHost] { nodes.compactMap { $0.host?.cluster } }
 
   func owner(of slot: UInt16) -> SimulatedNode { node(newestMap.owner(of: slot)) }
+
+  func followers(of slot: UInt16) -> [SimulatedNode] { newestMap.followerSlice(of: slot).map(node) }
 
   func node(_ id: NodeID) -> SimulatedNode { nodes.first { $0.id == id }! }
 
@@ -276,10 +284,10 @@ final class World: @unchecked Sendable {
     var since = elapsed
     let isCalm = poll(.seconds(90)) {
       if unrest != nil { since = elapsed }
-      resolveCrashReviews()
       return elapsed > since + .milliseconds(Limits.copyTickMilliseconds + 100)
     }
     if !isCalm { fail("the cluster does not come to rest: \(unrest ?? "")") }
+    mayReportLoss = false
   }
 
   /// Every follower has its owner's rows.
