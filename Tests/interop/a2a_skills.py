@@ -17,7 +17,7 @@ from a2a.server.request_handlers import DefaultRequestHandler
 from a2a.server.tasks import InMemoryTaskStore, TaskUpdater
 from a2a.utils import errors
 from kit.history import source_of
-from kit.package import run_cases, use_package
+from kit.package import code_of, run_cases, use_package
 
 ARGUMENTS = use_package(__doc__)
 
@@ -255,6 +255,8 @@ async def nested_calls(case, stage):
 @staged
 async def details(case, stage):
     await stage.replica()
+    case.same("an executor is no request handler", code_of(a2a_skill.handler, stage.executors[0]), "TypeError")
+    case.same("a timeout as text", code_of(stage.client, timeout="30"), "TypeError")
     stage.card = await a2a_skill.fetch_card(stage.caller, case.name)
     case.same(
         "the card's bindings", [one.protocol_binding for one in stage.card.supported_interfaces], a2a_skill.BINDINGS

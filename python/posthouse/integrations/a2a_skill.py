@@ -11,11 +11,12 @@ from a2a import types
 from a2a.client.transports.base import ClientTransport
 from a2a.utils.errors import MethodNotFoundError
 
+from .. import _arguments
 from ..agent import Agent
 from ..call import Handler
 from ._a2a_backend import A2aBackend
 from ._a2a_client import SkillClient
-from ._a2a_wire import VERSION, Message
+from ._a2a_wire import METHODS, VERSION, Message
 from ._bridge_server import bridge_handler
 
 # The protocol binding in an agent's card, and its older name, which is the only one that version 0.2.0 knows.
@@ -89,7 +90,11 @@ def register(factory: Any, agent: Agent, timeout: float | None = 300.0) -> None:
         factory: A ``ClientFactory`` of ``a2a-sdk``.
         agent: The open agent that makes the calls.
         timeout: The deadline of each request, in seconds. For a stream it applies only to the start.
+
+    Raises:
+        TypeError: The timeout is not a number.
     """
+    _arguments.seconds(timeout)
     for binding in BINDINGS:
         factory.register(binding, lambda _, url, *__: SkillTransport(agent, url.removeprefix(SCHEME), timeout))
 
@@ -146,5 +151,12 @@ def handler(request_handler: Any, card: Message = None) -> Handler:  # noqa: ANN
 
     Returns:
         The handler for ``Agent.skill``.
+
+    Raises:
+        TypeError: An argument has the wrong type.
     """
+    if not any(hasattr(request_handler, method.handler) for method in METHODS.values()):
+        raise TypeError(f"expected a RequestHandler, such as a DefaultRequestHandler, not {type(request_handler)}")
+    if card is not None and not isinstance(card, types.AgentCard):
+        raise TypeError(f"card must be an AgentCard, not {type(card)}")
     return bridge_handler(lambda: A2aBackend(request_handler, card))
