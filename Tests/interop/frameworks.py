@@ -179,6 +179,32 @@ async def tool_errors(case, agent, framework):
 
 
 @with_agent
+async def unusual_schemas(case, agent, framework):
+    named = {"$defs": {"A": {"$anchor": "name", "properties": {"b": {"type": "string"}}}}}
+    fields = [
+        {"$ref": "#name"},
+        {"$ref": "#/$defs/A/properties/b"},
+        {"default": {"$ref": "a.json"}},
+        {"$ref": "#"},
+        True,
+    ]
+    for number, field in enumerate(fields):
+        agent.skill(f"u-{number}", input_schema={"properties": {"a": field}, **named})(lambda call: None)
+
+    @agent.skill("u-free")
+    async def free(call: Call[dict]):
+        return call.input
+
+    await agent.start()
+    await listed(agent, "u-*", len(fields) + 1)
+    script = MODEL.script(calls=[("free", {"a": 1})])
+    await framework.run(framework.agent(await adapter().tools(agent, "u-*")), script.prompt)
+    case.same("no valid schema stops a run", script.results, ['{"a": 1}'])
+    if NAME != "crewai":
+        case.same("a dict accepts any field", script.tool("free")["parameters"].get("additionalProperties"), True)
+
+
+@with_agent
 async def concurrency(case, agent, framework):
     adapter().add_skill(agent, "many", framework.agent(), stream=True)
     await agent.start()
@@ -308,7 +334,8 @@ def main():
     own = {"langchain": [approvals, graphs, channels], "crewai": [channels]}.get(NAME, [approvals, run_options])
     with tempfile.TemporaryDirectory() as home:
         os.environ.update(NO_TELEMETRY, HOME=home, XDG_DATA_HOME=home, XDG_STATE_HOME=home)
-        return run_cases(title, ARGUMENTS, [manual, results, tool_errors, concurrency, cancellation, blocking, *own])
+        shared = [manual, results, tool_errors, unusual_schemas, concurrency, cancellation, blocking]
+        return run_cases(title, ARGUMENTS, shared + own)
 
 
 if __name__ == "__main__":

@@ -5,10 +5,11 @@ import asyncio
 import itertools
 import re
 import sys
+import unittest.mock
 
 import jsonschema
 from kit.node import poll
-from kit.package import SOON, code_of, run_cases, use_package
+from kit.package import SOON, code_of, raised, run_cases, use_package
 
 ARGUMENTS = use_package(__doc__)
 
@@ -77,6 +78,14 @@ def selection(case):
     case.same("unless its tenant is named", [select(f"{tenant}/*"), select(tenant=tenant)], [theirs, theirs])
     case.same("or all are allowed", select("rain", allows_unverified=True), ["acme/rain", *theirs])
     case.same("a search takes the best", select(search="snow weather", limit=1), ["acme/snow"])
+    case.same("a text is no consent", code_of(select, allows_unverified="false"), "TypeError")
+    case.check("one mistyped pattern is logged", select("rain", "snwo") and case.log.has("matches snwo"))
+    other.skill("fog", callers="*", description="Weather")(lambda call: "fog")
+    other.start()
+    poll(SOON, lambda: own.search("fog"))
+    with unittest.mock.patch("posthouse.integrations._skill_tools.PAGE_SKILLS", 1):
+        best = select(search="fog weather", limit=1, allows_unverified=True)
+    case.same("poor matches of the own tenant do not bury another's good one", best, ["fog"])
     case.same("tags", select(tags={"of": "snow"}), ["acme/snow"])
     case.same("too many are not cut silently", code_of(select, limit=1), "ValueError")
     case.same("a misspelled option", code_of(select, tag={}), "TypeError")
@@ -87,5 +96,20 @@ def selection(case):
     case.same("but not after its agent", code_of(caller.call_blocking, {}), "RuntimeError")
 
 
+def limits(case):
+    agent = case.enter_context(BlockingAgent(**case.relay.settings("limits")))
+    doubling = {f"d{one}": {"properties": dict.fromkeys("ab", {"$ref": f"#/$defs/d{one + 1}"})} for one in range(30)}
+    schema = {**doubling["d0"], "$defs": doubling | {"d30": {}}}
+    agent.skill("l-huge", input_schema=schema)(lambda call: bytes(17 << 20))
+    agent.skill("l-tree", input_schema={**TREE, "$defs": {"Tree": TREE}})(lambda call: None)
+    agent.start()
+    poll(SOON, lambda: len(agent.search(pattern="l-*")) == 2)
+    huge, tree = make_tools(agent, ["l-*"], {}, lambda one: one)
+    case.check("a schema that expands without bound is quoted", huge.tool.is_wrapped and "d30" in huge.tool.description)
+    case.check("a recursive one stays", not tree.tool.is_wrapped)
+    error = raised(huge.call_blocking, {"input": {}})
+    case.check("a result's memory is bounded", "has run, but its result has more than 16 MiB" in str(error), error)
+
+
 if __name__ == "__main__":
-    sys.exit(run_cases("python-skill-tools", ARGUMENTS, [names, schemas, results, selection]))
+    sys.exit(run_cases("python-skill-tools", ARGUMENTS, [names, schemas, results, selection, limits]))

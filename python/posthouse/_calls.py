@@ -106,6 +106,12 @@ class Calls:
             finally:
                 exchange.end()
 
+    def collecting(
+        self, skill: str | FoundSkill, request: Value, options: CallOptions
+    ) -> contextlib.AbstractAsyncContextManager[Exchange]:
+        """Makes a call whose result the caller reads itself."""
+        return self._begin(_frames.MODE_COLLECT, skill, request, options)
+
     async def call(self, skill: str | FoundSkill, request: Value, options: CallOptions) -> Value:
         async with self._begin(_frames.MODE_COLLECT, skill, request, options) as exchange:
             return await Reader(exchange).whole()

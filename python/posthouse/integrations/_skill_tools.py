@@ -37,7 +37,7 @@ RESULT = "result"
 _WORD = r"[A-Za-z0-9]+(?:[_-][A-Za-z0-9]+)*"
 _PLAIN_NAME = re.compile(rf"(?=[A-Za-z]){_WORD}/{_WORD}(?:@{_WORD})?")
 # After these errors, a handler may have run in part or in whole.
-_UNKNOWN_OUTCOMES = frozenset({"timeout", "call_lost", "dead_letter", "stream_diverged"})
+_UNKNOWN_OUTCOMES = frozenset({"timeout", "call_lost", "dead_letter", "stream_diverged", "cancelled", "closed"})
 
 
 def tool_name(skill: str) -> str:
@@ -177,10 +177,13 @@ async def find_skills(requests: AgentRequests, selection: Selection) -> list[Fou
     own = await requests.request("tenant", lambda answer: str(answer.fields["tenant"])).run_async(CATALOGUE_SECONDS)
     found: dict[str, FoundSkill] = {}
     for pattern in selection.patterns or (None,):
-        found |= {one.name: one for one in await _find(requests, selection, pattern, own, limit + 1)}
+        matches = await _find(requests, selection, pattern, own, limit + 1)
+        if not matches and len(selection.patterns) > 1 and not is_ranked:
+            logger.warning("no skill of this, a named or a verified tenant matches %s", pattern)
+        found |= {one.name: one for one in matches}
     if len(found) > limit and not is_ranked:
         raise ValueError(f"more than {limit} skills match: narrow the pattern, search by words, or raise the limit")
-    return sorted(found.values(), key=lambda one: (one.tenant != own, -one.score, one.name))[:limit]
+    return sorted(found.values(), key=lambda one: (-one.score, one.tenant != own, one.name))[:limit]
 
 
 async def _find(
@@ -189,7 +192,8 @@ async def _find(
     found: list[FoundSkill] = []
     token = None
     end = _arguments.deadline(CATALOGUE_SECONDS)
-    while len(found) < wanted:
+    # The relay lists even the poorest matches of the own tenant before the best of the others.
+    while sum(one.tenant != own_tenant or not selection.words.strip() for one in found) < wanted:
         search = _search.search(
             requests, selection.words, pattern, selection.tags, selection.tenant, PAGE_SKILLS, token, False
         )

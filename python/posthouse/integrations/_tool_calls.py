@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
+import json
 import logging
 import threading
 from collections.abc import Callable, Coroutine, Mapping, Sequence
@@ -10,11 +12,15 @@ from typing import Any, TypeAlias, TypedDict, TypeVar
 
 from .. import _arguments, _library
 from .._calls import CallOptions
+from .._payload import Reader
+from .._port import Exchange
+from .._request_check import RequestCheck
 from .._threads import run_blocking
 from ..agent_base import AgentBase
 from ..blocking import BlockingAgent
 from ..errors import PosthouseError
 from ._skill_tools import Selection, SkillTool, error_text, result_text, select_tools
+from ._tool_schemas import WRAPPER, check_expansion
 
 logger = logging.getLogger("posthouse")
 
@@ -23,6 +29,10 @@ PendingTools: TypeAlias = Coroutine[Any, Any, list[Tool]]
 
 # A skill that runs a model needs longer than the usual deadline of a call.
 TOOL_SECONDS = 300.0
+# The largest result that is read into memory.
+RESULT_BYTES = 16 << 20
+# The longest schema that is quoted in a description.
+QUOTED_SCHEMA_CHARACTERS = 8 << 10
 # An event loop that runs nothing for so long is taken to be waiting for the tool itself.
 BLOCKED_SECONDS = 20.0
 _BLOCKED = "the agent's event loop is blocked: use the framework's async methods, or a posthouse.BlockingAgent"
@@ -89,10 +99,37 @@ class ToolCaller:
 
     async def _call(self, arguments: object) -> str:
         try:
-            result = await self._calls.call(self.tool.skill, self.tool.request(arguments), CallOptions(self._timeout))
+            request = self.tool.request(arguments)
+            async with self._calls.collecting(self.tool.skill, request, CallOptions(self._timeout)) as exchange:
+                return await self._read(exchange)
         except (PosthouseError, TypeError, ValueError) as error:
             raise ToolCallError(error_text(error)) from error
-        return result_text(self.tool.collect(result))
+
+    async def _read(self, exchange: Exchange) -> str:
+        try:
+            return result_text(self.tool.collect(await Reader(exchange, RESULT_BYTES).whole()))
+        except (ValueError, RecursionError):
+            raise PosthouseError("the skill has run, but its result is malformed", "invalid_result") from None
+        except PosthouseError as error:
+            if error.code != "too_large" or exchange.error:
+                raise
+            text = f"the skill has run, but its result has more than {RESULT_BYTES >> 20} MiB"
+            raise PosthouseError(text, "too_large") from None
+
+
+def _usable(tool: SkillTool) -> SkillTool:
+    """One schema that a framework cannot read would fail every run, also those that use only other tools."""
+    if tool.skill.input_schema is None:
+        return tool
+    schema = json.dumps(tool.skill.input_schema)
+    try:
+        RequestCheck(schema, None)
+        check_expansion(tool.parameters)
+    except ValueError as error:
+        logger.warning("the schema of the skill %s cannot be its tool's parameters: %s", tool.skill.name, error)
+        quoted = f"\nThe JSON Schema of `{WRAPPER}`: {schema}" if len(schema) <= QUOTED_SCHEMA_CHARACTERS else ""
+        return SkillTool.of(dataclasses.replace(tool.skill, input_schema=None, description=tool.description + quoted))
+    return tool
 
 
 def make_tools(
@@ -103,6 +140,8 @@ def make_tools(
         raise TypeError(f"the first argument must be a posthouse.Agent or BlockingAgent, not {type(agent)}")
     if unknown := options.keys() - ToolOptions.__annotations__.keys():
         raise TypeError(f"tools() has no argument {min(unknown)!r}; it has {', '.join(ToolOptions.__annotations__)}")
+    if not isinstance(options.get("allows_unverified", False), bool):
+        raise TypeError("allows_unverified must be True or False; to admit one tenant, name it in a pattern")
     timeout = options.get("timeout", TOOL_SECONDS)
     _arguments.interval(timeout, "timeout")
     selection = Selection(
@@ -118,6 +157,6 @@ def make_tools(
         if not (found := await select_tools(agent._core.requests, selection)):
             text = "the model gets no tools: no skill of this, a named or a verified tenant matches %s"
             logger.warning(text, ", ".join(patterns) or "the search")
-        return [convert(ToolCaller(agent, one, timeout)) for one in found]
+        return [convert(ToolCaller(agent, _usable(one), timeout)) for one in found]
 
     return run_blocking(tools()) if isinstance(agent, BlockingAgent) else tools()

@@ -10,6 +10,9 @@ Schema = dict[str, Any]
 
 # The one argument of a tool whose request is not an object.
 WRAPPER = "input"
+# The values and the levels of a tool's parameters, once each reference is replaced by its target.
+EXPANDED_VALUES = 50_000
+EXPANDED_DEPTH = 96
 
 _DEFINITIONS = ("$defs", "definitions")
 # Providers refuse these keywords at the top of a tool's parameters.
@@ -37,8 +40,42 @@ def as_parameters(schema: object) -> tuple[Schema, bool]:
         return {"type": "object", "properties": {}}, True
     is_object = own.get("type", "object" if "properties" in own else None) == "object"
     if is_object and not _NOT_AT_TOP & own.keys():
-        return {"type": "object", "properties": {}, **own}, False
+        # Pydantic AI closes an object that does not say that it is open, and the model could then pass nothing.
+        free_form = {} if "properties" in own else {"properties": {}, "additionalProperties": True}
+        return {"type": "object", **free_form, **own}, False
     return wrap(own, WRAPPER), True
+
+
+def check_expansion(parameters: Schema) -> None:
+    """Raises ``ValueError`` unless LangChain and CrewAI can replace each ``$ref``, which they seek even in data."""
+    # A value, its level, and the references that have led to it.
+    pending: list[tuple[object, int, tuple[str, ...]]] = [(parameters, 0, ())]
+    visited = 0
+    while pending:
+        value, depth, references = pending.pop()
+        visited += 1
+        if visited + len(pending) > EXPANDED_VALUES or depth > EXPANDED_DEPTH:
+            raise ValueError("it is too large or too deep once its references are replaced")
+        if isinstance(value, dict):
+            if "$ref" in value and (reference := str(value["$ref"])) not in references:
+                pending.append((_target(parameters, reference), depth + 1, (*references, reference)))
+            value = list(value.values())
+        if isinstance(value, list):
+            pending += [(child, depth + 1, references) for child in value]
+
+
+def _target(root: Schema, reference: str) -> Schema:
+    document, *steps = reference.split("/")
+    # CrewAI finds only whole definitions.
+    is_inside_definition = steps[:1] == ["$defs"] and len(steps) > 2
+    target: object = root if document == "#" and not is_inside_definition else None
+    for step in steps:
+        if isinstance(target, list):
+            target = {str(index): item for index, item in enumerate(target)}
+        target = target.get(step) if isinstance(target, dict) else None
+    if not isinstance(target, dict):
+        raise ValueError(f"frameworks cannot follow the reference {reference!r:.100}")
+    return target
 
 
 def wrap(schema: Schema, field: str) -> Schema:
