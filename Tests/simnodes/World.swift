@@ -257,7 +257,7 @@ final class World: @unchecked Sendable {
       let map = host.map.value
       let copies = host.slotHost.leader.facts.value
       let owned = map.load(of: host.own).owned
-      if host.usesEtcd == isPair || host.proof.phase != .proved {
+      if host.metadata.hasMoved == isPair || host.status.phase != .proved {
         return "\(host.name) is not proved"
       }
       if map.revision != newestMap.revision || owned == 0 { return "\(host.name) has another map" }

@@ -15,7 +15,7 @@ package final class ClusterHost: @unchecked Sendable {
   private let seeds: Seeds
   package let members: MembershipHost
   package let maps: MapReceiver
-  package let exile: Exile
+  private let exile: Exile
   private let inquiry: SlotInquiry
   package let admission: Admission
   private let keepers: KeeperHost
@@ -23,7 +23,7 @@ package final class ClusterHost: @unchecked Sendable {
   package let bootstrap: Bootstrap
   package let witness: DirectoryWitness
   package let etcd: EtcdHost
-  package let syncer: SyncHost
+  private let syncer: SyncHost
   private let poll: BootstrapPoll
   package let startup: StartupWatch
   package let admin: RingAdmin
@@ -199,7 +199,7 @@ package final class ClusterHost: @unchecked Sendable {
     if !status.isAside {
       if !hostsMetadata { syncer.everySecond() }
       if roster.host == own { admission.showSelf() }
-      if proof.phase == .proved { admission.updateClusterVersion() }
+      if status.phase == .proved { admission.updateClusterVersion() }
     }
     etcd.everySecond()
     proof.showInTurn()

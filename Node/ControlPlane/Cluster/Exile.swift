@@ -6,7 +6,7 @@ import SlotStore
 
 /// An operator had this node forgotten: others have its slots, and begin them empty. From the moment it knows, it serves
 /// nothing, also after a restart, until the host of the metadata takes it in again. It goes on asking for that.
-package final class Exile: ClusterPart, @unchecked Sendable {
+final class Exile: ClusterPart, @unchecked Sendable {
   private unowned let metadata: MetadataState
   private unowned let members: MembershipHost
   private unowned let maps: MapReceiver

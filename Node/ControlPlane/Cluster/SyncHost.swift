@@ -7,7 +7,7 @@ import SlotStore
 /// How a node comes into the cluster, and stays up to date: it asks a seed, hears who hosts the metadata, and asks that
 /// from then on, once a second. Changes are pushed besides. With etcd every node can answer; nodes ask the coordinator,
 /// which so knows all loads, or each other in turn.
-package final class SyncHost: ClusterPart, @unchecked Sendable {
+final class SyncHost: ClusterPart, @unchecked Sendable {
   typealias Reply = ClusterCalls.Answer<ClusterSyncResponse>
 
   /// The age at which the free disk space of idle nodes is renewed between regions.

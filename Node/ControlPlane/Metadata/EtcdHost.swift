@@ -60,7 +60,7 @@ package final class EtcdHost: @unchecked Sendable {
   var nextMove = Instant.zero
 
   var record: ClusterEtcd? { metadata.record }
-  package var outage: Fault? { metadata.outage }
+  var outage: Fault? { metadata.outage }
   var loop: EventLoop { local.loop }
   var log: Log { local.node.log }
 

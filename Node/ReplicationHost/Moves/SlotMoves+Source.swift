@@ -376,7 +376,7 @@ extension SlotMoves {
       let isAlone = cluster.roster.relays[leaving.id.target]?.answersAlone != false
       let replica = Replica(
         handedTo: leaving.id.target, in: leaving.id.epoch, layout: isAlone ? 0 : leaving.layout,
-        losses: cluster.proof.dataDirectory.losses)
+        losses: cluster.status.dataDirectory.losses)
       ReplicaRows.put(replica, of: slot, into: &set)
       host.follower.set([slot: replica])
     }

@@ -204,7 +204,7 @@ extension SlotMoves {
 
   /// Lets as many slots leave at once as are allowed.
   func beginSources() {
-    if isOver || cluster.proof.phase != .proved { return }
+    if isOver || cluster.status.phase != .proved { return }
     waiting.persistProgress(
       to: Set(sources.values.map(\.id.target)).union(waiting.beginning.values))
     // Slots that nobody has looked into may be in use: empty ones wait for them.

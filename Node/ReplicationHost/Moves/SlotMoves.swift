@@ -245,7 +245,7 @@ package final class SlotMoves: @unchecked Sendable {
     _ call: SlotMoveCall, from: NodeID, _ reply: @escaping ClusterCalls.Reply
   ) {
     if isOver { return reply(.failure(Fault(.draining))) }
-    if cluster.proof.phase != .proved {
+    if cluster.status.phase != .proved {
       return reply(.failure(Fault(.unavailable, "\(cluster.name) serves no slots at the moment")))
     }
     if call.id.target == own, from == call.id.source {

@@ -83,7 +83,7 @@ package final class RecoveryHost: @unchecked Sendable {
   /// Notes a clean stop, behind the run's last write.
   package func noteStop() {
     loop.assertCurrent()
-    persist(isClean: row.wasClean || cluster.proof.phase == .proved && held.isEmpty)
+    persist(isClean: row.wasClean || cluster.status.phase == .proved && held.isEmpty)
   }
 
   func receiveReplacedDisk(in map: RingMap) throws(Fault) {

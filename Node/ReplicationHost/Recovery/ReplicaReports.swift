@@ -33,7 +33,7 @@ struct ReplicaReports {
     let slots = try SlotList.read(request.slots).filter { Int($0) < view.map.slotCount }
     let isOwner = request.recovers || request.reviews
     // The right disk of a doubted node may still come, with newer replicas on it.
-    guard !isOwner || cluster.proof.phase == .proved else {
+    guard !isOwner || cluster.status.phase == .proved else {
       throw Fault(.unavailable, "\(cluster.name) does not serve yet")
     }
     let later = Set(slots.filter { isOwner && !isSettled($0, for: asker, request, in: view) })

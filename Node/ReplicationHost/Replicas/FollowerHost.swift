@@ -91,7 +91,7 @@ package final class FollowerHost: @unchecked Sendable {
     let moves = host.moves!
     // Large replicas catch up only while there is more free space than the node needs for its own slots.
     return ReplicaFollower.View(
-      map: cluster.map.value, losses: cluster.proof.dataDirectory.losses,
+      map: cluster.map.value, losses: cluster.status.dataDirectory.losses,
       doubts: host.recovery.disk.doubts, isIdle: moves.isIdle
     ) {
       cluster.node.store.diskFree() > 2 * cluster.node.settings.storeOptions.minFreeBytes

@@ -57,10 +57,10 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
   }
 
   /// The node runs on a directory that the cluster knows, and belongs to the cluster.
-  var isFit: Bool { cluster.proof.phase == .proved && !cluster.exile.isOn && !cluster.isSealed }
+  var isFit: Bool { cluster.status.mayServe && !cluster.isSealed }
 
   /// The node that changes the map for this one.
-  var keeperNode: NodeID { cluster.usesEtcd ? cluster.own : cluster.roster.host }
+  var keeperNode: NodeID { cluster.roster.keeperNode }
 
   /// Whether a replica of the slot may be newer than this disk. Such a slot does not move, and none of its replicas is deleted.
   func isPinned(_ slot: UInt16) -> Bool { recovery.disk.ranks[slot] != nil }
@@ -90,7 +90,7 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
     guard cluster.settings.copies, map.node(cluster.own)?.state ?? .gone != .gone else {
       return [:]
     }
-    let isTrusted = !cluster.proof.dataDirectory.isNew && cluster.proof.hold == nil
+    let isTrusted = !cluster.status.dataDirectory.isNew && cluster.status.hold == nil
     var demoted: [UInt16: Replica] = [:]
     for slot in takenSlots(by: map, since: before) where moves.targets[slot] == nil {
       demoted[slot] = Replica(
@@ -137,7 +137,7 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
   func updateReplicationTargets(again: Bool) {
     cluster.loop.assertCurrent()
     let map = cluster.map.value
-    let serves = cluster.settings.copies && isFit && !cluster.proof.isAside
+    let serves = cluster.settings.copies && isFit && !cluster.status.isAside
     guard !cluster.isSealed, again || (map.revision, serves) != planned else { return }
     planned = (map.revision, serves)
     guard serves else { return leader.receive(ReplicaLeader.Plan()) }
@@ -161,7 +161,7 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
     recovery.advance()
     setAside?.report()
     secondsInTouch =
-      isFit && (cluster.syncer.hasJoined || cluster.hostsMetadata) ? secondsInTouch + 1 : 0
+      isFit && (cluster.status.hasJoined || cluster.hostsMetadata) ? secondsInTouch + 1 : 0
     if secondsInTouch == Limits.recoverySeconds { recovery.forgetOthers() }
     if count % Int(Limits.copyLookSeconds) == 0 { sweeper.sweep() }
   }

@@ -117,7 +117,7 @@ package final class Switchover: @unchecked Sendable {
 
   private func poll(_ run: Run) {
     guard self.run === run else { return }
-    guard host.isFit, timeout.nanoseconds > 0, cluster.etcd.outage == nil,
+    guard host.isFit, timeout.nanoseconds > 0, cluster.metadata.outage == nil,
       host.leader.needsQuorum
     else { return end(run) }
     host.leader.update { [self] leader in
