@@ -55,6 +55,9 @@ final class ChannelEraser: Sendable {
   func begin() {
     // An empty or old disk may lack channels that come back.
     if let why = node.readiness.withheld { return done(.failure(Fault(.unavailable, why))) }
+    guard authority.plane.awaitingElection.value.isEmpty else {
+      return done(.failure(Fault(.unavailable, "slots of the node await their election")))
+    }
     guard authority.plane.shards[0].ended.tenants.contains(tenant) else {
       return done(.failure(Fault(.unavailable, "the deletion has not reached the node")))
     }
