@@ -51,7 +51,9 @@ struct ReplicaReports {
           guard request.recovers || !testimony.voter.isPartial else { return nil }
           return ClusterCopyHolding(testimony, of: slot, isEmpty: !used.contains(slot))
         }
-        return ClusterCopiesResponse(holdings: holdings, highest: highest)
+        // A replica may have a base that neither this node nor the map has heard of.
+        let replicated = (try? SlotLossRows(store: store).bases())?.values.max() ?? 0
+        return ClusterCopiesResponse(holdings: holdings, highest: max(highest, replicated))
       }
       reply(answer)
     }

@@ -76,7 +76,7 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     self.loop = loop
     calls = ClusterCalls(
       own: cluster.own, tls: cluster.tls, loop: loop, serverName: ClusterCalls.replicationName)
-    reader = ReplicaReader(node: cluster.node, loop: loop, calls: calls)
+    reader = ReplicaReader(node: cluster.node, loop: loop, calls: cluster.calls)
     isAwaited = Guarded(cluster.settings.majority || mayHold)
     leader = ReplicaLeader(
       run: Random.uint64() | 1, incarnation: cluster.incarnation,

@@ -9,6 +9,7 @@ import SlotStore
 final class ReplicaReader: @unchecked Sendable {
   private unowned let node: NodeContext
   private let loop: EventLoop
+  /// The cluster's calls: a connection for replication serves no other method.
   private let calls: ClusterCalls
   /// The time until which the pages read so far use up the rate.
   private var paidUntil = Instant.zero
@@ -36,7 +37,7 @@ final class ReplicaReader: @unchecked Sendable {
           if late.isEmpty { return pace(result, done) }
           let request = ClusterSetAsideRequest(slots: SlotList.write(late))
           let timeout = Interval.milliseconds(Limits.copyCallMilliseconds)
-          calls.ask(follower, ClusterService.setAside, request, timeout: timeout) {
+          calls.call(follower, ClusterService.setAside, request, timeout: timeout, on: loop) {
             done($0.fault == nil || $0.fault?.code == .unimplemented ? result : .failed)
           }
         }
