@@ -17,6 +17,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import tomllib
 import typing
 import unittest.mock
 
@@ -26,6 +27,7 @@ from kit.package import SOON, raised, run_cases, use_package
 from kit.scripted_model import ScriptedModel
 
 ARGUMENTS = use_package(__doc__, framework="langchain", python="")
+RELEASE = "d2d7aae"
 NAME = ARGUMENTS.framework
 MODEL = ScriptedModel()
 NO_TELEMETRY = {
@@ -321,6 +323,23 @@ def channels(case):
     case.same("a channel manager gets the tools for channels", channel.receive(SOON), b"hi")
 
 
+@with_agent
+async def old_version(case, agent, framework):
+    module, version = ("crewai", "0.80.0") if NAME == "crewai" else ("langchain_core", "0.3.0")
+    served = framework.agent()
+    with unittest.mock.patch(f"{module}.__version__", version):
+        for error in (raised(adapter().add_skill, agent, "old", served), raised(adapter().tools, agent)):
+            case.check("skills ask for an upgrade", isinstance(error, ImportError) and version in str(error), error)
+        case.same("channels do not", len(adapter().tools(await asyncio.to_thread(case.manager, "bob"))), 3)
+
+
+def released_extras(case):
+    released = subprocess.check_output(["git", "show", f"{RELEASE}:python/pyproject.toml"], cwd=ROOT, text=True)
+    present = (ROOT / "python/pyproject.toml").read_text()
+    old, new = (tomllib.loads(text)["project"]["optional-dependencies"] for text in (released, present))
+    case.same("the released extras require what they did", {name: new.get(name) for name in old}, old)
+
+
 def main():
     title = NAME.replace("_", "-")
     if not (python := ARGUMENTS.python):
@@ -331,7 +350,10 @@ def main():
         os.execv(python, [python, *sys.argv, "--python", python])
     # Without a handler, CrewAI installs one that prints the failures which the cases provoke.
     logging.getLogger().addHandler(logging.NullHandler())
-    own = {"langchain": [approvals, graphs, channels], "crewai": [channels]}.get(NAME, [approvals, run_options])
+    own = {
+        "langchain": [approvals, graphs, channels, old_version, released_extras],
+        "crewai": [channels, old_version],
+    }.get(NAME, [approvals, run_options])
     with tempfile.TemporaryDirectory() as home:
         os.environ.update(NO_TELEMETRY, HOME=home, XDG_DATA_HOME=home, XDG_STATE_HOME=home)
         shared = [manual, results, tool_errors, unusual_schemas, concurrency, cancellation, blocking]

@@ -21,6 +21,11 @@ from ._agent_skill import PROMPT_SCHEMA, Emit, add_runs, derive_schema, prompt_o
 from ._skill_tools import hashed_name
 from ._tool_calls import ToolCaller, ToolCallError
 from ._tool_schemas import Schema
+from ._versions import require_for_skills
+
+
+def check_version() -> None:
+    require_for_skills("crewai", crewai.__version__, "1.15.44")
 
 
 def add_skill(
@@ -44,9 +49,11 @@ def add_skill(
         **options: The arguments of ``Agent.skill``, such as ``description``.
 
     Raises:
+        ImportError: ``crewai`` is older than 1.15.44.
         TypeError: An argument has the wrong type.
         ValueError: The name is blank, or the agent has such a skill already.
     """
+    check_version()
     is_crew = isinstance(served, crewai.Crew)
     if not is_crew and not isinstance(served, crewai.Agent):
         raise TypeError(f"the third argument must be a crewai.Crew or a crewai.Agent, not {type(served)}")

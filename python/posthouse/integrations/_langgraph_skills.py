@@ -5,6 +5,7 @@ from __future__ import annotations
 import uuid
 from typing import Any
 
+import langchain_core
 from langchain_core.messages import BaseMessage, HumanMessage
 from langchain_core.runnables import Runnable, RunnableLambda
 from langchain_core.tools import BaseTool, ToolException
@@ -18,6 +19,11 @@ from ..call import Call
 from ._agent_skill import PROMPT_SCHEMA, Emit, RunInterrupted, RunOptions, add_runs, checked, derive_schema, prompt_of
 from ._tool_calls import ToolCaller, ToolCallError
 from ._tool_schemas import Schema
+from ._versions import require_for_skills
+
+
+def check_version() -> None:
+    require_for_skills("langchain-core", langchain_core.__version__, "1.0")
 
 
 def add_skill(
@@ -43,9 +49,11 @@ def add_skill(
         **options: The arguments of ``Agent.skill``, such as ``description``.
 
     Raises:
+        ImportError: ``langchain-core`` is older than 1.0.
         TypeError: An argument has the wrong type.
         ValueError: The name is blank, or the agent has such a skill already.
     """
+    check_version()
     if not isinstance(served, Runnable):
         raise TypeError(f"the third argument must be a compiled graph or another Runnable, not {type(served)}")
     options_for = checked(run_options)

@@ -12,7 +12,7 @@ from ..agent_base import AgentBase
 from ..blocking import BlockingAgent
 from ..skytale.manager import SkytaleChannelManager
 from ._crewai_skills import add_skill as add_skill
-from ._crewai_skills import as_tool, never_cache
+from ._crewai_skills import as_tool, check_version, never_cache
 from ._tool_calls import PendingTools, ToolOptions, make_tools
 from ._tools import CHANNELS, FAILURES, RECEIVE, SEND, ChannelTools, explain
 
@@ -64,11 +64,13 @@ def tools(
         The tools. With an ``Agent`` they are awaited.
 
     Raises:
+        ImportError: Skills are asked for, and ``crewai`` is older than 1.15.44.
         TypeError: An option is unknown, or is given with a channel manager.
         ValueError: Without ``search``, more than ``limit`` skills match.
         PosthouseError: The catalogue cannot be read.
     """
     if isinstance(manager, AgentBase):
+        check_version()
         return make_tools(manager, patterns, options, as_tool)
     if patterns or options:
         raise TypeError("only a posthouse.Agent or BlockingAgent can make tools of skills")
