@@ -253,6 +253,14 @@ async def nested_calls(case, stage):
 
 
 @staged
+async def mistyped_name(case, stage):
+    asked = [send(stage.client(timeout=2, streaming=streaming), "go") for streaming in (False, True)]
+    asked.append(rest(stage.client(timeout=2).subscribe(types.SubscribeToTaskRequest(id="task"))))
+    for error in await asyncio.gather(*asked):
+        case.check("a hint, and nothing has run", "outcome" not in error.data and "skill's name" in str(error), error)
+
+
+@staged
 async def details(case, stage):
     await stage.replica()
     case.same("an executor is no request handler", code_of(a2a_skill.handler, stage.executors[0]), "TypeError")
@@ -332,6 +340,7 @@ if __name__ == "__main__":
         drain,
         slots_and_time,
         nested_calls,
+        mistyped_name,
         details,
         old_client,
         old_worker,

@@ -69,9 +69,9 @@ class Stage(contextlib.AsyncExitStack):
     async def sees(self, line, times=1):
         return await soon(lambda: self.journal.count(line) >= times)
 
-    async def raw(self, agent):
+    async def raw(self, agent, timeout=300):
         """A function that sends one request of 2026-07-28, for what the SDK's client has no method."""
-        reading, writing = await self.enter_async_context(mcp_skill.connect(agent, self.skill))
+        reading, writing = await self.enter_async_context(mcp_skill.connect(agent, self.skill, timeout))
 
         async def send(method, **params):
             if method.startswith("notifications/"):
@@ -380,6 +380,37 @@ async def greeting_error(s, skill, timeout=30):
 
 
 @staged("legacy")
+async def never_sent(s):
+    send = await s.raw(s.alice, 2)
+    greeting, *errors = await asyncio.gather(greeting_error(s, s.skill, 2), send("tools/call"))
+    errors.append(await send(messages.LISTEN))
+    for details in [greeting, *(one["data"]["posthouse"] for one in errors)]:
+        found = (details["code"], details.get("outcome"), "name" in details.get("remedy", ""))
+        s.same("a mistyped name gets a hint, and nothing has run", found, ("timeout", None, True))
+    s.skill = "acme/unreachable"
+    send = await s.raw(s.alice, 1)
+    with s.case.stalled_relay():
+        s.same("nor without a relay", (await send("tools/call"))["data"]["posthouse"].get("outcome"), None)
+
+
+@staged()
+async def lost_backlog(s):
+    await s.serve("a", concurrency=1)
+    customer = await s.customer()
+    asked = [customer.begin("pay", item="running")]
+    await s.sees("running")
+    acquire = _bridge_slots.FairSlots.acquire
+    with mock.patch.object(_bridge_slots.FairSlots, "acquire", autospec=True, side_effect=acquire) as waiting:
+        asked += [customer.begin("pay", item="paid"), customer.begin("price", item="priced")]
+        await soon(lambda: waiting.call_count == 2)
+    (await s.serve("b")).gate.set()
+    # As in a crash, the worker hands nothing back.
+    with mock.patch.object(_bridge_server.BridgeServer, "wind_down", mock.AsyncMock()):
+        await s.workers["a"].close(0)
+    s.same("a waiting request counts as lost", await asyncio.gather(*asked), ["unknown", "unknown", "b"])
+
+
+@staged("legacy")
 async def turns(s):
     slots = _bridge_slots.FairSlots(0)
     order = []
@@ -456,14 +487,18 @@ async def released_worker(s):
 
 @staged()
 async def node_without_affinity(s):
-    def stream(*words, affinity, **options):
-        if affinity:
-            raise PosthouseError("the node does not support affinity keys", "unimplemented")
-        return s.alice.stream(*words, **options)
+    calls = s.alice._calls
+    send = calls.stream
 
+    def stream(skill, request, options):
+        if options.affinity:
+            raise PosthouseError("the node does not support affinity keys", "unimplemented")
+        return send(skill, request, options)
+
+    s.enter_context(mock.patch.object(calls, "stream", stream))
     await s.serve("a")
     await s.serve("b")
-    customer = await s.customer(types.SimpleNamespace(stream=stream))
+    customer = await s.customer()
     s.same("questions find their replica", [str(await customer.question())[:3] for _ in range(4)], ["red"] * 4)
 
 

@@ -194,6 +194,7 @@ TESTS = [
     ("etcd-external", ["etcd_external.py"], (180, 180), "an external etcd with a learner, and out of space"),
     ("etcd-leader", ["etcd_leader.py"], (240, 900), "the ring changes when etcd's leader is killed, paused, cut (root)"),
     ("restored", ["restored.py"], (60, 60), "backups put back, alone and in a cluster: new numbers, no key comes back"),
+    ("restored-bridges", ["restored_bridges.py"], (240, 240), "the bridges of MCP and A2A mark what a restore repeats"),
     ("restored-calls", ["restored_calls.py"], (600, 600), "what a restore does to calls, jobs, dead letters and lanes"),
     ("revocations", ["revocations.py"], (900, 900), "nothing revoked returns without a warning, whatever is lost"),
     ("publish-retry", ["publish_retry.py"], (90, 90), "the retry of a refused publish is not overtaken"),

@@ -34,6 +34,8 @@ class CallOptions:
     group: str | None = None
     strict_key: bool = False
     delay: float = 0.0
+    # If the main queue loses the call, as in a restore, it fails with `call_lost` and is not submitted again.
+    reports_loss: bool = False
 
     def fields(self, skill: str, mode: int, traceparent: str, tracestate: str) -> bytes:
         return _frames.encode_call(
@@ -101,6 +103,10 @@ class Calls:
         with _trace.calling(name) as trace:
             exchange = self.port.begin(_frames.COMMAND_CALL, options.fields(name, mode, *trace))
             try:
+                if options.reports_loss and parts is None:
+                    # The library submits only a request of one piece again.
+                    await exchange.send(form | _frames.FORM_CONTINUED, data[:1], False)
+                    data = data[1:]
                 await (exchange.send(form, data, True) if parts is None else _send_until_failure(exchange, parts))
                 yield exchange
             finally:

@@ -139,17 +139,19 @@ def _send(exchange: _Exchange, home: Replica | None) -> AsyncGenerator[Json, Non
     if exchange.method == "subscribe":
         return exchange.errand.subscribe(exchange.body, home)
     parts = exchange.errand.ask(exchange.body, home, may_move=exchange.may_move)
-    return _until_silent(parts, exchange.timeout) if exchange.method in wire.STREAMS else parts
+    return _until_silent(parts, exchange) if exchange.method in wire.STREAMS else parts
 
 
-async def _until_silent(parts: AsyncGenerator[Json, None], timeout: float | None) -> AsyncGenerator[Json, None]:
+async def _until_silent(parts: AsyncGenerator[Json, None], exchange: _Exchange) -> AsyncGenerator[Json, None]:
     """A message's stream has no deadline, so without this it would wait for days once its last worker is gone."""
+    timeout = exchange.timeout
     async with contextlib.aclosing(parts):
         while True:
             try:
                 async with asyncio.timeout(timeout):
                     part = await anext(parts, None)
             except TimeoutError:
+                await exchange.errand.link.check_served()
                 raise OutcomeUnknown(f"no worker has answered for {timeout:g} s", "timeout") from None
             if part is None:
                 return

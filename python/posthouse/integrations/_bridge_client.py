@@ -13,6 +13,7 @@ from collections.abc import AsyncGenerator
 from typing import Generic, TypeVar
 
 from .. import _arguments
+from .._calls import CallOptions
 from ..agent import Agent
 from ..errors import CallError, PosthouseError, TransportError
 from ._bridge_wire import LEG_SECONDS, MEMBER, Envelope, Json, OutcomeUnknown, ReplicaLost, Signal
@@ -34,6 +35,11 @@ _PAUSE_SECONDS = 0.02
 _LONGEST_PAUSE_SECONDS = 2.0
 # The errors of calls that may have reached a handler.
 _UNCERTAIN = frozenset({"timeout", "dead_letter", "call_lost", "stream_diverged", "cancelled", "closed"})
+# Only their texts tell these from other errors with the codes `timeout` and `cancelled`.
+_UNSENT = "nothing was sent to it"
+_LAPSED = "the caller has not renewed its lease"
+# Seconds that the relay has after a timeout to say whether it knows the skill.
+_PROBE_SECONDS = 1.0
 
 
 class Recent(Generic[Item]):
@@ -75,7 +81,21 @@ class Link:
         self.key = _new_key()
         # A node of 0.2.0 has no affinity keys. A search still finds a replica there, for each request anew.
         self.has_affinity = True
+        # Whether a worker may have seen any of its calls.
+        self.was_served = False
         self._replicas: Recent[Replica] = Recent(1_024)
+
+    async def check_served(self) -> None:
+        """Explains a timeout: raises ``TransportError`` if the relay says that the skill has never had a worker."""
+        try:
+            if self.was_served or (await self.agent._calls.probe(self.skill, _PROBE_SECONDS)).exists:
+                return
+        except PosthouseError:
+            return
+        remedy = "check the skill's name, and that its worker has started"
+        # The clients of MCP and A2A show only the text.
+        text = f"the request has not run, because no worker has ever served {self.skill}: {remedy}"
+        raise TransportError(text, "timeout", remedy) from None
 
     def meet(self, name: str, key: str) -> Replica:
         replica = self._replicas.get(name) or Replica(name, key)
@@ -91,6 +111,7 @@ class Errand:
     After ``ReplicaLost`` the same errand can be sent again. It keeps its deadline, and knows if it may have run.
 
     Attributes:
+        link: The way to the skill.
         replica: The replica that answers, from the first part on. It is None for a worker of 0.2.0.
         is_answered: The reader sets this when it has all that it needs. A later failure is then ignored.
         losses: The number of lost attempts. After a loss, the parts of ``ask`` start over.
@@ -100,13 +121,16 @@ class Errand:
         self.replica: Replica | None = None
         self.is_answered = False
         self.losses = 0
-        self._link = link
+        self.link = link
         self._deadline = time.monotonic() + _arguments.seconds(timeout)
         self._pause = _PAUSE_SECONDS
         # The last call's affinity key, its last signal, and the replica that has sent the signal.
         self._key = link.key
         self._signal: Signal | None = None
         self._sender = ""
+        # Whether the last call has brought a part, and whether the relay has dropped it.
+        self._has_part = False
+        self._was_dropped = False
 
     @property
     def seconds_left(self) -> float:
@@ -137,12 +161,12 @@ class Errand:
         return self._run(body, home, Envelope(feed=secrets.token_hex(16)))
 
     async def _run(self, body: Json, home: Replica | None, envelope: Envelope) -> AsyncGenerator[Json, None]:
-        self._key = home.key if home else self._link.key
+        self._key = home.key if home else self.link.key
         misses: list[str] = []
         while True:
             envelope.replica = home.id if home else ""
             envelope.is_repeat = self.losses > 0
-            has_affinity = self._link.has_affinity
+            has_affinity = self.link.has_affinity
             try:
                 async with contextlib.aclosing(self._call(body, envelope)) as parts:
                     async for part in parts:
@@ -151,8 +175,10 @@ class Errand:
                 if self.is_answered:
                     return
                 if error.code == "unimplemented" and has_affinity and self.replica is None:
-                    self._link.has_affinity = False
+                    self.link.has_affinity = False
                     continue
+                if error.code == "timeout":
+                    await self.link.check_served()
                 self._signal = self._recover(error, envelope)
             if self._signal in (None, Signal.ACCEPTED):
                 return
@@ -165,18 +191,23 @@ class Errand:
             await self._prepare_next(home, envelope, misses)
 
     async def _call(self, body: Json, envelope: Envelope) -> AsyncGenerator[Json, None]:
-        link = self._link
+        link = self.link
         self.replica = None
         self._signal = None
+        self._has_part = False
+        self._was_dropped = False
         silence = self.seconds_left if envelope.feed else None
-        parts = link.agent.stream(
-            link.skill,
-            {**body, MEMBER: envelope.to_json()},
+        options = CallOptions(
             timeout=None if envelope.feed else self.seconds_left,
             affinity=self._key if link.has_affinity else None,
+            # A call that the library submits again would not be marked as a repetition.
+            reports_loss=not envelope.feed,
         )
+        parts = link.agent._calls.stream(link.skill, {**body, MEMBER: envelope.to_json()}, options)
         try:
             while (part := await self._next_part(parts, silence)) is not None:
+                self._has_part = True
+                link.was_served = True
                 if MEMBER in part:
                     self._read_signal(part[MEMBER])
                 elif envelope.received and envelope.replica and self.replica is None:
@@ -199,13 +230,13 @@ class Errand:
         except StopAsyncIteration:
             return None
         except TimeoutError:
-            raise TransportError(f"no worker of {self._link.skill} has answered in time", "timeout") from None
+            raise TransportError(f"no worker of {self.link.skill} has answered in time", "timeout") from None
         if not isinstance(part, dict):
             raise self._invalid_result()
         return part
 
     def _invalid_result(self) -> CallError:
-        return CallError(f"the skill {self._link.skill} does not speak this protocol", "invalid_result")
+        return CallError(f"the skill {self.link.skill} does not speak this protocol", "invalid_result")
 
     def _read_signal(self, fields: Json) -> None:
         try:
@@ -214,7 +245,7 @@ class Errand:
         except (KeyError, TypeError, ValueError):
             raise self._invalid_result() from None
         if self._signal is Signal.ACCEPTED and self.replica is None:
-            self.replica = self._link.meet(self._sender, self._key)
+            self.replica = self.link.meet(self._sender, self._key)
             self.replica.open_calls += 1
 
     def _recover(self, error: PosthouseError, envelope: Envelope) -> Signal:
@@ -223,7 +254,13 @@ class Errand:
             return self._signal
         if self.replica and (error.code == "stream_diverged" or (envelope.feed and error.code in _UNCERTAIN)):
             return Signal.LOST
-        may_have_run = self.losses or error.code in _UNCERTAIN or (self.replica and error.code != "call_failed")
+        self._was_dropped = error.code == "call_lost" or (error.code == "cancelled" and _LAPSED in str(error))
+        # A worker of 0.2.0, whose parts come without a signal, would not heed the mark of a repetition.
+        if self._was_dropped and (self.replica or not self._has_part):
+            self.link.was_served = True
+            return Signal.LOST
+        is_uncertain = error.code in _UNCERTAIN and _UNSENT not in str(error)
+        may_have_run = self.losses or is_uncertain or (self.replica and error.code != "call_failed")
         if may_have_run and not envelope.feed:
             raise OutcomeUnknown(str(error), error.code) from error
         raise error
@@ -234,7 +271,7 @@ class Errand:
             self.losses += 1
             if self.losses >= MOST_LOSSES:
                 raise OutcomeUnknown(f"{self.losses} attempts were lost")
-            if home:
+            if home and not self._was_dropped:
                 # The relay has already waited for the replica, for a whole lease.
                 home.missed_at = time.monotonic() - SEARCH_SECONDS
         elif self._signal is Signal.ELSEWHERE:
@@ -242,11 +279,11 @@ class Errand:
             await self._search(home, envelope, misses)
         elif self._signal is Signal.GONE:
             if home:
-                raise ReplicaLost(self._link.skill)
-            if self._key == self._link.key:
-                self._link.key = _new_key()
+                raise ReplicaLost(self.link.skill)
+            if self._key == self.link.key:
+                self.link.key = _new_key()
             await self._back_off("its workers are stopping")
-            self._key = self._link.key
+            self._key = self.link.key
         elif self._signal is Signal.BUSY:
             if not envelope.may_move:
                 await self._back_off("its worker has too many open requests")
@@ -263,14 +300,14 @@ class Errand:
         if home is None:
             envelope.is_final = True
         elif home.missed_at and not home.open_calls and time.monotonic() - home.missed_at >= SEARCH_SECONDS:
-            raise ReplicaLost(self._link.skill)
+            raise ReplicaLost(self.link.skill)
         await self._back_off("the replica with its state takes no calls")
 
     async def _back_off(self, reason: str) -> None:
         pause = self._pause * random.uniform(0.5, 1)
         self._pause = min(self._pause * 2, _LONGEST_PAUSE_SECONDS)
         if 2 * pause >= self.seconds_left:
-            text = f"a request for {self._link.skill} has timed out: {reason}"
+            text = f"a request for {self.link.skill} has timed out: {reason}"
             raise OutcomeUnknown(text, "timeout") if self.losses else TransportError(text, "timeout")
         await asyncio.sleep(pause)
 

@@ -14,6 +14,7 @@ from .. import _service
 from .._worker import CLEANUP_SECONDS, MOST_SLOTS
 from ..call import Call, Handler, Retry
 from ..errors import PosthouseError
+from ._bridge_client import Recent
 from ._bridge_feed import Feed
 from ._bridge_slots import FairSlots, Quota, owner_of
 from ._bridge_wire import MEMBER, Envelope, Json, Signal
@@ -24,6 +25,8 @@ CONTROL_REQUESTS = 512
 WAITING_REQUESTS = 1_024
 # A waiting request counts once more for each so many bytes.
 WAITING_UNIT_BYTES = 256 << 10
+# The calls that a replica recognises when a restored relay delivers them again.
+REMEMBERED_CALLS = 50_000
 # Seconds between a draining replica's checks for unfinished business.
 _DRAIN_POLL_SECONDS = 0.05
 
@@ -45,6 +48,8 @@ class Request:
     body: Json
     # None if the client speaks as 0.2.0 did, and so does not return to a replica.
     envelope: Envelope | None
+    # This replica has had the call before. After a restore, the number of its attempt does not show that.
+    was_seen: bool = False
 
     @property
     def owner(self) -> str:
@@ -53,7 +58,7 @@ class Request:
     @property
     def is_repeat(self) -> bool:
         """Whether the request may have run before, here or at another replica."""
-        return self.call.attempt > 1 or bool(self.envelope and self.envelope.is_repeat)
+        return self.call.attempt > 1 or self.was_seen or bool(self.envelope and self.envelope.is_repeat)
 
 
 class Backend(abc.ABC):
@@ -93,6 +98,7 @@ class BridgeServer:
         self._waiting = Quota(WAITING_REQUESTS)
         self._controls = Quota(CONTROL_REQUESTS)
         self._subscriptions = Quota(SUBSCRIPTIONS)
+        self._seen: Recent[bool] = Recent(REMEMBERED_CALLS)
         # By owner and name.
         self._feeds: dict[tuple[str, str], Feed] = {}
         self._feed_tasks: set[asyncio.Task[None]] = set()
@@ -130,6 +136,10 @@ class BridgeServer:
 
     async def serve(self, request: Request) -> AsyncGenerator[Json, None]:
         kind = self._backend.kind(request)
+        if kind is not Kind.SUBSCRIPTION:
+            name = f"{request.owner} {request.call.id}"
+            request = dataclasses.replace(request, was_seen=bool(self._seen.get(name)))
+            self._seen.put(name, True)
         if refusal := await self._check_place(request):
             yield self._signal(refusal)
             return
@@ -156,7 +166,7 @@ class BridgeServer:
         if envelope is None:
             return None
         # The client repeats the request in a new call, as this call's stream would diverge.
-        if request.call.attempt > 1:
+        if request.call.attempt > 1 or request.was_seen:
             return Signal.LOST
         if envelope.replica:
             return None if envelope.replica == self._id else Signal.ELSEWHERE

@@ -76,6 +76,7 @@ class Sessions:
                     except ReplicaLost:
                         await asyncio.sleep(RESTORE_PAUSE_SECONDS)
         except TimeoutError:
+            await self._link.check_served()
             text = f"no worker of {self._link.skill} has opened an MCP session in time"
             raise TransportError(text, "timeout") from None
         return self.current
