@@ -1,0 +1,42 @@
+"""What the commands ``posthouse-mcp`` and ``posthouse-mcp-worker`` share."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Callable
+
+from .. import _arguments, _credential, _settings
+
+# The longest life of a call.
+WEEK_SECONDS = 7 * 86_400
+# The tag of a skill that is the tool of an MCP server. Its value is the tool's name.
+TOOL_TAG = "mcp.tool"
+
+
+def agent_name(default: str) -> str:
+    """The name in the variables, else the credential's, in which the default replaces a ``*`` unless it fits."""
+    if name := _arguments.setting(None, *_settings.IDENTITY_VARIABLES):
+        return name
+    if (source := _credential.find(None)) is None:
+        return default
+    credential = source.read()
+    prefix = credential.info.agent.removesuffix("*")
+    return credential.name or prefix + default.removeprefix(prefix)
+
+
+def between(least: int, most: int) -> Callable[[str], int]:
+    """The type of an option that is a whole number."""
+
+    def parse(text: str) -> int:
+        if not (text.isdecimal() and least <= int(text) <= most):
+            raise argparse.ArgumentTypeError(f"{text!r} is not a whole number from {least} to {most}")
+        return int(text)
+
+    return parse
+
+
+def word(text: str) -> str:
+    """The type of an option that an unset variable must not switch off."""
+    if not text.strip():
+        raise argparse.ArgumentTypeError("the value is blank")
+    return text.strip()

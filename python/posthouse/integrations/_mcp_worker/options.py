@@ -1,0 +1,74 @@
+"""The command line of the worker."""
+
+from __future__ import annotations
+
+import argparse
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from .._commands import WEEK_SECONDS, between, word
+
+
+@dataclass(frozen=True, kw_only=True)
+class Options:
+    """``parse`` explains the fields."""
+
+    name: str
+    command: Sequence[str]
+    tools: Sequence[str]
+    excluded: Sequence[str]
+    is_read_only: bool
+    only_lists: bool
+    callers: Sequence[str]
+    allows_unverified: bool
+    concurrency: int
+    attempt_seconds: int
+    start_seconds: int
+    grace_seconds: int
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(
+        prog="posthouse-mcp-worker",
+        usage="%(prog)s NAME [OPTION ...] -- COMMAND [ARGUMENT ...]",
+        description="Runs a stdio MCP server, and serves each of its tools as the skill NAME-TOOL.",
+        epilog="It acts as the agent of POSTHOUSE_CREDENTIAL_FILE, of POSTHOUSE_URL with POSTHOUSE_API_KEY, "
+        "or of `posthouse dev`. The relay can read the tools' descriptions and schemas.",
+        allow_abbrev=False,
+    )
+    add = parser.add_argument
+    add("name", metavar="NAME", help="the prefix of the skills' names, such as git")
+    for flag, field, value, text in [
+        ("--tool", "tools", "PATTERN", "serve only the matching tools, such as 'git_diff*'"),
+        ("--exclude", "excluded", "PATTERN", "do not serve the matching tools"),
+        ("--caller", "callers", "TENANT", "another tenant that may call, or '*' for all"),
+    ]:
+        add(flag, dest=field, type=word, action="append", default=[], metavar=value, help=f"{text}; can be repeated")
+    for flag, field, text in [
+        ("--read-only", "is_read_only", "serve only the tools that the server marks as read-only"),
+        ("--allow-unverified", "allows_unverified", "also serve callers that no trusted root verifies"),
+        ("--list", "only_lists", "print the skills that would be served, and exit"),
+    ]:
+        add(flag, dest=field, action="store_true", help=text)
+    add("--concurrency", type=between(1, 128), default=4, metavar="N", help="calls of each tool at a time (default: 4)")
+    for flag, field, least, default, text in [
+        ("--attempt-timeout", "attempt_seconds", 1, 300, "the time for one run of a tool"),
+        ("--start-timeout", "start_seconds", 1, 60, "the time for the server to start and list its tools"),
+        ("--grace", "grace_seconds", 0, 10, "the time for running calls after SIGTERM"),
+    ]:
+        kind = between(least, WEEK_SECONDS)
+        add(flag, dest=field, type=kind, default=default, metavar="SECONDS", help=f"{text} (default: {default})")
+    return parser
+
+
+def parse(arguments: Sequence[str]) -> Options:
+    parser = _parser()
+    split = arguments.index("--") if "--" in arguments else len(arguments)
+    command = arguments[split + 1 :]
+    if not command and not {"-h", "--help"} & set(arguments):
+        parser.error("put the server's command after --, as in: git -- mcp-server-git --repository .")
+    given = parser.parse_args(arguments[:split])
+    if not re.fullmatch(r"[\w.-]{1,64}", given.name, re.ASCII):
+        parser.error("NAME must have 1 to 64 ASCII letters, digits, '.', '_' and '-'")
+    return Options(command=command, **vars(given))

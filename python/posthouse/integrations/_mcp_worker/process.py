@@ -1,0 +1,192 @@
+"""One process of an MCP server, and JSON-RPC over its standard streams.
+
+It does not use the ``mcp`` package, so a server in the same environment may require any version of that."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import json
+import logging
+import os
+import re
+import signal
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, cast
+
+logger = logging.getLogger("posthouse")
+
+Json = dict[str, Any]
+
+MESSAGE_BYTES = 64 << 20
+# Seconds for the server to exit after its input was closed, and again after SIGTERM.
+EXIT_SECONDS = 2.0
+# Seconds between an exit and the end of the output, in whichever order they come.
+LAST_OUTPUT_SECONDS = 0.5
+METHOD_NOT_FOUND = -32601
+# Kills the server's process group when the pipe from the worker closes, so also when the worker is killed.
+KEEPER = 'trap "" TERM INT HUP; read -r line; kill -9 "-$0" 2>/dev/null'
+
+
+class ServerLost(Exception):
+    """The server has not started, has exited, or has not answered in time."""
+
+
+class RequestRefused(Exception):
+    """The server has answered with an error of JSON-RPC."""
+
+    def __init__(self, error: object) -> None:
+        self.error = error if isinstance(error, dict) else {}
+        super().__init__(self.error.get("message", "the MCP server's answer is malformed"))
+
+
+def child_environment(own: Mapping[str, str]) -> dict[str, str]:
+    """Leaves out Posthouse's variables, and any other that holds a credential, a root or one of their secrets."""
+    ours = {name for name in own if name.startswith(("POSTHOUSE_", "SKYTALE_"))}
+    secrets = {own[name].strip() for name in ours if name.endswith(("KEY", "SECRET", "TOKEN", "CREDENTIAL"))}
+    # A short value is no secret, and could occur anywhere.
+    leak = "|".join([r"\bph[cr]1_[\w-]{32}", *(re.escape(one) for one in secrets if len(one) >= 16)])
+    return {name: value for name, value in own.items() if name not in ours and not re.search(leak, value)}
+
+
+class ServerProcess(asyncio.SubprocessProtocol):
+    def __init__(self, on_tools_changed: Callable[[], None]) -> None:
+        self._loop = asyncio.get_running_loop()
+        # Gets the reason why no more answers come.
+        self.ended: asyncio.Future[str] = self._loop.create_future()
+        self._exited: asyncio.Future[None] = self._loop.create_future()
+        self._on_tools_changed = on_tools_changed
+        self._transport: asyncio.SubprocessTransport | None = None
+        self._keeper: asyncio.subprocess.Process | None = None
+        self._partial_line = bytearray()
+        self._has_warned = False
+        self._ids = itertools.count(1)
+        # Both by the id of an open request, which is also its progress token.
+        self._answers: dict[int, asyncio.Future[Json]] = {}
+        self._progress: dict[int, Callable[[Json], None]] = {}
+
+    async def start(self, command: Sequence[str]) -> None:
+        """The server has a session of its own, so that Ctrl-C drains the worker before the server ends."""
+        try:
+            transport, _ = await self._loop.subprocess_exec(
+                lambda: self, *command, stderr=None, env=child_environment(os.environ), start_new_session=True
+            )
+            keeper = ["/bin/sh", "-c", KEEPER, str(transport.get_pid())]
+            self._keeper = await asyncio.create_subprocess_exec(
+                *keeper, stdin=asyncio.subprocess.PIPE, env={}, start_new_session=True
+            )
+        except OSError as error:
+            raise ServerLost(f"cannot start {command[0]!r}: {error.strerror}") from None
+
+    @property
+    def is_running(self) -> bool:
+        return not (self.ended.done() or self._exited.done())
+
+    async def request(self, method: str, params: Json, on_progress: Callable[[Json], None] | None = None) -> Json:
+        number = next(self._ids)
+        answer = self._answers[number] = self._loop.create_future()
+        if on_progress:
+            self._progress[number] = on_progress
+            params = params | {"_meta": params.get("_meta", {}) | {"progressToken": number}}
+        try:
+            self.send({"id": number, "method": method, "params": params})
+            either: list[asyncio.Future[Any]] = [answer, self.ended]
+            await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
+        except asyncio.CancelledError:
+            if method == "tools/call":
+                self.send({"method": "notifications/cancelled", "params": {"requestId": number}})
+            raise
+        finally:
+            del self._answers[number]
+            self._progress.pop(number, None)
+        if not answer.done():
+            raise ServerLost(self.ended.result())
+        if not isinstance(result := answer.result().get("result"), dict):
+            raise RequestRefused(answer.result().get("error"))
+        return result
+
+    def send(self, message: Json) -> None:
+        line = json.dumps({"jsonrpc": "2.0", **message}, allow_nan=False).encode() + b"\n"
+        if pipe := self._input():
+            pipe.write(line)
+
+    def _input(self) -> asyncio.WriteTransport | None:
+        pipe = self._transport.get_pipe_transport(0) if self._transport else None
+        return cast(asyncio.WriteTransport, pipe) if pipe and not pipe.is_closing() else None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.SubprocessTransport, transport)
+
+    def pipe_data_received(self, fd: int, data: bytes) -> None:
+        if self.ended.done():
+            return
+        *ends, rest = data.split(b"\n")
+        for end in ends:
+            line = self._partial_line + end
+            self._partial_line.clear()
+            self._receive(line.decode("utf-8-sig", "replace"))
+        self._partial_line += rest
+        if len(self._partial_line) > MESSAGE_BYTES:
+            self._end(f"the MCP server has sent a message of more than {MESSAGE_BYTES >> 20} MiB")
+
+    def _receive(self, line: str) -> None:
+        try:
+            message = json.loads(line)
+        except (ValueError, RecursionError):
+            message = None
+        if not isinstance(message, dict):
+            if line.strip() and not self._has_warned:
+                self._has_warned = True
+                logger.warning("the MCP server prints lines that are not JSON-RPC, which are ignored")
+        elif "method" not in message:
+            answer = self._answers.get(message["id"]) if isinstance(message.get("id"), int) else None
+            if answer and not answer.done():
+                answer.set_result(message)
+        elif "id" in message:
+            refusal = {"error": {"code": METHOD_NOT_FOUND, "message": "a skill's worker cannot ask its caller"}}
+            self.send({"id": message["id"], **({"result": {}} if message["method"] == "ping" else refusal)})
+        elif message["method"] == "notifications/tools/list_changed":
+            self._on_tools_changed()
+        elif message["method"] == "notifications/progress" and isinstance(report := message.get("params"), dict):
+            token = report.pop("progressToken", None)
+            if isinstance(token, int) and token in self._progress:
+                self._progress[token](report)
+
+    def pipe_connection_lost(self, fd: int, exc: Exception | None) -> None:
+        self._loop.call_later(LAST_OUTPUT_SECONDS, self._end_by_status)
+
+    def process_exited(self) -> None:
+        self._exited.set_result(None)
+        self._loop.call_later(LAST_OUTPUT_SECONDS, self._end_by_status)
+
+    def _end_by_status(self) -> None:
+        status = self._transport.get_returncode() if self._transport else None
+        if status is None:
+            self._end("the MCP server has closed its standard input or output")
+        elif status < 0:
+            self._end(f"the MCP server was killed by signal {-status}")
+        else:
+            self._end(f"the MCP server has exited with status {status}")
+
+    def _end(self, reason: str) -> None:
+        if not self.ended.done():
+            self.ended.set_result(reason)
+
+    async def stop(self) -> None:
+        """Closes the server's input, then sends SIGTERM, and at last kills what is left of its process group."""
+        self._end("the MCP server was stopped")
+        if self._transport is None:
+            return
+        if pipe := self._input():
+            pipe.close()
+        await asyncio.wait([self._exited], timeout=EXIT_SECONDS)
+        for number in (signal.SIGTERM, signal.SIGKILL):
+            with contextlib.suppress(ProcessLookupError, PermissionError):
+                os.killpg(self._transport.get_pid(), number)
+            await asyncio.wait([self._exited], timeout=EXIT_SECONDS)
+        if self._keeper and self._keeper.stdin:
+            self._keeper.stdin.close()
+            await self._keeper.wait()
+        self._transport.close()
+        self._transport = None

@@ -1,0 +1,112 @@
+"""Keeps the served skills equal to the chosen tools of the server."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import hashlib
+import logging
+import re
+from collections.abc import Sequence
+from fnmatch import fnmatchcase
+
+from ..._calls import Calls
+from ..._worker import Worker
+from .options import Options
+from .process import Json
+from .supervisor import Supervisor
+from .tool import ToolSkill, effect_of
+
+logger = logging.getLogger("posthouse")
+
+# Each skill is a queue, of which a tenant has 1,024.
+MOST_SKILLS = 256
+SKILL_NAME_LENGTH = 128
+
+
+def _matches(name: str, patterns: Sequence[str]) -> bool:
+    return any(fnmatchcase(name, pattern) for pattern in patterns)
+
+
+def choose(tools: list[Json], options: Options) -> dict[str, Json]:
+    """The tools to serve, by the names of their skills."""
+    chosen: dict[str, Json] = {}
+    for tool in sorted(tools, key=lambda one: str(one["name"])):
+        is_wanted = _matches(tool["name"], options.tools or ["*"]) and not _matches(tool["name"], options.excluded)
+        if not is_wanted or (options.is_read_only and effect_of(tool) != "read-only"):
+            continue
+        name = f"{options.name}-{tool['name']}"
+        if len(name) > SKILL_NAME_LENGTH or not re.fullmatch(r"[\w.:-]+", name, re.ASCII):
+            # The digest keeps apart the names that differ only in what is replaced or cut.
+            digest = hashlib.sha256(ascii(name).encode()).hexdigest()[:8]
+            stem = re.sub(r"[^\w.:-]", "_", name, flags=re.ASCII)
+            name = f"{stem[: SKILL_NAME_LENGTH - len(digest) - 1]}-{digest}"
+        chosen[name] = tool
+    return chosen
+
+
+def check_choice(tools: list[Json], options: Options) -> None:
+    """A mistyped ``--exclude`` would serve the very tool that it was meant to withhold."""
+    names = [tool["name"] for tool in tools]
+    offered = f"the server's tools are: {', '.join(names) or 'none'}"
+    for pattern in [*options.tools, *options.excluded]:
+        if not any(fnmatchcase(name, pattern) for name in names):
+            raise ValueError(f"no tool matches {pattern!r}; {offered}")
+    if not (count := len(choose(tools, options))):
+        raise ValueError(f"no tool is left to serve; {offered}")
+    if count > MOST_SKILLS:
+        raise ValueError(f"the server has {count} tools, and the limit is {MOST_SKILLS}: choose some with --tool")
+
+
+class ServedSkills:
+    def __init__(self, calls: Calls, server: Supervisor, options: Options) -> None:
+        self._calls = calls
+        self._server = server
+        self._options = options
+        # By the skill's name: its newest worker, and the definition that this serves.
+        self._newest: dict[str, Worker] = {}
+        self._definitions: dict[str, Json | None] = {}
+        # These include replaced workers that are finishing their calls.
+        self._running: set[Worker] = set()
+        self._has_started = False
+        # Gets the error of a skill that has served and has stopped for good, as after a revocation.
+        self.failure: asyncio.Future[BaseException] = asyncio.get_running_loop().create_future()
+
+    async def start(self, tools: list[Json]) -> list[str]:
+        """Returns the skills' full names once calls can come. Raises if a skill is refused."""
+        await self.publish(tools)
+        for worker in self._newest.values():
+            await worker.wait_until_serving()
+        self._has_started = True
+        return [worker.skill for worker in self._newest.values()]
+
+    async def publish(self, tools: list[Json]) -> None:
+        wanted: dict[str, Json | None] = {**dict.fromkeys(self._definitions), **choose(tools, self._options)}
+        if len(wanted) > MOST_SKILLS:
+            logger.warning(
+                "%d new tools are not served: the limit is %d skills", len(wanted) - MOST_SKILLS, MOST_SKILLS
+            )
+        for name, definition in list(wanted.items())[:MOST_SKILLS]:
+            if definition == self._definitions.get(name):
+                continue
+            if self._has_started:
+                logger.info("the tool of the skill %s is %s", name, "new or changed" if definition else "gone")
+            if earlier := self._newest.get(name):
+                earlier.drain(self._options.attempt_seconds)
+            skill = ToolSkill(name, definition, self._server, self._options)
+            worker = self._newest[name] = await self._calls.serve(name, skill.handle, skill.skill_options())
+            self._definitions[name] = definition
+            self._running.add(worker)
+            worker.ended.add_done_callback(functools.partial(self._note_end, worker))
+
+    def _note_end(self, worker: Worker, ended: asyncio.Task[None]) -> None:
+        self._running.discard(worker)
+        if ended.cancelled() or (error := ended.exception()) is None or self.failure.done():
+            return
+        if worker.serving.done():
+            self.failure.set_result(error)
+        elif self._has_started:
+            logger.error("cannot serve %s: %s", worker.skill, error)
+
+    async def stop(self) -> None:
+        await asyncio.gather(*(worker.stop(self._options.grace_seconds) for worker in self._running))

@@ -1,0 +1,114 @@
+"""Keeps one MCP server running: it restarts a server that exits or hangs, and follows its list of tools."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import time
+from collections.abc import Awaitable, Callable
+
+from .options import Options
+from .process import Json, RequestRefused, ServerLost
+from .session import ANSWER_SECONDS, Session
+
+logger = logging.getLogger("posthouse")
+
+# Seconds between two checks that the server answers, at most and at least.
+CHECK_SECONDS = 10.0
+SHORTEST_CHECK_SECONDS = 0.25
+# Seconds between two listings, for servers that announce no changes.
+LIST_SECONDS = 60.0
+# The pauses before the attempts to restart. After the last failure the worker exits.
+RESTART_SECONDS = (0.25, 1, 2, 4, 8)
+# Seconds that a call waits for the server, before it goes back to the queue.
+READY_SECONDS = 2.0
+
+
+class Supervisor:
+    def __init__(self, options: Options) -> None:
+        self._options = options
+        self._session: Session | None = None
+        # Clear during a restart and during a check, so that a server that hangs gets no further calls.
+        self._is_ready = asyncio.Event()
+        self._wake = asyncio.Event()
+        self._next_listing = 0.0
+
+    def _note_change(self) -> None:
+        self._next_listing = 0.0
+        self._wake.set()
+
+    async def start(self) -> list[Json]:
+        """Returns the server's tools."""
+        session = self._session = Session(self._note_change)
+        session.process.ended.add_done_callback(lambda _: self._wake.set())
+        self._next_listing = time.monotonic() + LIST_SECONDS
+        seconds = self._options.start_seconds
+        try:
+            async with asyncio.timeout(seconds):
+                await session.open(self._options.command)
+                return await session.list_tools()
+        except TimeoutError:
+            text = f"the command has listed no tools within {seconds} s (--start-timeout): is it a stdio MCP server?"
+            raise ServerLost(text) from None
+        except RequestRefused as error:
+            raise ServerLost(f"the MCP server does not list its tools: {error}") from None
+
+    async def ready_session(self) -> Session | None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(READY_SECONDS):
+                while not self._is_ready.is_set():
+                    await self._is_ready.wait()
+            if self._session and self._session.process.is_running:
+                return self._session
+        return None
+
+    async def run(self, publish: Callable[[list[Json]], Awaitable[None]]) -> None:
+        """Raises ``ServerLost`` when the server cannot be restarted."""
+        while self._session:
+            try:
+                await self._watch(self._session, publish)
+            except ServerLost as error:
+                self._is_ready.clear()
+                await publish(await self._restart(error))
+
+    async def _watch(self, session: Session, publish: Callable[[list[Json]], Awaitable[None]]) -> None:
+        while True:
+            self._is_ready.set()
+            if time.monotonic() >= self._next_listing:
+                self._next_listing = time.monotonic() + LIST_SECONDS
+                try:
+                    async with asyncio.timeout(ANSWER_SECONDS):
+                        tools = await session.list_tools()
+                    await publish(tools)
+                except TimeoutError:
+                    self._note_change()
+                except RequestRefused as error:
+                    logger.warning("the skills stay as they are, as the MCP server does not list its tools: %s", error)
+            await asyncio.sleep(SHORTEST_CHECK_SECONDS)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(CHECK_SECONDS):
+                    await self._wake.wait()
+            self._wake.clear()
+            self._is_ready.clear()
+            await session.check_alive()
+
+    def suspect(self) -> None:
+        """Checks the server before it gets the next call."""
+        self._is_ready.clear()
+        self._wake.set()
+
+    async def _restart(self, cause: ServerLost) -> list[Json]:
+        for pause in RESTART_SECONDS:
+            logger.warning("%s; restarting it", cause)
+            await self.stop()
+            await asyncio.sleep(pause)
+            try:
+                return await self.start()
+            except ServerLost as error:
+                cause = error
+        raise ServerLost(f"{len(RESTART_SECONDS)} restarts in a row have failed: {cause}")
+
+    async def stop(self) -> None:
+        if self._session:
+            await self._session.process.stop()

@@ -1,0 +1,129 @@
+"""One tool of an MCP server as a skill: its record, and its handler."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import logging
+
+from ..._listing import SCHEMA_BYTES, UNLISTED, Listing
+from ..._payload import Value
+from ..._request_check import InvalidRequest, RequestCheck
+from ..._worker import SkillOptions
+from ...call import Call, HandlerError, Retry, RetryPolicy
+from .._commands import TOOL_TAG
+from .options import Options
+from .process import Json, RequestRefused, ServerLost
+from .supervisor import Supervisor
+
+logger = logging.getLogger("posthouse")
+
+REPEATABLE_ATTEMPTS = 3
+REQUEST_BYTES = 16 << 20
+# Seconds before a call that the server has not seen goes to a worker again.
+REQUEUE_SECONDS = 0.25
+
+
+class ToolError(HandlerError):
+    """The tool has failed, or the server has refused the call."""
+
+
+class OutcomeUnknown(HandlerError):
+    """The server was lost while it ran a tool that must not run twice."""
+
+
+def effect_of(tool: Json) -> str:
+    """``read-only``, ``idempotent`` or ``any``, by the server's own annotations."""
+    hints = tool["annotations"] if isinstance(tool.get("annotations"), dict) else {}
+    if hints.get("readOnlyHint") is True:
+        return "read-only"
+    return "idempotent" if hints.get("idempotentHint") is True else "any"
+
+
+def _result_value(result: Json) -> Value:
+    if result.get("resultType", "complete") != "complete":
+        raise ToolError("the tool asks for input, which the caller of a skill cannot give")
+    blocks = result["content"] if isinstance(result.get("content"), list) else []
+    texts = [str(one.get("text", "")) for one in blocks if isinstance(one, dict) and one.get("type") == "text"]
+    text = "\n".join(texts).encode(errors="replace").decode()
+    structured = result.get("structuredContent")
+    if result.get("isError"):
+        raise ToolError(text or "the tool has failed", structured)
+    if structured is not None:
+        return structured
+    return text if len(texts) == len(blocks) else {"content": blocks}
+
+
+class ToolSkill:
+    """Without a definition it stands for a tool that is gone: it unlists the skill, and fails its calls."""
+
+    def __init__(self, name: str, definition: Json | None, server: Supervisor, options: Options) -> None:
+        self.definition = definition
+        self._name = name
+        self._server = server
+        self._options = options
+        self._is_repeatable = effect_of(definition or {}) != "any"
+        self._input_schema = self._usable_schema("inputSchema") or '{"type":"object"}'
+        self._check = RequestCheck(self._input_schema, None)
+
+    def _usable_schema(self, field: str) -> str:
+        if (schema := (self.definition or {}).get(field)) is None:
+            return ""
+        try:
+            text = json.dumps(schema, ensure_ascii=False, separators=(",", ":"))
+            if len(text.encode()) > SCHEMA_BYTES:
+                raise ValueError(f"it has more than {SCHEMA_BYTES} bytes")
+            RequestCheck(text, None)
+        except ValueError as error:
+            logger.warning("the skill %s is served without its %s: %s", self._name, field, error)
+            return ""
+        return text
+
+    def _list_fields(self, tool: Json) -> bytes:
+        listing = Listing(
+            name=self._name,
+            description=str(tool.get("description") or tool.get("title") or ""),
+            tags={"mcp.server": self._options.name, TOOL_TAG: tool["name"], "mcp.effect": effect_of(tool)},
+            version="",
+            examples=[],
+            input_schema=self._input_schema,
+            output_schema=self._usable_schema("outputSchema"),
+            is_listed=True,
+        )
+        return listing.fields("", None, None)
+
+    def skill_options(self) -> SkillOptions:
+        return SkillOptions(
+            concurrency=self._options.concurrency,
+            callers=self._options.callers,
+            requires_verified=False if self._options.allows_unverified else None,
+            # With one attempt, the relay never gives a call that may have begun to a worker again.
+            attempts=REPEATABLE_ATTEMPTS if self._is_repeatable else 1,
+            retry=RetryPolicy(on=ServerLost),
+            max_input=REQUEST_BYTES,
+            list_fields=self._list_fields(self.definition) if self.definition else UNLISTED,
+        )
+
+    async def handle(self, call: Call[Value]) -> Value:
+        if self.definition is None:
+            raise ToolError("the MCP server no longer offers this tool")
+        arguments = self._check.load({} if call.input is None else call.input)
+        if not isinstance(arguments, dict):
+            raise InvalidRequest("the arguments of a tool must be an object")
+        if (session := await self._server.ready_session()) is None:
+            raise Retry(REQUEUE_SECONDS, counts=False)
+
+        def report(progress: Json) -> None:
+            with contextlib.suppress(ValueError, TypeError):
+                call.report_progress(progress)
+
+        params = {"name": self.definition["name"], "arguments": arguments}
+        try:
+            return _result_value(await session.call_tool(params, self._options.attempt_seconds, report))
+        except RequestRefused as refusal:
+            raise ToolError(str(refusal), refusal.error) from None
+        except ServerLost as error:
+            self._server.suspect()
+            if self._is_repeatable:
+                raise
+            raise OutcomeUnknown(f"{error}. The outcome is unknown: the tool may have done its work") from None

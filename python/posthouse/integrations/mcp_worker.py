@@ -1,0 +1,87 @@
+"""Runs a stdio MCP server as a worker, whose skills are the server's tools.
+
+posthouse-mcp-worker git --read-only -- mcp-server-git --repository .
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import signal
+import sys
+from typing import Any
+
+from ..agent import Agent
+from ..call import HandlerError
+from ..errors import PosthouseError
+from ._commands import agent_name
+from ._mcp_worker.options import Options, parse
+from ._mcp_worker.process import ServerLost
+from ._mcp_worker.skills import ServedSkills, check_choice, choose
+from ._mcp_worker.supervisor import Supervisor
+from ._mcp_worker.tool import effect_of
+from ._tools import one_line
+
+logger = logging.getLogger("posthouse")
+
+
+async def _serve(options: Options, cleanup: contextlib.AsyncExitStack) -> None:
+    agent = None if options.only_lists else Agent(agent_name(options.name))
+    server = Supervisor(options)
+    cleanup.push_async_callback(server.stop)
+    tools = await server.start()
+    check_choice(tools, options)
+    if agent is None:
+        for name, tool in choose(tools, options).items():
+            summary = str(tool.get("description") or "").strip().partition("\n")[0]
+            print(name, effect_of(tool), one_line(summary), sep="\t")
+        return
+    await cleanup.enter_async_context(agent)
+    skills = ServedSkills(agent._calls, server, options)
+    cleanup.push_async_callback(skills.stop)
+    logger.info("serving %s", ", ".join(await skills.start(tools)))
+    supervising = asyncio.create_task(server.run(skills.publish))
+    cleanup.callback(supervising.cancel)
+    either: list[asyncio.Future[Any]] = [supervising, skills.failure]
+    await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
+    if skills.failure.done():
+        raise skills.failure.result()
+    supervising.result()
+
+
+async def _serve_until_signal(options: Options) -> None:
+    """A signal cancels the serving and not the cleanup, which drains the skills before it stops the server."""
+    async with contextlib.AsyncExitStack() as cleanup:
+        serving = asyncio.create_task(_serve(options, cleanup))
+        for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+            if signal.getsignal(number) is not signal.SIG_IGN:
+                asyncio.get_running_loop().add_signal_handler(number, serving.cancel)
+        await asyncio.wait([serving])
+        if serving.cancelled():
+            logger.info("stopping: running calls get %d s to finish", options.grace_seconds)
+        else:
+            serving.result()
+
+
+def _without_traceback(record: logging.LogRecord) -> bool:
+    """A tool's error is no fault of this program, and its text may quote the request."""
+    if record.exc_info and isinstance(error := record.exc_info[1], HandlerError | ServerLost):
+        record.msg = f"{record.msg}: {type(error).__name__}"
+        record.exc_info = None
+    return True
+
+
+def main() -> None:
+    """Runs the program."""
+    options = parse(sys.argv[1:])
+    logging.basicConfig(level=logging.INFO, format="posthouse-mcp-worker: %(message)s")
+    logger.addFilter(_without_traceback)
+    try:
+        asyncio.run(_serve_until_signal(options))
+    except (PosthouseError, ServerLost, ValueError, OSError) as error:
+        sys.exit(f"posthouse-mcp-worker: {error}")
+
+
+if __name__ == "__main__":
+    main()
