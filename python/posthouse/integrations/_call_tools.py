@@ -8,11 +8,12 @@ import itertools
 import json
 
 from .. import _arguments
-from .._calls import CallOptions, Calls
+from .._calls import CallOptions
 from .._payload import Value
 from .._worker import SkillOptions, Worker
 from ..call import Call
 from ..errors import PosthouseError
+from ._assistant.access import AgentAccess
 from ._tools import LONGEST_RECEIVE, MESSAGE_BYTES, WAIT_SECONDS, ChannelTools, one_line
 
 CALL = (
@@ -37,9 +38,9 @@ def _shown(value: Value) -> str:
 class CallTools:
     """Lives in the MCP server's event loop."""
 
-    def __init__(self, channels: ChannelTools) -> None:
+    def __init__(self, access: AgentAccess, channels: ChannelTools | None) -> None:
+        self._access = access
         self._channels = channels
-        self._opening: asyncio.Task[Calls] | None = None
         self._workers: dict[str, Worker] = {}
         # By number: the calls that wait for an answer, and those of them that the model has not seen.
         self._open: dict[int, asyncio.Future[str]] = {}
@@ -47,13 +48,9 @@ class CallTools:
         self._numbers = itertools.count(1)
         self._arrival = asyncio.Event()
 
-    async def _calls(self) -> Calls:
-        self._opening = self._opening or asyncio.create_task(Calls.open(self._channels.manager._core.requests))
-        return await asyncio.shield(self._opening)
-
     async def call(self, skill: str, text: str, timeout: float = 60.0) -> str:
         options = CallOptions(min(_arguments.seconds(timeout), LONGEST_RECEIVE))
-        return _shown(await (await self._calls()).call(skill, text, options))
+        return _shown(await (await self._access.calls()).call(skill, text, options))
 
     async def _hold(self, call: Call) -> str:
         number = next(self._numbers)
@@ -67,7 +64,7 @@ class CallTools:
             self._unseen.pop(number, None)
 
     async def _serve(self, skill: str) -> None:
-        calls = await self._calls()
+        calls = await self._access.calls()
         name = await calls.full_name(skill, WAIT_SECONDS)
         if name not in self._workers or self._workers[name].ended.done():
             self._workers[name] = await calls.serve(name, self._hold, SkillOptions(concurrency=1))
@@ -81,13 +78,15 @@ class CallTools:
     ) -> str:
         if not skills and not channels and not self._workers:
             raise ValueError("name skills, channels or both")
+        if channels and self._channels is None:
+            raise ValueError("this server has no channels: --tools leaves them out, or another process uses them")
         for skill in skills or []:
             await self._serve(skill)
         end = _arguments.deadline(min(_arguments.seconds(timeout), LONGEST_RECEIVE))
         while not self._unseen:
             self._arrival.clear()
             for channel in channels or []:
-                if messages := await self._channels.take_async(channel, 0):
+                if self._channels and (messages := await self._channels.take_async(channel, 0)):
                     return self._channels.show(channel, messages)
             if not (left := _arguments.remaining(end)):
                 return "Nothing has come."

@@ -1,7 +1,7 @@
-"""An MCP server whose tools are encrypted channels and calls of skills.
+"""An MCP server whose tools are skills, the catalogue and encrypted channels.
 
+POSTHOUSE_CREDENTIAL_FILE=my-agent.credential posthouse-mcp --tools catalogue
 POSTHOUSE_IDENTITY=my-agent python -m posthouse.integrations.mcp
-POSTHOUSE_CREDENTIAL_FILE=my-agent.credential python -m posthouse.integrations.mcp
 """
 
 from __future__ import annotations
@@ -17,21 +17,22 @@ from collections.abc import Awaitable, Callable
 from typing import ParamSpec
 
 from .. import _arguments, _credential, _issuer, _settings
+from ..agent import Agent
 from ..errors import PosthouseError
 from ..skytale.manager import SkytaleChannelManager
+from ._assistant import loopback
+from ._assistant.access import AgentAccess
+from ._assistant.options import Options, command
+from ._assistant.server import AssistantServer, Functions, Server, ToolError
+from ._assistant.tools import SkillTools
 from ._call_tools import ANSWER, CALL, WAIT, CallTools
+from ._commands import agent_name
 from ._tools import CHANNELS, RECEIVE, SEND, WAIT_SECONDS, ChannelTools, explained
-
-try:
-    from mcp.server import MCPServer as Server  # version 2
-    from mcp.server.mcpserver.exceptions import ToolError
-except ImportError:
-    from mcp.server.fastmcp import FastMCP as Server
-    from mcp.server.fastmcp.exceptions import ToolError
 
 logger = logging.getLogger(__name__)
 P = ParamSpec("P")
 
+DEFAULT_NAME = "mcp-agent"
 KEY_PACKAGE = "Make this agent's key package, in hex, for a member of a channel that adds it by hand."
 ADD_MEMBER = "Add an agent by its key package; returns its Welcome, in hex."
 
@@ -60,15 +61,31 @@ def make_server(manager: SkytaleChannelManager) -> Server:
     """Makes the MCP server for an agent.
 
     Args:
-        manager: The agent whose channels are used.
+        manager: The agent whose channels are used, and which calls the skills.
 
     Returns:
         The server, which does not run yet.
     """
-    own = ChannelTools(manager)
-    calls = CallTools(own)
-    server = Server("skytale")
+    return _assemble(manager, AgentAccess(manager._core.requests), Options())
 
+
+def _assemble(manager: SkytaleChannelManager | None, access: AgentAccess, options: Options) -> Server:
+    functions: Functions = {}
+    channels = None
+    if manager and "channels" in options.groups:
+        channels = ChannelTools(manager)
+        functions |= _channel_functions(manager, channels)
+    if "calls" in options.groups:
+        calls = CallTools(AgentAccess(manager._core.requests) if manager else access, channels)
+        functions |= {
+            "posthouse_call": (_explaining(calls.call), CALL),
+            "posthouse_wait": (_explaining(calls.wait), WAIT),
+            "posthouse_answer": (_explaining(calls.answer), ANSWER),
+        }
+    return AssistantServer(SkillTools(access, options), functions)
+
+
+def _channel_functions(manager: SkytaleChannelManager, own: ChannelTools) -> Functions:
     def create(channel: str) -> str:
         manager.create(channel, WAIT_SECONDS)
         return f"Channel {channel} created"
@@ -95,7 +112,7 @@ def make_server(manager: SkytaleChannelManager) -> Server:
         with explained(ToolError):
             return await own.receive_async(channel, timeout)
 
-    tools: dict[str, tuple[Callable[..., Awaitable[str]], str]] = {
+    return {
         "skytale_create_channel": (
             _in_thread(create),
             "Open an encrypted channel of your own (org/namespace/service).",
@@ -108,21 +125,16 @@ def make_server(manager: SkytaleChannelManager) -> Server:
         "skytale_send": (_in_thread(own.send), SEND),
         "skytale_receive": (receive, RECEIVE),
         "skytale_channels": (_in_thread(own.channels), CHANNELS),
-        "posthouse_call": (_explaining(calls.call), CALL),
-        "posthouse_wait": (_explaining(calls.wait), WAIT),
-        "posthouse_answer": (_explaining(calls.answer), ANSWER),
     }
-    for name, (call, description) in tools.items():
-        server.add_tool(call, name=name, description=description)
-    return server
 
 
-def _close_at_sigterm(manager: SkytaleChannelManager) -> None:
+def _close_at_sigterm(manager: SkytaleChannelManager | None) -> None:
     """Hosts end their servers by SIGTERM. Without a close the last messages would come again in the next session."""
 
     def close() -> None:
         with contextlib.suppress(PosthouseError):
-            manager.close()
+            if manager:
+                manager.close()
         # The server's thread that reads standard input would keep the process.
         os._exit(0)
 
@@ -133,7 +145,7 @@ def _make_manager() -> SkytaleChannelManager:
     """Reads the addresses and the key as ``Agent`` does, so ``POSTHOUSE_*`` goes before ``SKYTALE_*``."""
     source = _credential.find(None)
     credential = source.read() if source else None
-    name = _arguments.setting(None, *_settings.IDENTITY_VARIABLES) or (credential and credential.name) or "mcp-agent"
+    name = agent_name(DEFAULT_NAME)
     key = _arguments.setting(None, *_settings.API_KEY_VARIABLES)
     if not (url := _arguments.setting(None, "POSTHOUSE_URL")):
         return SkytaleChannelManager(name, api_key=key)
@@ -151,19 +163,57 @@ def _make_manager() -> SkytaleChannelManager:
     return SkytaleChannelManager(name, found.relay, api_key=key, api_url=url, registry=found.registry)
 
 
-def main() -> None:
-    """Runs the program."""
-    with _make_manager() as manager:
-        # Invitations of earlier sessions are answered only while their channels are open.
-        for name in manager.list_channels():
-            try:
-                manager.open(name)
-            except PosthouseError as error:
-                logger.warning("cannot open %s: %s", name, error)
+def _open_manager(options: Options) -> SkytaleChannelManager | None:
+    """None if no tool requires the agent's directory, or if the server of another assistant holds it."""
+    if not {"calls", "channels"} & set(options.groups):
+        return None
+    try:
+        manager = _make_manager()
+    except PosthouseError as error:
+        if error.reason != "directory_in_use" or set(options.groups) == {"channels"}:
+            raise
+        logger.warning("this server has no tools for channels: %s", error)
+        return None
+    # Invitations of earlier sessions are answered only while their channels are open.
+    for name in manager.list_channels():
+        try:
+            manager.open(name)
+        except PosthouseError as error:
+            logger.warning("cannot open %s: %s", name, error)
+    return manager
+
+
+async def _serve(manager: SkytaleChannelManager | None, options: Options) -> None:
+    async with contextlib.AsyncExitStack() as cleanup:
+        if manager and manager._core.settings.credential:
+            access = AgentAccess(manager._core.requests)
+        else:
+            # Handles must work in every process. A manager's skill secret is in its locked database, whereas the
+            # replicas of an Agent share theirs.
+            agent = Agent(agent_name(DEFAULT_NAME))
+            cleanup.push_async_callback(agent.close, 0)
+            access = AgentAccess(agent)
+        server = _assemble(manager, access, options)
+        if manager is None:
+            # Later, the agent could take the directory of another server that is just restarting.
+            cleanup.callback(asyncio.create_task(access.open_early()).cancel)
+        if options.http_port is None:
+            await server.run_stdio_async()
+        else:
+            await loopback.serve(server.streamable_http_app(), options.http_port, options.token_file)
+
+
+def _run(options: Options) -> None:
+    with _open_manager(options) or contextlib.nullcontext() as manager:
         if threading.current_thread() is threading.main_thread():
             _close_at_sigterm(manager)
-        make_server(manager).run(transport="stdio")
+        asyncio.run(_serve(manager, options))
+
+
+def main() -> None:
+    """Runs the server over stdio, with the default tools. It does not read the command line."""
+    _run(Options())
 
 
 if __name__ == "__main__":
-    main()
+    command()

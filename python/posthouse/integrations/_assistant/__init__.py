@@ -1,0 +1,1 @@
+"""The parts of ``integrations.mcp`` that give an assistant the skills of the catalogue."""

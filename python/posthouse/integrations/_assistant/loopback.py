@@ -1,0 +1,81 @@
+"""Streamable HTTP on loopback. A token shuts out other local users, and the checks of Host and Origin web pages."""
+
+from __future__ import annotations
+
+import codecs
+import contextlib
+import hmac
+import os
+import re
+import secrets
+import socket
+import sys
+import tempfile
+
+import uvicorn
+from starlette.responses import PlainTextResponse
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+# Seconds for open requests after SIGTERM.
+GRACE_SECONDS = 2
+TOKEN_FILE_BYTES = 4 << 10
+
+
+def _create_token(path: str) -> None:
+    """Of servers that start at once, one makes the file."""
+    folder = os.path.dirname(path)
+    os.makedirs(folder, 0o700, exist_ok=True)
+    with tempfile.NamedTemporaryFile("w", dir=folder) as draft, contextlib.suppress(FileExistsError):
+        draft.write(f"{secrets.token_hex(32)}\n")
+        draft.flush()
+        os.fsync(draft.fileno())
+        os.link(draft.name, path)
+
+
+def _read_token(path: str) -> bytes:
+    if not os.path.exists(path):
+        _create_token(path)
+    with open(path, "rb") as file:
+        status = os.fstat(file.fileno())
+        saved = file.read(TOKEN_FILE_BYTES)
+    if status.st_mode & 0o077 or status.st_uid != os.geteuid():
+        raise ValueError(f"other users have access to the token file {path}: it must be yours, with mode 600")
+    encoding = "utf-16" if saved.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
+    token = saved.decode(encoding, "replace").strip()
+    if not re.fullmatch("[!-~]{32,256}", token):
+        raise ValueError(f"the token file {path} must hold one word of 32 to 256 ASCII characters")
+    return token.encode()
+
+
+class _Guard:
+    def __init__(self, app: ASGIApp, token: bytes) -> None:
+        self._app = app
+        self._token = token
+
+    def _refusal(self, headers: dict[bytes, bytes]) -> PlainTextResponse | None:
+        host = headers.get(b"host", b"")
+        if not re.fullmatch(rb"(127\.0\.0\.1|localhost):\d+", host):
+            return PlainTextResponse("The Host header must name 127.0.0.1 or localhost.\n", 421)
+        if headers.get(b"origin") not in (None, b"http://" + host):
+            return PlainTextResponse("Requests from web pages are refused.\n", 403)
+        scheme, _, token = headers.get(b"authorization", b"").partition(b" ")
+        if scheme.lower() != b"bearer" or not hmac.compare_digest(token.strip(), self._token):
+            text = "Send the text of the server's --token-file as `Authorization: Bearer TOKEN`.\n"
+            return PlainTextResponse(text, 401, {"WWW-Authenticate": "Bearer"})
+        return None
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        refusal = None if scope["type"] == "lifespan" else self._refusal(dict(scope["headers"]))
+        await (refusal or self._app)(scope, receive, send)
+
+
+async def serve(app: ASGIApp, port: int, token_file: str) -> None:
+    path = os.path.abspath(os.path.expanduser(token_file))
+    guard = _Guard(app, _read_token(path))
+    config = uvicorn.Config(guard, log_level="warning", ws="none", timeout_graceful_shutdown=GRACE_SECONDS)
+    with socket.create_server(("127.0.0.1", port)) as listener:
+        # Accepted sockets inherit this. Without it, each response waits for a delayed acknowledgement.
+        listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}/mcp"
+        print(f"posthouse-mcp: serving {url} with the bearer token in {path}", file=sys.stderr, flush=True)
+        await uvicorn.Server(config).serve([listener])

@@ -1,0 +1,151 @@
+"""Jobs as MCP tasks, whose ids are the handles. This module requires version 2 of ``mcp``."""
+
+from __future__ import annotations
+
+import contextlib
+import datetime
+import time
+from collections.abc import Awaitable, Callable, Iterator
+
+import anyio
+from mcp import MCPError, types
+from mcp.server.context import CallNext, HandlerResult, ServerRequestContext
+from mcp.server.extension import Extension, MethodBinding
+
+from ...errors import PosthouseError
+from .._skill_tools import error_text
+from .._tools import FAILURES
+from .definitions import Json
+from .jobs import READ_SECONDS, Job, Outcome
+from .tools import SkillTools, failure
+
+EXTENSION = "io.modelcontextprotocol/tasks"
+# The one revision that has tasks in its core. Later ones have the extension.
+CORE_REVISION = "2025-11-25"
+MISSING_CAPABILITY = -32021
+POLL_MILLISECONDS = 1_000
+# A task costs the model no turn, so the client gets its id early.
+TASK_AFTER_SECONDS = 2.0
+
+
+@contextlib.contextmanager
+def _protocol_errors() -> Iterator[None]:
+    try:
+        yield
+    except FAILURES as error:
+        code = types.INTERNAL_ERROR if isinstance(error, PosthouseError) else types.INVALID_PARAMS
+        raise MCPError(code, error_text(error)) from None
+
+
+def _task(outcome: Outcome) -> Json:
+    """The relay does not say when a call has last changed, so that time is the present."""
+    times = {"createdAt": outcome.job.created, "lastUpdatedAt": int(time.time())}
+    task = {
+        name: f"{datetime.datetime.fromtimestamp(at, datetime.UTC):%Y-%m-%dT%H:%M:%SZ}" for name, at in times.items()
+    }
+    if outcome.message:
+        task["statusMessage"] = outcome.message
+    return {"taskId": outcome.job.handle, "status": outcome.status, **task}
+
+
+class TaskExtension(Extension):  # type: ignore[misc]
+    """SEP-2663: the server decides which calls become tasks."""
+
+    identifier = EXTENSION
+
+    def __init__(self, tools: SkillTools, starts_job: Callable[[str], Awaitable[bool]]) -> None:
+        self._tools = tools
+        self._starts_job = starts_job
+
+    def methods(self) -> list[MethodBinding]:
+        return [
+            MethodBinding(f"tasks/{verb}", types.RequestParams, self._answer) for verb in ("get", "update", "cancel")
+        ]
+
+    @staticmethod
+    def _is_declared(context: ServerRequestContext) -> bool:
+        declared = getattr(context.session.client_capabilities, "extensions", None) or {}
+        return bool(context.protocol_version > CORE_REVISION and EXTENSION in declared)
+
+    @staticmethod
+    def _task(outcome: Outcome) -> Json:
+        task = _task(outcome) | {"ttlMs": None, "pollIntervalMs": POLL_MILLISECONDS}
+        # Here the status `failed` is only for errors of the protocol.
+        if outcome.status in ("completed", "failed"):
+            task |= {"status": "completed", "result": outcome.result | {"resultType": "complete"}}
+        return task
+
+    async def intercept_tool_call(
+        self, params: types.CallToolRequestParams, ctx: ServerRequestContext, call_next: CallNext
+    ) -> HandlerResult:
+        if not (self._is_declared(ctx) and await self._starts_job(params.name)):
+            return await call_next(ctx)
+        try:
+            outcome = await self._tools.start(params.name, params.arguments or {}, TASK_AFTER_SECONDS)
+        except FAILURES as error:
+            return types.CallToolResult.model_validate(failure(error))
+        if outcome.status == "working":
+            return self._task(outcome) | {"resultType": "task"}
+        return types.CallToolResult.model_validate(outcome.result)
+
+    async def _answer(self, context: ServerRequestContext, _: object) -> Json:
+        if context.protocol_version <= CORE_REVISION:
+            raise MCPError(types.METHOD_NOT_FOUND, "Method not found")
+        if not self._is_declared(context):
+            required: Json = {"requiredCapabilities": {"extensions": {EXTENSION: {}}}}
+            raise MCPError(MISSING_CAPABILITY, f"the client has not declared {EXTENSION}", required)
+        with _protocol_errors():
+            job = Job.parse(context.params.get("taskId"))
+            if context.method == "tasks/cancel":
+                await self._tools.jobs.cancel(job)
+                return {}
+            outcome = await self._tools.jobs.follow(job, 0)
+        # A skill never asks for input, so an update changes nothing.
+        return self._task(outcome) if context.method == "tasks/get" else {}
+
+
+class CoreTasks:
+    """Revision 2025-11-25: the client asks for a task. This is middleware, as the SDK does not route such requests."""
+
+    def __init__(self, tools: SkillTools, starts_job: Callable[[str], Awaitable[bool]]) -> None:
+        self._tools = tools
+        self._starts_job = starts_job
+
+    @staticmethod
+    def _task(outcome: Outcome) -> Json:
+        return _task(outcome) | {"ttl": None, "pollInterval": POLL_MILLISECONDS}
+
+    async def __call__(self, context: ServerRequestContext, call_next: CallNext) -> HandlerResult:
+        params = context.params or {}
+        has_tasks = context.protocol_version == CORE_REVISION and context.request_id is not None
+        with _protocol_errors():
+            if has_tasks and context.method == "tools/call" and params.get("task") is not None:
+                return await self._start(types.CallToolRequestParams.model_validate(params))
+            if has_tasks and context.method in ("tasks/get", "tasks/result", "tasks/cancel"):
+                return await self._answer(context.method, Job.parse(params.get("taskId")))
+        result = await call_next(context)
+        if result and context.method == "initialize" and result["protocolVersion"] == CORE_REVISION:
+            result["capabilities"]["tasks"] = {"cancel": {}, "requests": {"tools": {"call": {}}}}
+        if has_tasks and context.method == "tools/list":
+            for tool in result["tools"]:
+                if await self._starts_job(tool["name"]):
+                    tool["execution"] = {"taskSupport": "optional"}
+        return result
+
+    async def _start(self, params: types.CallToolRequestParams) -> Json:
+        if not await self._starts_job(params.name):
+            raise MCPError(types.METHOD_NOT_FOUND, f"{params.name} cannot run as a task")
+        return {"task": self._task(await self._tools.start(params.name, params.arguments or {}, 0))}
+
+    async def _answer(self, method: str, job: Job) -> Json:
+        outcome = await self._tools.jobs.follow(job, 0)
+        if method == "tasks/get":
+            return self._task(outcome)
+        if method == "tasks/cancel":
+            if outcome.status == "working" and (outcome := await self._tools.jobs.cancel(job)).status == "cancelled":
+                return self._task(outcome)
+            raise ValueError(f"the task cannot be cancelled, as its status is {outcome.status}")
+        while outcome.status == "working":
+            await anyio.sleep(POLL_MILLISECONDS / 1000)
+            outcome = await self._tools.jobs.follow(job, READ_SECONDS)
+        return outcome.result | {"_meta": {"io.modelcontextprotocol/related-task": {"taskId": job.handle}}}
