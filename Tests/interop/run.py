@@ -133,6 +133,10 @@ TESTS = [
     ("sidecar", ["sidecar.py"], (60, 60), "agentanycast 0.7.3 over agentanycastd: tasks, skills, streams, commands"),
     ("anycast-examples", ["anycast_examples.py"], (120, 600),
      "agentanycast's commands and adapters at three relays; three kinds of agents with one skill"),
+    ("assistant-tools", ["assistant_tools.py"], (900, 900), "posthouse-mcp: skills as tools, handles, MCP tasks, HTTP"),
+    ("assistant-peer", ["assistant_peer.py"], (1500, 1500), "an assistant searches a peer's 2,000 skills; a long call"),
+    ("assistant-nodes", ["assistant_peer.py", "--nodes", "3", "--skills", "100"], (900, 900), "the same on three nodes"),
+    ("mcp-worker", ["mcp_worker.py"], (400, 400), "mcp-server-git as skills; a server that exits, hangs or changes"),
     ("mcp-anp", ["mcp_anp.py"], (90, 90), "MCP and ANP clients at agentanycastd; an MCP server's tools as skills"),
     ("a2a-access", ["a2a_access.py"], (120, 120), "TLS and tokens on the A2A and MCP ports; callers stay apart"),
     ("sidecar-metrics", ["sidecar_metrics.py"], (60, 60), "the sidecar's metrics count what two daemons do"),
@@ -264,7 +268,7 @@ HEAVY = {"catalogue-nodes", "skill-lanes",
          "agent-regions",
          "failover", "python-bounds", "tenant-flood", "switchover", "cluster-restore", "peer-clusters",
          "catalogue-storm", "shell-cluster", "region-layout", "region-versions", "lane-loss", "lane-versions",
-         "peer-catalogue", "peer-versions", "restored-calls", "revocations"}
+         "assistant-peer", "assistant-nodes", "peer-catalogue", "peer-versions", "restored-calls", "revocations"}
 
 # The tests of --http3. docs/quic.md says why others are not among them.
 OVER_HTTP3 = {"health", "skytale", "python", "python-calls", "agent-failover", "mls-talk", "mls-steps", "mls-race",
