@@ -31,14 +31,16 @@ def upgrade(r: Report, c: Cluster, new: str) -> None:
     r.check("and take more", go_on(producers))
     # A release that knows etcd has moved its metadata there by itself.
     is_embedded = c.posthouse("n1", "metadata", "move", "--help").returncode != 0
+    knows_peers = c.posthouse("n1", "federation", "card", "--help").returncode == 0
     for node in ("n2", "n1", "n3"):
         c.run("kill", node, "--term")
         started = c.run("start", node, programs=new)
         r.check(f"all channels go on after the upgrade of {node}", started.returncode == 0 and go_on(producers))
         c.a.bin = new
         if node == "n1":
-            refused = c.posthouse("n1", "federation", "card", "relay.example.org", "--url", "https://relay.example.org")
-            r.check("no peering while a node is old", "n3 runs an older version" in refused.stderr, refused.stderr)
+            card = c.posthouse("n1", "federation", "card", "relay.example.org", "--url", "https://relay.example.org")
+            is_right = card.returncode == 0 if knows_peers else "n3 runs an older version" in card.stderr
+            r.check("peering works only if the old node knows peers", is_right, card.stderr)
         if node == "n1" and is_embedded:
             refused = c.posthouse("n1", "metadata", "move")
             r.check("the metadata stays while a node is old", refused.returncode == 5 and "n3" in refused.stderr)
