@@ -103,8 +103,9 @@ int __wrap_close(int descriptor) {
   return __real_close(descriptor);
 }
 
+/// A process locks its data directory first. Later locks are those of backups, which it closes itself.
 int __wrap_flock(int descriptor, int operation) {
-  if (current_machine() >= 0) disks[current_machine()].lock = descriptor + 1;
+  if (current_machine() >= 0 && !disks[current_machine()].lock) disks[current_machine()].lock = descriptor + 1;
   return __real_flock(descriptor, operation);
 }
 
