@@ -158,7 +158,7 @@ struct RecoveryNode {
     if let replica = disk.replica {
       if replica.state == .partial { disk.rows.entries = [] }
       if mayRaise, SlotArrival.needsBase(replica, of: 0, hasRows: true, in: map) {
-        raiseBase(isRecorded: true)
+        raiseBase(isRecorded: SlotArrival.hasWon(replica, 0, in: map))
       }
       follower.set(nil, of: 0)
     } else if mayRaise, before.owner(of: 0) != id {

@@ -3,8 +3,8 @@ import Base
 @testable import Replication
 @testable import Ring
 
-/// One slot on three nodes. The real engines decide, and `RecoveryOracle` judges. The metadata forgets nothing, and a node that is
-/// up gets each map before it acts again; `FailoverWorld` has late maps and votes.
+/// One slot on three nodes. The real engines decide, and `RecoveryOracle` judges. The metadata forgets nothing, and a node
+/// that is up gets each map before it acts again; `FailoverWorld` has late maps and votes.
 struct RecoveryWorld {
   private(set) var nodes: [RecoveryNode]
   private(set) var oracle = RecoveryOracle()
