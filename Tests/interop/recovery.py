@@ -11,10 +11,12 @@ import sys
 import time
 import uuid
 
-from cluster_restore import Restores
+from cluster_restore import NO_FAILOVER, Restores
 from kit.fleet import Fleet
+from kit.history import build_release
 from kit.node import Node, Report, arguments, read_channel
 
+RELEASE = "d2d7aae"
 # No slot fails over while a case takes its nodes down.
 SETTINGS = ("archive.durability=synced", "cluster.failover_after=10s")
 
@@ -101,11 +103,33 @@ def restore(t: Restores) -> None:
     t.expect("n1", "old", "newer", "new")
 
 
+def upgrade(t: Restores, programs: pathlib.Path) -> None:
+    """Version 0.2.0 has served a backup and waits for a decision. Only the restored node is upgraded."""
+    t.back_up("n2")
+    t.send("newer", "n2")
+    t.restore("n2")
+    t.expect_decision()
+    t.send("dropped", "n2")
+    t.f.nodes["n2"].programs = programs
+    t.f.restart("n2", NO_FAILOVER)
+    t.expect_decision()
+    t.r.check("keep replicas", t.f.succeeds("n1", "backup", "resolve", "n2", "--keep", "replicas", "--yes"))
+    t.send("new", "n2")
+    t.calm("all replicas are in sync")
+    t.expect("n2", "old", "newer", "new")
+
+
 def main() -> int:
-    a = arguments(__doc__, only="")
+    a = arguments(__doc__, only="", old="")
     r = Report("recovery")
     if not shutil.which("etcd"):
         return r.absent("no etcd")
+    if a.old:
+        programs = pathlib.Path(a.bin).resolve()
+        a.bin = build_release(RELEASE, "posthoused", "posthouse") if a.old == "build" else a.old
+        with Fleet(a, r, NO_FAILOVER) as f:
+            upgrade(Restores(r, f), programs)
+        return r.finish()
     for case in (crash, power_cut, snapshot, restore):
         if a.only in ("", case.__name__):
             with Fleet(a, r, *SETTINGS) as f:

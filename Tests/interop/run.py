@@ -219,6 +219,7 @@ TESTS = [
     ("majority", ["majority.py"], (240, 3600), "answers by a majority: an owner's disk is lost under load, and no message"),
     ("region-traffic", ["region_traffic.py"], (300, 600), "idle regions send little, and still hear of changes"),
     ("region-layout", ["region_layout.py"], (400, 600), "three regions get pools; a lost one is named and forgotten"),
+    ("recovery-versions", ["recovery.py", "--old", "build"], (3600, 3600), "a restore that 0.2.0 left undecided"),
     ("region-versions", ["region_layout.py", "--old", "build"], (3600, 3600), "regions of 0.2.0: upgrade, plan, rollback"),
     ("regions", ["regions.py"], (240, 600), "a bound tenant's messages and keys are on its region's disks alone"),
     ("failover", ["failover.py"], (400, 25200), "an owner killed, paused, cut off, its disk deleted: others serve (root)"),
