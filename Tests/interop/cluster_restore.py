@@ -72,7 +72,7 @@ class Restores:
 
     def expect_decision(self) -> None:
         self.f.expect("check names the decision", lambda: "backup resolve n2" in str(self.line("rollback")))
-        self.r.check("and fails", self.f.run("n3", "check").returncode == 1)
+        self.f.expect("and fails at another node", lambda: self.f.run("n3", "check").returncode == 1)
 
 
 def whole(t: Restores) -> None:

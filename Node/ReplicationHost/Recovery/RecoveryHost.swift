@@ -228,7 +228,7 @@ package final class RecoveryHost: @unchecked Sendable {
     if recovery.promise(slots, in: map), winner != cluster.own {
       node.log.warn(
         "replicas are newer than this node's disk: their slots fail over",
-        ["slots": .of(slots.count), "node": .of(cluster.roster.name(of: winner))])
+        ["slots": .of(slots.count), "peer": .of(cluster.roster.name(of: winner))])
     }
     node.store.submit(row.write(disk, isClean: false), synced: true, usesReserve: true) {
       [self] result in
