@@ -1,4 +1,5 @@
 import Engine
+import FoundationEssentials
 import NodeCore
 import PeerRpc
 
@@ -8,8 +9,14 @@ struct NodeSeams: Sendable {
   var slotBits = Limits.slotBits
   var logSegmentBytes = Limits.logSegmentBytes
   var blockCacheBytes = Limits.blockCacheBytes
-  /// Names the kernel's boot; nil: the kernel is asked.
-  var bootID: String?
+  /// Names the kernel's boot.
+  var bootID = kernelBootID
   var engineFaults: EngineFaults = []
   var tap: ClusterCalls.Tap?
+
+  /// Where the kernel names no boot, every start counts as one.
+  private static var kernelBootID: String {
+    let text = try? String(contentsOfFile: "/proc/sys/kernel/random/boot_id", encoding: .utf8)
+    return text.flatMap { $0.isEmpty ? nil : $0 } ?? "\(Timestamp.now().nanoseconds)"
+  }
 }

@@ -1,4 +1,3 @@
-import FoundationEssentials
 package import NodeCore
 import Ownership
 import Replication
@@ -14,7 +13,7 @@ package enum DiskStart {
 
   /// Notes a restore or a torn tail, and judges the disk.
   /// - Returns: the record for the elections of a cluster's node; nil: the node is alone.
-  package static func begin(on node: NodeContext, bootID: String?) throws(Fault) -> RecoveryRow? {
+  package static func begin(on node: NodeContext, bootID: String) throws(Fault) -> RecoveryRow? {
     let store = node.store!
     let mark = try BackupMark(in: node.settings.data)
     if let mark { try noteRestore(mark, in: store) }
@@ -22,7 +21,7 @@ package enum DiskStart {
     if try ClusterRows(store: store).identity() != nil || node.settings.cluster != nil {
       row = try RecoveryRow(
         beginningIn: store, isBackup: mark != nil, isSynced: node.settings.durability == .synced,
-        bootID: bootID ?? kernelBootID)
+        bootID: bootID)
     }
     node.restoration.value = try Restoration(in: store)
     guard mark != nil || !store.openingNotes.isEmpty else { return row }
@@ -45,12 +44,6 @@ package enum DiskStart {
     try endKeyPackages(in: store)
     if mark != nil { try BackupMark.remove(from: node.settings.data) }
     return row
-  }
-
-  /// Where the kernel names no boot, every start counts as one.
-  private static var kernelBootID: String {
-    let text = try? String(contentsOfFile: "/proc/sys/kernel/random/boot_id", encoding: .utf8)
-    return text.flatMap { $0.isEmpty ? nil : $0 } ?? "\(Timestamp.now().nanoseconds)"
   }
 
   /// Records the restore, and skips the bases that earlier restores of this backup may have used.
