@@ -18,12 +18,6 @@ public struct DiskRecord: Equatable, Sendable {
 
   public func trust(in slot: UInt16) -> ReplicaTrust { doubts[slot] ?? .intact }
 
-  /// Whether the slot's own election will find any loss, so that the cause in the map raises no base: that cause may be older
-  /// than the loss of this disk.
-  public func awaitsVerdict(on slot: UInt16) -> Bool {
-    ranks[slot] != nil && trust(in: slot) <= .replaced
-  }
-
   public mutating func lowerTrust(in slot: UInt16, to trust: ReplicaTrust) {
     if trust < self.trust(in: slot) { doubts[slot] = trust }
   }

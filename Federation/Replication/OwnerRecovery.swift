@@ -65,6 +65,13 @@ public struct OwnerRecovery: Sendable {
     disk.ranks.keys.filter { Int($0) < map.slotCount && map.owner(of: $0) == own }.sorted()
   }
 
+  /// Whether the slot's own election will find any loss, so that the cause in the map raises no base: that cause may be older
+  /// than the fault of this disk. An unproven owner without a quorum can win cleanly by itself.
+  public func awaitsVerdict(on slot: UInt16, in map: RingMap) -> Bool {
+    let hasQuorum = waitsForQuorum && replicates && map.followerSlice(of: slot).count > 1
+    return disk.ranks[slot] != nil && disk.trust(in: slot) <= (hasQuorum ? .unproven : .replaced)
+  }
+
   // MARK: votes
 
   /// Returns the slots to ask each node about.

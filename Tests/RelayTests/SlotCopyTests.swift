@@ -277,7 +277,8 @@ struct SlotCopyTests {
       // The copy of an owner before the last one is still the best there may be.
       let copy = Replica(owner: NodeID(9), epoch: 0, state: state)
       var set = WriteSet()
-      let found = try keeper.adopt([slot: copy], cluster.map, on: DiskRecord(), into: &set)
+      let recovery = OwnerRecovery(own: NodeID(1), disk: DiskRecord())
+      let found = try keeper.adopt([slot: copy], cluster.map, by: recovery, into: &set)
       #expect(found.erased == (isErased ? [slot] : []))
       #expect(found.base.slots == [slot] && found.base.value > 0)
     }

@@ -154,7 +154,7 @@ struct RecoveryNode {
 
   private mutating func open(since before: RingMap) {
     let map = disk.map
-    let mayRaise = !disk.record.awaitsVerdict(on: 0) && plant != .winnerSkipsBase
+    let mayRaise = !recovery.awaitsVerdict(on: 0, in: map) && plant != .winnerSkipsBase
     if let replica = disk.replica {
       if replica.state == .partial { disk.rows.entries = [] }
       if mayRaise, SlotArrival.needsBase(replica, of: 0, hasRows: true, in: map) {

@@ -50,6 +50,7 @@ package final class RecoveryHost: @unchecked Sendable {
   private var node: NodeContext { cluster.node }
   private var now: Instant { loop.now.monotonic }
 
+  var engine: OwnerRecovery { recovery }
   var disk: DiskRecord { recovery.disk }
   /// The slots of this node that wait for their election, ascending.
   var held: [UInt16] { recovery.held(in: cluster.map.value) }

@@ -41,7 +41,7 @@ package final class ReplicaOpener: @unchecked Sendable {
     host.follower.set(followed)
     if taken.isEmpty { return Set(followed.keys) }
     var set = WriteSet()
-    let found = try adopt(taken, map, on: host.recovery.disk, into: &set)
+    let found = try adopt(taken, map, by: host.recovery.engine, into: &set)
     try node.store.write(set, synced: true)
     found.base.announce(to: host.cluster.plane)
     return Set(followed.keys).union(found.erased)
@@ -80,10 +80,10 @@ package final class ReplicaOpener: @unchecked Sendable {
   }
 
   private func prepare(_ taken: [UInt16: Replica], _ map: RingMap) {
-    node.store.read { [self, disk = host.recovery.disk] store in
+    node.store.read { [self, recovery = host.recovery.engine] store in
       do throws(Fault) {
         var set = WriteSet()
-        let found = try adopt(taken, map, on: disk, into: &set)
+        let found = try adopt(taken, map, by: recovery, into: &set)
         try store.write(set, synced: !found.base.slots.isEmpty)
         loop.post { [self] in open(taken, found, map) }
       } catch {
@@ -95,7 +95,7 @@ package final class ReplicaOpener: @unchecked Sendable {
 
   /// Makes each replica what it was at one moment, or nothing, and deletes its record. Blocks on the disk.
   func adopt(
-    _ taken: [UInt16: Replica], _ map: RingMap, on disk: DiskRecord, into set: inout WriteSet
+    _ taken: [UInt16: Replica], _ map: RingMap, by recovery: OwnerRecovery, into set: inout WriteSet
   ) throws(Fault)
     -> Adoption
   {
@@ -106,7 +106,7 @@ package final class ReplicaOpener: @unchecked Sendable {
     var erased: Set<UInt16> = []
     for (slot, replica) in taken.sorted(by: { $0.key < $1.key }) {
       set.delete(.meta, key: ReplicaRows.key(slot))
-      if !disk.awaitsVerdict(on: slot),
+      if !recovery.awaitsVerdict(on: slot, in: map),
         SlotArrival.needsBase(replica, of: slot, hasRows: used.contains(slot), in: map)
       {
         lost.append(slot)

@@ -74,7 +74,7 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
     recovery.flush()
     let orphans = follower.read { follower in
       SlotArrival.orphans(of: cluster.own, in: map, since: before) { follower.replicas[$0] != nil }
-    }.filter { !recovery.disk.awaitsVerdict(on: $0) }
+    }.filter { !recovery.engine.awaitsVerdict(on: $0, in: map) }
     let base = try NewBase(for: orphans, .ownerGone, by: map, on: cluster.node, into: &set)
     let demoted = demote(by: map, since: before, into: &set)
     return { [self] in
