@@ -4,6 +4,7 @@ decide, and old history is never served beside a node that has more."""
 
 import os
 import pathlib
+import re
 import shutil
 import signal
 import subprocess
@@ -14,7 +15,7 @@ import uuid
 from cluster_restore import NO_FAILOVER, Restores
 from kit.fleet import Fleet
 from kit.history import build_release
-from kit.node import Node, Report, arguments, read_channel
+from kit.node import Node, Publisher, Report, arguments, read_channel
 
 RELEASE = "d2d7aae"
 # No slot fails over while a case takes its nodes down.
@@ -57,6 +58,21 @@ def lose_last_write(t: Restores, keeps_files: bool) -> None:
     n3.start()
     t.calm("all replicas are in sync without a command")
     t.expect("n1", "old", "new")
+
+
+def lower_durability(t: Restores) -> None:
+    n1 = t.f.nodes["n1"]
+
+    def syncs() -> int:
+        return int(re.search(r"^posthouse_store_syncs_total (\d+)", n1.metrics(), re.M)[1])
+
+    before = syncs()
+    publisher = Publisher(n1.grpc, t.token, window=1)
+    for _ in range(200):
+        publisher.publish(t.channels["n1"], b"message", synced=False)
+    publisher.finish()
+    count = syncs() - before
+    t.r.check("a publish that asks for `written` is synced too", count >= 200, count)
 
 
 def crash(t: Restores) -> None:
@@ -130,7 +146,7 @@ def main() -> int:
         with Fleet(a, r, NO_FAILOVER) as f:
             upgrade(Restores(r, f), programs)
         return r.finish()
-    for case in (crash, power_cut, snapshot, restore):
+    for case in (lower_durability, crash, power_cut, snapshot, restore):
         if a.only in ("", case.__name__):
             with Fleet(a, r, *SETTINGS) as f:
                 case(Restores(r, f))
