@@ -20,7 +20,7 @@ from kit.deployment import deployed
 from kit.mcp_sdk import use_sdk
 from kit.node import ROOT, Report
 from kit.package import use_package
-from peer_catalogue import TlsNode, card
+from kit.tls_peers import TlsNode, card
 
 ARGUMENTS = use_package(__doc__, sdk="mcp-2")
 use_sdk(ARGUMENTS.sdk, "mcp-cluster")
