@@ -7768,6 +7768,8 @@ public struct AdminQueue: ProtoMessage {
   public var lanes: [AdminQueueLane] = []
   /// `missing`, field 19. GetQueue only: the nodes whose calls are not counted.
   public var missing: [AdminMissingNode] = []
+  /// `figures`, field 20. Absent: the node runs version 0.2.0.
+  public var figures: AdminQueueFigures?
 
   public static var fullName: String { "posthouse.v1.Queue" }
 
@@ -7791,7 +7793,8 @@ public struct AdminQueue: ProtoMessage {
     fingerprint: String = "",
     deadLetters: [AdminDeadLetter] = [],
     lanes: [AdminQueueLane] = [],
-    missing: [AdminMissingNode] = []
+    missing: [AdminMissingNode] = [],
+    figures: AdminQueueFigures? = nil
   ) {
     self.name = name
     self.node = node
@@ -7812,6 +7815,7 @@ public struct AdminQueue: ProtoMessage {
     self.deadLetters = deadLetters
     self.lanes = lanes
     self.missing = missing
+    self.figures = figures
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -7845,6 +7849,10 @@ public struct AdminQueue: ProtoMessage {
         var value = AdminMissingNode()
         try r.merge(into: &value)
         missing.append(value)
+      case 162:
+        var value = figures ?? AdminQueueFigures()
+        try r.merge(into: &value)
+        figures = value
       default: try r.skip(_tag)
       }
     }
@@ -7871,6 +7879,7 @@ public struct AdminQueue: ProtoMessage {
     for value in deadLetters { n &+= 2 &+ WireSize.message(value) }
     for value in lanes { n &+= 2 &+ WireSize.message(value) }
     for value in missing { n &+= 2 &+ WireSize.message(value) }
+    if let value = figures { n &+= 2 &+ WireSize.message(value) }
     return n
   }
 
@@ -7950,6 +7959,1082 @@ public struct AdminQueue: ProtoMessage {
     for value in missing {
       w.tag(154)
       w.message(value)
+    }
+    if let value = figures {
+      w.tag(162)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.v1.QueueFigures`. The outcomes and times of a skill's calls.
+/// docs/internals/call-history.md defines them.
+public struct AdminQueueFigures: ProtoMessage {
+  /// `outcomes`, field 1. Since its node loaded the queue, as the next two.
+  public var outcomes: AdminCallOutcomes?
+  /// `waited`, field 2. Of each attempt: until its lease, without delays and backoffs.
+  public var waited: AdminDurations?
+  /// `ran`, field 3. Of each attempt: from its lease to its end.
+  public var ran: AdminDurations?
+  /// `recent`, field 4. The last five minutes.
+  public var recent: AdminQueuePoint?
+  /// `silent_workers`, field 5.
+  public var silentWorkers: UInt32 = 0
+  /// `sick_workers`, field 6.
+  public var sickWorkers: UInt32 = 0
+  /// `longest_wait_ns`, field 7. Of the oldest call that could run.
+  public var longestWaitNs: Int64 = 0
+  /// `longest_run_ns`, field 8. Among the running calls.
+  public var longestRunNs: Int64 = 0
+  /// `unserved`, field 9. Callers have asked for the skill, but no worker has ever served it.
+  public var unserved: Bool = false
+  /// `unsent`, field 10. Calls that wait in their callers for the first worker; at most 16 of each
+  /// caller.
+  public var unsent: UInt64 = 0
+  /// `asked_unix_ns`, field 11. When a caller last asked for the unserved skill.
+  public var askedUnixNs: Int64 = 0
+
+  public static var fullName: String { "posthouse.v1.QueueFigures" }
+
+  public init() {}
+  public init(
+    outcomes: AdminCallOutcomes? = nil,
+    waited: AdminDurations? = nil,
+    ran: AdminDurations? = nil,
+    recent: AdminQueuePoint? = nil,
+    silentWorkers: UInt32 = 0,
+    sickWorkers: UInt32 = 0,
+    longestWaitNs: Int64 = 0,
+    longestRunNs: Int64 = 0,
+    unserved: Bool = false,
+    unsent: UInt64 = 0,
+    askedUnixNs: Int64 = 0
+  ) {
+    self.outcomes = outcomes
+    self.waited = waited
+    self.ran = ran
+    self.recent = recent
+    self.silentWorkers = silentWorkers
+    self.sickWorkers = sickWorkers
+    self.longestWaitNs = longestWaitNs
+    self.longestRunNs = longestRunNs
+    self.unserved = unserved
+    self.unsent = unsent
+    self.askedUnixNs = askedUnixNs
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10:
+        var value = outcomes ?? AdminCallOutcomes()
+        try r.merge(into: &value)
+        outcomes = value
+      case 18:
+        var value = waited ?? AdminDurations()
+        try r.merge(into: &value)
+        waited = value
+      case 26:
+        var value = ran ?? AdminDurations()
+        try r.merge(into: &value)
+        ran = value
+      case 34:
+        var value = recent ?? AdminQueuePoint()
+        try r.merge(into: &value)
+        recent = value
+      case 40: silentWorkers = try r.uint32()
+      case 48: sickWorkers = try r.uint32()
+      case 56: longestWaitNs = try r.int64()
+      case 64: longestRunNs = try r.int64()
+      case 72: unserved = try r.bool()
+      case 80: unsent = try r.uint64()
+      case 88: askedUnixNs = try r.int64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if let value = outcomes { n &+= 1 &+ WireSize.message(value) }
+    if let value = waited { n &+= 1 &+ WireSize.message(value) }
+    if let value = ran { n &+= 1 &+ WireSize.message(value) }
+    if let value = recent { n &+= 1 &+ WireSize.message(value) }
+    if silentWorkers != 0 { n &+= 1 &+ WireSize.uint32(silentWorkers) }
+    if sickWorkers != 0 { n &+= 1 &+ WireSize.uint32(sickWorkers) }
+    if longestWaitNs != 0 { n &+= 1 &+ WireSize.int64(longestWaitNs) }
+    if longestRunNs != 0 { n &+= 1 &+ WireSize.int64(longestRunNs) }
+    if unserved { n &+= 1 &+ WireSize.bool(unserved) }
+    if unsent != 0 { n &+= 1 &+ WireSize.uint64(unsent) }
+    if askedUnixNs != 0 { n &+= 1 &+ WireSize.int64(askedUnixNs) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if let value = outcomes {
+      w.tag(10)
+      w.message(value)
+    }
+    if let value = waited {
+      w.tag(18)
+      w.message(value)
+    }
+    if let value = ran {
+      w.tag(26)
+      w.message(value)
+    }
+    if let value = recent {
+      w.tag(34)
+      w.message(value)
+    }
+    if silentWorkers != 0 {
+      w.tag(40)
+      w.uint32(silentWorkers)
+    }
+    if sickWorkers != 0 {
+      w.tag(48)
+      w.uint32(sickWorkers)
+    }
+    if longestWaitNs != 0 {
+      w.tag(56)
+      w.int64(longestWaitNs)
+    }
+    if longestRunNs != 0 {
+      w.tag(64)
+      w.int64(longestRunNs)
+    }
+    if unserved {
+      w.tag(72)
+      w.bool(unserved)
+    }
+    if unsent != 0 {
+      w.tag(80)
+      w.uint64(unsent)
+    }
+    if askedUnixNs != 0 {
+      w.tag(88)
+      w.int64(askedUnixNs)
+    }
+  }
+}
+
+/// `posthouse.v1.CallOutcomes`. Each call that has ended counts in one field.
+public struct AdminCallOutcomes: ProtoMessage {
+  /// `succeeded`, field 1.
+  public var succeeded: UInt64 = 0
+  /// `errored`, field 2. The handler has failed.
+  public var errored: UInt64 = 0
+  /// `refused`, field 3. By the worker, before a handler ran.
+  public var refused: UInt64 = 0
+  /// `unknown`, field 4. A worker of version 0.2.0 has answered.
+  public var unknown: UInt64 = 0
+  /// `expired`, field 5. At its deadline.
+  public var expired: UInt64 = 0
+  /// `cancelled`, field 6. By its caller, also at the caller's own timeout, or by an operator.
+  public var cancelled: UInt64 = 0
+  /// `dead`, field 7.
+  public var dead: UInt64 = 0
+  /// `aborted`, field 8. By the relay, for any other reason.
+  public var aborted: UInt64 = 0
+
+  public static var fullName: String { "posthouse.v1.CallOutcomes" }
+
+  public init() {}
+  public init(
+    succeeded: UInt64 = 0,
+    errored: UInt64 = 0,
+    refused: UInt64 = 0,
+    unknown: UInt64 = 0,
+    expired: UInt64 = 0,
+    cancelled: UInt64 = 0,
+    dead: UInt64 = 0,
+    aborted: UInt64 = 0
+  ) {
+    self.succeeded = succeeded
+    self.errored = errored
+    self.refused = refused
+    self.unknown = unknown
+    self.expired = expired
+    self.cancelled = cancelled
+    self.dead = dead
+    self.aborted = aborted
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: succeeded = try r.uint64()
+      case 16: errored = try r.uint64()
+      case 24: refused = try r.uint64()
+      case 32: unknown = try r.uint64()
+      case 40: expired = try r.uint64()
+      case 48: cancelled = try r.uint64()
+      case 56: dead = try r.uint64()
+      case 64: aborted = try r.uint64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if succeeded != 0 { n &+= 1 &+ WireSize.uint64(succeeded) }
+    if errored != 0 { n &+= 1 &+ WireSize.uint64(errored) }
+    if refused != 0 { n &+= 1 &+ WireSize.uint64(refused) }
+    if unknown != 0 { n &+= 1 &+ WireSize.uint64(unknown) }
+    if expired != 0 { n &+= 1 &+ WireSize.uint64(expired) }
+    if cancelled != 0 { n &+= 1 &+ WireSize.uint64(cancelled) }
+    if dead != 0 { n &+= 1 &+ WireSize.uint64(dead) }
+    if aborted != 0 { n &+= 1 &+ WireSize.uint64(aborted) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if succeeded != 0 {
+      w.tag(8)
+      w.uint64(succeeded)
+    }
+    if errored != 0 {
+      w.tag(16)
+      w.uint64(errored)
+    }
+    if refused != 0 {
+      w.tag(24)
+      w.uint64(refused)
+    }
+    if unknown != 0 {
+      w.tag(32)
+      w.uint64(unknown)
+    }
+    if expired != 0 {
+      w.tag(40)
+      w.uint64(expired)
+    }
+    if cancelled != 0 {
+      w.tag(48)
+      w.uint64(cancelled)
+    }
+    if dead != 0 {
+      w.tag(56)
+      w.uint64(dead)
+    }
+    if aborted != 0 {
+      w.tag(64)
+      w.uint64(aborted)
+    }
+  }
+}
+
+/// `posthouse.v1.Durations`. A histogram. Its buckets end at 1, 5, 10, 25, 50, 100, 250 and 500 ms,
+/// at 1, 2.5, 5, 10, 30, 60 and 300 s, and never.
+public struct AdminDurations: ProtoMessage {
+  /// `counts`, field 1. Not cumulative; empty: all are 0.
+  public var counts: [UInt64] = []
+  /// `sum_us`, field 2.
+  public var sumUs: UInt64 = 0
+
+  public static var fullName: String { "posthouse.v1.Durations" }
+
+  public init() {}
+  public init(
+    counts: [UInt64] = [],
+    sumUs: UInt64 = 0
+  ) {
+    self.counts = counts
+    self.sumUs = sumUs
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: counts.append(try r.uint64())
+      case 10:
+        var values: [UInt64] = []
+        try r.packed { r throws(WireError) in values.append(try r.uint64()) }
+        counts += values
+      case 16: sumUs = try r.uint64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !counts.isEmpty {
+      n &+= 1 &+ WireSize.delimited(WireSize.packed(counts) { WireSize.uint64($0) })
+    }
+    if sumUs != 0 { n &+= 1 &+ WireSize.uint64(sumUs) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !counts.isEmpty {
+      w.tag(10)
+      w.length(WireSize.packed(counts) { WireSize.uint64($0) })
+      for value in counts { w.uint64(value) }
+    }
+    if sumUs != 0 {
+      w.tag(16)
+      w.uint64(sumUs)
+    }
+  }
+}
+
+/// `posthouse.v1.QueuePoint`. The events of a queue in a period.
+public struct AdminQueuePoint: ProtoMessage {
+  /// `start_unix_ns`, field 1.
+  public var startUnixNs: Int64 = 0
+  /// `submitted`, field 2.
+  public var submitted: UInt64 = 0
+  /// `finished`, field 3. With any outcome.
+  public var finished: UInt64 = 0
+  /// `errors`, field 4. Of those: errored, refused or dead.
+  public var errors: UInt64 = 0
+  /// `unanswered`, field 5. Of those: expired, cancelled or aborted.
+  public var unanswered: UInt64 = 0
+  /// `retries`, field 6. Attempts that a worker has given back as failed.
+  public var retries: UInt64 = 0
+  /// `lost_leases`, field 7.
+  public var lostLeases: UInt64 = 0
+  /// `waits`, field 8.
+  public var waits: UInt64 = 0
+  /// `wait_sum_us`, field 9.
+  public var waitSumUs: UInt64 = 0
+  /// `wait_max_us`, field 10.
+  public var waitMaxUs: UInt64 = 0
+  /// `runs`, field 11.
+  public var runs: UInt64 = 0
+  /// `run_sum_us`, field 12.
+  public var runSumUs: UInt64 = 0
+  /// `run_max_us`, field 13.
+  public var runMaxUs: UInt64 = 0
+
+  public static var fullName: String { "posthouse.v1.QueuePoint" }
+
+  public init() {}
+  public init(
+    startUnixNs: Int64 = 0,
+    submitted: UInt64 = 0,
+    finished: UInt64 = 0,
+    errors: UInt64 = 0,
+    unanswered: UInt64 = 0,
+    retries: UInt64 = 0,
+    lostLeases: UInt64 = 0,
+    waits: UInt64 = 0,
+    waitSumUs: UInt64 = 0,
+    waitMaxUs: UInt64 = 0,
+    runs: UInt64 = 0,
+    runSumUs: UInt64 = 0,
+    runMaxUs: UInt64 = 0
+  ) {
+    self.startUnixNs = startUnixNs
+    self.submitted = submitted
+    self.finished = finished
+    self.errors = errors
+    self.unanswered = unanswered
+    self.retries = retries
+    self.lostLeases = lostLeases
+    self.waits = waits
+    self.waitSumUs = waitSumUs
+    self.waitMaxUs = waitMaxUs
+    self.runs = runs
+    self.runSumUs = runSumUs
+    self.runMaxUs = runMaxUs
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: startUnixNs = try r.int64()
+      case 16: submitted = try r.uint64()
+      case 24: finished = try r.uint64()
+      case 32: errors = try r.uint64()
+      case 40: unanswered = try r.uint64()
+      case 48: retries = try r.uint64()
+      case 56: lostLeases = try r.uint64()
+      case 64: waits = try r.uint64()
+      case 72: waitSumUs = try r.uint64()
+      case 80: waitMaxUs = try r.uint64()
+      case 88: runs = try r.uint64()
+      case 96: runSumUs = try r.uint64()
+      case 104: runMaxUs = try r.uint64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if startUnixNs != 0 { n &+= 1 &+ WireSize.int64(startUnixNs) }
+    if submitted != 0 { n &+= 1 &+ WireSize.uint64(submitted) }
+    if finished != 0 { n &+= 1 &+ WireSize.uint64(finished) }
+    if errors != 0 { n &+= 1 &+ WireSize.uint64(errors) }
+    if unanswered != 0 { n &+= 1 &+ WireSize.uint64(unanswered) }
+    if retries != 0 { n &+= 1 &+ WireSize.uint64(retries) }
+    if lostLeases != 0 { n &+= 1 &+ WireSize.uint64(lostLeases) }
+    if waits != 0 { n &+= 1 &+ WireSize.uint64(waits) }
+    if waitSumUs != 0 { n &+= 1 &+ WireSize.uint64(waitSumUs) }
+    if waitMaxUs != 0 { n &+= 1 &+ WireSize.uint64(waitMaxUs) }
+    if runs != 0 { n &+= 1 &+ WireSize.uint64(runs) }
+    if runSumUs != 0 { n &+= 1 &+ WireSize.uint64(runSumUs) }
+    if runMaxUs != 0 { n &+= 1 &+ WireSize.uint64(runMaxUs) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if startUnixNs != 0 {
+      w.tag(8)
+      w.int64(startUnixNs)
+    }
+    if submitted != 0 {
+      w.tag(16)
+      w.uint64(submitted)
+    }
+    if finished != 0 {
+      w.tag(24)
+      w.uint64(finished)
+    }
+    if errors != 0 {
+      w.tag(32)
+      w.uint64(errors)
+    }
+    if unanswered != 0 {
+      w.tag(40)
+      w.uint64(unanswered)
+    }
+    if retries != 0 {
+      w.tag(48)
+      w.uint64(retries)
+    }
+    if lostLeases != 0 {
+      w.tag(56)
+      w.uint64(lostLeases)
+    }
+    if waits != 0 {
+      w.tag(64)
+      w.uint64(waits)
+    }
+    if waitSumUs != 0 {
+      w.tag(72)
+      w.uint64(waitSumUs)
+    }
+    if waitMaxUs != 0 {
+      w.tag(80)
+      w.uint64(waitMaxUs)
+    }
+    if runs != 0 {
+      w.tag(88)
+      w.uint64(runs)
+    }
+    if runSumUs != 0 {
+      w.tag(96)
+      w.uint64(runSumUs)
+    }
+    if runMaxUs != 0 {
+      w.tag(104)
+      w.uint64(runMaxUs)
+    }
+  }
+}
+
+/// `posthouse.v1.QueueWorker`. One process that serves a skill, or has recently done so.
+public struct AdminQueueWorker: ProtoMessage {
+  /// `id`, field 1. 16 hexadecimal digits.
+  public var id: String = ""
+  /// `name`, field 2. Its own claim, as the version; a worker of 0.2.0 states neither.
+  public var name: String = ""
+  /// `version`, field 3.
+  public var version: String = ""
+  /// `agent`, field 4. That its key is bound to.
+  public var agent: String = ""
+  /// `region`, field 5.
+  public var region: String = ""
+  /// `state`, field 6. Healthy; silent: its renewals are overdue; sick: it renews, but takes no
+  /// calls; draining; joining: it has not shown the skill's identity; gone: its stream has ended.
+  public var state: String = ""
+  /// `slots`, field 7.
+  public var slots: UInt32 = 0
+  /// `running`, field 8.
+  public var running: UInt32 = 0
+  /// `lingering`, field 9. Slots that cancelled handlers still occupy.
+  public var lingering: UInt32 = 0
+  /// `first_seen_unix_ns`, field 10.
+  public var firstSeenUnixNs: Int64 = 0
+  /// `last_seen_unix_ns`, field 11.
+  public var lastSeenUnixNs: Int64 = 0
+  /// `answered`, field 12. Calls, with any outcome.
+  public var answered: UInt64 = 0
+  /// `errors`, field 13. Attempts that it has reported as failed.
+  public var errors: UInt64 = 0
+  /// `lost_leases`, field 14.
+  public var lostLeases: UInt64 = 0
+
+  public static var fullName: String { "posthouse.v1.QueueWorker" }
+
+  public init() {}
+  public init(
+    id: String = "",
+    name: String = "",
+    version: String = "",
+    agent: String = "",
+    region: String = "",
+    state: String = "",
+    slots: UInt32 = 0,
+    running: UInt32 = 0,
+    lingering: UInt32 = 0,
+    firstSeenUnixNs: Int64 = 0,
+    lastSeenUnixNs: Int64 = 0,
+    answered: UInt64 = 0,
+    errors: UInt64 = 0,
+    lostLeases: UInt64 = 0
+  ) {
+    self.id = id
+    self.name = name
+    self.version = version
+    self.agent = agent
+    self.region = region
+    self.state = state
+    self.slots = slots
+    self.running = running
+    self.lingering = lingering
+    self.firstSeenUnixNs = firstSeenUnixNs
+    self.lastSeenUnixNs = lastSeenUnixNs
+    self.answered = answered
+    self.errors = errors
+    self.lostLeases = lostLeases
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: id = try r.string()
+      case 18: name = try r.string()
+      case 26: version = try r.string()
+      case 34: agent = try r.string()
+      case 42: region = try r.string()
+      case 50: state = try r.string()
+      case 56: slots = try r.uint32()
+      case 64: running = try r.uint32()
+      case 72: lingering = try r.uint32()
+      case 80: firstSeenUnixNs = try r.int64()
+      case 88: lastSeenUnixNs = try r.int64()
+      case 96: answered = try r.uint64()
+      case 104: errors = try r.uint64()
+      case 112: lostLeases = try r.uint64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !id.isEmpty { n &+= 1 &+ WireSize.string(id) }
+    if !name.isEmpty { n &+= 1 &+ WireSize.string(name) }
+    if !version.isEmpty { n &+= 1 &+ WireSize.string(version) }
+    if !agent.isEmpty { n &+= 1 &+ WireSize.string(agent) }
+    if !region.isEmpty { n &+= 1 &+ WireSize.string(region) }
+    if !state.isEmpty { n &+= 1 &+ WireSize.string(state) }
+    if slots != 0 { n &+= 1 &+ WireSize.uint32(slots) }
+    if running != 0 { n &+= 1 &+ WireSize.uint32(running) }
+    if lingering != 0 { n &+= 1 &+ WireSize.uint32(lingering) }
+    if firstSeenUnixNs != 0 { n &+= 1 &+ WireSize.int64(firstSeenUnixNs) }
+    if lastSeenUnixNs != 0 { n &+= 1 &+ WireSize.int64(lastSeenUnixNs) }
+    if answered != 0 { n &+= 1 &+ WireSize.uint64(answered) }
+    if errors != 0 { n &+= 1 &+ WireSize.uint64(errors) }
+    if lostLeases != 0 { n &+= 1 &+ WireSize.uint64(lostLeases) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !id.isEmpty {
+      w.tag(10)
+      w.string(id)
+    }
+    if !name.isEmpty {
+      w.tag(18)
+      w.string(name)
+    }
+    if !version.isEmpty {
+      w.tag(26)
+      w.string(version)
+    }
+    if !agent.isEmpty {
+      w.tag(34)
+      w.string(agent)
+    }
+    if !region.isEmpty {
+      w.tag(42)
+      w.string(region)
+    }
+    if !state.isEmpty {
+      w.tag(50)
+      w.string(state)
+    }
+    if slots != 0 {
+      w.tag(56)
+      w.uint32(slots)
+    }
+    if running != 0 {
+      w.tag(64)
+      w.uint32(running)
+    }
+    if lingering != 0 {
+      w.tag(72)
+      w.uint32(lingering)
+    }
+    if firstSeenUnixNs != 0 {
+      w.tag(80)
+      w.int64(firstSeenUnixNs)
+    }
+    if lastSeenUnixNs != 0 {
+      w.tag(88)
+      w.int64(lastSeenUnixNs)
+    }
+    if answered != 0 {
+      w.tag(96)
+      w.uint64(answered)
+    }
+    if errors != 0 {
+      w.tag(104)
+      w.uint64(errors)
+    }
+    if lostLeases != 0 {
+      w.tag(112)
+      w.uint64(lostLeases)
+    }
+  }
+}
+
+/// `posthouse.v1.CallRecord`. A call that is open, or has recently ended.
+public struct AdminCallRecord: ProtoMessage {
+  /// `id`, field 1. 32 hexadecimal digits.
+  public var id: String = ""
+  /// `queue`, field 2. Tenant/skill.
+  public var queue: String = ""
+  /// `lane`, field 3. The region of its last lane; empty: the main queue.
+  public var lane: String = ""
+  /// `tenant`, field 4. The caller's.
+  public var tenant: String = ""
+  /// `agent`, field 5. That the caller's key is bound to.
+  public var agent: String = ""
+  /// `state`, field 6. Open: unsent, waiting, delayed, running. Ended: a field's name in
+  /// CallOutcomes; moved: the queue has handed it back to its caller; unserved: its caller has
+  /// stopped waiting for the skill's first worker.
+  public var state: String = ""
+  /// `code`, field 7.
+  public var code: String = ""
+  /// `reason`, field 8. Why it waits, or has failed; never a handler's error.
+  public var reason: String = ""
+  /// `attempts`, field 9.
+  public var attempts: UInt32 = 0
+  /// `worker`, field 10. The name of its last worker, or else that worker's id.
+  public var worker: String = ""
+  /// `submitted_unix_ns`, field 11.
+  public var submittedUnixNs: Int64 = 0
+  /// `finished_unix_ns`, field 12. 0: it is open, or has ended before its node loaded the queue.
+  public var finishedUnixNs: Int64 = 0
+  /// `waited_ns`, field 13. Over all attempts, as the next.
+  public var waitedNs: Int64 = 0
+  /// `ran_ns`, field 14.
+  public var ranNs: Int64 = 0
+  /// `events`, field 15. The oldest first.
+  public var events: [AdminCallEvent] = []
+  /// `omitted_events`, field 16.
+  public var omittedEvents: UInt32 = 0
+
+  public static var fullName: String { "posthouse.v1.CallRecord" }
+
+  public init() {}
+  public init(
+    id: String = "",
+    queue: String = "",
+    lane: String = "",
+    tenant: String = "",
+    agent: String = "",
+    state: String = "",
+    code: String = "",
+    reason: String = "",
+    attempts: UInt32 = 0,
+    worker: String = "",
+    submittedUnixNs: Int64 = 0,
+    finishedUnixNs: Int64 = 0,
+    waitedNs: Int64 = 0,
+    ranNs: Int64 = 0,
+    events: [AdminCallEvent] = [],
+    omittedEvents: UInt32 = 0
+  ) {
+    self.id = id
+    self.queue = queue
+    self.lane = lane
+    self.tenant = tenant
+    self.agent = agent
+    self.state = state
+    self.code = code
+    self.reason = reason
+    self.attempts = attempts
+    self.worker = worker
+    self.submittedUnixNs = submittedUnixNs
+    self.finishedUnixNs = finishedUnixNs
+    self.waitedNs = waitedNs
+    self.ranNs = ranNs
+    self.events = events
+    self.omittedEvents = omittedEvents
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: id = try r.string()
+      case 18: queue = try r.string()
+      case 26: lane = try r.string()
+      case 34: tenant = try r.string()
+      case 42: agent = try r.string()
+      case 50: state = try r.string()
+      case 58: code = try r.string()
+      case 66: reason = try r.string()
+      case 72: attempts = try r.uint32()
+      case 82: worker = try r.string()
+      case 88: submittedUnixNs = try r.int64()
+      case 96: finishedUnixNs = try r.int64()
+      case 104: waitedNs = try r.int64()
+      case 112: ranNs = try r.int64()
+      case 122:
+        var value = AdminCallEvent()
+        try r.merge(into: &value)
+        events.append(value)
+      case 128: omittedEvents = try r.uint32()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !id.isEmpty { n &+= 1 &+ WireSize.string(id) }
+    if !queue.isEmpty { n &+= 1 &+ WireSize.string(queue) }
+    if !lane.isEmpty { n &+= 1 &+ WireSize.string(lane) }
+    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
+    if !agent.isEmpty { n &+= 1 &+ WireSize.string(agent) }
+    if !state.isEmpty { n &+= 1 &+ WireSize.string(state) }
+    if !code.isEmpty { n &+= 1 &+ WireSize.string(code) }
+    if !reason.isEmpty { n &+= 1 &+ WireSize.string(reason) }
+    if attempts != 0 { n &+= 1 &+ WireSize.uint32(attempts) }
+    if !worker.isEmpty { n &+= 1 &+ WireSize.string(worker) }
+    if submittedUnixNs != 0 { n &+= 1 &+ WireSize.int64(submittedUnixNs) }
+    if finishedUnixNs != 0 { n &+= 1 &+ WireSize.int64(finishedUnixNs) }
+    if waitedNs != 0 { n &+= 1 &+ WireSize.int64(waitedNs) }
+    if ranNs != 0 { n &+= 1 &+ WireSize.int64(ranNs) }
+    for value in events { n &+= 1 &+ WireSize.message(value) }
+    if omittedEvents != 0 { n &+= 2 &+ WireSize.uint32(omittedEvents) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !id.isEmpty {
+      w.tag(10)
+      w.string(id)
+    }
+    if !queue.isEmpty {
+      w.tag(18)
+      w.string(queue)
+    }
+    if !lane.isEmpty {
+      w.tag(26)
+      w.string(lane)
+    }
+    if !tenant.isEmpty {
+      w.tag(34)
+      w.string(tenant)
+    }
+    if !agent.isEmpty {
+      w.tag(42)
+      w.string(agent)
+    }
+    if !state.isEmpty {
+      w.tag(50)
+      w.string(state)
+    }
+    if !code.isEmpty {
+      w.tag(58)
+      w.string(code)
+    }
+    if !reason.isEmpty {
+      w.tag(66)
+      w.string(reason)
+    }
+    if attempts != 0 {
+      w.tag(72)
+      w.uint32(attempts)
+    }
+    if !worker.isEmpty {
+      w.tag(82)
+      w.string(worker)
+    }
+    if submittedUnixNs != 0 {
+      w.tag(88)
+      w.int64(submittedUnixNs)
+    }
+    if finishedUnixNs != 0 {
+      w.tag(96)
+      w.int64(finishedUnixNs)
+    }
+    if waitedNs != 0 {
+      w.tag(104)
+      w.int64(waitedNs)
+    }
+    if ranNs != 0 {
+      w.tag(112)
+      w.int64(ranNs)
+    }
+    for value in events {
+      w.tag(122)
+      w.message(value)
+    }
+    if omittedEvents != 0 {
+      w.tag(128)
+      w.uint32(omittedEvents)
+    }
+  }
+}
+
+/// `posthouse.v1.CallEvent`.
+public struct AdminCallEvent: ProtoMessage {
+  /// `unix_ns`, field 1.
+  public var unixNs: Int64 = 0
+  /// `kind`, field 2. Unsent, submitted, moved, reloaded, leased, released, lease_lost, retried,
+  /// finished, revived (by an operator).
+  public var kind: String = ""
+  /// `attempt`, field 3.
+  public var attempt: UInt32 = 0
+  /// `worker`, field 4. As in CallRecord.
+  public var worker: String = ""
+  /// `worker_id`, field 5.
+  public var workerID: String = ""
+  /// `lane`, field 6.
+  public var lane: String = ""
+  /// `detail`, field 7. Finished: the call's state; else a reason.
+  public var detail: String = ""
+
+  public static var fullName: String { "posthouse.v1.CallEvent" }
+
+  public init() {}
+  public init(
+    unixNs: Int64 = 0,
+    kind: String = "",
+    attempt: UInt32 = 0,
+    worker: String = "",
+    workerID: String = "",
+    lane: String = "",
+    detail: String = ""
+  ) {
+    self.unixNs = unixNs
+    self.kind = kind
+    self.attempt = attempt
+    self.worker = worker
+    self.workerID = workerID
+    self.lane = lane
+    self.detail = detail
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: unixNs = try r.int64()
+      case 18: kind = try r.string()
+      case 24: attempt = try r.uint32()
+      case 34: worker = try r.string()
+      case 42: workerID = try r.string()
+      case 50: lane = try r.string()
+      case 58: detail = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if unixNs != 0 { n &+= 1 &+ WireSize.int64(unixNs) }
+    if !kind.isEmpty { n &+= 1 &+ WireSize.string(kind) }
+    if attempt != 0 { n &+= 1 &+ WireSize.uint32(attempt) }
+    if !worker.isEmpty { n &+= 1 &+ WireSize.string(worker) }
+    if !workerID.isEmpty { n &+= 1 &+ WireSize.string(workerID) }
+    if !lane.isEmpty { n &+= 1 &+ WireSize.string(lane) }
+    if !detail.isEmpty { n &+= 1 &+ WireSize.string(detail) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if unixNs != 0 {
+      w.tag(8)
+      w.int64(unixNs)
+    }
+    if !kind.isEmpty {
+      w.tag(18)
+      w.string(kind)
+    }
+    if attempt != 0 {
+      w.tag(24)
+      w.uint32(attempt)
+    }
+    if !worker.isEmpty {
+      w.tag(34)
+      w.string(worker)
+    }
+    if !workerID.isEmpty {
+      w.tag(42)
+      w.string(workerID)
+    }
+    if !lane.isEmpty {
+      w.tag(50)
+      w.string(lane)
+    }
+    if !detail.isEmpty {
+      w.tag(58)
+      w.string(detail)
+    }
+  }
+}
+
+/// `posthouse.v1.CallFilter`. Selects calls. The newest come first.
+public struct AdminCallFilter: ProtoMessage {
+  /// `id`, field 1.
+  public var id: String = ""
+  /// `state`, field 2. A state of CallRecord, or: open, failed, slow; empty: all.
+  public var state: String = ""
+  /// `limit`, field 3. At most 1,000; 0: no calls.
+  public var limit: UInt32 = 0
+
+  public static var fullName: String { "posthouse.v1.CallFilter" }
+
+  public init() {}
+  public init(
+    id: String = "",
+    state: String = "",
+    limit: UInt32 = 0
+  ) {
+    self.id = id
+    self.state = state
+    self.limit = limit
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: id = try r.string()
+      case 18: state = try r.string()
+      case 24: limit = try r.uint32()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !id.isEmpty { n &+= 1 &+ WireSize.string(id) }
+    if !state.isEmpty { n &+= 1 &+ WireSize.string(state) }
+    if limit != 0 { n &+= 1 &+ WireSize.uint32(limit) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !id.isEmpty {
+      w.tag(10)
+      w.string(id)
+    }
+    if !state.isEmpty {
+      w.tag(18)
+      w.string(state)
+    }
+    if limit != 0 {
+      w.tag(24)
+      w.uint32(limit)
+    }
+  }
+}
+
+/// `posthouse.v1.QueueActivity`.
+public struct AdminQueueActivity: ProtoMessage {
+  /// `workers`, field 1. At most 1,000.
+  public var workers: [AdminQueueWorker] = []
+  /// `calls`, field 2.
+  public var calls: [AdminCallRecord] = []
+  /// `series`, field 3. Periods of 15 s in the last 15 minutes, the oldest first, without the empty
+  /// ones.
+  public var series: [AdminQueuePoint] = []
+  /// `more_calls`, field 4. The limit has cut the list.
+  public var moreCalls: Bool = false
+  /// `history_off`, field 5. A node stores no calls that have ended.
+  public var historyOff: Bool = false
+
+  public static var fullName: String { "posthouse.v1.QueueActivity" }
+
+  public init() {}
+  public init(
+    workers: [AdminQueueWorker] = [],
+    calls: [AdminCallRecord] = [],
+    series: [AdminQueuePoint] = [],
+    moreCalls: Bool = false,
+    historyOff: Bool = false
+  ) {
+    self.workers = workers
+    self.calls = calls
+    self.series = series
+    self.moreCalls = moreCalls
+    self.historyOff = historyOff
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10:
+        var value = AdminQueueWorker()
+        try r.merge(into: &value)
+        workers.append(value)
+      case 18:
+        var value = AdminCallRecord()
+        try r.merge(into: &value)
+        calls.append(value)
+      case 26:
+        var value = AdminQueuePoint()
+        try r.merge(into: &value)
+        series.append(value)
+      case 32: moreCalls = try r.bool()
+      case 40: historyOff = try r.bool()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in workers { n &+= 1 &+ WireSize.message(value) }
+    for value in calls { n &+= 1 &+ WireSize.message(value) }
+    for value in series { n &+= 1 &+ WireSize.message(value) }
+    if moreCalls { n &+= 1 &+ WireSize.bool(moreCalls) }
+    if historyOff { n &+= 1 &+ WireSize.bool(historyOff) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in workers {
+      w.tag(10)
+      w.message(value)
+    }
+    for value in calls {
+      w.tag(18)
+      w.message(value)
+    }
+    for value in series {
+      w.tag(26)
+      w.message(value)
+    }
+    if moreCalls {
+      w.tag(32)
+      w.bool(moreCalls)
+    }
+    if historyOff {
+      w.tag(40)
+      w.bool(historyOff)
     }
   }
 }

@@ -605,6 +605,16 @@ public struct QueueRequest: ProtoMessage {
   /// `busy_elsewhere`, field 39. A worker's OPEN or RENEW: slots that are not offered, as the
   /// skill's other queues use them.
   public var busyElsewhere: UInt32 = 0
+  /// `worker_name`, field 40. For operators. The relay shows these fields, and decides nothing by
+  /// them. a worker's OPEN; cut to 128 bytes.
+  public var workerName: String = ""
+  /// `worker_version`, field 41. A worker's OPEN; cut to 64 bytes.
+  public var workerVersion: String = ""
+  /// `former_lane`, field 42. SUBMIT: the region of the lane that the call has left.
+  public var formerLane: String = ""
+  /// `unsent`, field 43. A caller's RENEW in a main queue without keys: the ids of all calls that
+  /// wait for the skill's first worker, or the oldest 16.
+  public var unsent: [[UInt8]] = []
 
   public static var fullName: String { "posthouse.v1.QueueRequest" }
 
@@ -648,7 +658,11 @@ public struct QueueRequest: ProtoMessage {
     earlierAttempts: UInt32 = 0,
     follower: String = "",
     hasCallers: Bool = false,
-    busyElsewhere: UInt32 = 0
+    busyElsewhere: UInt32 = 0,
+    workerName: String = "",
+    workerVersion: String = "",
+    formerLane: String = "",
+    unsent: [[UInt8]] = []
   ) {
     self.kind = kind
     self.queue = queue
@@ -689,6 +703,10 @@ public struct QueueRequest: ProtoMessage {
     self.follower = follower
     self.hasCallers = hasCallers
     self.busyElsewhere = busyElsewhere
+    self.workerName = workerName
+    self.workerVersion = workerVersion
+    self.formerLane = formerLane
+    self.unsent = unsent
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -746,6 +764,10 @@ public struct QueueRequest: ProtoMessage {
       case 298: follower = try r.string()
       case 304: hasCallers = try r.bool()
       case 312: busyElsewhere = try r.uint32()
+      case 322: workerName = try r.string()
+      case 330: workerVersion = try r.string()
+      case 338: formerLane = try r.string()
+      case 346: unsent.append(try r.bytes())
       default: try r.skip(_tag)
       }
     }
@@ -794,6 +816,10 @@ public struct QueueRequest: ProtoMessage {
     if !follower.isEmpty { n &+= 2 &+ WireSize.string(follower) }
     if hasCallers { n &+= 2 &+ WireSize.bool(hasCallers) }
     if busyElsewhere != 0 { n &+= 2 &+ WireSize.uint32(busyElsewhere) }
+    if !workerName.isEmpty { n &+= 2 &+ WireSize.string(workerName) }
+    if !workerVersion.isEmpty { n &+= 2 &+ WireSize.string(workerVersion) }
+    if !formerLane.isEmpty { n &+= 2 &+ WireSize.string(formerLane) }
+    for value in unsent { n &+= 2 &+ WireSize.bytes(value) }
     return n
   }
 
@@ -954,6 +980,22 @@ public struct QueueRequest: ProtoMessage {
     if busyElsewhere != 0 {
       w.tag(312)
       w.uint32(busyElsewhere)
+    }
+    if !workerName.isEmpty {
+      w.tag(322)
+      w.string(workerName)
+    }
+    if !workerVersion.isEmpty {
+      w.tag(330)
+      w.string(workerVersion)
+    }
+    if !formerLane.isEmpty {
+      w.tag(338)
+      w.string(formerLane)
+    }
+    for value in unsent {
+      w.tag(346)
+      w.bytes(value)
     }
   }
 }
@@ -1408,7 +1450,7 @@ public struct QueueResponseKind: ProtoEnum {
 public struct QueueOutcome: ProtoEnum {
   public var rawValue: Int32
   @inlinable public init(rawValue: Int32) { self.rawValue = rawValue }
-  /// `QUEUE_OUTCOME_UNSPECIFIED`. With a result, or the worker is of revision 0.
+  /// `QUEUE_OUTCOME_UNSPECIFIED`. With a result. From a worker of revision 0: unknown.
   @inlinable public static var unspecified: Self { Self(rawValue: 0) }
   /// `QUEUE_OUTCOME_ERROR`.
   @inlinable public static var error: Self { Self(rawValue: 1) }
