@@ -44,10 +44,15 @@ public struct CounterBank: @unchecked Sendable {
 
   /// Counts `value`, in the histogram's own unit (nanoseconds, bytes).
   @inlinable public func observe(_ id: HistogramID, _ value: Int64) {
+    observe(id, value, times: 1)
+  }
+
+  /// Counts the same value for each member of a batch.
+  @inlinable public func observe(_ id: HistogramID, _ value: Int64, times: Int64) {
     var bucket = 0
     while bucket < id.boundCount && value > id.bounds[bucket] { bucket &+= 1 }
-    bump(id.cell &+ bucket, 1)
-    bump(id.cell &+ id.boundCount &+ 1, value)
+    bump(id.cell &+ bucket, times)
+    bump(id.cell &+ id.boundCount &+ 1, value &* times)
   }
 
   public func value(_ id: CounterID) -> Int64 { read(id.cell) }

@@ -8,7 +8,7 @@ import Base
 public final class Metrics: Sendable {
   public typealias Labels = KeyValuePairs<String, String>
 
-  enum Kind: String { case counter, gauge, histogram }
+  public enum Kind: String, Sendable { case counter, gauge, histogram }
 
   private enum Source {
     case cell(Int)
@@ -24,6 +24,8 @@ public final class Metrics: Sendable {
     var help: String
     var kind: Kind
     var series: [Series]
+    var collect: (@Sendable () -> [MetricSample])?
+    var isConfidential = false
   }
   private struct State {
     var families: [Family] = []
@@ -88,19 +90,40 @@ public final class Metrics: Sendable {
     }
   }
 
+  /// A metric whose series are asked for at each scrape. The caller bounds their number.
+  /// - Parameter isConfidential: its labels hold names that not every scraper may read.
+  public func collect(
+    _ kind: Kind, _ name: String, _ help: String, isConfidential: Bool = false,
+    read: @escaping @Sendable () -> [MetricSample]
+  ) {
+    state.withLock { state in
+      let family = Metrics.family(&state, name, help, kind)
+      state.families[family].collect = read
+      state.families[family].isConfidential = isConfidential
+    }
+  }
+
   /// The sum over the banks now.
   public func value(_ id: CounterID) -> Int64 {
     state.withLock { state in state.banks.reduce(0) { $0 &+ $1.read(id.cell) } }
   }
 
   /// The body of `/metrics`; content type `Metrics.contentType`.
-  public func render() -> String {
+  public func render() -> String { render(withConfidential: true) }
+
+  /// The same, for a scraper that may not be entitled to the confidential metrics.
+  public func render(withConfidential: Bool) -> String {
     let (families, banks) = state.withLock { ($0.families, $0.banks) }
     var out = ""
-    for family in families {
+    for family in families where withConfidential || !family.isConfidential {
       out += "# HELP \(family.name) \(Metrics.escapeHelp(family.help))\n"
       out += "# TYPE \(family.name) \(family.kind.rawValue)\n"
-      for series in family.series { Metrics.render(family.name, series, banks, &out) }
+      for series in family.series {
+        Metrics.render(family.name, series.labels, Metrics.read(series.source, banks), &out)
+      }
+      for sample in family.collect?() ?? [] {
+        Metrics.render(family.name, sample.labels, sample.value, &out)
+      }
     }
     return out
   }
@@ -165,28 +188,38 @@ public final class Metrics: Sendable {
 
   // MARK: the text
 
-  private static func render(
-    _ name: String, _ series: Series, _ banks: [CounterBank], _ out: inout String
-  ) {
+  private static func read(_ source: Source, _ banks: [CounterBank]) -> MetricSample.Value {
     func sum(_ cell: Int) -> Int64 { banks.reduce(0) { $0 &+ $1.read(cell) } }
+    switch source {
+    case .cell(let cell): return .number(Double(sum(cell)))
+    case .function(let read): return .number(read())
+    case .histogram(let id, let scale):
+      return .histogram(
+        bounds: (0..<id.boundCount).map { id.bounds[$0] },
+        counts: (0...id.boundCount).map { sum(id.cell + $0) },
+        sum: sum(id.cell + id.boundCount + 1), scale: scale)
+    }
+  }
+
+  private static func render(
+    _ name: String, _ labels: String, _ value: MetricSample.Value, _ out: inout String
+  ) {
     func line(_ suffix: String, _ labels: String, _ value: String) {
       out += name + suffix + (labels.isEmpty ? "" : "{\(labels)}") + " " + value + "\n"
     }
-    switch series.source {
-    case .cell(let cell): line("", series.labels, "\(sum(cell))")
-    case .function(let read): line("", series.labels, number(read()))
-    case .histogram(let id, let scale):
-      let before = series.labels.isEmpty ? "" : series.labels + ","
+    switch value {
+    case .number(let value): line("", labels, number(value))
+    case .histogram(let bounds, let counts, let sum, let scale):
+      let before = labels.isEmpty ? "" : labels + ","
       var total: Int64 = 0
-      for bucket in 0..<id.boundCount {
-        total &+= sum(id.cell + bucket)
-        let bound = number(scaled(id.bounds[bucket], scale))
-        line("_bucket", before + "le=\"\(bound)\"", "\(total)")
+      for (bound, count) in zip(bounds, counts) {
+        total &+= count
+        line("_bucket", before + "le=\"\(number(scaled(bound, scale)))\"", "\(total)")
       }
-      total &+= sum(id.cell + id.boundCount)
+      total &+= counts[bounds.count]
       line("_bucket", before + "le=\"+Inf\"", "\(total)")
-      line("_sum", series.labels, number(scaled(sum(id.cell + id.boundCount + 1), scale)))
-      line("_count", series.labels, "\(total)")
+      line("_sum", labels, number(scaled(sum, scale)))
+      line("_count", labels, "\(total)")
     }
   }
 
@@ -215,7 +248,7 @@ public final class Metrics: Sendable {
     return out
   }
 
-  private static func labelText(_ labels: Labels) -> String {
+  static func labelText(_ labels: Labels) -> String {
     var out = ""
     for (name, value) in labels {
       invariant(isName(name), "label name \(name) breaks the format")

@@ -7,15 +7,21 @@ extension NodeSettings {
     public var listen: HostPort?
     /// The probe listener serves `/metrics` without a credential.
     public var servesMetrics: Bool
+    /// These metrics include those that name skills and peer clusters.
+    public var servesNames: Bool
     /// The longest time for which `/startupz` waits for the node to catch up.
     public var catchUp: Interval
 
     init(_ s: Settings) throws(Fault) {
       listen = s.address("probes.listen")
       servesMetrics = s.flag("probes.metrics")
+      servesNames = s.flag("probes.metrics_names")
       catchUp = s.duration("probes.catch_up")
       if servesMetrics, listen == nil {
         throw Fault(.badSetting, "probes.metrics requires probes.listen")
+      }
+      if servesNames, !servesMetrics {
+        throw Fault(.badSetting, "probes.metrics_names requires probes.metrics")
       }
     }
   }

@@ -94,6 +94,9 @@ extension SettingSchema {
     SettingKey(
       "probes.metrics", .boolean, "false", "Serve /metrics on probes.listen, without a credential."),
     SettingKey(
+      "probes.metrics_names", .boolean, "false",
+      "Include the metrics that name skills and peer clusters in /metrics on probes.listen."),
+    SettingKey(
       "probes.catch_up", .duration, "10m",
       "The longest time for which /startupz waits for the node's replicas and slots."),
   ]

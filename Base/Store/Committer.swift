@@ -318,7 +318,9 @@ final class Committer: @unchecked Sendable {
     let isEarly = entry.isSynced && observesBeforeSync.withLock { $0 }
     if isEarly { report(entry.observed) }
     if entry.isSynced {
-      do throws(Fault) { try log.sync() } catch { return .failure(fail(error.detail)) }
+      do throws(Fault) { try syncLog(isPeriodic: false) } catch {
+        return .failure(fail(error.detail))
+      }
     }
     if !isEarly { report(entry.observed) }
     if log.wantsWriting, !entry.isSynced {
@@ -351,6 +353,12 @@ final class Committer: @unchecked Sendable {
       }
     }
     return .success(mark.sequence)
+  }
+
+  private func syncLog(isPeriodic: Bool) throws(Fault) {
+    let start = monotonicNanoseconds()
+    try log.sync()
+    options.onSync(Interval(nanoseconds: Int64(monotonicNanoseconds() - start)), isPeriodic)
   }
 
   private func report(_ entry: consuming CommittedEntry) {
@@ -396,7 +404,7 @@ final class Committer: @unchecked Sendable {
     guard now.2 == nil else { return }
     if now.0 > now.1 {
       do throws(Fault) {
-        try log.sync()
+        try syncLog(isPeriodic: true)
       } catch {
         _ = fail(error.detail)
         return

@@ -66,8 +66,10 @@ extension Committer {
   }
 }
 
-func monotonicMilliseconds() -> Int {
+func monotonicMilliseconds() -> Int { monotonicNanoseconds() / 1_000_000 }
+
+func monotonicNanoseconds() -> Int {
   var now = timespec()
   clock_gettime(CLOCK_MONOTONIC, &now)
-  return now.tv_sec * 1_000 + now.tv_nsec / 1_000_000
+  return now.tv_sec * 1_000_000_000 + now.tv_nsec
 }

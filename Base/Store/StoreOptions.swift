@@ -28,6 +28,8 @@ public struct StoreOptions: Sendable {
   public var whenHeld: (@Sendable () -> Void)?
   /// Called with a line that an operator should know: the disk takes no writes, or takes them again. It must not block.
   public var onNote: @Sendable (String) -> Void = { _ in }
+  /// Called with the duration of each sync of the log: on the sync thread if `isPeriodic`, or else on the commit thread.
+  public var onSync: @Sendable (Interval, _ isPeriodic: Bool) -> Void = { _, _ in }
   /// Called once with one line when the disk failed in a way that must not be retried (a failed fsync
   /// leaves unknown what is on disk). It should end the process; should it return, every later write is
   /// refused.

@@ -147,6 +147,27 @@ private func sha256Bytes(_ bytes: [UInt8]) -> [UInt8] { sha256(bytes) }
         """)
   }
 
+  @Test("Collected series are rendered, and confidential ones only for those who may read them")
+  func collected() {
+    let metrics = Metrics()
+    metrics.bank().observe(metrics.histogram("batch", "B", bounds: [5]), 4, times: 3)
+    metrics.collect(.histogram, "wait", "W", isConfidential: true) {
+      [MetricSample(["skill": "a\"b"], bounds: [500], counts: [1, 2], sum: 2_500, scale: 1e-3)]
+    }
+    let open = metrics.render(withConfidential: false)
+    #expect(open.hasSuffix("batch_sum 12\nbatch_count 3\n"))
+    let confidential = #"""
+      # HELP wait W
+      # TYPE wait histogram
+      wait_bucket{skill="a\"b",le="0.5"} 1
+      wait_bucket{skill="a\"b",le="+Inf"} 3
+      wait_sum{skill="a\"b"} 2.5
+      wait_count{skill="a\"b"} 3
+
+      """#
+    #expect(metrics.render() == open + confidential)
+  }
+
   @Test("The process reports itself")
   func process() throws {
     let metrics = Metrics()

@@ -392,6 +392,7 @@ private func fault(_ body: () throws -> Void) -> Fault? {
     arguments: [
       "cluster.expect=3", "cluster.advertise={name}.x:7", "cluster.advertise=0.0.0.0:7",
       "public.host=10.0.0.1:443", "public.host=https://x", "public.grpc=x:0", "probes.metrics=true",
+      "probes.metrics_names=true",
     ])
   func refused(pair: String) {
     let found = fault { _ = try node(pair) }
