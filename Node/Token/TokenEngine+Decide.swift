@@ -95,9 +95,7 @@ extension TokenEngine {
     case .listKeys(let org):
       try caller.require(.keys)
       let account = try subject(org, caller)
-      let keys = account.keys.values.filter { $0.isApiKey && caller.manages($0) }.sorted {
-        ($0.created, $0.id) < ($1.created, $1.id)
-      }
+      let keys = account.keys.values.oldestFirst { $0.isApiKey && caller.manages($0) }
       return .answer(.keys(keys.map { view(account, $0) }))
     case .revokeKey(let id): return try revokeKey(id, caller, at: now)
     case .authenticate:

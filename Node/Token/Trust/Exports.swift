@@ -9,34 +9,54 @@ struct Exports {
   private var records: [[UInt8]: KeyRecord] = [:]
   /// The API keys with which some of them end, by skill.
   private var makers: [[UInt8]: RecordAddress] = [:]
+  /// How many of `records` each tenant has, expired ones included. No count is zero.
+  private var tenantCounts: [String: Int] = [:]
 
   // MARK: state
 
   mutating func put(_ record: KeyRecord) {
     guard record.revoked == nil else { return drop(record) }
     guard let export = record.export else { return }
-    records[Array(export.skill.utf8)] = record
+    if records.updateValue(record, forKey: Array(export.skill.utf8)) == nil {
+      tenantCounts[export.tenant, default: 0] += 1
+    }
     makers[Array(export.skill.utf8)] = RecordAddress(export.keyID)
   }
 
   mutating func drop(_ record: KeyRecord) {
-    guard let skill = record.export?.skill, self[skill]?.id == record.id else { return }
-    records[Array(skill.utf8)] = nil
-    makers[Array(skill.utf8)] = nil
+    guard let export = record.export, self[export.skill]?.id == record.id else { return }
+    records[Array(export.skill.utf8)] = nil
+    makers[Array(export.skill.utf8)] = nil
+    let left = tenantCounts[export.tenant, default: 0] - 1
+    tenantCounts[export.tenant] = left > 0 ? left : nil
   }
 
   private subscript(skill: String) -> KeyRecord? { records[Array(skill.utf8)] }
 
   var makerKeys: Set<RecordAddress> { Set(makers.values) }
 
-  /// Oldest first.
-  func all(at now: Now) -> [TrustExport] { records.values.active(\.export, at: now).map(\.value) }
+  /// The active exports that pass a test, oldest first.
+  func all(at now: Now, where isIncluded: (TrustExport) -> Bool = { _ in true }) -> [TrustExport] {
+    records.values.oldestFirst { $0.isActive(now.wall) && $0.export.map(isIncluded) == true }
+      .compactMap { $0.export }
+  }
+
+  /// The number of active exports.
+  func count(at now: Now) -> Int { records.values.count { $0.isActive(now.wall) } }
 
   /// The exports as the peer gets them.
   func catalog(at now: Now) -> TrustExports {
     var exports = all(at: now)
     for index in exports.indices { exports[index].keyID = "" }
     return TrustExports(exports: exports)
+  }
+
+  /// One export of `catalog`.
+  func catalogEntry(of skill: String, at now: Now) -> TrustExport? {
+    guard let record = self[skill], record.isActive(now.wall) else { return nil }
+    var export = record.export
+    export?.keyID = ""
+    return export
   }
 
   /// `tenant`: its name at the peer.
@@ -47,8 +67,23 @@ struct Exports {
 
   /// The active records of a tenant's exports that were made before a time.
   func records(of tenant: TenantID, before: Instant, at now: Now) -> [KeyRecord] {
-    records.values.active(\.export, at: now)
-      .filter { TenantID(org: $0.value.tenant) == tenant && $0.key.created < before }.map(\.key)
+    records.values.oldestFirst { record in
+      record.isActive(now.wall) && record.created < before
+        && record.export.map { TenantID(org: $0.tenant) } == tenant
+    }
+  }
+
+  /// Whether the limits allow a tenant one more export. Expired records do not count, and are looked for only at a limit.
+  func hasSpace(for tenant: String, at now: Now) -> Bool {
+    var total = records.count
+    var own = tenantCounts[tenant, default: 0]
+    var fits: Bool { total < TrustLimits.exports && own < TrustLimits.exportsOfTenant }
+    if fits { return true }
+    for record in records.values where !record.isActive(now.wall) {
+      total -= 1
+      if record.export?.tenant == tenant { own -= 1 }
+    }
+    return fits
   }
 
   // MARK: decisions
@@ -75,16 +110,11 @@ struct Exports {
     if old?.export == export { return .trust(answer) }
     var change = Change(answer)
     if let old { change.revoke(old, of: account.record.id, at: now) }
-    if old?.isActive(now.wall) != true {
-      let all = all(at: now)
-      guard all.count < TrustLimits.exports,
-        all.count(where: { $0.tenant == export.tenant }) < TrustLimits.exportsOfTenant
-      else {
-        throw Fault(
-          .conflict,
-          "a peer gets at most \(TrustLimits.exports) exports, \(TrustLimits.exportsOfTenant) of each tenant"
-        )
-      }
+    if old?.isActive(now.wall) != true, !hasSpace(for: export.tenant, at: now) {
+      throw Fault(
+        .conflict,
+        "a peer gets at most \(TrustLimits.exports) exports, \(TrustLimits.exportsOfTenant) of each tenant"
+      )
     }
     // Exports have their own bound, so that guests cannot crowd them out.
     change.mutations += (try? account.spaceForKey(at: now)) ?? []
@@ -130,9 +160,9 @@ struct Exports {
     into change: inout Change, at now: Now
   ) {
     guard let name = QualifiedName(successor.tenant)?.name else { return }
-    let named = records.values.active(\.export, at: now).filter {
-      $0.key.since(naming: name) ?? .distantFuture < successor.cutoff
-    }
+    let named = records.values
+      .filter { $0.since(naming: name) ?? .distantFuture < successor.cutoff }
+      .active(\.export, at: now)
     for index in named.indices {
       var (record, export) = named[index]
       change.revoke(record, of: account.record.id, at: now)

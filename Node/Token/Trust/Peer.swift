@@ -91,13 +91,13 @@ struct Peer {
 
   /// Answers its poll. A page has all that the peer may know; the host adds the skills' records and leaves out what is unchanged.
   func answer(_ query: TrustCatalogQuery, at now: Now) throws(Fault) -> TrustAnswer.Kind {
-    let all = exports.catalog(at: now)
     if !query.schemas.isEmpty {
-      guard let export = all.exports.first(where: { $0.skill == query.schemas }) else {
+      guard let export = exports.catalogEntry(of: query.schemas, at: now) else {
         throw Fault(.notFound, "\(quoted(query.schemas)) is not exported to \(card.name)")
       }
       return .catalog(TrustCatalogPage(peer: card.name, offers: [TrustOffer(export: export)]))
     }
+    let all = exports.catalog(at: now)
     if query.since == nil { return .exports(all) }
     return .catalog(
       TrustCatalogPage(
@@ -128,7 +128,7 @@ struct Peer {
       card: TrustCard(name: card.name, urls: card.urls),
       state: account.state == .active ? state : "suspended", error: fetchError ?? "",
       lastContactUnixNs: answeredAt?.nanoseconds ?? 0,
-      exports: UInt32(exports.all(at: now).count), imports: UInt32(catalog.count),
+      exports: UInt32(exports.count(at: now)), imports: UInt32(catalog.count),
       guests: UInt32(guests.count { !$0.revoked && $0.lastSeenUnixNs > since }),
       messagesToday: today.messages, bytesToday: today.bytes, clockSkewSeconds: clockSkew)
   }

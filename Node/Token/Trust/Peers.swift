@@ -193,9 +193,10 @@ struct Peers {
   /// `tenant` empty: all that the caller may see.
   func listExports(of tenant: String, _ caller: Caller, at now: Now) throws(Fault) -> TrustExports {
     try caller.require(.invites)
-    let exports = all.flatMap { $0.exports.all(at: now) }
-    return TrustExports(
-      exports: exports.filter { caller.mayExport($0) && (tenant.isEmpty || $0.tenant == tenant) })
+    let exports = all.flatMap { peer in
+      peer.exports.all(at: now) { (tenant.isEmpty || $0.tenant == tenant) && caller.mayExport($0) }
+    }
+    return TrustExports(exports: exports)
   }
 
   /// The peers' skills of this name that the caller's tenant may call.

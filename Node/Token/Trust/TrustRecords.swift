@@ -53,12 +53,18 @@ extension KeyRecord {
   }
 }
 
-extension Sequence<KeyRecord> {
+extension Collection<KeyRecord> {
+  /// The records that pass a test, oldest first. It sorts their positions, as a record is large and costly to move.
+  func oldestFirst(where isIncluded: (KeyRecord) -> Bool) -> [KeyRecord] {
+    let records = filter(isIncluded)
+    let ages = records.map { ($0.created.nanoseconds, $0.id.value) }
+    return ages.indices.sorted { ages[$0] < ages[$1] }.map { records[$0] }
+  }
+
   /// The active records of one kind, oldest first.
   func active<Value>(_ kind: (KeyRecord) -> Value?, at now: Now) -> [(key: KeyRecord, value: Value)]
   {
-    compactMap { key in key.isActive(now.wall) ? kind(key).map { (key, $0) } : nil }
-      .sorted { ($0.key.created, $0.key.id) < ($1.key.created, $1.key.id) }
+    oldestFirst { $0.isActive(now.wall) }.compactMap { key in kind(key).map { (key, $0) } }
   }
 }
 
