@@ -131,5 +131,5 @@ package final class Call {
     }
   }
 
-  static let yes = CommandOption("--yes", short: "y", "Do not ask.")
+  static let yes = CommandOption("--yes", short: "y", "Do not ask for confirmation.")
 }

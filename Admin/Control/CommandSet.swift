@@ -34,11 +34,11 @@ struct CommandSet {
   func syntax(for words: some Sequence<String>) -> CommandSyntax {
     var syntax = ControlProgram.syntax
     let first = words.first { $0 != "help" }
-    if let client, clientForms.contains(where: { $0.path.first == first }) {
-      syntax.summary = client.summary
+    if clientForms.contains(where: { $0.path.first == first }) {
       syntax.options.removeAll { $0.name != "--output" }
     }
     syntax.commands += clientForms
+    for form in clientForms { syntax.introductions[form.path[0]] = client?.summary }
     return syntax
   }
 

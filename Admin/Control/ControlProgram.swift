@@ -72,7 +72,7 @@ public enum ControlProgram {
     return .table
   }
 
-  /// Every operator's command, in the order of the help.
+  /// Every operator's command. The help lists those with the same first word in this order.
   static let commands: [any Command.Type] = [
     DevRun.self, StatusShow.self, HealthCheck.self, PathCheck.self, TopShow.self, UsageShow.self,
     TenantCreate.self, TenantList.self, TenantShow.self, TenantSuspend.self, TenantResume.self,
@@ -102,7 +102,8 @@ public enum ControlProgram {
   ]
 
   static let syntax = CommandSyntax(
-    program: "posthouse", summary: "Operates a Posthouse node.",
+    program: "posthouse",
+    summary: "Operates Posthouse nodes and clusters, and calls and serves skills.",
     options: [
       CommandOption(
         "--output", short: "o", value: "FORM", "table, wide, json, jsonl or name."),
@@ -110,18 +111,20 @@ public enum ControlProgram {
       CommandOption(
         "--data", value: "DIR", "A data directory: its running node, else the database itself."),
       CommandOption("--context", value: "NAME", "A node by the name that `context add` gave it."),
-      CommandOption("--address", value: "HOST:PORT", "A node's gRPC address; wants --admin-token."),
+      CommandOption(
+        "--address", value: "HOST:PORT", "A node's gRPC address; requires --admin-token."),
       CommandOption(
         "--admin-token", value: "TOKEN",
         "Admin credential; better in POSTHOUSE_ADMIN_TOKEN, where other users cannot see it."),
       CommandOption("--tls", "Reach --address over TLS."),
       CommandOption(
-        "--ca", value: "FILE", "Authorities (PEM) to believe instead of the system's; TLS."),
+        "--ca", value: "FILE", "CAs (PEM) to trust instead of the system's; implies --tls."),
       CommandOption("--insecure", "Send the admin token in clear text off this machine."),
       CommandOption("--timeout", value: "DURATION", "Longest wait for an answer. Default: 30s."),
       CommandOption("--version", "Print the version."),
     ],
-    commands: commands.map { $0.form },
+    commands: commands.map { $0.form }, groups: HelpTopics.groups,
+    introductions: HelpTopics.introductions,
     ending:
       "Exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 refused, 5 unreachable, 6 conflict, "
       + "7 timed out.")

@@ -57,7 +57,7 @@ struct CallRequest: Sendable {
 
 enum CallCommand: AgentCommand {
   static let form = CommandForm(
-    "skill call", "Call a skill with REQUEST or standard input, and print the result.",
+    "skill call", "Call a skill and print the result. The request is REQUEST or standard input.",
     arguments: CallRequest.arguments,
     options: CallRequest.options + [
       CommandOption("--stream", "Print the parts of the result as they come."),
@@ -90,7 +90,8 @@ enum CallCommand: AgentCommand {
 
 enum SubmitCommand: AgentCommand {
   static let form = CommandForm(
-    "skill submit", "Store a call that goes on without this command, and print its key.",
+    "skill submit",
+    "Start a background call and print its key. The call is stored, and continues without this command.",
     arguments: CallRequest.arguments,
     options: CallRequest.options + [
       CommandOption("--timeout", value: "DURATION", "The call's deadline. Default: 1h."),

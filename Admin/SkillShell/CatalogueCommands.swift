@@ -5,7 +5,7 @@ internal import Settings
 
 enum SearchCommand: AgentCommand {
   static let form = CommandForm(
-    "skill search", "Find the skills that you may call; without words, list them.",
+    "skill search", "Find the skills that you may call. Without words, list them.",
     arguments: [CommandArgument("WORD...", required: false)],
     options: [
       CommandOption("--pattern", value: "PATTERN", "Only names that match; * is any text."),
@@ -91,7 +91,7 @@ enum SearchCommand: AgentCommand {
 
 enum ShowCommand: AgentCommand {
   static let form = CommandForm(
-    "skill show", "Show a skill's description, workers, examples and schemas.",
+    "skill show", "Describe a skill. Shows its description, workers, examples and schemas.",
     arguments: [CommandArgument("SKILL")], options: [.answerTimeout] + AgentSource.options,
     examples: ["posthouse skill show acme/order -o json"])
 

@@ -7,7 +7,7 @@ private let jobArguments = [CommandArgument("SKILL"), CommandArgument("KEY")]
 
 enum StatusCommand: AgentCommand {
   static let form = CommandForm(
-    "skill status", "Show how far the call with this key has come.", arguments: jobArguments,
+    "skill status", "Show the state of the call with this key.", arguments: jobArguments,
     options: [.answerTimeout] + AgentSource.options,
     examples: ["posthouse skill status render job-7"])
 
@@ -34,7 +34,7 @@ enum StatusCommand: AgentCommand {
 
 enum ResultCommand: AgentCommand {
   static let form = CommandForm(
-    "skill result", "Wait for the call with this key, and print its result.",
+    "skill result", "Wait for a call and print its result.",
     arguments: jobArguments,
     options: [
       CommandOption("--stream", "Print the parts of the result as they come."),
@@ -59,7 +59,7 @@ enum ResultCommand: AgentCommand {
 
 enum CancelCommand: AgentCommand {
   static let form = CommandForm(
-    "skill cancel", "Cancel the call with this key, unless it has ended.", arguments: jobArguments,
+    "skill cancel", "Cancel a call that has not finished.", arguments: jobArguments,
     options: [.answerTimeout] + AgentSource.options,
     examples: ["posthouse skill cancel render job-7"])
 

@@ -8,7 +8,7 @@ internal import ShellProcess
 enum ServeCommand: AgentCommand {
   static let form = CommandForm(
     "skill serve",
-    "Run COMMAND for each call: it reads the request, and its output is the result.",
+    "Serve a command as a skill. COMMAND runs for each call: it reads the request, and its output is the result.",
     arguments: [CommandArgument("NAME"), CommandArgument("-- COMMAND...")],
     options: [
       CommandOption("--description", value: "TEXT", "What the skill does, for the catalogue."),

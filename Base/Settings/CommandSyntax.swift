@@ -50,6 +50,11 @@ public struct CommandForm: Sendable, Equatable {
     self.examples = examples
   }
   public var name: String { path.joined(separator: " ") }
+  /// The summary's first sentence, for lists of commands.
+  public var headline: String {
+    summary.indices.first { summary[$0...].hasPrefix(". ") }.map { String(summary[...$0]) }
+      ?? summary
+  }
 }
 
 /// The whole command line of a program: options that go everywhere, and commands. Options may stand
@@ -60,16 +65,25 @@ public struct CommandSyntax: Sendable {
   public var options: [CommandOption]
   /// Empty: a program without commands.
   public var commands: [CommandForm]
+  /// The help lists a command through the group that has its first word.
+  public var groups: [CommandGroup]
+  /// By first word: the sentence above the list of its subcommands.
+  public var introductions: [String: String]
   public var ending: String
+
+  /// The topic of the help that lists every command.
+  public static let allTopic = "all"
 
   public init(
     program: String, summary: String, options: [CommandOption], commands: [CommandForm],
-    ending: String = ""
+    groups: [CommandGroup] = [], introductions: [String: String] = [:], ending: String = ""
   ) {
     self.program = program
     self.summary = summary
     self.options = options
     self.commands = commands
+    self.groups = groups
+    self.introductions = introductions
     self.ending = ending
   }
 
@@ -128,7 +142,7 @@ public struct CommandSyntax: Sendable {
       wantsHelp = true
       words.removeFirst()
     }
-    if wantsHelp { return .help(help(for: words)) }
+    if wantsHelp { return .help(try help(for: words)) }
     if commands.isEmpty {
       if let word = words.first {
         throw Fault(.usage, "unexpected word \"\(word)\": \(program) takes options only")
@@ -137,10 +151,12 @@ public struct CommandSyntax: Sendable {
     }
     if words.isEmpty {
       // A switch such as --version may stand without a command; the program decides.
-      if parsed.options.isEmpty { return .help(help(for: [])) }
+      if parsed.options.isEmpty { return .help(try help(for: [])) }
       return .run(parsed)
     }
-    let command = try command(for: words)
+    guard let command = command(startingWords: words) else {
+      throw UnknownCommand(syntax: self, words: words, isTopic: false).fault
+    }
     parsed.command = command
     parsed.arguments = Array(words.dropFirst(command.path.count))
     try check(parsed, command)
@@ -240,105 +256,15 @@ public struct CommandSyntax: Sendable {
 
   // MARK: commands
 
-  private func command(for words: [String]) throws(Fault) -> CommandForm {
-    let fitting = commands.filter { words.starts(with: $0.path) }
-    if let longest = fitting.max(by: { $0.path.count < $1.path.count }) { return longest }
-    let group = commands.filter { $0.path.first == words[0] }
-    if group.isEmpty {
-      // `create tenant` for `tenant create`, `tenants` for `tenant ls`.
-      let turned = words.count > 1 ? words[1] : ""
-      let meant = Suggestion.nearest(to: turned, in: commands.compactMap(\.path.first)) ?? turned
-      let near =
-        nearest(to: words[0], under: meant).map { "\(meant) \($0)" }
-        ?? Suggestion.nearest(to: words[0], in: commands.compactMap(\.path.first))
-      throw Fault(
-        .usage, "unknown command \(words[0])" + (near.map { "; did you mean \($0)?" } ?? ""))
-    }
-    let choices = group.map { $0.path.dropFirst().joined(separator: " ") }
-    guard words.count > 1 else {
-      throw Fault(.usage, "\(words[0]) wants one of \(choices.joined(separator: ", "))")
-    }
-    let near = nearest(to: words[1], under: words[0])
-    throw Fault(
-      .usage,
-      "unknown command \(words[0]) \(words[1])"
-        + (near.map { "; did you mean \(words[0]) \($0)?" }
-          ?? "; there is \(choices.joined(separator: ", "))"))
+  /// The command with the longest name that the words begin with.
+  public func command(startingWords words: [String]) -> CommandForm? {
+    commands.filter { words.starts(with: $0.path) }.max { $0.path.count < $1.path.count }
   }
 
-  /// Command words of other programs, and ours for the same.
-  private static let synonyms = [
-    "list": "ls", "get": "show", "info": "show", "describe": "show", "add": "create",
-    "new": "create",
-    "make": "create", "rm": "delete", "remove": "delete", "del": "delete", "destroy": "delete",
-    "read": "tail", "follow": "tail", "watch": "tail", "stop": "drain", "check": "verify",
-  ]
-
-  private func nearest(to typed: String, under group: String) -> String? {
-    let choices = commands.filter { $0.path.first == group && $0.path.count > 1 }.map {
-      $0.path.dropFirst().joined(separator: " ")
+  private func help(for words: [String]) throws(Fault) -> String {
+    guard let text = CommandHelp(syntax: self).text(for: words) else {
+      throw UnknownCommand(syntax: self, words: words, isTopic: true).fault
     }
-    if let known = Self.synonyms[typed] ?? (choices.contains(typed) ? typed : nil),
-      choices.contains(known)
-    {
-      return known
-    }
-    return Suggestion.nearest(to: typed, in: choices)
-  }
-
-  // MARK: help
-
-  /// The help of the program, of a group (`tenant`) or of a command.
-  public func help(for words: [String]) -> String {
-    if let command = commands.filter({ words.starts(with: $0.path) }).max(by: {
-      $0.path.count < $1.path.count
-    }) {
-      return help(of: command)
-    }
-    let shown = words.first.map { word in commands.filter { $0.path.first == word } } ?? []
-    let listed = shown.isEmpty ? commands : shown
-    var out = "\(summary)\n\nUsage: \(program)\(commands.isEmpty ? "" : " COMMAND") [OPTIONS]\n"
-    if !listed.isEmpty {
-      out += "\nCommands:\n"
-      out += CommandSyntax.columns(listed.map { ($0.name + argumentText($0), $0.summary) })
-    }
-    out += "\nOptions:\n" + optionText(options)
-    if !ending.isEmpty { out += "\n\(ending)\n" }
-    return out
-  }
-
-  private func help(of command: CommandForm) -> String {
-    var out =
-      "\(command.summary)\n\nUsage: \(program) \(command.name)\(argumentText(command)) [OPTIONS]\n"
-    if !command.options.isEmpty {
-      out += "\nOptions of this command:\n" + optionText(command.options)
-    }
-    out += "\nOptions:\n" + optionText(options)
-    if !command.examples.isEmpty {
-      out += "\nExamples:\n" + command.examples.map { "  \($0)\n" }.joined()
-    }
-    return out
-  }
-
-  private func argumentText(_ command: CommandForm) -> String {
-    command.arguments.map { $0.isRequired ? " \($0.name)" : " [\($0.name)]" }.joined()
-  }
-
-  private func optionText(_ options: [CommandOption]) -> String {
-    CommandSyntax.columns(
-      options.map { option in
-        let short = option.short.map { "-\($0), " } ?? ""
-        return (short + option.name + (option.placeholder.map { " \($0)" } ?? ""), option.help)
-      } + [("-h, --help", "Show this.")])
-  }
-
-  /// Two columns; a long left side gets a line of its own.
-  private static func columns(_ rows: [(String, String)]) -> String {
-    let width = min(34, rows.map { $0.0.count }.max() ?? 0)
-    return rows.map { left, right in
-      left.count > width
-        ? "  \(left)\n" + String(repeating: " ", count: width + 4) + right + "\n"
-        : "  \(left)" + String(repeating: " ", count: width - left.count + 2) + right + "\n"
-    }.joined()
+    return text
   }
 }

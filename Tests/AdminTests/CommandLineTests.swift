@@ -92,7 +92,7 @@ private func parse(_ line: String) throws -> CommandSyntax.Parsed? {
   @Test("Every command has help with its options, and stands in the program's help")
   func help() {
     let whole = Shell()
-    #expect(whole.run("--help") == .done)
+    #expect(whole.run("help all") == .done)
     for command in ControlProgram.commands {
       let form = command.form
       #expect(whole.terminal.output.contains("  \(form.name)"), "\(form.name) is missing")

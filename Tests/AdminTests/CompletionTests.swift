@@ -28,6 +28,20 @@ import Testing
     #expect(CompletionLine("posthouse " + typed).bashSuffix(for: "a $b") == suffix)
   }
 
+  @Test(
+    "Groups are offered only after `help`",
+    arguments: [
+      ("he", ["help"]), ("help he", ["health"]), ("help al", ["all"]), ("help key he", []),
+    ])
+  func topics(_ text: String, _ words: [String]) {
+    let plan = plan(text)
+    guard case .fixed(let candidates) = plan.source else {
+      Issue.record("no words are offered")
+      return
+    }
+    #expect(plan.matches(in: candidates).map(\.word) == words)
+  }
+
   @Test("Only the service's data directory leads to the service's socket")
   func serviceSocket() {
     #expect(NodeFinder.sockets(of: "/var/lib/posthouse").last == "/run/posthouse/admin.sock")

@@ -74,7 +74,7 @@ struct SkillShellTests {
 
   @Test("Help and completion have the commands, without the operator's options")
   func help() {
-    let whole = run("--help").terminal.output
+    let whole = run("help all").terminal.output
     for command in ClientCommands.skill.commands {
       let own = run(command.form.name + " --help").terminal.output
       #expect(whole.contains("  " + command.form.name))

@@ -18,6 +18,7 @@ CHANNELS = ["acme/team/demo", "acme/port/a:b=c@de", ODD, "acme/control/a\x1b[2Jb
 CASES = [
     ("posthouse ten", "tenant"),
     ("posthouse gossip peer ", "ls"),
+    ("posthouse help sec", "security"),
     ("posthouse help tenant su", "suspend"),
     ("posthouse channel tail --fol", "--follow"),
     ("posthouse status -o w", "wide"),

@@ -141,10 +141,18 @@ def dashboard(report: Report, metrics: dict[str, tuple[str, set[str], str]]) -> 
     report.check("wrong queries are noticed", not any(map(fits, planted)))
 
 
+def command_reference(report: Report, programs: str) -> None:
+    script = "ops/dev/gen_command_docs.py"
+    made = subprocess.run([sys.executable, ROOT / script, programs, "--print"], capture_output=True, text=True)
+    fresh = made.stdout == (ROOT / "docs/reference/commands.md").read_text()
+    report.check(f"docs/reference/commands.md is what the help says ({script})", fresh, made.stderr)
+
+
 def main() -> int:
     sys.argv, write = [word for word in sys.argv if word != "--write"], "--write" in sys.argv
     a = arguments(__doc__)
     report = Report("operators' files")
+    command_reference(report, a.bin)
     configurations(report, a.bin)
     metrics = one_node(report, a.bin) | a_cluster(report, a)
     made = page(metrics)

@@ -122,7 +122,8 @@ def test_prefix(report: Report, f: Fixture) -> None:
     for command in ("posthouse", "posthoused", "agentanycastd", "posthouse channel tail", "posthouse skill serve"):
         name, *words = command.split()
         page = run("man", "--warnings", "-Eascii", "-M", tree / "share/man", "-".join([name, *words[:1]])).stdout
-        rows = re.findall(r"^  (?!-h,)(.*)", run(tree / "bin" / name, *words, "--help").stdout, re.M)
+        topic = ["all"] if command == "posthouse" else words
+        rows = re.findall(r"^  (?!-h,)(.*)", run(tree / "bin" / name, *topic, "--help").stdout, re.M)
         wanted = ["".join(row.replace("`", "").split()) for row in rows]
         expect(report, f"the man page has every row of {command} --help", "".join(page.split()), "SYNOPSIS", *wanted)
     check_autoload(report, tree, f.home)

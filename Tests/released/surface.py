@@ -34,10 +34,10 @@ def options(program: pathlib.Path, *words: str) -> list[str]:
 
 def commands(posthouse: pathlib.Path) -> dict[str, list[str]]:
     """Every command with its flags."""
-    listed = re.search(r"Commands:\n(.*?)\n\n", said(posthouse, "--help"), re.S)
+    listed = "".join(re.findall(r"^Commands.*:\n((?:.+\n)+)", said(posthouse, "help", "all"), re.M))
     if not listed:
-        sys.exit(f"{posthouse} --help lists no commands")
-    names = [re.match(r"\s+((?:[a-z-]+ ?)+)", line) for line in listed[1].splitlines()]
+        sys.exit(f"{posthouse} help all lists no commands")
+    names = [re.match(r"\s+((?:[a-z-]+ ?)+)", line) for line in listed.splitlines()]
     words = [name[1].split() for name in names if name]
     with ThreadPoolExecutor(4) as pool:
         found = pool.map(lambda w: options(posthouse, *w), words)

@@ -3,12 +3,12 @@
 
 import argparse
 import dataclasses
-import itertools
 import os
 import pathlib
 import re
-import subprocess
 import time
+
+from program_help import Help, command_words, output, read_help
 
 SECTIONS = {"posthouse": 1, "posthoused": 8, "agentanycastd": 1}
 FILES = [
@@ -16,40 +16,6 @@ FILES = [
     ("/var/lib/posthouse", "The service's data directory."),
     ("/run/posthouse/admin.sock", "The service's admin socket."),
 ]
-# A row of the help: the description follows after two blanks, or on the next line.
-ROW = re.compile(r"^  (\S.*?)(?: {2,}|\n {4,})(\S.*)$", re.M)
-
-
-@dataclasses.dataclass
-class Help:
-    """A help text as CommandSyntax prints it."""
-
-    summary: str
-    usage: str
-    lists: dict[str, str]
-    notes: list[str]
-
-    def rows(self, title: str) -> list[tuple[str, str]]:
-        return [row for row in ROW.findall(self.lists.get(title, "")) if row[0] != "-h, --help"]
-
-
-def output(program: pathlib.Path, *words: str) -> str:
-    return subprocess.run([program, *words], check=True, stdout=subprocess.PIPE, text=True, timeout=60).stdout.strip()
-
-
-def read_help(program: pathlib.Path, *words: str) -> Help:
-    summary, _, rest = output(program, *words, "--help").partition("\n\nUsage: ")
-    if not rest:
-        raise SystemExit(f"{program} {' '.join(words)} --help has no usage line")
-    usage, *blocks = rest.split("\n\n")
-    found = Help(summary, usage, {}, [])
-    for block in blocks:
-        title, _, body = block.partition(":\n")
-        if title in ("Commands", "Options", "Options of this command", "Examples"):
-            found.lists[title] = body
-        else:
-            found.notes.append(block)
-    return found
 
 
 def roff(text: str) -> str:
@@ -71,8 +37,8 @@ def table(rows: list[tuple[str, str]]) -> list[str]:
 def command_text(command: Help) -> list[str]:
     lines = [".SS " + roff(command.usage.removesuffix(" [OPTIONS]")), roff(command.summary)]
     lines += table(command.rows("Options of this command"))
-    if examples := command.lists.get("Examples"):
-        lines += [".PP", "Examples:", ".RS", *(roff(line.strip()) + "\n.br" for line in examples.splitlines()), ".RE"]
+    if examples := command.examples():
+        lines += [".PP", "Examples:", ".RS", *(roff(line) + "\n.br" for line in examples), ".RE"]
     return lines
 
 
@@ -109,16 +75,19 @@ class Manual:
         return name
 
     def write_program(self, program: pathlib.Path) -> None:
-        whole = read_help(program)
+        whole = read_help(program, "all") if program.name == "posthouse" else read_help(program)
         groups: dict[str, list[list[str]]] = {}
-        for usage, _ in whole.rows("Commands"):
-            path = list(itertools.takewhile(str.islower, usage.split()))
-            groups.setdefault(path[0], []).append(path)
+        commands = []
+        for group in whole.groups():
+            commands += [".SS " + roff(group.task), *table(group.rows)]
+            for synopsis, _ in group.rows:
+                path = command_words(synopsis)
+                groups.setdefault(path[0], []).append(path)
         pages = [self.write_group(program, paths) for paths in groups.values()]
         sections = {
             "SYNOPSIS": [term(whole.usage)],
             "DESCRIPTION": ["\n.PP\n".join(roff(text) for text in [whole.summary, *whole.notes])],
-            "COMMANDS": table(whole.rows("Commands")),
+            "COMMANDS": commands,
             "OPTIONS": table([*whole.rows("Options"), ("-h, --help", "Print the help.")]),
             "FILES": table(FILES) if program.name.startswith("posthouse") else [],
         }

@@ -7,7 +7,7 @@ internal import Settings
 enum BackupCreate: Command {
   static let form = CommandForm(
     "backup create",
-    "Copy the database into a new directory of the node's machine, while it serves.",
+    "Back up a node while it serves. DIR is a new directory on the node's machine.",
     arguments: [CommandArgument("DIR")],
     examples: ["posthouse backup create /var/backups/posthouse-1"])
 

@@ -7,7 +7,8 @@ internal import Settings
 enum BackupResolve: Command {
   static let form = CommandForm(
     "backup resolve",
-    "Other nodes have replicas that are newer than a restored node's backup: show them, or decide which to keep.",
+    "Choose between a backup and newer replicas. Without --keep, list the replicas on other nodes that are newer than "
+      + "the restored node's backup.",
     arguments: [CommandArgument("NODE")],
     options: [
       CommandOption(

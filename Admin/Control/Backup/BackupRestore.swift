@@ -10,7 +10,7 @@ internal import Store
 /// its own and is moved in place at the end, so that a broken restore never looks like a database.
 enum BackupRestore: Command {
   static let form = CommandForm(
-    "backup restore", "Copy a backup into an empty data directory; then start posthoused on it.",
+    "backup restore", "Restore a backup into an empty data directory. Then start posthoused on it.",
     options: [CommandOption("--from", value: "DIR", "The backup.")],
     examples: ["posthouse backup restore --from /var/backups/posthouse-1 --data /var/lib/posthouse"]
   )

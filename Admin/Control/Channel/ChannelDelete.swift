@@ -5,8 +5,10 @@ internal import Settings
 
 enum ChannelDelete: Command {
   static let form = CommandForm(
-    "channel delete", "Erase a channel's messages and grants; its sequences are never used again.",
-    arguments: [CommandArgument("NAME")], options: [Call.yes])
+    "channel delete",
+    "Erase a channel's messages and grants. Its sequence numbers are never reused.",
+    arguments: [CommandArgument("NAME")], options: [Call.yes],
+    examples: ["posthouse channel delete acme/ops/alerts"])
 
   static func run(_ call: Call) throws(Fault) {
     let name = call.word(0)

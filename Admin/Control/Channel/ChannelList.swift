@@ -4,7 +4,7 @@ internal import Settings
 
 enum ChannelList: Command {
   static let form = CommandForm(
-    "channel ls", "List the channels, of all nodes of a cluster.",
+    "channel ls", "List the channels of the whole cluster.",
     arguments: [CommandArgument("PREFIX", required: false)],
     options: [
       CommandOption("--limit", value: "N", "Stop after N."),

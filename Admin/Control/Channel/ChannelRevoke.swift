@@ -6,8 +6,9 @@ internal import Settings
 
 enum ChannelRevoke: Command {
   static let form = CommandForm(
-    "channel revoke", "Take a tenant's grant back; its streams on the channel end.",
-    arguments: [CommandArgument("NAME"), CommandArgument("TENANT")])
+    "channel revoke", "Revoke a tenant's grant on a channel. Its streams on the channel close.",
+    arguments: [CommandArgument("NAME"), CommandArgument("TENANT")],
+    examples: ["posthouse channel revoke acme/ops/alerts globex"])
 
   static func run(_ call: Call) throws(Fault) {
     try GrantChange.make(call, AdminService.revokeGrant, granted: false)

@@ -4,8 +4,9 @@ internal import Settings
 
 enum ChannelShow: Command {
   static let form = CommandForm(
-    "channel show", "Show a channel: what is kept, its MLS epoch, who may use it.",
-    arguments: [CommandArgument("NAME")], options: [ChannelView.here])
+    "channel show", "Show a channel's size, MLS epoch and grants.",
+    arguments: [CommandArgument("NAME")], options: [ChannelView.here],
+    examples: ["posthouse channel show acme/ops/alerts"])
 
   static func run(_ call: Call) throws(Fault) {
     guard let channel = try ChannelFinder.one(call.word(0), call) else { return }

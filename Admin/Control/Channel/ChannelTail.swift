@@ -10,11 +10,11 @@ internal import Settings
 enum ChannelTail: Command {
   static let form = CommandForm(
     "channel tail",
-    "Show a channel's messages: sequence, time, kind, size. NAME: org/namespace/service of Skytale or SLIM; "
-      + "slim-a:... or slim-b:... for one family, with /ID behind it for one group.",
+    "List or follow a channel's messages. Shows sequence, time, kind and size. NAME is org/namespace/service of "
+      + "Skytale or SLIM; slim-a:NAME or slim-b:NAME selects one family, and /ID after that selects one group.",
     arguments: [CommandArgument("NAME")],
     options: [
-      CommandOption("--follow", short: "f", "Go on with what comes."),
+      CommandOption("--follow", short: "f", "Keep printing new messages."),
       CommandOption("--from", value: "N", "Begin at this sequence instead of near the end."),
       CommandOption(
         "--count", short: "n", value: "N", "How many. Default: the last 10, or all with --from."),

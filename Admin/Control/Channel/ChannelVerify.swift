@@ -6,8 +6,10 @@ internal import Settings
 /// Reads everything that is stored and checks it. Ends with 1 when anything is wrong.
 enum ChannelVerify: Command {
   static let form = CommandForm(
-    "channel verify", "Check every stored message of a channel, or of all on every node.",
-    arguments: [CommandArgument("NAME", required: false)], options: [ChannelView.here])
+    "channel verify",
+    "Check stored messages for damage. Without NAME, check all channels on every node.",
+    arguments: [CommandArgument("NAME", required: false)], options: [ChannelView.here],
+    examples: ["posthouse channel verify acme/ops/alerts", "posthouse channel verify --here"])
 
   static func run(_ call: Call) throws(Fault) {
     var findings: [AdminVerifyFinding] = []

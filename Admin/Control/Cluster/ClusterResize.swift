@@ -8,7 +8,8 @@ internal import Settings
 enum ClusterResize: Command {
   static let form = CommandForm(
     "cluster resize",
-    "Make these the cluster's nodes: readmit them if needed, drain all others, and wait until those may stop.",
+    "Make these nodes the cluster's only members. Readmits them if needed, drains all others, and waits until those "
+      + "may stop.",
     arguments: [CommandArgument("NODES")],
     options: [
       CommandOption("--forget", "Also wait until the others have stopped, and forget them."),

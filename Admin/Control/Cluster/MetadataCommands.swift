@@ -6,7 +6,8 @@ import Settings
 
 enum MetadataShow: Command {
   static let form = CommandForm(
-    "metadata show", "Where the map and the list of nodes are kept, and etcd's members.")
+    "metadata show", "Show where the metadata is stored, and etcd's members.",
+    examples: ["posthouse metadata show"])
 
   static func run(_ call: Call) throws(Fault) {
     let list = try NodeView.list(call)
@@ -43,7 +44,9 @@ enum MetadataShow: Command {
 
 enum MetadataMove: Command {
   static let form = CommandForm(
-    "metadata move", "Move the metadata to the etcd that cluster.metadata names, while serving.")
+    "metadata move",
+    "Move the metadata to etcd while the cluster serves. The setting cluster.metadata names the etcd.",
+    examples: ["posthouse metadata move"])
 
   static func run(_ call: Call) throws(Fault) {
     let status: AdminMetadataStatus = try call.link().call(
@@ -55,8 +58,10 @@ enum MetadataMove: Command {
 
 enum MetadataRecover: Command {
   static let form = CommandForm(
-    "metadata recover", "Replace an etcd that is lost for good, from the nodes' newest map.",
-    options: [Call.yes])
+    "metadata recover",
+    "Replace an etcd that is permanently lost. The new one starts from the nodes' newest map.",
+    options: [Call.yes],
+    examples: ["posthouse metadata recover"])
 
   static func run(_ call: Call) throws(Fault) {
     try call.confirm(

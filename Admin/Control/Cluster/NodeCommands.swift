@@ -73,7 +73,9 @@ enum NodeView {
 }
 
 enum NodeList: Command {
-  static let form = CommandForm("node ls", "The nodes of the cluster, as the asked one sees them.")
+  static let form = CommandForm(
+    "node ls", "List the cluster's nodes. Their states are as the contacted node sees them.",
+    examples: ["posthouse node ls", "posthouse node ls -o wide"])
 
   static func run(_ call: Call) throws(Fault) {
     let list = try NodeView.list(call)
@@ -88,7 +90,8 @@ enum NodeList: Command {
 
 enum NodeShow: Command {
   static let form = CommandForm(
-    "node show", "One node of the cluster.", arguments: [CommandArgument("NODE")])
+    "node show", "Show one node of the cluster.", arguments: [CommandArgument("NODE")],
+    examples: ["posthouse node show n2"])
 
   static func run(_ call: Call) throws(Fault) {
     let list = try NodeView.list(call)
@@ -124,7 +127,7 @@ enum NodeShow: Command {
 /// Takes a node back that was drained or forgotten.
 enum NodeJoin: Command {
   static let form = CommandForm(
-    "node join", "Take a node in again that was drained or forgotten, with a weight.",
+    "node join", "Readmit a node that was drained or forgotten.",
     arguments: [CommandArgument("NODE")],
     options: [CommandOption("--weight", value: "N", "Its share of the slots. Default: 100.")],
     examples: ["posthouse node join n2", "posthouse node join n2 --weight 50"])
@@ -166,12 +169,13 @@ enum NodeJoin: Command {
 
 enum NodeForget: Command {
   static let form = CommandForm(
-    "node forget", "A node will not come back: its slots go to others, its calls are refused.",
+    "node forget",
+    "Remove a node that will not return. Its slots move to other nodes, and its calls are refused.",
     arguments: [CommandArgument("NODE")],
     options: [
       CommandOption(
         "--allow-loss",
-        "Also when it owns slots: they go on from the best copies, or empty where there is no copy."
+        "Also when it owns slots: they continue from the best replicas, or empty without a replica."
       ),
       Call.yes,
     ], examples: ["posthouse node forget n3 --yes"])
@@ -196,7 +200,8 @@ enum NodeForget: Command {
 
 enum GossipRtt: Command {
   static let form = CommandForm(
-    "gossip rtt", "Round-trip times from the asked node to the others.")
+    "gossip rtt", "Show round-trip times to the other nodes.",
+    examples: ["posthouse gossip rtt"])
 
   static func run(_ call: Call) throws(Fault) {
     let list = try NodeView.list(call)
@@ -224,7 +229,7 @@ enum GossipRtt: Command {
 
 enum ClusterInit: Command {
   static let form = CommandForm(
-    "cluster init", "Found the cluster on a node that waits for its seeds.", options: [Call.yes],
+    "cluster init", "Bootstrap the cluster on a node that waits for seeds.", options: [Call.yes],
     examples: ["posthouse cluster init --admin-socket /var/lib/posthouse/admin.sock"])
 
   static func run(_ call: Call) throws(Fault) {

@@ -7,12 +7,12 @@ internal import Settings
 enum NodeReplace: Command {
   static let form = CommandForm(
     "node replace",
-    "A node's data is lost, or a part of it: list what that is, and have the node go on without.",
+    "Let a node continue after it has lost data. Lists what is lost.",
     arguments: [CommandArgument("NODE")],
     options: [
       CommandOption(
         "--allow-loss",
-        "Go on from copies on other nodes, and with the data directory it runs on now, or starts with next."
+        "Continue from replicas on other nodes, and with the data directory it runs on now, or starts with next."
       ),
       Call.yes,
     ],

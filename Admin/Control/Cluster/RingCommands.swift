@@ -5,7 +5,7 @@ internal import Settings
 
 enum RingShow: Command {
   static let form = CommandForm(
-    "ring show", "Which node owns how many slots, by the map that serves now.",
+    "ring show", "Show how many slots each node owns.",
     options: [
       CommandOption("--slots", "List every slot, not the nodes."),
       CommandOption(
@@ -82,7 +82,7 @@ enum RingShow: Command {
 /// Whom a channel's messages pass, and who decides for an org.
 enum RingOwner: Command {
   static let form = CommandForm(
-    "ring owner", "Which node owns a channel, or an org's accounts.",
+    "ring owner", "Show which node owns a channel or a tenant's account.",
     arguments: [CommandArgument("NAME")],
     options: [
       CommandOption(
@@ -123,7 +123,7 @@ enum RingOwner: Command {
 
 enum RingPlanShow: Command {
   static let form = CommandForm(
-    "ring plan", "What applying the staged change would do.",
+    "ring plan", "Show what applying the staged change would do.",
     examples: ["posthouse ring plan", "posthouse ring plan -o json"])
 
   static func run(_ call: Call) throws(Fault) {
@@ -135,8 +135,9 @@ enum RingPlanShow: Command {
 
 enum RingDiff: Command {
   static let form = CommandForm(
-    "ring diff", "Node by node, and with --slots slot by slot, what the staged change would move.",
-    options: [CommandOption("--slots", "List the slots that would move.")])
+    "ring diff", "Show what the staged change would move, by node.",
+    options: [CommandOption("--slots", "List the slots that would move.")],
+    examples: ["posthouse ring diff", "posthouse ring diff --slots"])
 
   static func run(_ call: Call) throws(Fault) {
     let listsSlots = call.parsed.has("--slots")
@@ -168,8 +169,8 @@ enum RingStage: Command {
     options: [
       CommandOption(
         "--weight", value: "N", "Its share of the slots, up to \(Limits.nodeWeight); 0: none."),
-      CommandOption("--zone", value: "NAME", "What fails together with it."),
-      CommandOption("--region", value: "NAME", "Where it is."),
+      CommandOption("--zone", value: "NAME", "Its failure domain, such as a rack."),
+      CommandOption("--region", value: "NAME", "Its region."),
       CommandOption(
         "--state", value: "STATE", "serving, draining or gone (it will not come back)."),
       CommandOption(
@@ -178,7 +179,7 @@ enum RingStage: Command {
     ],
     examples: [
       "posthouse ring stage n2 --weight 200", "posthouse ring stage n2 --zone rack-2",
-      "posthouse ring plan",
+      "posthouse ring stage --replicas 3",
     ])
 
   static func run(_ call: Call) throws(Fault) {
@@ -204,13 +205,14 @@ enum RingStage: Command {
 
 enum RingApply: Command {
   static let form = CommandForm(
-    "ring apply", "Make the staged change the map: slots begin to move.",
+    "ring apply", "Apply the staged change; slots begin to move.",
     options: [
       CommandOption(
         "--version", value: "N",
         "The ring's version as ring plan showed it: if it is another now, nothing is done."),
       CommandOption(
-        "--allow-loss", "Also when slots of nodes that are gone go on from copies, or begin empty."),
+        "--allow-loss",
+        "Also when slots of nodes that are gone continue from replicas, or start empty."),
     ], examples: ["posthouse ring apply --version 3"])
 
   static func run(_ call: Call) throws(Fault) {
@@ -227,7 +229,7 @@ enum RingApply: Command {
 
 enum RingRevert: Command {
   static let form = CommandForm(
-    "ring revert", "Drop what is staged; with VERSION: stage going back to that layout.",
+    "ring revert", "Drop the staged change, or stage a return to VERSION.",
     arguments: [CommandArgument("VERSION", required: false)],
     examples: ["posthouse ring revert", "posthouse ring revert 3"])
 
@@ -249,7 +251,8 @@ enum RingRevert: Command {
 
 enum RingHistoryShow: Command {
   static let form = CommandForm(
-    "ring history", "Earlier layouts, which ring revert can go back to.")
+    "ring history", "List the layouts that `ring revert` can return to.",
+    examples: ["posthouse ring history"])
 
   static func run(_ call: Call) throws(Fault) {
     let history: AdminRingHistory = try call.link().call(

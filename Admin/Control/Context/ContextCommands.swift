@@ -4,7 +4,8 @@ internal import Settings
 
 enum ContextList: Command {
   static let form = CommandForm(
-    "context ls", "The nodes that have a name here; * is the one that commands mean.")
+    "context ls", "List the contexts; * marks the current one.",
+    examples: ["posthouse context ls"])
 
   static func run(_ call: Call) throws(Fault) {
     let file = try ContextFile.load(call.environment)
@@ -33,11 +34,11 @@ enum ContextList: Command {
 /// Gives the node of this command line a name.
 enum ContextAdd: Command {
   static let form = CommandForm(
-    "context add", "Give a node a name: with --admin-socket, --address or --data.",
+    "context add", "Save a node's address under a name. Give --admin-socket, --address or --data.",
     arguments: [CommandArgument("NAME")],
     options: [
       CommandOption("--token-file", value: "FILE", "An admin credential, for --address."),
-      CommandOption("--use", "Commands mean it from now on."),
+      CommandOption("--use", "Make it the default context."),
     ],
     examples: [
       "posthouse context add here --admin-socket /run/posthouse/admin.sock --use",
@@ -77,8 +78,9 @@ enum ContextAdd: Command {
 
 enum ContextUse: Command {
   static let form = CommandForm(
-    "context use", "Commands mean this node from now on, unless they name another.",
-    arguments: [CommandArgument("NAME")])
+    "context use", "Make a context the default for later commands.",
+    arguments: [CommandArgument("NAME")],
+    examples: ["posthouse context use eu"])
 
   static func run(_ call: Call) throws(Fault) {
     var file = try ContextFile.load(call.environment)
@@ -99,7 +101,9 @@ enum ContextUse: Command {
 
 enum ContextRemove: Command {
   static let form = CommandForm(
-    "context rm", "Forget a name; the node stays as it is.", arguments: [CommandArgument("NAME")])
+    "context rm", "Remove a context; the node is not changed.",
+    arguments: [CommandArgument("NAME")],
+    examples: ["posthouse context rm eu"])
 
   static func run(_ call: Call) throws(Fault) {
     var file = try ContextFile.load(call.environment)

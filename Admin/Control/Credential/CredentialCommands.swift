@@ -4,7 +4,8 @@ internal import Settings
 
 enum CredentialCreate: Command {
   static let form = CommandForm(
-    "credential create", "Make an agent's credential: one secret line with all that it needs.",
+    "credential create",
+    "Create an agent's credential. It is one secret line with all that the agent needs.",
     arguments: [CommandArgument("AGENT")], options: CredentialOptions.common,
     examples: [
       "posthouse credential create translator --root acme.root --serve translate --out translator.cred",
@@ -19,7 +20,7 @@ enum CredentialCreate: Command {
 
 enum CredentialRenew: Command {
   static let form = CommandForm(
-    "credential renew", "Issue a credential again with a new expiry; its shared secrets stay.",
+    "credential renew", "Reissue a credential with a new expiry. Its shared secrets stay the same.",
     arguments: [CommandArgument("FILE")],
     options: CredentialOptions.common + CredentialOptions.changes,
     examples: ["posthouse credential renew translator.cred --root acme.root --out translator.cred"])
@@ -33,7 +34,8 @@ enum CredentialRenew: Command {
 
 enum CredentialRotate: Command {
   static let form = CommandForm(
-    "credential rotate", "Issue a credential with the next generation of secrets.",
+    "credential rotate",
+    "Reissue a credential with new secrets. They are those of the next generation.",
     arguments: [CommandArgument("FILE")],
     options: CredentialOptions.common + CredentialOptions.changes,
     examples: [

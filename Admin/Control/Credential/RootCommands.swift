@@ -5,7 +5,7 @@ internal import Settings
 
 enum RootCreate: Command {
   static let form = CommandForm(
-    "root create", "Make a tenant's root key, which signs credentials. No node is asked.",
+    "root create", "Create a tenant's root key. It signs credentials. No node is contacted.",
     arguments: [CommandArgument("TENANT")],
     options: [
       CommandOption(
@@ -38,7 +38,8 @@ enum RootCreate: Command {
 
 enum RootShow: Command {
   static let form = CommandForm(
-    "root show", "Show a root's tenant, and the fingerprint by which other tenants trust it.",
+    "root show",
+    "Show a root's tenant and fingerprint. Other tenants trust the root by that fingerprint.",
     arguments: [CommandArgument("FILE")], examples: ["posthouse root show acme.root -o name"])
 
   static func run(_ call: Call) throws(Fault) {

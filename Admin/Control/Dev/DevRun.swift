@@ -8,13 +8,16 @@ internal import Settings
 /// `posthouse dev`: runs a node in the foreground, with a credential that the SDKs find by themselves.
 enum DevRun: Command {
   static let form = CommandForm(
-    "dev", "Run a node for development on loopback; your agents find it without any setting.",
+    "dev",
+    "Run a local node for development. It listens on loopback, and your agents find it without any setting.",
     options: [
       CommandOption(
         "--port", value: "PORT",
         "The port of the token API and the console. Default: the last one, or a free one.")
     ],
-    examples: ["posthouse dev", "XDG_STATE_HOME=$PWD/state posthouse dev --port 8080"])
+    examples: [
+      "posthouse dev", "XDG_STATE_HOME=$PWD/state posthouse dev --port 8080",
+    ])
 
   /// Variables that point an agent elsewhere.
   private static let agentVariables = [

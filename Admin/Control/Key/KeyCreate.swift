@@ -5,7 +5,7 @@ internal import Settings
 
 enum KeyCreate: Command {
   static let form = CommandForm(
-    "key create", "Make an API key for a tenant; it is shown once.",
+    "key create", "Create an API key, which is shown once.",
     arguments: [CommandArgument("TENANT")],
     options: [
       CommandOption("--label", value: "TEXT", "What it is for."),

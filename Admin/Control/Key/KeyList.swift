@@ -4,7 +4,8 @@ internal import Settings
 
 enum KeyList: Command {
   static let form = CommandForm(
-    "key ls", "List a tenant's API keys.", arguments: [CommandArgument("TENANT")])
+    "key ls", "List a tenant's API keys.", arguments: [CommandArgument("TENANT")],
+    examples: ["posthouse key ls acme"])
 
   static func run(_ call: Call) throws(Fault) {
     let found: AdminListKeysResponse = try call.link().call(

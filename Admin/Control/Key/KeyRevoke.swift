@@ -5,8 +5,9 @@ internal import Settings
 
 enum KeyRevoke: Command {
   static let form = CommandForm(
-    "key revoke", "Revoke an API key and its open invites; its streams end within 5 seconds.",
-    arguments: [CommandArgument("KEY_ID")], options: [Call.yes])
+    "key revoke", "Revoke an API key and its open invites. Its streams close within 5 seconds.",
+    arguments: [CommandArgument("KEY_ID")], options: [Call.yes],
+    examples: ["posthouse key revoke rtslc2zcwwejjkugyqq6q5m56m"])
 
   static func run(_ call: Call) throws(Fault) {
     let id = call.word(0)

@@ -6,8 +6,8 @@ internal import Settings
 enum SigningKeyRotate: Command {
   static let form = CommandForm(
     "signing-key rotate",
-    "Sign JWTs with a new key, on all nodes of a cluster. Tokens of the key until now stay good, those of the key "
-      + "before it end: while any of these still live, --yes is wanted.",
+    "Sign JWTs with a new key on all nodes. Tokens of the replaced key stay valid. Tokens of the key before it become "
+      + "invalid: if any of those has not expired, --yes is required.",
     options: [Call.yes], examples: ["posthouse signing-key rotate"])
 
   static func run(_ call: Call) throws(Fault) {

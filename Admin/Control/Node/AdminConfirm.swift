@@ -7,8 +7,9 @@ internal import Settings
 enum AdminConfirm: Command {
   static let form = CommandForm(
     "admin confirm",
-    "Confirm that you have repeated the revocations that check asks for, which ends its warning.",
-    options: [Call.yes])
+    "Confirm that you have repeated lost revocations. This clears the warning with which `check` asks for them.",
+    options: [Call.yes],
+    examples: ["posthouse admin confirm"])
 
   static func run(_ call: Call) throws(Fault) {
     try call.confirm("Ending the warning about lost revocations", name: "confirm")

@@ -5,7 +5,7 @@ internal import Settings
 
 enum AdminToken: Command {
   static let form = CommandForm(
-    "admin token", "Make an admin credential for use from elsewhere; it is shown once.",
+    "admin token", "Create an admin token for remote use, which is shown once.",
     options: [
       CommandOption(
         "--ttl", value: "DURATION", "Its life. Default: 1h; at most 30d, or 3650d if read-only."),
@@ -49,7 +49,9 @@ enum AdminToken: Command {
 }
 
 enum AdminTokenList: Command {
-  static let form = CommandForm("admin ls", "List the admin tokens that have not expired.")
+  static let form = CommandForm(
+    "admin ls", "List the admin tokens that have not expired.",
+    examples: ["posthouse admin ls"])
 
   static func run(_ call: Call) throws(Fault) {
     let found: AdminListAdminTokensResponse = try call.link().call(
@@ -84,7 +86,8 @@ enum AdminTokenRevoke: Command {
   static let form = CommandForm(
     "admin revoke",
     "Revoke an admin token, and those made with it. TOKEN: its id, its name or the token itself.",
-    arguments: [CommandArgument("TOKEN")], options: [Call.yes])
+    arguments: [CommandArgument("TOKEN")], options: [Call.yes],
+    examples: ["posthouse admin revoke prometheus"])
 
   static func run(_ call: Call) throws(Fault) {
     try call.confirm("Revoking an admin token", name: "revoke")

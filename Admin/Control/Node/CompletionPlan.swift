@@ -32,12 +32,13 @@ struct CompletionPlan: Equatable {
     var words: [String] = []
     var awaited: CommandOption?
     var optionsEnded = false
+    var asksForHelp = false
     for word in line.words.dropFirst() {
       if let option = awaited {
         given[option.name] = word
         awaited = nil
       } else if optionsEnded || word == "-" || !word.hasPrefix("-") {
-        if word != "help" || !words.isEmpty { words.append(word) }
+        if word == "help", words.isEmpty { asksForHelp = true } else { words.append(word) }
       } else if word == "--" {
         optionsEnded = true
       } else if let (option, value) = syntax.option(spelled: word, after: words) {
@@ -63,6 +64,9 @@ struct CompletionPlan: Equatable {
       if let argument = command.arguments.dropFirst(words.count - command.path.count).first {
         source = Self.source(ofPlaceholder: argument.name, in: command)
       }
+    } else if words.isEmpty {
+      let help = CompletionCandidate(word: "help", help: "Show the help of a group or a command.")
+      source = .fixed(syntax.commandWords(after: []) + (asksForHelp ? syntax.topics : [help]))
     } else {
       source = .fixed(syntax.commandWords(after: words))
     }
@@ -117,8 +121,10 @@ struct CompletionPlan: Equatable {
 }
 
 extension CommandSyntax {
-  fileprivate func command(startingWords words: [String]) -> CommandForm? {
-    commands.filter { words.starts(with: $0.path) }.max { $0.path.count < $1.path.count }
+  /// What may follow `help`, besides a command.
+  fileprivate var topics: [CompletionCandidate] {
+    groups.map { CompletionCandidate(word: $0.name, help: "Commands to \($0.task).") }
+      + [CompletionCandidate(word: Self.allTopic, help: "Every command.")]
   }
 
   /// Finds the option and the attached value in `--name`, `--name=value`, `-o`, `-ojson` or `-fn20`.
@@ -151,7 +157,7 @@ extension CommandSyntax {
       let members = group.compactMap { $0.path.dropFirst(depth + 1).first }
       return CompletionCandidate(
         word: form.path[depth],
-        help: members.isEmpty ? form.summary : members.joined(separator: ", "))
+        help: members.isEmpty ? form.headline : members.joined(separator: ", "))
     }
   }
 }

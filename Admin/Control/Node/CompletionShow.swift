@@ -3,7 +3,7 @@ internal import Settings
 
 enum CompletionShow: Command {
   static let form = CommandForm(
-    "completion", "A completion script for bash, zsh or fish.",
+    "completion", "Print a completion script for bash, zsh or fish.",
     arguments: [CommandArgument("SHELL")],
     options: [
       CommandOption(

@@ -5,7 +5,8 @@ internal import Settings
 /// The settings `posthoused` would run with, given the same file, environment and flags.
 enum ConfigShow: Command {
   static let form = CommandForm(
-    "config show", "The settings posthoused would use: from its file, POSTHOUSE_* and flags.",
+    "config show",
+    "Show the settings that posthoused would use. They come from its file, POSTHOUSE_* and flags.",
     options: [CommandOption("--origin", "Show where each value comes from.")]
       // The flags that every command has stand for the same keys here.
       + NodeStart.settingOptions.filter {

@@ -2,7 +2,9 @@ internal import Base
 internal import Settings
 
 enum ErrorsList: Command {
-  static let form = CommandForm("errors ls", "List every error code.")
+  static let form = CommandForm(
+    "errors ls", "List every error code.",
+    examples: ["posthouse errors ls"])
 
   static func run(_ call: Call) throws(Fault) {
     let columns: [Column] = [

@@ -3,8 +3,9 @@ internal import Settings
 
 enum ErrorsLookup: Command {
   static let form = CommandForm(
-    "errors lookup", "What an error code means and what to do.",
-    arguments: [CommandArgument("CODE")])
+    "errors lookup", "Explain an error code and what to do.",
+    arguments: [CommandArgument("CODE")],
+    examples: ["posthouse errors lookup dead_letter"])
 
   static func run(_ call: Call) throws(Fault) {
     let text = call.word(0)

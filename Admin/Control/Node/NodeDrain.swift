@@ -7,8 +7,8 @@ internal import Settings
 enum NodeDrain: Command {
   static let form = CommandForm(
     "node drain",
-    "End a node: calls under way finish, streams end with OK, then it exits. With NODE: hand its slots "
-      + "over to the others first, and go on running.",
+    "Stop a node gracefully, or move NODE's slots away. Without NODE, running calls finish, streams close with OK, "
+      + "and the node exits. With NODE, that node hands its slots to the others and keeps running.",
     arguments: [CommandArgument("NODE", required: false)],
     options: [
       CommandOption(

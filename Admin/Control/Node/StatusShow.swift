@@ -7,7 +7,9 @@ internal import Settings
 
 /// How the node is, one verdict, and what to type next. Ends with 1 when the node is not ready.
 enum StatusShow: Command {
-  static let form = CommandForm("status", "How the node is, and what to do next.")
+  static let form = CommandForm(
+    "status", "Show a node's state and what to do next.",
+    examples: ["posthouse status", "posthouse status --context eu -o json"])
 
   static func run(_ call: Call) throws(Fault) {
     let link = try call.link()

@@ -4,7 +4,9 @@ internal import Report
 internal import Settings
 
 enum VersionShow: Command {
-  static let form = CommandForm("version", "The version of this program and of the data format.")
+  static let form = CommandForm(
+    "version", "Show the versions of this program and of the data format.",
+    examples: ["posthouse version", "posthouse version -o name"])
 
   static func run(_ call: Call) throws(Fault) {
     let facts = BuildFacts.current

@@ -5,7 +5,8 @@ internal import Settings
 
 enum GossipStatus: Command {
   static let form = CommandForm(
-    "gossip status", "Whether this node and its peers agree: agents, origins, peers, a verdict.")
+    "gossip status", "Show whether the registries are in sync. Lists agents, origins and peers.",
+    examples: ["posthouse gossip status"])
 
   static func run(_ call: Call) throws(Fault) {
     let g: AdminGossip = try call.link().call(
@@ -65,8 +66,9 @@ enum GossipStatus: Command {
 
 enum GossipDigest: Command {
   static let form = CommandForm(
-    "gossip digest", "What is known of each origin; equal sequences and digest: nothing is missing."
-  )
+    "gossip digest",
+    "Show each origin's sequence and digest. Nodes on which both are equal are in sync.",
+    examples: ["posthouse gossip digest -o json"])
 
   static func run(_ call: Call) throws(Fault) {
     let g: AdminGossip = try call.link().call(
@@ -79,7 +81,9 @@ enum GossipDigest: Command {
 }
 
 enum GossipSync: Command {
-  static let form = CommandForm("gossip sync", "Begin an exchange with every peer now.")
+  static let form = CommandForm(
+    "gossip sync", "Start an exchange with every peer at once.",
+    examples: ["posthouse gossip sync"])
 
   static func run(_ call: Call) throws(Fault) {
     let link = try call.link()
@@ -94,7 +98,9 @@ enum GossipSync: Command {
 }
 
 enum GossipPeerList: Command {
-  static let form = CommandForm("gossip peer ls", "List the relays that this node calls.")
+  static let form = CommandForm(
+    "gossip peer ls", "List the relays that this node calls.",
+    examples: ["posthouse gossip peer ls"])
 
   static func run(_ call: Call) throws(Fault) {
     let g: AdminGossip = try call.link().call(

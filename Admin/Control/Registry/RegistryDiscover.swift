@@ -4,10 +4,12 @@ internal import Settings
 
 enum RegistryDiscover: Command {
   static let form = CommandForm(
-    "registry discover", "Find agents by skill, as agents do: local ones first, equals in turns.",
+    "registry discover",
+    "Find agents by skill, as agents do. Local agents come first, and equal ones take turns.",
     arguments: [CommandArgument("SKILL")],
     options: [
-      CommandOption("--tag", value: "KEY=VALUE", "All must be there.", repeats: true),
+      CommandOption(
+        "--tag", value: "KEY=VALUE", "Only agents that have all of these tags.", repeats: true),
       CommandOption("--limit", value: "N", "At most N; default 100."),
       CommandOption("--local", "Only this node's own."),
     ], examples: ["posthouse registry discover translate --tag lang=de"])

@@ -8,7 +8,7 @@ enum RegistryList: Command {
     options: [
       CommandOption("--origin", value: "RELAY", "Only those of this relay."),
       CommandOption("--skill", value: "ID", "Only those that offer this skill."),
-      CommandOption("--gone", "Ended ones that are remembered, too."),
+      CommandOption("--gone", "Also list expired and removed ones."),
       CommandOption("--limit", value: "N", "Stop after N."),
       CommandOption("--after", value: "PLACE", "Begin after this place."),
     ], examples: ["posthouse registry ls --skill translate"])

@@ -6,7 +6,8 @@ internal import Settings
 /// On this node only: others purge for themselves.
 enum RegistryPurge: Command {
   static let form = CommandForm(
-    "registry purge", "Forget all agents of a relay until it is heard of again.",
+    "registry purge",
+    "Remove all registrations of a relay. They return when that relay is heard from again.",
     options: [
       CommandOption("--origin", value: "RELAY", "The relay's id, as in gossip status."), Call.yes,
     ], examples: ["posthouse registry purge --origin relay-9 --yes"])

@@ -4,8 +4,9 @@ internal import Settings
 
 enum RegistryShow: Command {
   static let form = CommandForm(
-    "registry show", "Show an agent: its skills, its relay, until when.",
-    arguments: [CommandArgument("PEER-ID")])
+    "registry show", "Show an agent's skills, relay and expiry.",
+    arguments: [CommandArgument("PEER-ID")],
+    examples: ["posthouse registry show 12D3KooWA4Xop1JaT3MHxwYMkCepYsv4iPVopMXwCz5iHYdBfeSB"])
 
   static func run(_ call: Call) throws(Fault) {
     let found: AdminRegistration = try call.link().call(

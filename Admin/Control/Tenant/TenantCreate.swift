@@ -5,7 +5,7 @@ internal import Settings
 
 enum TenantCreate: Command {
   static let form = CommandForm(
-    "tenant create", "Make a tenant and its first API key.", arguments: [CommandArgument("NAME")],
+    "tenant create", "Create a tenant and its first API key.", arguments: [CommandArgument("NAME")],
     options: [
       CommandOption("--no-key", "Make no key."),
       CommandOption(

@@ -5,8 +5,10 @@ internal import Settings
 
 enum TenantDelete: Command {
   static let form = CommandForm(
-    "tenant delete", "Delete a tenant with its keys, channels and usage; its streams end.",
-    arguments: [CommandArgument("NAME")], options: [Call.yes])
+    "tenant delete",
+    "Delete a tenant and its data. Its keys, channels and usage are deleted, and its streams close.",
+    arguments: [CommandArgument("NAME")], options: [Call.yes],
+    examples: ["posthouse tenant delete acme"])
 
   static func run(_ call: Call) throws(Fault) {
     let name = call.word(0)

@@ -8,7 +8,8 @@ enum TenantList: Command {
     options: [
       CommandOption("--limit", value: "N", "Stop after N."),
       CommandOption("--after", value: "NAME", "Begin after this name."),
-    ])
+    ],
+    examples: ["posthouse tenant ls", "posthouse tenant ls --after acme --limit 50 -o name"])
 
   static func run(_ call: Call) throws(Fault) {
     let link = try call.link()

@@ -4,7 +4,8 @@ internal import Settings
 
 enum TenantQuota: Command {
   static let form = CommandForm(
-    "tenant quota", "Show or set what a tenant may publish, store and call.",
+    "tenant quota",
+    "Show or set a tenant's quota. It limits what the tenant may publish, store and call.",
     arguments: [CommandArgument("NAME")],
     options: [
       CommandOption("--messages", value: "N", "Messages a day (UTC); 0: no limit."),

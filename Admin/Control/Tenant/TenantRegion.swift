@@ -9,7 +9,7 @@ enum TenantRegion: Command {
     "Slots for the tenant's channels, chosen once; \(Limits.regionDefaultSlots) by default.")
 
   static let form = CommandForm(
-    "tenant region", "Show or set the region that keeps a tenant's keys and channels.",
+    "tenant region", "Show or set a tenant's region. Its keys and channels are stored there.",
     arguments: [CommandArgument("NAME"), CommandArgument("REGION", required: false)],
     options: [
       CommandOption("--unbind", "Let the tenant's slots go to any node again."), slotsOption,

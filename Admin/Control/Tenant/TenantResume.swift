@@ -4,7 +4,8 @@ internal import Settings
 
 enum TenantResume: Command {
   static let form = CommandForm(
-    "tenant resume", "Let a suspended tenant work again.", arguments: [CommandArgument("NAME")])
+    "tenant resume", "Let a suspended tenant work again.", arguments: [CommandArgument("NAME")],
+    examples: ["posthouse tenant resume acme"])
 
   static func run(_ call: Call) throws(Fault) {
     let tenant: AdminTenant = try call.link().call(

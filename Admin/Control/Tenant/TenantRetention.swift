@@ -5,12 +5,13 @@ internal import Settings
 
 enum TenantRetention: Command {
   static let form = CommandForm(
-    "tenant retention", "Show or set what a tenant's channels keep; the rest is deleted.",
+    "tenant retention",
+    "Show or set the retention of messages. Messages of the tenant's channels beyond these limits are deleted.",
     arguments: [CommandArgument("NAME")],
     options: [
       CommandOption("--age", value: "DURATION", "Drop older messages; 0: not set."),
-      CommandOption("--bytes", value: "SIZE", "Bytes kept per channel; 0: not set."),
-      CommandOption("--messages", value: "N", "Messages kept per channel; 0: not set."),
+      CommandOption("--bytes", value: "SIZE", "Bytes stored per channel; 0: not set."),
+      CommandOption("--messages", value: "N", "Messages stored per channel; 0: not set."),
       CommandOption(
         "--channel", value: "CHANNEL", "For this channel alone, in place of the tenant's."),
       CommandOption("--resume", "Apply the rules again after a restore has paused them."),

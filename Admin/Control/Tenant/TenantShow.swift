@@ -4,8 +4,9 @@ internal import Settings
 
 enum TenantShow: Command {
   static let form = CommandForm(
-    "tenant show", "Show a tenant: state, quota, today's use.", arguments: [CommandArgument("NAME")]
-  )
+    "tenant show", "Show a tenant's state, quota and usage today.",
+    arguments: [CommandArgument("NAME")],
+    examples: ["posthouse tenant show acme"])
 
   static func run(_ call: Call) throws(Fault) {
     let tenant: AdminTenant = try call.link().call(

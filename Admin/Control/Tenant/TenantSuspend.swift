@@ -4,8 +4,9 @@ internal import Settings
 
 enum TenantSuspend: Command {
   static let form = CommandForm(
-    "tenant suspend", "Refuse a tenant's keys and end its streams; nothing is lost.",
-    arguments: [CommandArgument("NAME")])
+    "tenant suspend", "Refuse a tenant's keys and close its streams. No data is lost.",
+    arguments: [CommandArgument("NAME")],
+    examples: ["posthouse tenant suspend acme"])
 
   static func run(_ call: Call) throws(Fault) {
     let tenant: AdminTenant = try call.link().call(

@@ -6,7 +6,7 @@ internal import Settings
 /// Shows what tenants have used today, beside what they may.
 enum UsageShow: Command {
   static let form = CommandForm(
-    "usage", "What tenants have used today (UTC), and how much of their quota that is.",
+    "usage", "Show today's usage (UTC) against the quotas.",
     arguments: [CommandArgument("TENANT", required: false)],
     examples: ["posthouse usage", "posthouse usage acme -o json"])
 

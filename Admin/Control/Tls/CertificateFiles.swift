@@ -29,10 +29,10 @@ enum CertificateFiles {
   }
 
   static let directoryOption = CommandOption(
-    "--dir", value: "DIR", "The authority's directory. Default: \(defaultDirectory).")
+    "--dir", value: "DIR", "The CA's directory. Default: \(defaultDirectory).")
   static let daysOption = CommandOption(
     "--days", value: "N",
-    "How long it holds. Default: \(Limits.authorityDays) for an authority, \(Limits.certificateDays) "
+    "Days until it expires. Default: \(Limits.authorityDays) for a CA, \(Limits.certificateDays) "
       + "for a node.")
   static let defaultDirectory = "cluster-ca"
 

@@ -9,7 +9,7 @@ internal import Settings
 enum TlsCluster: Command {
   static let form = CommandForm(
     "tls cluster",
-    "Create a cluster's CA and all its nodes' certificates, or renew those that are due.",
+    "Create a CA and all node certificates, or renew those due.",
     options: [
       CertificateFiles.directoryOption,
       CommandOption("--name", value: "CLUSTER", "The cluster's name. Default: posthouse."),

@@ -6,7 +6,7 @@ internal import Settings
 
 enum TlsInit: Command {
   static let form = CommandForm(
-    "tls init", "Make the certificate authority of a cluster.",
+    "tls init", "Create a cluster's CA.",
     options: [
       CertificateFiles.directoryOption,
       CommandOption("--name", value: "CLUSTER", "The cluster's name. Default: posthouse."),

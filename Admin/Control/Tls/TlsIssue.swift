@@ -7,7 +7,7 @@ internal import Settings
 /// Writes what a node needs, and nothing of it leaves the machine: ca.pem, node.pem, node.key.
 enum TlsIssue: Command {
   static let form = CommandForm(
-    "tls issue", "Make a node's certificate and key, signed by the cluster's authority.",
+    "tls issue", "Issue a node's certificate and key from the cluster's CA.",
     options: [
       CertificateFiles.directoryOption,
       CommandOption("--node", value: "NODE_NAME", "The node's name."),

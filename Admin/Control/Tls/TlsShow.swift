@@ -7,7 +7,7 @@ internal import Settings
 /// Ends with 1 for a certificate that does not hold now, so that a script need not read dates.
 enum TlsShow: Command {
   static let form = CommandForm(
-    "tls show", "What a certificate says, and how long it still holds.",
+    "tls show", "Show a certificate and when it expires.",
     arguments: [CommandArgument("FILE")],
     examples: [
       "posthouse tls show certs-n1/node.pem", "posthouse tls show certs-n1/ca.pem -o json",

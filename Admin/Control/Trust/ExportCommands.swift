@@ -6,7 +6,7 @@ internal import TrustMessages
 
 enum SkillExport: Command {
   static let form = CommandForm(
-    "federation export", "Let the agents of a peer find and call a skill.",
+    "federation export", "Let a peer's agents find and call a skill.",
     arguments: [CommandArgument("QUEUE"), CommandArgument("PEER")],
     options: [
       CommandOption(
@@ -31,8 +31,9 @@ enum SkillExport: Command {
 
 enum SkillUnexport: Command {
   static let form = CommandForm(
-    "federation unexport", "Withdraw a skill from a peer; its callers' streams close.",
-    arguments: [CommandArgument("QUEUE"), CommandArgument("PEER")])
+    "federation unexport", "Withdraw a skill from a peer. Its callers' streams close.",
+    arguments: [CommandArgument("QUEUE"), CommandArgument("PEER")],
+    examples: ["posthouse federation unexport acme/translate relay.globex.example"])
 
   static func run(_ call: Call) throws(Fault) {
     call.list(
@@ -44,7 +45,8 @@ enum SkillUnexport: Command {
 enum SkillExportList: Command {
   static let form = CommandForm(
     "federation exports", "List the skills that are exported to peers.",
-    arguments: [CommandArgument("TENANT", required: false)])
+    arguments: [CommandArgument("TENANT", required: false)],
+    examples: ["posthouse federation exports acme"])
 
   static func run(_ call: Call) throws(Fault) {
     call.list(try call.ask(AdminService.listExports, TrustFilter(name: call.word(0))))

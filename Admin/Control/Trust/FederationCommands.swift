@@ -8,7 +8,7 @@ internal import TrustMessages
 enum FederationCard: Command {
   static let form = CommandForm(
     "federation card",
-    "Print this cluster's card for the operators of its peers; the first time, name it.",
+    "Print this cluster's card for its peers. The first time, CLUSTER names this cluster.",
     arguments: [CommandArgument("CLUSTER", required: false)],
     options: CardExchange.options,
     examples: ["posthouse federation card relay.example.org --url https://relay.example.org:8443"])
@@ -22,7 +22,7 @@ enum FederationCard: Command {
 enum FederationAdd: Command {
   static let form = CommandForm(
     "federation add",
-    "Make another cluster a peer, from its card or a file; without one, exchange cards.",
+    "Add another cluster as a peer. CARD is its card, or a file with it. Without CARD, exchange cards.",
     arguments: [CommandArgument("CARD", required: false)],
     options: [
       CommandOption("--as", value: "CLUSTER", "This cluster's name; required the first time."),
@@ -62,7 +62,9 @@ enum FederationAdd: Command {
 }
 
 enum FederationList: Command {
-  static let form = CommandForm("federation ls", "List the peer clusters and their state.")
+  static let form = CommandForm(
+    "federation ls", "List the peer clusters and their state.",
+    examples: ["posthouse federation ls"])
 
   static func run(_ call: Call) throws(Fault) {
     let all: TrustPeers = try call.ask(AdminService.listPeers, TrustFilter())
@@ -86,8 +88,9 @@ enum FederationList: Command {
 
 enum FederationRemove: Command {
   static let form = CommandForm(
-    "federation rm", "Remove a peer with its exports and grants; its agents' streams close.",
-    arguments: [CommandArgument("PEER")], options: [Call.yes])
+    "federation rm", "Remove a peer with its exports and grants. Its agents' streams close.",
+    arguments: [CommandArgument("PEER")], options: [Call.yes],
+    examples: ["posthouse federation rm relay.globex.example"])
 
   static func run(_ call: Call) throws(Fault) {
     let name = call.word(0)

@@ -7,8 +7,9 @@ internal import TrustMessages
 
 enum GuestList: Command {
   static let form = CommandForm(
-    "federation guests", "List the agents of peers that have signed in or are revoked.",
-    arguments: [CommandArgument("PEER", required: false)])
+    "federation guests", "List peers' agents, signed in or revoked.",
+    arguments: [CommandArgument("PEER", required: false)],
+    examples: ["posthouse federation guests relay.globex.example"])
 
   static func run(_ call: Call) throws(Fault) {
     call.list(try call.ask(AdminService.listGuests, TrustFilter(name: call.word(0))))
@@ -18,7 +19,7 @@ enum GuestList: Command {
 enum GuestRevoke: Command {
   static let form = CommandForm(
     "federation revoke",
-    "Shut out an agent of a peer, or a whole tenant of it; their streams close.",
+    "Revoke a peer's agent or a whole tenant. Their streams close.",
     arguments: [CommandArgument("GUEST")],
     examples: [
       "posthouse federation revoke globex/bob@relay.globex.example",
@@ -30,7 +31,8 @@ enum GuestRevoke: Command {
 
 enum GuestAdmit: Command {
   static let form = CommandForm(
-    "federation admit", "Let a revoked guest sign in again.", arguments: [CommandArgument("GUEST")])
+    "federation admit", "Let a revoked guest sign in again.", arguments: [CommandArgument("GUEST")],
+    examples: ["posthouse federation admit globex/bob@relay.globex.example"])
 
   static func run(_ call: Call) throws(Fault) { try call.setGuest(revoked: false) }
 }

@@ -7,7 +7,8 @@ internal import TrustMessages
 
 enum IssuerAdd: Command {
   static let form = CommandForm(
-    "issuer add", "Let the tokens of an OIDC issuer sign agents in to a tenant, by a rule.",
+    "issuer add",
+    "Let an OIDC issuer's tokens sign agents in. The options make up a rule that the tokens must match.",
     arguments: [CommandArgument("TENANT"), CommandArgument("ISSUER")],
     options: [
       CommandOption("--audience", value: "TEXT", "The audience that tokens must have."),
@@ -62,8 +63,9 @@ enum IssuerAdd: Command {
 
 enum IssuerList: Command {
   static let form = CommandForm(
-    "issuer ls", "List a tenant's issuers and rules, in the order in which they apply.",
-    arguments: [CommandArgument("TENANT")])
+    "issuer ls", "List a tenant's issuers and rules. The rules apply in this order.",
+    arguments: [CommandArgument("TENANT")],
+    examples: ["posthouse issuer ls acme"])
 
   static func run(_ call: Call) throws(Fault) {
     let found: TrustRules = try call.ask(
@@ -75,8 +77,9 @@ enum IssuerList: Command {
 
 enum IssuerRemove: Command {
   static let form = CommandForm(
-    "issuer rm", "Remove an issuer, or one rule by its id; their agents' streams close.",
-    arguments: [CommandArgument("TENANT"), CommandArgument("ISSUER")])
+    "issuer rm", "Remove an issuer, or one rule by its id. Their agents' streams close.",
+    arguments: [CommandArgument("TENANT"), CommandArgument("ISSUER")],
+    examples: ["posthouse issuer rm acme https://id.example.org"])
 
   static func run(_ call: Call) throws(Fault) {
     call.list(
@@ -87,7 +90,8 @@ enum IssuerRemove: Command {
 
 enum IssuerTest: Command {
   static let form = CommandForm(
-    "issuer test", "Show the agent that a token would sign in, or why it is refused.",
+    "issuer test",
+    "Test a token against a tenant's rules. Shows the agent that the token would sign in, or why it is refused.",
     arguments: [CommandArgument("TENANT"), CommandArgument("FILE")],
     examples: ["posthouse issuer test acme /var/run/secrets/posthouse/token"])
 

@@ -6,7 +6,7 @@ internal import Settings
 /// All that can be asked about the health of a node and its cluster, a line each. Ends with 1 when one of them is bad.
 enum HealthCheck: Command {
   static let form = CommandForm(
-    "check", "Look a node and its cluster over: what is well, what is not, and what to do.",
+    "check", "Check a node and its cluster for problems. Each problem comes with advice.",
     examples: ["posthouse check", "posthouse check -o json"])
 
   static func run(_ call: Call) throws(Fault) {

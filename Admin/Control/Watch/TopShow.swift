@@ -8,10 +8,10 @@ internal import Settings
 /// Shows a node's work, line after line: figures of the time since the line before.
 enum TopShow: Command {
   static let form = CommandForm(
-    "top", "What the node does: a line every few seconds, until Ctrl-C.",
+    "top", "Watch a node's activity. Prints a line every few seconds, until Ctrl-C.",
     options: [
       CommandOption("--interval", value: "DURATION", "Between two lines. Default: 2s."),
-      CommandOption("--count", short: "n", value: "N", "End after N lines."),
+      CommandOption("--count", short: "n", value: "N", "Stop after N lines."),
     ],
     examples: ["posthouse top", "posthouse top -n 5 --interval 10s -o jsonl"])
 
