@@ -100,8 +100,16 @@ def one(t: Restores) -> None:
     t.send("newer", "n2")
     t.restore("n2")
     t.expect_decision()
+    # An acknowledgement needs one follower, so the other one may lack the last message.
+    newer = t.f.json("n1", "backup", "resolve", "n2")["newer"]
+    t.r.check("a follower is newer", newer in (["n1"], ["n3"], ["n1", "n3"]), newer)
     t.apply("n2", "--state", "draining")
-    t.f.expect("all other slots leave", lambda: t.f.json("n1", "ring", "show")["moving"] == 1, 180)
+
+    def count_written() -> int:
+        """Counts n2's slots that a publish may have changed: the channel's, and the one with the tenant's usage."""
+        return sum(t.f.json("n1", "ring", "owner", name)["owner"] == "n2" for name in (t.channels["n2"], "acme"))
+
+    t.f.expect("all other slots leave", lambda: t.f.json("n1", "ring", "show")["moving"] == count_written() > 0, 180)
     t.f.restart("n2", NO_FAILOVER)
     t.expect_decision()
     mistyped = t.f.run("n1", "backup", "resolve", "n2", "--keep", "both", "--yes")
@@ -109,7 +117,7 @@ def one(t: Restores) -> None:
     unconfirmed = t.f.run("n1", "backup", "resolve", "n2", "--keep", "backup")
     t.r.check("so is an unconfirmed one", unconfirmed.returncode != 0, unconfirmed.stdout)
     shown = t.f.json("n1", "backup", "resolve", "n2")
-    t.r.check("one slot waits", (shown["slots"], shown["newer"]) == (1, ["n1", "n3"]), shown)
+    t.r.check("the written slots wait", (shown["slots"], shown["newer"]) == (count_written(), newer), shown)
     t.r.check("keep replicas", t.f.succeeds("n3", "backup", "resolve", "n2", "--keep", "replicas", "--yes"))
     t.apply("n2", "--state", "serving")
     t.calm("all replicas are in sync")

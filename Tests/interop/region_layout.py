@@ -104,7 +104,9 @@ def lose_region(f: Fleet) -> None:
     f.expect("membership misses both", lambda: all(name in line(f, "eu1", "members") for name in ("ap1", "ap2")))
     for name in ("ap1", "ap2"):
         refusal = f.run("eu1", "node", "forget", name, "--yes").stderr
-        f.report.check("the loss of a pool requires --allow-loss", "of a region's pool" in refusal, refusal)
+        # A replica from before the pool existed may not have been deleted yet.
+        is_explained = "of a region's pool" in refusal or "without messages that only their owner had" in refusal
+        f.report.check("the loss of a pool requires --allow-loss", is_explained, refusal)
         f.report.check(f"{name} is forgotten", f.succeeds("eu1", "node", "forget", name, "--yes", "--allow-loss"))
     settle(f)
     f.report.check("the other regions keep their lanes", lanes(f) == ["eu", "us"])
