@@ -248,7 +248,11 @@ package struct RingAdmin: Sendable {
         successors.clean.count == count
         ? "which have every acknowledged message at this time"
         : "without messages that only their owner had"
-      throw Fault(.notConfirmed, "\(count) slots go on from copies, \(effect): say --allow-loss")
+      let abandoned = (try? ledger.plan())?.abandoned.map(\.slot) ?? []
+      let emptied = Set(abandoned).subtracting(successors.slots).count
+      let others = emptied == 0 ? "" : "; \(emptied) more have no replica and lose all their data"
+      throw Fault(
+        .notConfirmed, "\(count) slots go on from copies, \(effect)\(others): say --allow-loss")
     }
     successors.ballot.replaceGoneOwners(in: &ledger)
   }
