@@ -193,7 +193,10 @@ let package = Package(
 
     // Node: the engines decide, the relay hosts them.
     room("Engine", "Node/Engine", ["Base", "Digest", "Codec"]),
-    room("Queue", "Node/Queue", ["Base", "Digest", "Codec", "ChannelMessages", "SkillRecords"]),
+    room("Activity", "Node/Activity", ["Base", "AdminMessages"], cold: true),
+    room(
+      "Queue", "Node/Queue",
+      ["Base", "Digest", "Codec", "AdminMessages", "ChannelMessages", "SkillRecords", "Activity"]),
     room("Slim", "Node/Slim", ["Base", "Codec"]),
     room("LinkMail", "Node/LinkMail", ["Base", "Codec", "Engine", "Link"]),
     room(
@@ -207,7 +210,8 @@ let package = Package(
       "HttpApi", "Node/HttpApi", ["Base", "Report", "Settings", "Json", "Loop", "Http", "Token"]),
     room("Checks", "Node/Checks", ["Base", "Report", "AdminMessages"], cold: true),
     room(
-      "Console", "Node/Console", ["Base", "Json", "AdminMessages", "Ring", "Checks", "Trust"],
+      "Console", "Node/Console",
+      ["Base", "Json", "AdminMessages", "Activity", "Ring", "Checks", "Trust"],
       cold: true,
       embedding: [
         "page/index.html", "page/style.css", "page/icon.svg", "page/main.js", "page/dom.js",

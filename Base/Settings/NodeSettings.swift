@@ -103,6 +103,7 @@ public struct NodeSettings: Sendable {
   /// Orgs whose groups take messages from subscribers only; `*` for all.
   public var slimMembersOnly: Set<String>
   public var diskMinFreeBytes: UInt64
+  public var queueHistoryCalls: Int
   public var stallTimeout: Interval
   public var tailBytes: Int
   /// nil: the default, which follows the memory limit.
@@ -178,6 +179,7 @@ public struct NodeSettings: Sendable {
     slimDropsOldest = s.text("slim.overflow") == "drop-oldest"
     slimMembersOnly = try NodeSettings.membersOnly(s)
     diskMinFreeBytes = UInt64(s.integer("disk.min_free"))
+    queueHistoryCalls = Int(s.integer("queues.history"))
     stallTimeout = s.duration("stall_timeout")
     tailBytes = Int(s.integer("tail.bytes"))
     if s["tail.shard_bytes"].origin != .standard {

@@ -162,6 +162,9 @@ extension SettingSchema {
     SettingKey(
       "disk.min_free", .bytes, SettingText.sizeText(Int64(Limits.diskMinFreeBytes)),
       "Below this many free bytes new messages are refused."),
+    SettingKey(
+      "queues.history", .integer(0...10_000_000), "50000",
+      "Ended calls that the node remembers for operators, in memory; 0 for none."),
   ]
 
   private static let streamKeys = [

@@ -1,3 +1,4 @@
+import Activity
 public import AdminMessages
 
 extension [AdminQueue] {
@@ -23,6 +24,7 @@ extension AdminQueue {
     sum.completed &+= second.completed
     sum.failed &+= second.failed
     sum.retries &+= second.retries
+    if let more = second.figures { sum.figures = first.figures?.merged(with: more) ?? more }
     return sum
   }
 

@@ -46,6 +46,8 @@ final class Call: Hashable, Comparable {
   /// For a route: a call has used it since `AffinityRoutes` last looked for one to forget.
   var wasUsed = false
   var isDirty = false
+  /// `QueueHistory` writes it.
+  var trace = CallTrace(at: .zero, readyAt: .zero)
 
   init(number: Int) { self.number = number }
 

@@ -72,6 +72,12 @@ public struct QueueFacts: Sendable, Equatable {
     public var completed = 0
     public var failed = 0
     public var retries = 0
+    public var lostLeases = 0
+    /// Splits `completed`, which counts every answer of a worker, and `failed`.
+    public var outcomes = OutcomeCounts()
+    /// Of each attempt: the time until its lease, and the time of its handler.
+    public var waited = DurationHistogram()
+    public var ran = DurationHistogram()
     public init() {}
 
     public static func += (sum: inout Self, more: Self) {
@@ -79,8 +85,15 @@ public struct QueueFacts: Sendable, Equatable {
       sum.completed += more.completed
       sum.failed += more.failed
       sum.retries += more.retries
+      sum.lostLeases += more.lostLeases
+      sum.outcomes += more.outcomes
+      sum.waited += more.waited
+      sum.ran += more.ran
     }
   }
+
+  /// The figures of a queue without calls and workers.
+  public static let empty = QueueFacts()
 
   public var workers = 0
   public var slots = 0

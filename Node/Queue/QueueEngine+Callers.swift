@@ -3,6 +3,9 @@ import ChannelMessages
 
 // Callers submit, follow and cancel calls; a call ends with a result or a failure.
 extension QueueEngine {
+  /// Callers in a lane recognise this reason, so its words are part of the protocol.
+  static let lapsed = "the caller has not renewed its lease"
+
   /// The node of its stream has checked a peer's agent against the skill's exports.
   func mayCall(_ tenant: String) -> Bool {
     tenant == name.tenant || tenant.contains("@")
@@ -36,7 +39,11 @@ extension QueueEngine {
     // Another caller's call is like one that does not exist.
     let own = known.flatMap { caller.owns($0.row) ? $0 : nil }
     switch request.kind {
-    case .renew: sendRenewed(request.stamp, to: id, at: now)
+    case .renew:
+      if !exists, !isLane, !request.unsent.isEmpty {
+        history.unsent.receive(request.unsent, from: caller, at: now.monotonic)
+      }
+      sendRenewed(request.stamp, to: id, at: now)
     case .status:
       var response = status(of: own, at: now)
       response.tag = request.tag
@@ -125,6 +132,7 @@ extension QueueEngine {
       call = try add(piece, of: request, to: row, bytes: 0, at: now)
       call.region = caller.region
       totals.submitted += 1
+      history.noteSubmission(of: call, formerLane: request.formerLane, at: now)
     }
     sendStored(call.row.state == .uploading ? call.row.inputs : .max, of: request, to: id, at: now)
     watch(call, Call.Cursor(client: id, tag: request.tag, side: .output))
@@ -240,6 +248,8 @@ extension QueueEngine {
     let before = call.row
     write(row, at: now)
     if code != Self.laneClosed.code { totals.failed += 1 }
+    let isHolderAlive = scheduler.workers[before.worker]?.isHealthy(at: now.monotonic) == true
+    history.noteEnd(of: call, isHolderAlive: isHolderAlive, &totals, at: now)
     if before.state == .leased { revoke(before, of: call, code, reason) }
     for cursor in call.cursors {
       sendEnded(cursor.tag, code, reason, to: cursor.client, attempt: row.starts)
@@ -251,10 +261,7 @@ extension QueueEngine {
   mutating func abandon(_ call: Call, at now: Now) {
     let row = call.row
     let isRepeatable = row.state == .waiting && row.starts == 0 && row.inputs == 1 && row.place == 0
-    // Callers in a lane recognise the reason, so its words are part of the protocol.
-    fail(
-      call, isRepeatable ? "not_found" : "cancelled", "the caller has not renewed its lease",
-      at: now)
+    fail(call, isRepeatable ? "not_found" : "cancelled", Self.lapsed, at: now)
     if isRepeatable { remove(call, at: now) }
   }
 

@@ -20,6 +20,10 @@ extension QueueEngine {
       attachWorker(id, open, at: now)
     } else {
       attachCaller(id, open)
+      // A caller of revision 0 does not name the calls that wait for a key.
+      if !exists, open.revision == 0 {
+        history.unsent.receive([], from: identity, at: now.monotonic)
+      }
     }
     sendConfig(to: id, at: now)
   }
@@ -49,6 +53,7 @@ extension QueueEngine {
     for call in client.calls { call.cursors.removeAll { $0.client == id } }
     if let worker = client.worker {
       worker.detach()
+      history.departed.add(worker.profile)
       election.detach(worker)
     }
     client.lease?.detach()

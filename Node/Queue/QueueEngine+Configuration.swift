@@ -40,6 +40,7 @@ extension QueueEngine {
       throw Fault(.unavailable, "the configuration of \(name) changes too often: try again")
     }
     worker.isConfigured = true
+    history.unsent.noteServed()
     election.receive(terms, claimed: request.rank, from: worker, at: now)
     if reviewTerms() || keys != before.keys { return writeTerms(keys: keys, at: now) }
     // The worker may have come back through another region.

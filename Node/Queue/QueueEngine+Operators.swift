@@ -35,6 +35,7 @@ extension QueueEngine {
         row.reason = ""
         row.untilUnixMs = call.time(now) + Limits.queueRetrySeconds * 1_000
         write(row, at: now)
+        history.noteRevival(of: call, at: now)
       }
     }
     emit(.changed(token: token, count: calls.count))

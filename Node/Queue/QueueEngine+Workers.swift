@@ -16,9 +16,12 @@ extension QueueEngine {
     guard worker.stamp == 0 || worker.stamp < open.stamp else { return close(id, replaced) }
     if let older = worker.client { close(older, replaced) }
     worker.attach(id, in: clients[id]!.identity.region, open)
+    worker.profile = history.departed.take(worker.id) ?? worker.profile
+    worker.profile.attach(clients[id]!.identity, open, at: now.monotonic)
     scheduler.workers.locate(worker, roundTrip: clients[id]!.identity.roundTrip)
     fences.leaseMilliseconds = max(fences.leaseMilliseconds, worker.leaseMilliseconds)
     clients[id]!.worker = worker
+    for call in leases(of: open.worker) { call.trace.worker = worker.profile }
     // A lease from an earlier stream that the worker does not name has never reached it.
     let named = Set(open.leases)
     for call in leases(of: open.worker)
@@ -142,6 +145,7 @@ extension QueueEngine {
           totals.completed += 1
         }
         write(row, output: piece, holding: piece.last ? nil : call.holdsUntil, at: now)
+        if piece.last { history.noteEnd(of: call, isHolderAlive: true, &totals, at: now) }
       } catch {
         fail(call, error.code.rawValue, error.detail, at: now)
       }
@@ -189,6 +193,7 @@ extension QueueEngine {
     let isAlone = isLast && row.losses > 1
     if isAlone { worker.reserve(for: row.lease, at: now.monotonic) }
     write(row, holding: now.monotonic + .milliseconds(Int64(row.leaseMs)), at: now)
+    history.noteLease(of: call, to: worker, &totals, at: now)
     clients[id]!.credit -= piece.cost
     let lease = QueueResponse(
       kind: .lease, tag: row.lease, piece: piece, id: row.id, keyID: row.keyID, stamp: row.stamp,
@@ -204,7 +209,9 @@ extension QueueEngine {
   /// Takes a call from its worker, for another attempt or as a dead letter.
   mutating func endLease(of call: Call, _ end: LeaseEnd, at now: Now) {
     let before = call.row
-    guard let row = before.waitingAgain(after: end, table.config, time: call.time(now)) else {
+    let next = before.waitingAgain(after: end, table.config, time: call.time(now))
+    history.noteLeaseEnd(of: call, end, next: next, &totals, at: now)
+    guard let row = next else {
       // A fence ends before its caller's lease, and a caller that has gone must leave no dead letter.
       if unfencedCaller(of: call, lease: before.leaseMs, at: now) != nil {
         return abandon(call, at: now)

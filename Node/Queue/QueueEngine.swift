@@ -64,6 +64,8 @@ public struct QueueEngine {
   var clients: [UInt64: Client] = [:]
   var lastLease: UInt64
   var totals = QueueFacts.Totals()
+  /// The host may replace it before `begin`, and shrinks it to its budget.
+  public var history = QueueHistory()
   /// The calls whose cursors may move, and those that wait for the read under way.
   private var dirty = Fifo<Call>()
   var awaitingRead: [Call] = []
@@ -155,6 +157,7 @@ public struct QueueEngine {
     scheduler.restore(calls)
     for call in calls {
       call.clockOffset = now.clockOffset
+      history.noteReload(of: call, holder: scheduler.workers[call.row.worker], at: now)
       callerLeases.update(call)
       if call.row.state == .leased {
         call.holdsUntil =
@@ -168,6 +171,7 @@ public struct QueueEngine {
     if isLane { return tickLane(at: now) }
     if exists {
       election.begin(with: table.config)
+      history.unsent.noteServed()
       reporter.noteChange()
     }
     reportIfDue(at: now)
@@ -284,6 +288,7 @@ public struct QueueEngine {
     isCompacting = true
     movedBytes = 0
     dropUnusedKeys(at: now)
+    history.expire(at: now)
   }
 
   private mutating func expire(_ call: Call, at now: Now) {

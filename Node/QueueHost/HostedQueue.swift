@@ -218,6 +218,7 @@ final class HostedQueue: @unchecked Sendable {
     guard !exists || life > 0 && now.monotonic - busyAt > .seconds(life) else { return }
     // The catalogue may have asked whether the queue exists.
     if !exists { advance() }
+    host.retireHistory(of: self)
     erase(.queueMoves)
   }
 

@@ -1,3 +1,5 @@
+import Activity
+package import AdminMessages
 package import ChannelMessages
 package import DataPlane
 import Digest
@@ -36,9 +38,15 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   /// The events of the engines that are gone.
   private var pastTotals = QueueFacts.Totals()
   private var isTicking = false
+  private let historyBudget: HistoryBudget
+  /// No name is both here and in `queues`.
+  private var retired = RetiredHistories<ChannelRef>()
+  private var sweepAt = Instant.zero
 
   package init(shard: Shard) {
     self.shard = shard
+    historyBudget = HistoryBudget(
+      callsOfNode: shard.node.settings.queueHistoryCalls, loops: shard.node.shardCount)
     _queues = LoopBound([:], on: shard.loop)
     _byClient = LoopBound([:], on: shard.loop)
     _bySession = LoopBound([nil], on: shard.loop)
@@ -77,6 +85,8 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   }
 
   package func resume(_ tenant: TenantID) {
+    // The tenant may have been erased and created again between two sweeps.
+    retired.sweep(at: shard.loop.now.monotonic) { _, log in log.tenant == tenant }
     for name in dormant.keys.filter({ TenantID(org: $0.tenant) == tenant }).sorted() { load(name) }
   }
 
@@ -86,6 +96,7 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     generation = (generation + 1) & 0xff_ffff
     let session = SessionID(loop: SessionID.queueLoop, generation: generation, index: place)
     let queue = HostedQueue(name, channel, session: session, on: shard, of: self)
+    queue.engine.history = retired.take(name) ?? QueueHistory(recordsCalls: historyBudget.calls > 0)
     queues[name] = queue
     bySession[place] = queue
     dormant[name] = nil
@@ -113,6 +124,7 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
 
   package func dropAll(_ fault: Fault, where isMeant: (ChannelID) -> Bool) {
     for case let queue? in bySession where isMeant(queue.channel.id) { drop(queue, fault) }
+    retired.sweep(at: shard.loop.now.monotonic) { _, log in isMeant(log.id) }
   }
 
   private func retryLater(_ name: QueueName) {
@@ -228,9 +240,62 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
         dormant[name] = nil
         load(name)
       }
+      trimHistories()
       isTicking = false
-      if !queues.isEmpty || !dormant.isEmpty { scheduleTick() }
+      if !queues.isEmpty || !dormant.isEmpty || !retired.isEmpty { scheduleTick() }
     }
+  }
+
+  // MARK: histories
+
+  /// Called before an idle queue is dropped. After a failure a history may tell of uncommitted entries, so it is not retained.
+  func retireHistory(of queue: HostedQueue) {
+    let name = queue.engine.name
+    guard queues[name] === queue else { return }
+    retired.add(queue.engine.history, of: name, log: queue.channel, at: shard.loop.now)
+  }
+
+  private func trimHistories() {
+    let now = shard.loop.now.monotonic
+    guard now >= sweepAt else { return }
+    sweepAt = now + .seconds(1)
+    retired.sweep(at: now) { name, log in
+      !mayWrite(to: log) || name.lane != nil && !shard.regions.hasLane(name)
+    }
+    let total = queues.values.reduce(retired.callCount) { $0 + $1.engine.history.usage.calls }
+    guard total > historyBudget.calls else { return }
+    let loaded = queues.map { (name: $0.key, usage: $0.value.engine.history.usage) }
+    for (name, calls) in historyBudget.cuts(among: loaded + retired.usages) {
+      queues[name]?.engine.history.shrink(to: calls)
+      retired.shrink(name, to: calls)
+    }
+  }
+
+  package var unservedViews: [QueueView] {
+    let loaded = queues.filter { $0.value.engine.history.isUnserved }.keys
+    return (loaded + retired.unserved).map { (name: $0, facts: .empty, config: QueueConfig()) }
+  }
+
+  package func figures(of name: QueueName) -> AdminQueueFigures? {
+    queues[name]?.engine.figures(at: shard.loop.now) ?? retired[name]?.figures(at: shard.loop.now)
+  }
+
+  package func activity(of name: QueueName, _ filter: AdminCallFilter) throws(Fault)
+    -> AdminQueueActivity
+  {
+    let selection = try CallSelection(filter)
+    let unserved = queues[name].flatMap { $0.engine.history.isUnserved ? $0.engine.history : nil }
+    if let history = unserved ?? retired[name] {
+      return history.activity(of: name, selection, at: shard.loop.now)
+    }
+    return try served(name).engine.activity(selection, at: shard.loop.now)
+  }
+
+  package func calls(withID id: [UInt8]) -> [AdminCallRecord] {
+    let selection = CallSelection(id: id)
+    let now = shard.loop.now
+    return queues.values.filter(\.isServing).flatMap { $0.engine.calls(selection, at: now) }
+      + retired.calls(selection, at: now)
   }
 
   // MARK: operators

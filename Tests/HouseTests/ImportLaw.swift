@@ -29,12 +29,17 @@ struct ImportLaw {
       ["Base", "Digest", "Codec", "RegistryMessages", "WellKnownMessages", "Registry"]
     ),
     ("Node/Engine", ["Base", "Digest", "Codec"]),
-    ("Node/Queue", ["Base", "Digest", "Codec", "ChannelMessages", "SkillRecords"]),
+    ("Node/Activity", ["Base", "AdminMessages"]),
+    (
+      "Node/Queue",
+      ["Base", "Digest", "Codec", "AdminMessages", "ChannelMessages", "SkillRecords", "Activity"]
+    ),
     ("Registry/SkillRecords", ["Base", "Digest", "Codec", "ChannelMessages"]),
     ("Agent/Credentials", ["Base", "Digest", "BaseCrypto", "Codec", "CredentialMessages"]),
     ("Agent/Calls", ["Base", "ChannelMessages"]),
     (
-      "Node/Console", ["Base", "Json", "AdminMessages", "Ring", "Checks", "Trust", "TrustMessages"]
+      "Node/Console",
+      ["Base", "Json", "AdminMessages", "Activity", "Ring", "Checks", "Trust", "TrustMessages"]
     ),
     ("Node/Slim", ["Base", "Codec"]),
     ("Node/Trust", ["Base", "Digest", "BaseCrypto", "Codec", "Json", "TrustMessages"]),

@@ -1,3 +1,4 @@
+package import AdminMessages
 package import ChannelMessages
 package import Engine
 package import NodeCore
@@ -26,6 +27,13 @@ package protocol ShardQueues: AnyObject, Sendable {
   /// The events of all queues since the node started.
   var totals: QueueFacts.Totals { get }
   func inspect(_ name: QueueName) throws(Fault) -> (view: QueueView, deadLetters: [QueueCall])
+  /// The skills that callers have recently asked for, and that no worker has served. They are not among `views`.
+  var unservedViews: [QueueView] { get }
+  func figures(of name: QueueName) -> AdminQueueFigures?
+  /// Also answers for an unserved skill, and for a queue that has recently left memory for lack of use.
+  func activity(of name: QueueName, _ filter: AdminCallFilter) throws(Fault) -> AdminQueueActivity
+  /// The records of a call in all queues, of any tenant.
+  func calls(withID id: [UInt8]) -> [AdminCallRecord]
   /// `done` gets the number of calls, once their change is durable.
   func change(
     _ name: QueueName, _ change: QueueEngine.Change, id: [UInt8],

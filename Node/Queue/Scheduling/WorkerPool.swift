@@ -1,9 +1,11 @@
+import Activity
 import Base
 import ChannelMessages
 
 /// One process that serves the queue, over any number of streams.
 final class Worker {
   let id: UInt64
+  var profile: WorkerProfile
   /// Its present stream.
   private(set) var client: UInt64?
   /// The region of that stream's node.
@@ -36,12 +38,22 @@ final class Worker {
   /// While it has this lease, it gets no other until this time.
   private var reservation: (lease: UInt64, until: Instant)?
 
-  fileprivate init(id: UInt64) { self.id = id }
+  fileprivate init(id: UInt64) {
+    self.id = id
+    profile = WorkerProfile(id: id)
+  }
 
   /// Calls with its affinity keys wait for it, also while it is between two streams.
   var keepsRoutes: Bool { takesCalls && ticksLeft > 0 }
 
   func isHealthy(at now: Instant) -> Bool { isConfigured && takesCalls && now < silentAt }
+
+  /// Of a worker with a stream.
+  func state(at now: Instant) -> WorkerState {
+    if now >= silentAt { return .silent }
+    if !isConfigured { return .joining }
+    return takesCalls ? .healthy : isDraining ? .draining : .sick
+  }
 
   func hasFreeSlot(beside leases: [UInt64: Call], at now: Instant) -> Bool {
     if let reservation, now < reservation.until, leases[reservation.lease] != nil { return false }
@@ -67,6 +79,7 @@ final class Worker {
     lingering = Int(request.lingering)
     busyElsewhere = min(Int(request.busyElsewhere), Limits.queueSlots)
     takesCalls = slots + lingering + busyElsewhere > 0
+    profile.renew(slots: slots + lingering + busyElsewhere, at: now)
     isDraining = !takesCalls && !request.paused
     let silence = min(Int64(leaseMilliseconds) / 2, Limits.queueSilenceMilliseconds)
     silentAt = now + .milliseconds(silence)
@@ -94,6 +107,7 @@ struct WorkerPool {
 
   subscript(id: UInt64) -> Worker? { byID[id] }
 
+  var attached: [Worker] { order.filter { $0.client != nil } }
   var configuredCount: Int { order.count(where: \.isConfigured) }
   /// A worker is between two streams.
   var expectsWorker: Bool { order.contains { $0.client == nil && $0.keepsRoutes } }

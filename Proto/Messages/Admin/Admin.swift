@@ -7974,7 +7974,8 @@ public struct AdminQueueFigures: ProtoMessage {
   public var outcomes: AdminCallOutcomes?
   /// `waited`, field 2. Of each attempt: until its lease, without delays and backoffs.
   public var waited: AdminDurations?
-  /// `ran`, field 3. Of each attempt: from its lease to its end.
+  /// `ran`, field 3. Of each attempt: from its lease to its end, unless the lease was lost or
+  /// released.
   public var ran: AdminDurations?
   /// `recent`, field 4. The last five minutes.
   public var recent: AdminQueuePoint?

@@ -1,0 +1,32 @@
+/// The values of `AdminCallRecord.state`.
+public enum CallState: String, CaseIterable, Sendable {
+  case unsent, waiting, delayed, running
+  case succeeded, errored, refused, unknown, expired, cancelled, dead, aborted
+  case moved, unserved
+
+  public var isOpen: Bool {
+    switch self {
+    case .unsent, .waiting, .delayed, .running: true
+    default: false
+    }
+  }
+
+  /// Whether the call is known to have ended without a result.
+  public var isFailure: Bool {
+    switch self {
+    case .errored, .refused, .expired, .cancelled, .dead, .aborted, .unserved: true
+    default: false
+    }
+  }
+}
+
+/// The values of `AdminQueueWorker.state`, in the order in which workers are listed.
+public enum WorkerState: String, CaseIterable, Sendable {
+  case silent, sick, joining, healthy, draining, gone
+}
+
+/// The values of `AdminCallEvent.kind`.
+public enum CallEventKind: String, Sendable {
+  case unsent, submitted, moved, reloaded, leased, released, retried, finished, revived
+  case leaseLost = "lease_lost"
+}

@@ -1,0 +1,108 @@
+public import Activity
+public import AdminMessages
+public import Base
+import ChannelMessages
+
+// Operators' views, which join the history with the calls and workers that the queue has.
+extension QueueEngine {
+  /// Takes time in proportion to the workers and the running calls.
+  public mutating func figures(at now: Now) -> AdminQueueFigures {
+    var figures = history.figures(at: now)
+    figures.outcomes = totals.outcomes.message
+    figures.waited = totals.waited.message
+    figures.ran = totals.ran.message
+    figures.longestWaitNs = scheduler.ready.oldest()?.trace.elapsed(at: now.monotonic) ?? 0
+    for worker in scheduler.workers.attached {
+      switch worker.state(at: now.monotonic) {
+      case .silent: figures.silentWorkers += 1
+      case .sick: figures.sickWorkers += 1
+      default:
+        for call in table.leases[worker.id, default: [:]].values {
+          figures.longestRunNs = max(figures.longestRunNs, call.trace.elapsed(at: now.monotonic))
+        }
+      }
+    }
+    return figures
+  }
+
+  /// A call may have several records, which `AdminQueueActivity(merging:limit:)` joins.
+  public func activity(_ selection: CallSelection, at now: Now) -> AdminQueueActivity {
+    let attached = scheduler.workers.attached.map {
+      $0.profile.message(
+        $0.state(at: now.monotonic), running: table.leases[$0.id]?.count ?? 0,
+        lingering: $0.lingering, at: now)
+    }
+    let gone = history.departed.recent(at: now.monotonic).map {
+      $0.message(.gone, running: table.leases[$0.id]?.count ?? 0, at: now)
+    }
+    let (calls, isCut) = records(selection, at: now)
+    var activity = history.activity(
+      of: name, workers: attached + gone, calls: calls, limit: selection.limit, at: now)
+    if isCut { activity.moreCalls = true }
+    return activity
+  }
+
+  /// The calls alone, in no order: for the search of an id in all queues.
+  public func calls(_ selection: CallSelection, at now: Now) -> [AdminCallRecord] {
+    history.messages(of: records(selection, at: now).records, in: name, at: now)
+  }
+
+  private func records(_ selection: CallSelection, at now: Now) -> (
+    records: [CallRecord], isCut: Bool
+  ) {
+    var records = history.records(selection, at: now)
+    let (candidates, isCut) = storedCalls(for: selection)
+    if candidates.isEmpty { return (records, isCut) }
+    // A dead letter or a stored result may be in the history too.
+    let recorded = Dictionary(records.map { ($0.id, $0.trace.startedAt) }, uniquingKeysWith: max)
+    let stored = candidates.filter {
+      selection.includes(record(of: $0, at: now), at: now.monotonic)
+        && ($0.row.state.isOpen || recorded[$0.row.id] != $0.trace.startedAt)
+    }
+    let workers = workerCount(at: now)
+    let newest = stored.sorted { ($0.trace.startedAt, $0.number) > ($1.trace.startedAt, $1.number) }
+    for call in newest.prefix(selection.limit) {
+      var record = record(of: call, at: now)
+      if call.row.state.isOpen {
+        record.reason = QueueResponse(statusOf: call, workers: workers, at: now).reason
+      }
+      records.append(record)
+    }
+    return (records, isCut || stored.count > selection.limit)
+  }
+
+  /// The open calls and dead letters that may be meant. An id also finds a stored result.
+  private func storedCalls(for selection: CallSelection) -> (calls: [Call], isCut: Bool) {
+    if selection.limit == 0 { return ([], false) }
+    if let id = selection.id { return (table.calls[id].map { [$0] } ?? [], false) }
+    let most = HistoryLimits.scannedCalls
+    var calls: [Call] = []
+    var total = 0
+    if selection.states.contains(.running) {
+      calls += table.leases.values.lazy.flatMap(\.values).prefix(most)
+      total += table.count(.leased)
+    }
+    if selection.states.contains(.dead) {
+      calls += table.deadLetters.prefix(most)
+      total += table.count(.dead)
+    }
+    let waiting = table.count(.waiting) + table.count(.uploading)
+    if waiting > 0, !selection.states.isDisjoint(with: [.waiting, .delayed]) {
+      calls += table.calls.values.prefix(most).filter {
+        $0.row.state == .waiting || $0.row.state == .uploading
+      }
+      total += waiting
+    }
+    return (calls, calls.count < total)
+  }
+
+  private func record(of call: Call, at now: Now) -> CallRecord {
+    let state: CallState =
+      switch call.row.state {
+      case .uploading, .waiting: call.row.notBeforeUnixMs > call.time(now) ? .delayed : .waiting
+      case .leased: .running
+      default: call.outcome?.state ?? .moved
+      }
+    return CallRecord(call.row, state, call.trace)
+  }
+}

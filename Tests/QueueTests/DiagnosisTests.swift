@@ -1,0 +1,114 @@
+import Activity
+import AdminMessages
+import Base
+import ChannelMessages
+import Queue
+import Testing
+
+extension Rig {
+  /// The causes, with `!` for a warning.
+  fileprivate mutating func diagnose() -> [String] {
+    let facts = engine.facts(at: now)
+    let queue = AdminQueue(
+      workers: UInt64(facts.workers), slots: UInt64(facts.slots), waiting: UInt64(facts.waiting),
+      running: UInt64(facts.running), figures: engine.figures(at: now))
+    return SkillDiagnosis(queue).findings.map { $0.cause.title + ($0.isWarning ? "!" : "") }
+  }
+}
+
+/// Each test plants one cause in a real engine.
+@Suite struct DiagnosisTests {
+  @Test func rareErrorsAndDelayedCallsAreNoProblem() {
+    var rig = Rig()
+    for number in UInt8(1)...11 { rig.run(number, number == 1 ? .error : .unspecified) }
+    rig.submit(12) { $0.delayMs = 60_000 }
+    rig.pass(milliseconds: 2_000)
+    #expect(rig.diagnose() == [])
+  }
+
+  @Test func aMissingWorkerWarnsOnlyWhileCallsWait() {
+    var rig = Rig()
+    rig.engine.detach(2, at: rig.now)
+    #expect(rig.diagnose() == ["no worker"])
+    rig.submit(1)
+    rig.pass(milliseconds: 2_000)
+    #expect(rig.diagnose() == ["no worker!"])
+    rig = .unserved()
+    #expect(rig.diagnose() == ["no worker!"])
+  }
+
+  @Test func aFrozenWorkerIsNeitherMissingNorSlow() {
+    var rig = Rig()
+    rig.submit(1)
+    rig.renewing[2] = nil
+    rig.pass(milliseconds: 3_000)
+    #expect(rig.diagnose() == ["frozen worker!"])
+    rig.addWorker(3)
+    #expect(rig.diagnose() == ["frozen worker!"])
+    rig.engine.detach(2, at: rig.now)
+    #expect(rig.diagnose() == ["frozen worker"])
+  }
+
+  @Test(arguments: [true, false]) func onlyAPausedWorkerWithoutSlotsIsFrozen(paused: Bool) {
+    var rig = Rig()
+    rig.send(2, QueueRequest(kind: .renew, stamp: rig.stamp, paused: paused))
+    #expect(rig.diagnose() == [paused ? "frozen worker!" : "no worker"])
+  }
+
+  @Test func aFailingHandlerShowsForFiveMinutes() {
+    var rig = Rig()
+    for number in UInt8(1)...3 { rig.run(number, .error) }
+    #expect(rig.diagnose() == ["failing handler!"])
+    rig.now.wall = rig.now.wall + .minutes(5)
+    #expect(rig.diagnose() == [])
+  }
+
+  @Test(arguments: [true, false]) func onlyARetryThatCountsIsAFailure(counts: Bool) {
+    var rig = Rig()
+    rig.submit(1)
+    rig.answer(.retry) { $0.uncounted = !counts }
+    #expect(rig.diagnose() == (counts ? ["failing handler"] : []))
+  }
+
+  @Test(arguments: [true, false]) func manyQuickCallsAreABacklog(grouped: Bool) {
+    var rig = Rig()
+    for number in UInt8(1)...20 {
+      rig.submit(number) {
+        $0.grouped = grouped
+        $0.affinity = grouped ? 1 : 0
+      }
+    }
+    for _ in 0..<12 {
+      rig.pass(milliseconds: 200)
+      rig.answer()
+    }
+    #expect(rig.diagnose() == ["backlog"])
+  }
+
+  @Test func aSlowHandlerComesBeforeTheBacklogThatItCauses() {
+    var rig = Rig()
+    rig.submit(1)
+    rig.submit(2)
+    rig.pass(milliseconds: 3_000)
+    #expect(rig.diagnose() == ["slow handler", "backlog"])
+    rig.answer()
+    #expect(rig.diagnose() == ["slow handler"])
+  }
+
+  @Test func theFailuresOfALaneCount() {
+    var main = Rig()
+    var lane = Rig.lane()
+    lane.openWorker(2)
+    lane.call(1)
+    lane.repeatFence()
+    lane.answer { $0.outcome = .error }
+    let sum = main.engine.figures(at: main.now).merged(with: lane.engine.figures(at: lane.now))
+    #expect(SkillDiagnosis(AdminQueue(workers: 1, figures: sum)).verdict == "failing_handler")
+    #expect(sum.outcomes?.errored == 1 && sum.ran?.count == 1)
+  }
+
+  @Test func aNodeWithoutFiguresStillShowsABacklog() {
+    let queue = AdminQueue(workers: 1, waiting: 9, oldestWaitingNs: 90_000_000_000)
+    #expect(SkillDiagnosis(queue).verdict == "backlog")
+  }
+}
