@@ -27,7 +27,8 @@ int32_t posthouse_version(void);
 /// Begins a method and returns its ticket, which is positive. `json` is an object with the method's fields; `data` may be NULL.
 ///
 /// Fields in brackets are optional, DATA stands for the bytes, and times are seconds. A method without a `timeout` waits out an
-/// outage of the relay until it is cancelled.
+/// outage of the relay until it is cancelled. A `sequence` has 64 bits, so do not read it as a double. A request may also
+/// give it as a string of digits.
 ///
 ///     method            fields                                          answer
 ///     locate            url [api_key] [authority] [identity]            relay, registry

@@ -34,6 +34,19 @@ extension Answer {
     place = Int64(receipt.sequence)
   }
 
+  /// The answer to `next`. A `JSONValue` would round the sequence.
+  init(_ message: AgentMessage) {
+    struct Fields: Encodable {
+      let sequence: UInt64
+      let sender: String
+      let member: JSONValue
+    }
+    let fields = Fields(
+      sequence: message.sequence, sender: message.sender, member: JSONValue(message.member))
+    if let text = try? JSONEncoder().encode(fields) { json = [UInt8](text) }
+    data = message.data
+  }
+
   /// Writes for each message its place (8 bytes), its sender's name and its data, both behind 4 bytes of length; little-endian.
   init(_ messages: [AgentMessage]) {
     data.reserveCapacity(messages.reduce(0) { $0 + $1.data.count + 64 })
@@ -280,9 +293,12 @@ final class Calls: @unchecked Sendable {
 /// The JSON object of a call.
 struct CallFields: Sendable {
   private let values: [String: JSONValue]
+  /// The object's text, which has the digits that a `JSONValue` rounds. Empty for a nested object.
+  private var json = Data()
   private init(_ values: [String: JSONValue]) { self.values = values }
   init(_ json: String) {
-    values = (try? JSONDecoder().decode([String: JSONValue].self, from: Data(json.utf8))) ?? [:]
+    self.json = Data(json.utf8)
+    values = (try? JSONDecoder().decode([String: JSONValue].self, from: self.json)) ?? [:]
   }
   func text(_ name: String) -> String? {
     if case .string(let value) = values[name] { value } else { nil }
@@ -341,6 +357,18 @@ struct CallFields: Sendable {
   /// A whole number. One beyond 2^53 counts as that, so that no input traps.
   func integer(_ name: String) -> Int? {
     number(name).map { Int(max(-0x1p53, min($0, 0x1p53))) }
+  }
+  /// The field `sequence` with all its 64 bits: a number, or a string of digits.
+  func sequence() throws(AgentError) -> UInt64 {
+    struct Fields: Decodable { let sequence: UInt64 }
+    if let digits = text("sequence") {
+      guard let sequence = UInt64(digits) else {
+        throw AgentError(.runtime, "bad_request", "'sequence' must be a whole number of 64 bits")
+      }
+      return sequence
+    }
+    if let fields = try? JSONDecoder().decode(Fields.self, from: json) { return fields.sequence }
+    return UInt64(max(0, min(number("sequence") ?? 0, 0x1p63)))
   }
   func timeout(else seconds: Double) -> Duration {
     .seconds(max(0, min(number("timeout") ?? seconds, 1e9)))

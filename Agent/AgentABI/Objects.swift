@@ -227,9 +227,9 @@ actor Objects {
     case "send":
       let receipt = try await channel.send(
         data, durability: fields.text("durability") == "synced" ? .synced : .written)
-      return Answer(["sequence": .number(Double(receipt.sequence))])
+      return Answer(receipt)
     case "readers", "wait_for_readers":
-      let receipt = Receipt(sequence: UInt64(max(0, min(fields.number("sequence") ?? 0, 0x1p62))))
+      let receipt = Receipt(sequence: try fields.sequence())
       let readers =
         method == "readers"
         ? await channel.readers(of: receipt)
@@ -244,11 +244,7 @@ actor Objects {
       guard let message = try await open.next(atMost: 1, acknowledges: true)?.first else {
         return .end
       }
-      return Answer(
-        [
-          "sequence": .number(Double(message.sequence)), "sender": .string(message.sender),
-          "member": JSONValue(message.member),
-        ], data: message.data)
+      return Answer(message)
     case "invite":
       let token = try await channel.invite(
         uses: fields.integer("max_uses") ?? 1, seconds: fields.integer("ttl") ?? 3_600)

@@ -91,4 +91,14 @@ struct PortTests {
     #expect(fields(version: 6) == ["runtime error", "call_failed", "r"])
     #expect(fields(version: 7) == ["runtime error", "call_failed", "r", "ab", "1"])
   }
+
+  @Test(
+    "A sequence keeps all its digits in both directions",
+    arguments: [7, 1 << 53 + 1, 1 << 62 + 1] as [UInt64])
+  func sequences(_ sequence: UInt64) throws {
+    let answer = String(decoding: Answer(Receipt(sequence: sequence)).json, as: UTF8.self)
+    #expect(try CallFields(answer).sequence() == sequence)
+    #expect(try CallFields(#"{"sequence": "\#(sequence)"}"#).sequence() == sequence)
+    #expect(throws: AgentError.self) { try CallFields(#"{"sequence": "soon"}"#).sequence() }
+  }
 }

@@ -5,6 +5,7 @@ import { log } from "./log";
 import { Invitation, Member, MemberEvent, Message, Protection, Readers, readMember, Role } from "./members";
 import { addon, Answer } from "./native";
 import { Outbox } from "./outbox";
+import { writeSequence } from "./sequence";
 import { Limits, nextTurn, request } from "./waiting";
 
 export interface SendOptions extends WaitOptions {
@@ -71,7 +72,7 @@ export class Channel implements AsyncIterable<Message> {
     return this.closing !== undefined;
   }
 
-  /** Resolves to the message's sequence number once the relay has it. A message whose wait is given up may still arrive. */
+  /** Resolves to the message's `Message.sequence` once the relay has it. A message whose wait is given up may still arrive. */
   async send(data: Uint8Array | string, options: SendOptions = NONE): Promise<number> {
     const ticket = this.enqueue(data, options);
     return (await new Limits(options, "send", this.agent).answer(ticket)).fields.sequence;
@@ -119,16 +120,15 @@ export class Channel implements AsyncIterable<Message> {
   }
 
   /** How many members have read past a message. */
-  async readers(sequence: number): Promise<Readers> {
-    return (await this.request("readers", { sequence: check(sequence, "count", "sequence") })).fields;
+  async readers(sequence: number | bigint): Promise<Readers> {
+    return (await this.request("readers", { sequence: writeSequence(sequence) })).fields;
   }
 
   /** Waits until `count` members have read past a message; at most 60 s by default. */
-  async waitForReaders(sequence: number, count = 1, options: WaitOptions = NONE): Promise<Readers> {
+  async waitForReaders(sequence: number | bigint, count = 1, options: WaitOptions = NONE): Promise<Readers> {
     const { signal, timeoutMs = 60_000 } = checkOptions(options, WAIT);
-    check(sequence, "count", "sequence");
     check(count, "count", "count");
-    const fields = { sequence, count, unbounded: timeoutMs === Infinity };
+    const fields = { sequence: writeSequence(sequence), count, unbounded: timeoutMs === Infinity };
     return (await this.request("wait_for_readers", fields, { signal, timeoutMs })).fields;
   }
 

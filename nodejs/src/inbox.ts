@@ -2,6 +2,7 @@ import { PosthouseError } from "./errors";
 import { NONE, WaitOptions } from "./input";
 import { Member, Message, readMember } from "./members";
 import { addon, cancel, hold, release, takeAnswer, watch } from "./native";
+import { readSequence } from "./sequence";
 import { Condition, Limits, nextTurn } from "./waiting";
 
 /** Messages that one request takes from the library. */
@@ -104,7 +105,7 @@ export class Inbox {
         const { sender, member } = JSON.parse(json);
         this.origin = { json, sender, member: readMember(member) };
       }
-      const sequence = view.getUint32(at, true) + view.getUint32(at + 4, true) * 2 ** 32;
+      const sequence = readSequence(view, at);
       const payload = new Uint8Array(buffer, byteOffset + data, end - data);
       this.batch.push(new Message(sequence, this.origin.sender, this.origin.member, payload));
     }

@@ -50,7 +50,7 @@ export interface Readers {
 
 export class Message {
   constructor(
-    /** Its place in the channel. */
+    /** Its place in the channel. From 2^53 on, which takes the restore of an old backup, the value is a bigint. */
     readonly sequence: number,
     readonly sender: string,
     /** null when an older version has stored the message. */
@@ -61,6 +61,11 @@ export class Message {
   /** The data as UTF-8. */
   get text(): string {
     return Buffer.from(this.data).toString();
+  }
+
+  /** @internal `JSON.stringify` throws for a bigint. */
+  toJSON(): object {
+    return typeof this.sequence === "bigint" ? { ...this, sequence: String(this.sequence) } : this;
   }
 }
 

@@ -3,6 +3,7 @@
 import { constants } from "node:os";
 import { PosthouseError } from "./errors";
 import { VERSION } from "./frames";
+import { parseLargeSequence } from "./sequence";
 
 /** The functions of addon/addon.c. None waits for the network. */
 interface Addon {
@@ -100,6 +101,7 @@ export function takeAnswer(ticket: number): Answer | PosthouseError | undefined 
   const end = 4 + raw.readUInt32LE(0);
   const fields = end > "....{}".length ? JSON.parse(raw.toString("utf8", 4, end)) : {};
   if (raw.fault) return new PosthouseError(fields.message, fields.code, fields.remedy, fields.reason);
+  if (fields.sequence > Number.MAX_SAFE_INTEGER) fields.sequence = parseLargeSequence(raw.toString("utf8", 4, end));
   return { fields, data: raw.subarray(end) };
 }
 

@@ -13,8 +13,9 @@ Path = str | os.PathLike[str]
 FOREVER = 1e8
 # Larger counts are cut to this, which no bound of a relay reaches.
 _LARGEST_COUNT = 2**31 - 1
-# The library reads numbers as doubles.
-_LARGEST_PLACE = 2**53
+_LARGEST_PLACE = 2**64 - 1
+# Beyond this, a double is not exact.
+_LARGEST_EXACT = 2**53
 
 
 def _number(value: Any, what: str) -> Any:  # noqa: ANN401 - whatever a program passes
@@ -55,7 +56,8 @@ def count(value: int, what: str) -> int:
 
 
 def place(value: int) -> int:
-    if not 0 <= _number(value, "a message's place") <= _LARGEST_PLACE:
+    largest = _LARGEST_PLACE if isinstance(value, numbers.Integral) else _LARGEST_EXACT
+    if not 0 <= _number(value, "a message's place") <= largest:
         raise ValueError("a message's place is the number that send() returned")
     return int(value)
 
@@ -107,7 +109,7 @@ def role(value: str) -> str:
 
 
 def event_number(value: int) -> int:
-    if not 0 <= _number(value, "after") <= _LARGEST_PLACE:
+    if not 0 <= _number(value, "after") <= _LARGEST_EXACT:
         raise ValueError("after is 0, or the number of an event")
     return int(value)
 
