@@ -93,7 +93,7 @@ extension TokenEngine {
     if tenant.state == state { return .answer(.tenant(view(tenant, at: now))) }
     tenant.state = state
     var change = Change(mutations: [.putTenant(tenant)], reply: .tenant(view(tenant, at: now)))
-    if state == .suspended { change.effects.append(.tenantEnded(tenant.id)) }
+    if state == .suspended { change.effects.append(.tenantEnded(tenant.id, isDeleted: false)) }
     change.effects.append(
       caller.audit(state == .suspended ? "tenant.suspend" : "tenant.resume", org))
     return .change(change)
@@ -131,7 +131,8 @@ extension TokenEngine {
     tenant.quota = (tenant.isTenant ? erasure : .done).quota
     change.mutations += [.clear(id), .putTenant(tenant)]
     change.effects += [
-      .tenantEnded(id), caller.audit(tenant.isTenant ? "tenant.delete" : "peer.remove", org),
+      .tenantEnded(id, isDeleted: true),
+      caller.audit(tenant.isTenant ? "tenant.delete" : "peer.remove", org),
     ]
     var left = Account(record: tenant)
     left.usage = account.usage

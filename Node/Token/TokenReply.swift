@@ -189,6 +189,6 @@ public enum TokenEffect: Sendable {
   /// End the streams that were opened with this key: revoked or expired. `guest`: as in its `Notice`.
   case keyEnded(TenantID, RecordID, guest: String = "")
   /// End all streams of this tenant: suspended or deleted.
-  case tenantEnded(TenantID)
+  case tenantEnded(TenantID, isDeleted: Bool)
   case audit(action: String, actor: String, subject: String)
 }

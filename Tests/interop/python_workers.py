@@ -144,6 +144,16 @@ def refusals(case):
     case.same("and another start() raises", code_of(worker.start), "key_revoked")
 
 
+def deleted_tenant(case):
+    tenant, key = case.new_tenant("own")
+    worker = serving(case, echo, name="orphan", agent_changes={"api_key": key})
+    cli(case, "tenant", "delete", tenant, "--yes")
+    case.check("a deleted tenant's worker is refused", poll(SOON, lambda: state(case, worker) == "refused"))
+    case.check("and logs why", poll(SOON, lambda: case.log.has("the tenant was deleted")))
+    lines = [record.getMessage() for record in case.log.records]
+    case.same("it names no suspension", [line for line in lines if "orphan" in line and "suspend" in line], [])
+
+
 WORKER = """
 import asyncio, atexit, json, multiprocessing, signal, sys, time, posthouse
 settings, mode = json.loads(sys.argv[1]), sys.argv[2]
@@ -240,5 +250,5 @@ def sigterm_as_init(case):
 
 if __name__ == "__main__":
     signals = [sigterm_with_other_work, sigterm_when_blocked, sigterm, sigterm_as_init, own_handler]
-    cases = [refusals, hung_stop_hook, blocked_loop, threads, lifecycle, interrupted_starts]
+    cases = [refusals, deleted_tenant, hung_stop_hook, blocked_loop, threads, lifecycle, interrupted_starts]
     sys.exit(run_cases("python-workers", ARGUMENTS, signals + cases, lanes=3))

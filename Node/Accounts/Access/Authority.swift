@@ -192,15 +192,18 @@ package final class Authority: AccountGate, @unchecked Sendable {
   /// A tenant that is back may open streams again.
   func letBack(_ tenant: TenantID) {
     plane.eachShard { shard in
-      if shard.ended.tenants.remove(tenant) != nil { shard.queues.resume(tenant) }
+      if shard.ended.remove(tenant) { shard.queues.resume(tenant) }
     }
   }
 
-  func end(_ tenant: TenantID) {
-    refuseParked(Fault(.tenantSuspended)) { $0.account == tenant }
+  func end(_ tenant: TenantID, isDeleted: Bool) {
+    let own = RevokedPrincipals.fault(isDeleted: isDeleted, isPeer: false)
+    let guests = RevokedPrincipals.fault(isDeleted: isDeleted, isPeer: true)
+    refuseParked(own) { $0.account == tenant }
     plane.eachShard { shard in
-      shard.ended.tenants.insert(tenant)
-      shard.endSessions(Fault(.tenantSuspended)) { $0.account == tenant && !$0.anonymous }
+      shard.ended.add(tenant, isDeleted: isDeleted)
+      shard.endSessions(own) { $0.account == tenant && !$0.anonymous && !$0.isOfPeer }
+      shard.endSessions(guests) { $0.account == tenant && !$0.anonymous && $0.isOfPeer }
     }
   }
 
@@ -229,7 +232,7 @@ package final class Authority: AccountGate, @unchecked Sendable {
       guard case .tenants(let tenants, let next)? = ask(.listTenants(after: after, limit: 1000))
       else { break }
       for tenant in tenants {
-        if tenant.state != .active { ended.tenants.insert(tenant.id) }
+        if tenant.state != .active { ended.add(tenant.id, isDeleted: tenant.state == .deleted) }
         guard case .keys(let list)? = ask(.listKeys(org: tenant.org)) else { continue }
         for key in list where key.revoked != nil {
           if let address = RecordAddress(key.id) { ended.keys.insert(address.record) }
@@ -326,7 +329,7 @@ package final class Authority: AccountGate, @unchecked Sendable {
     case .keyEnded(let tenant, let key, let guest):
       end(key)
       cluster?.revocations.append(.keyEnded(tenant, key, guest: guest))
-    case .tenantEnded(let tenant): end(tenant)
+    case .tenantEnded(let tenant, let isDeleted): end(tenant, isDeleted: isDeleted)
     case .audit(let action, let actor, let subject):
       node.audit.record(
         AuditEntry(actor: actor, action: action, subject: subject, outcome: "done"))

@@ -292,7 +292,11 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
       // A key never comes back.
       if line.stands { authority.end(key) }
     case .tenant(let tenant, let state, let created):
-      if line.stands, state != .active { authority.end(tenant) } else { authority.letBack(tenant) }
+      if line.stands, state != .active {
+        authority.end(tenant, isDeleted: state == .deleted)
+      } else {
+        authority.letBack(tenant)
+      }
       guard line.stands else { return }
       if state == .active { plane.eachShard { $0.ended.recreated[tenant] = created } }
       authority.submitHere(

@@ -490,7 +490,7 @@ package final class Shard: @unchecked Sendable {
     sessions.forEach { if matches($0.principal) { found.append($0) } }
     for session in found {
       // A publish that waits for a slot must not write into a channel that is erased meanwhile.
-      if fault.code == .tenantSuspended { session.dropsHeld = true }
+      if ended.containsTenant(of: session.principal) { session.dropsHeld = true }
       session.end(fault)
     }
   }

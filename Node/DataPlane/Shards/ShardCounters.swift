@@ -4,18 +4,38 @@ package import NodeCore
 /// The keys and tenants that may not open a stream although a JWT of theirs may still be in date.
 package struct RevokedPrincipals: Sendable {
   package var keys: Set<RecordID> = []
-  package var tenants: Set<TenantID> = []
+  package private(set) var tenants: Set<TenantID> = []
+  /// Those of `tenants` that are deleted. The others are suspended.
+  private var deleted: Set<TenantID> = []
   /// When other nodes' tenants were created under a deleted tenant's name: an earlier JWT is the deleted one's.
   package var recreated: [TenantID: Instant] = [:]
 
   /// Why this one may not; nil: it may.
   package func fault(_ principal: Principal) -> Fault? {
     if keys.contains(principal.key) { return Fault(.keyRevoked) }
-    if tenants.contains(principal.account) { return Fault(.tenantSuspended) }
-    return nil
+    guard tenants.contains(principal.account) else { return nil }
+    return Self.fault(isDeleted: deleted.contains(principal.account), isPeer: principal.isOfPeer)
+  }
+
+  /// The refusal for the agents of a tenant, or of a peer, that is suspended or deleted.
+  package static func fault(isDeleted: Bool, isPeer: Bool) -> Fault {
+    guard isDeleted else { return Fault(.tenantSuspended) }
+    return Fault(.unauthorized, isPeer ? "the peer was removed" : "the tenant was deleted")
+  }
+
+  package mutating func add(_ tenant: TenantID, isDeleted: Bool) {
+    tenants.insert(tenant)
+    if isDeleted { deleted.insert(tenant) } else { deleted.remove(tenant) }
+  }
+
+  /// Returns whether the tenant was refused.
+  package mutating func remove(_ tenant: TenantID) -> Bool {
+    deleted.remove(tenant)
+    return tenants.remove(tenant) != nil
   }
 
   func contains(_ principal: Principal) -> Bool { fault(principal) != nil }
+  func containsTenant(of principal: Principal) -> Bool { tenants.contains(principal.account) }
 
   package init() {}
 }
