@@ -229,6 +229,8 @@ enum posthouse_command {
   ///    7 callers            texts    The other tenants that may call.
   POSTHOUSE_COMMAND_SERVE = 3,
   /// The next piece of a call's request or a lease's result. Stay within 4 MiB of what is stored.
+  ///    0 is_error           flag     With a result's last piece: the caller gets the result, but the relay counts a failure.
+  ///                                  Since version 7.
   POSTHOUSE_COMMAND_ADD = 4,
   /// The program is done with a piece. Send one for each but the last: it is the flow control.
   POSTHOUSE_COMMAND_TAKE = 5,
@@ -292,6 +294,7 @@ enum posthouse_command {
 /// The codes of the frames that the library sends.
 enum posthouse_event {
   /// The next piece of a call's result or a lease's request. The last piece of a result ends the handle.
+  ///    0 call_id            text     The call's id with the first piece of its result, otherwise empty. Since version 7.
   POSTHOUSE_EVENT_PIECE = 1,
   /// The relay has stored further pieces.
   ///    0 pieces             integer  The number of pieces.
@@ -306,6 +309,8 @@ enum posthouse_event {
   ///    2 remedy             text     What the user can do.
   ///    3 error_type         text     The type of a handler's error, or empty. Since version 7.
   ///    4 error_data         text     The JSON data of a handler's error, or empty. Since version 7.
+  ///    5 call_id            text     The id for `posthouse queue call`, or empty if the error concerns no call. Since version
+  ///                                  7.
   POSTHOUSE_EVENT_FAILED = 5,
   /// Answers PROBE. Ends the handle.
   ///    0 exists             flag     A worker has served the skill.

@@ -52,6 +52,7 @@ extension ShownError {
     self.init(
       code: error.code, message: error.text,
       remedy: advice[error.code] ?? (error.remedy.isEmpty ? nil : error.remedy), details: details)
+    callID = error.callID
   }
 }
 

@@ -16,18 +16,30 @@ struct ResultPrinter {
     if renderer.isJson { renderer.begin([]) }
     defer { finish() }
     while !renderer.readerGone, let part = try session.wait({ _ in try await stream.next() }) {
-      if renderer.isJson {
-        renderer.row(ViewRow(cells: [], json: try part.typedValue(), name: ""))
-      } else {
-        try write(part.piped)
+      do {
+        if renderer.isJson {
+          renderer.row(ViewRow(cells: [], json: try part.typedValue(), name: ""))
+        } else {
+          try write(part.piped)
+        }
+      } catch {
+        throw Self.failure(error, ofCall: stream.callID)
       }
     }
   }
 
   mutating func print(_ result: CallParts) throws {
-    if renderer.isJson { return renderer.show(.record([], try Self.json(of: result), name: "")) }
-    defer { finish() }
-    for part in result.parts { try write(part.piped) }
+    do {
+      if renderer.isJson { return renderer.show(.record([], try Self.json(of: result), name: "")) }
+      defer { finish() }
+      for part in result.parts { try write(part.piped) }
+    } catch {
+      throw Self.failure(error, ofCall: result.callID)
+    }
+  }
+
+  private static func failure(_ error: any Error, ofCall id: String?) -> any Error {
+    (error as? AgentError)?.ofCall(id) ?? error
   }
 
   /// Streamed text and bytes are joined. A stream with JSON values is an array.

@@ -118,6 +118,7 @@ enum ServeCommand: AgentCommand {
     options.keep = try call.duration("--keep", allowsZero: true) ?? options.keep
     options.grace = try call.duration("--grace", allowsZero: true) ?? options.grace
     options.drainsOnSigterm = false
+    options.logsHandlerErrors = false
     options.retry = RetryPolicy { ($0 as? HandlerError)?.type == CommandHandler.temporaryFailure }
     return options
   }

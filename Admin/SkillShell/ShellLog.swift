@@ -8,14 +8,15 @@ struct ShellLog: Sendable {
   let terminal: any Terminal
   let isJson: Bool
 
-  /// `call`: the id of the call that the line is about.
+  /// `call`: the id of the call that the line is about. A warning has the whole id, and other lines have its start.
   func write(_ level: Level, _ text: String, call: String? = nil) {
     if isJson {
       var members: [JsonMember] = [("level", .string(level.rawValue)), ("message", .string(text))]
       if let call { members.append(("call", .string(call))) }
       return terminal.write(error: JsonValue.object(members).compact + "\n")
     }
-    let lead = (level == .warning ? "warning: " : "") + (call.map { "[\($0.prefix(8))] " } ?? "")
+    let id = level == .warning ? call : call.map { String($0.prefix(8)) }
+    let lead = (level == .warning ? "warning: " : "") + (id.map { "[\($0)] " } ?? "")
     terminal.write(error: Printable.text(lead + text.replacing("\t", with: "    ")) + "\n")
   }
 }

@@ -49,7 +49,7 @@ enum CommandReader {
     case .list:
       guard case .serve(let queue, let options)? = previous else { throw MalformedFrame() }
       return .serve(queue, try listed(options, by: ListCommand(fields)))
-    case .add: return .add(piece)
+    case .add: return .add(piece, isError: AddCommand(fields).isError)
     case .take: return .take
     case .end: return .end(after: EndCommand(fields).grace)
     case .retry:

@@ -14,14 +14,15 @@ struct EventWriter {
 
   mutating func add(_ event: SkillEvent, for handle: Int64) {
     switch event {
-    case .piece(let piece): frame(.piece, handle, piece: piece)
+    case .piece(let piece, let callID): write(PieceEvent(callId: callID ?? ""), handle, piece)
     case .stored(let pieces): write(StoredEvent(pieces: pieces), handle)
     case .restart: frame(.restart, handle)
     case .accepted: frame(.accepted, handle)
     case .failed(let error):
       let fields = FailedEvent(
         kind: error.kind.rawValue, code: error.code, remedy: error.remedy,
-        errorType: error.handlerError?.type ?? "", errorData: error.handlerError?.json ?? "")
+        errorType: error.handlerError?.type ?? "", errorData: error.handlerError?.json ?? "",
+        callId: error.callID ?? "")
       write(fields, handle, Piece(form: 0, data: Array(error.description.utf8), isLast: true))
     case .queue(let exists, let workers):
       write(QueueEvent(exists: exists, workers: workers), handle)

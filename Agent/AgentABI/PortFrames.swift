@@ -169,6 +169,15 @@ struct ServeCommand {
   }
 }
 
+struct AddCommand {
+  /// With a result's last piece: the caller gets the result, but the relay counts a failure.
+  let isError: Bool
+
+  init(_ fields: PortFields) {
+    isError = fields.flag(at: 0)
+  }
+}
+
 struct EndCommand {
   /// The time that a worker's running calls get.
   let grace: Duration
@@ -307,6 +316,17 @@ struct ListCommand {
   }
 }
 
+struct PieceEvent: EventFields {
+  /// The call's id with the first piece of its result, otherwise empty.
+  let callId: String
+
+  static let event = PortEvent.piece
+
+  func write(to fields: inout FieldWriter) {
+    if fields.version >= 7 { fields.append(callId) }
+  }
+}
+
 struct StoredEvent: EventFields {
   /// The number of pieces.
   let pieces: Int
@@ -329,6 +349,8 @@ struct FailedEvent: EventFields {
   let errorType: String
   /// The JSON data of a handler's error, or empty.
   let errorData: String
+  /// The id for `posthouse queue call`, or empty if the error concerns no call.
+  let callId: String
 
   static let event = PortEvent.failed
 
@@ -338,6 +360,7 @@ struct FailedEvent: EventFields {
     fields.append(remedy)
     if fields.version >= 7 { fields.append(errorType) }
     if fields.version >= 7 { fields.append(errorData) }
+    if fields.version >= 7 { fields.append(callId) }
   }
 }
 

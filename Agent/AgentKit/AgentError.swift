@@ -2,7 +2,9 @@ internal import Base
 internal import MLS
 
 /// Why a call of an agent failed. `description` begins with the words of its kind.
-public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible {
+public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible,
+  CustomDebugStringConvertible
+{
   public enum Kind: String, Sendable {
     case mls = "MLS engine error"
     case transport = "transport error"
@@ -22,6 +24,8 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible {
   package var reasonName: String { reason?.rawValue ?? "" }
   /// With `call_failed`: what the handler has thrown. With `invalid_request`: why the worker has refused.
   public var handlerError: HandlerError?
+  /// The id of the call that has failed, for `posthouse queue call ID`; nil: the error concerns no call.
+  public var callID: String?
 
   public init(_ kind: Kind, _ code: String, _ text: String, remedy: String = "") {
     self.kind = kind
@@ -32,6 +36,16 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible {
 
   public var description: String {
     "\(kind.rawValue): \(text)" + (remedy.isEmpty ? "" : " (\(remedy))")
+  }
+
+  /// `description` and the call's id. Swift prints this for an error that nothing catches.
+  public var debugDescription: String { description + (callID.map { " (call id: \($0))" } ?? "") }
+
+  /// Returns this error as one of the call with this id.
+  package func ofCall(_ id: String?) -> AgentError {
+    var error = self
+    error.callID = callID ?? id
+    return error
   }
 
   init(_ error: MLSError) {

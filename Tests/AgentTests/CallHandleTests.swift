@@ -175,4 +175,27 @@ struct CallHandleTests {
     let result = try chain.seal(piece)
     #expect(chain.open(progress: result) == nil)
   }
+
+  @Test("An error has its call's id, also if the call was never sent or its result does not decode")
+  func callIDs() async throws {
+    try await SkillScene.run { scene in
+      try await scene.serve { call in
+        scene.note(call.id)
+        if try await call.input().text == "fail" { throw HandlerError("broken") }
+        return Payload(text: "no number")
+      }
+      let raised = try #require(
+        await scene.failure { try await scene.caller.call("work", Payload(text: "fail")) })
+      let misfit = await scene.failure {
+        try await scene.caller.call("work", "", returning: Int.self)
+      }
+      #expect([raised.callID, misfit?.callID].compactMap { $0 } == scene.notes)
+      #expect(String(reflecting: raised) == "\(raised) (call id: \(scene.notes[0]))")
+      let unsent = await scene.failure {
+        try await scene.caller.call(
+          "never-served", Payload([]), CallOptions(timeout: .milliseconds(1)))
+      }
+      #expect(unsent?.callID?.count == 32)
+    }
+  }
 }

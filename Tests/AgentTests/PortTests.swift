@@ -81,6 +81,7 @@ struct PortTests {
   func versions() {
     var error = AgentError(.runtime, "call_failed", "", remedy: "r")
     error.handlerError = HandlerError("", type: "a\0b", json: "1")
+    error.callID = "0f"
     func fields(version: Int) -> [String] {
       var writer = EventWriter(version: version)
       writer.add(.failed(error), for: 1)
@@ -89,7 +90,7 @@ struct PortTests {
       return text.withUnsafeBytes { PortFields($0[...]).texts(at: 0) }
     }
     #expect(fields(version: 6) == ["runtime error", "call_failed", "r"])
-    #expect(fields(version: 7) == ["runtime error", "call_failed", "r", "ab", "1"])
+    #expect(fields(version: 7) == ["runtime error", "call_failed", "r", "ab", "1", "0f"])
   }
 
   @Test(

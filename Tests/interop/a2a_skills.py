@@ -187,6 +187,7 @@ async def lost_attempts(case, stage):
     await old.close(0)
     found = await asyncio.gather(rest(stream), rest(subscription), *unary)
     case.check("each client hears of an unknown outcome", all("outcome is unknown" in str(one) for one in found), found)
+    case.same("with the call's id", len(found[0].data.pop("callId", "")), 32)
     case.same("with the task", found[0].data, {"code": "call_lost", "outcome": "unknown", "taskId": task})
     case.same("no message makes a second task", stage.executors[1].begun, [])
     case.check("a waiting task goes on from the store", completes(await send(client, "go", task_id=waiting)))

@@ -488,14 +488,14 @@ async def released_worker(s):
 @staged()
 async def node_without_affinity(s):
     calls = s.alice._calls
-    send = calls.stream
+    send = calls.streaming
 
     def stream(skill, request, options):
         if options.affinity:
             raise PosthouseError("the node does not support affinity keys", "unimplemented")
         return send(skill, request, options)
 
-    s.enter_context(mock.patch.object(calls, "stream", stream))
+    s.enter_context(mock.patch.object(calls, "streaming", stream))
     await s.serve("a")
     await s.serve("b")
     customer = await s.customer()

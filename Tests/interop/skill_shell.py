@@ -158,6 +158,7 @@ def failures(report: Report) -> None:
         done = skill("call script -o json", b"echo partial; printf 'first\\n\\033last\\n' >&2; exit 9")
         error = json.loads(done.stderr)["error"]
         expect(report, "a failure prints no result", done, b"", 1, "last")
+        report.check("it has the call's id", len(error.get("call_id", "")) == 32, error)
         report.check("it has the status and one line", error["data"] == {"status": 9} and b"first" not in done.stderr)
         report.check("the worker logs all lines, escaped", "first" in worker_log() and "\x1b" not in worker_log())
         retried = b"echo $POSTHOUSE_CALL_ATTEMPT; [ $POSTHOUSE_CALL_ATTEMPT = 2 ] || exit 75"

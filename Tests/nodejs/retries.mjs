@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { Readable } from "node:stream";
 import { HandlerError, Retry } from "posthouse";
-import { served, test, until } from "./kit.mjs";
+import { logged, served, test, until } from "./kit.mjs";
 
 class Flaky extends Error {}
 class OutOfStock extends HandlerError {}
@@ -92,4 +92,16 @@ test("an AggregateError is unwrapped, and the abort of a side task is an error l
   await assert.rejects(caller.call(skill, 1), { type: "RangeError", message: /inner/ });
   await assert.rejects(caller.call(skill, 2), { code: "call_failed", type: "AbortError" });
   await assert.rejects(caller.call(skill, 3), { code: "call_failed" });
+});
+
+test("an error and the worker's log line have the call's id, and the message has not", async () => {
+  let id = "none";
+  const { caller, skill } = await served((call) => {
+    id = call.id;
+    throw new Error("broken");
+  });
+  /** @type {any} */
+  const error = await caller.call(skill).catch((thrown) => thrown);
+  assert.deepEqual([error.callId, error.stack.includes(id), error.message.includes(id)], [id, true, false]);
+  assert.ok(logged.some((event) => event.text.includes(id)));
 });

@@ -86,7 +86,7 @@ function fail(skill: Skill, lease: Line, event: LeaseEvent, error: unknown): voi
   // An invalid request is the caller's mistake, and must not fill the worker's log.
   const isInvalid = verdict.code === "invalid_request";
   const level = isInvalid ? "info" : "warning";
-  log({ level, agent: skill.agentName, text: `a call of ${skill.name} has failed${sequel}`, error });
+  log({ level, agent: skill.agentName, text: `a call of ${skill.name} has failed${sequel} (call id: ${event.id})`, error });
   lease.end(Command.Fail, encodeFail(verdict), Buffer.from(verdict.text).subarray(0, FAILURE_BYTES));
 }
 

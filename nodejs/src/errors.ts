@@ -13,6 +13,8 @@ export class PosthouseError extends Error {
   readonly data?: unknown;
   /** From `submit`: the key of the call, which the relay may have stored all the same. */
   readonly key?: string;
+  /** The id of the call that has failed, for `posthouse queue call ID`. It is also the last line of `stack`. */
+  readonly callId?: string;
 
   constructor(
     message: string,

@@ -204,6 +204,17 @@ export function encodeServe(command: ServeCommand): string {
   ].join("\0");
 }
 
+export interface AddCommand {
+  /** With a result's last piece: the caller gets the result, but the relay counts a failure. */
+  isError?: boolean;
+}
+
+export function encodeAdd(command: AddCommand): string {
+  return [
+    command.isError ? 1 : 0,
+  ].join("\0");
+}
+
 export interface EndCommand {
   /** The time that a worker's running calls get. */
   graceMs?: number;
@@ -358,6 +369,18 @@ export function encodeList(command: ListCommand): string {
   ].join("\0");
 }
 
+export interface PieceEvent {
+  /** The call's id with the first piece of its result, otherwise empty. */
+  callId: string;
+}
+
+export function parsePiece(encoded: string): PieceEvent {
+  const fields = encoded.split("\0");
+  return {
+    callId: fields[0],
+  };
+}
+
 export interface StoredEvent {
   /** The number of pieces. */
   pieces: number;
@@ -381,6 +404,8 @@ export interface FailedEvent {
   errorType: string;
   /** The JSON data of a handler's error, or empty. */
   errorData: string;
+  /** The id for `posthouse queue call`, or empty if the error concerns no call. */
+  callId: string;
 }
 
 export function parseFailed(encoded: string): FailedEvent {
@@ -391,6 +416,7 @@ export function parseFailed(encoded: string): FailedEvent {
     remedy: fields[2],
     errorType: fields[3],
     errorData: fields[4],
+    callId: fields[5],
   };
 }
 

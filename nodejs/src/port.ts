@@ -43,8 +43,10 @@ function splitFrames(input: Buffer = EMPTY): Frame[] {
 }
 
 function errorOf(frame: Frame): PosthouseError {
-  const { code, remedy, errorType, errorData } = parseFailed(frame.fields);
+  const { code, remedy, errorType, errorData, callId } = parseFailed(frame.fields);
   const error = new PosthouseError(frame.data.toString(), code, remedy);
+  // The message stays as it is, because programs compare it.
+  if (callId) Object.assign(error, { callId, stack: `${error.stack}\n    call id: ${callId}` });
   if (errorType) Object.assign(error, { type: errorType });
   try {
     if (errorData) Object.assign(error, { data: JSON.parse(errorData) });

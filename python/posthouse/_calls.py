@@ -7,7 +7,7 @@ import contextlib
 import functools
 import io
 import uuid
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
 from dataclasses import dataclass
 
 from . import _arguments, _frames, _trace
@@ -17,6 +17,7 @@ from ._payload import END, PLAIN_TYPES, Reader, Value, encode, send_parts
 from ._port import PIECE_BYTES, Event, Exchange, Port
 from ._requests import AgentRequests
 from ._search import name_to_call
+from ._type_variables import Result
 from ._worker import SkillOptions, Worker, current_lease
 from .call import Handler
 from .catalogue import FoundSkill
@@ -52,6 +53,22 @@ class CallOptions:
             is_strict=self.strict_key,
             parent=current_lease.get(),
         )
+
+
+@dataclass(slots=True)
+class Delivery:
+    """A result, or a part of one, and the call that has brought it."""
+
+    value: Value
+    exchange: Exchange
+
+    def load(self, convert: Callable[[Value], Result]) -> Result:
+        """Converts the value, in any thread. An error gets the call's id."""
+        try:
+            return convert(self.value)
+        except PosthouseError as error:
+            error._of_call(self.exchange.call_id)
+            raise
 
 
 class Calls:
@@ -109,6 +126,9 @@ class Calls:
                     data = data[1:]
                 await (exchange.send(form, data, True) if parts is None else _send_until_failure(exchange, parts))
                 yield exchange
+            except PosthouseError as error:
+                error._of_call(exchange.call_id)
+                raise
             finally:
                 exchange.end()
 
@@ -118,17 +138,26 @@ class Calls:
         """Makes a call whose result the caller reads itself."""
         return self._begin(_frames.MODE_COLLECT, skill, request, options)
 
+    def streaming(
+        self, skill: str | FoundSkill, request: Value, options: CallOptions
+    ) -> contextlib.AbstractAsyncContextManager[Exchange]:
+        """Makes a call whose parts the caller reads itself."""
+        return self._begin(_frames.MODE_STREAM, skill, request, options)
+
     async def call(self, skill: str | FoundSkill, request: Value, options: CallOptions) -> Value:
+        return (await self.deliver(skill, request, options)).value
+
+    async def deliver(self, skill: str | FoundSkill, request: Value, options: CallOptions) -> Delivery:
         async with self._begin(_frames.MODE_COLLECT, skill, request, options) as exchange:
-            return await Reader(exchange).whole()
+            return Delivery(await Reader(exchange).whole(), exchange)
 
     async def stream(
-        self, skill: str | FoundSkill, request: Value, options: CallOptions
-    ) -> AsyncGenerator[Value, None]:
-        async with self._begin(_frames.MODE_STREAM, skill, request, options) as exchange:
+        self, skill: str | FoundSkill, request: Value, options: CallOptions, load: Callable[[Value], Result]
+    ) -> AsyncGenerator[Result, None]:
+        async with self.streaming(skill, request, options) as exchange:
             reader = Reader(exchange)
             while (part := await reader.next()) is not END:
-                yield part
+                yield load(part)
 
     async def submit(self, skill: str | FoundSkill, request: Value, options: CallOptions) -> str:
         """Returns the call's key, which is random unless the options have one."""

@@ -193,6 +193,18 @@ def encode_serve(
     return encoded
 
 
+def encode_add(
+    *,
+    # With a result's last piece: the caller gets the result, but the relay counts a failure.
+    is_error: bool = False,
+) -> bytes:
+    """Returns the fields of COMMAND_ADD."""
+    encoded = (
+        f"{'1' if is_error else '0'}"
+    ).encode()
+    return encoded
+
+
 def encode_end(
     *,
     # The time that a worker's running calls get.
@@ -365,6 +377,20 @@ def encode_list(
     return encoded
 
 
+class PieceEvent:
+    """The fields of EVENT_PIECE."""
+
+    __slots__ = (
+        "call_id",
+    )
+
+    def __init__(self, encoded: bytes) -> None:
+        fields = encoded.decode("utf-8", "replace").split("\0")
+        fields += ("",) * 1
+        # The call's id with the first piece of its result, otherwise empty.
+        self.call_id = fields[0]
+
+
 class StoredEvent:
     """The fields of EVENT_STORED."""
 
@@ -387,11 +413,12 @@ class FailedEvent:
         "remedy",
         "error_type",
         "error_data",
+        "call_id",
     )
 
     def __init__(self, encoded: bytes) -> None:
         fields = encoded.decode("utf-8", "replace").split("\0")
-        fields += ("",) * 2
+        fields += ("",) * 3
         # The error's class, such as auth or transport.
         self.kind = fields[0]
         # The code for `posthouse errors lookup`.
@@ -402,6 +429,8 @@ class FailedEvent:
         self.error_type = fields[3]
         # The JSON data of a handler's error, or empty.
         self.error_data = fields[4]
+        # The id for `posthouse queue call`, or empty if the error concerns no call.
+        self.call_id = fields[5]
 
 
 class QueueEvent:

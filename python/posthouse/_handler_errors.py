@@ -34,9 +34,10 @@ def report(lease: Exchange, call: Call, raised: BaseException, policy: RetryPoli
     first = (final or errors)[0]
     text = "; ".join(map(_describe, final or errors))
     if final or call.is_last_attempt:
-        logger.error("a call of %s has failed", call.skill, exc_info=raised)
+        logger.error("a call of %s has failed (call id: %s)", call.skill, call.id, exc_info=raised)
     else:
-        logger.warning("a call of %s is retried after attempt %d: %s", call.skill, call.attempt, text)
+        line = "a call of %s is retried after attempt %d: %s (call id: %s)"
+        logger.warning(line, call.skill, call.attempt, text, call.id)
     fields = _frames.encode_fail(
         code="too_large" if getattr(first, "code", "") == "too_large" else "",
         error_type=type(first).__name__,
@@ -46,9 +47,17 @@ def report(lease: Exchange, call: Call, raised: BaseException, policy: RetryPoli
     lease.end(_frames.COMMAND_FAIL, fields, text.encode(errors="replace")[:TEXT_BYTES])
 
 
+def count_as_failed(call: Call) -> None:
+    """Has the relay count a failure for a call whose result carries the error, as in MCP and A2A."""
+    lease = call._reader.exchange
+    if not lease.is_error:
+        lease.is_error = True
+        logger.warning("a call of %s has failed: its server reports an error (call id: %s)", call.skill, call.id)
+
+
 def _refuse(lease: Exchange, call: Call, error: InvalidRequest) -> None:
     # The text is not logged, because a validator of the program may quote the request in it.
-    logger.info("a request for %s does not fit its input schema", call.skill)
+    logger.info("a request for %s does not fit its input schema (call id: %s)", call.skill, call.id)
     fields = _frames.encode_fail(code=error.code, error_type=type(error).__name__, error_data=_encode_data(error))
     lease.end(_frames.COMMAND_FAIL, fields, str(error).encode(errors="replace")[:TEXT_BYTES])
 

@@ -25,6 +25,7 @@ _LAST_EVENTS = {
     _frames.EVENT_STOPPED,
 }
 _NO_GRACE = _frames.encode_end()
+_AS_ERROR = _frames.encode_add(is_error=True)
 
 PIECE_BYTES = 1 << 20
 # Bytes that a sender may be ahead of the relay, and what a piece counts besides its data.
@@ -63,7 +64,7 @@ def _read_error(event: Event) -> PosthouseError:
         # The data is a peer's text, or empty.
         with contextlib.suppress(ValueError, RecursionError):
             error.data = json.loads(failed.error_data)
-    return error
+    return error._of_call(failed.call_id)
 
 
 class Exchange:
@@ -72,11 +73,13 @@ class Exchange:
     __slots__ = (
         "_costs",
         "_events",
+        "_piece_fields",
         "_port",
         "_unstored",
         "_waiter",
         "error",
         "handle",
+        "is_error",
         "is_over",
         "on_failure",
         "on_lease",
@@ -90,11 +93,20 @@ class Exchange:
         # Of the pieces that the relay has not stored.
         self._costs: deque[int] = deque()
         self._unstored = 0
+        # Those of a result's first piece. They are parsed only for an error.
+        self._piece_fields = b""
+        # The relay is to count this lease's result as a failure.
+        self.is_error = False
         # No further event comes.
         self.is_over = False
         self.error: PosthouseError | None = None
         self.on_failure: Callable[[], None] | None = None
         self.on_lease: Callable[[Exchange, _frames.LeaseEvent], None] | None = None
+
+    @property
+    def call_id(self) -> str:
+        """The id of a call whose result has begun, otherwise empty."""
+        return _frames.PieceEvent(self._piece_fields).call_id
 
     def receive(self, event: Event) -> None:
         if event.code == _frames.EVENT_STORED:
@@ -104,6 +116,8 @@ class Exchange:
             return self.fail(_read_error(event))
         else:
             self._events.append(event)
+            if event.fields and event.code == _frames.EVENT_PIECE:
+                self._piece_fields = event.fields
             if event.code in _LAST_EVENTS or (event.is_last and self.handle > 0):
                 self._forget()
         self._wake()
@@ -175,7 +189,8 @@ class Exchange:
             self._costs.append(len(piece) + PIECE_COST)
             self._unstored += len(piece) + PIECE_COST
             piece_form = form if is_end else form | _frames.FORM_CONTINUED
-            self._port.send(self.handle, _frames.COMMAND_ADD, b"", piece_form, piece, is_last and is_end)
+            fields = _AS_ERROR if self.is_error else b""
+            self._port.send(self.handle, _frames.COMMAND_ADD, fields, piece_form, piece, is_last and is_end)
         if is_last and self.handle < 0:
             self._forget()
 

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import contextlib
 import functools
-from collections.abc import AsyncGenerator, Callable, Hashable
+from collections.abc import Callable, Hashable
 
 from ._annotations import Scopes
 from ._shape_builder import ShapeBuilder
@@ -55,14 +54,3 @@ def _load(shape: Shape, value: Value) -> Value:
         error = CallError(text, "invalid_result", _REMEDY)
         error.data = {"path": mismatch.path, "result": value}
         raise error from None
-
-
-def load_parts(parts: AsyncGenerator[Value, None], result_type: TypeForm[Result]) -> AsyncGenerator[Result, None]:
-    """A part that does not fit closes the stream."""
-    return parts if result_type is UNTYPED else _load_each(parts, loader(result_type))
-
-
-async def _load_each(parts: AsyncGenerator[Value, None], load: Callable[[Value], Value]) -> AsyncGenerator[Value, None]:
-    async with contextlib.aclosing(parts):
-        async for part in parts:
-            yield load(part)

@@ -90,7 +90,7 @@ class Agent(AgentBase):
         """
         options = CallOptions(timeout, key, wait, affinity, group, strict_key)
         load = _results.loader(result_type)
-        return load(await self._calls.call(skill, request, options))
+        return (await self._calls.deliver(skill, request, options)).load(load)
 
     def stream(
         self,
@@ -127,7 +127,7 @@ class Agent(AgentBase):
             AuthError: This agent may not call the skill.
         """
         options = CallOptions(timeout, key, wait, affinity, group, strict_key)
-        return _results.load_parts(self._calls.stream(skill, request, options), result_type)
+        return self._calls.stream(skill, request, options, _results.loader(result_type))
 
     async def submit(
         self,

@@ -75,7 +75,7 @@ class BlockingAgent(AgentBase):
         """
         options = CallOptions(timeout, key, wait, affinity, group, strict_key)
         load = _results.loader(result_type)
-        return load(run_blocking(self._calls.call(skill, request, options)))
+        return run_blocking(self._calls.deliver(skill, request, options)).load(load)
 
     def stream(
         self,
@@ -112,7 +112,7 @@ class BlockingAgent(AgentBase):
             AuthError: This agent may not call the skill.
         """
         options = CallOptions(timeout, key, wait, affinity, group, strict_key)
-        yield from iterate_blocking(_results.load_parts(self._calls.stream(skill, request, options), result_type))
+        yield from iterate_blocking(self._calls.stream(skill, request, options, _results.loader(result_type)))
 
     def submit(
         self,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Self
 
 
 class PosthouseError(RuntimeError):
@@ -13,15 +13,24 @@ class PosthouseError(RuntimeError):
         remedy: What to do about the error. It may be empty.
         reason: Tells several causes of one code apart. It may be empty.
         key: The idempotency key of the call, if ``submit`` has raised the error.
+        call_id: The id of the call that has failed, for ``posthouse queue call ID``. A traceback shows it.
     """
 
     reason = ""
     key: str | None = None
+    call_id: str | None = None
 
     def __init__(self, message: str, code: str = "internal", remedy: str = "") -> None:
         super().__init__(message)
         self.code = code
         self.remedy = remedy
+
+    def _of_call(self, call_id: str | None) -> Self:
+        """Names the error's call, unless it has one. The id goes into a note, as programs compare the message."""
+        if call_id and not self.call_id:
+            self.call_id = call_id
+            self.add_note(f"call id: {call_id}")
+        return self
 
 
 # The name that the base class has in skytale_sdk.

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator
 from dataclasses import dataclass
 
 from . import _arguments, _frames, _results
-from ._calls import Calls
+from ._calls import Calls, Delivery
 from ._payload import END, Reader, Value, decode
 from ._threads import iterate_blocking, run_blocking
 from ._type_variables import UNTYPED, Result, TypeForm
@@ -85,13 +85,16 @@ class CallHandle:
             PosthouseError: The call was ``cancelled``, or the relay has no call with this key (``not_found``).
         """
         load = _results.loader(result_type)
+        return (await self._collect(wait)).load(load)
+
+    async def _collect(self, wait: float | None) -> Delivery:
         exchange = await self._calls.follow(_frames.MODE_COLLECT, self.skill, self.key, wait)
         try:
-            return load(await Reader(exchange).whole())
+            return Delivery(await Reader(exchange).whole(), exchange)
         finally:
             exchange.end()
 
-    async def stream(
+    def stream(
         self, wait: float | None = None, *, result_type: TypeForm[Result] = UNTYPED
     ) -> AsyncGenerator[Result, None]:
         """Reads the call's result part by part, from its beginning.
@@ -100,20 +103,22 @@ class CallHandle:
             wait: Seconds to wait. None waits until the call ends. The call goes on when this wait ends.
             result_type: The type that each part is checked against and converted to, such as a dataclass.
 
-        Yields:
-            Each part as it comes.
+        Returns:
+            The parts, as they come.
 
         Raises:
             CallError: The handler has raised, the call is a dead letter, or a payload does not fit its type.
             TransportError: The wait or the call's deadline has passed (``timeout``).
             PosthouseError: The call was ``cancelled``, or the relay has no call with this key (``not_found``).
         """
-        load = _results.loader(result_type)
+        return self._parts(wait, _results.loader(result_type))
+
+    async def _parts(self, wait: float | None, load: Callable[[Value], Result]) -> AsyncGenerator[Result, None]:
         exchange = await self._calls.follow(_frames.MODE_STREAM, self.skill, self.key, wait)
         try:
             reader = Reader(exchange)
             while (part := await reader.next()) is not END:
-                yield load(part)
+                yield Delivery(part, exchange).load(load)
         finally:
             exchange.end()
 
@@ -178,7 +183,7 @@ class BlockingCallHandle:
             PosthouseError: The call was ``cancelled``, or the relay has no call with this key (``not_found``).
         """
         load = _results.loader(result_type)
-        return load(run_blocking(self._handle.result(wait)))
+        return run_blocking(self._handle._collect(wait)).load(load)
 
     def stream(self, wait: float | None = None, *, result_type: TypeForm[Result] = UNTYPED) -> Iterator[Result]:
         """Reads the call's result part by part, from its beginning.
@@ -195,7 +200,7 @@ class BlockingCallHandle:
             TransportError: The wait or the call's deadline has passed (``timeout``).
             PosthouseError: The call was ``cancelled``, or the relay has no call with this key (``not_found``).
         """
-        yield from iterate_blocking(_results.load_parts(self._handle.stream(wait), result_type))
+        yield from iterate_blocking(self._handle.stream(wait, result_type=result_type))
 
     def cancel(self, wait: float | None = ASK_SECONDS) -> bool:
         """Cancels the call, unless it has ended.

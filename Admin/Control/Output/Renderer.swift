@@ -206,6 +206,7 @@ package final class Renderer {
     let word = errorColor ? "\u{1b}[31merror\u{1b}[0m" : "error"
     var text = "\(word): \(Printable.text("\(failure.message) (\(failure.code))"))\n"
     if let remedy = failure.remedy { text += "  \(Printable.text(remedy))\n" }
+    if let id = failure.callID { text += "  call id: \(id)\n" }
     terminal.write(error: text)
   }
 }

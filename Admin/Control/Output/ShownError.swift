@@ -9,6 +9,8 @@ package struct ShownError {
   let remedy: String?
   /// Further members of the error's JSON.
   let details: [JsonMember]
+  /// The id of the skill's call that has failed.
+  package var callID: String?
 
   package init(code: String, message: String, remedy: String?, details: [JsonMember] = []) {
     self.code = code
@@ -28,11 +30,12 @@ package struct ShownError {
 
   var json: JsonValue {
     let row = CatalogueRow.all.first { $0.code == code }
-    let members: [JsonMember] = [
+    var members: [JsonMember] = [
       ("code", .string(code)), ("message", .string(message)),
       ("advice", .string(remedy ?? row?.advice ?? "")),
       ("retriable", .bool(row?.isRetriable ?? false)), ("exit", .count(exit.rawValue)),
     ]
+    if let callID { members.append(("call_id", .string(callID))) }
     return .object([("error", .object(members + details))])
   }
 }

@@ -95,6 +95,8 @@ final class CallLine: @unchecked Sendable {
   private var unstored = Fifo<Int>()
   private var unstoredBytes = 0
   private(set) var hasAll = false
+  /// The id of a call whose result has begun.
+  private(set) var callID: String?
   /// The latest piece belongs to a stream of parts.
   private var isStreamed = false
   /// `receive` has dropped a partial result: the parts before it are void too.
@@ -171,7 +173,7 @@ final class CallLine: @unchecked Sendable {
       parts.append(part)
       held += part.data.count + partOverheadBytes
     }
-    return CallParts(parts: hasRestarted ? [] : parts, isStreamed: isStreamed)
+    return CallParts(parts: hasRestarted ? [] : parts, isStreamed: isStreamed, callID: callID)
   }
 
   /// Makes a request that was read to its end readable once more, as one payload.
@@ -192,7 +194,8 @@ final class CallLine: @unchecked Sendable {
         data = []
         hasRestarted = true
       }
-      guard case .piece(let piece) = event else { continue }
+      guard case .piece(let piece, let id) = event else { continue }
+      callID = callID ?? id
       isStreamed = piece.form & Piece.streamed != 0
       if piece.isLast { hasAll = true } else { send(.take) }
       guard let kind = Payload.Kind(rawValue: piece.form & Piece.kindBits) else { continue }

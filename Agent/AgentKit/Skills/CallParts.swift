@@ -3,6 +3,7 @@ package struct CallParts: Sendable {
   package var parts: [Payload] = []
   /// Whether the handler has yielded the parts. Otherwise it has returned the only one.
   package var isStreamed = false
+  package var callID: String?
 }
 
 extension Agent {

@@ -22,6 +22,8 @@ final class OutgoingCall {
   var unsealed: [Piece] = []
   /// Only a call with an idempotency key has one.
   private(set) var digest: RequestDigest?
+  /// The program has got a piece of the result, and with it the call's id.
+  var hasDelivered = false
 
   init(_ handle: Int64, _ order: CallOrder, at now: Instant) {
     self.handle = handle

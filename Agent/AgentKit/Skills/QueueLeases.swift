@@ -47,8 +47,10 @@ final class QueueLeases {
   func run(_ command: SkillCommand, for lease: WorkerLease) {
     // The engine ignores all of these for a lost lease.
     switch command {
-    case .add(let piece):
-      add(piece, outcome: piece.isFailure ? .error : .unspecified, to: lease)
+    case .add(let piece, let isError):
+      add(
+        piece, outcome: piece.isFailure || isError && piece.isLast ? .error : .unspecified,
+        to: lease)
       if !piece.isLast { return }
     case .take: return queue.engine.take(from: lease.tag)
     case .progress(let piece): return report(progress: piece, of: lease)
@@ -120,7 +122,7 @@ final class QueueLeases {
     guard lease.lostAt == nil else { return }
     lease.lostAt = now
     lease.claim.lose()
-    hub.emit(lease.handle, .failed(error))
+    hub.emit(lease.handle, .failed(error.ofCall(lease.callID)))
     if !options.isSupervised || lease.claim.begunAt == nil { forget(lease) }
   }
 
@@ -148,7 +150,8 @@ final class QueueLeases {
     for lease in leases.values where lease.lostAt == nil {
       guard let begunAt = lease.claim.begunAt, present - begunAt >= timeout else { continue }
       let reason = "the attempt has exceeded its timeout of \(timeout)"
-      hub.context.link.monitor.warn("a handler of \(skill) is cancelled: \(reason)")
+      hub.context.link.monitor.warn(
+        "a handler of \(skill) is cancelled: \(reason) (call id: \(lease.callID))")
       queue.engine.abort(
         lease.tag, retry(of: lease, reason), code: "attempt_timeout", reason: reason, at: now)
     }
@@ -237,7 +240,7 @@ final class QueueLeases {
     hub.add(lease, of: worker)
     let affinity = head.affinity.isEmpty ? nil : head.affinity
     let call = CallFacts(
-      id: Text.hex(grant.id), caller: request.caller, attempt: Int(attempt),
+      id: lease.callID, caller: request.caller, attempt: Int(attempt),
       timeout: .milliseconds(milliseconds),
       trace: TraceContext(traceparent: head.traceparent, tracestate: head.tracestate),
       isLastAttempt: lease.isLastAttempt, affinity: head.grouped ? nil : affinity,

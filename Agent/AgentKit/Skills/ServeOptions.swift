@@ -47,6 +47,8 @@ public struct ServeOptions: Sendable {
   /// The program claims each lease, says when its handler has ended, and takes heartbeats.
   package var isSupervised = false
   package var logsStallsToStderr = false
+  /// False for a Swift handler that logs its errors itself.
+  package var logsHandlerErrors = true
 
   public init() {}
 

@@ -65,6 +65,8 @@ public struct SkillCall: Sendable {
 /// The parts of a result, as they come. Dropping it gives the call up.
 public struct CallStream: AsyncSequence, AsyncIteratorProtocol, Sendable {
   let line: CallLine
+  /// nil before the first part.
+  package var callID: String? { line.callID }
   public func makeAsyncIterator() -> CallStream { self }
   /// A part of more than 4 MiB of bytes comes as several.
   public func next() async throws(AgentError) -> Payload? {

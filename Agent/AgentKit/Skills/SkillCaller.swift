@@ -10,6 +10,7 @@ final class SkillCaller: HubMember {
   /// The skill without the name of the agent's own cluster, so that both spellings have one pin and the same ids. Valid once
   /// a stream has opened.
   private var resolved: SkillAddress
+  private var isResolved: Bool
   private var dispatcher: CallDispatcher
   private var streams: [CallerStream] = []
   /// By tag.
@@ -33,6 +34,7 @@ final class SkillCaller: HubMember {
     self.skill = skill
     resolved = skill
     resolved.cluster = nil
+    isResolved = skill.cluster == nil
     usedAt = hub.now.monotonic
     silentSince = usedAt
     dispatcher = CallDispatcher(skill.queue, id: Random.uint64() | 1, share: hub.context.share)
@@ -88,7 +90,14 @@ final class SkillCaller: HubMember {
   private func end(_ tag: UInt64, _ event: SkillEvent?) {
     guard let call = calls.removeValue(forKey: tag) else { return }
     call.parent?.removeListener(tag)
-    hub.end(call.handle, event)
+    guard case .failed(let error)? = event else { return hub.end(call.handle, event) }
+    hub.end(call.handle, .failed(error.ofCall(id(of: call).map { Text.hex($0) })))
+  }
+
+  /// Returns nil if the id cannot be derived from the call's idempotency key, as before the skill's cluster is known.
+  private func id(of call: OutgoingCall) -> [UInt8]? {
+    guard isResolved || call.order.options.idempotencyKey == nil else { return nil }
+    return try? call.identify(to: resolved, hub.context).id
   }
 
   /// Fails the calls with this key that no queue has yet: they would follow their own cancellation.
@@ -163,6 +172,7 @@ final class SkillCaller: HubMember {
 
   func receiveOpened(_ stream: CallerStream) {
     resolved.cluster = stream.stream.link.peer
+    isResolved = true
     dispatcher.receiveOpened(stream.id)
     hub.mark(self)
   }
@@ -280,15 +290,16 @@ final class SkillCaller: HubMember {
       end(tag, .status(CallStatus(response, progress: progress)))
     case .cancelled(let tag, let wasFound): end(tag, .cancelled(wasFound: wasFound))
     case .piece(let tag, let sealed):
-      guard let handle = calls[tag]?.handle else { return }
+      guard let call = calls[tag] else { return }
       do throws(AgentError) {
-        let (restarts, piece) = try calls[tag]!.result.open(sealed)
-        if restarts { hub.emit(handle, .restart) }
+        let (restarts, piece) = try call.result.open(sealed)
+        if restarts { hub.emit(call.handle, .restart) }
         guard let piece else { return take(from: tag) }
         if piece.isFailure {
           throw AgentError(failure: piece.data, of: skill)
         }
-        hub.emit(handle, .piece(piece))
+        let newID = exchange(&call.hasDelivered, with: true) ? nil : id(of: call)
+        hub.emit(call.handle, .piece(piece, callID: newID.map { Text.hex($0) }))
         if piece.isLast { abandon(tag, nil) }
       } catch {
         abandon(tag, error)

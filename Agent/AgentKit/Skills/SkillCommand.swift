@@ -48,7 +48,8 @@ package enum SkillCommand: Sendable {
   case probe(String, cancelling: String?, timeout: Duration)
   case serve(String, ServeOptions)
   /// The next piece of a call's request, or of a lease's result.
-  case add(Piece)
+  /// `isError`: the result reports a failure in a protocol of its own, so the relay counts the call as failed.
+  case add(Piece, isError: Bool = false)
   /// The program is done with a piece that it got.
   case take
   /// Gives up a call, gives back a lease, or stops a worker after this time.
@@ -63,7 +64,8 @@ package enum SkillCommand: Sendable {
 /// A word to the program about a handle. The last one is `failed`, `accepted`, `queue`, `status`, `cancelled`, `stopped`,
 /// or a call's last piece. `stopped` for handle 0: the agent is closed, and no event follows.
 package enum SkillEvent: Sendable {
-  case piece(Piece)
+  /// `callID`: with the first piece of a call's result, for the errors that the program finds in the result.
+  case piece(Piece, callID: String? = nil)
   /// So many further pieces that the program added are stored. It should not run more than 4 MiB ahead.
   case stored(pieces: Int)
   /// The result begins again.

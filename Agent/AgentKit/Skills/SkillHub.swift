@@ -88,7 +88,7 @@ package final class SkillHub: @unchecked Sendable {
 
   private func run(_ command: SkillCommand, _ tag: UInt64, at caller: SkillCaller) {
     switch command {
-    case .add(let piece): caller.add(piece, to: tag)
+    case .add(let piece, _): caller.add(piece, to: tag)
     case .take: caller.take(from: tag)
     default: caller.abandon(tag, nil)
     }
@@ -176,7 +176,7 @@ package final class SkillHub: @unchecked Sendable {
     var order = CallOrder(CallOptions(timeout: AgentLimits.secretWait), .collect)
     order.wantsSecret = true
     let handle = makeHandle { event in
-      if case .piece(let piece) = event {
+      if case .piece(let piece, _) = event {
         done(.success(piece.data))
       } else if case .failed(let error) = event {
         done(.failure(error))

@@ -168,7 +168,14 @@ final class SkillRunner: Sendable {
       line.send(.retry(after: retry.after ?? .zero, counts: retry.counts))
     } catch {
       let failure = error as? HandlerError ?? HandlerError("\(error)", type: "\(type(of: error))")
-      line.send(.fail(Piece(failure: failure), isRetryable: options.retry?.matches(error) == true))
+      let isRetryable = options.retry?.matches(error) == true
+      if options.logsHandlerErrors, !Task.isCancelled {
+        let sequel = isRetryable && !call.isLastAttempt ? ", and will be attempted again" : ""
+        // The error's text is left out, because it may quote the request.
+        router.hub.context.link.monitor.warn(
+          "a call of \(skill) has failed with \(failure.type)\(sequel) (call id: \(call.id))")
+      }
+      line.send(.fail(Piece(failure: failure), isRetryable: isRetryable))
     }
   }
 }

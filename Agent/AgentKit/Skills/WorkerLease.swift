@@ -6,6 +6,7 @@ internal import MLSCrypto
 /// A call that a worker has handed to its program, until the handler has ended. On the agent's loop.
 final class WorkerLease {
   let claim: LeaseClaim
+  let callID: String
   /// The attempts that count against the limit, with this one.
   let countedAttempts: Int
   let isLastAttempt: Bool
@@ -20,6 +21,7 @@ final class WorkerLease {
   init(_ grant: QueueResponse, _ opened: RequestOpener.Request, _ claim: LeaseClaim, attempts: Int)
   {
     self.claim = claim
+    callID = Text.hex(grant.id)
     countedAttempts = max(Int(grant.attempt) - Int(grant.uncounted), 1)
     isLastAttempt = countedAttempts >= attempts
     request = opened.chain

@@ -45,6 +45,10 @@ extension CallLine {
     -> Output
   {
     let parts = try await collectParts()
-    return try Payload(parts, joins: Payload.isRaw(type)).decode(type)
+    do throws(AgentError) {
+      return try Payload(parts, joins: Payload.isRaw(type)).decode(type)
+    } catch {
+      throw error.ofCall(callID)
+    }
   }
 }

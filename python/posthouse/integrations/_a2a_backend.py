@@ -16,6 +16,7 @@ from a2a.utils import errors
 from a2a.utils.proto_utils import to_stream_response
 from google.protobuf.json_format import MessageToDict, ParseDict, ParseError
 
+from .._handler_errors import count_as_failed
 from .._worker import current_lease
 from ..call import Retry
 from . import _a2a_wire as wire
@@ -142,6 +143,7 @@ class A2aBackend(Backend):
         try:
             operation = _Operation.parse(request)
             if request.is_repeat and not operation.is_idempotent:
+                count_as_failed(request.call)
                 yield {"error": {"code": wire.OUTCOME_UNKNOWN, "message": str(OutcomeUnknown())}}
                 return
             may_pass = request.envelope is None and operation.method in wire.NEEDS_EXECUTOR - wire.SENDS
@@ -156,6 +158,8 @@ class A2aBackend(Backend):
                 async for part in parts:
                     yield part
         except errors.A2AError as error:
+            if isinstance(error, errors.InternalError | errors.InvalidAgentResponseError):
+                count_as_failed(request.call)
             yield wire.write_error(error)
 
     async def _parts(self, request: Request, operation: _Operation) -> AsyncGenerator[Json, None]:
@@ -192,7 +196,10 @@ class A2aBackend(Backend):
                 stack.enter_context(self._tasks.creating(operation.params, operation.context))
             async with contextlib.aclosing(self._responses(operation, request.is_repeat)) as responses:
                 async for response in responses:
-                    self._tasks.note(wire.event_of(response), operation.context, is_local=is_local)
+                    event = wire.event_of(response)
+                    self._tasks.note(event, operation.context, is_local=is_local)
+                    if is_send and wire.state_of(event) == types.TaskState.TASK_STATE_FAILED:
+                        count_as_failed(request.call)
                     stack.close()
                     results.put_nowait({} if response is None else MessageToDict(response))
                     if results.qsize() >= BUFFERED_EVENTS:

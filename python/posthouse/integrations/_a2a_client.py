@@ -63,6 +63,8 @@ class SkillClient:
             data = {"code": error.code}
             if isinstance(error, OutcomeUnknown):
                 data["outcome"] = "unknown"
+            if error.call_id:
+                data["callId"] = error.call_id
             if exchange.task_id:
                 data["taskId"] = exchange.task_id
             raise (A2AClientTimeoutError if error.code == "timeout" else A2AClientError)(str(error), data) from error

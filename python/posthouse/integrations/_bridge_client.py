@@ -14,6 +14,7 @@ from typing import Generic, TypeVar
 
 from .. import _arguments
 from .._calls import CallOptions
+from .._payload import END, Reader
 from ..agent import Agent
 from ..errors import CallError, PosthouseError, TransportError
 from ._bridge_wire import LEG_SECONDS, MEMBER, Envelope, Json, OutcomeUnknown, ReplicaLost, Signal
@@ -115,12 +116,14 @@ class Errand:
         replica: The replica that answers, from the first part on. It is None for a worker of 0.2.0.
         is_answered: The reader sets this when it has all that it needs. A later failure is then ignored.
         losses: The number of lost attempts. After a loss, the parts of ``ask`` start over.
+        call_id: The id of the last call that has brought a part or an error.
     """
 
     def __init__(self, link: Link, timeout: float | None) -> None:
         self.replica: Replica | None = None
         self.is_answered = False
         self.losses = 0
+        self.call_id: str | None = None
         self.link = link
         self._deadline = time.monotonic() + _arguments.seconds(timeout)
         self._pause = _PAUSE_SECONDS
@@ -161,6 +164,17 @@ class Errand:
         return self._run(body, home, Envelope(feed=secrets.token_hex(16)))
 
     async def _run(self, body: Json, home: Replica | None, envelope: Envelope) -> AsyncGenerator[Json, None]:
+        try:
+            async with contextlib.aclosing(self._call_until_answered(body, home, envelope)) as parts:
+                async for part in parts:
+                    yield part
+        except PosthouseError as error:
+            error._of_call(self.call_id)
+            raise
+
+    async def _call_until_answered(
+        self, body: Json, home: Replica | None, envelope: Envelope
+    ) -> AsyncGenerator[Json, None]:
         self._key = home.key if home else self.link.key
         misses: list[str] = []
         while True:
@@ -172,6 +186,7 @@ class Errand:
                     async for part in parts:
                         yield part
             except PosthouseError as error:
+                self.call_id = error.call_id or self.call_id
                 if self.is_answered:
                     return
                 if error.code == "unimplemented" and has_affinity and self.replica is None:
@@ -203,7 +218,7 @@ class Errand:
             # A call that the library submits again would not be marked as a repetition.
             reports_loss=not envelope.feed,
         )
-        parts = link.agent._calls.stream(link.skill, {**body, MEMBER: envelope.to_json()}, options)
+        parts = self._stream({**body, MEMBER: envelope.to_json()}, options)
         try:
             while (part := await self._next_part(parts, silence)) is not None:
                 self._has_part = True
@@ -222,6 +237,13 @@ class Errand:
             if self.replica:
                 self.replica.open_calls -= 1
             await parts.aclose()
+
+    async def _stream(self, request: Json, options: CallOptions) -> AsyncGenerator[object, None]:
+        async with self.link.agent._calls.streaming(self.link.skill, request, options) as exchange:
+            reader = Reader(exchange)
+            while (part := await reader.next()) is not END:
+                self.call_id = exchange.call_id
+                yield part
 
     async def _next_part(self, parts: AsyncGenerator[object, None], seconds: float | None) -> Json | None:
         try:

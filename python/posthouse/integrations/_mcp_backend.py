@@ -8,6 +8,7 @@ import time
 from collections import OrderedDict
 from collections.abc import AsyncGenerator
 
+from .._handler_errors import count_as_failed
 from .._worker import current_lease
 from ..call import Call
 from . import _mcp_messages as messages
@@ -189,12 +190,15 @@ class McpBackend(Backend):
         elif self._states.are_foreign(messages.needed_states(asked), request.owner):
             yield messages.error(asked, messages.INVALID_PARAMS, "this caller has no such task or request state")
         elif request.is_repeat and not await _is_repeatable(connection, asked):
+            count_as_failed(request.call)
             yield messages.failure(asked, OutcomeUnknown())
         else:
             async with contextlib.aclosing(connection.ask(asked)) as parts:
                 async for part in parts:
                     if messages.is_response(part):
                         self._states.note(request, part)
+                        if messages.is_server_failure(part) and asked["method"] != messages.LISTEN:
+                            count_as_failed(request.call)
                         if asked["method"] == "tasks/list":
                             self._hide_foreign_tasks(messages.member(part, "result"), request.owner)
                     yield part

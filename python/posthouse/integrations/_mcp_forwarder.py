@@ -112,7 +112,7 @@ class Forwarder:
                 await self._ask(request, errand)
         except Exception as error:
             if errand.losses and request["method"] != messages.LISTEN and not isinstance(error, OutcomeUnknown):
-                error = OutcomeUnknown(f"an attempt was lost, and then: {error}")
+                error = OutcomeUnknown(f"an attempt was lost, and then: {error}")._of_call(errand.call_id)
             await self._to_client(messages.failure(request, error))
         finally:
             if self._requests.get(request["id"]) is asyncio.current_task():

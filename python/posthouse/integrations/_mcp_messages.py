@@ -80,10 +80,18 @@ def failure(request: Json, cause: Exception) -> Json:
     """The response to a request that has failed outside the MCP server."""
     response = error(request, INTERNAL_ERROR, str(cause))
     if isinstance(cause, PosthouseError):
-        details = {name: getattr(cause, name, None) for name in ("code", "remedy", "type", "data")}
+        details = {name: getattr(cause, name, None) for name in ("code", "remedy", "type", "data", "call_id")}
         details["outcome"] = "unknown" if isinstance(cause, OutcomeUnknown) else None
         response["error"]["data"] = {"posthouse": {name: one for name, one in details.items() if one not in (None, "")}}
     return response
+
+
+def is_server_failure(response: Json) -> bool:
+    """Whether a tool or the server has failed. The other reserved codes of JSON-RPC blame the request."""
+    if "error" not in response:
+        return member(response, "result").get("isError") is True
+    code = member(response, "error").get("code")
+    return code == INTERNAL_ERROR or code not in range(-32768, -32000)
 
 
 def sessionless_greeting(greeting: Json) -> Json:

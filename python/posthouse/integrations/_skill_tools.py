@@ -130,6 +130,8 @@ def error_text(error: Exception) -> str:
     text = f"Error{f' ({code})' if code else ''}: {cause.rstrip('.')}."
     if code in _UNKNOWN_OUTCOMES:
         text += " The outcome is unknown: the skill may have done its work."
+    if (call_id := getattr(error, "call_id", None)) and code != "invalid_request":
+        text += f" Call id, for the operator: {call_id}."
     if (data := getattr(error, "data", None)) is not None and code != "invalid_request":
         text += f" Details: {result_text(data)}"
     return result_text(text)

@@ -88,7 +88,8 @@ class TaskQueues:
             except CallError as error:
                 # A worker of version 0.2.0 sends no data.
                 reason = error.data or error
-                raise PosthouseError(f"runtime error: the task failed: {reason}", "task_failed") from None
+                failure = PosthouseError(f"runtime error: the task failed: {reason}", "task_failed")
+                raise failure._of_call(error.call_id) from None
             finally:
                 call.cancel()
 

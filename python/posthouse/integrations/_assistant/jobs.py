@@ -106,7 +106,7 @@ class Jobs:
             await calls.submit(job.skill, request, CallOptions(self._timeout, job.key, RELAY_SECONDS))
         except TransportError as error:
             text = f"the relay has not confirmed the call. Before you repeat it, ask posthouse_result for {job.handle} "
-            raise TransportError(text + "as the handle", error.code) from error
+            raise TransportError(text + "as the handle", error.code)._of_call(error.call_id) from error
 
     async def follow(self, job: Job, wait: float) -> Outcome:
         """An outage of the relay is no error here: a client would stop polling, and a model would repeat the call."""
