@@ -73,6 +73,7 @@ extension AgentSettings {
     }
     registration = chosen
     requiresVerified = true
+    workerName = variables["WORKER_NAME"]
     nearest = try variables.flag("NEAREST")
     quic = try variables.flag("AGENT_QUIC") ?? true
     try addTrust(roots: variables["TRUSTED_ROOTS"], distrusted: variables["DISTRUSTED"])
@@ -92,7 +93,7 @@ extension AgentSettings {
 }
 
 /// An agent's variables, by their names without the prefix. A blank one is unset.
-private struct AgentVariables {
+struct AgentVariables {
   private let values: [String: String]
   /// A secret that failed to load must not switch verification off.
   let hasBlankCredential: Bool

@@ -15,6 +15,8 @@ public struct AgentSettings: Sendable {
   public var issuerToken: IssuerToken?
   /// The agent's name in its channels.
   public var identity: String
+  /// The name under which operators see this replica's workers; nil: `POSTHOUSE_WORKER_NAME`, else `identity@host:pid`.
+  public var workerName: String?
   /// The agent's state: keys of groups, and how far it has read. One process at a time uses it.
   /// With a credential it may be empty: the state is then in memory, and the agent has no channels.
   public var directory: String

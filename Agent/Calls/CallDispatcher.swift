@@ -111,6 +111,7 @@ package struct CallDispatcher {
     invariant(isWaiting(call), "a call is submitted to a second queue")
     var plan = plan
     plan.earlierAttempts = call.earlierAttempts
+    plan.formerLane = call.formerLane
     if offer.lane == nil, call.moves == 0 {
       forget(call)
     } else {
@@ -140,6 +141,15 @@ package struct CallDispatcher {
 
   /// The tags of the calls that have no queue.
   package var waiting: [UInt64] { (blocked + untried).filter(isWaiting).map(\.tag) }
+
+  /// The tags of the oldest calls that wait for the skill's first worker. They cannot be sealed, so no queue has them.
+  package var unsent: [UInt64] {
+    guard queues.main.obstacle == .unserved else { return [] }
+    return Array(waiting.prefix(CallerLimits.unsentCalls))
+  }
+
+  /// Shows the relay the ids of `unsent`, for operators. The host calls it before each tick.
+  package mutating func report(unsent ids: [[UInt8]]) { queues.main.engine.report(unsent: ids) }
 
   /// The host cannot seal to the queue's key. The queue gets no calls until the next tick or configuration.
   package mutating func refuseKey(of offer: Offer, reason: String) {

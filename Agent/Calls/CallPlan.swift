@@ -21,6 +21,8 @@ package struct CallPlan {
   package var parent: UInt64 = 0
   /// The attempts that the call may have had in lanes.
   var earlierAttempts: UInt32 = 0
+  /// The region of the lane that the call has left.
+  var formerLane: String?
 
   package init(id: [UInt8], keyID: UInt64, isKeyed: Bool, deadline: Instant) {
     self.id = id
@@ -39,6 +41,7 @@ package struct CallPlan {
   func submission(tag: UInt64) -> QueueRequest {
     QueueRequest(
       kind: .submit, id: id, tag: tag, keyID: keyID, keyed: isKeyed, affinity: affinity,
-      grouped: isGrouped, strict: isStrict, parent: parent, earlierAttempts: earlierAttempts)
+      grouped: isGrouped, strict: isStrict, parent: parent, earlierAttempts: earlierAttempts,
+      formerLane: formerLane ?? "")
   }
 }

@@ -84,6 +84,8 @@ package struct CallerEngine {
   /// The tags of a lane's calls whose last piece was large. On a slow network, further pieces delay the lane's fences.
   private var largeResults: Set<UInt64> = []
   private var inquiries = Inquiries()
+  /// The ids that each renewal names as waiting for the skill's first worker.
+  private var unsent: [[UInt8]] = []
   private var lastNumber = 0
   /// Cancellations, each with the stamp of the first ping behind it: the answer to that ping confirms it.
   private var cancels = Fifo<(request: QueueRequest, stamp: UInt64)>()
@@ -205,12 +207,17 @@ package struct CallerEngine {
     if !tags.isEmpty { unstored[plan.id] = tags }
   }
 
+  mutating func report(unsent ids: [[UInt8]]) {
+    if exchange(&unsent, with: ids) != ids { ping() }
+  }
+
   /// Asks for a sign of life. Returns the stamp that the answer will have.
   @discardableResult
   package mutating func ping() -> UInt64 {
     stamp += 1
     if !needsLongLease { leaseMilliseconds = Limits.queueCallerLeaseMilliseconds }
-    channel.send(QueueRequest(kind: .renew, milliseconds: leaseMilliseconds, stamp: stamp))
+    channel.send(
+      QueueRequest(kind: .renew, milliseconds: leaseMilliseconds, stamp: stamp, unsent: unsent))
     return stamp
   }
 

@@ -21,4 +21,6 @@ enum CallerLimits {
   static let fenceMilliseconds: UInt64 = 6_000
   /// Once the last repeated fence is so old, a new one is repeated at once.
   static let staleFence = Interval.seconds(2)
+  /// The most calls that a renewal names as waiting for a skill's first worker. Later ones wait unseen.
+  static let unsentCalls = 16
 }

@@ -17,10 +17,11 @@ package final class ServedQueue {
   /// The relay has refused the last stream.
   var isRefused = false
 
-  init(_ name: QueueName, id: UInt64, leaseMilliseconds: UInt64, slots: Int) {
+  init(_ name: QueueName, id: UInt64, leaseMilliseconds: UInt64, slots: Int, label: WorkerLabel?) {
     self.name = name
     self.id = id
-    engine = WorkerEngine(name, id: id, leaseMilliseconds: leaseMilliseconds, slots: slots)
+    engine = WorkerEngine(
+      name, id: id, leaseMilliseconds: leaseMilliseconds, slots: slots, label: label)
   }
 
   func isReachable(at now: Instant) -> Bool {

@@ -107,11 +107,12 @@ package struct WorkerEngine {
 
   /// `id`: random, and not 0.
   package init(
-    _ queue: QueueName, id: UInt64, leaseMilliseconds: UInt64, slots: Int
+    _ queue: QueueName, id: UInt64, leaseMilliseconds: UInt64, slots: Int, label: WorkerLabel? = nil
   ) {
     open = QueueRequest(
       kind: .open, queue: queue.description, milliseconds: leaseMilliseconds, worker: id,
-      revision: Limits.queueRevision)
+      revision: Limits.queueRevision, workerName: label?.name ?? "",
+      workerVersion: label?.version ?? "")
     // A tick may be late, and the clocks may differ in their rates.
     duration = .milliseconds(Int64(leaseMilliseconds) * 19 / 20 - 2 * Limits.queueTickMilliseconds)
     concurrency = slots

@@ -31,6 +31,7 @@ package struct WorkerQueues {
   /// The main queue, and then the lanes.
   package private(set) var all: [ServedQueue]
   private let leaseMilliseconds: UInt64
+  private let label: WorkerLabel?
   private var slots: SharedSlots
   private var lastID: UInt64
   private var phase = Phase.starting
@@ -43,11 +44,15 @@ package struct WorkerQueues {
   private var isDraining = false
 
   /// `id`: random, and not 0. The worker's ids in lanes derive from it.
-  package init(_ skill: QueueName, id: UInt64, leaseMilliseconds: UInt64, slots: Int) {
+  package init(
+    _ skill: QueueName, id: UInt64, leaseMilliseconds: UInt64, slots: Int, label: WorkerLabel? = nil
+  ) {
     invariant(skill.lane == nil, "a worker is made for the lane \(skill)")
-    main = ServedQueue(skill, id: id, leaseMilliseconds: leaseMilliseconds, slots: slots)
+    main = ServedQueue(
+      skill, id: id, leaseMilliseconds: leaseMilliseconds, slots: slots, label: label)
     all = [main]
     lastID = id
+    self.label = label
     self.leaseMilliseconds = leaseMilliseconds
     self.slots = SharedSlots(count: slots)
   }
@@ -196,7 +201,8 @@ package struct WorkerQueues {
     // A Weyl sequence: the ids of two workers stay apart.
     lastID &+= 0x9e37_79b9_7f4a_7c15
     let lane = ServedQueue(
-      name, id: max(lastID, 1), leaseMilliseconds: leaseMilliseconds, slots: slots.count)
+      name, id: max(lastID, 1), leaseMilliseconds: leaseMilliseconds, slots: slots.count,
+      label: label)
     lane.wantedAt = now
     lane.engine.setStalled(isStalled, at: now)
     all.append(lane)

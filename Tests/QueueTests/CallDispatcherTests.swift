@@ -37,6 +37,7 @@ private final class CallerHost {
   func pass(seconds: Int) {
     for _ in 0..<2 * seconds {
       now = now + .milliseconds(500)
+      dispatcher.report(unsent: dispatcher.unsent.map { Rig.id(UInt8($0)) })
       dispatcher.receiveTick(at: now)
       turn()
     }
@@ -349,5 +350,21 @@ struct CallDispatcherTests {
     host.call(1, isGlobal ? .global : .local)
     host.pass(seconds: 202)
     #expect(hasFailed("deadline_exceeded", "region eu", isGlobal ? "main queue" : "lane"))
+  }
+
+  @Test(
+    "Renewals name the oldest calls that wait for a skill's first worker", arguments: [nil, "eu"])
+  func unsent(nearest: String?) {
+    func named() -> [[UInt8]]? {
+      host.sent.last { $0.queue == "main" && $0.request.kind == .renew }?.request.unsent
+    }
+    host.nearest = nearest
+    host.config = QueueConfig()
+    for tag: UInt64 in 1...20 { host.call(tag) }
+    host.pass(seconds: 3)
+    #expect(named() == (1...16).map { Rig.id($0) })
+    for tag: UInt64 in 1...20 { host.dispatcher.abandon(tag) }
+    host.pass(seconds: 1)
+    #expect(named() == [] && host.submissions.isEmpty)
   }
 }

@@ -213,6 +213,8 @@ final class SkillCaller: HubMember {
       if dispatcher.isIdle, now - usedAt > AgentLimits.idleQueue { return close(.closed) }
     }
     warnOfWaiting()
+    let unsent = dispatcher.unsent.compactMap { calls[$0].flatMap(id(of:)) }
+    dispatcher.report(unsent: unsent)
     dispatcher.receiveTick(at: now)
     hub.mark(self)
   }

@@ -1,5 +1,8 @@
+internal import AgentProcess
 internal import AgentStore
 internal import Base
+internal import Calls
+internal import FoundationEssentials
 internal import MLSCrypto
 
 /// What an agent's calls and workers share: its identity, its secrets and whom it trusts.
@@ -12,6 +15,7 @@ final class SkillContext: Sendable {
   let trust: SkillTrust
   let claims = QueueClaims()
   let health = HealthBoard()
+  let workerName: String
 
   init(
     _ links: ClusterLinks, _ settings: AgentSettings, _ signer: SignatureKey, _ store: AgentStore
@@ -21,6 +25,11 @@ final class SkillContext: Sendable {
     self.signer = signer
     secrets = SkillSecrets(settings, store)
     trust = SkillTrust(settings, store)
+    let process = ProcessInfo.processInfo
+    workerName =
+      settings.workerName ?? AgentVariables(process.environment)["WORKER_NAME"]
+      ?? WorkerLabel.defaultName(
+        agent: settings.identity, host: HostName.current, process: process.processIdentifier)
   }
 
   /// The replicas of one agent have one share of a queue's slots.

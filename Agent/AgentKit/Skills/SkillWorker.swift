@@ -49,9 +49,12 @@ final class SkillWorker: HubMember, QueueEnd {
     self.queue = queue
     self.options = options
     heardAt = hub.now.monotonic
+    // The relay gets no part of an unlisted skill's record.
+    let label = WorkerLabel(
+      name: hub.context.workerName, skillVersion: options.isListed ? options.version : "")
     queues = WorkerQueues(
       queue, id: Random.uint64() | 1, leaseMilliseconds: UInt64(options.lease.wholeMilliseconds),
-      slots: options.concurrency)
+      slots: options.concurrency, label: label)
     main = QueueLeases(queues.main, options, admission, in: hub)
     stream = QueueStream(hub.context.links)
     stream.end = self
