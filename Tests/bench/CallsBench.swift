@@ -34,7 +34,10 @@ struct CallsBench {
     Table(
       title: "Calls, 1 KiB", columns: ["figure", "Posthouse", "JetStream", "ours over its"],
       rows: rows.map {
-        [$0.name, Show.fixed($0.ours, 0), Show.fixed($0.peer, 0), Show.ratio($0.ours, to: $0.peer)]
+        [
+          $0.name, Show.fixed($0.ours, $0.ours < 200 ? 1 : 0), Show.fixed($0.peer, 0),
+          Show.ratio($0.ours, to: $0.peer),
+        ]
       })
   }
 }

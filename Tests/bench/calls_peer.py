@@ -20,6 +20,8 @@ from posthouse.testing import Relay
 
 PAYLOAD = os.urandom(1024)
 IN_FLIGHT = 64
+# The comparison of the history splits each round into so many turns.
+TURNS = 10
 
 
 async def certified_worker(file):
@@ -110,21 +112,54 @@ async def measure(call, lanes, seconds):
     return len(times) / (time.perf_counter() - began), statistics.median(times) * 1e6
 
 
+def spent(relay):
+    """The relay's processor time so far, in microseconds."""
+    tasks = pathlib.Path(f"/proc/{relay.pid}/task").glob("*/schedstat")
+    return sum(int(path.read_text().split()[0]) for path in tasks) / 1000
+
+
+async def turn(relay, agent, seconds):
+    """Calls a second, and the relay's processor time for a call."""
+    before = spent(relay)
+    began = time.perf_counter()
+    rate, _ = await measure(lambda: agent.call("echo", PAYLOAD), IN_FLIGHT, seconds)
+    calls = rate * (time.perf_counter() - began)
+    return rate, (spent(relay) - before) / calls
+
+
+async def history_cost(program, seconds, rounds):
+    """Compares a relay with the history of calls and one without. Short turns in changing order cancel out drift."""
+    sides = {}
+    rates = {"on": [], "off": []}
+    costs = {"on": [], "off": []}
+    async with contextlib.AsyncExitStack() as stack:
+        for side, settings in (("on", {}), ("off", {"queues.history": 0})):
+            relay = stack.enter_context(Relay(program=program, settings=settings))
+            stack.enter_context(worker("ours", json.dumps(relay.settings("worker"))))
+            sides[side] = (relay, await stack.enter_async_context(Agent(**relay.settings("caller"))))
+            await turn(*sides[side], seconds)
+        for number in range(rounds * TURNS):
+            for side in sorted(sides, reverse=number % 2 == 1):
+                rate, cost = await turn(*sides[side], 2 * seconds / TURNS)
+                rates[side].append(rate)
+                costs[side].append(cost)
+    figures = {f"history {side}: calls/s": rates[side] for side in sides}
+    figures |= {f"history {side}: relay's CPU us a call": costs[side] for side in sides}
+    pairs = zip(rates["on"], rates["off"], strict=True)
+    figures["history on: calls/s in % of off"] = [100 * on / off for on, off in pairs]
+    return [{"name": name, "ours": statistics.median(values)} for name, values in figures.items()]
+
+
 async def backlog(agent, relay, depth):
     """The relay's processor time for a call, in microseconds, when so many wait before a worker takes them."""
-
-    def spent():
-        tasks = pathlib.Path(f"/proc/{relay.pid}/task").glob("*/schedstat")
-        return sum(int(path.read_text().split()[0]) for path in tasks) / 1000
-
     # Until the last worker's stream is seen to have ended.
     await asyncio.sleep(0.5)
-    before = spent()
+    before = spent(relay)
     calls = [asyncio.create_task(agent.call("echo", PAYLOAD, timeout=900)) for _ in range(depth)]
     await agent.submit("echo", PAYLOAD, key=f"behind {depth}")
     with worker("ours", json.dumps(relay.settings("worker"))):
         await asyncio.gather(*calls)
-    return (spent() - before) / depth
+    return (spent(relay) - before) / depth
 
 
 async def main(program, port, seconds, rounds, depth, *options):
@@ -156,6 +191,7 @@ async def main(program, port, seconds, rounds, depth, *options):
                 rows.append(
                     {"name": f"relay's CPU us a call, {count} waiting", "ours": await backlog(agent, relay, count)}
                 )
+    rows += await history_cost(program, float(seconds), int(rounds))
     print(json.dumps(rows), flush=True)
 
 
