@@ -17,10 +17,12 @@ from a2a.server.request_handlers import DefaultRequestHandler
 from a2a.server.tasks import InMemoryTaskStore, TaskUpdater
 from a2a.utils import errors
 from kit.history import source_of
-from kit.package import code_of, run_cases, use_package
+from kit.node import poll
+from kit.package import SOON, code_of, run_cases, use_package
 
 ARGUMENTS = use_package(__doc__)
 
+from kit.serving import shown  # noqa: E402
 from posthouse import Agent  # noqa: E402
 from posthouse.integrations import _a2a_wire, _bridge_client, _bridge_server, a2a_skill  # noqa: E402
 
@@ -51,6 +53,9 @@ class Executor:
         updater = TaskUpdater(queue, context.task_id, context.context_id)
         if wish == "hold":
             await self.stage.released.wait()
+        if wish == "fail":
+            await updater.failed()
+            return
         if wish == "call":
             await self.agent.call("inner")
         await (updater.requires_input() if wish == "ask" else updater.complete())
@@ -332,6 +337,17 @@ async def old_worker(case, stage):
     case.check("it has no card", "upgrade" in str(error), error)
 
 
+@staged
+async def outcomes(case, stage):
+    await stage.replica()
+    line = f"a call of acme/{case.name} has failed"
+    await send(stage.client(), "finish")
+    case.check("a completed task is no failure", not case.log.has(line))
+    await send(stage.client(), "fail")
+    case.check("the worker logs a failed task", case.log.has(line))
+    case.check("the relay counts it", await asyncio.to_thread(poll, SOON, lambda: shown(case).get("errored") == 1))
+
+
 if __name__ == "__main__":
     logging.getLogger().addHandler(logging.NullHandler())
     CASES = [
@@ -343,6 +359,7 @@ if __name__ == "__main__":
         nested_calls,
         mistyped_name,
         details,
+        outcomes,
         old_client,
         old_worker,
     ]

@@ -24,6 +24,7 @@ use_sdk(ARGUMENTS.sdk, "mcp-bridge")
 
 import mcp  # noqa: E402
 from kit.mcp_shop import IS_SDK_2, MODES, NOTE, Customer, Shop, soon  # noqa: E402
+from kit.serving import cli  # noqa: E402
 from posthouse import Agent, Caller, PosthouseError  # noqa: E402
 from posthouse.integrations import _bridge_feed, _bridge_server, _bridge_slots, mcp_skill  # noqa: E402
 from posthouse.integrations import _mcp_messages as messages  # noqa: E402
@@ -500,6 +501,25 @@ async def node_without_affinity(s):
     await s.serve("b")
     customer = await s.customer()
     s.same("questions find their replica", [str(await customer.question())[:3] for _ in range(4)], ["red"] * 4)
+
+
+@staged()
+async def outcomes(s):
+    shop = await s.serve("a")
+
+    @shop.server.tool()
+    def broken() -> str:
+        raise OSError("no database")
+
+    customer = await s.customer()
+    await customer.call("where")
+    line = f"a call of acme/{s.skill} has failed"
+    s.same("a sound tool is no failure", s.case.log.has(line), False)
+    await customer.call("broken")
+    s.same("the worker logs a tool that raises", s.case.log.has(line))
+    s.same(
+        "the relay counts it", await soon(lambda: cli(s.case, "queue", "show", f"acme/{s.skill}").get("errored") == 1)
+    )
 
 
 @staged()

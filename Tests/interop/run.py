@@ -50,6 +50,8 @@ TESTS = [
     ("python-input", ["python_input.py"], (180, 180), "paths, whitespace, wrong types and numbers; errors name their cause"),
     ("python-surface", ["python_surface.py"], (120, 120), "Agent is the core: names, docstrings, variables, greenlets"),
     ("python-jobs", ["python_jobs.py"], (180, 180), "handles, progress, delays, retry policies, groups, nested calls"),
+    ("call-reports", ["call_reports.py"], (120, 120), "the call's id in errors and logs; a replica's name; unsent calls"),
+    ("large-sequences", ["large_sequences.py"], (240, 240), "sequences above 2^53 in Python, Node.js and the CLI"),
     ("python-workers", ["python_workers.py"], (180, 180), "hooks, health, SIGTERM, cleanup, threads, a blocked event loop"),
     ("python-types", ["python_types.py"], (120, 120), "schemas from annotations, and values loaded as their types"),
     ("python-catalogue", ["python_catalogue.py"], (180, 180), "typed skills, search and describe; handlers of 0.2.0"),
