@@ -1,3 +1,4 @@
+import Accounts
 import ChannelMessages
 package import Http
 import HttpApi

@@ -13,12 +13,12 @@ package final class CatalogueApi: Sendable {
   private typealias Finish = @Sendable (Result<[UInt8], Fault>) -> Void
 
   private let host: CatalogueHost
-  private let gate: ViewerGate
+  private let gate: RequestGate
   private let turns: LoopBound<TenantTurns<() -> Void>>
 
   package init(host: CatalogueHost, authority: Authority, plane: DataPlaneHost) {
     self.host = host
-    gate = ViewerGate(authority: authority, shard: plane.shards[0])
+    gate = RequestGate(authority: authority, shard: plane.shards[0])
     turns = LoopBound(TenantTurns(), on: host.loop)
   }
 
@@ -54,7 +54,10 @@ package final class CatalogueApi: Sendable {
     let pending = LoopBound(Optional(reply), on: loop)
     let finish: Finish = { result in loop.post { pending.value.take()?(result) } }
     gate.shard.loop.post { [self] in
-      gate.identify(caller) { [self] identified in
+      gate.identify(caller) { [self] holder in
+        let identified = Result { () throws(Fault) in try Viewer(holder.get(), naming: caller.agent)
+        }
+        if case .failure(let fault) = identified { gate.noteRefusal(of: caller, fault) }
         host.loop.post { [self] in
           do throws(Fault) {
             let viewer = try identified.get()

@@ -1,8 +1,16 @@
+import Accounts
 import NodeCore
 import SkillSearch
 import Token
 
 extension Viewer {
+  /// `agent` counts only if the key is bound to none.
+  init(_ holder: KeyHolder?, naming agent: String?) throws(Fault) {
+    self = .anyone
+    if let holder { self = try Viewer(holder.principal, holder.scopes, holder.binding) }
+    self.agent = self.agent ?? agent
+  }
+
   /// The holder of a key or token. Throws `forbidden` if it can call no skill from this cluster.
   init(_ principal: Principal, _ scopes: Scopes, _ binding: KeyBinding?) throws(Fault) {
     if principal.isOfPeer {

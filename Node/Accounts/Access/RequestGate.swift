@@ -1,23 +1,21 @@
-import Accounts
-import DataPlane
+package import DataPlane
 import HttpApi
-import NodeCore
-import SkillSearch
-import Token
+package import NodeCore
+package import Token
 
 /// The credential and the address of a request's caller.
-struct Presented: Sendable {
+package struct Presented: Sendable {
   /// The field in which the holder of an unbound key may name its agent, percent-encoded. It can only hide skills.
   static let agentField = "posthouse-agent"
 
   /// An API key or a JWT; empty: there is none.
   let credential: String
-  let agent: String?
+  package let agent: String?
   let peer: String
   /// The request came over the admin socket.
   let isTrusted: Bool
 
-  init(from peer: PeerAddress, isTrusted: Bool = false, field: (String) -> String?) {
+  package init(from peer: PeerAddress, isTrusted: Bool = false, field: (String) -> String?) {
     credential = field("authorization").flatMap { bearer($0) } ?? ""
     agent = field(Self.agentField).flatMap { Text.percentDecode($0) }
     self.peer = TokenApi.host(peer.text)
@@ -25,45 +23,47 @@ struct Presented: Sendable {
   }
 }
 
-/// Decides for whom the catalogue is read, as `StreamGate` decides for whom a queue's stream opens. On loop 0.
-struct ViewerGate {
-  typealias Reply = (Result<Viewer, Fault>) -> Void
+/// The tenant and the rights of a valid API key or token.
+package typealias KeyHolder = (principal: Principal, scopes: Scopes, binding: KeyBinding?)
+
+/// Decides for whom a single request is answered, as `StreamGate` decides for whom a stream opens. On loop 0.
+package struct RequestGate: Sendable {
+  /// nil: a caller on the admin socket, or one without a valid credential under `--auth open`.
+  package typealias Reply = (Result<KeyHolder?, Fault>) -> Void
 
   /// How long a JWT waits for its tenant's node before its signature suffices.
   private static let confirmationTimeout = Interval.seconds(1)
 
   let authority: Authority
   /// That of loop 0, for its signing keys and revocations.
-  let shard: Shard
+  package let shard: Shard
+
+  package init(authority: Authority, shard: Shard) {
+    self.authority = authority
+    self.shard = shard
+  }
 
   private var node: NodeContext { authority.node }
   private var isOpen: Bool { node.settings.auth == .open }
 
-  func identify(_ caller: Presented, _ reply: @escaping Reply) {
+  package func identify(_ caller: Presented, _ reply: @escaping Reply) {
     shard.loop.assertCurrent()
     if let why = node.readiness.withheld { return reply(.failure(Fault(.unavailable, why))) }
-    if caller.isTrusted { return reply(.success(.anyone)) }
+    if caller.isTrusted { return reply(.success(nil)) }
     let claims = try? JWT.verify(
       caller.credential, keys: shard.signingKeys, wall: shard.loop.now.wall,
       allowance: node.settings.clockAllowance)
     if isOpen, claims == nil, Credential(.apiKey, caller.credential) == nil {
-      return reply(.success(.anyone))
+      return reply(.success(nil))
     }
     if caller.credential.isEmpty { return reply(.failure(Fault(.unauthorized))) }
 
-    // A search counts as a poll of its key: many agents may share the key.
+    // A request counts as a poll of its key: many agents may share the key.
     let request = TokenRequest(.bearer(caller.credential, peer: caller.peer), .prove(polling: true))
     var pending: Reply? = reply
     func finish(_ answer: Result<TokenReply, Fault>) {
       guard let reply = pending.take() else { return }
-      do throws(Fault) {
-        var viewer = try decide(answer, claims)
-        viewer.agent = viewer.agent ?? caller.agent
-        reply(.success(viewer))
-      } catch {
-        authority.adminTokens.noteRefusal(request.caller, error)
-        reply(.failure(error))
-      }
+      reply(Result { () throws(Fault) in try decide(answer, claims) })
     }
     let timer = shard.loop.schedule(after: Self.confirmationTimeout) {
       if let claims, suffices(claims) { finish(.failure(Fault(.unavailable))) }
@@ -74,21 +74,27 @@ struct ViewerGate {
     }
   }
 
+  /// Logs a refusal, whether by `identify` or by the rules of the service.
+  package func noteRefusal(of caller: Presented, _ fault: Fault) {
+    if caller.credential.isEmpty { return }
+    authority.adminTokens.noteRefusal(.bearer(caller.credential, peer: caller.peer), fault)
+  }
+
   private func decide(_ answer: Result<TokenReply, Fault>, _ claims: TokenClaims?) throws(Fault)
-    -> Viewer
+    -> KeyHolder?
   {
     switch answer {
     case .success(.proven(let caller)):
       if let fault = shard.ended.fault(caller.principal) { throw fault }
-      return try Viewer(caller.principal, caller.scopes, caller.binding)
+      return (caller.principal, caller.scopes, caller.binding)
     case .success: throw Fault(.internal, "an answer of the wrong shape")
     case .failure(let fault):
       if fault.code == .unavailable, let claims {
         if let ended = shard.ended.fault(claims.principal) { throw ended }
-        if suffices(claims) { return try Viewer(claims.principal, claims.scopes, claims.binding) }
+        if suffices(claims) { return (claims.principal, claims.scopes, claims.binding) }
       }
       guard isOpen, [.unauthorized, .unavailable].contains(fault.code) else { throw fault }
-      return .anyone
+      return nil
     }
   }
 
