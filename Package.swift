@@ -287,6 +287,7 @@ let package = Package(
         "Digest", "BaseCrypto", "AdminMessages", "ClusterMessages", "Json", "Http", "Grpc",
         "ChannelMessages", "Membership", "Engine", "Queue", "Token", "HttpApi", "Checks", "Console",
         "SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane", "Accounts", "RegistryHost",
+        "Activity",
       ]),
     room(
       "Relay", "Node/Relay",
@@ -307,7 +308,7 @@ let package = Package(
       [
         "Base", "BaseCrypto", "Report", "Settings", "Codec", "AdminMessages", "ChannelMessages",
         "GrpcMessages", "SlimMessages", "Loop", "Tls", "Grpc", "Http", "Json", "Store", "Checks",
-        "Pipes", "Trust", "Digest", "Credentials",
+        "Pipes", "Trust", "Digest", "Credentials", "Activity",
       ], cold: true),
     .systemLibrary(name: "CProcess", path: "Clib/CProcess"),
     adapter("ShellProcess", "Admin/ShellProcess", ["Base", "Report", "CProcess"], cold: true),

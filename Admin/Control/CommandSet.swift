@@ -13,11 +13,16 @@ package struct ClientCommands: Sendable {
   let summary: String
   let commands: [any Command.Type]
   let skills: SkillNames
+  let tenantLink: any TenantLink.Type
 
-  package init(_ summary: String, _ commands: [any Command.Type], skills: @escaping SkillNames) {
+  package init(
+    _ summary: String, _ commands: [any Command.Type], skills: @escaping SkillNames,
+    tenantLink: any TenantLink.Type
+  ) {
     self.summary = summary
     self.commands = commands
     self.skills = skills
+    self.tenantLink = tenantLink
   }
 }
 

@@ -12,7 +12,7 @@ extension ClientCommands {
     [
       SearchCommand.self, ShowCommand.self, CallCommand.self, SubmitCommand.self,
       StatusCommand.self, ResultCommand.self, CancelCommand.self, ServeCommand.self,
-    ], skills: SearchCommand.complete)
+    ], skills: SearchCommand.complete, tenantLink: AgentLink.self)
 }
 
 /// A command that may fail with an `AgentError` as well as with a `Fault`.
@@ -25,13 +25,7 @@ extension AgentCommand {
     guard OwnProcess.hasTextArguments else {
       throw Fault(.usage, "an argument is not UTF-8: pass other bytes on standard input")
     }
-    do {
-      try perform(call)
-    } catch let error as AgentError {
-      call.fail(ShownError(error))
-    } catch {
-      throw error as? Fault ?? Fault(.internal, "\(error)")
-    }
+    try call.reportingAgentErrors { try perform(call) }
   }
 }
 
@@ -57,6 +51,16 @@ extension ShownError {
 }
 
 extension Call {
+  func reportingAgentErrors(of work: () throws -> Void) throws(Fault) {
+    do {
+      try work()
+    } catch let error as AgentError {
+      fail(ShownError(error))
+    } catch {
+      throw error as? Fault ?? Fault(.internal, "\(error)")
+    }
+  }
+
   func duration(_ option: String, allowsZero: Bool = false) throws(Fault) -> Duration? {
     try interval(option, allowsZero: allowsZero).map { .nanoseconds($0.nanoseconds) }
   }

@@ -144,6 +144,13 @@ package struct AdminForward: Sendable {
       case AdminService.getQueue.path:
         let request = try AdminGetQueueRequest(request: asked.request)
         if try isOwn(queue: request.name) { queues.getHere(request, home) { give($0) } }
+      case AdminService.getQueueActivity.path:
+        let request = try AdminGetQueueActivityRequest(request: asked.request)
+        if try isOwn(queue: request.name) {
+          QueueInspector(node: node).activityHere(request, home) { give($0) }
+        }
+      case AdminService.findCall.path:
+        QueueInspector(node: node).findHere(try .init(request: asked.request), home) { give($0) }
       case AdminService.changeQueue.path:
         let request = try AdminChangeQueueRequest(request: asked.request)
         if try isOwn(queue: request.name) { queues.changeHere(request, home) { give($0) } }

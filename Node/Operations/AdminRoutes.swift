@@ -19,7 +19,7 @@ package struct AdminRoutes {
       AdminService.getRegistration, AdminService.discoverAgents, AdminService.getGossip,
       AdminService.getRing, AdminService.planRing, AdminService.getRingHistory,
       AdminService.listNodes, AdminService.listQueues, AdminService.getQueue,
-      AdminService.listIssuerRules,
+      AdminService.getQueueActivity, AdminService.findCall, AdminService.listIssuerRules,
       AdminService.testIssuerToken, AdminService.getCard, AdminService.listPeers,
       AdminService.listExports, AdminService.listGuests,
     ].map(\.path))
@@ -44,6 +44,8 @@ package struct AdminRoutes {
     }
     unary(server, AdminService.listQueues) { QueueAdmin(node: node).list($0, $1, $2) }
     unary(server, AdminService.getQueue) { QueueAdmin(node: node).get($0, $1, $2) }
+    unary(server, AdminService.getQueueActivity) { QueueInspector(node: node).activity($0, $1, $2) }
+    unary(server, AdminService.findCall) { QueueInspector(node: node).find($0, $1, $2) }
     audited(server, AdminService.changeQueue) {
       QueueAdmin(node: node, actor: $0.actor).change($1, $2, $3)
     }
@@ -220,7 +222,7 @@ package struct AdminRoutes {
 }
 
 /// Answers with the fault's code in the message and in the metadata. `serve` may reply from any thread.
-private func unaryCall(
+func unaryCall(
   _ serve:
     @escaping (GrpcCall, [UInt8], @escaping @Sendable (Result<[UInt8], Fault>) -> Void) -> Void
 ) -> any GrpcHandler {
@@ -276,7 +278,8 @@ final class ServerStreamCall<Request: ProtoMessage, Response: ProtoMessage>: Grp
       { fault in
         loop.post { [self] in
           if let fault {
-            self.call?.finish(fault.code.grpc, "\(fault.code.rawValue): \(fault)")
+            self.call?.finish(
+              fault.code.grpc, "\(fault.code.rawValue): \(fault)", metadata: fault.trailers)
           } else {
             self.call?.finish(.ok)
           }

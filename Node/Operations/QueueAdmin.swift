@@ -55,10 +55,11 @@ struct QueueAdmin: Sendable {
     _ request: AdminListQueuesRequest, _ home: EventLoop,
     _ reply: @escaping Reply<AdminListQueuesResponse>
   ) {
-    all { queues in
-      let page = Self.page(
-        queues.filter { $0.name.hasPrefix(request.prefix) && $0.name > request.after }, isCut: false
-      )
+    let isListed: @Sendable (String) -> Bool = {
+      $0.hasPrefix(request.prefix) && $0 > request.after
+    }
+    collect(where: isListed) { queues in
+      let page = Self.page(queues, isCut: false)
       home.post { reply(.success(page)) }
     }
   }
@@ -70,18 +71,26 @@ struct QueueAdmin: Sendable {
       queues: first, next: isCut || first.count < skills.count ? first.last?.name ?? "" : "")
   }
 
-  /// This node's queues and lanes, without their settings. `done` on loop 0.
+  /// This node's queues, lanes and unserved skills, without their settings. `done` on loop 0.
   func all(_ done: @escaping @Sendable ([AdminQueue]) -> Void) {
+    collect(where: { _ in true }, done)
+  }
+
+  private func collect(
+    where isListed: @escaping @Sendable (String) -> Bool,
+    _ done: @escaping @Sendable ([AdminQueue]) -> Void
+  ) {
     let found = Guarded<[AdminQueue]>([])
     let left = CountDown(node.shardCount) { node.loops[0].post { done(found.value) } }
     node.plane.eachShard { shard in
-      let queues = shard.queues.views.map(describe)
+      let queues = (shard.queues.views + shard.queues.unservedViews)
+        .filter { isListed($0.name.main.description) }.map { describe($0, of: shard.queues) }
       found.change { $0 += queues }
       left.step()
     }
   }
 
-  private func describe(_ view: QueueView) -> AdminQueue {
+  func describe(_ view: QueueView, of host: any ShardQueues) -> AdminQueue {
     let facts = view.facts
     var queue = AdminQueue(
       name: view.name.main.description, node: node.cluster?.name ?? node.settings.nodeName)
@@ -96,6 +105,7 @@ struct QueueAdmin: Sendable {
     queue.failed = UInt64(facts.totals.failed)
     queue.retries = UInt64(facts.totals.retries)
     queue.oldestWaitingNs = facts.oldestWaitingMilliseconds * 1_000_000
+    queue.figures = host.figures(of: view.name)
     if let region = view.name.lane {
       let lane = AdminQueueLane(
         region: region, node: queue.node, workers: queue.workers, waiting: queue.waiting,
@@ -174,7 +184,7 @@ struct QueueAdmin: Sendable {
   }
 
   /// The lanes that the skill may have. Those of a bound tenant erase themselves, and it must not depend on other regions.
-  private func lanes(of skill: QueueName) -> [QueueName] {
+  func lanes(of skill: QueueName) -> [QueueName] {
     let regions = node.regions.value
     return regions[skill.tenant]?.isBound == true
       ? [] : regions.laneRegions.compactMap(skill.inLane)
@@ -186,8 +196,11 @@ struct QueueAdmin: Sendable {
     _ request: AdminGetQueueRequest, _ home: EventLoop, _ reply: @escaping Reply<AdminQueue>
   ) {
     onShard(of: request.name, home, reply) { name, host, done throws(Fault) in
+      if let view = host.unservedViews.first(where: { $0.name == name }) {
+        return done(.success(describe(view, of: host)))
+      }
       let (view, letters) = try host.inspect(name)
-      var queue = describe(view)
+      var queue = describe(view, of: host)
       queue.callers = view.config.callers
       queue.maxAttempts = view.config.maxAttempts
       queue.fingerprint = Text.hex(sha256(view.config.identity))
@@ -230,11 +243,11 @@ struct QueueAdmin: Sendable {
     }
   }
 
-  private func log(of name: QueueName) -> ChannelID {
+  func log(of name: QueueName) -> ChannelID {
     node.regions.value.id(of: ChannelName(logOf: name))
   }
 
-  private func onShard<Response: Sendable>(
+  func onShard<Response: Sendable>(
     of text: String, _ home: EventLoop, _ reply: @escaping Reply<Response>,
     _ work:
       @escaping @Sendable (QueueName, any ShardQueues, @escaping Reply<Response>) throws(Fault) ->

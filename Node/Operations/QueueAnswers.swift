@@ -40,11 +40,14 @@ struct QueueAnswers<Response: Sendable>: Sendable {
     case .success(let response): found.append(response)
     case .failure(let error) where error.code == .notFound:
       if name.lane == nil { fault = error }
-    // A node of 0.2.0 serves no lanes, and refuses their names. The main queue reports a request that is really bad.
-    case .failure(let error) where error.code == .badRequest && name.lane != nil: break
+    // A node of 0.2.0 serves no lanes, and refuses their names and newer methods.
+    // The main queue reports a request that is really bad.
+    case .failure(let error)
+    where [.badRequest, .unimplemented].contains(error.code) && name.lane != nil: break
     case .failure(let error):
       let part = name.lane.map { "the lane in region \($0)" } ?? "the main queue"
-      let why = error.code == .badChannelName ? "its node runs an older version" : "\(error)"
+      let isOlder = error.code == .badChannelName || error.code == .unimplemented
+      let why = isOlder ? "its node runs an older version, and must be upgraded" : "\(error)"
       let named = Fault(error.code, "\(part): \(why)")
       if missing.isEmpty { fault = name.lane == nil ? error : named }
       let slot = node.regions.value.id(of: ChannelName(logOf: name)).slot

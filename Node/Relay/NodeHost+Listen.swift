@@ -378,10 +378,11 @@ extension NodeHost {
     }
     CatalogueApi.register(on: server, trusted: trusted) { [unowned self] in catalogueApi }
     AdminRoutes(node: self, gate: gate).register(on: server)
+    InspectionRoutes(node: self).register(on: server)
     EntryHealth.register(health, of: self, on: server)
     let services = [
       DataPlaneService.serviceName, ChannelService.serviceName, QueueService.serviceName,
-      CatalogueService.serviceName, AdminService.serviceName,
+      CatalogueService.serviceName, InspectionService.serviceName, AdminService.serviceName,
       HealthService.serviceName, ReflectionService.serviceName, ReflectionAlphaService.serviceName,
     ]
     for service in services { health.set(service, .serving) }

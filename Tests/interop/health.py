@@ -14,7 +14,7 @@ from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoRe
 from kit.node import Node, Report, arguments, dial
 
 SERVICES = ["dataplane.proto.v1.DataPlaneService", "grpc.health.v1.Health", "posthouse.v1.ChannelService",
-            "posthouse.v1.QueueService", "posthouse.v1.CatalogueService"]
+            "posthouse.v1.QueueService", "posthouse.v1.CatalogueService", "posthouse.v1.InspectionService"]
 
 
 def wrong_port(report: Report, node: Node) -> None:

@@ -163,6 +163,12 @@ async def locality(r: Report, skill: Skill) -> None:
     rows = skill.nodes.json("ap", "queue", "ls", skill.tenant)
     totals = [(row["queue"], row["node"], row["workers"], row["completed"]) for row in rows]
     r.check("queue ls has one row of totals", totals == [(skill.name, "us", 2, len(skill.started))], totals)
+    calls = skill.nodes.json("ap", "queue", "calls", skill.name, "--limit", "100")
+    lanes = {call["lane"] for call in calls}
+    r.check("queue calls merges the lanes", len(calls) == len(skill.started) and lanes == {"", *REGIONS}, lanes)
+    r.check("an id is found in a far lane", skill.nodes.json("ap", "queue", "call", calls[0]["id"])["lane"] == "eu")
+    regions = sorted(worker["region"] for worker in skill.nodes.json("ap", "queue", "workers", skill.name))
+    r.check("queue workers lists each worker once", regions == ["eu", "us"], regions)
     found = await callers["ap"].search(tenant=skill.tenant)
     listed = [(one.name, one.workers) for one in found]
     r.check("the catalogue counts each worker once", listed == [(skill.name, 2)], listed)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import collections
 import pathlib
+import subprocess
 import sys
 import time
 import uuid
@@ -64,6 +65,21 @@ class Features:
         found = [said for skill in SKILLS for said in (await self.outcomes(skill)).values()]
         wrong = [said for said in found if not said.startswith(allowed)]
         self.report.check(what, not wrong, wrong[:2] or f"{found.count('done')} of {len(found)} work")
+
+    def check_inspection(self) -> None:
+        program = self.deployment.version.programs / "posthouse"
+        for node in NODES:
+            line = [
+                program,
+                "queue",
+                "calls",
+                "acme/new",
+                "--admin-socket",
+                self.deployment.cluster.nodes[node]["admin"],
+            ]
+            done = subprocess.run(line, capture_output=True, text=True, timeout=60)
+            is_clear = "upgrade" in done.stderr if done.returncode else len(done.stdout.splitlines()) > 1
+            self.report.check(f"{node} lists calls, or asks for an upgrade", is_clear, done.stderr)
 
     async def check_handles(self, where: str) -> None:
         handle = await self.agent.submit("old", {"id": "handled"})
@@ -135,6 +151,7 @@ async def run(report: Report, deployment: Deployment, old: Version, programs: st
             goes_on = await upgrade(deployment, node, programs) and await calls_go_on(callers, workers, count)
             report.check(f"all calls go on after the upgrade of {node}", goes_on)
             await features.check_all("each feature works or is refused", "done", "unimplemented")
+            await asyncio.to_thread(features.check_inspection)
         await features.check_all("at new nodes every feature works, also with old workers", "done")
         await features.check_handles("at new nodes")
         gate.touch()

@@ -12,6 +12,9 @@ enum Remedy {
     case .notFound where command == ["channel", "grant"] || command == ["channel", "revoke"]:
       return
         "Check the channel with `posthouse channel show`, and the tenant with `posthouse tenant ls`."
+    case .notFound where command == ["queue", "call"]:
+      return
+        "The history has only recent calls, and is lost when a queue changes its node. Try `posthouse queue show`."
     case .notFound: return listing(for: command)
     case .unreachable where command.first == "credential",
       .unauthorized where command.first == "credential":

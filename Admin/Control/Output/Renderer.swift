@@ -87,7 +87,9 @@ package final class Renderer {
     let width = shown.map(\.label.count).max() ?? 0
     var text = ""
     for field in shown {
-      let label = field.label + ":" + String(repeating: " ", count: width - field.label.count + 1)
+      let label =
+        Printable.text(field.label) + ":"
+        + String(repeating: " ", count: width - field.label.count + 1)
       text += (color ? "\u{1b}[2m\(label)\u{1b}[0m" : label) + Printable.text(field.text) + "\n"
     }
     if !shown.isEmpty, !notes.isEmpty { text += "\n" }

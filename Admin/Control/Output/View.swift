@@ -82,6 +82,22 @@ package enum Shown {
     return "'" + text.replacing("'", with: #"'\''"#) + "'"
   }
 
+  /// `0.4 ms`, `312 ms`, `4.2 s`, `17 min`. A negative time, as from the clocks of two nodes, is shown as 0.
+  static func duration(_ nanoseconds: Int64) -> String {
+    let milliseconds = nanoseconds / 1_000_000
+    func tenths(_ count: Int64) -> String { "\(count / 10).\(count % 10)" }
+    return switch milliseconds {
+    case ..<10: "\(tenths(max(nanoseconds, 0) / 100_000)) ms"
+    case ..<1_000: "\(milliseconds) ms"
+    case ..<600_000: "\(tenths(milliseconds / 100)) s"
+    default: "\(milliseconds / 60_000) min"
+    }
+  }
+
+  static func millisecondsJson(_ nanoseconds: Int64) -> JsonValue {
+    .unsigned(UInt64(clamping: nanoseconds / 1_000_000))
+  }
+
   /// JSON: RFC 3339 with milliseconds, null for none.
   static func timeJson(_ unixNanoseconds: Int64) -> JsonValue {
     unixNanoseconds == 0 ? .null : .string(exactTime(unixNanoseconds))

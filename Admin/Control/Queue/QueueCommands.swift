@@ -3,46 +3,11 @@ internal import Base
 internal import Json
 internal import Settings
 
-enum QueueList: Command {
-  static let form = CommandForm(
-    "queue ls", "List the queues of skills, of all nodes of a cluster.",
-    arguments: [CommandArgument("PREFIX", required: false)], examples: ["posthouse queue ls acme/"])
-
-  static func run(_ call: Call) throws(Fault) {
-    var rows = [ViewRow]()
-    var missing = MissingNodes()
-    var after = ""
-    repeat {
-      let page: AdminListQueuesResponse = try call.link().call(
-        AdminService.listQueues, AdminListQueuesRequest(prefix: call.word(0), after: after),
-        timeout: try call.timeout())
-      missing.add(page.missing)
-      rows += page.queues.map(QueueView.row)
-      after = page.next
-    } while !after.isEmpty
-    call.renderer.show(.list(QueueView.columns, rows))
-    missing.tell(call, "queues")
-  }
-}
-
-enum QueueShow: Command {
-  static let form = CommandForm(
-    "queue show", "Show a queue: its workers, calls and dead letters.",
-    arguments: [CommandArgument("QUEUE")],
-    examples: ["posthouse queue show acme/translate"])
-
-  static func run(_ call: Call) throws(Fault) {
-    let queue: AdminQueue = try call.link().call(
-      AdminService.getQueue, AdminGetQueueRequest(name: call.word(0)), timeout: try call.timeout())
-    call.renderer.show(QueueView.record(queue))
-    call.reportMissing(queue.missing, "not counted: the calls at")
-  }
-}
-
 enum QueueRetry: Command {
   static let form = CommandForm(
     "queue retry", "Hand a queue's dead letters, or one of them, to its workers again.",
-    arguments: [CommandArgument("QUEUE"), CommandArgument("CALL", required: false)])
+    arguments: [CommandArgument("QUEUE"), CommandArgument("CALL", required: false)],
+    examples: ["posthouse queue retry acme/translate"])
 
   static func run(_ call: Call) throws(Fault) { try call.changeQueue("retry", label: "Retried") }
 }
@@ -53,7 +18,7 @@ enum QueuePurge: Command {
     arguments: [CommandArgument("QUEUE"), CommandArgument("CALL", required: false)],
     options: [
       CommandOption("--waiting", "Cancel the calls that wait for a worker instead."), Call.yes,
-    ])
+    ], examples: ["posthouse queue purge acme/translate --waiting"])
 
   static func run(_ call: Call) throws(Fault) {
     let isWaiting = call.parsed.has("--waiting")
@@ -67,7 +32,8 @@ enum QueuePurge: Command {
 enum QueueDelete: Command {
   static let form = CommandForm(
     "queue delete", "Erase a queue with its calls and keys; the next worker makes it anew.",
-    arguments: [CommandArgument("QUEUE")], options: [Call.yes])
+    arguments: [CommandArgument("QUEUE")], options: [Call.yes],
+    examples: ["posthouse queue delete acme/translate"])
 
   static func run(_ call: Call) throws(Fault) {
     let text = call.word(0)
@@ -100,7 +66,7 @@ extension Call {
   }
 
   /// Names the parts of a queue that a command has not reached.
-  fileprivate func reportMissing(_ nodes: [AdminMissingNode], _ lead: String) {
+  func reportMissing(_ nodes: [AdminMissingNode], _ lead: String) {
     if nodes.isEmpty { return }
     renderer.showMissing(nodes.map { ($0.name, $0.why) }, lead)
     outcome = .unreachable

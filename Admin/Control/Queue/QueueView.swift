@@ -7,7 +7,7 @@ enum QueueView {
   static let columns: [Column] = [
     .left("QUEUE"), .right("WORKERS"), .right("WAITING"), .right("RUNNING"), .right("OLDEST"),
     .right("RETRIES"),
-    .right("DEAD"), .wide("SIZE", right: true), .wide("NODE"),
+    .right("DEAD"), .wide("SIZE", right: true), .wide("NODE"), .left("PROBLEM"),
   ]
   /// Dead letters that a table names; JSON has all that the node sends.
   private static let shownLetters = 20
@@ -20,9 +20,22 @@ enum QueueView {
     let cells = [
       queue.name, "\(queue.workers)", "\(queue.waiting)", "\(queue.running)", oldest(queue),
       "\(queue.retries)",
-      "\(queue.dead)", Shown.size(queue.bytes), queue.node,
+      "\(queue.dead)", Shown.size(queue.bytes), queue.node, FiguresView(queue).problem,
     ]
     return ViewRow(cells: cells, json: .object(members(queue)), name: queue.name)
+  }
+
+  /// Lists the skills that were called, but never served.
+  static func unserved(among queues: [AdminQueue]) -> View {
+    let rows = queues.compactMap { queue -> ViewRow? in
+      guard let figures = queue.figures, figures.unserved else { return nil }
+      let cells = [queue.name, "\(figures.unsent)", Shown.time(figures.askedUnixNs)]
+      return ViewRow(cells: cells, json: .object(members(queue)), name: queue.name)
+    }
+    let hasOlderNode = queues.contains { $0.figures == nil }
+    return .list(
+      [.left("QUEUE"), .right("WAITING"), .left("LAST CALLED")], rows,
+      more: hasOlderNode ? "A node of version 0.2.0 does not record unserved skills." : nil)
   }
 
   private static func members(_ queue: AdminQueue) -> [JsonMember] {
@@ -34,12 +47,17 @@ enum QueueView {
       ("failed", queue.failed), ("retries", queue.retries),
       ("oldest_waiting_ms", UInt64(clamping: queue.oldestWaitingNs / 1_000_000)),
     ]
-    return [JsonMember("queue", .string(queue.name)), JsonMember("node", .string(queue.node))]
-      + counts.map { JsonMember($0, .unsigned($1)) }
-      + [JsonMember("lanes", .array(queue.lanes.map(json)))]
+    var members = [
+      JsonMember("queue", .string(queue.name)), JsonMember("node", .string(queue.node)),
+    ]
+    members += counts.map { JsonMember($0, .unsigned($1)) }
+    members.append(JsonMember("lanes", .array(queue.lanes.map(json))))
+    return members + FiguresView(queue).members
   }
 
-  static func record(_ queue: AdminQueue) -> View {
+  /// `again` completes a command for the same node or credential.
+  static func record(_ queue: AdminQueue, again: (String) -> String) -> View {
+    let figures = FiguresView(queue)
     let tenant = String(queue.name.prefix { $0 != "/" })
     let fields = [
       Field("Queue", queue.name), Field("Node", queue.node),
@@ -52,9 +70,6 @@ enum QueueView {
       Field("Running", "\(queue.running)"),
       Field("Stored results", "\(queue.finished)"), Field("Dead letters", "\(queue.dead)"),
       Field("Attempts", "at most \(queue.maxAttempts)"),
-      Field(
-        "Since loading",
-        "\(queue.completed) completed, \(queue.failed) failed, \(queue.retries) retries"),
       Field("Size", Shown.size(queue.bytes)),
     ]
     let lanes = queue.lanes.map {
@@ -71,13 +86,17 @@ enum QueueView {
     if queue.dead > 0 {
       notes.append(Note("To run them again: posthouse queue retry \(queue.name)"))
     }
+    notes += figures.notes(again: again)
+    let shown = queue.figures?.unserved == true ? Array(fields.prefix(2)) : fields
     let more = [
       JsonMember("callers", .array(queue.callers.map { .string($0) })),
       JsonMember("max_attempts", .unsigned(UInt64(queue.maxAttempts))),
       JsonMember("fingerprint", .string(queue.fingerprint)),
       JsonMember("dead_letters", .array(queue.deadLetters.map(json))),
     ]
-    return .record(fields + lanes, .object(members(queue) + more), name: queue.name, notes: notes)
+    return .record(
+      shown + figures.fields + lanes, .object(members(queue) + more), name: queue.name, notes: notes
+    )
   }
 
   private static func json(_ lane: AdminQueueLane) -> JsonValue {

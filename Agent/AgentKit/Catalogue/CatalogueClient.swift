@@ -83,8 +83,9 @@ final class CatalogueClient: Sendable {
     }
   }
 
-  private func ask<Request: ProtoMessage, Response: ProtoMessage>(
-    _ method: MethodDescriptor, _ request: Request
+  /// Calls a method that a node of 0.2.0 lacks. `feature` names it in the error about such a node.
+  func ask<Request: ProtoMessage, Response: ProtoMessage>(
+    _ method: MethodDescriptor, _ request: Request, feature: String = "catalogue"
   ) async throws(AgentError) -> Response {
     var pause = LookupLimits.pauses.lowerBound
     var hasRenewedToken = false
@@ -98,9 +99,9 @@ final class CatalogueClient: Sendable {
       } catch {
         if error.reason == .wrongService {
           throw AgentError(
-            .runtime, "unimplemented", "\(link.address) has no catalogue",
+            .runtime, "unimplemented", "\(link.address) has no \(feature)",
             remedy:
-              "upgrade the relay to 0.3.0 or later; a proxy must forward \(CatalogueService.serviceName)"
+              "upgrade the relay to 0.3.0 or later; a proxy must forward \(method.path.dropFirst().prefix { $0 != "/" })"
           )
         } else if error.kind == .auth, error.code != "forbidden", !hasRenewedToken {
           hasRenewedToken = true

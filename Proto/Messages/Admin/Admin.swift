@@ -9371,6 +9371,219 @@ public struct AdminGetQueueRequest: ProtoMessage {
   }
 }
 
+/// `posthouse.v1.GetQueueActivityRequest`.
+public struct AdminGetQueueActivityRequest: ProtoMessage {
+  /// `name`, field 1.
+  public var name: String = ""
+  /// `filter`, field 2.
+  public var filter: AdminCallFilter?
+  /// `omit_events`, field 3.
+  public var omitEvents: Bool = false
+
+  public static var fullName: String { "posthouse.v1.GetQueueActivityRequest" }
+
+  public init() {}
+  public init(
+    name: String = "",
+    filter: AdminCallFilter? = nil,
+    omitEvents: Bool = false
+  ) {
+    self.name = name
+    self.filter = filter
+    self.omitEvents = omitEvents
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: name = try r.string()
+      case 18:
+        var value = filter ?? AdminCallFilter()
+        try r.merge(into: &value)
+        filter = value
+      case 24: omitEvents = try r.bool()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !name.isEmpty { n &+= 1 &+ WireSize.string(name) }
+    if let value = filter { n &+= 1 &+ WireSize.message(value) }
+    if omitEvents { n &+= 1 &+ WireSize.bool(omitEvents) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !name.isEmpty {
+      w.tag(10)
+      w.string(name)
+    }
+    if let value = filter {
+      w.tag(18)
+      w.message(value)
+    }
+    if omitEvents {
+      w.tag(24)
+      w.bool(omitEvents)
+    }
+  }
+}
+
+/// `posthouse.v1.GetQueueActivityResponse`.
+public struct AdminGetQueueActivityResponse: ProtoMessage {
+  /// `activity`, field 1. Of the main queue and its lanes together.
+  public var activity: AdminQueueActivity?
+  /// `missing`, field 2.
+  public var missing: [AdminMissingNode] = []
+
+  public static var fullName: String { "posthouse.v1.GetQueueActivityResponse" }
+
+  public init() {}
+  public init(
+    activity: AdminQueueActivity? = nil,
+    missing: [AdminMissingNode] = []
+  ) {
+    self.activity = activity
+    self.missing = missing
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10:
+        var value = activity ?? AdminQueueActivity()
+        try r.merge(into: &value)
+        activity = value
+      case 18:
+        var value = AdminMissingNode()
+        try r.merge(into: &value)
+        missing.append(value)
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if let value = activity { n &+= 1 &+ WireSize.message(value) }
+    for value in missing { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if let value = activity {
+      w.tag(10)
+      w.message(value)
+    }
+    for value in missing {
+      w.tag(18)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.v1.FindCallRequest`.
+public struct AdminFindCallRequest: ProtoMessage {
+  /// `id`, field 1. 32 hexadecimal digits.
+  public var id: String = ""
+  /// `prefix`, field 2. Only in queues whose names begin with it.
+  public var prefix: String = ""
+
+  public static var fullName: String { "posthouse.v1.FindCallRequest" }
+
+  public init() {}
+  public init(
+    id: String = "",
+    prefix: String = ""
+  ) {
+    self.id = id
+    self.prefix = prefix
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: id = try r.string()
+      case 18: prefix = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !id.isEmpty { n &+= 1 &+ WireSize.string(id) }
+    if !prefix.isEmpty { n &+= 1 &+ WireSize.string(prefix) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !id.isEmpty {
+      w.tag(10)
+      w.string(id)
+    }
+    if !prefix.isEmpty {
+      w.tag(18)
+      w.string(prefix)
+    }
+  }
+}
+
+/// `posthouse.v1.FindCallResponse`.
+public struct AdminFindCallResponse: ProtoMessage {
+  /// `calls`, field 1. One for each skill that knows the id, the newest first; at most 100.
+  public var calls: [AdminCallRecord] = []
+  /// `missing`, field 2.
+  public var missing: [AdminMissingNode] = []
+
+  public static var fullName: String { "posthouse.v1.FindCallResponse" }
+
+  public init() {}
+  public init(
+    calls: [AdminCallRecord] = [],
+    missing: [AdminMissingNode] = []
+  ) {
+    self.calls = calls
+    self.missing = missing
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10:
+        var value = AdminCallRecord()
+        try r.merge(into: &value)
+        calls.append(value)
+      case 18:
+        var value = AdminMissingNode()
+        try r.merge(into: &value)
+        missing.append(value)
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in calls { n &+= 1 &+ WireSize.message(value) }
+    for value in missing { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in calls {
+      w.tag(10)
+      w.message(value)
+    }
+    for value in missing {
+      w.tag(18)
+      w.message(value)
+    }
+  }
+}
+
 /// `posthouse.v1.ChangeQueueRequest`.
 public struct AdminChangeQueueRequest: ProtoMessage {
   /// `name`, field 1.
@@ -9671,6 +9884,14 @@ public enum AdminService {
   public static let getQueue = MethodDescriptor(
     path: "/posthouse.v1.AdminService/GetQueue",
     clientStreaming: false, serverStreaming: false)
+  /// `AdminGetQueueActivityRequest -> AdminGetQueueActivityResponse`.
+  public static let getQueueActivity = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/GetQueueActivity",
+    clientStreaming: false, serverStreaming: false)
+  /// `AdminFindCallRequest -> AdminFindCallResponse`.
+  public static let findCall = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/FindCall",
+    clientStreaming: false, serverStreaming: false)
   /// `AdminChangeQueueRequest -> AdminChangeQueueResponse`.
   public static let changeQueue = MethodDescriptor(
     path: "/posthouse.v1.AdminService/ChangeQueue",
@@ -9776,6 +9997,8 @@ public enum AdminService {
     bindTenant,
     listQueues,
     getQueue,
+    getQueueActivity,
+    findCall,
     changeQueue,
     addIssuerRule,
     listIssuerRules,
@@ -9790,5 +10013,35 @@ public enum AdminService {
     listExports,
     listGuests,
     setGuest,
+  ]
+}
+
+/// `posthouse.v1.InspectionService`. A tenant's view of its own queues, with the methods of
+/// AdminService. Every node serves it beside QueueService. A token sees the skills that its key may
+/// serve.
+public enum InspectionService {
+  public static let serviceName = "posthouse.v1.InspectionService"
+  /// `AdminListQueuesRequest -> AdminListQueuesResponse`.
+  public static let listQueues = MethodDescriptor(
+    path: "/posthouse.v1.InspectionService/ListQueues",
+    clientStreaming: false, serverStreaming: false)
+  /// `AdminGetQueueRequest -> AdminQueue`. If no node of the queue answers, the answer has only
+  /// `name` and `missing`.
+  public static let getQueue = MethodDescriptor(
+    path: "/posthouse.v1.InspectionService/GetQueue",
+    clientStreaming: false, serverStreaming: false)
+  /// `AdminGetQueueActivityRequest -> AdminGetQueueActivityResponse`.
+  public static let getQueueActivity = MethodDescriptor(
+    path: "/posthouse.v1.InspectionService/GetQueueActivity",
+    clientStreaming: false, serverStreaming: false)
+  /// `AdminFindCallRequest -> AdminFindCallResponse`.
+  public static let findCall = MethodDescriptor(
+    path: "/posthouse.v1.InspectionService/FindCall",
+    clientStreaming: false, serverStreaming: false)
+  public static let methods: [MethodDescriptor] = [
+    listQueues,
+    getQueue,
+    getQueueActivity,
+    findCall,
   ]
 }

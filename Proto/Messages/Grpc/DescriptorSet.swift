@@ -1666,6 +1666,7 @@ public enum DescriptorSet {
       package: "posthouse.v1",
       services: [
         "posthouse.v1.AdminService",
+        "posthouse.v1.InspectionService",
       ],
       symbols: [
         "posthouse.v1.MissingNode",
@@ -1790,6 +1791,10 @@ public enum DescriptorSet {
         "posthouse.v1.ListQueuesRequest",
         "posthouse.v1.ListQueuesResponse",
         "posthouse.v1.GetQueueRequest",
+        "posthouse.v1.GetQueueActivityRequest",
+        "posthouse.v1.GetQueueActivityResponse",
+        "posthouse.v1.FindCallRequest",
+        "posthouse.v1.FindCallResponse",
         "posthouse.v1.ChangeQueueRequest",
         "posthouse.v1.ChangeQueueResponse",
         "posthouse.v1.AdminService",
@@ -1840,6 +1845,8 @@ public enum DescriptorSet {
         "posthouse.v1.AdminService.BindTenant",
         "posthouse.v1.AdminService.ListQueues",
         "posthouse.v1.AdminService.GetQueue",
+        "posthouse.v1.AdminService.GetQueueActivity",
+        "posthouse.v1.AdminService.FindCall",
         "posthouse.v1.AdminService.ChangeQueue",
         "posthouse.v1.AdminService.AddIssuerRule",
         "posthouse.v1.AdminService.ListIssuerRules",
@@ -1854,6 +1861,11 @@ public enum DescriptorSet {
         "posthouse.v1.AdminService.ListExports",
         "posthouse.v1.AdminService.ListGuests",
         "posthouse.v1.AdminService.SetGuest",
+        "posthouse.v1.InspectionService",
+        "posthouse.v1.InspectionService.ListQueues",
+        "posthouse.v1.InspectionService.GetQueue",
+        "posthouse.v1.InspectionService.GetQueueActivity",
+        "posthouse.v1.InspectionService.FindCall",
       ],
       dependencies: [
         "posthouse/trust/v1/trust.proto",
@@ -2170,80 +2182,95 @@ public enum DescriptorSet {
         l4EhQKBWFmdGVyGAIgASgJUgVhZnRlciKKAQoSTGlzdFF1ZXVlc1Jlc3BvbnNlEisKBnF1ZXVlcxgBIAMoCzITLnBv\
         c3Rob3VzZS52MS5RdWV1ZVIGcXVldWVzEhIKBG5leHQYAiABKAlSBG5leHQSMwoHbWlzc2luZxgDIAMoCzIZLnBvc3\
         Rob3VzZS52MS5NaXNzaW5nTm9kZVIHbWlzc2luZyIlCg9HZXRRdWV1ZVJlcXVlc3QSEgoEbmFtZRgBIAEoCVIEbmFt\
-        ZSJQChJDaGFuZ2VRdWV1ZVJlcXVlc3QSEgoEbmFtZRgBIAEoCVIEbmFtZRIWCgZjaGFuZ2UYAiABKAlSBmNoYW5nZR\
-        IOCgJpZBgDIAEoCVICaWQiYAoTQ2hhbmdlUXVldWVSZXNwb25zZRIUCgVjYWxscxgBIAEoBFIFY2FsbHMSMwoHbWlz\
-        c2luZxgCIAMoCzIZLnBvc3Rob3VzZS52MS5NaXNzaW5nTm9kZVIHbWlzc2luZzK-JQoMQWRtaW5TZXJ2aWNlEkUKCU\
-        dldFN0YXR1cxIeLnBvc3Rob3VzZS52MS5HZXRTdGF0dXNSZXF1ZXN0GhgucG9zdGhvdXNlLnYxLk5vZGVTdGF0dXMS\
-        VQoMQ3JlYXRlVGVuYW50EiEucG9zdGhvdXNlLnYxLkNyZWF0ZVRlbmFudFJlcXVlc3QaIi5wb3N0aG91c2UudjEuQ3\
-        JlYXRlVGVuYW50UmVzcG9uc2USUgoLTGlzdFRlbmFudHMSIC5wb3N0aG91c2UudjEuTGlzdFRlbmFudHNSZXF1ZXN0\
-        GiEucG9zdGhvdXNlLnYxLkxpc3RUZW5hbnRzUmVzcG9uc2USPgoJR2V0VGVuYW50EhsucG9zdGhvdXNlLnYxLlRlbm\
-        FudFJlcXVlc3QaFC5wb3N0aG91c2UudjEuVGVuYW50EkIKDVN1c3BlbmRUZW5hbnQSGy5wb3N0aG91c2UudjEuVGVu\
-        YW50UmVxdWVzdBoULnBvc3Rob3VzZS52MS5UZW5hbnQSQQoMUmVzdW1lVGVuYW50EhsucG9zdGhvdXNlLnYxLlRlbm\
-        FudFJlcXVlc3QaFC5wb3N0aG91c2UudjEuVGVuYW50EkEKDERlbGV0ZVRlbmFudBIbLnBvc3Rob3VzZS52MS5UZW5h\
-        bnRSZXF1ZXN0GhQucG9zdGhvdXNlLnYxLlRlbmFudBI_CghTZXRRdW90YRIdLnBvc3Rob3VzZS52MS5TZXRRdW90YV\
-        JlcXVlc3QaFC5wb3N0aG91c2UudjEuVGVuYW50EkcKCVNldExpbWl0cxIeLnBvc3Rob3VzZS52MS5TZXRMaW1pdHNS\
-        ZXF1ZXN0GhoucG9zdGhvdXNlLnYxLlRlbmFudExpbWl0cxJMCglDcmVhdGVLZXkSHi5wb3N0aG91c2UudjEuQ3JlYX\
-        RlS2V5UmVxdWVzdBofLnBvc3Rob3VzZS52MS5DcmVhdGVLZXlSZXNwb25zZRJWCg5DcmVhdGVCb3VuZEtleRIjLnBv\
-        c3Rob3VzZS52MS5DcmVhdGVCb3VuZEtleVJlcXVlc3QaHy5wb3N0aG91c2UudjEuQ3JlYXRlS2V5UmVzcG9uc2USRw\
-        oITGlzdEtleXMSGy5wb3N0aG91c2UudjEuVGVuYW50UmVxdWVzdBoeLnBvc3Rob3VzZS52MS5MaXN0S2V5c1Jlc3Bv\
-        bnNlEj4KCVJldm9rZUtleRIeLnBvc3Rob3VzZS52MS5SZXZva2VLZXlSZXF1ZXN0GhEucG9zdGhvdXNlLnYxLktleR\
-        JVCgxMaXN0Q2hhbm5lbHMSIS5wb3N0aG91c2UudjEuTGlzdENoYW5uZWxzUmVxdWVzdBoiLnBvc3Rob3VzZS52MS5M\
-        aXN0Q2hhbm5lbHNSZXNwb25zZRJBCgpHZXRDaGFubmVsEhwucG9zdGhvdXNlLnYxLkNoYW5uZWxSZXF1ZXN0GhUucG\
-        9zdGhvdXNlLnYxLkNoYW5uZWwSVQoMR3JhbnRDaGFubmVsEiEucG9zdGhvdXNlLnYxLkdyYW50Q2hhbm5lbFJlcXVl\
-        c3QaIi5wb3N0aG91c2UudjEuR3JhbnRDaGFubmVsUmVzcG9uc2USVAoLUmV2b2tlR3JhbnQSIS5wb3N0aG91c2Uudj\
-        EuR3JhbnRDaGFubmVsUmVxdWVzdBoiLnBvc3Rob3VzZS52MS5HcmFudENoYW5uZWxSZXNwb25zZRJYCg1EZWxldGVD\
-        aGFubmVsEiIucG9zdGhvdXNlLnYxLkRlbGV0ZUNoYW5uZWxSZXF1ZXN0GiMucG9zdGhvdXNlLnYxLkRlbGV0ZUNoYW\
-        5uZWxSZXNwb25zZRJVCg5WZXJpZnlDaGFubmVscxIjLnBvc3Rob3VzZS52MS5WZXJpZnlDaGFubmVsc1JlcXVlc3Qa\
-        HC5wb3N0aG91c2UudjEuVmVyaWZ5UHJvZ3Jlc3MwARJRCgxDcmVhdGVCYWNrdXASIS5wb3N0aG91c2UudjEuQ3JlYX\
-        RlQmFja3VwUmVxdWVzdBocLnBvc3Rob3VzZS52MS5CYWNrdXBQcm9ncmVzczABEmEKEENyZWF0ZUFkbWluVG9rZW4S\
-        JS5wb3N0aG91c2UudjEuQ3JlYXRlQWRtaW5Ub2tlblJlcXVlc3QaJi5wb3N0aG91c2UudjEuQ3JlYXRlQWRtaW5Ub2\
-        tlblJlc3BvbnNlEl4KD0xpc3RBZG1pblRva2VucxIkLnBvc3Rob3VzZS52MS5MaXN0QWRtaW5Ub2tlbnNSZXF1ZXN0\
-        GiUucG9zdGhvdXNlLnYxLkxpc3RBZG1pblRva2Vuc1Jlc3BvbnNlEmEKEFJldm9rZUFkbWluVG9rZW4SJS5wb3N0aG\
-        91c2UudjEuUmV2b2tlQWRtaW5Ub2tlblJlcXVlc3QaJi5wb3N0aG91c2UudjEuUmV2b2tlQWRtaW5Ub2tlblJlc3Bv\
-        bnNlEmcKEkNvbmZpcm1SZXZvY2F0aW9ucxInLnBvc3Rob3VzZS52MS5Db25maXJtUmV2b2NhdGlvbnNSZXF1ZXN0Gi\
-        gucG9zdGhvdXNlLnYxLkNvbmZpcm1SZXZvY2F0aW9uc1Jlc3BvbnNlEmEKEFJvdGF0ZVNpZ25pbmdLZXkSJS5wb3N0\
-        aG91c2UudjEuUm90YXRlU2lnbmluZ0tleVJlcXVlc3QaJi5wb3N0aG91c2UudjEuUm90YXRlU2lnbmluZ0tleVJlc3\
-        BvbnNlEkwKCURyYWluTm9kZRIeLnBvc3Rob3VzZS52MS5EcmFpbk5vZGVSZXF1ZXN0Gh8ucG9zdGhvdXNlLnYxLkRy\
-        YWluTm9kZVJlc3BvbnNlEmQKEUxpc3RSZWdpc3RyYXRpb25zEiYucG9zdGhvdXNlLnYxLkxpc3RSZWdpc3RyYXRpb2\
-        5zUmVxdWVzdBonLnBvc3Rob3VzZS52MS5MaXN0UmVnaXN0cmF0aW9uc1Jlc3BvbnNlElMKD0dldFJlZ2lzdHJhdGlv\
-        bhIkLnBvc3Rob3VzZS52MS5HZXRSZWdpc3RyYXRpb25SZXF1ZXN0GhoucG9zdGhvdXNlLnYxLlJlZ2lzdHJhdGlvbh\
-        JeCg5EaXNjb3ZlckFnZW50cxIjLnBvc3Rob3VzZS52MS5EaXNjb3ZlckFnZW50c1JlcXVlc3QaJy5wb3N0aG91c2Uu\
-        djEuTGlzdFJlZ2lzdHJhdGlvbnNSZXNwb25zZRJSCgtQdXJnZU9yaWdpbhIgLnBvc3Rob3VzZS52MS5QdXJnZU9yaW\
-        dpblJlcXVlc3QaIS5wb3N0aG91c2UudjEuUHVyZ2VPcmlnaW5SZXNwb25zZRJBCglHZXRHb3NzaXASHi5wb3N0aG91\
-        c2UudjEuR2V0R29zc2lwUmVxdWVzdBoULnBvc3Rob3VzZS52MS5Hb3NzaXASTwoKU3luY0dvc3NpcBIfLnBvc3Rob3\
-        VzZS52MS5TeW5jR29zc2lwUmVxdWVzdBogLnBvc3Rob3VzZS52MS5TeW5jR29zc2lwUmVzcG9uc2USOwoHR2V0Umlu\
-        ZxIcLnBvc3Rob3VzZS52MS5HZXRSaW5nUmVxdWVzdBoSLnBvc3Rob3VzZS52MS5SaW5nEkEKCFBsYW5SaW5nEh0ucG\
-        9zdGhvdXNlLnYxLlBsYW5SaW5nUmVxdWVzdBoWLnBvc3Rob3VzZS52MS5SaW5nUGxhbhJDCglTdGFnZVJpbmcSHi5w\
-        b3N0aG91c2UudjEuU3RhZ2VSaW5nUmVxdWVzdBoWLnBvc3Rob3VzZS52MS5SaW5nUGxhbhJDCglBcHBseVJpbmcSHi\
-        5wb3N0aG91c2UudjEuQXBwbHlSaW5nUmVxdWVzdBoWLnBvc3Rob3VzZS52MS5SaW5nUGxhbhJQCg5HZXRSaW5nSGlz\
-        dG9yeRIjLnBvc3Rob3VzZS52MS5HZXRSaW5nSGlzdG9yeVJlcXVlc3QaGS5wb3N0aG91c2UudjEuUmluZ0hpc3Rvcn\
-        kSTAoJTGlzdE5vZGVzEh4ucG9zdGhvdXNlLnYxLkxpc3ROb2Rlc1JlcXVlc3QaHy5wb3N0aG91c2UudjEuTGlzdE5v\
-        ZGVzUmVzcG9uc2USRQoKRm9yZ2V0Tm9kZRIfLnBvc3Rob3VzZS52MS5Gb3JnZXROb2RlUmVxdWVzdBoWLnBvc3Rob3\
-        VzZS52MS5SaW5nUGxhbhJSCgtJbml0Q2x1c3RlchIgLnBvc3Rob3VzZS52MS5Jbml0Q2x1c3RlclJlcXVlc3QaIS5w\
-        b3N0aG91c2UudjEuSW5pdENsdXN0ZXJSZXNwb25zZRJPCgpHZXRSZXBvcnRzEh8ucG9zdGhvdXNlLnYxLkdldFJlcG\
-        9ydHNSZXF1ZXN0GiAucG9zdGhvdXNlLnYxLkdldFJlcG9ydHNSZXNwb25zZRJSCgtSZXBsYWNlTm9kZRIgLnBvc3Ro\
-        b3VzZS52MS5SZXBsYWNlTm9kZVJlcXVlc3QaIS5wb3N0aG91c2UudjEuUmVwbGFjZU5vZGVSZXNwb25zZRJbCg5SZX\
-        NvbHZlUmVzdG9yZRIjLnBvc3Rob3VzZS52MS5SZXNvbHZlUmVzdG9yZVJlcXVlc3QaJC5wb3N0aG91c2UudjEuUmVz\
-        b2x2ZVJlc3RvcmVSZXNwb25zZRJPCgxNb3ZlTWV0YWRhdGESIS5wb3N0aG91c2UudjEuTW92ZU1ldGFkYXRhUmVxdW\
-        VzdBocLnBvc3Rob3VzZS52MS5NZXRhZGF0YVN0YXR1cxJFCgpCaW5kVGVuYW50Eh8ucG9zdGhvdXNlLnYxLkJpbmRU\
-        ZW5hbnRSZXF1ZXN0GhYucG9zdGhvdXNlLnYxLlJpbmdQbGFuEk8KCkxpc3RRdWV1ZXMSHy5wb3N0aG91c2UudjEuTG\
-        lzdFF1ZXVlc1JlcXVlc3QaIC5wb3N0aG91c2UudjEuTGlzdFF1ZXVlc1Jlc3BvbnNlEj4KCEdldFF1ZXVlEh0ucG9z\
-        dGhvdXNlLnYxLkdldFF1ZXVlUmVxdWVzdBoTLnBvc3Rob3VzZS52MS5RdWV1ZRJSCgtDaGFuZ2VRdWV1ZRIgLnBvc3\
-        Rob3VzZS52MS5DaGFuZ2VRdWV1ZVJlcXVlc3QaIS5wb3N0aG91c2UudjEuQ2hhbmdlUXVldWVSZXNwb25zZRJHCg1B\
-        ZGRJc3N1ZXJSdWxlEhsucG9zdGhvdXNlLnRydXN0LnYxLk5ld1J1bGUaGS5wb3N0aG91c2UudHJ1c3QudjEuUnVsZX\
-        MSSwoPTGlzdElzc3VlclJ1bGVzEh0ucG9zdGhvdXNlLnRydXN0LnYxLlJ1bGVRdWVyeRoZLnBvc3Rob3VzZS50cnVz\
-        dC52MS5SdWxlcxJNChFSZW1vdmVJc3N1ZXJSdWxlcxIdLnBvc3Rob3VzZS50cnVzdC52MS5SdWxlUXVlcnkaGS5wb3\
-        N0aG91c2UudHJ1c3QudjEuUnVsZXMSSwoPVGVzdElzc3VlclRva2VuEh0ucG9zdGhvdXNlLnRydXN0LnYxLlJ1bGVR\
-        dWVyeRoZLnBvc3Rob3VzZS50cnVzdC52MS5SdWxlcxJDCgdHZXRDYXJkEhoucG9zdGhvdXNlLnRydXN0LnYxLkZpbH\
-        RlchocLnBvc3Rob3VzZS50cnVzdC52MS5DYXJkVGV4dBJFCgtOYW1lQ2x1c3RlchIYLnBvc3Rob3VzZS50cnVzdC52\
-        MS5DYXJkGhwucG9zdGhvdXNlLnRydXN0LnYxLkNhcmRUZXh0EkIKB0FkZFBlZXISHC5wb3N0aG91c2UudHJ1c3Qudj\
-        EuQ2FyZFRleHQaGS5wb3N0aG91c2UudHJ1c3QudjEuUGVlcnMSQgoJTGlzdFBlZXJzEhoucG9zdGhvdXNlLnRydXN0\
-        LnYxLkZpbHRlchoZLnBvc3Rob3VzZS50cnVzdC52MS5QZWVycxJGCgtFeHBvcnRTa2lsbBIaLnBvc3Rob3VzZS50cn\
-        VzdC52MS5FeHBvcnQaGy5wb3N0aG91c2UudHJ1c3QudjEuRXhwb3J0cxJICg1VbmV4cG9ydFNraWxsEhoucG9zdGhv\
-        dXNlLnRydXN0LnYxLkV4cG9ydBobLnBvc3Rob3VzZS50cnVzdC52MS5FeHBvcnRzEkYKC0xpc3RFeHBvcnRzEhoucG\
-        9zdGhvdXNlLnRydXN0LnYxLkZpbHRlchobLnBvc3Rob3VzZS50cnVzdC52MS5FeHBvcnRzEkQKCkxpc3RHdWVzdHMS\
-        Gi5wb3N0aG91c2UudHJ1c3QudjEuRmlsdGVyGhoucG9zdGhvdXNlLnRydXN0LnYxLkd1ZXN0cxJBCghTZXRHdWVzdB\
-        IZLnBvc3Rob3VzZS50cnVzdC52MS5HdWVzdBoaLnBvc3Rob3VzZS50cnVzdC52MS5HdWVzdHNiBnByb3RvMw
+        ZSKAAQoXR2V0UXVldWVBY3Rpdml0eVJlcXVlc3QSEgoEbmFtZRgBIAEoCVIEbmFtZRIwCgZmaWx0ZXIYAiABKAsyGC\
+        5wb3N0aG91c2UudjEuQ2FsbEZpbHRlclIGZmlsdGVyEh8KC29taXRfZXZlbnRzGAMgASgIUgpvbWl0RXZlbnRzIogB\
+        ChhHZXRRdWV1ZUFjdGl2aXR5UmVzcG9uc2USNwoIYWN0aXZpdHkYASABKAsyGy5wb3N0aG91c2UudjEuUXVldWVBY3\
+        Rpdml0eVIIYWN0aXZpdHkSMwoHbWlzc2luZxgCIAMoCzIZLnBvc3Rob3VzZS52MS5NaXNzaW5nTm9kZVIHbWlzc2lu\
+        ZyI5Cg9GaW5kQ2FsbFJlcXVlc3QSDgoCaWQYASABKAlSAmlkEhYKBnByZWZpeBgCIAEoCVIGcHJlZml4IncKEEZpbm\
+        RDYWxsUmVzcG9uc2USLgoFY2FsbHMYASADKAsyGC5wb3N0aG91c2UudjEuQ2FsbFJlY29yZFIFY2FsbHMSMwoHbWlz\
+        c2luZxgCIAMoCzIZLnBvc3Rob3VzZS52MS5NaXNzaW5nTm9kZVIHbWlzc2luZyJQChJDaGFuZ2VRdWV1ZVJlcXVlc3\
+        QSEgoEbmFtZRgBIAEoCVIEbmFtZRIWCgZjaGFuZ2UYAiABKAlSBmNoYW5nZRIOCgJpZBgDIAEoCVICaWQiYAoTQ2hh\
+        bmdlUXVldWVSZXNwb25zZRIUCgVjYWxscxgBIAEoBFIFY2FsbHMSMwoHbWlzc2luZxgCIAMoCzIZLnBvc3Rob3VzZS\
+        52MS5NaXNzaW5nTm9kZVIHbWlzc2luZzLsJgoMQWRtaW5TZXJ2aWNlEkUKCUdldFN0YXR1cxIeLnBvc3Rob3VzZS52\
+        MS5HZXRTdGF0dXNSZXF1ZXN0GhgucG9zdGhvdXNlLnYxLk5vZGVTdGF0dXMSVQoMQ3JlYXRlVGVuYW50EiEucG9zdG\
+        hvdXNlLnYxLkNyZWF0ZVRlbmFudFJlcXVlc3QaIi5wb3N0aG91c2UudjEuQ3JlYXRlVGVuYW50UmVzcG9uc2USUgoL\
+        TGlzdFRlbmFudHMSIC5wb3N0aG91c2UudjEuTGlzdFRlbmFudHNSZXF1ZXN0GiEucG9zdGhvdXNlLnYxLkxpc3RUZW\
+        5hbnRzUmVzcG9uc2USPgoJR2V0VGVuYW50EhsucG9zdGhvdXNlLnYxLlRlbmFudFJlcXVlc3QaFC5wb3N0aG91c2Uu\
+        djEuVGVuYW50EkIKDVN1c3BlbmRUZW5hbnQSGy5wb3N0aG91c2UudjEuVGVuYW50UmVxdWVzdBoULnBvc3Rob3VzZS\
+        52MS5UZW5hbnQSQQoMUmVzdW1lVGVuYW50EhsucG9zdGhvdXNlLnYxLlRlbmFudFJlcXVlc3QaFC5wb3N0aG91c2Uu\
+        djEuVGVuYW50EkEKDERlbGV0ZVRlbmFudBIbLnBvc3Rob3VzZS52MS5UZW5hbnRSZXF1ZXN0GhQucG9zdGhvdXNlLn\
+        YxLlRlbmFudBI_CghTZXRRdW90YRIdLnBvc3Rob3VzZS52MS5TZXRRdW90YVJlcXVlc3QaFC5wb3N0aG91c2UudjEu\
+        VGVuYW50EkcKCVNldExpbWl0cxIeLnBvc3Rob3VzZS52MS5TZXRMaW1pdHNSZXF1ZXN0GhoucG9zdGhvdXNlLnYxLl\
+        RlbmFudExpbWl0cxJMCglDcmVhdGVLZXkSHi5wb3N0aG91c2UudjEuQ3JlYXRlS2V5UmVxdWVzdBofLnBvc3Rob3Vz\
+        ZS52MS5DcmVhdGVLZXlSZXNwb25zZRJWCg5DcmVhdGVCb3VuZEtleRIjLnBvc3Rob3VzZS52MS5DcmVhdGVCb3VuZE\
+        tleVJlcXVlc3QaHy5wb3N0aG91c2UudjEuQ3JlYXRlS2V5UmVzcG9uc2USRwoITGlzdEtleXMSGy5wb3N0aG91c2Uu\
+        djEuVGVuYW50UmVxdWVzdBoeLnBvc3Rob3VzZS52MS5MaXN0S2V5c1Jlc3BvbnNlEj4KCVJldm9rZUtleRIeLnBvc3\
+        Rob3VzZS52MS5SZXZva2VLZXlSZXF1ZXN0GhEucG9zdGhvdXNlLnYxLktleRJVCgxMaXN0Q2hhbm5lbHMSIS5wb3N0\
+        aG91c2UudjEuTGlzdENoYW5uZWxzUmVxdWVzdBoiLnBvc3Rob3VzZS52MS5MaXN0Q2hhbm5lbHNSZXNwb25zZRJBCg\
+        pHZXRDaGFubmVsEhwucG9zdGhvdXNlLnYxLkNoYW5uZWxSZXF1ZXN0GhUucG9zdGhvdXNlLnYxLkNoYW5uZWwSVQoM\
+        R3JhbnRDaGFubmVsEiEucG9zdGhvdXNlLnYxLkdyYW50Q2hhbm5lbFJlcXVlc3QaIi5wb3N0aG91c2UudjEuR3Jhbn\
+        RDaGFubmVsUmVzcG9uc2USVAoLUmV2b2tlR3JhbnQSIS5wb3N0aG91c2UudjEuR3JhbnRDaGFubmVsUmVxdWVzdBoi\
+        LnBvc3Rob3VzZS52MS5HcmFudENoYW5uZWxSZXNwb25zZRJYCg1EZWxldGVDaGFubmVsEiIucG9zdGhvdXNlLnYxLk\
+        RlbGV0ZUNoYW5uZWxSZXF1ZXN0GiMucG9zdGhvdXNlLnYxLkRlbGV0ZUNoYW5uZWxSZXNwb25zZRJVCg5WZXJpZnlD\
+        aGFubmVscxIjLnBvc3Rob3VzZS52MS5WZXJpZnlDaGFubmVsc1JlcXVlc3QaHC5wb3N0aG91c2UudjEuVmVyaWZ5UH\
+        JvZ3Jlc3MwARJRCgxDcmVhdGVCYWNrdXASIS5wb3N0aG91c2UudjEuQ3JlYXRlQmFja3VwUmVxdWVzdBocLnBvc3Ro\
+        b3VzZS52MS5CYWNrdXBQcm9ncmVzczABEmEKEENyZWF0ZUFkbWluVG9rZW4SJS5wb3N0aG91c2UudjEuQ3JlYXRlQW\
+        RtaW5Ub2tlblJlcXVlc3QaJi5wb3N0aG91c2UudjEuQ3JlYXRlQWRtaW5Ub2tlblJlc3BvbnNlEl4KD0xpc3RBZG1p\
+        blRva2VucxIkLnBvc3Rob3VzZS52MS5MaXN0QWRtaW5Ub2tlbnNSZXF1ZXN0GiUucG9zdGhvdXNlLnYxLkxpc3RBZG\
+        1pblRva2Vuc1Jlc3BvbnNlEmEKEFJldm9rZUFkbWluVG9rZW4SJS5wb3N0aG91c2UudjEuUmV2b2tlQWRtaW5Ub2tl\
+        blJlcXVlc3QaJi5wb3N0aG91c2UudjEuUmV2b2tlQWRtaW5Ub2tlblJlc3BvbnNlEmcKEkNvbmZpcm1SZXZvY2F0aW\
+        9ucxInLnBvc3Rob3VzZS52MS5Db25maXJtUmV2b2NhdGlvbnNSZXF1ZXN0GigucG9zdGhvdXNlLnYxLkNvbmZpcm1S\
+        ZXZvY2F0aW9uc1Jlc3BvbnNlEmEKEFJvdGF0ZVNpZ25pbmdLZXkSJS5wb3N0aG91c2UudjEuUm90YXRlU2lnbmluZ0\
+        tleVJlcXVlc3QaJi5wb3N0aG91c2UudjEuUm90YXRlU2lnbmluZ0tleVJlc3BvbnNlEkwKCURyYWluTm9kZRIeLnBv\
+        c3Rob3VzZS52MS5EcmFpbk5vZGVSZXF1ZXN0Gh8ucG9zdGhvdXNlLnYxLkRyYWluTm9kZVJlc3BvbnNlEmQKEUxpc3\
+        RSZWdpc3RyYXRpb25zEiYucG9zdGhvdXNlLnYxLkxpc3RSZWdpc3RyYXRpb25zUmVxdWVzdBonLnBvc3Rob3VzZS52\
+        MS5MaXN0UmVnaXN0cmF0aW9uc1Jlc3BvbnNlElMKD0dldFJlZ2lzdHJhdGlvbhIkLnBvc3Rob3VzZS52MS5HZXRSZW\
+        dpc3RyYXRpb25SZXF1ZXN0GhoucG9zdGhvdXNlLnYxLlJlZ2lzdHJhdGlvbhJeCg5EaXNjb3ZlckFnZW50cxIjLnBv\
+        c3Rob3VzZS52MS5EaXNjb3ZlckFnZW50c1JlcXVlc3QaJy5wb3N0aG91c2UudjEuTGlzdFJlZ2lzdHJhdGlvbnNSZX\
+        Nwb25zZRJSCgtQdXJnZU9yaWdpbhIgLnBvc3Rob3VzZS52MS5QdXJnZU9yaWdpblJlcXVlc3QaIS5wb3N0aG91c2Uu\
+        djEuUHVyZ2VPcmlnaW5SZXNwb25zZRJBCglHZXRHb3NzaXASHi5wb3N0aG91c2UudjEuR2V0R29zc2lwUmVxdWVzdB\
+        oULnBvc3Rob3VzZS52MS5Hb3NzaXASTwoKU3luY0dvc3NpcBIfLnBvc3Rob3VzZS52MS5TeW5jR29zc2lwUmVxdWVz\
+        dBogLnBvc3Rob3VzZS52MS5TeW5jR29zc2lwUmVzcG9uc2USOwoHR2V0UmluZxIcLnBvc3Rob3VzZS52MS5HZXRSaW\
+        5nUmVxdWVzdBoSLnBvc3Rob3VzZS52MS5SaW5nEkEKCFBsYW5SaW5nEh0ucG9zdGhvdXNlLnYxLlBsYW5SaW5nUmVx\
+        dWVzdBoWLnBvc3Rob3VzZS52MS5SaW5nUGxhbhJDCglTdGFnZVJpbmcSHi5wb3N0aG91c2UudjEuU3RhZ2VSaW5nUm\
+        VxdWVzdBoWLnBvc3Rob3VzZS52MS5SaW5nUGxhbhJDCglBcHBseVJpbmcSHi5wb3N0aG91c2UudjEuQXBwbHlSaW5n\
+        UmVxdWVzdBoWLnBvc3Rob3VzZS52MS5SaW5nUGxhbhJQCg5HZXRSaW5nSGlzdG9yeRIjLnBvc3Rob3VzZS52MS5HZX\
+        RSaW5nSGlzdG9yeVJlcXVlc3QaGS5wb3N0aG91c2UudjEuUmluZ0hpc3RvcnkSTAoJTGlzdE5vZGVzEh4ucG9zdGhv\
+        dXNlLnYxLkxpc3ROb2Rlc1JlcXVlc3QaHy5wb3N0aG91c2UudjEuTGlzdE5vZGVzUmVzcG9uc2USRQoKRm9yZ2V0Tm\
+        9kZRIfLnBvc3Rob3VzZS52MS5Gb3JnZXROb2RlUmVxdWVzdBoWLnBvc3Rob3VzZS52MS5SaW5nUGxhbhJSCgtJbml0\
+        Q2x1c3RlchIgLnBvc3Rob3VzZS52MS5Jbml0Q2x1c3RlclJlcXVlc3QaIS5wb3N0aG91c2UudjEuSW5pdENsdXN0ZX\
+        JSZXNwb25zZRJPCgpHZXRSZXBvcnRzEh8ucG9zdGhvdXNlLnYxLkdldFJlcG9ydHNSZXF1ZXN0GiAucG9zdGhvdXNl\
+        LnYxLkdldFJlcG9ydHNSZXNwb25zZRJSCgtSZXBsYWNlTm9kZRIgLnBvc3Rob3VzZS52MS5SZXBsYWNlTm9kZVJlcX\
+        Vlc3QaIS5wb3N0aG91c2UudjEuUmVwbGFjZU5vZGVSZXNwb25zZRJbCg5SZXNvbHZlUmVzdG9yZRIjLnBvc3Rob3Vz\
+        ZS52MS5SZXNvbHZlUmVzdG9yZVJlcXVlc3QaJC5wb3N0aG91c2UudjEuUmVzb2x2ZVJlc3RvcmVSZXNwb25zZRJPCg\
+        xNb3ZlTWV0YWRhdGESIS5wb3N0aG91c2UudjEuTW92ZU1ldGFkYXRhUmVxdWVzdBocLnBvc3Rob3VzZS52MS5NZXRh\
+        ZGF0YVN0YXR1cxJFCgpCaW5kVGVuYW50Eh8ucG9zdGhvdXNlLnYxLkJpbmRUZW5hbnRSZXF1ZXN0GhYucG9zdGhvdX\
+        NlLnYxLlJpbmdQbGFuEk8KCkxpc3RRdWV1ZXMSHy5wb3N0aG91c2UudjEuTGlzdFF1ZXVlc1JlcXVlc3QaIC5wb3N0\
+        aG91c2UudjEuTGlzdFF1ZXVlc1Jlc3BvbnNlEj4KCEdldFF1ZXVlEh0ucG9zdGhvdXNlLnYxLkdldFF1ZXVlUmVxdW\
+        VzdBoTLnBvc3Rob3VzZS52MS5RdWV1ZRJhChBHZXRRdWV1ZUFjdGl2aXR5EiUucG9zdGhvdXNlLnYxLkdldFF1ZXVl\
+        QWN0aXZpdHlSZXF1ZXN0GiYucG9zdGhvdXNlLnYxLkdldFF1ZXVlQWN0aXZpdHlSZXNwb25zZRJJCghGaW5kQ2FsbB\
+        IdLnBvc3Rob3VzZS52MS5GaW5kQ2FsbFJlcXVlc3QaHi5wb3N0aG91c2UudjEuRmluZENhbGxSZXNwb25zZRJSCgtD\
+        aGFuZ2VRdWV1ZRIgLnBvc3Rob3VzZS52MS5DaGFuZ2VRdWV1ZVJlcXVlc3QaIS5wb3N0aG91c2UudjEuQ2hhbmdlUX\
+        VldWVSZXNwb25zZRJHCg1BZGRJc3N1ZXJSdWxlEhsucG9zdGhvdXNlLnRydXN0LnYxLk5ld1J1bGUaGS5wb3N0aG91\
+        c2UudHJ1c3QudjEuUnVsZXMSSwoPTGlzdElzc3VlclJ1bGVzEh0ucG9zdGhvdXNlLnRydXN0LnYxLlJ1bGVRdWVyeR\
+        oZLnBvc3Rob3VzZS50cnVzdC52MS5SdWxlcxJNChFSZW1vdmVJc3N1ZXJSdWxlcxIdLnBvc3Rob3VzZS50cnVzdC52\
+        MS5SdWxlUXVlcnkaGS5wb3N0aG91c2UudHJ1c3QudjEuUnVsZXMSSwoPVGVzdElzc3VlclRva2VuEh0ucG9zdGhvdX\
+        NlLnRydXN0LnYxLlJ1bGVRdWVyeRoZLnBvc3Rob3VzZS50cnVzdC52MS5SdWxlcxJDCgdHZXRDYXJkEhoucG9zdGhv\
+        dXNlLnRydXN0LnYxLkZpbHRlchocLnBvc3Rob3VzZS50cnVzdC52MS5DYXJkVGV4dBJFCgtOYW1lQ2x1c3RlchIYLn\
+        Bvc3Rob3VzZS50cnVzdC52MS5DYXJkGhwucG9zdGhvdXNlLnRydXN0LnYxLkNhcmRUZXh0EkIKB0FkZFBlZXISHC5w\
+        b3N0aG91c2UudHJ1c3QudjEuQ2FyZFRleHQaGS5wb3N0aG91c2UudHJ1c3QudjEuUGVlcnMSQgoJTGlzdFBlZXJzEh\
+        oucG9zdGhvdXNlLnRydXN0LnYxLkZpbHRlchoZLnBvc3Rob3VzZS50cnVzdC52MS5QZWVycxJGCgtFeHBvcnRTa2ls\
+        bBIaLnBvc3Rob3VzZS50cnVzdC52MS5FeHBvcnQaGy5wb3N0aG91c2UudHJ1c3QudjEuRXhwb3J0cxJICg1VbmV4cG\
+        9ydFNraWxsEhoucG9zdGhvdXNlLnRydXN0LnYxLkV4cG9ydBobLnBvc3Rob3VzZS50cnVzdC52MS5FeHBvcnRzEkYK\
+        C0xpc3RFeHBvcnRzEhoucG9zdGhvdXNlLnRydXN0LnYxLkZpbHRlchobLnBvc3Rob3VzZS50cnVzdC52MS5FeHBvcn\
+        RzEkQKCkxpc3RHdWVzdHMSGi5wb3N0aG91c2UudHJ1c3QudjEuRmlsdGVyGhoucG9zdGhvdXNlLnRydXN0LnYxLkd1\
+        ZXN0cxJBCghTZXRHdWVzdBIZLnBvc3Rob3VzZS50cnVzdC52MS5HdWVzdBoaLnBvc3Rob3VzZS50cnVzdC52MS5HdW\
+        VzdHMy0gIKEUluc3BlY3Rpb25TZXJ2aWNlEk8KCkxpc3RRdWV1ZXMSHy5wb3N0aG91c2UudjEuTGlzdFF1ZXVlc1Jl\
+        cXVlc3QaIC5wb3N0aG91c2UudjEuTGlzdFF1ZXVlc1Jlc3BvbnNlEj4KCEdldFF1ZXVlEh0ucG9zdGhvdXNlLnYxLk\
+        dldFF1ZXVlUmVxdWVzdBoTLnBvc3Rob3VzZS52MS5RdWV1ZRJhChBHZXRRdWV1ZUFjdGl2aXR5EiUucG9zdGhvdXNl\
+        LnYxLkdldFF1ZXVlQWN0aXZpdHlSZXF1ZXN0GiYucG9zdGhvdXNlLnYxLkdldFF1ZXVlQWN0aXZpdHlSZXNwb25zZR\
+        JJCghGaW5kQ2FsbBIdLnBvc3Rob3VzZS52MS5GaW5kQ2FsbFJlcXVlc3QaHi5wb3N0aG91c2UudjEuRmluZENhbGxS\
+        ZXNwb25zZWIGcHJvdG8z
         """)),
     FileDescriptor(
       name: "posthouse/v1/catalogue.proto",

@@ -77,7 +77,7 @@ class Causes(contextlib.ExitStack):
             list(pool.map(lambda _: self.caller.submit(SKILLS[cause], seconds), range(count)))
 
     def plant(self) -> None:
-        """The relay needs some seconds to notice some causes, so poll. The backlog lasts five minutes."""
+        """The relay needs some seconds to notice some causes, so poll. After 80 s it drops the frozen worker."""
         self.serve(*(SKILLS[cause] for cause in ("ok", "failing_handler", "backlog", "slow_handler")))
         self.submit("slow_handler", 3, ENDLESS)
         self.submit("backlog", 600, 0.5)

@@ -1,0 +1,12 @@
+package import Base
+package import Codec
+
+/// A blocking connection to the agents' endpoint, with an agent's credential. `ClientCommands` supplies it.
+package protocol TenantLink: SendableMetatype {
+  /// Connects for `body`. An error that is no `Fault` is shown, and sets the command's exit code.
+  static func open(for call: Call, _ body: (any TenantLink) throws -> Void) throws(Fault)
+
+  func call<Response: ProtoMessage>(
+    _ method: MethodDescriptor, _ request: some ProtoMessage, timeout: Interval
+  ) throws -> Response
+}

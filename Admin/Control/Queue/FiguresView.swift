@@ -1,0 +1,136 @@
+internal import Activity
+internal import AdminMessages
+internal import Json
+
+/// The outcomes and durations of a skill's calls, and the diagnosis that follows from them.
+struct FiguresView {
+  private static let percentiles = [50, 95, 99]
+
+  private let queue: AdminQueue
+  private let diagnosis: SkillDiagnosis
+
+  init(_ queue: AdminQueue) {
+    self.queue = queue
+    diagnosis = SkillDiagnosis(queue)
+  }
+
+  /// An older or a silent node may hide a problem.
+  private var isIncomplete: Bool { queue.figures == nil || !queue.missing.isEmpty }
+
+  private var outcomes: [(name: String, count: UInt64)] {
+    let ended = queue.figures?.outcomes ?? AdminCallOutcomes()
+    return [
+      ("succeeded", ended.succeeded), ("errored", ended.errored), ("refused", ended.refused),
+      ("unknown", ended.unknown), ("expired", ended.expired), ("cancelled", ended.cancelled),
+      ("dead", ended.dead), ("aborted", ended.aborted),
+    ]
+  }
+
+  // MARK: text
+
+  /// The cell of a list.
+  var problem: String {
+    if queue.figures?.unserved == true { return "never served" }
+    return diagnosis.findings.first?.cause.title ?? (isIncomplete ? "unknown" : "-")
+  }
+
+  var fields: [Field] {
+    guard let figures = queue.figures else {
+      let counts = "\(queue.completed) completed, \(queue.failed) failed, \(queue.retries) retries"
+      return [Field("Since loading", counts)]
+    }
+    if figures.unserved {
+      return [
+        Field("Waiting in callers", "\(figures.unsent)"),
+        Field("Last called", Shown.time(figures.askedUnixNs)),
+      ]
+    }
+    let shown = outcomes.prefix(2) + outcomes.dropFirst(2).filter { $0.count > 0 }
+    let counts = shown.map { "\($0.count) \($0.name)" } + ["\(queue.retries) retries"]
+    let recent = figures.recent ?? AdminQueuePoint()
+    return [
+      Field("Since loading", counts.joined(separator: ", ")),
+      Field("Time waiting", Self.text(figures.waited)),
+      Field("Time running", Self.text(figures.ran)),
+      Field(
+        "Last 5 minutes",
+        "\(recent.submitted) submitted, \(recent.finished) finished, \(recent.errors) errors, "
+          + "\(recent.unanswered) unanswered, \(recent.lostLeases) lost leases"),
+    ]
+  }
+
+  /// The causes, the likeliest first, and the next command to type.
+  func notes(again: (String) -> String) -> [Note] {
+    var notes = diagnosis.findings.flatMap {
+      [Note("Cause: \($0.cause.title): \($0.text).", .bad), Note("  \($0.advice)")]
+    }
+    if queue.figures == nil {
+      return notes + [Note("Outcomes and times are unknown: upgrade the queue's node to 0.3.0.")]
+    }
+    if !queue.missing.isEmpty { notes.append(Note("A part of the queue has not answered.", .bad)) }
+    guard let cause = diagnosis.findings.first?.cause else {
+      return notes.isEmpty && queue.dead == 0 ? [Note("No problem found.", .good)] : notes
+    }
+    let command =
+      switch cause {
+      case _ where queue.figures?.unserved == true: "calls \(queue.name) -o wide"
+      case .noWorker, .frozenWorker, .backlog: "workers \(queue.name)"
+      case .failingHandler: "calls \(queue.name) --outcome failed"
+      case .slowHandler: "calls \(queue.name) --outcome slow"
+      }
+    return notes + [Note("Next: \(again("posthouse queue \(command)"))")]
+  }
+
+  private static func text(_ durations: AdminDurations?) -> String {
+    let parts = summary(durations).compactMap { name, time in
+      time.map { "\(name) \(Shown.duration($0))" }
+    }
+    return Shown.orDash(parts.joined(separator: ", "))
+  }
+
+  /// The mean and the percentiles in nanoseconds; nil without samples.
+  private static func summary(_ durations: AdminDurations?) -> [(String, Int64?)] {
+    let all = durations ?? AdminDurations()
+    let mean = all.count == 0 ? nil : Int64(clamping: all.sumUs / all.count) &* 1_000
+    return [("mean", mean)] + percentiles.map { ("p\($0)", all.quantileNs(Double($0) / 100)) }
+  }
+
+  // MARK: JSON
+
+  var members: [JsonMember] {
+    let findings = diagnosis.findings.map {
+      JsonValue.object([
+        ("cause", .string($0.cause.rawValue)), ("text", .string($0.text)),
+        ("advice", .string($0.advice)),
+      ])
+    }
+    let cause = findings.isEmpty && isIncomplete ? "unknown" : diagnosis.verdict
+    let verdict: [JsonMember] = [("cause", .string(cause)), ("findings", .array(findings))]
+    guard let figures = queue.figures else { return verdict }
+    let details: [JsonMember] = [
+      // These two stand beside `completed`, which counts both.
+      ("succeeded", .unsigned(figures.outcomes?.succeeded ?? 0)),
+      ("errored", .unsigned(figures.outcomes?.errored ?? 0)),
+      ("outcomes", .object(outcomes.map { ($0.name, .unsigned($0.count)) })),
+      ("waited", Self.json(figures.waited)), ("ran", Self.json(figures.ran)),
+      ("recent", Self.json(figures.recent ?? AdminQueuePoint())),
+      ("longest_running_ms", Shown.millisecondsJson(figures.longestRunNs)),
+      ("silent_workers", .count(figures.silentWorkers)),
+      ("sick_workers", .count(figures.sickWorkers)), ("unserved", .bool(figures.unserved)),
+      ("unsent", .unsigned(figures.unsent)), ("last_called", Shown.timeJson(figures.askedUnixNs)),
+    ]
+    return verdict + details
+  }
+
+  private static func json(_ durations: AdminDurations?) -> JsonValue {
+    .object(summary(durations).map { ("\($0)_ms", $1.map(Shown.millisecondsJson) ?? .null) })
+  }
+
+  private static func json(_ period: AdminQueuePoint) -> JsonValue {
+    .object([
+      ("submitted", .unsigned(period.submitted)), ("finished", .unsigned(period.finished)),
+      ("errors", .unsigned(period.errors)), ("unanswered", .unsigned(period.unanswered)),
+      ("retries", .unsigned(period.retries)), ("lost_leases", .unsigned(period.lostLeases)),
+    ])
+  }
+}

@@ -1,0 +1,133 @@
+internal import Activity
+internal import AdminMessages
+internal import Base
+internal import Settings
+
+enum QueueList: Command {
+  static let form = CommandForm(
+    "queue ls", "List the queues of skills, each with its likeliest problem.",
+    arguments: [CommandArgument("PREFIX", required: false)],
+    options: [
+      CommandOption("--unserved", "Only skills that were called, but that no worker has served."),
+      QueueSource.credential,
+    ], examples: ["posthouse queue ls acme/", "posthouse queue ls --unserved"])
+
+  static func run(_ call: Call) throws(Fault) {
+    try QueueSource.open(for: call) { source in
+      var queues = [AdminQueue]()
+      var missing = MissingNodes()
+      var after = ""
+      repeat {
+        let page = try source.list(AdminListQueuesRequest(prefix: call.word(0), after: after))
+        guard page.next.isEmpty || page.next > after else {
+          throw Fault(.internal, "the node repeats a page of queues")
+        }
+        missing.add(page.missing)
+        queues += page.queues
+        after = page.next
+      } while !after.isEmpty
+      call.renderer.show(
+        call.parsed.has("--unserved")
+          ? QueueView.unserved(among: queues) : .list(QueueView.columns, queues.map(QueueView.row)))
+      missing.tell(call, "queues")
+    }
+  }
+}
+
+enum QueueShow: Command {
+  static let form = CommandForm(
+    "queue show", "Show a queue's figures, and why its calls are slow or fail.",
+    arguments: [CommandArgument("QUEUE")], options: [QueueSource.credential],
+    examples: [
+      "posthouse queue show acme/translate",
+      "posthouse queue show acme/translate --credential-file worker.credential",
+    ])
+
+  static func run(_ call: Call) throws(Fault) {
+    try QueueSource.open(for: call) { source in
+      let queue = try source.queue(call.word(0))
+      call.renderer.show(QueueView.record(queue, again: call.again))
+      call.reportMissing(queue.missing, "not counted: the calls at")
+    }
+  }
+}
+
+enum QueueWorkers: Command {
+  static let form = CommandForm(
+    "queue workers", "List a queue's present and recent workers, with their health.",
+    arguments: [CommandArgument("QUEUE")], options: [QueueSource.credential],
+    examples: ["posthouse queue workers acme/translate"])
+
+  static func run(_ call: Call) throws(Fault) {
+    try QueueSource.open(for: call) { source in
+      let found = try source.activity(AdminGetQueueActivityRequest(name: call.word(0)))
+      let rows = (found.activity?.workers ?? []).map(WorkerView.row)
+      call.renderer.show(.list(WorkerView.columns, rows))
+      call.reportMissing(found.missing, "not listed: the workers at")
+    }
+  }
+}
+
+enum QueueCalls: Command {
+  static let form = CommandForm(
+    "queue calls", "List a queue's open and recent calls, the newest first.",
+    arguments: [CommandArgument("QUEUE")],
+    options: [
+      CommandOption(
+        "--outcome", value: "STATE",
+        "Only calls that are open, failed or slow, or in one state such as errored."),
+      CommandOption("--limit", value: "N", "At most so many calls, up to 1000. Default: 20."),
+      QueueSource.credential,
+    ], examples: ["posthouse queue calls acme/translate --outcome failed --limit 5"])
+
+  static func run(_ call: Call) throws(Fault) {
+    let filter = AdminCallFilter(
+      state: call.parsed.value("--outcome") ?? "",
+      limit: try call.number("--limit", in: 1...Limits.queueListRows) ?? 20)
+    do { _ = try CallSelection(filter) } catch { throw Fault(.usage, "--outcome: \(error.detail)") }
+    try QueueSource.open(for: call) { source in
+      let found = try source.activity(
+        AdminGetQueueActivityRequest(name: call.word(0), filter: filter, omitEvents: true))
+      call.renderer.show(CallView.list(found.activity ?? AdminQueueActivity()))
+      call.reportMissing(found.missing, "not listed: the calls at")
+    }
+  }
+}
+
+enum QueueCallShow: Command {
+  static let form = CommandForm(
+    "queue call", "Show one call's timeline, by the id in an error or a log.",
+    arguments: [CommandArgument("CALL")],
+    options: [
+      CommandOption("--queue", value: "QUEUE", "Look only in this queue. Default: in all."),
+      QueueSource.credential,
+    ], examples: ["posthouse queue call 5f0c1d7e9a2b4c68b3e1f7a09d4c2e81"])
+
+  static func run(_ call: Call) throws(Fault) {
+    let id = call.word(0).lowercased()
+    guard Text.hexDecode(id)?.count == 16 else {
+      throw Fault(
+        .usage, "a call's id has 32 hexadecimal digits; `posthouse queue calls QUEUE` lists ids")
+    }
+    try QueueSource.open(for: call) { source in
+      let found = try find(id, in: call.parsed.value("--queue"), at: source)
+      if let newest = found.calls.first {
+        call.renderer.show(CallView.record(newest, alsoIn: found.calls.dropFirst().map(\.queue)))
+        // The call may have further events in a lane at a silent node.
+        return call.reportMissing(found.missing, "not searched: the calls at")
+      }
+      if found.missing.isEmpty { throw Fault(.notFound, "no call \(id) is known") }
+      let nodes = found.missing.map { "\($0.name) (\($0.why))" }.joined(separator: ", ")
+      throw Fault(.unavailable, "call \(id) was not found, but may be at \(nodes)")
+    }
+  }
+
+  private static func find(_ id: String, in queue: String?, at source: QueueSource) throws
+    -> AdminFindCallResponse
+  {
+    guard let queue else { return try source.find(AdminFindCallRequest(id: id)) }
+    let found = try source.activity(
+      AdminGetQueueActivityRequest(name: queue, filter: AdminCallFilter(id: id, limit: 1)))
+    return AdminFindCallResponse(calls: found.activity?.calls ?? [], missing: found.missing)
+  }
+}

@@ -1,0 +1,89 @@
+internal import AdminMessages
+internal import Base
+internal import Codec
+internal import Settings
+
+/// Answers the commands that read queues: `AdminService` for an operator, and `InspectionService` for a tenant.
+struct QueueSource {
+  static let credential = CommandOption(
+    "--credential-file", value: "FILE", "Ask as a tenant, with an agent's credential.")
+
+  private static let operatorOptions =
+    NodeTarget.options + ["--admin-token", "--tls", "--ca", "--insecure"]
+  private static let tenantVariables = [
+    "POSTHOUSE_CREDENTIAL", "POSTHOUSE_CREDENTIAL_FILE", "POSTHOUSE_API_KEY",
+    "POSTHOUSE_TOKEN_FILE",
+  ]
+
+  private let call: Call
+  /// nil: the operator asks.
+  private let tenant: (any TenantLink)?
+
+  static func open(for call: Call, _ body: (QueueSource) throws -> Void) throws(Fault) {
+    if try isTenant(call) {
+      guard let link = call.commands.client?.tenantLink else {
+        throw Fault(.unimplemented, "this program cannot act as an agent")
+      }
+      return try link.open(for: call) { try body(QueueSource(call: call, tenant: $0)) }
+    }
+    do {
+      try body(QueueSource(call: call, tenant: nil))
+    } catch {
+      throw error as? Fault ?? Fault(.internal, "\(error)")
+    }
+  }
+
+  /// An agent's variables count only where no node is named or found, so that they never narrow an operator's view.
+  private static func isTenant(_ call: Call) throws(Fault) -> Bool {
+    let operatorOption = operatorOptions.first(where: call.parsed.has)
+    if let file = call.parsed.value(credential.name) {
+      if file.isEmpty { throw Fault(.usage, "\(credential.name) is empty") }
+      guard let operatorOption else { return true }
+      throw Fault(
+        .usage,
+        "\(operatorOption) does not go with \(credential.name): a credential names its own relay")
+    }
+    guard operatorOption == nil,
+      tenantVariables.contains(where: { call.environment[$0]?.isEmpty == false }),
+      case .data(_, isExplicit: false) = try NodeTarget.find(call.parsed, call.environment)
+    else { return false }
+    return (try? call.link()) == nil
+  }
+
+  func list(_ request: AdminListQueuesRequest) throws -> AdminListQueuesResponse {
+    try ask(AdminService.listQueues, or: InspectionService.listQueues, request)
+  }
+
+  func queue(_ name: String) throws -> AdminQueue {
+    let queue: AdminQueue = try ask(
+      AdminService.getQueue, or: InspectionService.getQueue, AdminGetQueueRequest(name: name))
+    if queue.node.isEmpty, queue.lanes.isEmpty, let owner = queue.missing.first {
+      throw Fault(received: .unavailable, owner.why)
+    }
+    return queue
+  }
+
+  func activity(_ request: AdminGetQueueActivityRequest) throws -> AdminGetQueueActivityResponse {
+    try ask(AdminService.getQueueActivity, or: InspectionService.getQueueActivity, request)
+  }
+
+  func find(_ request: AdminFindCallRequest) throws -> AdminFindCallResponse {
+    try ask(AdminService.findCall, or: InspectionService.findCall, request)
+  }
+
+  private func ask<Response: ProtoMessage>(
+    _ method: MethodDescriptor, or tenantMethod: MethodDescriptor, _ request: some ProtoMessage
+  ) throws -> Response {
+    if let tenant { return try tenant.call(tenantMethod, request, timeout: call.timeout()) }
+    do throws(Fault) {
+      return try call.link().call(method, request, timeout: call.timeout())
+    } catch {
+      guard error.code == .unimplemented,
+        [AdminService.getQueueActivity, AdminService.findCall].contains(method)
+      else { throw error }
+      throw Fault(
+        .unimplemented, "the node has no history of workers and calls: upgrade it to 0.3.0 or later"
+      )
+    }
+  }
+}

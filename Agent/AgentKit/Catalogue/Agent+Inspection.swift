@@ -1,0 +1,15 @@
+package import Codec
+
+extension Agent {
+  /// Calls a method of the relay's `InspectionService` for `posthouse queue`. The command brings the messages, so that the
+  /// agents' library does not link those of the operator.
+  package func inspect<Response: ProtoMessage>(
+    _ method: MethodDescriptor, _ request: some ProtoMessage, timeout: Duration
+  ) async throws(AgentError) -> Response {
+    if isClosed { throw .agentClosed }
+    return try await link.bounded(timeout, "inspecting queues") {
+      [finder] () async throws(AgentError) in
+      try await finder.catalogue.ask(method, request, feature: "view of queues for tenants")
+    }
+  }
+}

@@ -1,0 +1,126 @@
+import Accounts
+import AdminMessages
+import DataPlane
+package import Grpc
+import NodeCore
+import Token
+
+/// Binds `posthouse.v1.InspectionService` to a server: a tenant gets the operator's answers, within its `InspectionScope`.
+package struct InspectionRoutes: Sendable {
+  private typealias Reply = QueueAdmin.Reply
+
+  private unowned let node: any OperatedNode
+  private let budget = Guarded(InspectionBudget())
+  private var home: EventLoop { node.loops[0] }
+
+  package init(node: any OperatedNode) { self.node = node }
+
+  package func register(on server: GrpcServer) {
+    route(server, InspectionService.listQueues, list)
+    route(server, InspectionService.getQueue, get)
+    route(server, InspectionService.getQueueActivity, activity)
+    route(server, InspectionService.findCall, find)
+  }
+
+  // MARK: methods, on loop 0
+
+  private func list(
+    _ request: AdminListQueuesRequest, _ scope: InspectionScope,
+    _ reply: @escaping Reply<AdminListQueuesResponse>
+  ) throws(Fault) {
+    page(try scope.narrow(prefix: request.prefix), after: request.after, scope, reply)
+  }
+
+  /// A page's cursor is a name, so it must be in the scope too. Pages without such a name are skipped.
+  private func page(
+    _ prefix: String, after: String, missing: [AdminMissingNode] = [], _ scope: InspectionScope,
+    _ reply: @escaping Reply<AdminListQueuesResponse>
+  ) {
+    QueueAdmin(node: node).list(AdminListQueuesRequest(prefix: prefix, after: after), home) {
+      result in
+      guard case .success(var found) = result else { return reply(result) }
+      found.queues.removeAll { !scope.contains($0.name) }
+      found.missing += missing.filter { !found.missing.contains($0) }
+      if found.next.isEmpty { return reply(.success(found)) }
+      guard let last = found.queues.last else {
+        return page(prefix, after: found.next, missing: found.missing, scope, reply)
+      }
+      found.next = last.name
+      reply(.success(found))
+    }
+  }
+
+  private func get(
+    _ request: AdminGetQueueRequest, _ scope: InspectionScope, _ reply: @escaping Reply<AdminQueue>
+  ) throws(Fault) {
+    try scope.require(request.name)
+    QueueAdmin(node: node).get(request, home) { result in
+      guard let fault = result.fault, fault.code == .unavailable else { return reply(result) }
+      // An agent would take this error for an outage of the node that it has asked, and repeat its request.
+      let owner = AdminMissingNode(why: "\(fault)", code: fault.code.rawValue)
+      reply(.success(AdminQueue(name: request.name, missing: [owner])))
+    }
+  }
+
+  private func activity(
+    _ request: AdminGetQueueActivityRequest, _ scope: InspectionScope,
+    _ reply: @escaping Reply<AdminGetQueueActivityResponse>
+  ) throws(Fault) {
+    try scope.require(request.name)
+    QueueInspector(node: node).activity(request, home, reply)
+  }
+
+  private func find(
+    _ request: AdminFindCallRequest, _ scope: InspectionScope,
+    _ reply: @escaping Reply<AdminFindCallResponse>
+  ) throws(Fault) {
+    let own = AdminFindCallRequest(id: request.id, prefix: try scope.narrow(prefix: request.prefix))
+    QueueInspector(node: node).find(own, home) { result in
+      guard case .success(var found) = result else { return reply(result) }
+      found.calls.removeAll { !scope.contains($0.queue) }
+      reply(.success(found))
+    }
+  }
+
+  // MARK: admission
+
+  private func route<Request: ProtoMessage, Response: ProtoMessage>(
+    _ server: GrpcServer, _ method: MethodDescriptor,
+    _ serve:
+      @escaping @Sendable (Request, InspectionScope, @escaping Reply<Response>) throws(Fault) ->
+      Void
+  ) {
+    // A request has only names and an id.
+    server.register(method, limits: GrpcLimits(messageBytes: 4 << 10)) { _ in
+      unaryCall { call, bytes, reply in
+        let caller = Presented(from: call.peer, field: call.metadata(_:))
+        home.post {
+          let gate = RequestGate(authority: node.authority, shard: node.shards[0])
+          gate.identify(caller) { holder in
+            do throws(Fault) {
+              let scope = try admit(holder.get())
+              try serve(Request(request: bytes), scope) { reply($0.map { $0.encoded() }) }
+            } catch {
+              gate.noteRefusal(of: caller, error)
+              reply(.failure(error))
+            }
+          }
+        }
+      }
+    }
+  }
+
+  private func admit(_ holder: KeyHolder?) throws(Fault) -> InspectionScope {
+    guard let holder else {
+      throw Fault(
+        .unauthorized, "inspecting queues requires a tenant's key, also under --auth open")
+    }
+    let scope = try InspectionScope(holder.principal, holder.scopes, holder.binding)
+    var isGranted = false
+    budget.change { isGranted = $0.take(for: holder.principal.tenant, at: home.now.monotonic) }
+    guard isGranted else {
+      throw Fault(.rateLimited, "tenant \(scope.tenant) inspects its queues too often")
+    }
+    return scope
+  }
+}
