@@ -34,6 +34,8 @@ extension NodeSettings {
       case httpTls = "http_tls"
     }
 
+    /// The HTTPS addresses that lead to the cluster's edge listeners.
+    public private(set) var edges: [HostPort] = []
     private var host: String?
     private var addresses: [Listener: HostPort] = [:]
 
@@ -44,11 +46,23 @@ extension NodeSettings {
         let key = "public." + listener.rawValue
         if let given = s.address(key) { addresses[listener] = try s.dialable(given, key) }
       }
+      guard case .list(let entries) = s["public.edges"].value else { return }
+      for entry in entries where !entry.isEmpty {
+        guard !entry.contains("/"), let place = HostPort(entry) else {
+          throw Fault(
+            .badSetting, "public.edges: an entry is HOST:PORT, such as eu.example.org:443")
+        }
+        edges.append(try s.dialable(place, "public.edges"))
+      }
     }
 
     /// `bound`: the listener's own address; empty: it is off, though a proxy may offer it.
     public func address(of listener: Listener, bound: String) -> String {
-      if let given = addresses[listener] { return given.description }
+      addresses[listener]?.description ?? address(bound: bound)
+    }
+
+    /// Returns a listener's address with `public.host`.
+    public func address(bound: String) -> String {
       guard let host, let place = HostPort(bound), !place.isLoopback else { return bound }
       return HostPort(host: host, port: place.port).description
     }

@@ -66,6 +66,9 @@ public struct NodeSettings: Sendable {
   public var http: HostPort?
   public var grpcTls: HostPort?
   public var httpTls: HostPort?
+  /// All services for agents on one port, and none for operators.
+  public var edge: HostPort?
+  public var edgeTls: HostPort?
   /// gRPC and the token API over HTTP/3.
   public var quic: HostPort?
   public var registryAddress: HostPort?
@@ -132,6 +135,8 @@ public struct NodeSettings: Sendable {
     http = s.address("http")
     grpcTls = s.address("grpc_tls")
     httpTls = s.address("http_tls")
+    edge = s.address("edge")
+    edgeTls = s.address("edge_tls")
     quic = s.address("quic")
     registryAddress = s.address("registry.listen")
     registryApi = s.address("registry.api")
@@ -216,7 +221,7 @@ public struct NodeSettings: Sendable {
   }
 
   private var tlsListeners: [(name: String, address: HostPort?)] {
-    [("grpc_tls", grpcTls), ("http_tls", httpTls), ("quic", quic)]
+    [("grpc_tls", grpcTls), ("http_tls", httpTls), ("edge_tls", edgeTls), ("quic", quic)]
   }
 
   /// True when a listener shows the certificate `tls.cert`.
@@ -225,7 +230,7 @@ public struct NodeSettings: Sendable {
   /// Checks settings that depend on each other.
   public func validate() throws(Fault) {
     if data.isEmpty { throw Fault(.badSetting, "data names no directory") }
-    guard grpc != nil || grpcTls != nil else {
+    guard [grpc, grpcTls, edge, edgeTls].contains(where: { $0 != nil }) else {
       throw Fault(.badSetting, "grpc and grpc_tls are both off: nothing to serve")
     }
     if let tls, tls.certificate.isEmpty || tls.key.isEmpty {
@@ -271,7 +276,7 @@ public struct NodeSettings: Sendable {
         .badSetting,
         "registry.api = \(address) shows everyone who reaches it all agents: say --insecure if so")
     }
-    for (name, address) in [("grpc", grpc), ("http", http)] {
+    for (name, address) in [("grpc", grpc), ("http", http), ("edge", edge)] {
       if let address, !address.isLoopback {
         throw Fault(
           .badSetting,

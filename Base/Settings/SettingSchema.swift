@@ -62,6 +62,13 @@ extension SettingSchema {
       "http_tls", .address, "off", "Token API over TLS; wants a certificate.", flag: "--http-tls",
       placeholder: "HOST:PORT"),
     SettingKey(
+      "edge", .address, "off", "The same as edge_tls without TLS, for a proxy that terminates it.",
+      flag: "--edge", placeholder: "HOST:PORT"),
+    SettingKey(
+      "edge_tls", .address, "off",
+      "One HTTPS port for all that agents do, without metrics, console or admin calls.",
+      flag: "--edge-tls", placeholder: "HOST:PORT"),
+    SettingKey(
       "quic", .address, "off", "gRPC and token API over HTTP/3 (UDP); wants a certificate.",
       flag: "--quic", placeholder: "HOST:PORT"),
     SettingKey(
@@ -87,6 +94,9 @@ extension SettingSchema {
     SettingKey("public.quic", .address, "off", "Address that /v1/relays lists for quic."),
     SettingKey(
       "public.registry", .address, "off", "Address that /v1/relays lists for the registry."),
+    SettingKey(
+      "public.edges", .list, "",
+      "The cluster's HTTPS entry points (HOST:PORT), which /v1/relays lists on edge and edge_tls."),
     SettingKey(
       "probes.listen", .address, "off",
       "Probes alone, without TLS or credential; open before the node is in its cluster.",

@@ -149,6 +149,7 @@ paths:
       summary: The nodes of this cluster, for clients that choose the nearest
       description: |
         Agents may connect to any node; each answers with the nodes it knows. A node without a cluster lists itself.
+        An edge listener lists the entry points of `public.edges` in place of nodes.
       responses:
         "200":
           description: The nodes, by name.
@@ -1820,6 +1821,12 @@ components:
         relays:
           type: array
           items: {$ref: "#/components/schemas/Relay"}
+        edge:
+          type: object
+          description: Only from an edge listener. The address that was asked, and each listed one, also carries gRPC.
+          required: [registry]
+          properties:
+            registry: {type: boolean, description: Whether these addresses serve the registry.}
     Relay:
       type: object
       required: [name, available, slots, version]

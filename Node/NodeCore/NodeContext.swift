@@ -12,6 +12,8 @@ public struct NodeAddresses: Sendable {
   public var http = ""
   public var grpcTls = ""
   public var httpTls = ""
+  public var edge = ""
+  public var edgeTls = ""
   public var quic = ""
   public var registry = ""
   public var registryApi = ""
@@ -41,6 +43,8 @@ public struct NodeAddresses: Sendable {
     out.http = names.address(of: .http, bound: http)
     out.grpcTls = names.address(of: .grpcTls, bound: grpcTls)
     out.httpTls = names.address(of: .httpTls, bound: httpTls)
+    out.edge = names.address(bound: edge)
+    out.edgeTls = names.address(bound: edgeTls)
     out.quic = names.address(of: .quic, bound: quic)
     out.registry = names.address(of: .registry, bound: registry)
     return out

@@ -406,8 +406,9 @@ final class AdminCalls: @unchecked Sendable {
       out.grpcAddress = node.addresses.grpc
       out.httpAddress = node.addresses.http
       let listed = node.context.publicAddresses.value
-      if !listed.httpTls.isEmpty { out.apiUrls.append("https://" + listed.httpTls) }
-      if !listed.http.isEmpty { out.apiUrls.append("http://" + listed.http) }
+      let secure = node.settings.public.edges.map(\.description) + [listed.httpTls, listed.edgeTls]
+      out.apiUrls = secure.filter { !$0.isEmpty }.map { "https://" + $0 }
+      out.apiUrls += [listed.http, listed.edge].filter { !$0.isEmpty }.map { "http://" + $0 }
       out.dataDirectory = node.settings.data
       out.auth = node.settings.auth.rawValue
       out.draining = node.readiness.isDraining

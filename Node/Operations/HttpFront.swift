@@ -15,7 +15,16 @@ package final class HttpFront: HttpHandler, @unchecked Sendable {
   package init(node: any OperatedNode, skills: any SkillRoutes, quicPort: UInt16?) {
     alternative = quicPort.map { "h3=\":\($0)\"; ma=3600" }
     self.node = node
-    api = TokenApi(
+    api = Self.makeApi(of: node, skills: skills) { [unowned node] authority, done in
+      ClusterAdmin.relays(node, askedAt: authority, done)
+    }
+  }
+
+  static func makeApi(
+    of node: any OperatedNode, skills: any SkillRoutes,
+    relays: @escaping (_ authority: String, @escaping @Sendable ([UInt8]) -> Void) -> Void
+  ) -> TokenApi {
+    TokenApi(
       settings: node.settings.tokenSettings,
       submit: { [unowned node] request, reply in
         node.authority.submit(request) { result in
@@ -31,9 +40,7 @@ package final class HttpFront: HttpHandler, @unchecked Sendable {
         : { [unowned node] (ttl) throws(Fault) in
           try node.authority.tokenForAnyone(ttlSeconds: ttl, at: node.loops[0].now.wall)
         },
-      relays: { [unowned node] authority, done in
-        ClusterAdmin.relays(node, askedAt: authority, done)
-      })
+      relays: relays)
   }
 
   package func receive(_ request: HttpRequest, _ responder: HttpResponder) {

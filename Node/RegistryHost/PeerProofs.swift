@@ -1,6 +1,5 @@
 import BaseCrypto
 import Digest
-import Grpc
 import NodeCore
 import P2P
 
@@ -20,15 +19,15 @@ final class PeerProofs {
   init(_ mode: NodeSettings.Proof) { self.mode = mode }
 
   /// True: the call is proved. False: unsigned, which is in order. Throws for what must be refused.
-  func check(_ call: GrpcCall, peerID: String, request: [UInt8]) throws(Fault) -> Bool {
+  func check(_ call: RegistryCall, peerID: String, at wall: Instant) throws(Fault) -> Bool {
     if mode == .off { return false }
-    guard let text = call.metadata(PeerProofs.field) else {
+    guard let text = call.proof else {
       if mode == .required {
         throw Fault(.unauthorized, "this relay wants calls signed with the key of the peer_id")
       }
       return false
     }
-    try verify(text, call.path, peerID, request, wall: call.loop.now.wall.nanoseconds)
+    try verify(text, call.path, peerID, call.request, wall: wall.nanoseconds)
     return true
   }
 

@@ -1,62 +1,104 @@
 import Gossip
 package import Grpc
 import Http
-import HttpApi
 import NodeCore
 import Registry
 import RegistryMessages
 import WellKnownMessages
 
-/// Binds `agentanycast.v1.RegistryService` and `FederationService` to a server on the registry's loop.
+/// Binds `agentanycast.v1.RegistryService` and `FederationService` to servers.
 package struct RegistryRoutes {
   package let host: RegistryHost
 
-  package func register(on server: GrpcServer) {
-    serve(server, RegistryService.registerSkills, answersLater: true) {
-      call, request, caller throws(Fault) in
-      try register(call, request, caller, isPrivate: false)
-    }
-    serve(server, RegistryService.registerPrivateSkills, answersLater: true) {
-      call, request, caller throws(Fault) in
-      try register(call, request, caller, isPrivate: true)
-    }
-    serve(server, RegistryService.unregisterSkills, answersLater: true, unregister)
-    serve(server, RegistryService.heartbeat, answersLater: false, heartbeat)
-    serve(server, RegistryService.discoverBySkill, answersLater: false, discover)
-    serve(server, FederationService.syncRegistrations, answersLater: false, sync)
-    serve(server, FederationService.pushRegistrations, answersLater: true, push)
+  private struct Method {
+    let descriptor: MethodDescriptor
+    /// The answer waits until the call's change is written.
+    let writes: Bool
+    let serve: @Sendable (RegistryCall, Registrant?) throws(Fault) -> Bytes
   }
 
-  typealias Serve = @Sendable (GrpcCall, [UInt8], Registrant?) throws(Fault) -> Bytes
+  private var agentMethods: [Method] {
+    [
+      Method(descriptor: RegistryService.registerSkills, writes: true) {
+        call, caller throws(Fault) in try register(call, caller, isPrivate: false)
+      },
+      Method(descriptor: RegistryService.registerPrivateSkills, writes: true) {
+        call, caller throws(Fault) in try register(call, caller, isPrivate: true)
+      },
+      Method(descriptor: RegistryService.unregisterSkills, writes: true, serve: unregister),
+      Method(descriptor: RegistryService.heartbeat, writes: false, serve: heartbeat),
+      Method(descriptor: RegistryService.discoverBySkill, writes: false, serve: discover),
+    ]
+  }
 
-  /// `answersLater`: once what the call changed is written.
-  private func serve(
-    _ server: GrpcServer, _ method: MethodDescriptor, answersLater: Bool, _ serve: @escaping Serve
-  ) {
-    server.register(method) { _ in
-      unsafe UnaryHandler { call, bytes, reply in
-        let request = unsafe [UInt8](bytes)
-        identify(call, reply) { caller throws(Fault) in
-          if host.isSealed { throw Fault(.draining) }
-          let frame = try serve(call, request, caller)
-          guard answersLater else { return reply(.success(frame)) }
-          host.afterWrite { reply($0.map { .failure($0) } ?? .success(frame)) }
+  /// Registers both services on a server of the registry's loop.
+  package func register(on server: GrpcServer) {
+    for method in agentMethods {
+      bind(method.descriptor, on: server) { call, request, reply in
+        let asked = RegistryCall(call, request)
+        host.tenants.identify(asked.token, from: asked.source) { caller in
+          if call.isOpen { run(method, asked, caller, reply) }
+        }
+      }
+    }
+    // Other relays are known by their certificates or addresses, whatever else they send.
+    bind(FederationService.syncRegistrations, on: server) { call, request, reply in
+      answer(reply, writes: false) { () throws(Fault) in try sync(call, request) }
+    }
+    bind(FederationService.pushRegistrations, on: server) { call, request, reply in
+      answer(reply, writes: true) { () throws(Fault) in try push(call, request) }
+    }
+  }
+
+  /// Registers the agents' service on a server of other loops. Its port is public, so each call requires a token.
+  package func register(onEdge server: GrpcServer) {
+    for method in agentMethods {
+      bind(method.descriptor, on: server) { call, request, reply in
+        let asked = RegistryCall(call, request)
+        let token = asked.token ?? asked.admission
+        guard token != nil || host.node.settings.auth == .open else {
+          return reply(.failure(Fault(.unauthorized, "on this port the registry requires a token")))
+        }
+        let origin = call.loop
+        let back = LoopBound(reply, on: origin)
+        host.loop.post {
+          host.tenants.identify(token, from: asked.source) { admitted in
+            let caller = admitted.map { asked.token == nil ? nil : $0 }
+            run(method, asked, caller) { result in origin.post { back.value(result) } }
+          }
         }
       }
     }
   }
 
-  private func identify(
-    _ call: GrpcCall, _ reply: @escaping GrpcServer.Reply<Bytes>,
-    then work: @escaping (Registrant?) throws(Fault) -> Void
+  private func bind(
+    _ method: MethodDescriptor, on server: GrpcServer,
+    _ serve: @escaping @Sendable (GrpcCall, [UInt8], @escaping GrpcServer.Reply<Bytes>) -> Void
   ) {
-    func run(_ caller: Result<Registrant?, Fault>) {
-      do throws(Fault) { try work(caller.get()) } catch { reply(.failure(error)) }
+    server.register(method) { _ in
+      unsafe UnaryHandler { call, bytes, reply in unsafe serve(call, [UInt8](bytes), reply) }
     }
-    // Other relays are known by their certificates or addresses, whatever else they send.
-    guard call.metadata("authorization") != nil, call.path.contains(RegistryService.serviceName)
-    else { return run(.success(nil)) }
-    host.tenants.identify(call) { if call.isOpen { run($0.map { $0 }) } }
+  }
+
+  private func run(
+    _ method: Method, _ call: RegistryCall, _ caller: Result<Registrant?, Fault>,
+    _ reply: @escaping GrpcServer.Reply<Bytes>
+  ) {
+    answer(reply, writes: method.writes) { () throws(Fault) in try method.serve(call, caller.get())
+    }
+  }
+
+  private func answer(
+    _ reply: @escaping GrpcServer.Reply<Bytes>, writes: Bool, _ work: () throws(Fault) -> Bytes
+  ) {
+    do throws(Fault) {
+      if host.isSealed { throw Fault(.draining) }
+      let frame = try work()
+      guard writes else { return reply(.success(frame)) }
+      host.afterWrite { reply($0.map { .failure($0) } ?? .success(frame)) }
+    } catch {
+      reply(.failure(error))
+    }
   }
 
   private static func timestamp(_ wall: Instant) -> ProtoTimestamp {
@@ -65,65 +107,61 @@ package struct RegistryRoutes {
   }
 
   private func register(
-    _ call: GrpcCall, _ request: [UInt8], _ caller: Registrant?, isPrivate: Bool
+    _ call: RegistryCall, _ caller: Registrant?, isPrivate: Bool
   ) throws(Fault) -> Bytes {
-    let registration = try Registration(decoding: request)
+    let registration = try Registration(decoding: call.request)
     try registration.check()
-    let proved = try host.proof.check(call, peerID: registration.peerID, request: request)
+    let proved = try host.proof.check(call, peerID: registration.peerID, at: host.loop.now.wall)
     let until = try host.tenants.engine.receiveRegister(
       registration, by: caller, isPrivate: isPrivate, proved: proved,
-      from: TokenApi.host(call.peer.text), open: &host.registry, at: call.loop.now)
+      from: call.source, open: &host.registry, at: host.loop.now)
     return AnycastRegisterSkillsResponse(
       expiresAt: Self.timestamp(until), tenant: caller?.org ?? ""
     ).framed()
   }
 
-  @Sendable private func unregister(_ call: GrpcCall, _ bytes: [UInt8], _ caller: Registrant?)
+  @Sendable private func unregister(_ call: RegistryCall, _ caller: Registrant?)
     throws(Fault) -> Bytes
   {
-    let request = try AnycastUnregisterSkillsRequest(request: bytes)
+    let request = try AnycastUnregisterSkillsRequest(request: call.request)
     if request.peerID.isEmpty { throw Fault(.badRequest, "peer_id is required") }
-    let proved = try host.proof.check(call, peerID: request.peerID, request: bytes)
+    let proved = try host.proof.check(call, peerID: request.peerID, at: host.loop.now.wall)
     try host.tenants.engine.receiveUnregister(
       request.peerID, skills: request.skillIds, by: caller, proved: proved, open: &host.registry,
-      at: call.loop.now)
+      at: host.loop.now)
     return AnycastUnregisterSkillsResponse().framed()
   }
 
-  @Sendable private func heartbeat(_ call: GrpcCall, _ bytes: [UInt8], _ caller: Registrant?)
+  @Sendable private func heartbeat(_ call: RegistryCall, _ caller: Registrant?)
     throws(Fault) -> Bytes
   {
-    let request = try AnycastHeartbeatRequest(request: bytes)
+    let request = try AnycastHeartbeatRequest(request: call.request)
     if request.peerID.isEmpty { throw Fault(.badRequest, "peer_id is required") }
-    let proved = try host.proof.check(call, peerID: request.peerID, request: bytes)
+    let proved = try host.proof.check(call, peerID: request.peerID, at: host.loop.now.wall)
     let until = try host.tenants.engine.receiveHeartbeat(
-      request.peerID, by: caller, proved: proved, open: &host.registry, at: call.loop.now)
+      request.peerID, by: caller, proved: proved, open: &host.registry, at: host.loop.now)
     return AnycastHeartbeatResponse(expiresAt: Self.timestamp(until)).framed()
   }
 
-  @Sendable private func discover(_ call: GrpcCall, _ bytes: [UInt8], _ caller: Registrant?)
+  @Sendable private func discover(_ call: RegistryCall, _ caller: Registrant?)
     throws(Fault) -> Bytes
   {
-    let wanted = try unsafe bytes.withUnsafeBufferPointer { part throws(Fault) in
+    let wanted = try unsafe call.request.withUnsafeBufferPointer { part throws(Fault) in
       try unsafe Discovery(
         decoding: UnsafeRawBufferPointer(part), alwaysOthers: host.settings.alwaysFederated)
     }
-    guard let caller else { return host.registry.receiveDiscover(wanted, at: call.loop.now) }
+    guard let caller else { return host.registry.receiveDiscover(wanted, at: host.loop.now) }
     return host.tenants.engine.receiveDiscover(
-      wanted, by: caller, open: &host.registry, at: call.loop.now)
+      wanted, by: caller, open: &host.registry, at: host.loop.now)
   }
 
-  @Sendable private func sync(_ call: GrpcCall, _ bytes: [UInt8], _: Registrant?) throws(Fault)
-    -> Bytes
-  {
+  private func sync(_ call: GrpcCall, _ bytes: [UInt8]) throws(Fault) -> Bytes {
     let request = try AnycastSyncRegistrationsRequest(request: bytes)
     let trust = try host.trust(request.relayID, call)
     return try host.gossip.receiveSync(request, trust, &host.registry, at: call.loop.now).framed()
   }
 
-  @Sendable private func push(_ call: GrpcCall, _ bytes: [UInt8], _: Registrant?) throws(Fault)
-    -> Bytes
-  {
+  private func push(_ call: GrpcCall, _ bytes: [UInt8]) throws(Fault) -> Bytes {
     let request = try AnycastPushRegistrationsRequest(request: bytes)
     let trust = try host.trust(request.relayID, call)
     return try host.gossip.receivePush(request, trust, &host.registry, at: call.loop.now).framed()

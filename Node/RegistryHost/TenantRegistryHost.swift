@@ -1,7 +1,6 @@
 import Accounts
 import Gossip
 import Grpc
-import HttpApi
 import NodeCore
 import PeerRpc
 import Registry
@@ -30,13 +29,12 @@ final class TenantRegistryHost: @unchecked Sendable {
   // MARK: callers
 
   /// Finds the tenant of a call's token; nil: it has none. `done` is called on the registry's loop.
-  func identify(_ call: GrpcCall, _ done: @escaping (Result<Registrant?, Fault>) -> Void) {
-    guard let text = call.metadata("authorization").flatMap({ bearer($0) }) else {
-      return done(.success(nil))
-    }
+  func identify(
+    _ token: String?, from source: String, _ done: @escaping (Result<Registrant?, Fault>) -> Void
+  ) {
+    guard let token else { return done(.success(nil)) }
     // Heartbeats count as polls: many agents may share a key.
-    let request = TokenRequest(
-      .bearer(text, peer: TokenApi.host(call.peer.text)), .prove(polling: true))
+    let request = TokenRequest(.bearer(token, peer: source), .prove(polling: true))
     let back = LoopBound(done, on: host.loop)
     let isOpen = host.node.settings.auth == .open
     host.authority.submit(request, from: host.loop) { result in

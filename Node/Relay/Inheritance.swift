@@ -159,6 +159,7 @@ extension NodeSettings {
       ("registry.listen", registryAddress), ("registry.api", registryApi),
       ("federation.listen", federationAddress), ("cluster.listen", cluster?.listen),
       ("p2p.listen", p2p?.listen), ("probes.listen", probes.listen),
+      ("edge", edge), ("edge_tls", edgeTls),
     ]
     let peers = p2p.flatMap { $0.takesQuic ? $0.listen : nil }
     return streams.map { ListenPlace(name: $0, place: $1) } + [

@@ -96,12 +96,15 @@ extension NodeHost {
   }
 
   private var servers: [GrpcServer] {
-    [listeners.agents, listeners.admin, listeners.registry, listeners.cluster, listeners.replicas]
-      .compactMap { $0 }
+    [
+      listeners.agents, listeners.edge?.grpc, listeners.admin, listeners.registry,
+      listeners.cluster, listeners.replicas,
+    ]
+    .compactMap { $0 }
   }
 
   private var webServers: [HttpServer] {
-    [listeners.http, listeners.registryApi, listeners.probes].compactMap { $0 }
+    [listeners.http, listeners.edge?.web, listeners.registryApi, listeners.probes].compactMap { $0 }
   }
 
   /// Open calls get a moment to end by themselves; agents' streams never do.

@@ -32,6 +32,7 @@ struct Listeners {
   var agents: GrpcServer?
   var admin: GrpcServer?
   var http: HttpServer?
+  var edge: CombinedServer?
   var quic: QuicFront?
   var registry: GrpcServer?
   var registryApi: HttpServer?
@@ -68,6 +69,7 @@ extension NodeHost {
         try listenAgents()
         try listenHttp()
         if let registryHost { try listenRegistry(registryHost) }
+        try listenEdge()
         if let peerRelay, let p2p = settings.p2p { try listenPeers(peerRelay, p2p) }
       }
     } catch let fault as Fault {
@@ -184,6 +186,29 @@ extension NodeHost {
     }
     listeners.http = server
     if let datagrams, let agents = listeners.agents { try listenQuic(datagrams, agents, front) }
+  }
+
+  /// Serves all that agents use on one port. Its server has no method or route for operators.
+  private func listenEdge() throws {
+    if settings.edge == nil, settings.edgeTls == nil { return }
+    guard let catalogueApi else { invariantFailure("a node that serves agents has a catalogue") }
+    let grpc = GrpcServer(loops: loops, turnedAway: context.turnedAway)
+    registerForAgents(on: grpc, trusted: false)
+    let registry = settings.registryAddress == nil ? nil : registryHost
+    if let registry { RegistryRoutes(host: registry).register(onEdge: grpc) }
+    let front = EdgeFront(node: self, skills: catalogueApi, hasRegistry: registry != nil)
+    let handler = ForwardingHandler(to: front, on: loops[0])
+    let server = CombinedServer(grpc, turnedAway: context.turnedAway) { _ in handler }
+    listeners.edge = server
+    if let place = settings.edge {
+      addresses.edge = try listen("edge", place) { server.listen($0, block: settings.loopBlock) }
+    }
+    if let place = settings.edgeTls {
+      let context = try tlsContext([.h2, .http11])
+      addresses.edgeTls = try listen("edge_tls", place) {
+        server.listen($0, tls: { context.makeWire() }, block: settings.loopBlock)
+      }
+    }
   }
 
   /// Serves gRPC and the HTTP API on one UDP socket, over all loops.
@@ -335,7 +360,7 @@ extension NodeHost {
   // MARK: gRPC services
 
   @discardableResult
-  private func register(on server: GrpcServer, trusted: Bool) -> StreamGate {
+  private func registerForAgents(on server: GrpcServer, trusted: Bool) -> StreamGate {
     let gate = StreamGate(
       node: context, findAuthority: { [unowned self] in authority }, trusted: trusted)
     let limits = GrpcLimits(messageBytes: Limits.messageBytes)
@@ -377,9 +402,16 @@ extension NodeHost {
       }
     }
     CatalogueApi.register(on: server, trusted: trusted) { [unowned self] in catalogueApi }
-    AdminRoutes(node: self, gate: gate).register(on: server)
     InspectionRoutes(node: self).register(on: server)
     EntryHealth.register(health, of: self, on: server)
+    return gate
+  }
+
+  /// Registers the services of agents and of operators.
+  @discardableResult
+  private func register(on server: GrpcServer, trusted: Bool) -> StreamGate {
+    let gate = registerForAgents(on: server, trusted: trusted)
+    AdminRoutes(node: self, gate: gate).register(on: server)
     let services = [
       DataPlaneService.serviceName, ChannelService.serviceName, QueueService.serviceName,
       CatalogueService.serviceName, InspectionService.serviceName, AdminService.serviceName,

@@ -6,12 +6,15 @@ public import Settings
 extension NodeHost {
   /// The warning for settings that accept that text from other machines; nil: these do not.
   public static func checkRedactedKey(_ settings: NodeSettings) -> String? {
-    exposure(settings, [settings.http, settings.httpTls, settings.quic])
+    exposure(
+      settings, [settings.http, settings.httpTls, settings.quic, settings.edge, settings.edgeTls])
   }
 
   /// Goes by the addresses in use, which differ from the settings when sockets are inherited.
   func warnOfRedactedKey() {
-    let listening = [addresses.http, addresses.httpTls, addresses.quic].map { HostPort($0) }
+    let listening = [
+      addresses.http, addresses.httpTls, addresses.quic, addresses.edge, addresses.edgeTls,
+    ].map { HostPort($0) }
     guard let warning = Self.exposure(settings, listening) else { return }
     log.warn(warning)
     problems.say("redacted", warning, cure: "allow_redacted = false")

@@ -131,6 +131,8 @@ import Settings
     if !addresses.cluster.isEmpty { line += " cluster=\(addresses.cluster)" }
     if !addresses.p2p.isEmpty { line += " p2p=\(addresses.p2p)" }
     if !addresses.probes.isEmpty { line += " probes=\(addresses.probes)" }
+    if !addresses.edge.isEmpty { line += " edge=\(addresses.edge)" }
+    if !addresses.edgeTls.isEmpty { line += " edge-tls=\(addresses.edgeTls)" }
     return StandardStream.output.write(line + "\n")
   }
 

@@ -144,6 +144,7 @@ paths:
       summary: The nodes of this cluster, for clients that choose the nearest
       description: |
         Agents may connect to any node; each answers with the nodes it knows. A node without a cluster lists itself.
+        An edge listener lists the entry points of `public.edges` in place of nodes.
       responses:
         "200":
           description: The nodes, by name.
@@ -1815,6 +1816,12 @@ components:
         relays:
           type: array
           items: {$ref: "#/components/schemas/Relay"}
+        edge:
+          type: object
+          description: Only from an edge listener. The address that was asked, and each listed one, also carries gRPC.
+          required: [registry]
+          properties:
+            registry: {type: boolean, description: Whether these addresses serve the registry.}
     Relay:
       type: object
       required: [name, available, slots, version]

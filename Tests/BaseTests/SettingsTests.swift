@@ -392,7 +392,8 @@ private func fault(_ body: () throws -> Void) -> Fault? {
     arguments: [
       "cluster.expect=3", "cluster.advertise={name}.x:7", "cluster.advertise=0.0.0.0:7",
       "public.host=10.0.0.1:443", "public.host=https://x", "public.grpc=x:0", "probes.metrics=true",
-      "probes.metrics_names=true",
+      "probes.metrics_names=true", "edge=0.0.0.0:8000", "edge_tls=0.0.0.0:9443",
+      "public.edges=https://x:443", "public.edges=x:443,0.0.0.0:443",
     ])
   func refused(pair: String) {
     let found = fault { _ = try node(pair) }

@@ -174,6 +174,12 @@ public final class GrpcServer: @unchecked Sendable {
     GrpcCall(shards[loops.firstIndex { $0 === loop }!])
   }
 
+  /// Has every request begin at `web`, which hands gRPC calls back.
+  func passRequests(to web: HttpServer) {
+    routes.sealed = true
+    for shard in shards { shard.web = web }
+  }
+
   private func makeDriver(on loop: EventLoop) -> ConnectionDriver {
     adoptSession(on: loop) { Http2Session(isServer: true, owner: $0, settings: settings) }
       .makeDriver()
@@ -268,6 +274,8 @@ final class GrpcShard: HttpOwner, @unchecked Sendable {
   private var held: [UInt64: GrpcCall] = [:]
   private var lastHeld: UInt64 = 0
   weak var server: GrpcServer?
+  /// Set in a `CombinedServer`.
+  weak var web: HttpServer?
   /// The path and the method of the call before: the next one's, as a rule.
   private var recentPath = ""
   private var recentRoute: GrpcRoutes.Route?
@@ -324,7 +332,9 @@ final class GrpcShard: HttpOwner, @unchecked Sendable {
     for place in held.keys.sorted() { held.removeValue(forKey: place)?.receiveTurn() }
   }
 
-  override func makeStream(on session: HttpSession) -> HttpStream { GrpcCall(self) }
+  override func makeStream(on session: HttpSession) -> HttpStream {
+    web?.makeRequest(on: session.loop) ?? GrpcCall(self)
+  }
 
   override func receiveBreach(_ session: HttpSession, _ why: String) {
     turnedAway?("connection", session.peer, why, session.loop.now.monotonic)

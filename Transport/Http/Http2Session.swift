@@ -203,7 +203,7 @@ public final class Http2Session: HttpSession {
     if !isServer, !hasHeardServer {
       hasHeardServer = true
       if let reason = ServerGreeting.objection(to: bytes) {
-        if ServerGreeting.isTlsAlert(bytes) { closeCause = .tlsFailed }
+        closeCause = ServerGreeting.isTlsAlert(bytes) ? .tlsFailed : .noSharedProtocol
         return socket.close(reason)
       }
     }

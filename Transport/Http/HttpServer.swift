@@ -12,6 +12,9 @@ public final class HttpServer: @unchecked Sendable {
   /// Makes the stream that serves a gRPC call, on the call's loop.
   public typealias GrpcCalls = @Sendable (EventLoop) -> HttpStream
 
+  /// Makes the session of an HTTP/2 connection that another server owns and drains, on the connection's loop.
+  package typealias Adopter = @Sendable (EventLoop) -> Http2Session
+
   /// `make` is called once per loop, on the calling thread; the handler is then used on its loop only. `grpcAnswer`: the
   /// message for a gRPC call that came to the wrong port. `grpcCalls`: gRPC is served beside HTTP. `bodyBytes`: bytes of a
   /// request's body; more: 413.
@@ -45,11 +48,18 @@ public final class HttpServer: @unchecked Sendable {
     _ socket: ListenSocket, tls: (@Sendable () -> Wire?)? = nil,
     maximumConnections: Int = Limits.connectionsPerListener
   ) -> Listener {
+    listen(socket, tls: tls, maximumConnections: maximumConnections, block: 1, adopter: nil)
+  }
+
+  package func listen(
+    _ socket: ListenSocket, tls: (@Sendable () -> Wire?)?, maximumConnections: Int, block: Int,
+    adopter: Adopter?
+  ) -> Listener {
     let listener = Listener(
-      socket, loops: loops, maximumConnections: maximumConnections
+      socket, loops: loops, maximumConnections: maximumConnections, block: block
     ) { [self] loop, _ in
       let shard = shards[loops.firstIndex { $0 === loop }!]
-      return (HttpSniffer(shard: shard), tls.map { $0() ?? Wire() })
+      return (HttpSniffer(shard: shard, adopter: adopter), tls.map { $0() ?? Wire() })
     }
     listeners.withLock { $0.append(listener) }
     return listener
@@ -160,12 +170,16 @@ final class HttpShard: HttpOwner, @unchecked Sendable {
 /// Looks at the first bytes and makes way for the driver of their protocol.
 final class HttpSniffer: ConnectionDriver {
   private let shard: HttpShard
+  private let adopter: HttpServer.Adopter?
   private var seen: [UInt8] = []
   private var timer = TimerID.none
   private var opened = Instant.zero
   private static let magic = Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8)
 
-  init(shard: HttpShard) { self.shard = shard }
+  init(shard: HttpShard, adopter: HttpServer.Adopter? = nil) {
+    self.shard = shard
+    self.adopter = adopter
+  }
 
   override func receiveOpened() {
     if connection.applicationProtocol == "h2" {
@@ -236,6 +250,10 @@ final class HttpSniffer: ConnectionDriver {
   }
 
   private func becomeHttp2() -> Http2Session {
+    if let adopted = adopter?(connection.loop) {
+      connection.replaceDriver(adopted.makeDriver())
+      return adopted
+    }
     var settings = HttpSettings()
     settings.keepalive = min(settings.keepalive, shard.idle.crowded)
     settings.maximumStreams = 128

@@ -1,0 +1,37 @@
+package import Http
+package import HttpApi
+import Json
+import NodeCore
+
+/// Serves the HTTP side of `edge` and `edge_tls`: the token API, and probes for a load balancer. On loop 0.
+package final class EdgeFront: HttpHandler, @unchecked Sendable {
+  private unowned let node: any OperatedNode
+  private let api: TokenApi
+
+  package init(node: any OperatedNode, skills: any SkillRoutes, hasRegistry: Bool) {
+    self.node = node
+    let list = Self.relays(node.settings.public.edges, hasRegistry: hasRegistry)
+    api = HttpFront.makeApi(of: node, skills: skills) { _, done in done(list) }
+  }
+
+  package func receive(_ request: HttpRequest, _ responder: HttpResponder) {
+    guard request.path != "/startupz", let reasons = node.probe(request.path) else {
+      return api.receive(request, responder)
+    }
+    // The reasons name nodes and files.
+    HttpFront.answerProbe(request, responder, reasons.isEmpty ? [] : ["not ready"])
+  }
+
+  /// The answer to `GET /v1/relays` has entry points in place of nodes, so that no agent tries to go around its proxy.
+  private static func relays(_ edges: [HostPort], hasRegistry: Bool) -> [UInt8] {
+    let rows = edges.map { edge -> JsonValue in
+      let address = JsonValue.string(edge.description)
+      return .object([
+        ("name", address), ("grpc_tls", address), ("http_tls", address), ("available", .bool(true)),
+        ("slots", .integer(0)), ("version", .string(PosthouseVersion.text)),
+      ])
+    }
+    let edge = JsonValue.object([("registry", .bool(hasRegistry))])
+    return JsonValue.object([("relays", .array(rows)), ("edge", edge)]).bytes
+  }
+}
