@@ -27,11 +27,25 @@ final class AgentSession: Sendable {
     }
     let source = AgentSource(environment: call.environment, option: call.parsed.value)
     let limit = try call.duration("--wait") ?? call.answerTimeout()
-    let settings = try blocking(within: limit) { [log] in
-      try await source.settings { if $0.level == .warning { log.write(.warning, $0.text) } }
-    }
-    agent = try Agent(settings)
+    agent = try Agent(Self.locate(source, within: limit, log))
     handleSignals { [self] in interrupt(by: $0) }
+  }
+
+  private static func locate(_ source: AgentSource, within limit: Duration, _ log: ShellLog) throws
+    -> AgentSettings
+  {
+    let lastWarning = Lock<String?>(nil)
+    do {
+      return try blocking(within: limit) {
+        try await source.settings { event in
+          guard event.level == .warning else { return }
+          lastWarning.withLock { $0 = event.text }
+          log.write(.warning, event.text)
+        }
+      }
+    } catch let error as AgentError {
+      throw error.explained(by: lastWarning.withLock { $0 })
+    }
   }
 
   /// Replaces the reaction to stop signals.
@@ -58,12 +72,22 @@ final class AgentSession: Sendable {
   }
 }
 
+extension AgentError {
+  fileprivate static let late = AgentError(
+    .transport, "unreachable", "no node has answered in time")
+
+  /// Adds the agent's last warning to the timeout of `blocking`, which knows no cause.
+  func explained(by warning: String?) -> AgentError {
+    guard self == .late, let warning else { return self }
+    return AgentError(kind, code, "\(text); last warning: \(warning)")
+  }
+}
+
 /// Blocks this thread until a task has done the work. Throws `unreachable` after `limit`.
 func blocking<Value: Sendable>(
   within limit: Duration? = nil, _ work: @escaping @Sendable () async throws -> Value
 ) throws -> Value {
-  let late = AgentError(.transport, "unreachable", "no node has answered in time")
-  let outcome = Lock<Result<Value, any Error>>(.failure(late))
+  let outcome = Lock<Result<Value, any Error>>(.failure(AgentError.late))
   let done = Signal()
   let task = Task.detached {
     do {

@@ -35,8 +35,7 @@ actor Objects {
       var settings = try AgentSettings(signingInBy: fields, tokens)
       settings.api = try settings.text("url", in: fields)
       settings.directory = "."
-      // No agent exists yet, and the answer has the last failure.
-      settings.log = { _ in }
+      settings.log = makeLog(for: settings, fields)
       let found = try await settings.located()
       return Answer(["relay": .string(found.relay), "registry": .string(found.registry)])
     case "close_port":
@@ -55,16 +54,22 @@ actor Objects {
     }
   }
 
-  private func makeAgent(_ fields: CallFields) async throws(AgentError) -> Answer {
-    var settings = try AgentSettings(signingInBy: fields, tokens)
-    try settings.read(fields)
+  private func makeLog(for settings: AgentSettings, _ fields: CallFields)
+    -> @Sendable (AgentEvent) -> Void
+  {
     let name =
       settings.identity.isEmpty ? settings.credential?.terms.agent ?? "" : settings.identity
     let usesStderr = fields.flag("warns_on_stderr")
-    settings.log = { [events] event in
+    return { [events] event in
       if usesStderr ?? !events.hasReader { event.warnOnStandardError(agent: name) }
       events.add(event, of: name)
     }
+  }
+
+  private func makeAgent(_ fields: CallFields) async throws(AgentError) -> Answer {
+    var settings = try AgentSettings(signingInBy: fields, tokens)
+    try settings.read(fields)
+    settings.log = makeLog(for: settings, fields)
     if settings.credential != nil, settings.relays.isEmpty {
       settings = try await settings.located()
     }

@@ -20,6 +20,8 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible,
   public var remedy: String
   /// Which case of the code this is, where the library must tell.
   var reason: FaultReason?
+  /// The agent has never connected, and each of its addresses has an `AddressMistake`.
+  var isMisconfigured = false
   /// The reason for bindings; empty if there is none.
   package var reasonName: String { reason?.rawValue ?? "" }
   /// With `call_failed`: what the handler has thrown. With `invalid_request`: why the worker has refused.
@@ -100,21 +102,9 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible,
 
   /// Whether something answers at the address that is no relay, or one that this agent does not trust.
   var isWrongAddress: Bool {
-    [.httpPort, .wrongService, .notTls].contains(reason) || reason?.concernsCertificate == true
+    isMisconfigured || [.httpPort, .wrongService, .notTls].contains(reason)
+      || reason?.concernsCertificate == true
   }
-
-  /// Whether this agent has refused the server's certificate: its CA, its names or its dates.
-  var isUntrusted: Bool { reason == .untrustedCertificate }
-
-  /// This error as the final one of an agent that trusts none of its addresses.
-  var withoutTrustedAddress: AgentError {
-    var error = because(.noTrustedAddress)
-    error.remedy = Self.trustRemedy
-    return error
-  }
-
-  static let trustRemedy =
-    "give the agent the relay's CA (authority, POSTHOUSE_AUTHORITY or SSL_CERT_FILE), and check the certificate's names and dates"
 
   // MARK: calls
 

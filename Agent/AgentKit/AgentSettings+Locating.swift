@@ -49,6 +49,15 @@ extension AgentSettings {
     return advised
   }
 
+  /// Returns the relay and the registry that belong to an address of the token API.
+  static func ports(of api: ServiceAddress, in list: RelayList) -> (
+    relay: String?, registry: String
+  ) {
+    guard let edge = list.edge else { return ports(of: api, among: list.relays) }
+    let same = (api.isSecure ? "https://" : "http://") + api.endpoint.description
+    return (same, edge.registry ? same : noRegistry)
+  }
+
   /// The host stays the one that the program named, whatever the list says: it gets the agent's credentials.
   static func ports(of api: ServiceAddress, among nodes: [RelayList.Node]) -> (
     relay: String?, registry: String

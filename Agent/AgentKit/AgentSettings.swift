@@ -20,6 +20,8 @@ public struct AgentSettings: Sendable {
   /// The agent's state: keys of groups, and how far it has read. One process at a time uses it.
   /// With a credential it may be empty: the state is then in memory, and the agent has no channels.
   public var directory: String
+  /// `directory` may be empty without a credential too: nothing of this agent has to outlast its process.
+  package var isTransient = false
   /// PEM file of authorities that sign the relay's certificate; nil: those of the credential, else those of the system.
   public var authority: String?
   /// Key that seals the state; nil: `agent.key` in the directory.
@@ -160,7 +162,7 @@ public struct AgentSettings: Sendable {
       throw AgentError(
         .runtime, "bad_request", "the interval of key updates is 1 second to 10 years")
     }
-    if credential == nil || !directory.isEmpty {
+    if credential == nil && !isTransient || !directory.isEmpty {
       clean.directory = try AgentSettings.expanded(directory)
     }
     if contact != nil { try requireDirectory() }

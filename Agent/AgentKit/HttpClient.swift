@@ -94,6 +94,13 @@ final class HttpClient: HttpOwner, @unchecked Sendable {
     return next
   }
 
+  /// Set while a connection is being made and no server has spoken. On the loop.
+  var silence: AgentError? {
+    guard let session = sessions.first, !sessions.contains(where: \.isReady) else { return nil }
+    return place.unreachable(
+      session.connection?.timeoutReason ?? "the port accepts connections, but nothing answers")
+  }
+
   func close() { for session in sessions { session.close("closed here") } }
 
   /// Only the first connection stays without calls.

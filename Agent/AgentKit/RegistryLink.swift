@@ -19,10 +19,21 @@ package actor RegistryLink {
   /// Gives a tenant's JWT that is in date.
   package typealias TokenSource = @Sendable () async throws(AgentError) -> String
 
+  private final class Connection: Sendable {
+    let client: GrpcClient
+    /// Set for an edge listener, which admits no call without a token.
+    let admission: TokenSource?
+
+    init(_ client: GrpcClient, admission: TokenSource?) {
+      self.client = client
+      self.admission = admission
+    }
+  }
+
   package nonisolated let peerID: String
   private let loop: AgentLoop
   /// Empty if the registry is off.
-  private let clients: Lock<FollowingAddresses<GrpcClient>>
+  private let clients: Lock<FollowingAddresses<Connection>>
   /// Knows the agent's present node; nil: the agent does not move.
   private let finder: RelayFinder?
   /// The token API has named the registry, so every node of its cluster has the same one.
@@ -42,12 +53,19 @@ package actor RegistryLink {
   private(set) var isExpected: Bool
 
   init(_ settings: AgentSettings, _ key: SignatureKey, beside link: RelayLink) throws(AgentError) {
+    let isLocated = settings.registry == settings.locatedRegistry
+    let admission: @Sendable (ServicePlace) -> TokenSource? = { place in
+      // The token goes only where the agent signs in anyway. A located registry has TLS only at an edge listener.
+      let isEdge = link.apiAddresses.contains(place.address) || isLocated && place.isSecure
+      guard isEdge, link.api.hasKey else { return nil }
+      return { () async throws(AgentError) in try await link.token() }
+    }
     try self.init(
       AgentSettings.addresses(settings.registry), authority: settings.pinnedAuthorities,
       peerID: PeerName.make(key.publicKey),
       isExpected: ![AgentSettings.localRegistry, settings.locatedRegistry].contains(
-        settings.registry), isLocated: settings.registry == settings.locatedRegistry,
-      finder: link.finder, on: link.loop
+        settings.registry), isLocated: isLocated,
+      finder: link.finder, admission: admission, on: link.loop
     ) { text throws(AgentError) in
       do throws(CryptoFault) {
         return try key.sign("", text)
@@ -70,7 +88,9 @@ package actor RegistryLink {
 
   private init(
     _ addresses: [String], authority: PinnedAuthorities?, peerID: String, isExpected: Bool,
-    isLocated: Bool = false, finder: RelayFinder? = nil, on loop: AgentLoop,
+    isLocated: Bool = false, finder: RelayFinder? = nil,
+    admission: @escaping @Sendable (ServicePlace) -> TokenSource? = { _ in nil },
+    on loop: AgentLoop,
     sign: @escaping Signer
   ) throws(AgentError) {
     let texts = addresses.map(ServiceAddress.url(ofRegistry:))
@@ -86,7 +106,7 @@ package actor RegistryLink {
       FollowingAddresses(places) { [events = loop.events] place, count in
         let client = place.makeClient(on: events, of: count)
         client.closesWhenIdleFor = AgentLimits.registryIdle
-        return client
+        return Connection(client, admission: admission(place))
       })
   }
 
@@ -181,7 +201,7 @@ package actor RegistryLink {
 
   /// Closes the connections. The next call, or the retry of an open one, connects again.
   package nonisolated func disconnect() {
-    loop.post { [clients] in for client in clients.withLock({ $0.all }) { client.close() } }
+    loop.post { [clients] in for one in clients.withLock({ $0.all }) { one.client.close() } }
   }
 
   // MARK: heartbeats
@@ -230,33 +250,40 @@ package actor RegistryLink {
   ) async throws(AgentError) -> Response {
     if clients.withLock({ $0.all.isEmpty }) { throw .registryOff }
     let bytes = request.encoded()
-    let credential = try await token?()
-    let bearer = credential.map { [("authorization", "Bearer \($0)")] } ?? []
     var tries = 0
     while true {
       tries += 1
       followAgent()
-      let client = clients.withLock { $0.pick(at: .now) }
+      let connection = clients.withLock { $0.pick(at: .now) }
+      let bearer = try await credentials(for: connection)
       let wellness = Lock(true)
       let feed = CallFeed(loop: loop) { isWell in wellness.withLock { $0 = isWell } }
       let proof = try prove(method.path, bytes)
       feed.begin {
-        client.ask(
+        connection.client.ask(
           method.path, framed(bytes), metadata: [("posthouse-proof", proof)] + bearer,
           timeout: .seconds(AgentLimits.registrySeconds), feed)
       }
       do throws(AgentError) {
         guard let answer = try await feed.next()?.first, let read = try? Response(decoding: answer)
         else { throw AgentError(.transport, "internal", "an answer that cannot be read") }
-        clients.withLock { $0.note(client, isWell: true, at: .now) }
+        clients.withLock { $0.note(connection, isWell: true, at: .now) }
         isExpected = true
         return read
       } catch {
         let isWell = wellness.withLock { $0 }
-        clients.withLock { $0.note(client, isWell: isWell, at: .now) }
+        clients.withLock { $0.note(connection, isWell: isWell, at: .now) }
         if isWell || tries > clients.withLock({ $0.all.count }) || Task.isCancelled { throw error }
       }
     }
+  }
+
+  private func credentials(for connection: Connection) async throws(AgentError) -> [(
+    String, String
+  )] {
+    if let token { return RelayLink.metadata(bearing: try await token()) }
+    guard let admission = try await connection.admission?() else { return [] }
+    return [("posthouse-admission", "Bearer \(admission)")]
   }
 
   /// Prefers the registry of the agent's present node. One that the program has given may be another cluster's, and stays.
@@ -267,7 +294,7 @@ package actor RegistryLink {
     guard exchange(&followedVersion, with: version) != version, let place,
       let old = clients.withLock({ [isLocated] in $0.follow(place, mayAdd: isLocated) })
     else { return }
-    loop.post { old.close() }
+    loop.post { old.client.close() }
   }
 
   /// `Node/RegistryHost/PeerProofs.swift` says what is signed. Each time is later than the one before.

@@ -15,6 +15,8 @@ final class RelayLink: Sendable {
   let peer: String?
   /// The number of different relays that the program named; nil for a guest.
   let namedCount: Int?
+  /// The addresses of the token API that the program named, without their paths.
+  let apiAddresses: Set<String>
 
   init(_ settings: AgentSettings) throws(AgentError) {
     let relays = try ServicePlace.list(settings.relays, "relay", pinned: settings.pinnedAuthorities)
@@ -24,6 +26,7 @@ final class RelayLink: Sendable {
     publishPatience = relays.count > 1 ? AgentLimits.answer : nil
     peer = nil
     namedCount = Set(relays.map(\.address)).count
+    apiAddresses = Set(apis.map(\.address))
     api = TokenApi(loop: loop, places: apis, SignIn(settings))
     let monitor = ConnectionMonitor(log: settings.logOrStandardError)
     if settings.nearest != false {
@@ -46,6 +49,7 @@ final class RelayLink: Sendable {
     loop = AgentLoop(home.loop.events)
     publishPatience = AgentLimits.answer
     namedCount = nil
+    apiAddresses = []
     api = TokenApi(loop: loop, places: [], signIn)
     selector = PeerRelays(cluster, usesQuic: settings.quic, on: loop)
     monitor = ConnectionMonitor(log: settings.logOrStandardError)

@@ -12,7 +12,17 @@ struct RelayList: Decodable, Sendable {
     var registry: String?
     var available: Bool?
   }
+  struct Edge: Decodable, Sendable { var registry: Bool }
+
   var relays: [Node]
+  /// Set by an edge listener. `relays` are then entry points, and each has all services at one address.
+  var edge: Edge?
+
+  /// Returns the registry that belongs to a relay's place.
+  func registry(beside place: ServicePlace, _ node: Node?) -> ServicePlace? {
+    guard let edge else { return place.registry(at: node?.registry) }
+    return edge.registry ? place : nil
+  }
 
   /// False while a node has no address: a node of version 0.1.0, or on port 0, is listed without for its first seconds.
   var isComplete: Bool {
@@ -70,7 +80,7 @@ struct RelayPolicy: Sendable {
         exact ?? list.relays.first { place.atPort(of: address($0))?.address == place.address }
       let target = RelayTarget(
         route: RelayRoute(relay: place.address, isNamed: true), place: place,
-        api: self.api(beside: place, exact, in: list), registry: place.registry(at: node?.registry))
+        api: self.api(beside: place, exact, in: list), registry: list.registry(beside: place, node))
       return withQuic(target, at: (exact ?? list.relays.first { $0.quic != nil })?.quic)
     }
     // The named address leads to the only node already.
@@ -84,7 +94,7 @@ struct RelayPolicy: Sendable {
       let target = RelayTarget(
         route: RelayRoute(relay: place.address), place: place,
         api: api?.sibling(plaintext: node.http, tls: node.httpTls),
-        registry: place.registry(at: node.registry))
+        registry: list.registry(beside: place, node))
       return withQuic(target, at: node.quic)
     }
     return own + listed.prefix(AgentLimits.listedRelays).flatMap { $0 }

@@ -79,6 +79,14 @@ struct ServicePlace: Sendable {
     return place
   }
 
+  /// The same port, by the same way, with TLS switched on or off.
+  var withOtherScheme: ServicePlace? {
+    var other = try? ServicePlace(
+      (isSecure ? "http://" : "https://") + authority, pinned: nil, proxies: .direct)
+    other?.proxy = proxy
+    return other
+  }
+
   /// Returns this host at the port of a listed address, whose own host may be a wildcard or behind NAT.
   func atPort(of listed: String?) -> ServicePlace? {
     guard case .tcp(_, let port)? = listed.flatMap({ Endpoint($0) }),

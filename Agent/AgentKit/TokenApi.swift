@@ -67,7 +67,7 @@ final class TokenApi: Sendable {
     while true {
       let list = try await relays()
       let found = try urls.map { url throws(AgentError) in
-        AgentSettings.ports(of: try ServiceAddress(url), among: list.relays)
+        AgentSettings.ports(of: try ServiceAddress(url), in: list)
       }
       if list.isComplete || found.allSatisfy({ $0.relay != nil }) || .now >= end { return found }
       try await TokenCalls.sleep(until: .now + TokenApiLimits.addressWait / 20)

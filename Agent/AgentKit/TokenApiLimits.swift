@@ -8,6 +8,10 @@ enum TokenApiLimits {
   static let welcomePause = Duration.milliseconds(300)
   /// The wait for the addresses of a node that has just started; they spread with the nodes' syncs, one a second.
   static let addressWait = Duration.seconds(5)
+  /// Seconds after which an agent that has never connected logs a connection that is still silent.
+  static let silenceSeconds: Int64 = 4
+  /// Seconds for the answer to a request with the other scheme.
+  static let schemeProbeSeconds: Int64 = 2
   /// Parked calls on one connection; more open another. A node allows 128 streams and HAProxy 100, and other calls need some.
   static let parkedPerConnection = 64
   /// Connections to one address; with all of them full, further waits poll.

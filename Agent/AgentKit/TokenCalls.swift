@@ -88,7 +88,7 @@ final class TokenCalls: Sendable {
     var end = call.waits ? nil : ContinuousClock.now + AgentLimits.apiPatience
     var failures = 0
     var limits = 0
-    var untrusted: Set<String> = []
+    var mistaken: Set<String> = []
     var mayRenew = signIn.isExchange && call.bearer == nil
     while true {
       let bearer = try await bearer(for: call)
@@ -112,11 +112,9 @@ final class TokenCalls: Sendable {
         note(error, at: address, isWell: false)
         throw error
       case .unavailable(var error):
-        if error.isUntrusted { untrusted.insert(address.name) }
-        if isMisconfigured(untrusted) {
-          error = error.withoutTrustedAddress
-          state.withLock { $0.lastFailure = error }
-          throw error
+        if isUnproven, case .failure = result {
+          try await diagnose(error, at: address, &mistaken)
+          error.remedy += Self.addressAdvice
         }
         note(error, at: address, isWell: false)
         failures += 1
@@ -136,13 +134,61 @@ final class TokenCalls: Sendable {
     }
   }
 
-  /// Whether the agent trusts none of the addresses that its program named. After a first answer the settings are known to be
-  /// right, and a refused certificate is an outage like any other.
-  private func isMisconfigured(_ untrusted: Set<String>) -> Bool {
-    state.withLock {
-      !$0.hasAnswered && $0.site == nil && untrusted.isSuperset(of: $0.addresses.all.map(\.name))
+  // MARK: the first contact
+
+  private static let addressAdvice = ", and the host name and port in url or POSTHOUSE_URL"
+
+  /// Whether no address that the program named has answered yet. After an answer the settings are known to be right, and any
+  /// failure is an outage.
+  private var isUnproven: Bool { state.withLock { !$0.hasAnswered && $0.site == nil } }
+
+  /// Adds the address to `mistaken` if it has an `AddressMistake`, and throws once all addresses have one.
+  private func diagnose(
+    _ failure: AgentError, at address: ApiConnections, _ mistaken: inout Set<String>
+  ) async throws(AgentError) {
+    var found = AddressMistake(failure)
+    if AddressMistake.suspectsScheme(failure, isSecure: address.place.isSecure) {
+      found = await tryOtherScheme(at: address.place) ?? found
+    }
+    guard let found, isUnproven else { return }
+    mistaken.insert(address.place.address)
+    let all = state.withLock { $0.addresses.all }
+    guard all.allSatisfy({ mistaken.contains($0.place.address) }) else { return }
+    let error = found.concluding(failure)
+    state.withLock { $0.lastFailure = error }
+    throw error
+  }
+
+  /// Makes one request without a credential. The agent never goes on with the other scheme.
+  private func tryOtherScheme(at place: ServicePlace) async -> AddressMistake? {
+    guard let other = place.withOtherScheme else { return nil }
+    let client = HttpClient(loop: loop.events, place: other)
+    let race = Race<Result<HttpAnswer, HttpFailure>>()
+    let seconds = TokenApiLimits.schemeProbeSeconds
+    loop.post {
+      client.call("GET", "/livez", headers: [], body: [], timeout: .seconds(seconds)) {
+        race.end(.success($0))
+      }
+    }
+    defer { loop.events.post { client.close() } }
+    let result = try? await race.result(within: .seconds(seconds), "probing")
+    return result.flatMap { AddressMistake(otherScheme: $0, isSecure: place.isSecure) }
+  }
+
+  /// Reports a connection that stays silent, as behind a firewall that drops packets, before its call times out. On the loop.
+  private func watchSilence(of client: HttpClient) {
+    guard isUnproven else { return }
+    loop.events.schedule(after: .seconds(TokenApiLimits.silenceSeconds)) { [weak self] in
+      guard let self, isUnproven, !isClosed, lastFailure == nil, var error = client.silence else {
+        return
+      }
+      error.remedy += Self.addressAdvice
+      state.withLock { $0.lastFailure = error }
+      observer?(error)
     }
   }
+
+  // MARK: attempts
 
   /// - Throws: `cancelled`.
   static func sleep(until end: ContinuousClock.Instant) async throws(AgentError) {
@@ -199,7 +245,8 @@ final class TokenCalls: Sendable {
     let path = call.path + (isParked ? "\(call.path.contains("?") ? "&" : "?")wait=\(wait)" : "")
     let dropped = WhenDropped { race.end(.failure(.closed)) }
     let stream = Stream()
-    loop.post {
+    loop.post { [self] in
+      watchSilence(of: client)
       stream.cancel = client.call(
         call.method, path, headers: headers, body: call.body, timeout: timeout
       ) { result in
@@ -215,12 +262,14 @@ final class TokenCalls: Sendable {
 final class ApiConnections: Sendable {
   /// The address, for the texts of errors.
   let name: String
+  let place: ServicePlace
   let first: HttpClient
   private let make: @Sendable () -> HttpClient
   private let clients: Lock<[(client: HttpClient, parked: Int)]>
 
   /// `count`: the addresses of which this is one.
   init(_ place: ServicePlace, of count: Int, on loop: EventLoop) {
+    self.place = place
     name = place.authority + place.prefix
     make = { HttpClient(loop: loop, place: place, settings: HttpSettings(addresses: count)) }
     first = make()

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
-import { own, program, served, test } from "./kit.mjs";
+import { logged, open, own, program, served, stalled, test, until } from "./kit.mjs";
 
 const { POSTHOUSE_URL = "", POSTHOUSE_API_KEY = "", TEST_TLS_URL = "", TEST_TLS_RELAY = "", TEST_AUTHORITY = "" } = process.env;
 
@@ -27,6 +27,18 @@ test("errors name the variable, and never an older one", async () => {
     assert.match(said, new RegExp(`^1 .*POSTHOUSE_${name}`, "s"));
     assert.doesNotMatch(said, /skytale/i);
   }
+});
+
+test("a wrong scheme or CA fails with its remedy, and a silent relay is logged while the agent waits", async () => {
+  await assert.rejects(open("plain", { url: TEST_TLS_URL.replace("https", "http") }), /write https:/);
+  await assert.rejects(open("secure", { url: POSTHOUSE_URL.replace("http", "https") }), /this port has no TLS/);
+  await assert.rejects(open("wary", { url: TEST_TLS_URL }), /POSTHOUSE_AUTHORITY/);
+  let opening;
+  await stalled(() => {
+    opening = open("early");
+    return until(() => logged.some(({ agent, text }) => agent === own("early") && /nothing answers.*POSTHOUSE_URL/.test(text)));
+  });
+  await opening;
 });
 
 test("the older variable for the directory does not move an agent away from its keys", async () => {

@@ -187,7 +187,7 @@ async function openWith(signIn: SignIn, identity: Identity, options: AgentOption
   const trust = trustFields(options);
   const { url = credential?.url || "http://127.0.0.1:8080", relay, registry } = findAddresses(options);
   const authority = pathSetting(options.authority, "POSTHOUSE_AUTHORITY");
-  const access = { ...signIn, credential: credential?.line, identity: name, authority };
+  const access = { ...signIn, credential: credential?.line, identity: name, authority, warns_on_stderr: false };
   // A relay from a variable leaves the registry to the token API.
   const isLocated = relay && (options.relay || registry);
   const found = isLocated ? { relay } : (await request("locate", { url, ...access }, options)).fields;
@@ -208,7 +208,6 @@ async function openWith(signIn: SignIn, identity: Identity, options: AgentOption
     registration,
     nearest,
     quic,
-    warns_on_stderr: false,
     requires_verified: requiresVerified,
     key_update_seconds: keyUpdateMs === Infinity ? 0 : seconds(keyUpdateMs),
   });

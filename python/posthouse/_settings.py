@@ -6,7 +6,7 @@ import dataclasses
 import logging
 import os
 
-from . import _arguments, _issuer, _library
+from . import _arguments, _issuer, _library, _log_events
 from ._connection import Connection
 from ._credential import Credential, CredentialSource, find_dev
 from ._library import Answer
@@ -92,6 +92,7 @@ class Settings:
             "credential": self.credential.line if self.credential else None,
             "identity": self.name,
             "authority": self.authority or None,
+            "warns_on_stderr": False,
         }
 
     def locate(self) -> Request[Settings]:
@@ -104,6 +105,7 @@ class Settings:
             return dataclasses.replace(self, relay=relay, registry=registry, registry_is_located=is_located)
 
         _library.check_threads()
+        _log_events.start()
         return Request(Connection(api=self.url), "locate", {"url": self.url, **self._access_fields()}, fill_in)
 
     def addresses(self) -> dict[str, str]:
@@ -116,7 +118,6 @@ class Settings:
             **self._access_fields(),
             **self.trust,
             **(self.skill_secret.fields() if self.skill_secret else {}),
-            "warns_on_stderr": False,
             "directory": self.directory,
             "tells_reading": bool(self.tells_reading),
             "quic": _arguments.flag(self.quic, "POSTHOUSE_AGENT_QUIC") is not False,

@@ -106,7 +106,7 @@ final class CatalogueClient: Sendable {
         } else if error.kind == .auth, error.code != "forbidden", !hasRenewedToken {
           hasRenewedToken = true
           await link.api.dropToken()
-        } else if error.kind == .transport, error.reason != .noTrustedAddress {
+        } else if error.kind == .transport, !error.isMisconfigured {
           let named = await link.noteFailure(error)
           if error.isWrongAddress { wrongAddresses += 1 }
           if wrongAddresses >= link.namedCount ?? 1 { throw named }

@@ -23,6 +23,8 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
   private static let finalCodes: Set<String> = [
     "forbidden", "bad_request", "too_large", "unimplemented", "quota_exceeded", "damaged",
   ]
+  private static let proxyRemedy =
+    "a proxy must pass HTTP/2 to the node's edge listener, which `posthouse path URL` tests"
 
   private let links: ClusterLinks
   private let cluster: String?
@@ -48,9 +50,9 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
   /// The time at which the owner's absence is logged; nil: the owner answers.
   private var warnsAt: Instant?
   private var isClosed = false
-  /// The address of the last attempt, and those whose certificates the agent has refused.
+  /// The address of the last attempt, and those with an `AddressMistake`.
   private var address = ""
-  private var untrusted: Set<String> = []
+  private var mistaken: Set<String> = []
   /// The addresses at which a node's HTTP API has answered.
   private var httpPorts: Set<String> = []
   private var pause = QueueStream.pauses.lowerBound
@@ -77,7 +79,7 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
         found.loop.post { [self] in open(bearing: token) }
       } catch {
         let isFinal =
-          error.kind == .auth || error.reason == .noTrustedAddress
+          error.kind == .auth || error.isMisconfigured
           || cluster != nil && ["not_found", "quota_exceeded"].contains(error.code)
         links.home.loop.post { [self] in fail(error, isFinal: isFinal) }
       }
@@ -114,7 +116,13 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
     patience = min(Interval(nanoseconds: 2 * patience.nanoseconds), .minutes(2))
     judge(false)
     silent.cancel()
-    fail(AgentError(.transport, "unavailable", "the relay does not answer"), isFinal: false)
+    var text = "the relay does not answer"
+    // A proxy that speaks HTTP/1 to the node waits for the end of the request, which a stream does not have.
+    if !link.monitor.hasConnected, link.apiAddresses.contains(address) {
+      text += " gRPC at \(address) (\(Self.proxyRemedy))"
+      if lastError == nil { link.monitor.warn(text) }
+    }
+    fail(AgentError(.transport, "unavailable", text), isFinal: false)
   }
 
   func close() {
@@ -175,6 +183,9 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
         remedy: "check the address, or upgrade the relay")
       // A relay without queues speaks for its cluster, but a wrong port says nothing of the other addresses.
       if call.reason == .httpPort {
+        if link.apiAddresses.contains(address) {
+          error.remedy = "check the address; " + Self.proxyRemedy
+        }
         httpPorts.insert(address)
         judge(false)
         return fail(error, isFinal: httpPorts.count >= link.namedCount ?? 1)
@@ -186,9 +197,11 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
     } else if error.kind == .transport, code == nil || !isAnswered {
       judge(false)
     }
-    if error.isUntrusted { untrusted.insert(address) }
-    if error.isUntrusted, untrusted.count >= link.namedCount ?? .max, !link.monitor.hasConnected {
-      return fail(error.withoutTrustedAddress, isFinal: true)
+    if let mistake = AddressMistake(error), !link.monitor.hasConnected {
+      mistaken.insert(address)
+      if mistaken.count >= link.namedCount ?? .max {
+        return fail(mistake.concluding(error), isFinal: true)
+      }
     }
     // A token may have expired: only a second refusal in a row is final.
     fail(
