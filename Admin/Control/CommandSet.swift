@@ -14,15 +14,17 @@ package struct ClientCommands: Sendable {
   let commands: [any Command.Type]
   let skills: SkillNames
   let tenantLink: any TenantLink.Type
+  let runTrial: AgentTrial.Runner?
 
   package init(
     _ summary: String, _ commands: [any Command.Type], skills: @escaping SkillNames,
-    tenantLink: any TenantLink.Type
+    tenantLink: any TenantLink.Type, runTrial: AgentTrial.Runner? = nil
   ) {
     self.summary = summary
     self.commands = commands
     self.skills = skills
     self.tenantLink = tenantLink
+    self.runTrial = runTrial
   }
 }
 

@@ -12,7 +12,7 @@ extension ClientCommands {
     [
       SearchCommand.self, ShowCommand.self, CallCommand.self, SubmitCommand.self,
       StatusCommand.self, ResultCommand.self, CancelCommand.self, ServeCommand.self,
-    ], skills: SearchCommand.complete, tenantLink: AgentLink.self)
+    ], skills: SearchCommand.complete, tenantLink: AgentLink.self, runTrial: TrialAgent.run)
 }
 
 /// A command that may fail with an `AgentError` as well as with a `Fault`.

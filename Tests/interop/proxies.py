@@ -17,7 +17,7 @@ from collections.abc import Callable
 import grpc
 from kit.certificates import certificates
 from kit.node import Node, Publisher, Report, SkytaleStream, arguments, mls_application, poll
-from kit.proxy import STREAM_MODULE, Proxy, shown, started
+from kit.proxy import EDGE, STREAM_MODULE, Proxy, shown, started
 from kit.skytale_pair import converse as skytale_converse
 from kit.slim_pair import NotInstalled, Setup, slim_python
 from kit.slim_pair import converse as slim_converse
@@ -51,7 +51,7 @@ def curl(check: Check, proxy: Proxy, authority: str, key: str) -> None:
         got = ask("-H", f"Authorization: Bearer {key}", "--json", f"@{body.name}", f"{url}/v1/tokens")
     check("a body over the limit is refused with code and limit", "too_large" in got and "1048576" in got, got)
     got = ask(*status, f"{url}/metrics")
-    check("who comes through the proxy is no operator", got == "2 403\n", got)
+    check("the proxy does not lead to the metrics", got == "2 404\n", got)
 
 
 def unary(check: Check, what: str, address: str, authority: str = "") -> None:
@@ -190,7 +190,7 @@ def main() -> int:
     authority, certificate, key_file = certificates(home)
     both = pathlib.Path(home, "proxy.pem")
     both.write_text(pathlib.Path(certificate).read_text() + pathlib.Path(key_file).read_text())
-    tls = ["--grpc-tls", "127.0.0.1:0", "--cert", certificate, "--key", key_file]
+    tls = [*EDGE, "--cert", certificate, "--key", key_file]
     try:
         with (
             Node(a.bin, auth="open", config=shown("node"), keep=a.keep, extra=tls) as node,

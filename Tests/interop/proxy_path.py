@@ -26,7 +26,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from kit.node import Node, Report, arguments
-from kit.proxy import STREAM_MODULE, connect, nginx_configuration, reserved_address, running, shown, started
+from kit.proxy import EDGE, STREAM_MODULE, connect, nginx_configuration, reserved_address, running, shown, started
 
 Places = dict[str, list[str]]
 Findings = list[dict[str, Any]]
@@ -146,6 +146,8 @@ def cases(cut: int) -> list[Case]:
         nginx("no node", "no_node", to="grpc_pass grpc://DEAD;", has_remedy=False),
         haproxy("no node", "no_node", backend="server NAME DEAD proto h2\nretries 0", has_remedy=False),
         stream("no node", "no_node", "listen LISTEN;", "proxy_pass DEAD;", has_remedy=False),
+        nginx("only the HTTP API", "no_grpc", "listen LISTEN ssl http2;", *NGINX_TLS, to=api, has_remedy=False),
+        haproxy("only the HTTP API", "no_grpc", backend="server NAME API", says="HAProxy", has_remedy=False),
         nginx("a sign-in page", "not_routed", "return 302 /login;", says="/login", has_remedy=False),
     ]
 
@@ -217,6 +219,8 @@ class Trial:
             )
             text = configuration(case.program, places)
             words = [f"{case.scheme or ('https' if 'PEM' in text else 'http')}://{address}"]
+            if "API" in "".join(places.get("location", [])) and case.findings != "no_grpc":
+                words = [f"http://{self.node.grpc}", "--api", *words]
             words += self.idle if "idle" in case.title else ["--idle", "0"]
             words += ["--timeout", "4s"] if case.findings in ("buffering", "headers_held") else []
             code = 0 if case.findings in ("", "no_tls13") else 1
@@ -247,7 +251,7 @@ class Trial:
     def credentials(self, node: Node, key: str) -> None:
         quick, api = [f"http://{node.grpc}", "--idle", "0"], ["--api", f"http://{node.http}"]
         token = self.secret("token", node.token(key))
-        self.expect("a JWT needs no --api", "", 0, *quick, *token, skipped="idle")
+        self.expect("a JWT needs no --api", "", 0, *quick, *token, skipped="http idle call")
         self.expect("a wrong JWT", "credential_refused", 4, *quick, *self.secret("bad-token", "eyJx.y.z"))
         self.expect("a wrong key", "credential_refused", 4, *quick, *api, *self.secret("bad-key", "sk_live_x"))
         # 127.1 is this test's node, under a name that the command does not know as loopback.
@@ -255,11 +259,13 @@ class Trial:
         for words in ([far, *token], [*quick, "--api", far_api, *self.secret("far-key", key)]):
             done = self.run(*words)
             self.check("no credential goes in clear text unasked", done.returncode == 2 and "--insecure" in done.stderr)
-        self.expect("--insecure allows clear text", "", 0, far, "--idle", "0", "--insecure", *token, skipped="idle")
+        self.expect(
+            "--insecure allows clear text", "", 0, far, "--idle", "0", "--insecure", *token, skipped="http idle call"
+        )
 
     def command_line(self) -> None:
         url, api = f"http://{self.node.grpc}", f"http://{self.node.http}"
-        self.expect("the HTTP API alone", "", 0, api, skipped="grpc")
+        self.expect("the HTTP API alone", "", 0, api, skipped="grpc call")
         self.expect("swapped ports", "wrong_port wrong_port", 1, api, "--api", url)
         with reserved_address() as dead:
             self.expect("a refused connection", "unreachable", 5, f"https://{dead}", says="refused")
@@ -273,7 +279,7 @@ class Trial:
             [url, "--admin-token", "hidden"],
             [url, "--key-file", str(self.home / "missing")],
             [url, *self.secret("lines", "eyJ\nhidden")],
-            [url, *self.secret("lone-key", "sk_live_hidden")],
+            [url, *self.secret("lone-key", "sk_live_hidden"), "--credential-file", str(self.home / "lone-key")],
         ):
             done = self.run(*words)
             self.check("bad arguments", done.returncode == 2 and "hidden" not in done.stderr, done.stderr)
@@ -338,7 +344,7 @@ def main() -> int:
         home = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="posthouse-path-")))
         write_certificates(home)
         pem = str(home / "good.pem")
-        tls = ["--grpc-tls", "127.0.0.1:0", "--cert", pem, "--key", pem]
+        tls = [*EDGE, "--grpc-tls", "127.0.0.1:0", "--cert", pem, "--key", pem]
         open_node, guarded = (
             stack.enter_context(Node(a.bin, auth=auth, config=shown("node"), keep=a.keep, extra=tls))
             for auth in ("open", "required")
@@ -357,12 +363,13 @@ def main() -> int:
             )
             for case in cases(trial.cut)
         ]
-        paths = [("an open node", [f"http://{open_node.grpc}"], "")]
+        paths = [("an open node", [f"http://{open_node.edge}"], "call")]
         key_file = trial.secret("key", key)
         for title, plain, secure, api in good:
             for url in (f"http://{plain}", f"https://{secure}"):
                 paths.append((f"{title}, {url}, with a key", [url, "--api", api, *key_file], ""))
-                paths.append((f"{title}, {url}, without a key", [url], "publish slim"))
+                skipped = "http publish slim call" if title == "no proxy" else "publish slim call"
+                paths.append((f"{title}, {url}, without a key", [url], skipped))
         for title, words, skipped in paths:
             jobs.append(
                 waiting.submit(trial.expect, f"no finding: {title}", "", 0, *words, *trial.idle, skipped=skipped)

@@ -4,19 +4,23 @@ internal import Settings
 /// `posthouse path`: probes the proxies in front of a node, and reports findings with their remedies.
 enum PathCheck: Command {
   static let form = CommandForm(
-    "path", "Test the proxies in front of a node as agents do, and print the settings to change.",
+    "path", "Test the way to a node as an agent does. It prints the proxy settings to change.",
     arguments: [CommandArgument("URL")],
     options: [
-      CommandOption("--api", value: "URL", "Also test the HTTP API at this address."),
+      CommandOption("--api", value: "URL", "The HTTP API, if it is not at URL."),
       CommandOption(
         "--idle", value: "DURATION",
         "How long streams stay silent; 0 skips the wait. Default: \(Limits.pathIdleSeconds)s. "
           + "(--timeout defaults to \(Limits.pathAnswerSeconds)s here.)"),
       CommandOption(
-        "--key-file", value: "FILE", "An agent's JWT, or its API key together with --api."),
+        "--credential-file", value: "FILE",
+        "Make a real call with this credential, which may serve \(AgentTrial.skillPrefix)*."),
+      CommandOption(
+        "--key-file", value: "FILE", "Make a real call with this API key. A JWT tests streams only."
+      ),
     ],
     examples: [
-      "posthouse path https://relay.example.org:5443",
+      "posthouse path https://relay.example.org --credential-file probe.credential",
       "posthouse path https://relay.example.org:5443 --api https://relay.example.org --key-file agent.key",
       "posthouse path http://127.0.0.1:5001 --idle 6m -o json",
     ])
@@ -24,10 +28,17 @@ enum PathCheck: Command {
   static func run(_ call: Call) throws(Fault) {
     let plan = try PathPlan(call.parsed)
     let prober = PathProber(
-      plan: plan, client: try ProbeClient(authority: plan.authority, timeout: plan.timeout),
+      plan: plan, client: try ProbeClient(trust: plan.trust, timeout: plan.timeout),
       progress: call.renderer.progress)
+    var observations = prober.observe()
+    if let trial = plan.trial, let runTrial = call.commands.client?.runTrial,
+      observations.allSatisfy({ PathDiagnosis($0).allowsTrial })
+    {
+      call.renderer.progress("making a call")
+      observations[0].trial = runTrial(trial)
+    }
     let report = PathView(
-      diagnoses: prober.observe().map { observed in
+      diagnoses: observations.map { observed in
         var seen = observed
         if PathDiagnosis(seen).wantsErrorPage { seen.errorPage = prober.errorPage(seen.address) }
         return PathDiagnosis(seen)

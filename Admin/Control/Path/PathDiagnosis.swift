@@ -19,6 +19,8 @@ struct PathDiagnosis: Sendable {
     var remedies: [PathRemedy]
     /// The silence after which a stream was cut.
     var after: Interval?
+    /// A warning leaves the exit code at 0.
+    var isWarning: Bool
   }
 
   let seen: PathObservations
@@ -36,6 +38,7 @@ struct PathDiagnosis: Sendable {
     guard seen.contact != .otherScheme else { return }
     if seen.call?.isGrpcSuccess == true {
       add("grpc", .ok, "a call and its trailers pass over HTTP/2")
+      judgeApiBesideGrpc()
       judgeSizes()
       for stream in seen.streams { judge(stream) }
       judgeIdle()
@@ -44,17 +47,19 @@ struct PathDiagnosis: Sendable {
     } else if let page = seen.route ?? seen.page {
       judgeFailure(seen.call ?? page, page: page)
     }
+    judgeTrial()
   }
 
   /// The address leads to a node's HTTP API, and shows no sign of a route for gRPC beside that.
   var isApi: Bool {
     let routesGrpc = seen.route.map { $0.isHttp1Refusal || $0.isGatewayError || $0.status == 405 }
-    return seen.page?.isFromApi == true && routesGrpc != true
+    return seen.page?.isFromApi == true && routesGrpc != true && !seen.isCombined
   }
 
-  /// Knowing the proxy would narrow the remedies, and the address takes requests.
+  /// Knowing the proxy would narrow the remedies or show that there is one, and the address takes requests.
   var wantsErrorPage: Bool {
-    proxies.isEmpty && (seen.call ?? seen.page) != nil && findings.contains { !$0.remedies.isEmpty }
+    guard proxies.isEmpty, (seen.call ?? seen.page) != nil else { return false }
+    return isApi && seen.role == .either || findings.contains { !$0.remedies.isEmpty }
   }
 
   var proxyName: String { proxies.count == 1 ? proxies[0].title : "a proxy" }
@@ -66,10 +71,13 @@ struct PathDiagnosis: Sendable {
   mutating func find(
     _ probe: String, _ problem: PathProblem, _ text: String, after: Interval? = nil
   ) {
-    add(probe, problem.isWarning ? .warning : .bad, text)
+    // One address for everything is meant for `Agent`, which does not wait for response headers.
+    let isWarning = problem.isWarning || problem == .headersHeld && seen.isCombined
+    add(probe, isWarning ? .warning : .bad, text)
     guard !findings.contains(where: { $0.problem == problem }) else { return }
     let remedies = PathRemedy.all(for: problem, isSecure: seen.address.isSecure, isApi: isApi)
-    findings.append(Finding(problem: problem, text: text, remedies: remedies, after: after))
+    findings.append(
+      Finding(problem: problem, text: text, remedies: remedies, after: after, isWarning: isWarning))
   }
 
   private mutating func judgeContact() {
@@ -117,9 +125,11 @@ struct PathDiagnosis: Sendable {
   private mutating func judgeApi() {
     add("http", .ok, "the HTTP API answers over HTTP/1.1")
     judgeSizes()
-    if seen.role == .either {
-      add("grpc", .skipped, "this is the HTTP API; to test streams, give the gRPC address as URL")
-    }
+    if seen.role == .either { judgeMissingGrpc() }
+    judgeToken()
+  }
+
+  mutating func judgeToken() {
     guard let reply = seen.tokenExchange else { return }
     if seen.hasToken { return add("token", .ok, "the API key was exchanged for a token") }
     let isRefused = reply.status == 401 || reply.status == 403

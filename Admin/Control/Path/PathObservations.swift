@@ -42,6 +42,12 @@ struct PathObservations: Sendable {
   var streams: [StreamObservation] = []
   /// The unary call again, after an idle stream was lost.
   var callAfterIdle: PathReply?
+  /// An empty call of `QueueService`, which a node refuses.
+  var queue: PathReply?
+  var trial: AgentTrial.Steps = []
+
+  /// Both gRPC and the HTTP API answer at the address.
+  var isCombined: Bool { call?.isGrpcSuccess == true && page?.isFromApi == true }
 }
 
 /// The course of one stream.

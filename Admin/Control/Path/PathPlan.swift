@@ -1,7 +1,9 @@
 internal import Base
 internal import BaseCrypto
+internal import Credentials
 internal import Http
 internal import Settings
+internal import Tls
 
 /// The checked arguments of `posthouse path`.
 struct PathPlan {
@@ -13,9 +15,12 @@ struct PathPlan {
 
   let address: WebAddress
   let api: WebAddress?
-  /// PEM file of trusted authorities; nil: the system's.
-  let authority: String?
-  let credential: Credential?
+  /// The CAs of `--ca`, else the credential's, else the system's.
+  private(set) var trust: TlsTrust
+  /// For the probes of streams.
+  private(set) var credential: Credential?
+  /// For the agent; nil: none can sign in.
+  private var access: AgentTrial.Access?
   let idle: Interval
   /// The longest wait for one answer.
   let timeout: Interval
@@ -29,24 +34,45 @@ struct PathPlan {
     api = try parsed.value("--api").map { text throws(Fault) in
       try Self.address(text, named: "--api")
     }
-    authority = parsed.value("--ca")
+    trust = TlsTrust(authority: parsed.value("--ca"))
     idle = try Self.duration(parsed, "--idle", least: 0) ?? .seconds(Limits.pathIdleSeconds)
     timeout = try Self.duration(parsed, "--timeout", least: 1) ?? .seconds(Limits.pathAnswerSeconds)
-    credential = try parsed.value("--key-file").map(Self.credential)
+    try readAccess(parsed)
 
-    var receivers = credential == nil ? [] : [address]
-    if case .apiKey = credential {
-      guard let api else {
-        throw Fault(.usage, "an API key is exchanged for a token at the HTTP API: add --api URL")
-      }
-      receivers.append(api)
-    }
+    var receivers = credential == nil && access == nil ? [] : [address]
+    if access != nil, let api { receivers.append(api) }
     for receiver in receivers where !receiver.isSecure && !parsed.has("--insecure") {
       guard receiver.hostPort.isLoopback else {
         throw Fault(
           .usage,
           "\(receiver.origin) would get the credential in clear text: use https, or say --insecure")
       }
+    }
+  }
+
+  var trial: AgentTrial? {
+    access.map {
+      AgentTrial(
+        url: (api ?? address).origin, relay: api == nil ? nil : address.origin,
+        authority: trust.authority, access: $0, timeout: timeout)
+    }
+  }
+
+  private mutating func readAccess(_ parsed: CommandSyntax.Parsed) throws(Fault) {
+    guard let file = parsed.value("--credential-file") else {
+      credential = try parsed.value("--key-file").map(Self.credential)
+      if case .apiKey(let key) = credential { access = .apiKey(key) }
+      return
+    }
+    if parsed.has("--key-file") {
+      throw Fault(.usage, "give --credential-file or --key-file, not both")
+    }
+    try SecretInput.refuseSecrets(in: parsed)
+    let given = try SecretInput.credential(file)
+    access = .credential(given)
+    credential = given.terms.apiKey.map { .apiKey($0) }
+    if trust.authority == nil, let pem = given.terms.authorityPem {
+      trust.authorities = try Certificate.read(pem: Array(pem.utf8)).map(\.der)
     }
   }
 

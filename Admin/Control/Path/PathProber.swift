@@ -1,4 +1,5 @@
 internal import Base
+internal import ChannelMessages
 internal import Codec
 internal import Grpc
 internal import GrpcMessages
@@ -21,15 +22,26 @@ struct PathProber {
     if case .token(let given) = plan.credential { token = given }
     guard let address = plan.api else { return [observe(plan.address, as: .either, token: token)] }
     var api = observe(address, as: .api, token: nil)
-    if case .apiKey(let key) = plan.credential, api.page?.isFromApi == true {
-      var reply = client.fetch(
-        "POST", address.at("/v1/tokens"), fields: [("authorization", "Bearer \(key)")])
-      token = JsonValue(parsing: reply.body)?["token"]?.text
-      reply.body = []
-      api.tokenExchange = reply
-      api.hasToken = token != nil
-    }
+    token = token ?? exchangeKey(&api)
     return [observe(plan.address, as: .grpc, token: token), api]
+  }
+
+  /// Returns a token for the plan's API key, if the HTTP API answers at the address.
+  private func exchangeKey(_ seen: inout PathObservations) -> String? {
+    guard case .apiKey(let key) = plan.credential, let page = seen.page, page.isFromApi else {
+      return nil
+    }
+    let address = seen.address.at("/v1/tokens")
+    let fields = [("authorization", "Bearer \(key)")]
+    var reply =
+      page.isHttp2
+      ? client.postOverHttp2(address, fields: fields)
+      : client.fetch("POST", address, fields: fields)
+    let token = JsonValue(parsing: reply.body)?["token"]?.text
+    reply.body = []
+    seen.tokenExchange = reply
+    seen.hasToken = token != nil
+    return token
   }
 
   private func observe(
@@ -45,6 +57,11 @@ struct PathProber {
     }
     if role != .api { seen.call = healthCall(address) }
     if seen.call?.isGrpcSuccess == true {
+      if role == .either { seen.page = client.getOverHttp2(address.at(Self.unknownPath)) }
+      if seen.isCombined {
+        seen.queue = client.call(address, QueueService.attach, QueueRequest().framed())
+      }
+      let token = token ?? exchangeKey(&seen)
       observeGrpc(&seen, token: token)
     } else {
       observeHttp(&seen)

@@ -21,6 +21,8 @@ enum PathProblem: String, Sendable, CaseIterable {
   case bodyLimit = "body_limit"
   case slowUpload = "slow_upload"
   case idleCut = "idle_cut"
+  case noGrpc = "no_grpc"
+  case agentFailed = "agent_failed"
 
   /// A warning leaves the exit code at 0.
   var isWarning: Bool { self == .noTls13 || self == .slowUpload }
@@ -55,6 +57,11 @@ enum PathProblem: String, Sendable, CaseIterable {
     case .buffering: "Switch buffering off: the request and the response of a stream never end."
     case .headersHeld: "Let response headers pass at once: SLIM apps wait for them before sending."
     case .bodyLimit: "Lift the proxy's limit on request bodies; the node has limits of its own."
+    case .noGrpc:
+      "Set edge on the node, and pass all requests to that port over HTTP/2. "
+        + "If gRPC has an address of its own, give that as URL and this one as --api."
+    case .agentFailed:
+      "An agent with this URL fails in the same way. The URL must lead to the node's edge listener, over HTTP/2."
     case .slowUpload: "Test again with a longer --timeout."
     case .idleCut: "Raise the proxy's time limits: a Skytale agent does not reconnect by itself."
     }

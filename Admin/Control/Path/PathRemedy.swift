@@ -17,7 +17,7 @@ struct PathRemedy: Sendable, Equatable {
     switch problem {
     case .idleCut: timeLimits
     case .noHttp2: isSecure ? http2WithTls : http2WithoutTls
-    case .noHttp2ToNode: http2ToNode
+    case .noHttp2ToNode, .noGrpc: http2ToNode
     case .buffering, .headersHeld: streaming(isSecure: isSecure)
     case .certificateName, .certificateExpired, .certificateUntrusted: certificate
     case .noTls13: tls13

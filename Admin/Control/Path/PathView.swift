@@ -8,7 +8,7 @@ struct PathView {
   private var problems: [PathProblem] { diagnoses.flatMap(\.findings).map(\.problem) }
 
   var exitCode: ExitCode {
-    let bad = Set(problems.filter { !$0.isWarning })
+    let bad = Set(diagnoses.flatMap(\.findings).filter { !$0.isWarning }.map(\.problem))
     if bad.contains(.unreachable) { return .unreachable }
     return bad.isEmpty ? .done : bad == [.credentialRefused] ? .refused : .failed
   }
@@ -89,7 +89,7 @@ struct PathView {
     let after = finding.after.map { JsonValue.integer($0.nanoseconds / 1_000_000) }
     return .object([
       JsonMember("name", .string(finding.problem.rawValue)),
-      JsonMember("result", .string(finding.problem.isWarning ? "warning" : "bad")),
+      JsonMember("result", .string(finding.isWarning ? "warning" : "bad")),
       JsonMember("found", .string(finding.text)), JsonMember("after_ms", after ?? .null),
       JsonMember("do", .string(finding.problem.advice)), JsonMember("remedies", .array(remedies)),
     ])

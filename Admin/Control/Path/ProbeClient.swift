@@ -8,16 +8,17 @@ internal import Tls
 final class ProbeClient {
   private let loop: EventLoop
   private let web: WebClient
+  private let authorities: [[UInt8]]
   private let http2: TlsClientContext
   private let anyHttp: TlsClientContext
   private let changes = Handoff<Void>()
   private let timeout: Interval
 
-  init(authority: String?, timeout: Interval) throws(Fault) {
+  init(trust: TlsTrust, timeout: Interval) throws(Fault) {
     self.timeout = timeout
-    web = WebClient(authority: authority)
+    web = WebClient(authority: trust.authority)
+    authorities = trust.authorities
     do {
-      let trust = TlsTrust(authority: authority)
       http2 = try TlsClientContext(trust, protocols: [.h2])
       anyHttp = try TlsClientContext(trust, protocols: [.h2, .http11])
       loop = try EventLoop.start(index: 0, name: "path")
@@ -79,15 +80,23 @@ final class ProbeClient {
 
   func getOverHttp2(_ address: WebAddress) -> PathReply { finish(request("GET", address, [])) }
 
+  /// Posts an empty body.
+  func postOverHttp2(_ address: WebAddress, fields: [(String, String)]) -> PathReply {
+    let stream = request("POST", address, fields)
+    stream.halfClose()
+    return finish(stream)
+  }
+
   /// Makes a request over HTTP/1.1.
   func fetch(
     _ method: String, _ address: WebAddress, fields: [(String, String)] = [], body: [UInt8] = []
   ) -> PathReply {
     let results = Handoff<PathReply>()
     // The wait below ends first, so that a late answer counts as open and not as closed.
-    let request = WebRequest(
+    var request = WebRequest(
       method, address, headers: [("user-agent", "posthouse")] + fields, body: body,
       timeout: .seconds(timeout.wholeSeconds + 2), answerBytes: Limits.pathAnswerBytes)
+    request.authorities = authorities
     web.call(request) { result in
       switch result {
       case .success(let answer):

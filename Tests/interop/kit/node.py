@@ -156,6 +156,7 @@ class Node:
         self.log_path = os.path.join(self.home, "node.log")
         self.process: subprocess.Popen | None = None
         self.grpc = self.http = self.admin = self.grpc_tls = self.registry = self.registry_api = self.p2p = self.quic = ""
+        self.edge = self.edge_tls = ""
         self.runs = 0
 
     def __enter__(self) -> "Node":
@@ -224,6 +225,9 @@ class Node:
         self.p2p = p2p.group(1) if p2p else ""
         quic = re.search(r" quic=(\S+)", first)
         self.quic = quic.group(1) if quic else ""
+        listed = dict(re.findall(r" (edge|edge-tls)=(\S+)", first))
+        self.edge = listed.get("edge", "")
+        self.edge_tls = listed.get("edge-tls", "")
         return self
 
     def _first_line(self, seconds: float) -> str:

@@ -4,6 +4,7 @@ import contextlib
 import os
 import pathlib
 import re
+import signal
 import socket
 import subprocess
 import tempfile
@@ -13,6 +14,8 @@ from kit.node import ROOT, Node, poll
 
 STREAM_MODULE = pathlib.Path("/usr/lib/nginx/modules/ngx_stream_module.so")
 PAGE = ROOT / "docs/proxies.md"
+# The listeners that the page's proxies forward to.
+EDGE = ["--edge", "127.0.0.1:0", "--edge-tls", "127.0.0.1:0"]
 
 
 @contextlib.contextmanager
@@ -56,18 +59,18 @@ def is_open(address: str) -> bool:
 
 
 @contextlib.contextmanager
-def running(program: str, configuration: str, address: str) -> Iterator[None]:
+def running(program: str, configuration: str, address: str) -> Iterator[subprocess.Popen[bytes]]:
     """Runs `nginx` or `haproxy`, and enters once the address accepts connections."""
     with tempfile.TemporaryDirectory(prefix="posthouse-proxy-") as home:
         file, log = pathlib.Path(home, "proxy.conf"), pathlib.Path(home, "log")
         file.write_text(configuration)
-        options = ["-db", "-f"] if program == "haproxy" else ["-p", home, "-g", "daemon off;", "-c"]
+        options = ["-W", "-db", "-f"] if program == "haproxy" else ["-p", home, "-g", "daemon off;", "-c"]
         with log.open("w") as output:
             process = subprocess.Popen([program, *options, str(file)], stdout=output, stderr=subprocess.STDOUT)
         try:
             if not poll(20, lambda: is_open(address)):
                 raise RuntimeError(f"{program} did not start: {log.read_text(errors='replace')[-500:]}")
-            yield
+            yield process
         finally:
             process.terminate()
             try:
@@ -91,6 +94,32 @@ class Proxy:
     def __init__(self, name: str, addresses: list[str]) -> None:
         self.name = name
         self.tls, self.plain, self.web, self.through = addresses
+        if name == "haproxy":
+            self.tls = self.web
+        self.process: subprocess.Popen[bytes] | None = None
+
+    def _workers(self) -> set[int]:
+        assert self.process
+        return set(
+            map(int, pathlib.Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text().split())
+        )
+
+    def reload(self) -> set[int]:
+        """Reloads as Debian's units do, and returns the ids of the old worker processes."""
+        assert self.process
+        old = self._workers()
+        # HAProxy ignores the signal until it has finished its last reload.
+        for _ in range(10):
+            self.process.send_signal(signal.SIGUSR2 if self.name == "haproxy" else signal.SIGHUP)
+            if poll(2, lambda: self._workers() - old):
+                return old
+        raise RuntimeError(f"{self.name} did not reload")
+
+    def stop_workers(self, ids: set[int]) -> None:
+        """Cuts the connections of old workers, as a time limit for the reload does."""
+        for worker in ids & self._workers():
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(worker, signal.SIGTERM)
 
     def placed(self, text: str, node: Node, certificate: str) -> str:
         """The same with this test's addresses and files."""
@@ -98,10 +127,8 @@ class Proxy:
             text = re.sub(rf"\b(bind|listen) :?{port}\b", rf"\1 {address}", text)
         for written, used in (
             ("127.0.0.1:5001", self.plain),
-            ("127.0.0.1:5000", node.grpc),
-            ("127.0.0.1:8080", node.http),
-            ("127.0.0.1:5444", node.grpc_tls),
-            ("port 8080", f"port {node.http.rsplit(':', 1)[1]}"),
+            ("127.0.0.1:8000", node.edge),
+            ("127.0.0.1:9443", node.edge_tls),
             ("/etc/posthouse/proxy.pem", certificate),
         ):
             text = text.replace(written, used)
@@ -115,5 +142,5 @@ def started(name: str, node: Node, certificate: str) -> Iterator[Proxy]:
         text = (
             shown("haproxy") if name == "haproxy" else nginx_configuration(shown("nginx stream"), shown("nginx http"))
         )
-        stack.enter_context(running(name, proxy.placed(text, node, certificate), proxy.plain))
+        proxy.process = stack.enter_context(running(name, proxy.placed(text, node, certificate), proxy.plain))
         yield proxy
