@@ -31,6 +31,33 @@ private struct Cluster {
 }
 
 @Suite struct ResizePlanTests {
+  @Test(
+    "A prefix leaves other nodes alone, but waits for their replicas",
+    arguments: ["us1", "n-us1", "n"])
+  func scope(other: String) throws {
+    var c = Cluster()
+    c.list.nodes[0].name = other
+    c.ring.nodes[0].name = other
+    func next(_ wanted: String...) throws -> ResizePlan.Step {
+      try ResizePlan(wanted: wanted, forgets: false, prefix: "n").next(c.list) { c.ring }
+    }
+    c.list.nodes[0].member = "dead"
+    #expect(try next("n2", "n3", "n4", "n5") == .done)
+    #expect(try next("n2", "n3") == .wait("\(other) is to stay, and does not serve"))
+    c.list.nodes[0].ring = "draining"
+    #expect(try next("n2", "n3") == .drain("n4"))
+    c.list.nodes[0].ring = "serving"
+    c.list.nodes[0].member = "alive"
+    c.list.nodes[3].ring = "draining"
+    c.ring.nodes[3].copies = 0
+    c.ring.nodes[0].copiesWanted = 1
+    #expect(try next("n2", "n3") == .wait("1 replicas of \(other) are out of sync"))
+    c.ring.nodes[0].copiesWhole = 1
+    #expect(try next("n2", "n3") == .wait("n4 is a member of etcd"))
+    c.list.metadata?.members[2].node = other
+    #expect(try next("n2", "n3") == .done)
+  }
+
   @Test("A node is forgotten only when nothing depends on it and it has stopped")
   func shrink() throws {
     var c = Cluster()

@@ -13,6 +13,8 @@ enum ClusterResize: Command {
     arguments: [CommandArgument("NODES")],
     options: [
       CommandOption("--forget", "Also wait until the others have stopped, and forget them."),
+      CommandOption(
+        "--prefix", value: "TEXT", "Remove only nodes that are named TEXT and a number."),
       CommandOption("--wait", value: "DURATION", "The longest time for all of it. Default: 1h."),
       Call.yes,
     ],
@@ -29,7 +31,11 @@ enum ClusterResize: Command {
     guard names.allSatisfy(isNodeName), Set(names).count == names.count else {
       throw Fault(.usage, "NODES names each node once, with commas between them: n1,n2,n3")
     }
-    let plan = ResizePlan(wanted: names, forgets: call.parsed.has("--forget"))
+    let plan = ResizePlan(
+      wanted: names, forgets: call.parsed.has("--forget"), prefix: call.parsed.value("--prefix"))
+    if let name = names.first(where: { !plan.isInScope($0) }) {
+      throw Fault(.usage, "the name \(name) is not the text of --prefix and a number")
+    }
     let limit = try call.seconds("--wait") ?? 3_600
     let leavers = plan.leavers(in: try NodeView.list(call)).map(\.name)
     if !leavers.isEmpty {

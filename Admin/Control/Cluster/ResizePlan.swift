@@ -15,9 +15,21 @@ struct ResizePlan {
   let wanted: [String]
   /// The other nodes are forgotten once they are empty and have stopped.
   let forgets: Bool
+  /// Only nodes that are named by this and a number may be removed; nil: any node.
+  var prefix: String?
+
+  func isInScope(_ name: String) -> Bool {
+    guard let prefix else { return true }
+    let number = name.dropFirst(prefix.count)
+    return name.hasPrefix(prefix) && !number.isEmpty && number.allSatisfy(\.isNumber)
+  }
+
+  private func isLeaving(_ name: String) -> Bool {
+    isInScope(name) && !wanted.contains(name)
+  }
 
   func leavers(in list: AdminListNodesResponse) -> [AdminClusterNode] {
-    list.nodes.filter { !$0.forgotten && !wanted.contains($0.name) }
+    list.nodes.filter { !$0.forgotten && isLeaving($0.name) }
   }
 
   func next(_ list: AdminListNodesResponse, _ ring: () throws(Fault) -> AdminRing) throws(Fault)
@@ -37,32 +49,43 @@ struct ResizePlan {
     if list.metadata?.store == "embedded", let host = leavers.first(where: \.hostsMetadata) {
       throw Fault(.conflict, "\(host.name) hosts the metadata: it cannot be removed")
     }
-    if let node = staying.first(where: { !Self.isUp($0) || !$0.held.isEmpty }) {
+    // Nodes outside the scope receive slots too, unless another resize is removing them.
+    let receivers =
+      staying + list.nodes.filter { !$0.forgotten && !isInScope($0.name) && Self.takesSlots($0) }
+    if let node = receivers.first(where: { !Self.isUp($0) || !$0.held.isEmpty }) {
       return .wait("\(node.name) is to stay, and does not serve")
     }
-    if let node = leavers.first(where: { ["serving", "joining"].contains($0.ring) }) {
+    if let node = leavers.first(where: Self.takesSlots) {
       return .drain(node.name)
     }
-    if let obstacle = obstacle(list, try ring()) { return .wait(obstacle) }
+    if let obstacle = obstacle(list, try ring(), receivers: receivers.map(\.name)) {
+      return .wait(obstacle)
+    }
     if !forgets { return .done }
     return Self.isUp(first) ? .wait("\(first.name) is still running") : .forget(first.name)
   }
 
   /// The reason why the drained nodes are still needed.
-  private func obstacle(_ list: AdminListNodesResponse, _ ring: AdminRing) -> String? {
-    for node in ring.nodes where !wanted.contains(node.name) && node.copies > 0 {
+  private func obstacle(_ list: AdminListNodesResponse, _ ring: AdminRing, receivers: [String])
+    -> String?
+  {
+    for node in ring.nodes where isLeaving(node.name) && node.copies > 0 {
       return "\(node.name) has \(node.owned) slots and \(node.copies - node.owned) replicas"
     }
-    for node in ring.nodes where wanted.contains(node.name) && node.copiesWhole < node.copiesWanted
-    {
+    for node in ring.nodes
+    where receivers.contains(node.name) && node.copiesWhole < node.copiesWanted {
       return "\(node.copiesWanted - node.copiesWhole) replicas of \(node.name) are out of sync"
     }
     let members = list.metadata?.members ?? []
-    let drained = members.filter { !wanted.contains($0.node) }
-    let voters = members.count { wanted.contains($0.node) && $0.state != "learner" }
+    let drained = members.filter { isLeaving($0.node) }
+    let voters = members.count { receivers.contains($0.node) && $0.state != "learner" }
     // Two nodes keep a third voter until it is forgotten.
-    if wanted.count == 2, voters == 2, drained.count == 1 { return nil }
+    if receivers.count == 2, voters == 2, drained.count == 1 { return nil }
     return drained.first.map { "\($0.node) is a member of etcd" }
+  }
+
+  private static func takesSlots(_ node: AdminClusterNode) -> Bool {
+    ["serving", "joining"].contains(node.ring)
   }
 
   private static func isUp(_ node: AdminClusterNode) -> Bool {
