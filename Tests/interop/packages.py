@@ -281,13 +281,14 @@ def test_container(report: Report, f: Fixture) -> None:
     try:
         report.check("the image's command starts a healthy node", poll(60, healthy, 1))
         pid = descendant(process.pid, "posthoused")
+        report.check("under an init process", descendant(process.pid, "tini"))
         report.check("as user 10001", run("ps", "-o", "uid=", pid).stdout.strip() == "10001")
         curl = ["curl", "-f", "--cacert", tls / "fullchain.pem", "https://localhost:8443/readyz"]
         report.check("with TLS", run("nsenter", "--net", "--target", pid, *curl, check=False).returncode == 0)
         key = re.findall(r"sk_live_\w+", run(*inside, "posthouse", "tenant", "create", "acme").stdout)[0]
         expect(report, "two agents talk", f.agents(pid, key, ROOT / "examples/01_two_agents.py"), "['Hello Bob']")
     finally:
-        if pid := descendant(process.pid, "posthoused"):
+        if pid := descendant(process.pid, "tini"):
             os.kill(pid, signal.SIGTERM)
         report.check("SIGTERM ends the container with 0", process.wait(60) == 0)
     kept = run(f.programs / "posthouse", "channel", "ls", "--data", f.home / "volume").stdout
