@@ -12,11 +12,9 @@ import sys
 import tempfile
 
 from kit import kubernetes
-from kit.containers import GATEWAY, Bridge, Container, Image, Spec
+from kit.containers import CONTAINERFILE, ENTRYPOINT, GATEWAY, Bridge, Container, Image, Spec
 from kit.network import enter_own_network
 from kit.node import ROOT, Report, arguments, poll
-
-CONTAINERFILE = (ROOT / "ops/package/Containerfile").read_text()
 
 
 class Project:
@@ -44,7 +42,7 @@ class Project:
         for folder, _, _ in mounts:
             folder.mkdir(exist_ok=True)
             os.chown(folder, user, group)
-        entrypoint = service["entrypoint"] or json.loads(re.findall(r"^ENTRYPOINT (.*)", CONTAINERFILE, re.M)[0])
+        entrypoint = service["entrypoint"] or ENTRYPOINT
         environment = dict(re.findall(r"^ENV (\w+)=(.*)", CONTAINERFILE, re.M)) | service.get("environment", {})
         files, hostname = {"/etc/resolv.conf": f"nameserver {GATEWAY}\n"}, service.get("hostname", "any")
         files["/etc/posthouse/posthouse.toml"] = (ROOT / "ops/package/posthouse.toml").read_text()

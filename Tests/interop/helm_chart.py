@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
-"""The Helm chart on a real API server: wrong values, the defaults, and each source of certificates. Needs root."""
+"""The Helm chart on a real API server: the defaults, a load balancer, and each source of certificates. Needs root."""
 
 import base64
-import json
 import os
 import re
 import ssl
@@ -10,23 +9,12 @@ import subprocess
 import sys
 import tempfile
 
-import yaml
 from kit import release
 from kit.containers import GATEWAY, Container, Spec
 from kit.node import ROOT
 from kit.pod import get
-from kit.release import CHART, FIRST, NAMESPACE, SERVICE, Release
+from kit.release import FIRST, NAMESPACE, SERVICE, Release
 
-WRONG = {
-    "replicas=2": "replicas",
-    "replica=5": "replica",
-    "persistence.size=much": "size",
-    "image.repository=": "image.repository is required",
-    "settings.cluster.expect=1": "the chart sets cluster.expect",
-    "certificates.source=secret": "secretName is required",
-    "certificates.source=cert-manager,replicas=10": "certManager.nodes",
-    "alerts.enabled=true": "requires serviceMonitor",
-}
 AGENTS = """
 import posthouse
 with posthouse.BlockingAgent("worker") as worker, posthouse.BlockingAgent("caller") as caller:
@@ -36,34 +24,20 @@ with posthouse.BlockingAgent("worker") as worker, posthouse.BlockingAgent("calle
 """
 
 
-def stored(r: Release, *what: str) -> dict:
-    return json.loads(r.kubectl("get", *what, "-o", "json"))
-
-
 def served(r: Release) -> bytes:
     return ssl.PEM_cert_to_DER_cert(ssl.get_server_certificate((r.pods[FIRST].address, 8443), timeout=20))
 
 
-def wrong_values(r: Release) -> None:
-    chart, version = yaml.safe_load(open(f"{CHART}/Chart.yaml")), (ROOT / "VERSION").read_text().strip()
-    r.report.check("the chart has the project's version", chart["version"] == chart["appVersion"] == version)
-    lint = r.api.run("helm", "lint", "--strict", CHART, "--set=image.repository=x", check=False)
-    r.report.check("helm lint finds nothing", lint.returncode == 0, lint.stdout if lint.returncode else "")
-    for value, words in WRONG.items():
-        done = r.helm("install", value, check=False)
-        r.report.check(f"{value} is refused", done.returncode != 0 and words in done.stderr, done.stderr[-120:])
-
-
-def call_a_skill(r: Release) -> None:
-    """Two agents use the client service's name and the CA, as the chart's notes say."""
-    home = r.kubelet.volume("agents")
+def call_a_skill(r: Release, url: str = f"https://{SERVICE}:8443") -> None:
+    """Two agents use a service's name and the CA, as the chart's notes say."""
+    home = r.kubelet.volume("data-agents")
     home.chmod(0o777)
     (home / "ca.pem").write_text(r.kubectl("exec", FIRST, "--", "cat", "/etc/posthouse/cluster/ca.pem"))
     environment = {
         "HOME": "/home",
         "PYTHONPATH": "/python",
         "POSTHOUSE_AGENT_LIBRARY": "/library/libposthouse_agent.so",
-        "POSTHOUSE_URL": f"https://{SERVICE}:8443",
+        "POSTHOUSE_URL": url,
         "POSTHOUSE_API_KEY": r.posthouse("tenant", "create", "acme")["api_key"],
         "POSTHOUSE_SKILL_SECRET": os.urandom(32).hex(),
         "SSL_CERT_FILE": "/home/ca.pem",
@@ -78,10 +52,10 @@ def call_a_skill(r: Release) -> None:
 
 
 def renew(r: Release) -> None:
-    pods, before = r.pods, stored(r, "secret/posthouse-nodes")["data"]
+    pods, before = r.pods, r.stored("secret/posthouse-nodes")["data"]
     r.kubectl("create", "job", "renewal", "--from=cronjob/posthouse-renew")
-    r.require("the CronJob's job succeeds", lambda: stored(r, "job/renewal")["status"].get("succeeded"))
-    r.report.check("it keeps fresh certificates", stored(r, "secret/posthouse-nodes")["data"] == before)
+    r.require("the CronJob's job succeeds", lambda: r.stored("job/renewal")["status"].get("succeeded"))
+    r.report.check("it keeps fresh certificates", r.stored("secret/posthouse-nodes")["data"] == before)
     r.helm("upgrade", "certificates.hosts={relay.example.org}")
     r.require("a running node shows its new certificate", lambda: b"relay.example.org" in served(r))
     r.report.check("no pod has restarted for it", r.pods == pods)
@@ -117,6 +91,18 @@ def defaults(r: Release) -> None:
     r.uninstall()
 
 
+def outside(r: Release) -> None:
+    """Nothing maps ports here, so the load balancer has the port of the pods."""
+    r.helm("install", "replicas=1,loadBalancer.enabled=true,loadBalancer.hosts={relay.test},loadBalancer.port=9443")
+    r.kubelet.aliases["relay.test"] = f"posthouse-public.{NAMESPACE}.svc.cluster.local"
+    r.require("the load balancer has a pod", lambda: r.is_settled(1) and r.kubelet.bridge.resolve("relay.test"))
+    call_a_skill(r, "https://relay.test:9443")
+    script = "cd /run/posthouse && posthouse root create acme && posthouse credential create a --root acme.root --out a"
+    done = r.pods[FIRST].execute("sh", "-c", script + " && posthouse credential show a")
+    r.report.check("a new credential has that address", "https://relay.test:9443" in done.stdout, done.stderr)
+    r.uninstall()
+
+
 def define(r: Release, group: str, *kinds: str) -> None:
     """Defines an operator's kinds, without their schemas."""
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
@@ -142,7 +128,7 @@ def issue(r: Release) -> None:
             return [open(f"{folder}/{name}.{ending}", "rb").read() for ending in ("pem", "key")]
 
         root, middle = sign("root", "")[0], sign("middle", "root")[0]
-        for spec in (one["spec"] for one in stored(r, "certificates")["items"] if "isCA" not in one["spec"]):
+        for spec in (one["spec"] for one in r.stored("certificates")["items"] if "isCA" not in one["spec"]):
             names = ",".join([f"URI:{uri}" for uri in spec["uris"]] + [f"DNS:{name}" for name in spec["dnsNames"]])
             usages = ",".join(usage.replace(" auth", "Auth") for usage in spec["usages"] if " auth" in usage)
             extensions = f"subjectAltName={names}", f"extendedKeyUsage={usages}", "basicConstraints=CA:FALSE"
@@ -160,13 +146,13 @@ def operators(r: Release) -> None:
     issue(r)
     r.require("certificates as cert-manager issues them give a cluster", lambda: r.is_settled(3))
     r.report.check("clients see the certificate of tls.secretName", b"posthouse-8" in served(r))
-    monitor = stored(r, "servicemonitor/posthouse")["spec"]
+    monitor = r.stored("servicemonitor/posthouse")["spec"]
     selector = ",".join(f"{key}={value}" for key, value in monitor["selector"]["matchLabels"].items())
-    (service,), (endpoint,) = stored(r, "services", "-l", selector)["items"], monitor["endpoints"]
+    (service,), (endpoint,) = r.stored("services", "-l", selector)["items"], monitor["endpoints"]
     port = next(one["port"] for one in service["spec"]["ports"] if one["name"] == endpoint["port"])
     scraped = get(r.pods[FIRST].address, port, endpoint["path"])[1]
     r.report.check("the ServiceMonitor leads to metrics", "posthouse_ready 1" in scraped)
-    rules = [rule for group in stored(r, "prometheusrule/posthouse")["spec"]["groups"] for rule in group["rules"]]
+    rules = [rule for group in r.stored("prometheusrule/posthouse")["spec"]["groups"] for rule in group["rules"]]
     scope = f'{{namespace="{NAMESPACE}",service="{service["metadata"]["name"]}"'
     count = len(re.findall("- alert:", (ROOT / "ops/prometheus/rules.yml").read_text()))
     r.report.check("every alert is limited to the release", [scope in rule["expr"] for rule in rules] == [True] * count)
@@ -183,6 +169,4 @@ def operators(r: Release) -> None:
 
 
 if __name__ == "__main__":
-    sys.exit(
-        release.main("helm-chart", __doc__, {"values": wrong_values, "defaults": defaults, "operators": operators})
-    )
+    sys.exit(release.main("helm-chart", __doc__, {"defaults": defaults, "outside": outside, "operators": operators}))

@@ -5,6 +5,7 @@ import collections
 import contextlib
 import dataclasses
 import itertools
+import json
 import os
 import pathlib
 import re
@@ -18,10 +19,12 @@ import threading
 from collections.abc import Callable
 
 from kit.network import Net, ip
-from kit.node import poll
+from kit.node import ROOT, poll
 
 GATEWAY = "10.88.0.1"
 PATH = "/programs:/usr/sbin:/usr/bin"
+CONTAINERFILE = (ROOT / "ops/package/Containerfile").read_text()
+ENTRYPOINT: list[str] = json.loads(re.findall(r"^ENTRYPOINT (.*)", CONTAINERFILE, re.M)[0])
 
 
 class Bridge:
@@ -70,6 +73,8 @@ class Image:
     def __init__(self, home: pathlib.Path, *programs: pathlib.Path | str) -> None:
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="image-", dir=home))
         self.folder.chmod(0o755)
+        self.entrypoint: list[str] = []
+        self.environment: dict[str, str] = {}
         for program in programs:
             shutil.copy(program, self.folder)
         loaded = subprocess.run(["ldd", *programs], capture_output=True, text=True, check=False).stdout

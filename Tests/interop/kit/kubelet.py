@@ -14,13 +14,16 @@ import threading
 import time
 import urllib.parse
 
-from kit.containers import GATEWAY, Bridge, Image
+from kit.containers import ENTRYPOINT, GATEWAY, Bridge, Image
 from kit.kubernetes import PROGRAMS, ApiServer
 from kit.pod import Object, Pod
 
 # With these the API server passes the WebSocket of `kubectl exec` through, and gives pods their machine's zone.
 FLAGS = ["--feature-gates=TranslateStreamCloseWebsocketRequests=false,PodTopologyLabelsAdmission=true"]
-CONTROLLERS = "statefulset,job,endpointslice,disruption,serviceaccount,root-ca-cert-publisher,garbagecollector"
+CONTROLLERS = (
+    "statefulset,deployment,replicaset,job,endpointslice,disruption,"
+    "serviceaccount,root-ca-cert-publisher,garbagecollector"
+)
 ZONES = ("a", "b", "c")
 
 
@@ -36,13 +39,15 @@ class Kubelet(threading.Thread):
             "posthouse": Image(self.home, programs / "posthoused", programs / "posthouse", str(shutil.which("etcd"))),
             "kubectl": Image(self.home, PROGRAMS / "kubectl"),
         }
+        self.images["posthouse"].entrypoint = ENTRYPOINT
         self.history: dict[str, Pod] = {}  # every pod that has existed, by uid
+        self.aliases: dict[str, str] = {}  # names outside the cluster, each for the name of a service
         self.faults: list[str] = []
         self.not_before: dict[str, float] = {}  # the earliest start of a pod, by its name
         self.dns_lag = 2.0  # the age of the name server's answers, in seconds
         self._records: collections.deque[tuple[float, dict[str, list[str]]]] = collections.deque(maxlen=200)
         self._is_over = threading.Event()
-        bridge.resolve = lambda name: self.lookup(name, self.dns_lag)
+        bridge.resolve = lambda name: self.lookup(self.aliases.get(name, name), self.dns_lag)
 
     def __enter__(self) -> "Kubelet":
         port = serve_exec(self)

@@ -102,12 +102,18 @@ class Pod(threading.Thread):
     def _run_server(self) -> None:
         (spec,) = self.spec["containers"]
         self.net, self.address = self.kubelet.bridge.attach()
+        for step in self.spec.get("initContainers", []):
+            if self._start(step).process.wait() != 0:
+                if not self.is_killed:
+                    self.kubelet.faults.append(f"{self.name}: {step['name']} has failed: {self.log()[-600:]}")
+                return
         container = self._start(spec)
         self._report("Running")
         self._watch(spec, container)
         if not self.is_killed:
             deadline = time.monotonic() + self.spec["terminationGracePeriodSeconds"]
-            self.execute(*spec["lifecycle"]["preStop"]["exec"]["command"])
+            if "lifecycle" in spec:
+                self.execute(*spec["lifecycle"]["preStop"]["exec"]["command"])
             container.signal(signal.SIGTERM)
             if status := container.process.wait(deadline - time.monotonic()):
                 self.kubelet.faults.append(f"{self.name} exited with {status}: {self.log()[-300:]}")
@@ -159,10 +165,11 @@ class Pod(threading.Thread):
             environment[one["name"]] = self._value(one["valueFrom"]) if "valueFrom" in one else expand(one["value"])
         assert spec["securityContext"]["readOnlyRootFilesystem"]
         mounts = [(self._volumes[m["name"]], m["mountPath"], m.get("readOnly", False)) for m in spec["volumeMounts"]]
+        image = self.kubelet.images[spec["image"].rpartition("/")[2].partition(":")[0]]
         started = Spec(
-            image=self.kubelet.images[spec["image"].rpartition("/")[2].partition(":")[0]],
-            command=[expand(word) for word in spec["command"] + spec.get("args", [])],
-            environment=environment,
+            image=image,
+            command=[expand(word) for word in spec.get("command", image.entrypoint) + spec.get("args", [])],
+            environment=image.environment | environment,
             hostname=self.name,
             user=self.security["runAsUser"],
             groups=[self.security["runAsGroup"], self.security["fsGroup"]],
@@ -176,12 +183,13 @@ class Pod(threading.Thread):
     def _files(self, limits: dict[str, str]) -> dict[str, str]:
         """The control group's files state the limits; nothing enforces them."""
         domain = f"{self.metadata['namespace']}.svc.cluster.local"
+        search = f"{domain} svc.cluster.local cluster.local"
         full_name = f"{self.name}.{self.spec.get('subdomain')}.{domain}"
         memory = int(limits["memory"][:-2]) << {"Mi": 20, "Gi": 30}[limits["memory"][-2:]]
         return {
             "/etc/hosts": f"127.0.0.1 localhost\n{self.address} {full_name} {self.name}\n",
             "/etc/nsswitch.conf": "hosts: files dns\n",
-            "/etc/resolv.conf": f"nameserver {GATEWAY}\nsearch {domain} svc.cluster.local\noptions ndots:5\n",
+            "/etc/resolv.conf": f"nameserver {GATEWAY}\nsearch {search}\noptions ndots:5\n",
             "/sys/fs/cgroup/memory.max": f"{memory}\n",
             "/sys/fs/cgroup/cpu.max": f"{int(limits.get('cpu', 0)) * 100_000 or 'max'} 100000\n",
         }

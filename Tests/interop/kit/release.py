@@ -4,6 +4,7 @@ import contextlib
 import json
 import math
 import pathlib
+import re
 import shutil
 import subprocess
 import time
@@ -23,6 +24,11 @@ SERVICE = f"posthouse.{NAMESPACE}.svc.cluster.local"
 FIRST = "posthouse-0"
 
 
+def blocks(page: str, language: str) -> list[str]:
+    """The code blocks of a page in docs/operating."""
+    return re.findall(rf"^```{language}\n(.*?)^```$", (ROOT / "docs/operating" / page).read_text(), re.M | re.S)
+
+
 class Release:
     def __init__(self, report: Report, kubelet: Kubelet, programs: pathlib.Path) -> None:
         self.report, self.kubelet, self.api, self.programs = report, kubelet, kubelet.api, programs
@@ -31,13 +37,16 @@ class Release:
     def pods(self) -> dict[str, Pod]:
         return self.kubelet.pods
 
-    def helm(self, verb: str, *values: str, check: bool = True) -> subprocess.CompletedProcess[str]:
+    def helm(self, verb: str, *values: str, check: bool = True, chart: str = CHART) -> subprocess.CompletedProcess[str]:
         options = [f"--set={value}" for value in ("image.repository=images.test/posthouse", *values)]
         options += ["--reuse-values"] * (verb == "upgrade")
-        return self.api.run("helm", verb, "posthouse", CHART, "-n", NAMESPACE, "--timeout=9m", *options, check=check)
+        return self.api.run("helm", verb, "posthouse", chart, "-n", NAMESPACE, "--timeout=9m", *options, check=check)
 
     def kubectl(self, *words: str, stdin: str = "") -> str:
         return self.api.run("kubectl", "-n", NAMESPACE, *words, stdin=stdin).stdout
+
+    def stored(self, *what: str) -> Any:
+        return json.loads(self.kubectl("get", *what, "-o", "json"))
 
     def posthouse(self, *words: str, pod: str = FIRST) -> Any:
         return json.loads(self.pods[pod].execute("posthouse", *words, "-o", "json").stdout or "[]")
@@ -87,8 +96,8 @@ class Release:
     def start(self, *names: str, after: float = 0) -> None:
         self.kubelet.not_before |= dict.fromkeys(names, time.monotonic() + after)
 
-    def uninstall(self) -> None:
-        self.api.run("helm", "uninstall", "posthouse", "-n", NAMESPACE)
+    def uninstall(self, *names: str) -> None:
+        self.api.run("helm", "uninstall", *(names or ["posthouse"]), "-n", NAMESPACE)
         self.require("helm uninstall stops the pods", lambda: not self.pods)
         for volume in self.kubelet.home.glob("data-*"):
             shutil.rmtree(volume)
@@ -111,6 +120,8 @@ def main(name: str, description: str, parts: dict[str, Callable[[Release], None]
     a, report = arguments(description, parts=",".join(parts)), Report(name)
     if not kubernetes.install():
         return report.skip("ops/dev/kubernetes cannot install the API server and Helm")
+    if not shutil.which("tini"):
+        return report.absent("tini, the image's init process")
     if why := enter_own_network():
         return report.skip(why)
     programs, bridge = pathlib.Path(a.bin).resolve(), Bridge(lambda _: [])

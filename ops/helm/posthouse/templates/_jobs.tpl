@@ -26,7 +26,23 @@ subjects:
 {{- end }}
 {{- end -}}
 
+{{/* The rules that allow `kubectl exec`. Takes the pods' names. */}}
+{{- define "posthouse.execRules" -}}
+- {apiGroups: [""], resources: [pods], verbs: [get], resourceNames: {{ toJson . }}}
+- {apiGroups: [""], resources: [pods/exec], verbs: [get, create], resourceNames: {{ toJson . }}}
+{{- end -}}
+
+{{- define "posthouse.jobMetadata" -}}
+metadata:
+  labels:
+    app.kubernetes.io/name: posthouse
+    app.kubernetes.io/instance: {{ .Release.Name | quote }}
+    app.kubernetes.io/component: job
+    {{- with .Values.commonLabels }}{{ toYaml . | nindent 4 }}{{ end }}
+{{- end -}}
+
 {{- define "posthouse.jobContainer" -}}
+terminationMessagePolicy: FallbackToLogsOnError
 securityContext: {{ toJson .Values.securityContext }}
 resources:
   requests: {cpu: 50m, memory: 64Mi}
@@ -40,6 +56,7 @@ resources:
 backoffLimit: 2
 activeDeadlineSeconds: 900
 template:
+  {{- include "posthouse.jobMetadata" $ | nindent 2 }}
   spec:
     {{- include "posthouse.pod" $ | nindent 4 }}
     restartPolicy: Never
@@ -51,6 +68,8 @@ template:
         command: [sh, -c, {{ $.Files.Get "files/certificates.sh" | quote }}, certificates.sh]
         args:
           - {{ $name }}
+          - {{ if $.Values.region.name }}shared{{ else }}own{{ end }}
+          - --name={{ include "posthouse.cluster" $ }}
           - --nodes={{ include "posthouse.nodes" $ }}
           - --host={{ include "posthouse.hosts" $ }}
           - --days={{ $.Values.certificates.days }}

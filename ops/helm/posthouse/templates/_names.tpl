@@ -1,4 +1,4 @@
-{{/* The name of the StatefulSet, of the client service, and of the cluster in its certificates. */}}
+{{/* The name of the StatefulSet and of the client service. */}}
 {{- define "posthouse.name" -}}
 {{- $usual := ternary .Release.Name (printf "%s-posthouse" .Release.Name) (contains "posthouse" .Release.Name) -}}
 {{- $name := .Values.fullnameOverride | default $usual -}}
@@ -6,6 +6,11 @@
 {{- fail (printf "%s is not a letter and up to 39 of a-z, 0-9 and -: set fullnameOverride" $name) -}}
 {{- end -}}
 {{- $name -}}
+{{- end -}}
+
+{{/* The name of the cluster in its certificates. */}}
+{{- define "posthouse.cluster" -}}
+{{ .Values.certificates.clusterName | default (include "posthouse.name" .) }}
 {{- end -}}
 
 {{- define "posthouse.headless" -}}
@@ -22,13 +27,18 @@
 {{- $name := include "posthouse.name" . -}}
 {{- $service := printf "%s.%s" $name .Release.Namespace -}}
 {{- $own := list $name $service (printf "%s.svc" $service) (printf "%s.svc.%s" $service .Values.clusterDomain) -}}
-{{- $pod := list (printf "{node}.%s" (include "posthouse.headless" .)) "localhost" .Values.publicHost -}}
-{{- concat $own $pod .Values.certificates.hosts | compact | uniq | join "," -}}
+{{- $pod := list (printf "{node}.%s" (include "posthouse.headless" .)) "localhost" .Values.publicHost .Values.region.host -}}
+{{- $outside := list -}}
+{{- range concat (include "posthouse.edges" . | fromYamlArray) .Values.region.edges -}}
+{{- $outside = append $outside (splitList ":" . | first) -}}
+{{- end -}}
+{{- concat $own $pod $outside .Values.certificates.hosts | compact | uniq | join "," -}}
 {{- end -}}
 
 {{- define "posthouse.image" -}}
 {{- $why := "image.repository is required: build ops/package/Containerfile and push it" -}}
 {{ required $why .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- with .Values.image.digest }}@{{ . }}{{ end -}}
 {{- end -}}
 
 {{- define "posthouse.selector" -}}
@@ -37,16 +47,17 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/component: node
 {{- end -}}
 
-{{/* Takes the root and a suffix of the name. It ends with the labels, so that more may follow. */}}
+{{/* Takes the root, a suffix of the name, and optionally more labels. */}}
 {{- define "posthouse.metadata" -}}
 {{- $ := first . -}}
-name: {{ include "posthouse.name" $ }}{{ last . }}
+name: {{ include "posthouse.name" $ }}{{ index . 1 }}
 namespace: {{ $.Release.Namespace | quote }}
 labels:
   app.kubernetes.io/name: posthouse
   app.kubernetes.io/instance: {{ $.Release.Name | quote }}
   app.kubernetes.io/version: {{ $.Chart.AppVersion | quote }}
   app.kubernetes.io/managed-by: {{ $.Release.Service }}
+  {{- with merge dict (slice . 2 | first | default dict) $.Values.commonLabels }}{{ toYaml . | nindent 2 }}{{ end }}
 {{- end -}}
 
 {{/* The part of a pod's spec that nodes and jobs share. */}}

@@ -2,6 +2,9 @@
 {{- define "posthouse.ports" -}}
 - {name: tls-grpc, port: 5443, protocol: TCP, setting: grpc_tls}
 - {name: https, port: 8443, protocol: TCP, setting: http_tls}
+{{- if or .Values.loadBalancer.enabled .Values.ingress.enabled }}
+- {name: https-edge, port: 9443, protocol: TCP, setting: edge_tls}
+{{- end }}
 {{- if .Values.service.plaintext }}
 - {name: grpc, port: 5000, protocol: TCP, setting: grpc}
 - {name: http, port: 8080, protocol: TCP, setting: http}
@@ -29,12 +32,14 @@
 {{/* The configuration of every node. It does not depend on `replicas`, so scaling restarts no pod. */}}
 {{- define "posthouse.toml" -}}
 {{- $any := ternary "[::]" "0.0.0.0" .Values.ipv6 -}}
+{{- $seeds := list (print (include "posthouse.headless" .) ".:7000") -}}
+{{- range omit .Values.region.seeds .Values.region.name }}{{ $seeds = concat $seeds . }}{{ end -}}
 {{- $fixed := dict
   "data" "/var/lib/posthouse/data"
   "drain" (printf "%ds" (int .Values.shutdown.drainSeconds))
   "probes.listen" (print $any ":8081")
   "cluster.listen" (print $any ":7000")
-  "cluster.seeds" (list (print (include "posthouse.headless" .) ".:7000"))
+  "cluster.seeds" $seeds
   "cluster.cert_dir" "/etc/posthouse/cluster" -}}
 {{- range include "posthouse.ports" . | fromYamlArray -}}
 {{- $_ := set $fixed .setting (printf "%s:%d" $any (int .port)) -}}
@@ -43,6 +48,13 @@
 {{- $chosen := dict "admin_loopback" "token" "grpc" "off" "http" "off"
   "insecure" (or .Values.service.plaintext .Values.service.registry)
   "probes.metrics" .Values.serviceMonitor.enabled -}}
+{{- with .Values.region.name -}}
+{{- $_ := set $fixed "cluster.region" . -}}
+{{- $_ := set $chosen "cluster.profile" "wan" -}}
+{{- end -}}
+{{- with include "posthouse.edges" . | fromYamlArray -}}
+{{- $_ := set $chosen "public.edges" (concat (slice . 0 1) $.Values.region.edges | uniq) -}}
+{{- end -}}
 {{- $given := dict -}}
 {{- include "posthouse.flatten" (list $given "" .Values.settings) -}}
 {{- $variables := list "node_name" "admin_socket" "tls.cert" "tls.key" "public.host" "cluster.advertise" "cluster.expect" "cluster.zone" -}}

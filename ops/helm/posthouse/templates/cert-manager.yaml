@@ -1,5 +1,7 @@
+{{- include "posthouse.defaults" . }}
 {{- if eq .Values.certificates.source "cert-manager" }}
 {{- $name := include "posthouse.name" . }}
+{{- $cluster := include "posthouse.cluster" . }}
 {{- $chosen := .Values.certificates.certManager }}
 {{- if gt (int .Values.replicas) (int $chosen.nodes) }}
 {{- fail "replicas is above certificates.certManager.nodes: raise that first" }}
@@ -45,8 +47,19 @@ spec:
   duration: {{ mul $.Values.certificates.days 24 }}h
   renewBefore: {{ mul $.Values.certificates.days 12 }}h
   # The node's id is the one that `posthouse tls cluster` gives it.
-  uris: ["posthouse://{{ $name }}/node/{{ printf "%s/%s" $name $node | sha256sum | trunc 16 }}"]
-  dnsNames: {{ include "posthouse.hosts" $ | replace "{node}" $node | splitList "," | toJson }}
+  uris: ["posthouse://{{ $cluster }}/node/{{ printf "%s/%s" $cluster $node | sha256sum | trunc 16 }}"]
+  {{- $addresses := list }}
+  dnsNames:
+    {{- range include "posthouse.hosts" $ | replace "{node}" $node | splitList "," }}
+    {{- if regexMatch "^[0-9.]+$" . }}
+    {{- $addresses = append $addresses . }}
+    {{- else }}
+    - {{ quote . }}
+    {{- end }}
+    {{- end }}
+  {{- with $addresses }}
+  ipAddresses: {{ toJson . }}
+  {{- end }}
   usages: [digital signature, server auth, client auth]
   privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Always}
   issuerRef: {{ $chosen.issuerRef | default (dict "name" $name) | toJson }}

@@ -1,3 +1,4 @@
+{{- include "posthouse.defaults" . }}
 {{- if eq .Values.certificates.source "job" }}
 {{- $name := include "posthouse.name" . }}
 {{- $events := "pre-install,pre-upgrade,pre-rollback" }}
@@ -23,6 +24,7 @@ spec:
   concurrencyPolicy: Forbid
   successfulJobsHistoryLimit: 1
   jobTemplate:
+    {{- include "posthouse.jobMetadata" . | nindent 4 }}
     spec:
       {{- include "posthouse.certificateJob" (list . "-renew") | nindent 6 }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- include "posthouse.defaults" . }}
 {{- if .Values.disruptionBudget }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -6,6 +7,7 @@ metadata:
 spec:
   # A slot has three replicas in a cluster of any size.
   maxUnavailable: 1
+  unhealthyPodEvictionPolicy: {{ .Values.unhealthyPodEvictionPolicy | default "AlwaysAllow" }}
   selector:
     matchLabels:
       {{- include "posthouse.selector" . | nindent 6 }}

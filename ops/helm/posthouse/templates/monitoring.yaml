@@ -1,9 +1,9 @@
+{{- include "posthouse.defaults" . }}
 {{- if .Values.serviceMonitor.enabled }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  {{- include "posthouse.metadata" (list . "") | nindent 2 }}
-    {{- with .Values.serviceMonitor.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+  {{- include "posthouse.metadata" (list . "" .Values.serviceMonitor.labels) | nindent 2 }}
 spec:
   jobLabel: app.kubernetes.io/name
   selector:
@@ -31,8 +31,7 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  {{- include "posthouse.metadata" (list . "") | nindent 2 }}
-    {{- with .Values.alerts.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+  {{- include "posthouse.metadata" (list . "" .Values.alerts.labels) | nindent 2 }}
 spec:
   {{- toYaml $rules | nindent 2 }}
 {{- end }}

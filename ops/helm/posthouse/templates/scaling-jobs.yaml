@@ -1,3 +1,4 @@
+{{- include "posthouse.defaults" . }}
 {{- if .Values.scaling.hooks }}
 {{- $name := include "posthouse.name" . }}
 {{- $before := "pre-upgrade,pre-rollback" }}
@@ -9,9 +10,7 @@
 {{- $after = "post-rollback" }}
 {{- end }}
 {{- end }}
-{{- $first := dict "apiGroups" (list "") "resourceNames" (list (print $name "-0")) }}
-{{- $rules := list (merge (dict "resources" (list "pods") "verbs" (list "get")) $first)
-  (merge (dict "resources" (list "pods/exec") "verbs" (list "get" "create")) $first) }}
+{{- $rules := include "posthouse.execRules" (list (print $name "-0")) | fromYamlArray }}
 {{- include "posthouse.account" (dict "root" . "suffix" "-resize" "rules" $rules "events" (print $before "," $after)) }}
 {{- range $step, $events := dict "drain" $before "forget" $after }}
 ---
@@ -24,6 +23,7 @@ spec:
   backoffLimit: 4
   activeDeadlineSeconds: {{ $.Values.scaling.timeoutSeconds }}
   template:
+    {{- include "posthouse.jobMetadata" $ | nindent 4 }}
     spec:
       {{- include "posthouse.pod" $ | nindent 6 }}
       restartPolicy: Never
@@ -31,8 +31,13 @@ spec:
       containers:
         - name: {{ $step }}
           image: {{ $.Values.kubectlImage | quote }}
-          command: [kubectl, exec, {{ $name }}-0, --container=posthouse, --, posthouse, cluster, resize]
+          command: [kubectl, exec, {{ $name }}-0, --container=posthouse, --]
           args:
+            - sh
+            - -c
+            - {{ $.Files.Get "files/resize.sh" | quote }}
+            - resize.sh
+            - {{ $name }}-
             - {{ include "posthouse.nodes" $ }}
             - --yes
             - --wait={{ $.Values.scaling.timeoutSeconds }}s

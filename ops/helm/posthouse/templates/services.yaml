@@ -1,8 +1,8 @@
+{{- include "posthouse.defaults" . }}
 apiVersion: v1
 kind: Service
 metadata:
-  {{- include "posthouse.metadata" (list . "-nodes") | nindent 2 }}
-    app.kubernetes.io/component: node
+  {{- include "posthouse.metadata" (list . "-nodes" (dict "app.kubernetes.io/component" "node")) | nindent 2 }}
 spec:
   clusterIP: None
   # Nodes must find each other to become ready.
@@ -21,7 +21,7 @@ metadata:
   annotations: {{ toJson . }}
   {{- end }}
 spec:
-  type: {{ .Values.service.type }}
+  {{- include "posthouse.serviceType" (list "service" .Values.service .Values.service.type) | nindent 2 }}
   selector:
     {{- include "posthouse.selector" . | nindent 4 }}
   ports:

@@ -1,3 +1,8 @@
+{{- include "posthouse.defaults" . }}
+{{- include "posthouse.checkLabels" . }}
+{{- include "posthouse.checkRegion" . }}
+{{- include "posthouse.checkClaims" . }}
+{{- $backup := .Values.backup }}
 {{- $name := include "posthouse.name" . }}
 {{- $certificates := .Values.certificates }}
 apiVersion: apps/v1
@@ -16,12 +21,18 @@ spec:
     metadata:
       labels:
         {{- include "posthouse.selector" . | nindent 8 }}
-        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+        {{- with merge dict (.Values.podLabels | default dict) .Values.commonLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       annotations:
+        {{- if $backup.enabled }}
+        kubectl.kubernetes.io/default-container: posthouse
+        {{- end }}
         checksum/config: {{ include "posthouse.toml" . | sha256sum | quote }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       {{- include "posthouse.pod" . | nindent 6 }}
+      {{- if or .Values.serviceAccount.create .Values.serviceAccount.name }}
+      serviceAccountName: {{ .Values.serviceAccount.name | default $name | quote }}
+      {{- end }}
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: {{ add .Values.shutdown.delaySeconds .Values.shutdown.drainSeconds 15 }}
       {{- with .Values.affinity }}
@@ -38,11 +49,29 @@ spec:
               {{- include "posthouse.selector" $ | nindent 14 }}
         {{- end }}
         {{- end }}
+      {{- if $backup.enabled }}
+      initContainers:
+        - name: restore
+          image: {{ include "posthouse.image" . | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: [sh, -c, {{ .Files.Get "files/restore.sh" | quote }}, restore.sh]
+          env:
+            - name: POSTHOUSE_NODE_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources: {{ toJson .Values.resources }}
+          securityContext: {{ toJson .Values.securityContext }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/posthouse}
+            - {name: node-backups, mountPath: /var/backups/posthouse, readOnly: true}
+            - {name: restore-request, mountPath: /request, readOnly: true}
+      {{- end }}
       containers:
         - name: posthouse
           image: {{ include "posthouse.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          command: [posthoused]
+          # The image's entry point has the init process. These arguments replace its default flags.
+          args: [--config, $(POSTHOUSE_CONFIG)]
           env:
             - {name: POSTHOUSE_CONFIG, value: /etc/posthouse/config/posthouse.toml}
             - {name: POSTHOUSE_ADMIN_SOCKET, value: /run/posthouse/admin.sock}
@@ -57,6 +86,8 @@ spec:
             - name: POSTHOUSE_CLUSTER_ADVERTISE
               {{- if eq .Values.advertise "ip" }}
               value: "[$(POD_IP)]:7000"
+              {{- else if .Values.region.host }}
+              value: "{{ .Values.region.host }}:7000"
               {{- else }}
               value: "{node}.{{ include "posthouse.headless" . }}:7000"
               {{- end }}
@@ -104,6 +135,9 @@ spec:
             {{- if .Values.tls.secretName }}
             - {name: tls, mountPath: /etc/posthouse/tls, readOnly: true}
             {{- end }}
+            {{- if $backup.enabled }}
+            - {name: node-backups, mountPath: /var/backups/posthouse}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - name: run
@@ -134,17 +168,30 @@ spec:
         - name: tls
           secret: {secretName: {{ quote . }}, defaultMode: 0440}
         {{- end }}
+        {{- if $backup.enabled }}
+        - name: restore-request
+          configMap: {name: {{ $name }}-restore, optional: true}
+        {{- with $backup.existingClaim }}
+        - name: node-backups
+          persistentVolumeClaim: {claimName: {{ quote . }}}
+        {{- end }}
+        {{- end }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
+  {{- $claims := dict "data" .Values.persistence }}
+  {{- if include "posthouse.claimsBackups" . }}{{ $_ := set $claims "node-backups" $backup }}{{ end }}
+  # These are immutable, so they have no labels.
   volumeClaimTemplates:
+    {{- range $claim, $volume := $claims }}
     - apiVersion: v1
       kind: PersistentVolumeClaim
       metadata:
-        name: data
+        name: {{ $claim }}
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with .Values.persistence.storageClass }}
+        {{- with $volume.storageClass }}
         storageClassName: {{ quote . }}
         {{- end }}
         resources:
           requests:
-            storage: {{ .Values.persistence.size }}
+            storage: {{ $volume.size }}
+    {{- end }}

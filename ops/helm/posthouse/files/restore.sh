@@ -1,0 +1,43 @@
+#!/bin/sh
+# Runs before the node. If the ConfigMap in /request names a backup for this pod, it restores that, once for each id.
+# It may be killed at any point, and deletes none of the node's data.
+set -eu
+backups=/var/backups/posthouse/$POSTHOUSE_NODE_NAME
+
+refuse() {
+  echo "cannot restore $POSTHOUSE_NODE_NAME: $*" >&2
+  exit 1
+}
+
+cd /var/lib/posthouse
+rm -rf restoring
+request=/request/$POSTHOUSE_NODE_NAME
+[ -e "$request" ] || request=/request/all
+if [ ! -e "$request" ]; then
+  echo "no restore is requested for $POSTHOUSE_NODE_NAME"
+  exit 0
+fi
+[ -s /request/id ] || refuse "the ConfigMap has no id"
+id=$(cat /request/id)
+if [ -e data/restore-id ] && [ "$(cat data/restore-id)" = "$id" ]; then
+  echo "the restore with id $id is already done"
+  exit 0
+fi
+
+name=$(tr -d '[:space:]' <"$request")
+complete=$(basename -a "$backups"/* | grep -Ex '[0-9]{8}T[0-9]{6}Z') || refuse "$backups has no backup"
+[ "$name" != latest ] || name=$(echo "$complete" | tail -n 1)
+echo "$complete" | grep -qFx -- "$name" || refuse "no backup \"$name\"; there are: $(echo "$complete" | paste -sd ' ')"
+
+unset POSTHOUSE_ADMIN_SOCKET
+posthouse backup restore --from "$backups/$name" --data "$PWD/restoring" --output name >/dev/null
+if ! grep -qsx false /request/verify; then
+  posthouse channel verify --data "$PWD/restoring" ||
+    refuse "backup $name cannot be verified: name another one, or add verify=false to the ConfigMap"
+fi
+echo "$id" >restoring/restore-id
+sync restoring/restore-id restoring
+[ ! -e data ] || mv -vT data "before-restore-$(date -u +%Y%m%dT%H%M%SZ)"
+mv -T restoring data
+sync .
+echo "restored backup $name"

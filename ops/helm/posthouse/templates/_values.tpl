@@ -1,0 +1,77 @@
+{{/*
+Every template begins with this. `helm upgrade --reuse-values` brings the defaults of the installed chart, not of this one,
+so the values that were added since are filled in. Free-form values are left alone: a null may have removed a key there.
+*/}}
+{{- define "posthouse.defaults" -}}
+{{- $defaults := .Files.Get "files/defaults.yaml" | fromYaml -}}
+{{- range $section := list "commonLabels" "serviceAccount" "loadBalancer" "ingress" "podServices" "networkPolicy" "region" "backup" -}}
+{{- $_ := set $.Values $section (mergeOverwrite (get $defaults $section) (get $.Values $section | default dict)) -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "posthouse.checkLabels" -}}
+{{- range list "name" "instance" "component" "version" "managed-by" -}}
+{{- if hasKey $.Values.commonLabels (print "app.kubernetes.io/" .) -}}
+{{- fail (printf "commonLabels: the chart sets app.kubernetes.io/%s" .) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Refuses the values with which regions would not form one cluster. */}}
+{{- define "posthouse.checkRegion" -}}
+{{- $region := .Values.region -}}
+{{- $certificates := .Values.certificates -}}
+{{- $name := include "posthouse.name" . -}}
+{{- if or $region.name $region.first $region.seeds $region.edges $region.host (not $region.bootstrap) -}}
+{{- if not $region.seeds }}{{ fail "region.seeds is required: the addresses of each region's nodes" }}{{ end -}}
+{{- range $key := list "name" "first" -}}
+{{- if not (hasKey $region.seeds (get $region $key)) -}}
+{{- fail (printf "region.%s must be one of the regions in region.seeds: %s" $key (keys $region.seeds | sortAlpha | join ", ")) -}}
+{{- end -}}
+{{- end -}}
+{{- /* The longest match counts, as both west and us-west may be regions. */ -}}
+{{- $named := "" -}}
+{{- range keys $region.seeds -}}
+{{- if and (hasSuffix (print "-" .) $name) (gt (len .) (len $named)) }}{{ $named = . }}{{ end -}}
+{{- end -}}
+{{- if ne ($named | default $region.first) $region.name -}}
+{{- fail (printf "nodes need different names in each region: name the release posthouse-%s, or end fullnameOverride with -%s" $region.name $region.name) -}}
+{{- end -}}
+{{- if and (not $region.host) (ne .Values.advertise "ip") -}}
+{{- fail "other regions must reach each pod: set region.host, or advertise=ip if pods' addresses are routed between the regions" -}}
+{{- end -}}
+{{- if and $region.host (eq .Values.advertise "ip") }}{{ fail "set region.host or advertise=ip, not both" }}{{ end -}}
+{{- if and $region.host (not (contains "{node}" $region.host)) -}}
+{{- fail "region.host must contain {node}: each pod needs an address of its own" -}}
+{{- end -}}
+{{- if and (ne $certificates.source "secret") (not $certificates.clusterName) -}}
+{{- fail "certificates.clusterName is required, and must be the same in all regions" -}}
+{{- end -}}
+{{- if and (eq $certificates.source "cert-manager") (not $certificates.certManager.issuerRef) -}}
+{{- fail "regions must share one CA: set certificates.certManager.issuerRef" -}}
+{{- end -}}
+{{- /* Every namespace has this ConfigMap. Without it, the chart is only being rendered, and the job checks. */ -}}
+{{- if and (eq $certificates.source "job") (lookup "v1" "ConfigMap" .Release.Namespace "kube-root-ca.crt") -}}
+{{- if not (lookup "v1" "Secret" .Release.Namespace (print $name "-ca")) -}}
+{{- fail (printf "regions must share one CA: kubectl -n %s create secret generic %s-ca --from-file=CA_DIRECTORY" .Release.Namespace $name) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Not empty if each pod has a claim of its own for backups. */}}
+{{- define "posthouse.claimsBackups" -}}
+{{- if and .Values.backup.enabled (not .Values.backup.existingClaim) }}true{{ end -}}
+{{- end -}}
+
+{{/* The API server would refuse this too, but only after Helm has changed other objects. */}}
+{{- define "posthouse.checkClaims" -}}
+{{- $name := include "posthouse.name" . -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- $has := "" -}}
+{{- range .spec.volumeClaimTemplates }}{{ if eq .metadata.name "node-backups" }}{{ $has = "true" }}{{ end }}{{ end -}}
+{{- if ne $has (include "posthouse.claimsBackups" $) -}}
+{{- fail (printf "backup: a StatefulSet cannot gain or lose a volume claim. Run `kubectl -n %s delete statefulset %s --cascade=orphan`, which keeps the pods, and follow \"Turn backups on later\" in docs/operating/kubernetes-backups.md" $.Release.Namespace $name) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
