@@ -72,29 +72,51 @@ extension Check {
     // A node that does not serve replicates nothing, whatever its version and settings.
     let unready = Set(health.reports.filter { $0.status?.ready == false }.map(\.nodeID))
     let idle = nodes.filter { !isAway($0) && (!$0.held.isEmpty || unready.contains($0.nodeID)) }
-    let found = [unreplicated(nodes, idle), outOfSync(nodes, idle, health)].compactMap(\.self)
+    let found =
+      unreplicated(nodes, idle, health) + [outOfSync(nodes, idle, health)].compactMap(\.self)
     let wanted = nodes.reduce(0) { $0 + Int($1.copiesWanted) }
     return found.isEmpty
       ? [Finding(check: "copies", grade: .ok, text: "all \(wanted) replicas in sync")] : found
   }
 
   /// Owners that send their slots to no follower.
-  private static func unreplicated(_ nodes: [AdminClusterNode], _ idle: [AdminClusterNode])
-    -> Finding?
-  {
-    let quiet = nodes.filter { $0.owned > 0 && $0.copiesWanted == 0 && $0.hasLoad && !isAway($0) }
-    if quiet.isEmpty { return nil }
-    let silent = quiet.filter { !idle.contains($0) }
-    if !silent.isEmpty {
-      return Finding(
-        check: "copies", grade: .warning,
-        text: "\(silent.map(\.name).joined(separator: ", ")) keeps its slots to itself",
-        advice: "upgrade it, or take cluster.copies = false out of its configuration")
+  private static func unreplicated(
+    _ nodes: [AdminClusterNode], _ idle: [AdminClusterNode], _ health: Health
+  ) -> [Finding] {
+    func measured(_ node: AdminClusterNode) -> AdminReplicationReport {
+      health.reports.first { $0.nodeID == node.nodeID }?.replication ?? AdminReplicationReport()
     }
-    return Finding(
-      check: "copies", grade: .warning,
-      text: "the slots of \(Readable.list(quiet.map(\.name))) are not replicated",
-      advice: "see the lines node and data for \(Readable.list(quiet.map(\.name)))")
+    var quiet = nodes.filter { $0.owned > 0 && $0.copiesWanted == 0 && $0.hasLoad && !isAway($0) }
+    var findings: [Finding] = []
+    func explain(
+      _ applies: (AdminClusterNode) -> Bool, _ words: (String) -> (text: String, advice: String)
+    ) {
+      let names = quiet.filter(applies).map(\.name)
+      if names.isEmpty { return }
+      quiet.removeAll(where: applies)
+      let (text, advice) = words(Readable.list(names))
+      findings.append(Finding(check: "copies", grade: .warning, text: text, advice: advice))
+    }
+    explain(idle.contains) {
+      ("the slots of \($0) are not replicated", "see the lines node and data for \($0)")
+    }
+    explain({ measured($0).slotsHeld > 0 }) {
+      (
+        "the slots of \($0) are not replicated until their election",
+        "see the line recovery or rollback"
+      )
+    }
+    // A node's load is seconds older than its report.
+    explain({ !measured($0).followers.isEmpty || health.isSilent($0) }) {
+      ("the slots of \($0) were not replicated a moment ago", "check again in a few seconds")
+    }
+    explain({ _ in true }) {
+      (
+        "\($0) keeps its slots to itself",
+        "upgrade it, or take cluster.copies = false out of its configuration"
+      )
+    }
+    return findings
   }
 
   private static func outOfSync(

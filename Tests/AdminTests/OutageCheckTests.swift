@@ -38,6 +38,18 @@ struct OutageCheckTests {
     return try #require(check.look(health).max { $0.grade < $1.grade })
   }
 
+  @Test("A node whose slots wait for their election, or have just had it, needs no upgrade")
+  mutating func election() throws {
+    list.nodes[0].copiesWanted = 0
+    list.nodes[0].copiesWhole = 0
+    #expect(try finding(.copies).advice == "check again in a few seconds")
+    replication = AdminReplicationReport(slotsHeld: 10)
+    #expect(try finding(.copies).text == "the slots of n1 are not replicated until their election")
+    #expect(try finding(.copies).advice == "see the line recovery or rollback")
+    replication.slotsHeld = 0
+    #expect(try finding(.copies).text == "n1 keeps its slots to itself")
+  }
+
   @Test("A node on an empty disk needs no upgrade, no other setting and no etcd package")
   mutating func emptyDisk() throws {
     list.nodes[1].copiesWanted = 0

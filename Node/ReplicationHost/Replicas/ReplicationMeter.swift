@@ -31,6 +31,7 @@ struct ReplicationMeter {
     let counts = quorums.finishSample()
     report.slotsWithoutQuorum = UInt32(counts.blocked)
     report.slotsAlone = UInt32(counts.alone)
+    report.slotsHeld = UInt32(leader.plan.held.count)
     return report
   }
 

@@ -6650,6 +6650,8 @@ public struct AdminReplicationReport: ProtoMessage {
   public var slotsWithoutQuorum: UInt32 = 0
   /// `slots_alone`, field 3. They should wait for a quorum, and acknowledge without one.
   public var slotsAlone: UInt32 = 0
+  /// `slots_held`, field 4. They wait for their election, and are not replicated until then.
+  public var slotsHeld: UInt32 = 0
 
   public static var fullName: String { "posthouse.v1.ReplicationReport" }
 
@@ -6657,11 +6659,13 @@ public struct AdminReplicationReport: ProtoMessage {
   public init(
     followers: [AdminFollowerReport] = [],
     slotsWithoutQuorum: UInt32 = 0,
-    slotsAlone: UInt32 = 0
+    slotsAlone: UInt32 = 0,
+    slotsHeld: UInt32 = 0
   ) {
     self.followers = followers
     self.slotsWithoutQuorum = slotsWithoutQuorum
     self.slotsAlone = slotsAlone
+    self.slotsHeld = slotsHeld
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -6673,6 +6677,7 @@ public struct AdminReplicationReport: ProtoMessage {
         followers.append(value)
       case 16: slotsWithoutQuorum = try r.uint32()
       case 24: slotsAlone = try r.uint32()
+      case 32: slotsHeld = try r.uint32()
       default: try r.skip(_tag)
       }
     }
@@ -6683,6 +6688,7 @@ public struct AdminReplicationReport: ProtoMessage {
     for value in followers { n &+= 1 &+ WireSize.message(value) }
     if slotsWithoutQuorum != 0 { n &+= 1 &+ WireSize.uint32(slotsWithoutQuorum) }
     if slotsAlone != 0 { n &+= 1 &+ WireSize.uint32(slotsAlone) }
+    if slotsHeld != 0 { n &+= 1 &+ WireSize.uint32(slotsHeld) }
     return n
   }
 
@@ -6698,6 +6704,10 @@ public struct AdminReplicationReport: ProtoMessage {
     if slotsAlone != 0 {
       w.tag(24)
       w.uint32(slotsAlone)
+    }
+    if slotsHeld != 0 {
+      w.tag(32)
+      w.uint32(slotsHeld)
     }
   }
 }
