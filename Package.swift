@@ -197,6 +197,7 @@ let package = Package(
     room(
       "Queue", "Node/Queue",
       ["Base", "Digest", "Codec", "AdminMessages", "ChannelMessages", "SkillRecords", "Activity"]),
+    room("Monitoring", "Node/Monitoring", ["Base", "Engine"]),
     room("Slim", "Node/Slim", ["Base", "Codec"]),
     room("LinkMail", "Node/LinkMail", ["Base", "Codec", "Engine", "Link"]),
     room(
@@ -288,6 +289,7 @@ let package = Package(
         "ChannelMessages", "Membership", "Engine", "Queue", "Token", "HttpApi", "Checks", "Console",
         "SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane", "Accounts", "RegistryHost",
         "Activity",
+        "Monitoring",
       ]),
     room(
       "Relay", "Node/Relay",
@@ -396,6 +398,7 @@ let package = Package(
     suite("MembershipTests", ["Membership", "Seeded"], excluding: ["transcripts"]),
     suite("StoreTests", ["TestKit"]),
     suite("EngineTests", ["TestKit"]),
+    suite("MonitoringTests", ["Monitoring"]),
     suite("SlimTests", ["Slim", "Seeded"]),
     suite("TokenTests", ["PeerCatalog", "TestKit"]),
     suite("RelayTests", ["TestMessages", "Relay", "TestKit"]),

@@ -87,7 +87,7 @@ public enum ControlProgram {
     RegistryList.self, RegistryShow.self, RegistryDiscover.self, RegistryPurge.self,
     GossipStatus.self, GossipDigest.self, GossipSync.self, GossipPeerList.self,
     ChannelList.self, ChannelShow.self, ChannelTail.self, ChannelVerify.self, ChannelGrant.self,
-    ChannelRevoke.self, ChannelDelete.self,
+    ChannelRevoke.self, ChannelRepair.self, ChannelDelete.self,
     QueueList.self, QueueShow.self, QueueWorkers.self, QueueCalls.self, QueueCallShow.self,
     QueueRetry.self, QueuePurge.self, QueueDelete.self,
     BackupCreate.self, BackupRestore.self, BackupResolve.self,

@@ -136,6 +136,8 @@ struct Item {
   var publication: Publication
   let session: Session
   let author: Author
+  /// The turn in which the publish reached this engine.
+  let arrived: Instant
   var role = Role.fresh
   /// The time when the publish was first held for disk trouble.
   var heldSince: Instant?
@@ -219,6 +221,7 @@ final class Channel {
   var sealed = Mark()
   var written = Mark()
   var gate = EpochGate()
+  var contest = EpochContest()
   var producers = ProducerTable(complete: true)
   var grants: Set<TenantID> = []
   /// Sequences that the channel passed over, up to `last`; and whether its row lists fewer yet.

@@ -52,6 +52,7 @@ extension NodeEngine {
     dropTail(c)
     endWaits(c, Fault(.unavailable, "the channel moves to another node"))
     channels[c.ref.id] = nil
+    suspects.remove(c.ref.id)
     let moved = loaded.removeLast()
     if moved !== c {
       loaded[c.indexInLoaded] = moved
@@ -83,6 +84,7 @@ extension NodeEngine {
         guard let read = try? HeadRow(decoding: row.value) else {
           effects.append(.note(.damagedState(c.ref, kind: kind)))
           c.phase = .broken(Fault(.damaged, "head of \(c.ref.name)"))
+          suspects.insert(c.ref.id)
           return
         }
         head = read
@@ -103,6 +105,7 @@ extension NodeEngine {
         guard let read = try? SequenceLosses(decoding: row.value) else {
           effects.append(.note(.damagedState(c.ref, kind: kind)))
           c.phase = .broken(Fault(.damaged, "losses of \(c.ref.name)"))
+          suspects.insert(c.ref.id)
           return
         }
         c.losses = read

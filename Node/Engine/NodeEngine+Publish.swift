@@ -12,7 +12,8 @@ extension NodeEngine {
       author: Author(
         tenant: principal.anonymous ? ref.tenant : principal.tenant,
         payer: principal.payer(in: ref.tenant),
-        key: principal.anonymous ? RecordID(0) : principal.key, anonymous: principal.anonymous))
+        key: principal.anonymous ? RecordID(0) : principal.key, anonymous: principal.anonymous),
+      arrived: now.monotonic)
     guard publication.frame.count >= Publication.leastBytes(publication.hasSuffix) else {
       answer(item, ref, .refused(Fault(.badRequest, "frame without payload"), winner: 0))
       return
@@ -282,6 +283,7 @@ extension NodeEngine {
         return
       }
       let sequence = c.last + 1
+      c.contest = EpochContest()
       c.gate.accept(
         epoch: p.epoch, digest: p.digest, sequence: sequence, generation: generation,
         by: HeadRow.Opener(
@@ -314,6 +316,11 @@ extension NodeEngine {
   }
 
   mutating func lose(_ item: Item, _ c: Channel, to winner: UInt64) {
+    if c.ref.archived, winner == c.gate.newest?.sequence {
+      c.contest.receiveRefusal(
+        of: item.session.id, digest: item.publication.digest.0, for: winner, at: item.arrived)
+      suspects.insert(c.ref.id)
+    }
     effects.append(
       .note(.commitRefused(c.ref, epoch: item.publication.epoch, winner: winner)))
     refuse(item, c, Fault(.epochTaken), winner: winner)
@@ -330,6 +337,7 @@ extension NodeEngine {
     let sequence = c.last + 1
     let p = item.publication
     c.last += UInt64(p.count)
+    if p.mls == .application { c.contest.receiveMessage(epoch: p.epoch) }
     if p.hasSuffix {
       p.frame.patch(sequence, at: p.frame.count - Limits.suffixBytes)
       for at in p.more.indices {

@@ -95,7 +95,9 @@ extension NodeEngine {
     settle(part, at: now)
     let before = total
     for at in part.items.indices {
-      total.messages += part.items[at].publication.count
+      let messages = part.items[at].publication.count
+      latencies.add(now.monotonic - part.items[at].arrived, messages: messages)
+      total.messages += messages
       total.bytes += part.items[at].payloadBytes
     }
     part.channel.traffic.add(

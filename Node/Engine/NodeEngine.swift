@@ -64,6 +64,7 @@ public struct NodeEngine {
   public internal(set) var counters = EngineCounters()
   /// Changes of the bytes that orgs store, for the host to take. Only with `reportsGrowth`.
   public var growth: [(org: OrgHash, bytes: Int64)] = []
+  public var latencies = PublishLatencies()
   var fullOrgs: Set<OrgHash> = []
   var orgRetention: [OrgHash: OrgRetention] = [:]
 
@@ -74,6 +75,8 @@ public struct NodeEngine {
   var lastTouched: Channel?
   /// The loaded channels in an order that does not change from run to run.
   var loaded: [Channel] = []
+  /// The loaded channels that are damaged, or have refused a commit.
+  var suspects: Set<ChannelID> = []
   var sweepHand = 0
   var tailHand = 0
   /// Sessions by loop and index.

@@ -84,14 +84,13 @@ extension OperatedNode {
       let fault = Fault(.forbidden, adminTokens.operatorRule)
       return responder.respond(.refusal(fault.code.http, code: fault.code.rawValue, "\(fault)"))
     }
-    sendMetrics(responder)
+    sendMetrics(responder, withNames: true)
   }
 
-  func sendMetrics(_ responder: HttpResponder) {
+  /// `withNames`: the scraper may read the names of skills and peer clusters.
+  func sendMetrics(_ responder: HttpResponder, withNames: Bool) {
     let home = responder.loop
-    plane.gatherFacts { [self] facts in
-      let isSealed = shards[0].isSealed
-      if !isSealed { plane.lastFacts.value = facts }
+    refreshMetrics { [self] isSealed in
       home.post { [self] in
         if isSealed {
           let fault = Fault(.draining)
@@ -101,7 +100,18 @@ extension OperatedNode {
         responder.respond(
           HttpResponse(
             status: 200, headers: [("content-type", Metrics.contentType)],
-            body: Array(metrics.render().utf8)))
+            body: Array(metrics.render(withConfidential: withNames).utf8)))
+      }
+    }
+  }
+
+  private func refreshMetrics(_ done: @escaping @Sendable (_ isSealed: Bool) -> Void) {
+    // Scrapes that begin on one loop reach all shards in the same order, so no older sum replaces a newer one.
+    loops[0].post { [self] in
+      plane.gatherFacts { [self] facts in
+        if plane.isSealed { return done(true) }
+        plane.lastFacts.value = facts
+        workMetrics.refresh(from: self, queues: facts.queues) { [self] in done(plane.isSealed) }
       }
     }
   }

@@ -60,6 +60,12 @@ extension AdminCalls {
   }
 
   private func report(_ home: EventLoop, _ reply: @escaping @Sendable (AdminNodeReport) -> Void) {
+    WorkSurvey.take(of: node) { [self] work in report(work, home, reply) }
+  }
+
+  private func report(
+    _ work: WorkSurvey, _ home: EventLoop, _ reply: @escaping @Sendable (AdminNodeReport) -> Void
+  ) {
     let node = node
     status(node.loops[0]) { status in
       var out = AdminNodeReport()
@@ -67,7 +73,7 @@ extension AdminCalls {
       out.status = status
       out.federation = node.authority.peers
       out.issuers = node.authority.issuerReports
-      out.troubles = node.problems.all
+      out.troubles = node.problems.all + work.troubles
       out.limitUses = node.authority.limitUses.prefix(NodeLimits.reportedLimitUses).map {
         AdminLimitUse(tenant: $0.org, limit: $0.limit.rawValue, used: $0.used, most: $0.most)
       }

@@ -16,6 +16,7 @@ package protocol OperatedNode: AnyObject, Sendable {
   var cluster: ClusterHost? { get }
   var registryHost: RegistryHost? { get }
   var console: ConsoleHost? { get }
+  var workMetrics: WorkMetrics { get }
   var addresses: NodeAddresses { get }
   var certificates: [CertificateInUse] { get }
   var replicationReport: AdminReplicationReport? { get }

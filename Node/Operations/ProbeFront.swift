@@ -20,7 +20,9 @@ package final class ProbeFront: HttpHandler, @unchecked Sendable {
       return responder.respond(.refusal(404, code: FaultCode.notFound.rawValue, text))
     }
     guard isOpen else { return HttpFront.answerProbe(request, responder, ["starting"]) }
-    if HttpFront.isRead(request, responder) { node.sendMetrics(responder) }
+    if HttpFront.isRead(request, responder) {
+      node.sendMetrics(responder, withNames: node.settings.probes.servesNames)
+    }
   }
 }
 

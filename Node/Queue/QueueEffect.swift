@@ -67,7 +67,9 @@ public enum QueueFault: String, CaseIterable, Sendable {
 /// The figures of a queue.
 public struct QueueFacts: Sendable, Equatable {
   /// Events since the queue was loaded.
-  public struct Totals: Sendable, Equatable {
+  public struct Totals: Sendable, AdditiveArithmetic {
+    public static var zero: Self { Self() }
+
     public var submitted = 0
     public var completed = 0
     public var failed = 0
@@ -89,6 +91,25 @@ public struct QueueFacts: Sendable, Equatable {
       sum.outcomes += more.outcomes
       sum.waited += more.waited
       sum.ran += more.ran
+    }
+
+    public static func + (first: Self, second: Self) -> Self {
+      var sum = first
+      sum += second
+      return sum
+    }
+
+    public static func - (whole: Self, part: Self) -> Self {
+      var rest = whole
+      rest.submitted -= part.submitted
+      rest.completed -= part.completed
+      rest.failed -= part.failed
+      rest.retries -= part.retries
+      rest.lostLeases -= part.lostLeases
+      rest.outcomes -= part.outcomes
+      rest.waited -= part.waited
+      rest.ran -= part.ran
+      return rest
     }
   }
 

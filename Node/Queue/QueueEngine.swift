@@ -63,7 +63,7 @@ public struct QueueEngine {
   private var clock: ClockSteps
   var clients: [UInt64: Client] = [:]
   var lastLease: UInt64
-  var totals = QueueFacts.Totals()
+  public internal(set) var totals = QueueFacts.Totals()
   /// The host may replace it before `begin`, and shrinks it to its budget.
   public var history = QueueHistory()
   /// The calls whose cursors may move, and those that wait for the read under way.

@@ -44,6 +44,8 @@ final class HostedQueue: @unchecked Sendable {
   /// Mail that waits for `serving`, and its bytes.
   private var early: [QueueMail] = []
   private var earlyBytes = 0
+  /// The engine's totals at the last `takeGrowth`.
+  private var takenTotals = QueueFacts.Totals()
   private var busyAt: Instant
   /// Operators' changes that are not durable yet.
   private var changes: [UInt64: (Result<Int, Fault>) -> Void] = [:]
@@ -73,6 +75,12 @@ final class HostedQueue: @unchecked Sendable {
   var isServing: Bool { if case .serving = phase { true } else { false } }
   private var isDropped: Bool { if case .dropped = phase { true } else { false } }
   var exists: Bool { engine.exists }
+
+  /// Returns the events since the last call.
+  func takeGrowth() -> QueueFacts.Totals {
+    let totals = engine.totals
+    return totals - exchange(&takenTotals, with: totals)
+  }
 
   // MARK: loading
 

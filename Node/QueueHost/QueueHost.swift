@@ -37,6 +37,8 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   @LoopBound private var dormant: [QueueName: Instant]
   /// The events of the engines that are gone.
   private var pastTotals = QueueFacts.Totals()
+  /// Those of them that no scrape has taken yet.
+  private var growth = CallGrowth()
   private var isTicking = false
   private let historyBudget: HistoryBudget
   /// No name is both here and in `queues`.
@@ -112,7 +114,8 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     bySession[queue.session.index] = nil
     freePlaces.append(queue.session.index)
     counts[Share(of: name)] = counts[Share(of: name)].flatMap { $0 > 1 ? $0 - 1 : nil }
-    pastTotals += queue.engine.facts(at: shard.loop.now).totals
+    pastTotals += queue.engine.totals
+    growth.add(queue.takeGrowth(), ofDropped: name)
     queue.close(fault)
     for id in queue.clients.sorted() { end(id, fault) }
     if reloads { retryLater(name) }
@@ -310,7 +313,12 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   package var views: [QueueView] { queues.values.filter { $0.isServing && $0.exists }.map(view) }
 
   package var totals: QueueFacts.Totals {
-    queues.values.reduce(into: pastTotals) { $0 += $1.engine.facts(at: shard.loop.now).totals }
+    queues.values.reduce(into: pastTotals) { $0 += $1.engine.totals }
+  }
+
+  package func takeGrowth() -> CallGrowth {
+    for (name, queue) in queues { growth.add(queue.takeGrowth(), of: name) }
+    return exchange(&growth, with: CallGrowth())
   }
 
   private func served(_ name: QueueName) throws(Fault) -> HostedQueue {

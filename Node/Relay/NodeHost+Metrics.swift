@@ -15,6 +15,7 @@ extension NodeHost {
     registerTransportMetrics()
     registerLimitMetrics()
     registerQueueMetrics()
+    workMetrics.register(in: metrics) { [facts = plane.lastFacts] in facts.value.calls }
     if let host = registryHost { registerRegistryMetrics(host) }
     if let catalogue { registerCatalogueMetrics(catalogue) }
     if let cluster { registerClusterMetrics(cluster) }
@@ -156,6 +157,20 @@ extension NodeHost {
     ) { $0.failed }
     counter("posthouse_call_retries_total", "Attempts that ended without a result and are repeated")
     { $0.retries }
+  }
+
+  /// Before the store opens. Each cause has a thread of its own.
+  func measureSyncs(_ options: inout StoreOptions) {
+    func histogram(cause: String) -> LatencyHistogram {
+      LatencyHistogram(
+        "posthouse_store_sync_seconds", "Duration of the log's syncs, for a commit or periodic",
+        ["cause": cause], in: metrics)
+    }
+    let commits = histogram(cause: "commit")
+    let periodic = histogram(cause: "periodic")
+    options.onSync = { duration, isPeriodic in
+      (isPeriodic ? periodic : commits).observe(nanoseconds: duration.nanoseconds)
+    }
   }
 
   private func registerStoreMetrics() {

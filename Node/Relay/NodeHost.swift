@@ -58,6 +58,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
   let askForDrain: @Sendable () -> Void
   /// Where the node listens, once it does.
   public internal(set) var addresses = Addresses()
+  package let workMetrics = WorkMetrics()
 
   public typealias Addresses = NodeAddresses
 
@@ -106,6 +107,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     options.blockCacheBytes = seams.blockCacheBytes
     context.fitToLimits(&options)
     options.onNote = { [log] in log.warn("store: \($0)") }
+    measureSyncs(&options)
     if inheritance.mayWait {
       options.whenInUse = waitForDirectory(settings.takeoverWait, log, goOnWaiting)
       options.whenHeld = prepareEarly()

@@ -41,6 +41,7 @@ struct ImportLaw {
       "Node/Console",
       ["Base", "Json", "AdminMessages", "Activity", "Ring", "Checks", "Trust", "TrustMessages"]
     ),
+    ("Node/Monitoring", ["Base", "Engine"]),
     ("Node/Slim", ["Base", "Codec"]),
     ("Node/Trust", ["Base", "Digest", "BaseCrypto", "Codec", "Json", "TrustMessages"]),
     ("Node/PeerCatalog", ["Base", "Codec", "ChannelMessages", "TrustMessages", "SkillRecords"]),

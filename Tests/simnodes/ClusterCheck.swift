@@ -44,6 +44,8 @@ struct ClusterCheck {
   func expectHealthy() {
     // These nodes are open, have no backups by the admin API, and may have wrong clocks.
     var ignored: Set = ["auth", "backups", "restore", "clocks"]
+    // These are about the workload's skills, which the faults make fail.
+    ignored.formUnion(["backlog", "dead-letters", "failing"])
     if world.outcome.newBases > 0 { ignored.insert("set-aside") }
     expect("finds no problem") { lines in
       // Small regions get a warning.

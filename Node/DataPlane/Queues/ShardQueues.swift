@@ -26,6 +26,8 @@ package protocol ShardQueues: AnyObject, Sendable {
   var views: [QueueView] { get }
   /// The events of all queues since the node started.
   var totals: QueueFacts.Totals { get }
+  /// Returns each skill's events since the last call.
+  func takeGrowth() -> CallGrowth
   func inspect(_ name: QueueName) throws(Fault) -> (view: QueueView, deadLetters: [QueueCall])
   /// The skills that callers have recently asked for, and that no worker has served. They are not among `views`.
   var unservedViews: [QueueView] { get }

@@ -66,10 +66,11 @@ package final class DataPlaneHost: @unchecked Sendable {
     var settings = node.settings.engineSettings
     settings.faults = faults
     shards = node.loops.map { loop in
-      let engine = NodeEngine(
+      var engine = NodeEngine(
         shard: loop.index, shards: node.shardCount, writer: Random.uint64(), settings: settings,
         slotHeads: heads.filter { Int($0.slot) % node.shardCount == loop.index },
         bases: bases.filter { Int($0.key) % node.shardCount == loop.index })
+      engine.latencies.isEnabled = true
       let shard = Shard(loop: loop, plane: self, engine: engine)
       shard.queues = queues(shard)
       return shard

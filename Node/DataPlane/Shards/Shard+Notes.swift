@@ -17,6 +17,7 @@ extension Shard {
     case .accepted(let messages, let bytes):
       counts.published &+= messages
       counts.publishedBytes &+= bytes
+      engine.latencies.take { publishTimes.observe(nanoseconds: $0, times: $1) }
     case .generationOpened(let channel, let generation, let sequence):
       counts.generations &+= 1
       node.log.info(

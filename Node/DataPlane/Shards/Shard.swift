@@ -24,6 +24,7 @@ package final class Shard: @unchecked Sendable {
   }
   private let boundSessions: LoopBound<SessionTable>
   package var counts: ShardCounters
+  let publishTimes: LatencyHistogram
   private var outbox: [[Mail]]
   /// Publishes of one stream to one channel that are not sent on yet.
   private var joined: Joined?
@@ -100,6 +101,10 @@ package final class Shard: @unchecked Sendable {
     _isSealed = LoopBound(false, on: loop)
     boundSessions = LoopBound(SessionTable(loop: index), on: loop)
     counts = ShardCounters()
+    publishTimes = LatencyHistogram(
+      "posthouse_publish_seconds",
+      "Time from a message's arrival at its channel until it is written and has its quorum",
+      in: plane.node.metrics)
     outbox = Array(repeating: [], count: node.shardCount)
     slimOutbox = Array(repeating: [], count: node.shardCount)
     slimTaken = Array(repeating: 0, count: node.shardCount)

@@ -50,6 +50,7 @@ public struct OutcomeCounts: Sendable, Equatable {
   }
 
   public static func += (sum: inout Self, more: Self) { sum.counts &+= more.counts }
+  static func -= (rest: inout Self, part: Self) { rest.counts &-= part.counts }
 
   var message: AdminCallOutcomes {
     func count(_ outcome: CallOutcome) -> UInt64 { UInt64(self[outcome]) }

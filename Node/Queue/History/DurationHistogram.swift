@@ -26,6 +26,11 @@ public struct DurationHistogram: Sendable, Equatable {
     sum.sumMicroseconds &+= more.sumMicroseconds
   }
 
+  static func -= (rest: inout Self, part: Self) {
+    rest.buckets &-= part.buckets
+    rest.sumMicroseconds &-= part.sumMicroseconds
+  }
+
   var message: AdminDurations {
     AdminDurations(
       counts: count == 0 ? [] : counts.map { UInt64($0) }, sumUs: UInt64(clamping: sumMicroseconds))

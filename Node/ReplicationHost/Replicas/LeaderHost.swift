@@ -64,6 +64,7 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
   private var seals: [UInt16: @Sendable () -> Void] = [:]
   private var wakeAt = Instant.distantFuture
   private var meter = ReplicationMeter()
+  private let requestTimes: LatencyHistogram
   private var bytesSent = 0
   private var isOver = false
 
@@ -73,6 +74,9 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     node = cluster.node
     plane = cluster.plane
     news = cluster.news
+    requestTimes = LatencyHistogram(
+      "posthouse_replication_seconds",
+      "Time from sending changes to a follower until it confirms them", in: cluster.node.metrics)
     self.loop = loop
     calls = ClusterCalls(
       own: cluster.own, tls: cluster.tls, loop: loop, serverName: ClusterCalls.replicationName)
@@ -231,6 +235,8 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
 
   private func send(_ request: ReplicaRequest, _ call: ReplicaLeader.CallID) {
     let bytes = ClusterCopyRequest(request).encoded()
+    // A request without steps is a heartbeat.
+    let sent = request.steps.isEmpty ? nil : now
     calls.ask(
       call.follower, BinaryCall(ClusterService.copy), bytes,
       timeout: .milliseconds(Limits.copyCallMilliseconds)
@@ -243,6 +249,7 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
         leader.receiveAnswer(try ReplicaAnswer(answer), to: call, at: now)
         news.receiveAnswer(from: call.follower, run: answer.run, counters: answer.changes)
         bytesSent += count
+        if let sent { requestTimes.observe(nanoseconds: (now - sent).nanoseconds) }
       } catch {
         news.receiveFailure(of: call.follower)
         leader.receiveFault(error, of: call, at: now)
