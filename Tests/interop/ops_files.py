@@ -37,6 +37,9 @@ def described(text: str) -> dict[str, tuple[str, set[str], str]]:
     labels: dict[str, set[str]] = {}
     for name, inside in re.findall(r"^([a-z_]+)\{([^}]*)\}", text, re.M):
         labels.setdefault(name, set()).update(re.findall(r"(\w+)=\"", inside))
+    # These have series only while the cluster has peers.
+    labels |= {name: {"peer_cluster"} for name in kinds if name.startswith("posthouse_peer_")}
+    labels |= {name: labels.get(f"{name}_count", set()) for name, kind in kinds.items() if kind == "histogram"}
     return {name: (kind, labels.get(name, set()), helps.get(name, "")) for name, kind in kinds.items()}
 
 
@@ -160,6 +163,8 @@ def main() -> int:
         PAGE.write_text(made)
     report.check("docs/reference/metrics.md is what nodes say", PAGE.exists() and PAGE.read_text() == made,
                  "Tests/interop/ops_files.py --write" if not PAGE.exists() or PAGE.read_text() != made else "")
+    metrics |= {f"{name}_bucket": ("counter", labels | {"le"}, text)
+                for name, (kind, labels, text) in metrics.items() if kind == "histogram"}
     rules = (ROOT / "ops/prometheus/rules.yml").read_text()
     asked = set(re.findall(r"\bposthouse_[a-z_]+", "\n".join(re.findall(r"^ *expr: (.*)$", rules, re.M))))
     report.check("every metric of the alerts exists", asked and asked <= set(metrics), asked - set(metrics))

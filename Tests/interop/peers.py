@@ -11,6 +11,7 @@ import threading
 
 from kit.node import Node, poll
 from kit.package import SOON, code_of, raised, run_cases, use_package
+from kit.prometheus import Scrape
 from kit.sign_in import Watch, exchange, type_at
 
 ARGUMENTS = use_package(__doc__)
@@ -154,6 +155,9 @@ def limits(case):
     joined.send(large, SOON)
     used = [host.get("/v1/usage", host.key)[1]["total"]["bytes"], host.json("federation", "ls")[0]["bytes_today"]]
     case.check("a guest's message counts for the tenant and the peer", min(used) > len(large), used)
+    scrape = Scrape(host.metrics())
+    counted = scrape.total("peer_today_bytes", peer_cluster="away.example")
+    case.check("and in the peer's metrics", counted > len(large) and scrape.total("peers") == 1, counted)
     for account in ("acme", "@away.example"):
         host.posthouse("tenant", "quota", account, "--bytes", "1KiB")
         case.check(f"the quota of {account}", poll(SOON, lambda: code_of(joined.send, large, SOON) == "quota_exceeded"))

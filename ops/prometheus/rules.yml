@@ -163,6 +163,8 @@ groups:
         for: 10m
         annotations:
           summary: "{{ $labels.instance }} refuses node handshakes; the log says which and why (docs/operating/tls.md)"
+  - name: posthouse-traffic
+    rules:
       - alert: PosthouseCallsWaiting
         expr: posthouse_queue_oldest_waiting_seconds > 300
         for: 5m
@@ -173,3 +175,55 @@ groups:
         for: 15m
         annotations:
           summary: "queues at {{ $labels.instance }} keep calls that no attempt has answered; run posthouse queue ls"
+      - alert: PosthouseCallsWithoutWorker
+        expr: posthouse_skills_with_problem{cause=~"no_worker|frozen_worker"} > 0
+        for: 5m
+        annotations:
+          summary: "calls at {{ $labels.instance }} have no worker that takes them; posthouse check names the skills"
+      - alert: PosthouseSkillFailing
+        expr: posthouse_skills_with_problem{cause="failing_handler"} > 0
+        for: 10m
+        annotations:
+          summary: "handlers of skills at {{ $labels.instance }} fail; posthouse check names the skills"
+      - alert: PosthouseSkillMostlyFailing
+        expr: sum by (skill) (rate(posthouse_skill_calls_total{outcome=~"errored|refused|dead",skill!="other"}[5m])) / sum by (skill) (rate(posthouse_skill_calls_total[5m])) > 0.5
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: "most calls of {{ $labels.skill }} fail; run posthouse queue show {{ $labels.skill }}"
+      - alert: PosthouseCallsUnanswered
+        expr: sum by (instance) (rate(posthouse_call_outcomes_total{outcome=~"expired|aborted"}[5m])) / sum by (instance) (rate(posthouse_call_outcomes_total[5m])) > 0.1
+        for: 10m
+        annotations:
+          summary: "over a tenth of the calls at {{ $labels.instance }} end without an answer; run posthouse queue ls"
+      - alert: PosthouseCallsStartLate
+        expr: histogram_quantile(0.95, sum by (instance, le) (rate(posthouse_call_wait_seconds_bucket[5m]))) > 30
+        for: 15m
+        annotations:
+          summary: "calls at {{ $labels.instance }} wait over 30 s for a worker; run posthouse queue ls"
+      - alert: PosthouseChannelStuck
+        expr: posthouse_channels_stuck > 0
+        for: 5m
+        annotations:
+          summary: "channels at {{ $labels.instance }} are stuck; posthouse check names them and the cause"
+      - alert: PosthousePublishesSlow
+        expr: histogram_quantile(0.99, sum by (instance, le) (rate(posthouse_publish_seconds_bucket[5m]))) > 1
+        for: 10m
+        annotations:
+          summary: "publishes at {{ $labels.instance }} take over a second; compare the times of syncs and of replication"
+      - alert: PosthouseSyncsSlow
+        expr: histogram_quantile(0.9, sum by (instance, le) (rate(posthouse_store_sync_seconds_bucket[5m]))) > 0.5
+        for: 10m
+        annotations:
+          summary: "syncs at {{ $labels.instance }} take over half a second; check its disk"
+      - alert: PosthouseReplicationSlow
+        expr: histogram_quantile(0.99, sum by (instance, le) (rate(posthouse_replication_seconds_bucket[5m]))) > 1
+        for: 10m
+        annotations:
+          summary: "followers of {{ $labels.instance }} take over a second to confirm; run posthouse check"
+      - alert: PosthousePeerDown
+        expr: posthouse_peers{state="down"} > 0
+        for: 10m
+        annotations:
+          summary: "{{ $labels.instance }} does not reach a peer cluster; run posthouse federation ls"
