@@ -212,7 +212,10 @@ let package = Package(
     room("Checks", "Node/Checks", ["Base", "Report", "AdminMessages"], cold: true),
     room(
       "Console", "Node/Console",
-      ["Base", "Json", "AdminMessages", "Activity", "Ring", "Checks", "Trust"],
+      [
+        "Base", "Json", "AdminMessages", "Activity", "Ring", "Checks", "Trust", "ChannelMessages",
+        "SkillRecords",
+      ],
       cold: true,
       embedding: [
         "page/index.html", "page/style.css", "page/icon.svg", "page/main.js", "page/dom.js",
@@ -290,6 +293,7 @@ let package = Package(
         "SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane", "Accounts", "RegistryHost",
         "Activity",
         "Monitoring",
+        "CatalogueHost", "SkillSearch",
       ]),
     room(
       "Relay", "Node/Relay",
@@ -405,7 +409,7 @@ let package = Package(
     suite("RegistryTests", ["Registry", "Seeded"]),
     suite("CatalogueTests", ["CatalogueApi", "SkillSearch", "Stemmer", "SkillRecords", "TestKit"]),
     suite("AdminTests", ["SkillShell", "TestKit"]),
-    suite("ConsoleTests", ["Console"]),
+    suite("ConsoleTests", ["Console", "SkillSearch"]),
     room("CatalogueSim", "Tests/CatalogueSim", ["Catalogue", "Gossip", "Seeded"]),
     suite("GossipTests", ["TestKit", "CatalogueSim"]),
     suite("MLSTests", ["MLS"]),

@@ -2,7 +2,7 @@ public import Base
 
 /// Bounds of the console.
 public enum ConsoleLimits {
-  /// Rows in a ranking of channels, readers or tenants; smaller entries are left out.
+  /// Rows in a ranking of channels, readers or tenants, whose smaller entries are left out; also in a page of the catalogue.
   public static let rows = 20
   /// Events that a node remembers; the oldest are dropped.
   public static let events = 100
@@ -21,4 +21,14 @@ public enum ConsoleLimits {
 
   /// Queues in a node's report, and on the page.
   public static let queues = 200
+  /// Of those, the places that are reserved for each of the seven kinds of problem.
+  static let queuesOfProblem = 25
+  /// Calls on a skill's page; older ones are found by a filter or by their id.
+  public static let calls = 50
+  /// Longest wait for the figures of a search's results; a row is shown without later ones.
+  public static let searchTimeout = Interval.seconds(1)
+  /// Code points of a description in a search's result; the skill's page has the rest.
+  static let excerptLength = 200
+  /// A schema that indentation would make larger than this is shown as it was written.
+  static let schemaBytes = 512 << 10
 }

@@ -1,4 +1,4 @@
-public import AdminMessages
+internal import AdminMessages
 internal import Base
 public import Checks
 internal import Json
@@ -190,24 +190,9 @@ public struct Overview {
     }
   }
 
-  /// The queues that the page shows: those with the most waiting calls and dead letters.
-  public static func busiest(_ queues: [AdminQueue]) -> [AdminQueue] {
-    Array(
-      queues.totalsBySkill.sorted {
-        ($1.waiting + $1.dead, $0.name) < ($0.waiting + $0.dead, $1.name)
-      }.prefix(
-        ConsoleLimits.queues))
-  }
-
   private var queues: JsonValue {
-    .rows(Self.busiest(health.reports.flatMap { $0.activity?.queues ?? [] })) {
-      [
-        ("name", .string($0.name)), ("node", .string($0.node)), ("workers", .count($0.workers)),
-        ("waiting", .count($0.waiting)), ("running", .count($0.running)),
-        ("oldest_ms", .milliseconds($0.oldestWaitingNs)),
-        ("retries", .count($0.retries)), ("dead", .count($0.dead)),
-      ]
-    }
+    let reported = health.reports.flatMap { $0.activity?.queues ?? [] }
+    return .array(QueueRanking.first(of: reported).map(SkillDocuments.queue))
   }
 
   private var tenants: JsonValue {
@@ -230,7 +215,7 @@ public struct Overview {
 
 extension JsonValue {
   static func rate(_ value: Double) -> Self { .number((value * 10).rounded() / 10) }
-  fileprivate static func milliseconds(_ nanoseconds: Int64) -> Self {
+  static func milliseconds(_ nanoseconds: Int64) -> Self {
     .integer(nanoseconds / 1_000_000)
   }
   static func rows<Row>(

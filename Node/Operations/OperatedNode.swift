@@ -1,6 +1,7 @@
 package import Accounts
 package import AdminMessages
 package import BaseCrypto
+package import CatalogueHost
 package import ControlPlane
 package import DataPlane
 package import NodeCore
@@ -15,6 +16,7 @@ package protocol OperatedNode: AnyObject, Sendable {
   var authority: Authority! { get }
   var cluster: ClusterHost? { get }
   var registryHost: RegistryHost? { get }
+  var catalogue: CatalogueHost? { get }
   var console: ConsoleHost? { get }
   var workMetrics: WorkMetrics { get }
   var addresses: NodeAddresses { get }

@@ -34,7 +34,71 @@ paths:
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Error"}
+  /console/skills:
+    get:
+      operationId: searchSkills
+      summary: A page of the catalogue
+      security: [{admin: []}]
+      parameters:
+        - {name: q, in: query, schema: {type: string}, description: "Words, one pattern, and tags as key=value."}
+        - {name: page_token, in: query, schema: {type: string}, description: "From the page before."}
+      responses:
+        "200":
+          description: 20 listed skills at most, and an unlisted one whose whole name is `q`.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Results"}
+        default: {$ref: "#/components/responses/Refusal"}
+  /console/skill:
+    get:
+      operationId: getSkill
+      summary: A skill's diagnosis, series, workers and calls
+      security: [{admin: []}]
+      parameters:
+        - {name: name, in: query, required: true, schema: {type: string}, description: "tenant/skill."}
+        - {name: calls, in: query, schema: {type: string}, description: "A call's state, or open, failed or slow."}
+      responses:
+        "200":
+          description: The sum of its main queue and its lanes.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Skill"}
+        default: {$ref: "#/components/responses/Refusal"}
+  /console/record:
+    get:
+      operationId: getRecord
+      summary: A listed skill's description and schemas
+      security: [{admin: []}]
+      parameters:
+        - {name: name, in: query, required: true, schema: {type: string}, description: "tenant/skill."}
+      responses:
+        "200":
+          description: Users' text. The node does not verify who has signed it.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Record"}
+        default: {$ref: "#/components/responses/Refusal"}
+  /console/call:
+    get:
+      operationId: findCall
+      summary: The calls with an id, in any skill
+      security: [{admin: []}]
+      parameters:
+        - {name: id, in: query, required: true, schema: {type: string}, description: "32 hexadecimal digits."}
+      responses:
+        "200":
+          description: The list is empty if no node knows the id.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Lookup"}
+        default: {$ref: "#/components/responses/Refusal"}
 components:
+  responses:
+    Refusal:
+      description: As for the overview; or a bad parameter (400, 413), an unknown skill (404), a silent owner (503).
+      content:
+        application/json:
+          schema: {$ref: "#/components/schemas/Error"}
   securitySchemes:
     admin: {type: http, scheme: bearer, description: From `posthouse admin token`.}
   schemas:
@@ -205,7 +269,7 @@ components:
         stored_quota: {type: integer, description: "0 for no limit."}
     Queue:
       type: object
-      required: [name, node, workers, waiting, running, oldest_ms, retries, dead]
+      required: [name, node, workers, waiting, running, oldest_ms, retries, dead, slots, problem, findings, recent]
       properties:
         name: {type: string, description: "tenant/skill."}
         node: {type: string}
@@ -215,6 +279,126 @@ components:
         oldest_ms: {type: integer, description: "The age of the call that is next for a worker."}
         retries: {type: integer, description: "Since the node loaded the queue."}
         dead: {type: integer}
+        slots: {type: integer}
+        problem: {type: string, description: "The title of the likeliest problem; empty without one."}
+        findings: {type: array, items: {$ref: "#/components/schemas/Finding"}}
+        recent: {oneOf: [{$ref: "#/components/schemas/Period"}, {type: "null"}], description: "Five minutes; null from 0.2.0."}
+    Finding:
+      type: object
+      required: [title, text, advice, is_warning]
+      properties:
+        title: {type: string}
+        text: {type: string}
+        advice: {type: string}
+        is_warning: {type: boolean}
+    Period:
+      type: object
+      required: [start_ms, submitted, finished, errors, unanswered, retries, lost_leases, wait_mean_ms, wait_max_ms,
+        run_mean_ms, run_max_ms]
+      properties:
+        start_ms: {type: integer}
+        submitted: {type: integer}
+        finished: {type: integer}
+        errors: {type: integer, description: "Errored, refused or dead."}
+        unanswered: {type: integer, description: "Expired, cancelled or aborted."}
+        retries: {type: integer}
+        lost_leases: {type: integer}
+        wait_mean_ms: {type: [number, "null"]}
+        wait_max_ms: {type: [number, "null"]}
+        run_mean_ms: {type: [number, "null"]}
+        run_max_ms: {type: [number, "null"]}
+    Results:
+      type: object
+      required: [skills, next_page_token]
+      properties:
+        skills: {type: array, items: {$ref: "#/components/schemas/Result"}}
+        next_page_token: {type: string, description: "Empty on the last page."}
+    Result:
+      type: object
+      required: [name, description, queue]
+      properties:
+        name: {type: string}
+        description: {type: string, description: "Its first 200 characters."}
+        queue: {oneOf: [{$ref: "#/components/schemas/Queue"}, {type: "null"}], description: "Null if a node is silent."}
+    Skill:
+      type: object
+      required: [time_ms, queue, period_ms, series, workers, calls, more_calls, history_off, missing]
+      properties:
+        time_ms: {type: integer}
+        queue: {$ref: "#/components/schemas/Queue"}
+        period_ms: {type: integer}
+        series: {type: array, items: {$ref: "#/components/schemas/Period"}, description: "Without empty periods."}
+        workers: {type: array, items: {$ref: "#/components/schemas/Worker"}}
+        calls: {type: array, items: {$ref: "#/components/schemas/Call"}, description: "The newest 50."}
+        more_calls: {type: boolean}
+        history_off: {type: boolean}
+        missing: {type: array, items: {$ref: "#/components/schemas/Missing"}}
+    Worker:
+      type: object
+      required: [id, name, agent, version, region, state, slots, running, last_seen_ms, answered, errors, lost_leases]
+      properties:
+        id: {type: string}
+        name: {type: string}
+        agent: {type: string}
+        version: {type: string}
+        region: {type: string}
+        state: {type: string}
+        slots: {type: integer}
+        running: {type: integer, description: "With cancelled handlers that still run."}
+        last_seen_ms: {type: integer}
+        answered: {type: integer}
+        errors: {type: integer}
+        lost_leases: {type: integer}
+    Call:
+      type: object
+      required: [id, skill, caller, worker, state, is_open, reason, attempts, submitted_ms, seen_ms, waited_ms,
+        ran_ms, events, omitted_events]
+      properties:
+        id: {type: string}
+        skill: {type: string}
+        caller: {type: string}
+        worker: {type: string}
+        state: {type: string}
+        is_open: {type: boolean}
+        reason: {type: string}
+        attempts: {type: integer}
+        submitted_ms: {type: integer}
+        seen_ms: {type: integer, description: "The time of this answer."}
+        waited_ms: {type: number}
+        ran_ms: {type: number}
+        events: {type: array, items: {$ref: "#/components/schemas/CallEvent"}}
+        omitted_events: {type: integer}
+    CallEvent:
+      type: object
+      required: [time_ms, kind, text]
+      properties:
+        time_ms: {type: number}
+        kind: {type: string}
+        text: {type: string}
+    Lookup:
+      type: object
+      required: [calls, missing]
+      properties:
+        calls: {type: array, items: {$ref: "#/components/schemas/Call"}}
+        missing: {type: array, items: {$ref: "#/components/schemas/Missing"}}
+    Missing:
+      type: object
+      required: [node, why]
+      properties:
+        node: {type: string}
+        why: {type: string}
+    Record:
+      type: object
+      required: [description, version, tags, examples, callers, input_schema, output_schema, schema_error]
+      properties:
+        description: {type: string}
+        version: {type: string}
+        tags: {type: array, items: {type: string}}
+        examples: {type: array, items: {type: string}}
+        callers: {type: array, items: {type: string}}
+        input_schema: {type: string, description: "JSON as text; empty without a schema."}
+        output_schema: {type: string}
+        schema_error: {type: string, description: "Why the schemas could not be fetched."}
     Event:
       type: object
       required: [time_ms, kind, node, slots, to]

@@ -39,7 +39,10 @@ struct ImportLaw {
     ("Agent/Calls", ["Base", "ChannelMessages"]),
     (
       "Node/Console",
-      ["Base", "Json", "AdminMessages", "Activity", "Ring", "Checks", "Trust", "TrustMessages"]
+      [
+        "Base", "Json", "AdminMessages", "Activity", "Ring", "Checks", "Trust", "TrustMessages",
+        "ChannelMessages", "SkillRecords",
+      ]
     ),
     ("Node/Monitoring", ["Base", "Engine"]),
     ("Node/Slim", ["Base", "Codec"]),
@@ -88,7 +91,10 @@ struct ImportLaw {
     ("RegistryHost", ["SlotStore", "NodeCore", "PeerRpc", "ControlPlane", "Accounts"]),
     (
       "Operations",
-      ["SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane", "Accounts", "RegistryHost"]
+      [
+        "SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane", "Accounts", "RegistryHost",
+        "CatalogueHost",
+      ]
     ),
   ]
 

@@ -1,5 +1,6 @@
 import Accounts
 import AdminMessages
+import CatalogueHost
 import Console
 import ControlPlane
 import DataPlane
@@ -147,10 +148,16 @@ final class ActivitySurvey: @unchecked Sendable {
 
   private func finish(_ activity: AdminActivity) {
     QueueAdmin(node: node).all { [self] queues in
-      latest = activity
-      latest.tenants = tenants
-      latest.queues = Overview.busiest(queues)
-      for reply in exchange(&waiting, with: []) { reply(latest) }
+      // Thousands of queues are ranked on a loop that carries no messages.
+      (node.catalogue?.loop ?? home).post { [self] in
+        let ranked = QueueRanking.first(of: queues)
+        home.post { [self] in
+          latest = activity
+          latest.tenants = tenants
+          latest.queues = ranked
+          for reply in exchange(&waiting, with: []) { reply(latest) }
+        }
+      }
     }
   }
 }

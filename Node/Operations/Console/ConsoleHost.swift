@@ -17,6 +17,8 @@ package final class ConsoleHost: @unchecked Sendable {
   }
 
   let survey: ActivitySurvey
+  /// nil: the node serves no agents.
+  let skills: SkillViews?
   private unowned let node: any OperatedNode
   private let loop: EventLoop
   private var journal: Journal
@@ -36,6 +38,7 @@ package final class ConsoleHost: @unchecked Sendable {
   package init(node: any OperatedNode) {
     self.node = node
     survey = ActivitySurvey(node: node)
+    skills = node.catalogue.map { SkillViews(node: node, catalogue: $0) }
     loop = node.cluster?.loop ?? node.loops[0]
     journal = Journal(map: node.cluster?.map.value ?? RingMap())
     guard let cluster = node.cluster else { return }

@@ -11,7 +11,8 @@ extension OperatedNode {
     if request.path == "/console/" {
       return responder.send(HttpResponse(status: 308, headers: [("location", "../console")]))
     }
-    guard request.path == "/console/state", let console else {
+    let route = SkillViews.Route(rawValue: request.path)
+    guard request.path == "/console/state" || route != nil, let console else {
       return responder.send(Fault(.notFound, "the console is at /console"))
     }
     let home = responder.loop
@@ -23,14 +24,22 @@ extension OperatedNode {
         Fault(.forbidden, "the console needs a valid admin token (posthouse admin token)"))
     }
     if shards[0].isSealed { return responder.send(Fault(.draining)) }
-    console.overview { result in
+    // Taken on its loop, so that no other thread releases the request.
+    let pending = LoopBound(Optional(responder), on: home)
+    let reply: ConsoleHost.Reply = { result in
       home.post {
+        guard let responder = pending.value.take() else { return }
         switch result {
         case .success(let bytes): responder.send(bytes, as: "application/json")
         case .failure(let fault): responder.send(fault)
         }
       }
     }
+    guard let route else { return console.overview(reply) }
+    guard let skills = console.skills else {
+      return responder.send(Fault(.unavailable, "this node serves no skills"))
+    }
+    skills.answer(route, query: request.query, reply)
   }
 }
 

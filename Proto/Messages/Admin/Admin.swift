@@ -6859,7 +6859,7 @@ public struct AdminActivity: ProtoMessage {
   public var tenants: [AdminTenant] = []
   /// `gossip`, field 8. Of the peers, only those that fail; absent: no registry.
   public var gossip: AdminGossip?
-  /// `queues`, field 9. The 200 with the most waiting calls and dead letters.
+  /// `queues`, field 9. At most 200, those with problems first.
   public var queues: [AdminQueue] = []
   /// `sent`, field 10. To each other node.
   public var sent: [AdminPeerRate] = []
