@@ -219,7 +219,8 @@ let package = Package(
       cold: true,
       embedding: [
         "page/index.html", "page/style.css", "page/icon.svg", "page/main.js", "page/dom.js",
-        "page/views.js", "page/charts.js",
+        "page/views.js", "page/charts.js", "page/format.js", "page/feed.js", "page/plot.js",
+        "page/catalogue.js", "page/skill.js", "page/calls.js",
       ]),
     room(
       "SlotStore", "Node/SlotStore",

@@ -24,6 +24,12 @@ public enum Page {
     case "/console/dom.js": (script, PackageResources.dom_js)
     case "/console/views.js": (script, PackageResources.views_js)
     case "/console/charts.js": (script, PackageResources.charts_js)
+    case "/console/format.js": (script, PackageResources.format_js)
+    case "/console/feed.js": (script, PackageResources.feed_js)
+    case "/console/plot.js": (script, PackageResources.plot_js)
+    case "/console/catalogue.js": (script, PackageResources.catalogue_js)
+    case "/console/skill.js": (script, PackageResources.skill_js)
+    case "/console/calls.js": (script, PackageResources.calls_js)
     default: nil
     }
   }

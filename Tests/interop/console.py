@@ -7,7 +7,6 @@ hostile names, speed. On three regions: their figures, and the loss of one.
 
 import argparse
 import contextlib
-import http.client
 import json
 import os
 import pathlib
@@ -19,24 +18,13 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-import jsonschema
-import yaml
-from kit.browser import CHROMIUM, Tab, chromium
+from kit.browser import CHROMIUM, Tab, ask, chromium, schema
 from kit.cluster import EMBEDDED, NO_FAILOVER, Cluster, skills
 from kit.node import ROOT, Node, Publisher, Report, SkytaleStream, arguments, mls_application, poll
 from playwright.sync_api import Browser
 
-DESCRIPTION = yaml.safe_load((ROOT / "Proto/openapi/console.yaml").read_text())
-SCHEMA = jsonschema.Draft202012Validator({**DESCRIPTION, "$ref": "#/components/schemas/Overview"})
+SCHEMA = schema("Overview")
 HOSTILE = "<script>/<img src=x onerror=alert(1)>/\u202eabc"
-
-
-def ask(address: str, path: str, token: str = "", method: str = "GET") -> tuple[int, Any, bytes]:
-    """Returns the status, headers and body of one request."""
-    with contextlib.closing(http.client.HTTPConnection(address, timeout=30)) as connection:
-        connection.request(method, path, headers={"authorization": f"Bearer {token}"} if token else {})
-        answer = connection.getresponse()
-        return answer.status, answer.headers, answer.read()
 
 
 def overview(address: str, token: str) -> dict[str, Any]:
@@ -121,6 +109,12 @@ def queues(report: Report, a: argparse.Namespace, c: Cluster, tab: Tab, key: str
     report.check("a call without a worker", tab.shows("#queues", "2 skills", "acme/translate", "none 0 1"))
     tab.page.get_by_label("Search skills").press_sequentially("REV")
     report.check("the search", tab.shows("#queues", "1 skill,", "acme/review"))
+    tab.open("Skills")
+    report.check("the catalogue has the owners' figures", tab.shows("#catalogue", "offline 0 0", "no worker 0 1"))
+    tab.page.locator("#catalogue").get_by_role("link", name="acme/translate").press("Enter")
+    report.check(
+        "and so has a skill's page", tab.shows("#diagnosis", "1 call waiting") and tab.shows("#calls", "waiting")
+    )
 
 
 def under_load(report: Report, a: argparse.Namespace, c: Cluster, tab: Tab, key: str) -> None:
@@ -334,7 +328,7 @@ def cost(report: Report, node: Node, token: str) -> None:
 def speed(report: Report, tab: Tab) -> None:
     tab.open("Cluster")
     tab.page.reload()
-    for view in ("Regions", "Network", "Traffic", "Queues", "Cluster"):
+    for view in ("Regions", "Network", "Traffic", "Skills", "Queues", "Cluster"):
         tab.page.wait_for_timeout(5_000)
         tab.page.evaluate("(view) => (location.hash = view)", view.lower())
     tab.page.wait_for_timeout(3_000)

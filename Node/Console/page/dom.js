@@ -36,10 +36,74 @@ export function patch(shown, wanted) {
   for (const { name, value } of wanted.attributes) {
     if (shown.getAttribute(name) !== value) shown.setAttribute(name, value);
   }
-  const [before, after] = [[...shown.childNodes], [...wanted.childNodes]];
-  after.forEach((child, at) => (before[at] ? patch(before[at], child) : shown.append(child)));
-  for (const extra of before.slice(after.length)) extra.remove();
+  patchChildren(shown, wanted);
 }
+
+/**
+ * @template Item, Key
+ * @param {Iterable<Item>} items @param {(item: Item) => Key} key @returns {Map<Key, Item[]>}
+ */
+export function grouped(items, key) {
+  const groups = new Map();
+  for (const item of items) {
+    if (!groups.has(key(item))) groups.set(key(item), []);
+    groups.get(key(item)).push(item);
+  }
+  return groups;
+}
+
+/** @param {Node} node */
+const keyOf = (node) => (node instanceof Element ? node.getAttribute("data-key") : null);
+
+/**
+ * Pairs children by their `data-key`, and the others by their order, so that a row keeps its element when it moves.
+ * @param {Element} shown @param {Element} wanted
+ */
+function patchChildren(shown, wanted) {
+  const unused = grouped(shown.childNodes, keyOf);
+  const pairs = [...wanted.childNodes].map((child) => [unused.get(keyOf(child))?.shift() ?? child, child]);
+  for (const extra of [...unused.values()].flat()) extra.remove();
+  let next = shown.firstChild;
+  for (const [node] of pairs) {
+    // An element that is moved loses the focus, so the others move around it.
+    if (node === next || node.contains(document.activeElement)) next = node.nextSibling;
+    else shown.insertBefore(node, next);
+  }
+  for (const [node, child] of pairs) if (node !== child) patch(node, child);
+}
+
+/**
+ * Builds an element for a user's text of several lines. Line breaks, tabs, and the joiners that emoji and some scripts
+ * require are not spelled out.
+ * @param {string} tag @param {Attributes} attributes @param {string} text
+ */
+export const multiline = (tag, attributes, text) =>
+  html(tag, attributes, new Text(text.replace(/\r\n?/g, "\n").replace(/[^\n\t\u200c\u200d]+/g, visible)));
+
+/** @param {string} text @returns {Child[]} */
+export const copyable = (text) => [
+  html("code", {}, text),
+  navigator.clipboard ? html("button", { "data-copy": visible(text), "aria-label": `Copy ${text}` }, "Copy") : "",
+];
+
+/**
+ * Sets off the commands in a piece of advice, each with a button that copies it.
+ * @param {string} text
+ */
+export const advice = (text) =>
+  text.split(/\b((?:posthoused?|systemctl|journalctl|timedatectl) [^,;()]*[^,;() ])/)
+    .flatMap((part, at) => (at % 2 === 0 ? [part] : copyable(part)));
+
+/**
+ * Builds a row of buttons, one of which is pressed. A click runs the view's `action` with the button's value.
+ * @param {string} label @param {string} action @param {string} chosen @param {string[][]} options pairs of value and text
+ */
+export const choices = (label, action, chosen, options) =>
+  html("div", { class: "choices", role: "group", "aria-label": label }, ...options.map(([value, text]) =>
+    html("button", { "data-key": value, "data-action": action, value, "aria-pressed": `${value === chosen}` }, text)));
+
+/** Holds the place of a card that has nothing to show. */
+export const noCard = () => html("section", { hidden: "" });
 
 /** @param {string} tone @param {string} text */
 export const badge = (tone, text) => html("span", { class: `badge ${tone}` }, text);
@@ -61,33 +125,56 @@ const PAGE_ROWS = 10;
 export const pages = new Map();
 
 /**
- * Builds one page of a table. A heading that starts with ">" aligns its column to the right.
+ * Returns the chosen page of a list, and the buttons that turn it.
  * @template Item
- * @param {string[]} headings @param {Item[]} items
+ * @param {string} key the list's name in `pages` @param {Item[]} items
+ */
+export function paged(key, items) {
+  const last = Math.max(0, Math.ceil(items.length / PAGE_ROWS) - 1);
+  const page = Math.min(pages.get(key) ?? 0, last);
+  const first = page * PAGE_ROWS;
+  const rows = items.slice(first, first + PAGE_ROWS);
+  /** @param {string} label @param {number} to */
+  const turn = (label, to) => html("button", { "data-table": key, "data-page": to, "aria-disabled": `${to === page}` }, label);
+  const pager = last === 0 ? "" : html("p", { class: "pager" }, `${first + 1}–${first + rows.length} of ${items.length}`,
+    turn("Previous", Math.max(0, page - 1)), turn("Next", Math.min(last, page + 1)));
+  return { rows, pager };
+}
+
+/**
+ * Builds a table of all rows. A heading that starts with ">" aligns its column to the right. A row has the `data-key` of
+ * the first element in it.
+ * @param {string[]} headings @param {(Child | Child[])[][]} rows
+ */
+export function wholeTable(headings, rows) {
+  const labels = headings.map((heading) => heading.replace(/^>/, ""));
+  const aligned = headings.map((heading) => ({ class: heading.startsWith(">") ? "right" : "" }));
+  /** @param {Child | Child[]} content @param {number} at */
+  const cell = (content, at) => {
+    const element = html("td", { ...aligned[at], "data-label": labels[at] }, ...[content].flat());
+    if (typeof content === "string" && content.length > 24) element.setAttribute("title", visible(content));
+    return element;
+  };
+  /** @param {(Child | Child[])[]} cells */
+  const row = (cells) => {
+    const [first] = cells.flat();
+    const key = typeof first === "string" ? null : keyOf(first);
+    return html("tr", key ? { "data-key": key } : {}, ...cells.map(cell));
+  };
+  return html("div", { class: "scroll" }, html("table", {},
+    html("thead", {}, html("tr", {}, ...labels.map((label, at) => html("th", { scope: "col", ...aligned[at] }, label)))),
+    html("tbody", {}, ...rows.map(row))));
+}
+
+/**
+ * Builds one page of a table.
+ * @template Item
+ * @param {string[]} headings as for `wholeTable` @param {Item[]} items
  * @param {string} empty the text for a table without items
  * @param {(item: Item) => (Child | Child[])[]} cells
  */
 export function table(headings, items, empty, cells) {
   if (items.length === 0) return note(empty);
-  const key = headings.join();
-  const last = Math.ceil(items.length / PAGE_ROWS) - 1;
-  const page = Math.min(pages.get(key) ?? 0, last);
-  const first = page * PAGE_ROWS;
-  const rows = items.slice(first, first + PAGE_ROWS).map(cells);
-  const aligned = headings.map((heading) => ({ class: heading.startsWith(">") ? "right" : "" }));
-  /** @param {Child | Child[]} content @param {number} at */
-  const cell = (content, at) => {
-    const element = html("td", aligned[at], ...[content].flat());
-    if (typeof content === "string" && content.length > 24) element.setAttribute("title", visible(content));
-    return element;
-  };
-  const head = headings.map((heading, at) => html("th", { scope: "col", ...aligned[at] }, heading.replace(/^>/, "")));
-  /** @param {string} label @param {number} to */
-  const turn = (label, to) => html("button", { "data-table": key, "data-page": to, "aria-disabled": `${to === page}` }, label);
-  return html("div", {},
-    html("div", { class: "scroll" }, html("table", {},
-      html("thead", {}, html("tr", {}, ...head)),
-      html("tbody", {}, ...rows.map((row) => html("tr", {}, ...row.map(cell)))))),
-    last === 0 ? "" : html("p", { class: "pager" }, `${first + 1}–${first + rows.length} of ${items.length}`,
-      turn("Previous", Math.max(0, page - 1)), turn("Next", Math.min(last, page + 1))));
+  const { rows, pager } = paged(headings.join(), items);
+  return html("div", {}, wholeTable(headings, rows.map(cells)), pager);
 }

@@ -1,7 +1,20 @@
 // Signs in, polls the node and shows the chosen view.
+import { CallView } from "./calls.js";
+import { CatalogueView } from "./catalogue.js";
 import { TREND_SAMPLES } from "./charts.js";
 import { pages, patch, visible } from "./dom.js";
-import { VIEWS, plural, timestamp, total } from "./views.js";
+import { plural, timeOfDay, timestamp } from "./format.js";
+import { SkillView } from "./skill.js";
+import { VIEWS, total } from "./views.js";
+
+/**
+ * @typedef {object} View what one address shows
+ * @property {string} tab the address of its link in the header
+ * @property {import("./views.js").Card[]} cards
+ * @property {string} [title]
+ * @property {() => void} [refresh] requests the data that the overview lacks
+ * @property {Record<string, (value: string) => void>} [actions] by the `data-action` of its buttons and fields
+ */
 
 const POLL_MS = 2000;
 const TIMEOUT_MS = 8000;
@@ -29,6 +42,8 @@ let token = stored("sessionStorage", "token");
 let overview = null;
 /** @type {import("./views.js").Memory} */
 const memory = { rates: [], agreeing: [], linksFrom: "", search: "" };
+/** @type {View | null} */
+let current = null;
 let isPaused = false;
 // A newer poll or rendering ends the older one.
 let polls = 0;
@@ -49,7 +64,44 @@ function say(id, text) {
 function showVerdict(tone, text) {
   byId("verdict").className = `badge ${tone}`;
   say("verdict", text);
-  document.title = text ? `${text} · Posthouse` : "Posthouse";
+  showTitle();
+}
+
+function showTitle() {
+  document.title = visible([current?.title, byId("verdict").textContent, "Posthouse"].filter(Boolean).join(" · "));
+}
+
+/** @param {string} path @returns {Promise<import("./feed.js").Answer>} */
+async function ask(path) {
+  const request = new AbortController();
+  const timer = setTimeout(() => request.abort(), TIMEOUT_MS);
+  const options = { headers: { authorization: `Bearer ${token}` }, signal: request.signal };
+  const answer = await fetch(`console/${path}`, options).catch(() => null);
+  const body = await answer?.json().catch(() => null);
+  clearTimeout(timer);
+  return { status: answer?.status ?? 0, body };
+}
+
+/**
+ * Leaves a malformed escape as it is, for the node to refuse.
+ * @param {string} text
+ */
+function decoded(text) {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    return text;
+  }
+}
+
+/** @param {string} hash @returns {View} */
+function viewAt(hash) {
+  const [, tab, mark, rest] = hash.match(/^([^/?]*)(.?)(.*)/) ?? [];
+  const source = { ask, render };
+  if (tab === "#skills" && mark === "/" && rest) return new SkillView(source, decoded(rest));
+  if (tab === "#skills") return new CatalogueView(source, new URLSearchParams(rest));
+  if (tab === "#calls") return new CallView(source, decoded(rest));
+  return tab in VIEWS ? { tab, cards: VIEWS[tab] } : viewAt("#cluster");
 }
 
 /** @param {boolean} isSignedIn */
@@ -61,9 +113,11 @@ function showFrame(isSignedIn) {
 /** Builds and lays out one card per task, which keeps the page responsive in a large cluster. */
 async function render() {
   const rendering = ++renderings;
-  const name = location.hash in VIEWS ? location.hash : "#cluster";
-  for (const link of document.links) link.setAttribute("aria-current", String(link.hash === name));
-  for (const [at, card] of VIEWS[name].entries()) {
+  if (!current) return;
+  for (const link of document.querySelectorAll("nav a")) {
+    link.setAttribute("aria-current", String(link.getAttribute("href") === current.tab));
+  }
+  for (const [at, card] of current.cards.entries()) {
     await sleep(0);
     if (!overview || rendering !== renderings) return;
     const wanted = card(overview, memory);
@@ -80,6 +134,8 @@ function receive(next) {
     showFrame(true);
   }
   overview = next;
+  current ??= viewAt(location.hash);
+  current.refresh?.();
   /** @param {number[]} values @param {number | null} value */
   const extended = (values, value) => (value === null ? values : [...values, value].slice(-TREND_SAMPLES));
   memory.rates = extended(memory.rates, total(next, (report) => report.messages_per_second));
@@ -88,7 +144,7 @@ function receive(next) {
   if (troubles.some((line) => line.result === "bad")) showVerdict("bad", plural(troubles.length, "trouble"));
   else if (troubles.length) showVerdict("warning", plural(troubles.length, "warning"));
   else showVerdict("ok", "Healthy");
-  say("source", [next.cluster, next.node, `${timestamp(next.time_ms).slice(11)} UTC`].filter(Boolean).join(" · "));
+  say("source", [next.cluster, next.node, `${timeOfDay(next.time_ms)} UTC`].filter(Boolean).join(" · "));
   say("alert", "");
   view.classList.remove("stale");
   render();
@@ -105,17 +161,12 @@ function showFailure(reason) {
 async function poll() {
   const own = ++polls;
   while (own === polls && token && !isPaused && !document.hidden) {
-    const request = new AbortController();
-    const timer = setTimeout(() => request.abort(), TIMEOUT_MS);
-    const headers = { authorization: `Bearer ${token}` };
-    const answer = await fetch("console/state", { headers, signal: request.signal }).catch(() => null);
-    const body = await answer?.json().catch(() => null);
-    clearTimeout(timer);
+    const { status, body } = await ask("state");
     if (own !== polls) return;
-    if (!answer) showFailure("The node does not answer.");
-    else if (answer.status === 403) signOut("The token is wrong or has expired. Make a new one and sign in again.");
-    else if (answer.ok && body?.nodes) receive(body);
-    else showFailure(`The node sent no overview (${body?.error ?? `HTTP ${answer.status}`}).`);
+    if (status === 0) showFailure("The node does not answer.");
+    else if (status === 403) signOut("The token is wrong or has expired. Make a new one and sign in again.");
+    else if (status === 200 && body?.nodes) receive(body);
+    else showFailure(`The node sent no overview (${body?.error ?? `HTTP ${status}`}).`);
     await sleep(POLL_MS);
   }
 }
@@ -135,6 +186,7 @@ function setPaused(paused) {
 function signOut(reason) {
   token = stored("sessionStorage", "token", "");
   overview = null;
+  current = null;
   Object.assign(memory, { rates: [], agreeing: [] });
   setPaused(false);
   view.replaceChildren();
@@ -175,18 +227,39 @@ view.addEventListener("click", ({ target }) => {
   render();
 });
 view.addEventListener("change", ({ target }) => {
-  if (target instanceof HTMLSelectElement) memory.linksFrom = target.value;
+  if (!(target instanceof HTMLSelectElement)) return;
+  memory.linksFrom = target.value;
   pages.clear();
   render();
 });
 view.addEventListener("input", ({ target }) => {
-  if (!(target instanceof HTMLInputElement)) return;
-  memory.search = target.value;
+  if (!(target instanceof HTMLInputElement) || target.form) return;
+  if (target.dataset.action) current?.actions?.[target.dataset.action](target.value);
+  else memory.search = target.value;
   pages.clear();
   render();
 });
+view.addEventListener("click", ({ target }) => {
+  if (!(target instanceof HTMLButtonElement) || !target.dataset.action || target.ariaDisabled === "true") return;
+  current?.actions?.[target.dataset.action](target.value);
+  render();
+});
+view.addEventListener("submit", (event) => {
+  event.preventDefault();
+  const text = String(new FormData(/** @type {HTMLFormElement} */ (event.target)).get("id")).trim();
+  // A whole log line may be pasted.
+  location.hash = `calls/${text.toLowerCase().match(/\b[0-9a-f]{32}\b/)?.[0] ?? text.slice(0, 80)}`;
+});
+view.addEventListener("toggle", render, { capture: true });
 addEventListener("hashchange", () => {
+  if (!overview) return;
+  if (view.contains(document.activeElement)) view.focus({ preventScroll: true });
   view.replaceChildren();
+  scrollTo(0, 0);
+  pages.clear();
+  current = viewAt(location.hash);
+  current.refresh?.();
+  showTitle();
   render();
 });
 document.addEventListener("visibilitychange", poll);

@@ -1,6 +1,8 @@
 // Turns the node's overview into cards. Proto/openapi/console.yaml describes the overview.
+import { diagnosisBadge, skillLink } from "./catalogue.js";
 import * as charts from "./charts.js";
-import { badge, card, html, note, table, visible } from "./dom.js";
+import { advice, badge, card, html, note, table } from "./dom.js";
+import { UNKNOWN, count, plural, size, timestamp } from "./format.js";
 
 /**
  * @typedef {{check: string, result: "ok" | "warning" | "bad", found: string, do: string}} Check
@@ -27,8 +29,7 @@ import { badge, card, html, note, table, visible } from "./dom.js";
  *   subscribers: number}[]} channels
  * @property {{channel: string, node: string, reader: string, behind: number, stalled_ms: number}[]} slow_readers
  * @property {number} slow_reader_count
- * @property {{name: string, node: string, workers: number, waiting: number, running: number, oldest_ms: number,
- *   retries: number, dead: number}[]} queues
+ * @property {import("./catalogue.js").Queue[]} queues
  * @property {{name: string, guests: {name: string, revoked: boolean, last_seen_ms: number}[], peers: {name: string,
  *   state: string, error: string, exports: number, imports: number, guests: number, messages_today: number}[]}} federation
  * @property {{name: string, state: string, messages_today: number, bytes_today: number, messages_quota: number,
@@ -38,25 +39,7 @@ import { badge, card, html, note, table, visible } from "./dom.js";
 /** @typedef {{rates: number[], agreeing: number[], linksFrom: string, search: string}} Memory state that the page keeps itself */
 /** @typedef {(overview: Overview, memory: Memory) => Element} Card */
 
-const UNKNOWN = "–";
 const ALONE = "This node is not part of a cluster.";
-
-/** @param {number | null | undefined} value */
-const count = (value) =>
-  value == null ? UNKNOWN : String(+value.toFixed(value < 10 ? 1 : 0)).replace(/\B(?=(\d{3})+$)/g, ",");
-
-/** @param {number} value @param {string} noun */
-export const plural = (value, noun) => `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
-
-/** @param {number | null | undefined} bytes */
-function size(bytes) {
-  if (bytes == null) return UNKNOWN;
-  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
-  return `${count(bytes / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
-}
-
-/** @param {number} milliseconds since 1970 */
-export const timestamp = (milliseconds) => new Date(milliseconds).toISOString().slice(0, 19).replace("T", " ");
 
 /** @param {string[]} names */
 const listed = (names) => names.slice(0, 5).join(", ") + (names.length > 5 ? ` and ${names.length - 5} more` : "");
@@ -95,19 +78,6 @@ function figures(overview) {
   return html("dl", { id: "figures" },
     ...tiles.map(([name, value]) => html("div", { class: "card" }, html("dt", {}, name), html("dd", {}, value))));
 }
-
-/**
- * Sets off the commands in a piece of advice, each with a button that copies it.
- * @param {string} text
- */
-const advice = (text) =>
-  text.split(/\b((?:posthoused?|systemctl|journalctl|timedatectl) [^,;()]*[^,;() ])/).flatMap(
-    /** @returns {import("./dom.js").Child[]} */
-    (part, at) => {
-      if (at % 2 === 0) return [part];
-      const copy = html("button", { "data-copy": visible(part), "aria-label": `Copy ${part}` }, "Copy");
-      return [html("code", {}, part), navigator.clipboard ? copy : ""];
-    });
 
 /** @type {Card} */
 function health({ checks }) {
@@ -308,14 +278,15 @@ function tenants({ tenants }) {
 /** @type {Card} */
 function queues({ queues }, { search }) {
   const found = queues.filter((queue) => queue.name.toLowerCase().includes(search.trim().toLowerCase()));
-  const heads = ["Skill", "Owner", ">Workers", ">Running", ">Waiting", ">Oldest", ">Retries", ">Dead letters"];
+  const heads = ["Skill", "Diagnosis", "Owner", ">Workers", ">Running", ">Waiting", ">Oldest", ">Retries", ">Dead letters"];
   const list = table(heads, found, queues.length ? "No skill has this name." : "No skill has a queue.", (queue) => [
-    queue.name, queue.node, queue.waiting && !queue.workers ? badge("warning", "none") : count(queue.workers),
-    count(queue.running), count(queue.waiting), queue.waiting ? `${count(queue.oldest_ms / 1000)} s` : UNKNOWN,
+    skillLink(queue.name), diagnosisBadge(queue), queue.node,
+    queue.waiting && !queue.workers ? badge("warning", "none") : count(queue.workers),
+    count(queue.running), count(queue.waiting), queue.oldest_ms ? `${count(queue.oldest_ms / 1000)} s` : UNKNOWN,
     count(queue.retries), queue.dead ? badge("warning", count(queue.dead)) : "0",
   ]);
   const field = html("input", { type: "search", value: search, placeholder: "Search", "aria-label": "Search skills" });
-  return card("queues", "Queues", html("label", {}, `${plural(found.length, "skill")}, longest first `, field), list);
+  return card("queues", "Queues", html("label", {}, `${plural(found.length, "skill")}, problems first `, field), list);
 }
 
 /** @type {Card} */

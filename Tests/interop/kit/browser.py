@@ -1,9 +1,14 @@
 """A tab of Debian's Chromium on a node's console."""
 
 import contextlib
+import http.client
 import time
 from collections.abc import Callable, Iterator
+from typing import Any
 
+import jsonschema
+import yaml
+from kit.node import ROOT
 from playwright.sync_api import Browser, sync_playwright
 
 CHROMIUM = "/usr/bin/chromium"
@@ -20,6 +25,20 @@ new MutationObserver((_, observer) => {
   requestAnimationFrame(() => setTimeout(() => (probes.firstView = performance.now())));
 }).observe(document, {childList: true, subtree: true});
 """
+
+
+def ask(address: str, path: str, token: str = "", method: str = "GET") -> tuple[int, Any, bytes]:
+    """Returns the status, headers and body of one request."""
+    with contextlib.closing(http.client.HTTPConnection(address, timeout=30)) as connection:
+        connection.request(method, path, headers={"authorization": f"Bearer {token}"} if token else {})
+        answer = connection.getresponse()
+        return answer.status, answer.headers, answer.read()
+
+
+def schema(name: str) -> jsonschema.Draft202012Validator:
+    """Returns a schema of the console's OpenAPI description."""
+    description = yaml.safe_load((ROOT / "Proto/openapi/console.yaml").read_text())
+    return jsonschema.Draft202012Validator({**description, "$ref": f"#/components/schemas/{name}"})
 
 
 @contextlib.contextmanager
@@ -51,7 +70,7 @@ class Tab:
         self.page.keyboard.press("Enter")
 
     def open(self, view: str) -> None:
-        self.page.get_by_role("link", name=view).press("Enter")
+        self.page.locator("nav").get_by_role("link", name=view).press("Enter")
 
     def text(self, selector: str) -> str:
         """Returns an element's visible text with single spaces, or "" if the element is absent."""
