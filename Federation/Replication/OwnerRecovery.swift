@@ -5,7 +5,8 @@ public import Ring
 public struct ReplicaTestimony: Equatable, Sendable {
   /// The owner sets `isMarked` by `layout`.
   public var voter: SlotElection.Voter
-  /// The map version of the replica's in-sync mark in the slot's present epoch; 0: there is none.
+  /// The last map version in which the node knows its in-sync mark of the slot's present epoch to hold; 0: there is no mark.
+  /// `.max`: a replica in sync on version 0.2.0, which names no mark.
   public var layout: UInt64
 
   public init(_ voter: SlotElection.Voter, layout: UInt64 = 0) {
@@ -49,6 +50,7 @@ public struct OwnerRecovery: Sendable {
   /// False: this node's slots have no replicas, whatever the map says (`cluster.copies`).
   private let replicates: Bool
   private var polls: [UInt16: Poll] = [:]
+  private var history = FollowerHistory()
   /// The epoch that each unclean election has begun which this run has won and recorded in the map.
   private var won: [UInt16: UInt64] = [:]
   private var orders: [UInt16: SlotElection.Order] = [:]
@@ -76,6 +78,7 @@ public struct OwnerRecovery: Sendable {
 
   /// Returns the slots to ask each node about.
   public mutating func questions(in map: RingMap, at now: Instant) -> [NodeID: [UInt16]] {
+    history.receive(map)
     var open: [NodeID: [UInt16]] = [:]
     for slot in held(in: map) {
       let count = map.followerSlice(of: slot).count
@@ -144,12 +147,13 @@ public struct OwnerRecovery: Sendable {
     let asked = electorate(of: slot, in: map)
     let followers = asked.filter(map.followerSlice(of: slot).contains)
     let trust = disk.trust(in: slot)
-    // A mark of an earlier version says nothing about a follower that was added since.
+    // A mark without a version says nothing about a follower that was added since.
     let areAllMarked = followers.allSatisfy { poll.answers[$0]?.layout != 0 }
     var voters = [own: SlotElection.Voter(rank: rank, trust: trust)]
     for (node, answer) in poll.answers where asked.contains(node) {
       var voter = answer.voter
-      voter.isMarked = areAllMarked || answer.layout == map.version
+      voter.isMarked =
+        answer.layout == .max ? areAllMarked : history.holds(answer.layout, of: slot, in: map)
       if let overwritten = disk.forked[slot] {
         voter.isMarked = false
         voter.takesOver = false

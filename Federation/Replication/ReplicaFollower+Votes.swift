@@ -92,8 +92,9 @@ extension ReplicaFollower {
     let voter = SlotElection.Voter(
       rank: replica.rank, trust: trust, isPartial: replica.state == .partial,
       takesOver: allowsFailover || trust == .restored)
-    let isMarked = replica.isMarked(in: view.map.epoch(of: slot))
-    return ReplicaTestimony(voter, layout: isMarked ? replica.standing.layout : 0)
+    let layout = replica.isMarked(in: view.map.epoch(of: slot)) ? replica.standing.layout : 0
+    let holds = history.holds(layout, of: slot, in: view.map)
+    return ReplicaTestimony(voter, layout: holds ? view.map.version : layout)
   }
 
   /// Returns, by owner, the slots whose replicas the map does not need on this node.

@@ -82,6 +82,7 @@ public struct ReplicaFollower: Sendable {
   /// No slot that this node serves has a replica.
   public private(set) var replicas = SlotTable<Replica>()
   private var streams: [NodeID: Stream] = [:]
+  private(set) var history = FollowerHistory()
 
   public init(own: NodeID, run: UInt64) {
     invariant(run != 0, "run 0 means that no process is known")
@@ -306,6 +307,7 @@ public struct ReplicaFollower: Sendable {
 
   /// Accepts no more changes from owners that the map has replaced: they find no quorum from here on.
   public mutating func fence(_ map: RingMap) {
+    history.receive(map)
     for (slot, replica) in replicas
     where replica.run != 0 && map.epoch(of: slot) != replica.claimedEpoch {
       stopFollowing(slot)

@@ -71,6 +71,31 @@ import Testing
     #expect(verdict() == .yield(to: c, isClean: true))
   }
 
+  @Test(
+    "Marks hold in later versions only if the slot is seen to keep its followers",
+    arguments: [[b, c], [b], [b, NodeID(4)], nil])
+  mutating func changedFollowers(between: [NodeID]?) {
+    start(.restored)
+    hear(b, 11)
+    hear(c, 10)
+    var follower = ReplicaFollower(own: b, run: 1)
+    let mark = ReplicaStanding(layout: map.version)
+    follower.set(Replica(owner: a, epoch: 1, state: .consistent, standing: mark), of: 0)
+    follower.fence(map)
+    if let between {
+      var next = RingMap.simple(owner: a, followers: between, slots: 2)
+      next.version = map.version + 1
+      _ = recovery.questions(in: next, at: .zero)
+      follower.fence(next)
+    }
+    map.version += 2
+    follower.fence(map)
+    let holds = between == [b, c]
+    #expect(verdict() == .yield(to: b, isClean: holds))
+    let vote = follower.testimony(on: 0, in: ReplicaFollower.View(map: map, losses: 0))
+    #expect(vote.layout == (holds ? map.version : mark.layout))
+  }
+
   @Test("An intact disk needs one follower, and a newer one casts doubt on all its slots")
   mutating func intact() {
     start(.intact) { $0.ranks[1] = Self.rank(10) }

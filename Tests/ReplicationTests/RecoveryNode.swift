@@ -122,6 +122,7 @@ struct RecoveryNode {
     recovery.forget(1..<UInt16(disk.map.slotCount))
     follower = ReplicaFollower(own: id, run: run)
     follower.set(disk.replica, of: 0)
+    follower.fence(disk.map)
     disk.run = run
     status = isAccepted ? .up : .doubted
     persist()

@@ -49,6 +49,9 @@ final class ChannelLedger {
 
   /// Takes an acknowledgement or a delivery.
   func record(_ message: MessageID, at sequence: UInt64) {
+    if messages[sequence] != message {
+      world.note("agent", "slot \(slot): \(message) has sequence \(sequence)")
+    }
     if let other = messages.updateValue(message, forKey: sequence), other != message {
       fail("sequence \(sequence) was \(other), and is \(message)")
     }
