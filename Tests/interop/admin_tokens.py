@@ -65,6 +65,8 @@ def auditing(report: Report, fleet: Fleet, key: str) -> None:
     report.check(
         "reading a channel is recorded", poll(5, lambda: audited(fleet, "channel.read") == [("operator", channel)])
     )
+    fleet.run("n1", "channel", "repair", channel, "1", "1", "--yes")
+    report.check("a repair is recorded", poll(5, lambda: audited(fleet, "channel.repair") == [("operator", channel)]))
     remote(n1, made["token"], "channel", "delete", channel, "--yes")
     remote(n1, made["token"], "tenant", "create", org := fleet.name_of("n2", "t"))
     report.check(

@@ -68,9 +68,14 @@ package class Session {
 
   /// Records that an operator reads; agents' reads are not recorded.
   final func auditRead(of subject: @autoclosure () -> String) {
+    audit("channel.read", of: subject())
+  }
+
+  /// Records that an operator begins an action.
+  final func audit(_ action: String, of subject: @autoclosure () -> String) {
     guard let auditedAs else { return }
     shard.node.audit.record(
-      AuditEntry(actor: auditedAs, action: "channel.read", subject: subject(), outcome: "begun"))
+      AuditEntry(actor: auditedAs, action: action, subject: subject(), outcome: "begun"))
   }
 
   // MARK: what shards send

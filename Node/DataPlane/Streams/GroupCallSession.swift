@@ -34,7 +34,7 @@ package final class GroupCallSession: Session, GrpcHandler {
       guard try unsafe authorize(method == .repairEpoch ? .publish : .read, channel, for: bytes)
       else { return }
       asked = (channel, kind)
-      if method != .repairEpoch { auditRead(of: parsed.description) }
+      audit(method == .repairEpoch ? "channel.repair" : "channel.read", of: parsed.description)
     } catch let fault as Fault {
       return end(fault)
     } catch {
