@@ -33,11 +33,20 @@ struct TrialAgent: Sendable {
     for (name, work) in works {
       do {
         steps.append((name, try blocking(within: timeout) { try await work(agent) }))
+      } catch let error as AgentError where Self.isMissingFeature(error, in: name) {
+        steps.append((name, .skipped(error.description)))
       } catch {
         return steps + [(name, outcome(of: error))]
       }
     }
     return steps
+  }
+
+  /// A node of 0.2.0 has no catalogue, and one without an archive has no queues. Neither is a fault of the path.
+  static func isMissingFeature(_ error: AgentError, in step: String) -> Bool {
+    // A call at the wrong port has this code too.
+    error.code == "unimplemented"
+      && (step == "search" || ReleasedTexts.reportsArchiveOff(error.text))
   }
 
   private func locate() async throws -> AgentSettings {
@@ -112,5 +121,12 @@ struct TrialAgent: Sendable {
     guard let error = failure as? AgentError else { return .failed("\(failure)") }
     if error.kind == .auth { return .refused(error.description) }
     return .failed(error.explained(by: lastWarning.withLock { $0 }).description)
+  }
+}
+
+extension ReleasedTexts {
+  /// A node gives no reason with this refusal.
+  fileprivate static func reportsArchiveOff(_ text: String) -> Bool {
+    text.firstRange(of: "its archive is off") != nil
   }
 }

@@ -18,6 +18,17 @@ struct SkillShellTests {
     return (code, terminal)
   }
 
+  @Test("The agent of path skips what the node lacks, but not a wrong port") func missingFeatures()
+  {
+    func isSkipped(_ step: String, _ text: String, code: String = "unimplemented") -> Bool {
+      TrialAgent.isMissingFeature(AgentError(.runtime, code, text), in: step)
+    }
+    #expect(isSkipped("search", "relay:443 has no catalogue"))
+    #expect(isSkipped("call", "the node has no queues, as its archive is off"))
+    #expect(!isSkipped("call", "relay:443 has no queues: \(ReleasedTexts.httpPort)"))
+    #expect(!isSkipped("search", "no answer", code: "timeout"))
+  }
+
   @Test(
     "A mistake is reported before the agent opens",
     arguments: [
