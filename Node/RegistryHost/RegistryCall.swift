@@ -6,8 +6,8 @@ import NodeCore
 struct RegistryCall: Sendable {
   let path: String
   let request: [UInt8]
-  /// The caller's address, as limits count it.
-  let source: String
+  /// The caller's address, as limits count it. An edge listener replaces it once it knows the tenant.
+  var source: String
   let proof: String?
   /// The token of the tenant that the call acts for.
   let token: String?

@@ -52,8 +52,10 @@ package struct RegistryRoutes {
 
   /// Registers the agents' service on a server of other loops. Its port is public, so each call requires a token.
   package func register(onEdge server: GrpcServer) {
+    // A request is read before its token is checked.
+    let limits = GrpcLimits(messageBytes: 2 * Limits.registryRecordBytes)
     for method in agentMethods {
-      bind(method.descriptor, on: server) { call, request, reply in
+      bind(method.descriptor, on: server, limits: limits) { call, request, reply in
         let asked = RegistryCall(call, request)
         let token = asked.token ?? asked.admission
         guard token != nil || host.node.settings.auth == .open else {
@@ -64,7 +66,10 @@ package struct RegistryRoutes {
         host.loop.post {
           host.tenants.identify(token, from: asked.source) { admitted in
             let caller = admitted.map { asked.token == nil ? nil : $0 }
-            run(method, asked, caller) { result in origin.post { back.value(result) } }
+            var counted = asked
+            // Behind a proxy all callers have one address, whose share of the registry one tenant could fill.
+            if case .success(let holder?) = admitted { counted.source = "tenant \(holder.org)" }
+            run(method, counted, caller) { result in origin.post { back.value(result) } }
           }
         }
       }
@@ -72,10 +77,10 @@ package struct RegistryRoutes {
   }
 
   private func bind(
-    _ method: MethodDescriptor, on server: GrpcServer,
+    _ method: MethodDescriptor, on server: GrpcServer, limits: GrpcLimits = .default,
     _ serve: @escaping @Sendable (GrpcCall, [UInt8], @escaping GrpcServer.Reply<Bytes>) -> Void
   ) {
-    server.register(method) { _ in
+    server.register(method, limits: limits) { _ in
       unsafe UnaryHandler { call, bytes, reply in unsafe serve(call, [UInt8](bytes), reply) }
     }
   }

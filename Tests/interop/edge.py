@@ -23,6 +23,7 @@ from kit.credentials import Root
 from kit.node import Node, poll
 from kit.package import SOON, Case, run_cases, use_package
 from kit.proxy import EDGE, Proxy, reserved_address, shown, started
+from kit.slim_wire import data
 
 ARGUMENTS = use_package(__doc__)
 
@@ -44,6 +45,12 @@ class Site:
         extra = [*(options or EDGE), "--registry", "127.0.0.1:0", "--cert", certificate, "--key", key]
         self.node = case.enter_context(Node(ARGUMENTS.bin, config=shown("node"), extra=extra))
         self.key = self.node.create_tenant("acme")
+
+    def key_file(self) -> str:
+        file = self.home / "key"
+        file.touch(0o600)
+        file.write_text(self.key)
+        return str(file)
 
     def path(self, url: str, *options: str) -> tuple[int, dict[str, str]]:
         """Returns the exit code of `posthouse path`, and the result of each probe."""
@@ -207,13 +214,39 @@ def closed_doors(case: Case) -> None:
 def forwarded_api(case: Case) -> None:
     """A TCP forwarder leaves no mark, so only an agent finds that it leads to the wrong port."""
     site = Site(case)
-    file = site.home / "key"
-    file.touch(0o600)
-    file.write_text(site.key)
     for port, wanted in ((site.node.http, (1, "bad")), (site.node.edge, (0, "ok"))):
-        code, probes = site.path(case.enter_context(Tap(port)).url, "--key-file", str(file))
+        code, probes = site.path(case.enter_context(Tap(port)).url, "--key-file", site.key_file())
         case.same(f"path with an API key says {wanted[1]}", (code, probes.get("call")), wanted)
 
 
+def archive_off(case: Case) -> None:
+    site = Site(case, *EDGE, "--set", "archive.enabled=false")
+    code, probes = site.path(f"http://{site.node.edge}", "--key-file", site.key_file())
+    case.same("path skips the call at a node without queues", (code, probes.get("call")), (0, "skipped"))
+
+
+def registry_shares(case: Case) -> None:
+    """Both tenants have one address, as behind a proxy. A share of this registry is 4 MiB."""
+    site = Site(case, *EDGE, "--set", "registry.capacity=1000", "--set", "registry.ttl=5m")
+    channel = case.enter_context(grpc.insecure_channel(site.node.edge))
+    method = channel.unary_unary("/agentanycast.v1.RegistryService/RegisterSkills")
+    skills = b"".join(data(2, data(1, b"%0200d" % number)) for number in range(200))
+
+    def refusal(peer: str, token: str, body: bytes = skills) -> str:
+        try:
+            method(data(1, peer.encode()) + body, metadata=[("posthouse-admission", f"Bearer {token}")], timeout=SOON)
+        except grpc.RpcError as error:
+            return f"{error.code().name}: {error.details()}"
+        return ""
+
+    acme, other = (site.node.token(key) for key in (site.key, site.node.create_tenant("other")))
+    last = [refusal(f"acme-{number}", acme) for number in range(50)][-1]
+    case.check("a tenant fills its share", "registry is full" in last, last)
+    case.same("another tenant still registers", refusal("other-0", other), "")
+    large = refusal("large", "wrong", skills * 4)
+    case.check("a large request is refused by its length", large.startswith("RESOURCE_EXHAUSTED"), large)
+
+
 if __name__ == "__main__":
-    sys.exit(run_cases("edge", ARGUMENTS, [haproxy, nginx, direct, closed_doors, forwarded_api], lanes=3))
+    CASES = [haproxy, nginx, direct, closed_doors, forwarded_api, archive_off, registry_shares]
+    sys.exit(run_cases("edge", ARGUMENTS, CASES, lanes=3))
