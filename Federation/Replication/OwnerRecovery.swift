@@ -35,7 +35,6 @@ public struct OwnerRecovery: Sendable {
   /// The votes on one slot, all from one epoch.
   private struct Poll {
     let epoch: UInt64
-    let followerCount: Int
     var askedAt: Instant
     /// The time of the first of `answers`.
     var answeredAt: Instant?
@@ -74,6 +73,21 @@ public struct OwnerRecovery: Sendable {
     return disk.ranks[slot] != nil && disk.trust(in: slot) <= (hasQuorum ? .unproven : .replaced)
   }
 
+  /// Takes a map before it is persisted, also while this node holds no elections yet.
+  /// - Returns: whether `disk` has changed. The host persists it before the map.
+  @discardableResult
+  public mutating func prepare(for map: RingMap, since before: RingMap) -> Bool {
+    history.receive(before)
+    guard before.version > 0, before.slotCount == map.slotCount else { return false }
+    // An operator who removes the followers has not proved the disk.
+    let deserted = held(in: map).filter {
+      disk.trust(in: $0) == .unproven
+        && map.followerSlice(of: $0).count < min(before.followerSlice(of: $0).count, 2)
+    }
+    for slot in deserted { disk.lowerTrust(in: slot, to: .replaced) }
+    return !deserted.isEmpty
+  }
+
   // MARK: votes
 
   /// Returns the slots to ask each node about.
@@ -81,19 +95,22 @@ public struct OwnerRecovery: Sendable {
     history.receive(map)
     var open: [NodeID: [UInt16]] = [:]
     for slot in held(in: map) {
-      let count = map.followerSlice(of: slot).count
-      // An operator who removes the followers has not proved the disk.
-      if count < min(polls[slot]?.followerCount ?? 0, 2), disk.trust(in: slot) == .unproven {
-        disk.lowerTrust(in: slot, to: .replaced)
-      }
       if polls[slot]?.epoch != map.epoch(of: slot) {
-        polls[slot] = Poll(epoch: map.epoch(of: slot), followerCount: count, askedAt: now)
+        polls[slot] = Poll(epoch: map.epoch(of: slot), askedAt: now)
       }
-      for node in electorate(of: slot, in: map) where polls[slot]!.answers[node] == nil {
+      for node in electorate(of: slot, in: map)
+      where polls[slot]!.answers[node] == nil || mayLackMap(node, on: slot, in: map) {
         open[node, default: []].append(slot)
       }
     }
     return open
+  }
+
+  /// Whether a trustworthy follower has shown the mark of an earlier version, which it may confirm once it has `map`.
+  private func mayLackMap(_ node: NodeID, on slot: UInt16, in map: RingMap) -> Bool {
+    guard let answer = polls[slot]?.answers[node] else { return false }
+    return answer.voter.trust.isTrustworthy && answer.layout > 0 && answer.layout < map.version
+      && !history.holds(answer.layout, of: slot, in: map)
   }
 
   /// Takes a node's answers to questions that were asked by `map`.
@@ -208,6 +225,10 @@ public struct OwnerRecovery: Sendable {
     case .wait: return nil
     case .needsOperator: return .needsOperator
     case .clean([own]): return isPromised ? .reopen : .serve
+    case .unclean
+    where election.hasQuorum && !election.isOverdue && election.order == nil
+      && election.followers.contains(where: { mayLackMap($0, on: slot, in: map) }):
+      return nil
     // Slots without a quorum do not wait for the metadata, and version 0.2.0 records no base there.
     case .unclean([own]) where !election.hasQuorum || map.clusterVersion < .elections:
       return isPromised ? .reopen : rebase

@@ -85,8 +85,8 @@ extension ReplicaFollower {
   {
     let replica = replicas[slot] ?? Replica(owner: .none, epoch: 0, state: .partial)
     var trust = view.doubts[slot] ?? .intact
-    // A move to this node has erased its replica.
-    if replica.standing.hasForgotten(directoryLosses: view.losses) || !view.isIdle(slot) {
+    // The replica proves nothing if its owner has not waited for it, or if a move to this node has erased it.
+    if !replica.standing.mayVote(directoryLosses: view.losses) || !view.isIdle(slot) {
       trust = min(trust, .replaced)
     }
     let voter = SlotElection.Voter(

@@ -51,9 +51,6 @@ public struct ReplicaStanding: Hashable, Sendable {
   /// mark on.
   public func mayVote(directoryLosses: UInt64) -> Bool { losses == directoryLosses }
 
-  /// Whether the follower may have confirmed changes on a disk that it no longer has.
-  func hasForgotten(directoryLosses: UInt64) -> Bool { losses != directoryLosses && losses != .max }
-
   public mutating func promise(_ slot: UInt16, in map: RingMap) {
     promisedVersion = map.version
     promisedEpoch = map.epoch(of: slot)

@@ -91,9 +91,31 @@ import Testing
     map.version += 2
     follower.fence(map)
     let holds = between == [b, c]
-    #expect(verdict() == .yield(to: b, isClean: holds))
+    #expect(verdict(after: 8) == .yield(to: b, isClean: holds))
     let vote = follower.testimony(on: 0, in: ReplicaFollower.View(map: map, losses: 0))
     #expect(vote.layout == (holds ? map.version : mark.layout))
+  }
+
+  @Test("Followers that may lack the owner's map are asked again before a loss is reported")
+  mutating func olderMap() {
+    start(.unproven)
+    hear(b, 10)
+    hear(c, 10)
+    map.version += 2
+    #expect(verdict(after: 4) == nil)
+    #expect(recovery.questions(in: map, at: .zero) == [b: [0], c: [0]])
+    hear(b, 10)
+    #expect(verdict() == .serve)
+  }
+
+  @Test("A follower that its owner has stopped waiting for proves nothing")
+  func withdrawnMark() {
+    var follower = ReplicaFollower(own: b, run: 1)
+    let mark = ReplicaStanding(layout: map.version)
+    follower.set(Replica(owner: a, epoch: 1, state: .consistent, standing: mark), of: 0)
+    #expect(follower.abstain(for: a, in: map) == [0])
+    let vote = follower.testimony(on: 0, in: ReplicaFollower.View(map: map, losses: 0))
+    #expect(!vote.voter.trust.isTrustworthy)
   }
 
   @Test("An intact disk needs one follower, and a newer one casts doubt on all its slots")
@@ -204,7 +226,10 @@ import Testing
 
   @Test("An unproven disk whose followers are removed needs a base") mutating func shrunk() {
     start(.unproven)
-    map = RingMap.simple(owner: a, followers: [], slots: 1)
+    // The map changes before the owner has asked anybody.
+    recovery = OwnerRecovery(own: a, disk: recovery.disk)
+    let before = exchange(&map, with: RingMap.simple(owner: a, followers: [], slots: 2))
+    recovery.prepare(for: map, since: before)
     #expect(verdict() == .rebase(.replaced, isRollback: false, isRecorded: false))
   }
 

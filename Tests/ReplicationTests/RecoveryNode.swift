@@ -141,6 +141,7 @@ struct RecoveryNode {
   /// Demotes the slot or opens its replica, as the map says.
   mutating func receive(_ map: RingMap) {
     let before = exchange(&disk.map, with: map)
+    recovery.prepare(for: map, since: before)
     follower.fence(map)
     if map.owner(of: 0) == id {
       open(since: before)

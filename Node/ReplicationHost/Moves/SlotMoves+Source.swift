@@ -135,8 +135,10 @@ extension SlotMoves {
     gate.set(own, of: slot) {}
     gate.seal(slot, serial: nextSerial()) {}
     var effects: [SlotSourceEffect] = []
+    // After the hand-over the followers may have changed, so these rows get no in-sync mark.
+    let layout = map.epoch(of: slot) == intent.move.epoch ? map.version : 0
     let leaving = SlotLeaving(
-      intent.move, layout: map.version,
+      intent.move, layout: layout,
       SlotSource(
         intent.move, head: intent.sealedAt, run: run, resuming: intent, at: now, into: &effects))
     leaving.sealedSince = now

@@ -20,7 +20,9 @@ struct NewBase: Sendable {
     self.reason = reason
     if slots.isEmpty { return }
     let rows = SlotLossRows(store: node.store)
-    let highest = max(try rows.highest(), node.highestBase.value)
+    // A replica may have a base that neither this node nor the map has heard of.
+    let replicated = (try? rows.bases())?.values.max() ?? 0
+    let highest = max(try rows.highest(), node.highestBase.value, replicated)
     let present = isRecorded ? try rows.bases() : nil
     let base = SlotArrival.base(for: slots, in: map, highest: highest) { slot in
       present.map { $0[slot] ?? 0 }

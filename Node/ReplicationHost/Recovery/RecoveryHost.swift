@@ -65,8 +65,14 @@ package final class RecoveryHost: @unchecked Sendable {
   }
 
   /// Before a map makes this node an owner: a rank that stayed on disk would look like a volume that was set back.
-  func flush() {
+  private func flush() {
     if isDirty, !cluster.isSealed { persist(isClean: false) }
+  }
+
+  /// Called before the map is written.
+  func prepare(for map: RingMap, since before: RingMap) {
+    if recovery.prepare(for: map, since: before) { isDirty = true }
+    flush()
   }
 
   /// Forgets the slots of other nodes, once the map has long been up to date: none of them is this node's from an earlier run.
@@ -167,7 +173,7 @@ package final class RecoveryHost: @unchecked Sendable {
     do throws(Fault) {
       switch verdict {
       case .needsOperator: break
-      case .serve: release(slots)
+      case .serve: serve(slots, by: map)
       case .rebase(let trust, let isRollback, let isRecorded):
         let reason = isRollback ? .rolledBack : SlotLossReason(trust)
         try NewBase.raise(for: slots, reason, by: map, isRecorded: isRecorded, in: cluster.plane)
@@ -180,6 +186,36 @@ package final class RecoveryHost: @unchecked Sendable {
         ) { [self] in retry(slots, after: $0.fault) }
       }
     } catch { retry(slots, after: error) }
+  }
+
+  /// A disk that is known to be old may have an old map too, in which other nodes follow its slots than in the metadata.
+  private func serve(_ slots: [UInt16], by map: RingMap) {
+    let old = slots.filter { disk.trust(in: $0) <= .replaced }
+    if old.count < slots.count { release(slots.filter { disk.trust(in: $0) > .replaced }) }
+    if old.isEmpty { return }
+    let won = old.map {
+      ClusterYieldedSlot(slot: UInt32($0), epoch: map.epoch(of: $0), heir: cluster.own.value)
+    }
+    checkMetadata(won, by: map) { [self] in
+      let present = cluster.map.value
+      let isCurrent = old.allSatisfy { present.epoch(of: $0) == map.epoch(of: $0) }
+      if isCurrent, !cluster.isSealed { release(old) } else { retry(old, after: nil) }
+    }
+  }
+
+  /// Goes on if the metadata and this node still have the version of `map`, and the metadata has the slots' epochs.
+  private func checkMetadata(
+    _ won: [ClusterYieldedSlot], by map: RingMap, then proceed: @escaping @Sendable () -> Void
+  ) {
+    let check = ClusterYieldRequest(version: map.version, checked: won)
+    cluster.calls.ask(host.keeperNode, ClusterService.yield, check, timeout: cluster.callTimeout) {
+      [self] result in
+      // A promise in an earlier version would replace those of the present one.
+      guard result.fault == nil, cluster.map.value.version == map.version else {
+        return retry(won.map { UInt16($0.slot) }, after: result.fault)
+      }
+      proceed()
+    }
   }
 
   private func release(_ slots: [UInt16]) {
@@ -213,14 +249,7 @@ package final class RecoveryHost: @unchecked Sendable {
     }
     let request = ClusterYieldRequest(
       slots: won, highest: node.highestBase.value, version: map.version, clean: isClean)
-    let check = ClusterYieldRequest(version: map.version, checked: won)
-    cluster.calls.ask(host.keeperNode, ClusterService.yield, check, timeout: cluster.callTimeout) {
-      [self] result in
-      if let fault = result.fault { return retry(slots, after: fault) }
-      // A promise in an earlier version would replace those of the present one.
-      guard cluster.map.value.version == map.version else { return retry(slots, after: nil) }
-      promise(request, of: slots, to: winner, by: map)
-    }
+    checkMetadata(won, by: map) { [self] in promise(request, of: slots, to: winner, by: map) }
   }
 
   private func promise(

@@ -71,7 +71,7 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
     -> @Sendable () -> Void
   {
     let before = cluster.map.value
-    recovery.flush()
+    recovery.prepare(for: map, since: before)
     let orphans = follower.read { follower in
       SlotArrival.orphans(of: cluster.own, in: map, since: before) { follower.replicas[$0] != nil }
     }.filter { !recovery.engine.awaitsVerdict(on: $0, in: map) }
