@@ -86,8 +86,9 @@ final class ChannelLedger {
 
   /// Takes the next message of a read.
   func record(_ response: ReadResponse, due: UInt64) {
+    // The log line about the first base may still wait for the node's log writer.
     let isJump =
-      world.outcome.newBases > 0 && response.sequence > due
+      (world.outcome.newBases > 0 || world.mayReportLoss) && response.sequence > due
       && response.sequence % Limits.lossStride == 0
       && response.lostFrom != 0
     guard response.sequence == due || isJump else {
