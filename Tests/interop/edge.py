@@ -9,6 +9,7 @@ import http.client
 import json
 import os
 import pathlib
+import socket
 import subprocess
 import sys
 import tempfile
@@ -17,6 +18,8 @@ import time
 from collections.abc import Iterator
 
 import grpc
+import h2.connection
+import h2.events
 from kit.api_proxy import Tap
 from kit.certificates import certificates
 from kit.credentials import Root
@@ -247,6 +250,46 @@ def registry_shares(case: Case) -> None:
     case.check("a large request is refused by its length", large.startswith("RESOURCE_EXHAUSTED"), large)
 
 
+def unfinished(case: Case) -> None:
+    site = Site(case, *EDGE)
+    host, port = site.node.edge.rsplit(":", 1)
+    link = case.enter_context(socket.create_connection((host, int(port)), SOON))
+    session = h2.connection.H2Connection()
+    session.initiate_connection()
+    statuses = {}
+
+    def settle() -> None:
+        session.ping(bytes(8))
+        link.sendall(session.data_to_send())
+        events = []
+        while not any(isinstance(one, h2.events.PingAckReceived) for one in events):
+            received = link.recv(1 << 16)
+            assert received, "the node has closed the connection"
+            events += session.receive_data(received)
+        for one in events:
+            if isinstance(one, h2.events.ResponseReceived):
+                statuses[one.stream_id] = dict(one.headers)[b":status"]
+
+    def upload() -> int:
+        """Sends almost 1 MiB of a request, and never its end."""
+        stream = session.get_next_available_stream_id()
+        fields = {":method": "POST", ":path": "/v1/tokens", ":scheme": "http", ":authority": host}
+        session.send_headers(stream, list(fields.items()))
+        for _ in range(63):
+            while stream not in statuses and session.local_flow_control_window(stream) < 1 << 14:
+                settle()
+            if stream not in statuses:
+                session.send_data(stream, bytes(1 << 14))
+        settle()
+        return stream
+
+    streams = [upload() for _ in range(135)]
+    case.same("unfinished bodies beyond 128 MiB are refused", set(statuses.values()), {b"503"})
+    for stream in streams[:10]:
+        session.reset_stream(stream)
+    case.check("a cancelled request frees its bytes", upload() not in statuses)
+
+
 if __name__ == "__main__":
-    CASES = [haproxy, nginx, direct, closed_doors, forwarded_api, archive_off, registry_shares]
+    CASES = [haproxy, nginx, direct, closed_doors, forwarded_api, archive_off, registry_shares, unfinished]
     sys.exit(run_cases("edge", ARGUMENTS, CASES, lanes=3))

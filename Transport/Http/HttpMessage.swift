@@ -77,6 +77,9 @@ extension Limits {
   /// Bytes of a body that are buffered before the handler is asked. A shorter request is read whole, so that its client gets the
   /// answer on a connection that stays open.
   static let httpUncheckedBodyBytes = 64 << 10
+  /// Bytes of unfinished HTTP/2 and HTTP/3 bodies on one loop. Beyond them only small bodies, as of a sign-in, are accepted.
+  static let httpBufferedBytes = 128 << 20
+  static let httpSmallBodyBytes = 8 << 10
 }
 
 /// Takes the answer to one request, once, now or later on the same loop. Dropped without an answer it

@@ -95,6 +95,8 @@ final class HttpShard: HttpOwner, @unchecked Sendable {
   let bodyBytes: Int
   private let turnedAway: TurnedAway?
   weak var server: HttpServer?
+  /// The bytes in the bodies of all open `RequestStream`s of this loop.
+  var bufferedBytes = 0
   private(set) var isDraining = false
   private var sessions: [ObjectIdentifier: Http2Session] = [:]
   private var plain: [ObjectIdentifier: Http1Connection] = [:]
@@ -333,18 +335,26 @@ final class RequestStream: HttpStream, @unchecked Sendable {
   override func receiveData(_ bytes: UnsafeRawBufferPointer) {
     if !isAnswered {
       if body.count + bytes.count > shard.bodyBytes {
-        body = []
         refuse(.bodyTooLarge(shard.bodyBytes))
+      } else if body.count + bytes.count > Limits.httpSmallBodyBytes,
+        shard.bufferedBytes > max(Limits.httpBufferedBytes, 4 * shard.bodyBytes)
+      {
+        answer(.refusal(503, code: "unavailable", "the server holds too many unfinished requests"))
       } else if (body.count..<body.count + bytes.count).contains(Limits.httpUncheckedBodyBytes),
         let refusal = shard.handler.refusalOfLargeBody(authorization: fields["authorization"])
       {
-        body = []
         answer(refusal)
       } else {
         body.append(contentsOf: bytes)
+        shard.bufferedBytes += bytes.count
       }
     }
     consume(bytes.count)
+  }
+
+  private func dropBody() {
+    shard.bufferedBytes -= body.count
+    body = []
   }
 
   override func receiveEnd() {
@@ -367,13 +377,14 @@ final class RequestStream: HttpStream, @unchecked Sendable {
     let request = HttpRequest(
       method: method, path: path, query: query, headers: headers, body: body, peer: session.peer,
       isSecure: session.isSecure)
-    body = []
+    dropBody()
     let isHead = method == "HEAD"
     shard.handler.receive(
       request, HttpResponder(loop: session.loop) { [self] in answer($0, isHead: isHead) })
   }
 
   private func answer(_ response: HttpResponse, isHead: Bool = false) {
+    dropBody()
     guard isOpen, !isAnswered else { return }
     isAnswered = true
     session.loop.cancel(timer)
@@ -409,6 +420,7 @@ final class RequestStream: HttpStream, @unchecked Sendable {
   override func receiveDrained(_ bytes: Int) { pieces?.onDrained?() }
 
   override func receiveClosed(_ error: StreamError, transportLost: Bool) {
+    dropBody()
     isAnswered = true
     session.loop.cancel(timer)
     let told = pieces
