@@ -21,14 +21,17 @@ package struct UsageMeter {
       let total = engine.usageToday(tenant, at: now)
       let before = last.day == day ? last : (day: day, messages: 0, bytes: 0)
       guard total.messages > before.messages || total.bytes > before.bytes else { continue }
+      // A failed write takes its usage back, so one total may be below what was taken while the other is above.
+      let messages = max(total.messages, before.messages)
+      let bytes = max(total.bytes, before.bytes)
       out.append(
         UsageDelta(
-          tenant: tenant, day: day, messages: total.messages - before.messages,
-          bytes: total.bytes - before.bytes,
+          tenant: tenant, day: day, messages: messages - before.messages,
+          bytes: bytes - before.bytes,
           total: UsageReport(
             tenant: tenant, day: day, writer: engine.writer, messages: total.messages,
             bytes: total.bytes)))
-      taken[tenant] = (day, total.messages, total.bytes)
+      taken[tenant] = (day, messages, bytes)
     }
     return out
   }
