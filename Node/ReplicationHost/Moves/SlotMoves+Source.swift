@@ -135,8 +135,9 @@ extension SlotMoves {
     gate.set(own, of: slot) {}
     gate.seal(slot, serial: nextSerial()) {}
     var effects: [SlotSourceEffect] = []
-    // After the hand-over the followers may have changed, so these rows get no in-sync mark.
-    let layout = map.epoch(of: slot) == intent.move.epoch ? map.version : 0
+    // After the hand-over the followers may have changed, and the intent names no version. A mark that is dated back
+    // counts only if the slot has had the same followers in the last three versions.
+    let layout = map.epoch(of: slot) == intent.move.epoch ? map.version : max(map.version, 3) - 2
     let leaving = SlotLeaving(
       intent.move, layout: layout,
       SlotSource(
