@@ -36,7 +36,7 @@ struct UnknownCommand {
     return "unknown command \(first) \(words[1]); \(advice)"
   }
 
-  /// What an unknown first word may mean.
+  /// The suggestion for an unknown first word.
   private var guess: String? {
     let firstWords = syntax.commands.compactMap(\.path.first)
     let topics = syntax.groups.map(\.name)

@@ -21,7 +21,7 @@ public enum ConsoleLimits {
 
   /// Queues in a node's report, and on the page.
   public static let queues = 200
-  /// Of those, the places that are reserved for each of the seven kinds of problem.
+  /// The places in the list of queues that are reserved for each of the seven kinds of problem.
   static let queuesOfProblem = 25
   /// Calls on a skill's page; older ones are found by a filter or by their id.
   public static let calls = 50

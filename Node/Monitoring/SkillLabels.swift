@@ -34,7 +34,7 @@ public struct SkillLabels<Counts: AdditiveArithmetic & Sendable>: Sendable {
   public private(set) var other = Counts.zero
   private let limit: Int
   private var skills: [String: Skill] = [:]
-  /// Of the skills that have had a label.
+  /// The counts of the skills that have had a label.
   private var counts: [String: Counts] = [:]
   private var labels: Set<String> = []
 

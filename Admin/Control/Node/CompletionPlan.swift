@@ -121,7 +121,7 @@ struct CompletionPlan: Equatable {
 }
 
 extension CommandSyntax {
-  /// What may follow `help`, besides a command.
+  /// The topics that may follow `help`, besides a command.
   fileprivate var topics: [CompletionCandidate] {
     groups.map { CompletionCandidate(word: $0.name, help: "Commands to \($0.task).") }
       + [CompletionCandidate(word: Self.allTopic, help: "Every command.")]

@@ -5,7 +5,7 @@ package import NodeCore
 package struct RevokedPrincipals: Sendable {
   package var keys: Set<RecordID> = []
   package private(set) var tenants: Set<TenantID> = []
-  /// Those of `tenants` that are deleted. The others are suspended.
+  /// The members of `tenants` that are deleted. The others are suspended.
   private var deleted: Set<TenantID> = []
   /// When other nodes' tenants were created under a deleted tenant's name: an earlier JWT is the deleted one's.
   package var recreated: [TenantID: Instant] = [:]

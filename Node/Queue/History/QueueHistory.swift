@@ -3,7 +3,7 @@ public import AdminMessages
 public import Base
 import ChannelMessages
 
-/// What a queue remembers for operators: docs/internals/call-history.md. It is not in the log, and no decision depends on it.
+/// A queue's history for operators: docs/internals/call-history.md. It is not in the log, and no decision depends on it.
 public struct QueueHistory {
   typealias Totals = QueueFacts.Totals
 
@@ -175,7 +175,7 @@ public struct QueueHistory {
 }
 
 extension Call {
-  /// Of a call that has ended; nil: it has moved.
+  /// The outcome of a call that has ended; nil: the call has moved.
   var outcome: CallOutcome? {
     CallOutcome(ofEnded: row, reportsErrors: trace.worker?.reportsErrors == true)
   }

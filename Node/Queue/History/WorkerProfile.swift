@@ -3,7 +3,7 @@ import AdminMessages
 import Base
 import ChannelMessages
 
-/// What operators see of a worker. The records of its calls share it, so it outlasts the worker.
+/// A worker's profile for operators. The records of its calls share it, so it outlasts the worker.
 final class WorkerProfile {
   let id: UInt64
   private var name = ""

@@ -188,7 +188,7 @@ package final class RecoveryHost: @unchecked Sendable {
     } catch { retry(slots, after: error) }
   }
 
-  /// A disk that is known to be old may have an old map too, in which other nodes follow its slots than in the metadata.
+  /// A disk that is known to be old may have an old map with the wrong followers, so the metadata must confirm that map.
   private func serve(_ slots: [UInt16], by map: RingMap) {
     let old = slots.filter { disk.trust(in: $0) <= .replaced }
     if old.count < slots.count { release(slots.filter { disk.trust(in: $0) > .replaced }) }
