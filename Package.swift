@@ -13,7 +13,7 @@ let common: [SwiftSetting] = [
 ]
 let strict: [SwiftSetting] = common + [.strictMemorySafety()]
 
-/// For cold code, which runs once or for an operator: it compiles five times as fast (docs/building.md).
+/// For cold code, which runs once or for an operator: it compiles five times as fast (docs/contributing/building.md).
 let unoptimised: [SwiftSetting] = [.unsafeFlags(["-Onone"])]
 
 /// A room: pure or cold code that never touches a C library.

@@ -1,7 +1,7 @@
 internal import Json
 
 /// A compiled JSON Schema of draft 2020-12, 2019-09, 7, 6 or 4. It never fetches a reference, and `format` is an annotation.
-/// docs/calls/schemas.md lists what is enforced.
+/// docs/agents/schemas.md lists what is enforced.
 public struct JsonSchema: Sendable {
   private let graph: SchemaGraph
 

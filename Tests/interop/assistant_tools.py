@@ -243,7 +243,7 @@ def over_http(case):
 
 
 def manual(case):
-    entry = json.loads(re.search(r"```json\n(.*?)```", (ROOT / "docs/assistants.md").read_text(), re.S)[1])
+    entry = json.loads(re.search(r"```json\n(.*?)```", (ROOT / "docs/agents/assistants.md").read_text(), re.S)[1])
     options = entry["mcpServers"]["posthouse"]["args"]
     variables = {"CREDENTIAL": case.relay.credential("assistant")}
     case.same("the manual's entry", len(Assistant(case, server_command(*options), variables).tools()), 5)

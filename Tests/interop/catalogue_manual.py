@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The code of docs/catalogue.md runs, and prints what its comments say."""
+"""The code of docs/agents/catalogue.md runs, and prints what its comments say."""
 
 import ast
 import asyncio
@@ -12,7 +12,7 @@ from kit.node import ROOT, Report, arguments
 
 
 async def run(report: Report, settings: dict[str, str]) -> None:
-    worker, *callers = re.findall(r"```python\n(.*?)```", (ROOT / "docs/catalogue.md").read_text(), re.DOTALL)
+    worker, *callers = re.findall(r"```python\n(.*?)```", (ROOT / "docs/agents/catalogue.md").read_text(), re.DOTALL)
     printed = []
     async with posthouse.Agent(**settings) as agent, asyncio.timeout(60):
         names = {"posthouse": posthouse, "agent": agent, "print": lambda *values: printed.append(values)}

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the commands of docs/credentials.md over TLS, and lets agents call with the credentials that they make."""
+"""Runs the commands of docs/agents/credentials.md over TLS, and lets agents call with the credentials that they make."""
 
 import json
 import os
@@ -23,7 +23,7 @@ def keys(node: SecureNode, tenant: str = "acme") -> list[dict]:
 
 
 def manual(report: Report, node: SecureNode) -> None:
-    page = (ROOT / "docs/credentials.md").read_text()
+    page = (ROOT / "docs/agents/credentials.md").read_text()
     for block in re.findall(r"<!-- run: credentials -->\n```bash\n(.*?)^```$", page, re.M | re.S):
         done = shell(block)
         report.check(block.splitlines()[0][:70], done.returncode == 0, done.stderr if done.returncode else "")

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""`Agent` with nothing but a credential, at the edge listener and behind the proxies of docs/proxies.md.
+"""`Agent` with nothing but a credential, at the edge listener and behind the proxies of docs/operating/proxies.md.
 The listener has nothing for operators.
 
 --counts proof leaves a worker idle for longer than the proxies' default time limits."""

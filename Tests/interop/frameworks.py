@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """A framework's agents as skills, and skills as its tools, with a scripted model. It runs the examples of
-docs/frameworks.md as they are printed.
+docs/agents/frameworks.md as they are printed.
 
 --framework NAME  langchain, openai_agents, pydantic_ai or crewai
 --python FILE     a Python that has the framework; without it, ops/dev/mcp_venv installs one"""
@@ -81,14 +81,14 @@ async def outcome(work):
 
 @with_agent
 async def manual(case, agent, framework):
-    blocks = re.findall(r"```python\n(.*?)```", (ROOT / "docs/frameworks.md").read_text(), re.DOTALL)
+    blocks = re.findall(r"```python\n(.*?)```", (ROOT / "docs/agents/frameworks.md").read_text(), re.DOTALL)
     worker, caller = [one for one in blocks if f"integrations.{NAME} " in one]
     ours = [len(re.findall(r"(?m)^.*\b(posthouse|agent)\b", one)) for one in (worker, caller)]
     case.check("each example has at most five lines of ours", max(ours) <= 5, ours)
     printed = []
 
     def run(text):
-        code = compile(text, "docs/frameworks.md", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
+        code = compile(text, "docs/agents/frameworks.md", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
         return eval(code, {"model": framework.model, "print": printed.append})
 
     asked = MODEL.script(answer="Rain all day")

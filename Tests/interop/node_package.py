@@ -173,7 +173,7 @@ def test_jemalloc(p: Project) -> None:
 def test_examples(p: Project) -> None:
     shutil.copytree(ROOT / "examples/nodejs", p.folder, dirs_exist_ok=True)
     p.report.check("every example is run here", {path.stem for path in p.folder.glob("*.mts")} == set(EXAMPLES))
-    for page in (ROOT / "docs/nodejs.md", ROOT / "nodejs/README.md"):
+    for page in (ROOT / "docs/agents/nodejs.md", ROOT / "nodejs/README.md"):
         (p.folder / f"{page.stem}.mts").write_text("".join(re.findall(r"```ts\n(.*?)```", page.read_text(), re.S)))
     wrong = 'import { Agent } from "posthouse";\n// @ts-expect-error\nAgent.open("a", { apikey: "k" });\n'
     (p.folder / "wrong.cts").write_text(wrong)

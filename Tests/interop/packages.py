@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The ways of docs/install.md, with the programs of --bin. Each part is a word of --parts:
+"""The ways of docs/operating/install.md, with the programs of --bin. Each part is a word of --parts:
 
 prefix     make install and uninstall, the man pages, bad input
 deb        the package's contents; with --counts proof also lintian
@@ -82,8 +82,8 @@ def expect(report: Report, claim: str, text: str, *parts: str) -> None:
 
 
 def manual_block(name: str) -> str:
-    """Returns the commands of docs/install.md that are marked `run: NAME`, without sudo."""
-    page = (ROOT / "docs/install.md").read_text()
+    """Returns the commands of docs/operating/install.md that are marked `run: NAME`, without sudo."""
+    page = (ROOT / "docs/operating/install.md").read_text()
     return re.findall(rf"<!-- run: {name} -->\n```bash\n(.*?)```", page, re.S)[0].replace("sudo ", "")
 
 

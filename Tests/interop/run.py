@@ -87,7 +87,7 @@ TESTS = [
     ("skill-sick", ["skill_sick.py"], (420, 1500), "replicas freeze, crash and are redeployed: harmless calls get results"),
     ("skill-lane-workers", ["skill_lane_workers.py"], (480, 480), "replicas share their slots among three regions"),
     ("skill-rollout", ["skill_rollout.py"], (480, 480), "rights and records follow a deployment, a failover and a rollback"),
-    ("catalogue-manual", ["catalogue_manual.py"], (120, 120), "the code of docs/catalogue.md"),
+    ("catalogue-manual", ["catalogue_manual.py"], (120, 120), "the code of docs/agents/catalogue.md"),
     ("catalogue-storm", ["catalogue_storm.py"], (600, 1500), "skills, rights and exports change: found equals callable"),
     ("skill-fairness", ["skill_fairness.py"], (480, 1800), "a flood starves no other tenant; groups keep order in a failover"),
     # Its first run builds version 0.2.0.
@@ -190,7 +190,7 @@ TESTS = [
     ("proxy_path", ["proxy_path.py"], (150, 400), "posthouse path names the faults of real proxies, and its remedies mend them"),
     ("edge", ["edge.py"], (300, 500), "Agent with one URL: at the edge listener, and behind the manual's proxies"),
     ("wrong-address", ["wrong_address.py"], (120, 120), "a wrong scheme or port is reported in seconds; a late relay is not one"),
-    ("proxies", ["proxies.py"], (90, 300), "HAProxy and nginx as docs/proxies.md sets them up: every client gets through"),
+    ("proxies", ["proxies.py"], (90, 300), "HAProxy and nginx as docs/operating/proxies.md sets them up: every client gets through"),
     ("slim-tail", ["slim_tail.py"], (120, 120), "channel tail, ls and show of SLIM groups of both families"),
     ("slim-absent", ["slim_absent.py"], (120, 120), "a SLIM member away for 5 s gets what it missed"),
     ("slim-slow", ["slim_slow.py"], (600, 600), "a stalled SLIM subscriber slows nobody"),
@@ -288,7 +288,7 @@ HEAVY = {"catalogue-nodes", "skill-lanes",
          "catalogue-storm", "shell-cluster", "region-layout", "region-versions", "lane-loss", "lane-versions",
          "assistant-peer", "assistant-nodes", "peer-catalogue", "peer-versions", "restored-calls", "revocations"}
 
-# The tests of --http3. docs/quic.md says why others are not among them.
+# The tests of --http3. docs/operating/quic.md says why others are not among them.
 OVER_HTTP3 = {"health", "skytale", "python", "python-calls", "agent-failover", "mls-talk", "mls-steps", "mls-race",
               "agents-directory", "authz", "killloop", "powercut", "bitflips", "repair", "fsyncgate", "slow-subscriber",
               "join-million", "markers", "fulldisk", "drain", "slim", "slim-auth", "doors", "slim-tail", "slim-absent",

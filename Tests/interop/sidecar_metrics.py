@@ -120,7 +120,7 @@ def main() -> int:
 
     worker.daemon.end()
     expect(report, "the connection's end", asker, {"connections_closed_total{direction=outbound}": 1})
-    page = pathlib.Path(ROOT, "docs/sidecar.md").read_text()
+    page = pathlib.Path(ROOT, "docs/compatibility/sidecar.md").read_text()
     names = {re.sub(r"_(bucket|sum|count)$", "", name.partition("{")[0]) for name in asker.metrics()}
     report.check(
         "each metric is in the manual", not (missing := [one for one in names if f"`{one}`" not in page]), missing

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""`posthouse skill` against `posthouse dev`: the lines of docs/shell.md, then payloads, failures and signals."""
+"""`posthouse skill` against `posthouse dev`: the lines of docs/agents/shell.md, then payloads, failures and signals."""
 
 import contextlib
 import json
@@ -82,7 +82,7 @@ def are_gone(ids: list[str]) -> bool:
 
 
 def manual(report: Report) -> None:
-    first, jobs = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/shell.md").read_text(), re.S)
+    first, jobs = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/agents/shell.md").read_text(), re.S)
     serve, search, call = first.splitlines()
     with served(serve.removeprefix("posthouse skill serve ")) as worker:
         report.check("the search finds the skill", poll(SOON, lambda: b"dev/shout" in shell(search).stdout))

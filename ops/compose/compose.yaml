@@ -1,4 +1,4 @@
-# Three nodes on one machine, reachable from it alone and without TLS. docs/install.md has the commands.
+# Three nodes on one machine, reachable from it alone and without TLS. docs/operating/install.md has the commands.
 name: posthouse
 
 x-container: &container

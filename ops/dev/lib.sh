@@ -19,7 +19,7 @@ else
   bold='' dim='' green='' red='' plain=''
 fi
 
-# swift_build ARGUMENT ...: the one release build that programs and tests share (docs/building.md).
+# swift_build ARGUMENT ...: the one release build that programs and tests share (docs/contributing/building.md).
 swift_build() {
   local commit='' flags=()
   [ -n "${POSTHOUSE_DEBUG_INFO:-}" ] || flags+=(-debug-info-format none)

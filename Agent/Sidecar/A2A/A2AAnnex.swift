@@ -3,7 +3,7 @@ internal import TaskMessages
 internal import WellKnownMessages
 
 /// The fields of A2A that AgentAnycast's messages lack. They travel in a part's metadata under keys that begin with
-/// `a2a.`, which every daemon passes on and the published SDK can read and set (docs/a2a.md).
+/// `a2a.`, which every daemon passes on and the published SDK can read and set (docs/compatibility/a2a.md).
 enum A2AAnnex: String {
   /// The data of a part as JSON, when a `Struct` does not hold it exactly.
   case data = "a2a.data"

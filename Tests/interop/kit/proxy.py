@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from kit.node import ROOT, Node, poll
 
 STREAM_MODULE = pathlib.Path("/usr/lib/nginx/modules/ngx_stream_module.so")
-PAGE = ROOT / "docs/proxies.md"
+PAGE = ROOT / "docs/operating/proxies.md"
 # The listeners that the page's proxies forward to.
 EDGE = ["--edge", "127.0.0.1:0", "--edge-tls", "127.0.0.1:0"]
 

@@ -1,6 +1,6 @@
 """A2A over a skill, for ``a2a-sdk`` 1: a transport for its clients, and a handler for its request handlers.
 
-docs/calls/a2a.md describes the binding."""
+docs/agents/a2a.md describes the binding."""
 
 from __future__ import annotations
 
