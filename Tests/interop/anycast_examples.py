@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """AgentAnycast's own tools over agentanycastd, at a cluster of three relays: the commands of its README, its MCP
-server, and its adapters for agent frameworks, as examples/ has them. And one skill that three kinds of agents offer:
+server, and its adapters for agent frameworks, as the examples do. And one skill that three kinds of agents offer:
 one look-up finds them, and each is asked in its own way.
 
 All frameworks but LangGraph have virtual environments of their own (ops/dev/anycast_venv). With --counts ci those are
@@ -23,7 +23,7 @@ from kit.cluster import EMBEDDED, Cluster, token
 from kit.node import ROOT, Report, _die_with_parent, arguments, poll
 from kit.slim_pair import slim_python
 
-EXAMPLES = ROOT / "examples"
+EXAMPLES = ROOT / "examples/compatibility"
 ANYCAST = str(pathlib.Path(sys.executable).parent / "agentanycast")
 # Frameworks with their example and the name in its card.
 FRAMEWORKS = {
@@ -239,7 +239,7 @@ def one_world(scene: Scene) -> None:
         return [slim, EXAMPLES / "slim_hello.py", f"http://{scene.cluster.nodes[node]['grpc']}", name, "--token", jwt]
 
     scene.start([*at_registry("n1", "translator.py"), "offer"], scene.at("n1", "peer"))
-    scene.start([python, EXAMPLES / "08_by_skill.py", "offer"], scene.at("n2", "member"))
+    scene.start([python, EXAMPLES / "skytale_by_skill.py", "offer"], scene.at("n2", "member"))
     scene.start(slim_app("n2", app), scene.at("n2", "app"))
     scene.start([*at_registry("n3", "skills.py"), "register", "--keep", app, "german"], scene.at("n3", "app"))
 
@@ -248,7 +248,7 @@ def one_world(scene: Scene) -> None:
     check("one look-up finds a peer, a channel's member and a SLIM app", set(found) == all_kinds, found)
     said = scene.run([*at_registry("n3", "translator.py"), "ask", "The map"], scene.at("n3", "asker"))
     check("a task by skill goes to the peer", "'The map' is 'die Karte' in German" in said, said)
-    said = scene.run([python, EXAMPLES / "08_by_skill.py", "ask", "Thank you"], scene.at("n1", "tourist"))
+    said = scene.run([python, EXAMPLES / "skytale_by_skill.py", "ask", "Thank you"], scene.at("n1", "tourist"))
     check("a task by the same skill goes to the channel's member", "'Thank you' is 'danke' in German" in said, said)
     asked = found.get(app, app)
     said = scene.run([*slim_app("n1", "acme/team/guest"), "--to", asked, "--say", "Hallo"], scene.at("n1", "guest"))

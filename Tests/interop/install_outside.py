@@ -56,14 +56,19 @@ let package = Package(name: "{name}", {rest})
 # Lines that each example prints.
 EXAMPLES = {
     "00_call_a_skill.py": ["the tourist hears: guten Morgen"],
-    "01_two_agents.py": ["bob reads: ['Hello Bob']"],
-    "02_restart.py": ["bob is back and reads: ['While you were away']"],
-    "03_members.py": ["members: ['alice', 'bob', 'carol']", "bob reads: b'for bob'", "carol: MLS engine error"],
-    "04_asyncio.py": ["one -> ONE", "three -> THREE"],
-    "05_mcp_tools.py": ["skytale_send", "alice reads: ['Hello from a model']"],
-    "06_slim_beside.py": ["alice reads: ['21 degrees']"],
-    "08_by_skill.py": ["'Good morning' is 'guten Morgen' in German"],
+    "compatibility/skytale_two_agents.py": ["bob reads: ['Hello Bob']"],
+    "compatibility/skytale_restart.py": ["bob is back and reads: ['While you were away']"],
+    "compatibility/skytale_members.py": [
+        "members: ['alice', 'bob', 'carol']",
+        "bob reads: b'for bob'",
+        "carol: MLS engine error",
+    ],
+    "compatibility/skytale_asyncio.py": ["one -> ONE", "three -> THREE"],
+    "compatibility/skytale_mcp_tools.py": ["skytale_send", "alice reads: ['Hello from a model']"],
+    "compatibility/slim_beside.py": ["alice reads: ['21 degrees']"],
+    "compatibility/skytale_by_skill.py": ["'Good morning' is 'guten Morgen' in German"],
     "07_swift": ["bob reads: Hello Bob from alice"],
+    "09_typed_skill.py": ["total: 750"],
 }
 
 # Targets of packages that many depend on: SwiftPM takes each name once in a graph.
@@ -170,7 +175,7 @@ def check_wheel(report: Report, home: pathlib.Path) -> pathlib.Path:
 def test_wheel(report: Report, a: argparse.Namespace, home: pathlib.Path) -> None:
     file = check_wheel(report, home)
     numbered = {path.name for path in (ROOT / "examples").glob("[0-9]*")}
-    report.check("every numbered example is run here", numbered == set(EXAMPLES), " ".join(numbered ^ set(EXAMPLES)))
+    report.check("every numbered example is run here", numbered <= set(EXAMPLES), " ".join(numbered - set(EXAMPLES)))
     must([sys.executable, "-m", "venv", home / "agents"])
     python = home / "agents/bin/python"
     must([python, "-m", "pip", "install", "--quiet", f"{file}[mcp]", "slim-bindings==3.3.8"])
@@ -292,8 +297,8 @@ def test_git(report: Report, a: argparse.Namespace, home: pathlib.Path) -> None:
     done = run([pip, "install", f"git+file://{bare}#subdirectory=python"], 3000, cwd=home)
     report.check("pip builds it", done.returncode == 0, end(done))
     with Node(a.bin, keep=a.keep) as node:
-        words = [home / "agents/bin/python", ROOT / "examples/01_two_agents.py"]
-        example(report, "01_two_agents.py", words, 60, env=agent_environment(node, home), cwd=home)
+        words = [home / "agents/bin/python", ROOT / "examples/compatibility/skytale_two_agents.py"]
+        example(report, "compatibility/skytale_two_agents.py", words, 60, env=agent_environment(node, home), cwd=home)
     state = must(["git", "-C", ROOT, "status", "--porcelain", "--ignored", "python"])
     report.check("nothing was built in the checkout", "build" not in state and "egg-info" not in state, state)
 
@@ -307,7 +312,13 @@ def run_agents(report: Report, a: argparse.Namespace, home: pathlib.Path, enter:
     with SecureNode(a, home) as node:
         variables = [f"{k}={v}" for k, v in agent_environment(node, home).items() if k.startswith("SKYTALE")]
         words = [*enter, *variables, python]
-        for name in ("00_call_a_skill.py", "01_two_agents.py", "02_restart.py", "03_members.py", "04_asyncio.py"):
+        for name in (
+            "00_call_a_skill.py",
+            "compatibility/skytale_two_agents.py",
+            "compatibility/skytale_restart.py",
+            "compatibility/skytale_members.py",
+            "compatibility/skytale_asyncio.py",
+        ):
             example(report, name, [*words, f"examples/{name}"], 60)
         done = run([*words, "-c", OVER_QUIC, f"https://{node.grpc_tls}", node.tls_url, "ca.pem"], 60)
         report.check("an agent uses TLS and QUIC", done.returncode == 0, end(done))

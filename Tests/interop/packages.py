@@ -27,7 +27,8 @@ from kit.shells import SHELLS, Shell, prepare_home
 
 APT = "apt-get -y --no-install-recommends"
 CONFIG = "/etc/posthouse/posthouse.toml"
-# The agents of examples/01_two_agents.py return to their channel.
+TWO_AGENTS = ROOT / "examples/compatibility/skytale_two_agents.py"
+# The agents of that example return to their channel.
 RETURNING_AGENTS = """
 from posthouse import SkytaleChannelManager
 alice, bob = SkytaleChannelManager(identity="alice"), SkytaleChannelManager(identity="bob")
@@ -224,7 +225,7 @@ def test_service(report: Report, f: Fixture) -> None:
     with m:
         key = re.findall(r"sk_live_\w+", m.output(manual_block("package")))[0]
         check_serving(report, m, "apt install starts a node")
-        expect(report, "two agents talk", f.agents(m.pid, key, ROOT / "examples/01_two_agents.py"), "['Hello Bob']")
+        expect(report, "two agents talk", f.agents(m.pid, key, TWO_AGENTS), "['Hello Bob']")
         check_operation(report, m)
         tail = "posthouse channel tail acme/examples/two --hex -o jsonl"
         messages = m.output(tail)
@@ -286,7 +287,7 @@ def test_container(report: Report, f: Fixture) -> None:
         curl = ["curl", "-f", "--cacert", tls / "fullchain.pem", "https://localhost:8443/readyz"]
         report.check("with TLS", run("nsenter", "--net", "--target", pid, *curl, check=False).returncode == 0)
         key = re.findall(r"sk_live_\w+", run(*inside, "posthouse", "tenant", "create", "acme").stdout)[0]
-        expect(report, "two agents talk", f.agents(pid, key, ROOT / "examples/01_two_agents.py"), "['Hello Bob']")
+        expect(report, "two agents talk", f.agents(pid, key, TWO_AGENTS), "['Hello Bob']")
     finally:
         if pid := descendant(process.pid, "tini"):
             os.kill(pid, signal.SIGTERM)

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Each numbered Python example prints the same right lines three times in a row, on the same directories."""
+"""Each self-contained Python example prints the same right lines three times in a row, on the same directories."""
 
 import importlib.util
 import os
@@ -13,27 +13,27 @@ from kit.package import Case, run_cases, use_package
 # The beginnings of all lines that an example prints.
 OUTPUT = {
     "00_call_a_skill.py": ["the tourist hears: guten Morgen"],
-    "01_two_agents.py": ["bob reads: ['Hello Bob']"],
-    "02_restart.py": [
+    "compatibility/skytale_two_agents.py": ["bob reads: ['Hello Bob']"],
+    "compatibility/skytale_restart.py": [
         "bob reads: ['Are you there?']",
         "alice reads: ['Yes']",
         "bob is back and reads: ['While you were away']",
     ],
-    "03_members.py": [
+    "compatibility/skytale_members.py": [
         "members: ['alice', 'bob', 'carol']",
         "both read: [b'for all', b'for all']",
         "members: ['alice', 'bob']",
         "bob reads: b'for bob'",
         "carol: MLS engine error",
     ],
-    "04_asyncio.py": ["one -> ONE", "two -> TWO", "three -> THREE"],
-    "05_mcp_tools.py": ["tools: ['skytale_create_channel'", "alice reads: ['Hello from a model']"],
-    "06_slim_beside.py": ["alice reads: ['21 degrees']"],
-    "08_by_skill.py": ["'Good morning' is 'guten Morgen' in German"],
+    "compatibility/skytale_asyncio.py": ["one -> ONE", "two -> TWO", "three -> THREE"],
+    "compatibility/skytale_mcp_tools.py": ["tools: ['skytale_create_channel'", "alice reads: ['Hello from a model']"],
+    "compatibility/slim_beside.py": ["alice reads: ['21 degrees']"],
+    "compatibility/skytale_by_skill.py": ["'Good morning' is 'guten Morgen' in German"],
     "09_typed_skill.py": ["found: acme/quote", "fields: ['product', 'count']", "total: 750", "refused: count"],
 }
 # Its SLIM app prints, too.
-NOISY = "06_slim_beside.py"
+NOISY = "compatibility/slim_beside.py"
 
 
 def python_for(name: str) -> str | None:
@@ -44,7 +44,9 @@ def python_for(name: str) -> str | None:
 
 def examples(case: Case) -> None:
     relay = case.relay
-    case.same("every example is listed", {file.name for file in ROOT.glob("examples/[0-9]*.py")}, set(OUTPUT))
+    folder = ROOT / "examples"
+    files = [*folder.glob("*.py"), *folder.glob("compatibility/skytale_*.py"), folder / NOISY]
+    case.same("every example is listed", {str(file.relative_to(folder)) for file in files}, set(OUTPUT))
     variables = {
         **os.environ,
         "XDG_STATE_HOME": str(pathlib.Path(relay.directory, "state")),

@@ -105,8 +105,9 @@ def lives(pid: int) -> bool:
 
 
 def skills(c: Cluster, node: str, *words: str) -> str:
+    example = ROOT / "examples/compatibility/skills.py"
     done = subprocess.run(
-        [sys.executable, str(ROOT / "examples/skills.py"), "--registry", c.nodes[node]["registry"], *words],
+        [sys.executable, str(example), "--registry", c.nodes[node]["registry"], *words],
         capture_output=True,
         text=True,
         timeout=30,

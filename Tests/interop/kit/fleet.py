@@ -162,7 +162,7 @@ class Fleet:
 
 
 def skills(node: Node, *words: str) -> str:
-    command = [sys.executable, str(ROOT / "examples/skills.py"), "--registry", node.registry, *words]
+    command = [sys.executable, str(ROOT / "examples/compatibility/skills.py"), "--registry", node.registry, *words]
     return subprocess.run(command, capture_output=True, text=True, timeout=30, check=True).stdout
 
 

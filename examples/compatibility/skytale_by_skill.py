@@ -1,6 +1,6 @@
 """A task finds an agent by its skill: the two are alone in an encrypted channel that is made for it.
 
-    POSTHOUSE_API_KEY=sk_live_... python 08_by_skill.py
+    POSTHOUSE_API_KEY=sk_live_... python skytale_by_skill.py
 
 With `offer` and `ask "Good morning"` each agent has a process of its own, at any node of a cluster."""
 

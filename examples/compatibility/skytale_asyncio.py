@@ -1,6 +1,6 @@
 """The same with asyncio: an agent answers while others ask, in one thread of yours.
 
-POSTHOUSE_API_KEY=sk_live_... python 04_asyncio.py"""
+POSTHOUSE_API_KEY=sk_live_... python skytale_asyncio.py"""
 
 import asyncio
 

@@ -1,6 +1,6 @@
 """Two agents talk over an encrypted channel.
 
-POSTHOUSE_API_KEY=sk_live_... python 01_two_agents.py"""
+POSTHOUSE_API_KEY=sk_live_... python skytale_two_agents.py"""
 
 from posthouse import SkytaleChannelManager
 

@@ -1,7 +1,7 @@
 """A model's tools are encrypted channels: an MCP client finds them at the server in this package, and uses them.
 
 pip install 'posthouse[mcp]'
-POSTHOUSE_API_KEY=sk_live_... python 05_mcp_tools.py
+POSTHOUSE_API_KEY=sk_live_... python skytale_mcp_tools.py
 
 MCP hosts start the same server by themselves: command `python`, arguments `-m posthouse.integrations.mcp`."""
 

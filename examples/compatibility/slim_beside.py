@@ -1,7 +1,7 @@
 """A SLIM app and an agent at one relay: a gateway hands what the app says into an encrypted channel.
 
 pip install slim-bindings
-POSTHOUSE_API_KEY=sk_live_... python 06_slim_beside.py"""
+POSTHOUSE_API_KEY=sk_live_... python slim_beside.py"""
 
 import argparse
 import asyncio

@@ -1,6 +1,6 @@
 """Three members share a channel; one is taken out and reads nothing that is sent from then on.
 
-POSTHOUSE_API_KEY=sk_live_... python 03_members.py"""
+POSTHOUSE_API_KEY=sk_live_... python skytale_members.py"""
 
 from posthouse import MlsError, SkytaleClient
 

@@ -1,6 +1,6 @@
 """An agent ends and starts again: it is in its channel at once, and gets what came meanwhile.
 
-POSTHOUSE_API_KEY=sk_live_... python 02_restart.py"""
+POSTHOUSE_API_KEY=sk_live_... python skytale_restart.py"""
 
 from posthouse import SkytaleChannelManager
 
