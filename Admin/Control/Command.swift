@@ -74,7 +74,7 @@ package final class Call {
   package func interval(_ option: String, allowsZero: Bool = false) throws(Fault) -> Interval? {
     guard let text = parsed.value(option) else { return nil }
     guard let interval = SettingText.duration(text), allowsZero || interval.nanoseconds > 0 else {
-      throw Fault(.usage, "\(option) wants a duration such as 30s, not \"\(text)\"")
+      throw Fault(.usage, "\(option) requires a duration such as 30s, not \"\(text)\"")
     }
     return interval
   }
@@ -82,7 +82,7 @@ package final class Call {
   func number(_ option: String) throws(Fault) -> UInt64? {
     guard let text = parsed.value(option) else { return nil }
     guard let number = UInt64(text) else {
-      throw Fault(.usage, "\(option) wants a whole number, not \"\(text)\"")
+      throw Fault(.usage, "\(option) requires a whole number, not \"\(text)\"")
     }
     return number
   }
@@ -99,7 +99,7 @@ package final class Call {
   package func size(_ option: String) throws(Fault) -> UInt64? {
     guard let text = parsed.value(option) else { return nil }
     guard let size = SettingText.size(text), size >= 0 else {
-      throw Fault(.usage, "\(option) wants a size such as 64MiB, not \"\(text)\"")
+      throw Fault(.usage, "\(option) requires a size such as 64MiB, not \"\(text)\"")
     }
     return UInt64(size)
   }
@@ -107,7 +107,7 @@ package final class Call {
   func seconds(_ option: String) throws(Fault) -> Int64? {
     guard let text = parsed.value(option) else { return nil }
     guard let interval = SettingText.duration(text), interval.wholeSeconds > 0 else {
-      throw Fault(.usage, "\(option) wants a duration such as 30d or 12h, not \"\(text)\"")
+      throw Fault(.usage, "\(option) requires a duration such as 30d or 12h, not \"\(text)\"")
     }
     return interval.wholeSeconds
   }

@@ -35,7 +35,7 @@ public enum ControlProgram {
       if let name = parsed.value("--output") {
         guard let form = OutputForm(rawValue: name) else {
           let forms = OutputForm.allCases.map(\.rawValue).joined(separator: ", ")
-          throw Fault(.usage, "-o wants one of \(forms), not \"\(name)\"")
+          throw Fault(.usage, "-o requires one of \(forms), not \"\(name)\"")
         }
         renderer = Renderer(form: form, terminal: terminal, noColor: noColor)
       }

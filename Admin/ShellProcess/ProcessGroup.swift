@@ -33,7 +33,7 @@ final class Descriptor: Sendable {
 /// A child and the processes that it starts. They do not outlive this process, even if it is killed.
 final class ProcessGroup: Sendable {
   /// Readable once the leader has exited; nil where the kernel has no such descriptors.
-  let exitNotice: Descriptor?
+  let exitDescriptor: Descriptor?
   private let id: pid_t
   /// Both ends of an idle pipe. When the first closes, the kernel kills the group. PR_SET_PDEATHSIG would reach only the leader.
   private let lifeline: (reader: Descriptor, writer: Descriptor)
@@ -46,8 +46,8 @@ final class ProcessGroup: Sendable {
     id = try program.spawn(streams: streams.map(\.number), environment: environment)
     process_kill_group_on_close(lifeline.reader.number, id)
     process_kill_group_on_close(lifeline.writer.number, id)
-    let notice = process_exit_descriptor(id)
-    exitNotice = notice < 0 ? nil : Descriptor(notice)
+    let descriptor = process_exit_descriptor(id)
+    exitDescriptor = descriptor < 0 ? nil : Descriptor(descriptor)
   }
 
   var hasLeaderExited: Bool {

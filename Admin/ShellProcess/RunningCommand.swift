@@ -20,7 +20,7 @@ package final class RunningCommand: @unchecked Sendable {
   private static let killSeconds = 2
   /// After the command's exit, its background processes are killed once standard output has been silent for so long.
   private static let linger = Duration.seconds(1)
-  /// The precision of `linger`, and of an exit without `ProcessGroup.exitNotice`.
+  /// The precision of `linger`, and of an exit without `ProcessGroup.exitDescriptor`.
   private static let pollMilliseconds: Int32 = 100
 
   private let group: ProcessGroup
@@ -82,7 +82,8 @@ package final class RunningCommand: @unchecked Sendable {
     if isLive, input != nil, unwritten.isEmpty { return events.append(.needsInput) }
     var watched = [
       Self.watch(isLive ? input : nil, POLLOUT), Self.watch(output, POLLIN),
-      Self.watch(errors, POLLIN), Self.watch(silentSince == nil ? group.exitNotice : nil, POLLIN),
+      Self.watch(errors, POLLIN),
+      Self.watch(silentSince == nil ? group.exitDescriptor : nil, POLLIN),
     ]
     guard poll(&watched, nfds_t(watched.count), Self.pollMilliseconds) >= 0 else { return }
     if watched[0].revents != 0 { writeInput() }

@@ -14,7 +14,7 @@ struct CallRequest: Sendable {
     CommandOption("--key", value: "KEY", "The idempotency key: calls with one key are one call."),
     CommandOption("--strict-key", "Fail if the key was used for another request."),
     CommandOption("--delay", value: "DURATION", "The time before the call may run."),
-    CommandOption("--affinity", value: "TEXT", "Calls with this text go to the same replica."),
+    CommandOption("--affinity", value: "TEXT", "Calls with this text go to the same worker."),
     CommandOption("--group", value: "TEXT", "Calls with this text run one at a time, in order."),
   ]
 
@@ -115,9 +115,9 @@ enum SubmitCommand: AgentCommand {
           group: options.group, strictKey: options.strictKey, trace: options.trace)
       }
       call.renderer.show(job.view())
-      if options.idempotencyKey == nil, call.renderer.settle() == .readerGone {
+      if options.idempotencyKey == nil, call.renderer.flush() == .readerGone {
         session.log.write(.warning, "the call is stored with the key \(job.key)")
-      } else if case .lost(let why) = call.renderer.settle() {
+      } else if case .lost(let why) = call.renderer.flush() {
         throw Fault(
           .outputLost, "the call is stored, but its key \(job.key) could not be written: \(why)")
       }

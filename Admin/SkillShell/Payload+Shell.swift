@@ -68,7 +68,7 @@ extension Payload {
 
 extension JsonValue {
   /// Reads a value of any size, and keeps the digits of large integers.
-  init(document: [UInt8]) throws(JsonTrouble) {
+  init(document: [UInt8]) throws(JsonSyntaxError) {
     self = try JsonReader.read(
       document, within: JsonBounds(depth: ShellLimits.jsonDepth, values: .max, keepsDigits: true))
   }

@@ -51,7 +51,7 @@ struct TrialAgent: Sendable {
 
   private func locate() async throws -> AgentSettings {
     var settings = AgentSettings(
-      relay: "", api: trial.url, identity: Self.name, directory: "", authority: trial.authority)
+      relay: "", api: trial.url, identity: Self.name, directory: "", authority: trial.caFile)
     switch trial.access {
     case .apiKey(let key):
       settings.apiKey = key

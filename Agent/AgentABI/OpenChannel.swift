@@ -10,7 +10,7 @@ final class OpenChannel: Sendable {
   let agent: Int64
   let origins = Origins()
   /// For one reader at a time.
-  private let turn = Room(1)
+  private let turn = AsyncSemaphore(1)
 
   init(_ channel: AgentChannel, of agent: Int64) {
     self.channel = channel

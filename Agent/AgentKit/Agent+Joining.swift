@@ -118,7 +118,7 @@ extension Agent {
       return known
     }
     // One key package serves all requests of this call: a relay that lets them expire collects no unspent ones.
-    let package = KeptPackage(
+    let package = StoredKeyPackage(
       try makePackage(group: ChannelGroup.id(link.localName(name)), secret: terms.secret))
     var request = try await askToJoin(name, token, package, terms.secret)
     while !Task.isCancelled {
@@ -159,7 +159,7 @@ extension Agent {
 
   /// The number of the join request: of an earlier call with the same secret that ended before it was let in, or a new one.
   private func askToJoin(
-    _ name: String, _ token: String, _ package: KeptPackage, _ secret: InvitationSecret?
+    _ name: String, _ token: String, _ package: StoredKeyPackage, _ secret: InvitationSecret?
   )
     async throws(AgentError) -> String
   {
@@ -167,8 +167,8 @@ extension Agent {
     let link = try links.link(of: name)
     // The row has the request's id, then that of the secret which it proves.
     let proved = secret.map { Text.hex($0.id) } ?? ""
-    if let kept = try withStore({ () throws(Fault) in try store.value(.pending, row) }) {
-      let words = String(decoding: kept.readable(0..<kept.count), as: UTF8.self)
+    if let stored = try withStore({ () throws(Fault) in try store.value(.pending, row) }) {
+      let words = String(decoding: stored.readable(0..<stored.count), as: UTF8.self)
         .split(separator: " ", omittingEmptySubsequences: false).map(String.init)
       do throws(AgentError) {
         if words.dropFirst().first ?? "" == proved,
@@ -223,9 +223,9 @@ extension Agent {
       throw AgentError(.mls, "mls", "the bytes are no Welcome")
     }
     for receiver in welcome.receivers {
-      let row = KeptPackage.name(receiver)
-      let kept = try withStore { () throws(Fault) in try store.value(.keyPackage, row) }
-      guard let kept, let package = KeptPackage.open(kept, signatureKey) else { continue }
+      let row = StoredKeyPackage.name(receiver)
+      let stored = try withStore { () throws(Fault) in try store.value(.keyPackage, row) }
+      guard let stored, let package = StoredKeyPackage.open(stored, signatureKey) else { continue }
       let group = try makeGroup(name, welcome, package, terms)
       // The package's keys go with the same write: nobody can use this Welcome again.
       return try await begin(

@@ -11,12 +11,12 @@ extension Agent {
   /// is good for 84 days.
   public func makeKeyPackage() throws(AgentError) -> [UInt8] {
     let made = try makePackage()
-    let row = KeptPackage(made)
+    let row = StoredKeyPackage(made)
     try keep([row])
     return row.message
   }
 
-  func keep(_ packages: [KeptPackage]) throws(AgentError) {
+  func keep(_ packages: [StoredKeyPackage]) throws(AgentError) {
     try settings.requireDirectory()
     try withStore { () throws(Fault) in
       try store.write(packages.map { .put(.keyPackage, $0.name, $0.encoded) })
@@ -27,7 +27,7 @@ extension Agent {
     try withStore { () throws(Fault) in
       var old: [AgentStore.Change] = []
       for name in try store.names(.keyPackage) {
-        if let row = try store.value(.keyPackage, name), KeptPackage.isOver(row) {
+        if let row = try store.value(.keyPackage, name), StoredKeyPackage.isOver(row) {
           old.append(.delete(.keyPackage, name))
         }
       }
@@ -98,8 +98,8 @@ extension Agent {
     let stock = try await link.api.stock(of: settings.identity)
     if stock.available >= stock.lowWater { return }
     let count = min(2 * stock.lowWater - stock.available, AgentLimits.keyPackages)
-    var made: [KeptPackage] = []
-    for _ in 0..<count { made.append(KeptPackage(try makePackage())) }
+    var made: [StoredKeyPackage] = []
+    for _ in 0..<count { made.append(StoredKeyPackage(try makePackage())) }
     try keep(made)
     try await link.api.offer(made.map(\.message), of: settings.identity)
   }

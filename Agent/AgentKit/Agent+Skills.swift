@@ -26,7 +26,7 @@ extension Agent {
     guard (1...AgentLimits.skills).contains(skills.count) else {
       throw AgentError(
         .runtime, "bad_request", "an agent registers 1 to \(AgentLimits.skills) skills",
-        remedy: skills.isEmpty ? "unregister() takes all skills out" : "")
+        remedy: skills.isEmpty ? "unregister() removes all skills" : "")
     }
     let place = settings.contact.map { "\($0)/\(peerID)" }
     let request = AnycastRegisterSkillsRequest(

@@ -82,17 +82,17 @@ public actor Agent {
         remedy: "give each agent a directory of its own"
       ).because(.foreignDirectory)
     }
-    let kept = try withStore { () throws(Fault) in try store.value(.identity, identity) }
+    let storedKey = try withStore { () throws(Fault) in try store.value(.identity, identity) }
     let key: SignatureKey
     do throws(CryptoFault) {
       key =
-        if let kept { try SignatureKey(ChannelEngine.suite, kept) } else {
+        if let storedKey { try SignatureKey(ChannelEngine.suite, storedKey) } else {
           try SignatureKey.generate(ChannelEngine.suite)
         }
     } catch {
       throw AgentError(.mls, "mls", "the agent's key cannot be used")
     }
-    if kept == nil {
+    if storedKey == nil {
       try withStore { () throws(Fault) in try store.write([.put(.identity, identity, key.secret)]) }
     }
     return key

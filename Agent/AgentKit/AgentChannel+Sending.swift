@@ -30,7 +30,7 @@ extension AgentChannel {
   public nonisolated func post(
     _ data: [UInt8], durability: Durability = .written
   ) async -> PostedMessage {
-    await posts.room.enter()
+    await posts.permits.enter()
     let posted = PostedMessage(posts, link)
     enqueue(Outgoing(content: .data(data), durability: durability) { posted.finish($0) })
     return posted
@@ -62,7 +62,7 @@ extension AgentChannel {
 
   /// A `send` has a caller that hears of the close, so the close does not wait for it.
   func flushPosts(_ timeout: Duration) async -> AgentError? {
-    if posts.room.isEmpty { return posts.takeFailure() }
+    if posts.permits.isEmpty { return posts.takeFailure() }
     do throws(AgentError) {
       try await flush(timeout: timeout)
       return nil

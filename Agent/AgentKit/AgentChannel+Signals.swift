@@ -7,9 +7,10 @@ extension AgentChannel {
   /// How many members have read past a message, as far as they tell: at most some seconds late in large channels.
   public func readers(of receipt: Receipt) -> Readers {
     let others = engine.group.seats.filter { $0.leaf != engine.group.ownLeaf }
-    let told = others.compactMap { engine.store.positions[$0.name] }
+    let reported = others.compactMap { engine.store.positions[$0.name] }
     return Readers(
-      read: told.count { $0 >= receipt.sequence }, telling: told.count, others: others.count)
+      read: reported.count { $0 >= receipt.sequence }, telling: reported.count, others: others.count
+    )
   }
 
   /// Waits until so many members have read past a message.
@@ -100,20 +101,20 @@ extension AgentChannel {
   /// Tells from time to time how far the program has read, while somebody listens.
   func reportReading() async {
     guard let reading else { return }
-    var told: UInt64 = 0
+    var reported: UInt64 = 0
     if engine.inbox.isEmpty, engine.group.cursor > 0 { reading.note(engine.group.cursor) }
     for await _ in reading.changes {
       try? await Task.sleep(for: AgentLimits.readingDelay)
       guard isRunning else { return }
       let place = reading.take()
       let seats = engine.group.seats
-      if place == told || !isHeard(seats) { continue }
+      if place == reported || !isHeard(seats) { continue }
       if (try? await send(.signal(.read(through: place)))) == nil {
         // The next message that is read brings another try.
         try? await Task.sleep(for: AgentLimits.shortestRest)
         continue
       }
-      told = place
+      reported = place
       try? await Task.sleep(for: .seconds(max(1, seats.count / AgentLimits.membersASecond)))
     }
   }

@@ -120,7 +120,7 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible,
     AgentError(
       .runtime, "unconfirmed",
       "the relay's log of \(name) has a gap where the message would be: the others may or may not read it",
-      remedy: "send it again if a second copy does no harm")
+      remedy: "send it again if a duplicate does no harm")
   }
   /// `failure`: why the commit that blocks the epoch could not be declared void.
   static func commitBlocked(
@@ -159,7 +159,7 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible,
   }
   static func cannotVerify(_ name: String) -> AgentError {
     AgentError(
-      .auth, "unverified_member", "only a verified admin of \(name) can vouch for others",
+      .auth, "unverified_member", "only a verified admin of \(name) can verify others",
       remedy: "have a verified admin verify this agent, then verify each verified member here")
   }
   static func unverifiedWelcome(_ name: String, _ cause: String) -> AgentError {

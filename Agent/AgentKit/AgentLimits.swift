@@ -29,7 +29,7 @@ enum AgentLimits {
   static let surveySamples = 5
   /// Surveys at an agent's start that may move it without the 60 s; measurements that are kept for each route.
   static let openingSurveys = 3
-  static let keptSurveys = 6
+  static let retainedSurveys = 6
   /// Between surveys of routes known to be better, between surveys of all routes, and between fetches of the relay's list.
   static let surveyPause = Interval.seconds(10)
   static let fullSurveyPause = Interval.minutes(5)
@@ -54,7 +54,7 @@ enum AgentLimits {
   static let apiSecondsOfMany: Int64 = 10
   /// How long a call of the token API is repeated while no node answers, or the one that has the tenant is away (502, 503, 504):
   /// a node that starts again needs some seconds. Then the call throws what came last.
-  static let apiPatience = Duration.seconds(30)
+  static let apiTimeout = Duration.seconds(30)
   /// The longest pause between two tries.
   static let apiPause = Duration.seconds(2)
   /// For an answer of the registry.

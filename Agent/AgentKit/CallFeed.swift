@@ -24,7 +24,7 @@ final class CallFeed: GrpcClientHandler, @unchecked Sendable {
   private var call: GrpcClientCall?
   private var isAnswered = false
   /// How long a request may wait for its answer; nil: requests are not answered one by one, or there is no other relay to ask.
-  private let patience: Interval?
+  private let timeout: Interval?
   /// A healthy node may lack the method.
   private let isOptional: Bool
   private var unanswered = 0
@@ -34,11 +34,11 @@ final class CallFeed: GrpcClientHandler, @unchecked Sendable {
   private static let mostBytes = 1 << 20
 
   init(
-    loop: AgentLoop, patience: Interval? = nil, isOptional: Bool = false,
+    loop: AgentLoop, timeout: Interval? = nil, isOptional: Bool = false,
     judge: @escaping @Sendable (Bool) -> Void = { _ in }
   ) {
     self.loop = loop
-    self.patience = patience
+    self.timeout = timeout
     self.isOptional = isOptional
     self.judge = judge
   }
@@ -68,8 +68,8 @@ final class CallFeed: GrpcClientHandler, @unchecked Sendable {
   }
 
   private func expectAnswer() {
-    guard let patience, call?.isOver == false else { return }
-    timer = loop.events.schedule(after: patience) { [weak self] in
+    guard let timeout, call?.isOver == false else { return }
+    timer = loop.events.schedule(after: timeout) { [weak self] in
       self?.judge(false)
       self?.call?.cancel()
     }

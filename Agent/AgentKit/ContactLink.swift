@@ -55,8 +55,8 @@ actor ContactLink {
 
   func begin() {
     if reader != nil { return }
-    if let kept = try? store.value(.pending, ContactLink.row) {
-      cursor = UInt64(bigEndianBytes: kept.readable(0..<kept.count))
+    if let stored = try? store.value(.pending, ContactLink.row) {
+      cursor = UInt64(bigEndianBytes: stored.readable(0..<stored.count))
     }
     reader = Task { [weak self, link] in
       var pause = Duration.milliseconds(100)
@@ -198,7 +198,7 @@ extension AgentChannel {
   ) async throws(AgentError) {
     guard ChannelName(agent.contact) != nil else {
       throw AgentError(
-        .runtime, "not_found", "\(agent.name) takes no requests",
+        .runtime, "not_found", "\(agent.name) accepts no requests",
         remedy: "start it with a contact, or send it an invitation")
     }
     try await link.bounded(timeout, "inviting \(agent.name)") { () async throws(AgentError) in
@@ -217,7 +217,7 @@ extension AgentChannel {
     let place = try await door.publish(try request.sealed(for: agent.contact, key))
     let package = try await reply(to: id, of: agent, after: place)
     guard !package.isEmpty else {
-      throw AgentError(.runtime, "declined", "\(agent.name) does not want to join \(name)")
+      throw AgentError(.runtime, "declined", "\(agent.name) declined to join \(name)")
     }
     let welcome = try await admit(package, of: agent)
     let letter = ContactLetter(.welcome, from: key, id: id, welcome)

@@ -59,7 +59,7 @@ final class HttpClient: HttpOwner, @unchecked Sendable {
     ]
     if !body.isEmpty { fields.append(("content-type", "application/json")) }
     guard session.open(exchange, HeaderBlock(fields + headers), end: body.isEmpty) else {
-      exchange.finish(.failure(place.unreachable("the connection takes no more calls")))
+      exchange.finish(.failure(place.unreachable("the connection accepts no more calls")))
       return {}
     }
     if !body.isEmpty {
@@ -127,10 +127,10 @@ private final class HttpExchange: HttpStream, @unchecked Sendable {
   }
 
   func finish(_ result: Result<HttpAnswer, AgentError>) {
-    guard let told = done else { return }
+    guard let callback = done else { return }
     done = nil
     onFinish?()
-    told(result)
+    callback(result)
   }
 
   override func receiveHeaders(_ fields: HeaderFields) {

@@ -19,7 +19,7 @@ final class Outbox: Sendable {
 
 /// The messages that `AgentChannel.post` has put on their way.
 final class Posts: Sendable {
-  let room = Room(AgentLimits.posted)
+  let permits = AsyncSemaphore(AgentLimits.posted)
   /// Failed messages since the last flush, the first `AgentLimits.posted` that nobody has asked about.
   private let failed = Lock<[(outcome: PostedMessage.Outcome, error: AgentError)]>([])
 
@@ -57,7 +57,7 @@ public struct PostedMessage: Sendable {
 
   func finish(_ result: Result<Receipt, AgentError>) {
     if case .failure(let error) = result { posts.noteFailure(outcome, error) }
-    posts.room.leave()
+    posts.permits.leave()
     outcome.race.end(result)
   }
 

@@ -61,7 +61,7 @@ package actor RegistryLink {
       return { () async throws(AgentError) in try await link.token() }
     }
     try self.init(
-      AgentSettings.addresses(settings.registry), authority: settings.pinnedAuthorities,
+      AgentSettings.addresses(settings.registry), ca: settings.pinnedCAs,
       peerID: PeerName.make(key.publicKey),
       isExpected: ![AgentSettings.localRegistry, settings.locatedRegistry].contains(
         settings.registry), isLocated: isLocated,
@@ -75,19 +75,19 @@ package actor RegistryLink {
     }
   }
 
-  /// `addresses`: `HOST:PORT` or URLs, all of one registry. `authority`: a PEM file in place of the system's authorities.
+  /// `addresses`: `HOST:PORT` or URLs, all of one registry. `ca`: a PEM file in place of the system's authorities.
   package init(
-    _ addresses: [String], authority: String?, peerID: String, on loop: EventLoop,
+    _ addresses: [String], ca: String?, peerID: String, on loop: EventLoop,
     sign: @escaping Signer
   ) throws(AgentError) {
     try self.init(
-      addresses, authority: authority.map { .file($0) }, peerID: peerID, isExpected: true,
+      addresses, ca: ca.map { .file($0) }, peerID: peerID, isExpected: true,
       on: AgentLoop(loop),
       sign: sign)
   }
 
   private init(
-    _ addresses: [String], authority: PinnedAuthorities?, peerID: String, isExpected: Bool,
+    _ addresses: [String], ca: PinnedCAs?, peerID: String, isExpected: Bool,
     isLocated: Bool = false, finder: RelayFinder? = nil,
     admission: @escaping @Sendable (ServicePlace) -> TokenSource? = { _ in nil },
     on loop: AgentLoop,
@@ -95,7 +95,7 @@ package actor RegistryLink {
   ) throws(AgentError) {
     let texts = addresses.map(ServiceAddress.url(ofRegistry:))
     let isOff = addresses == [AgentSettings.noRegistry]
-    let places = isOff ? [] : try ServicePlace.list(texts, "registry", pinned: authority)
+    let places = isOff ? [] : try ServicePlace.list(texts, "registry", pinned: ca)
     self.loop = loop
     self.sign = sign
     self.isExpected = isExpected

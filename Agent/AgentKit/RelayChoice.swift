@@ -231,7 +231,8 @@ struct RelayChoice: Sendable {
   private mutating func decide(_ survey: Survey, at now: Instant, _ effects: inout [Effect]) {
     var answering: [RelayRoute: Interval] = [:]
     for (route, time) in survey.roundTrips where routes.contains(route) {
-      roundTrips[route] = (roundTrips[route, default: []] + [time]).suffix(AgentLimits.keptSurveys)
+      roundTrips[route] = (roundTrips[route, default: []] + [time]).suffix(
+        AgentLimits.retainedSurveys)
       answering[route] = roundTrip(of: route)
     }
     let isOpening = openingSurveys > 0

@@ -23,7 +23,7 @@ final class RelayFinder: RelaySelector, @unchecked Sendable {
   private let loop: AgentLoop
   private let api: TokenApi
   private let policy: RelayPolicy
-  private let authority: PinnedAuthorities?
+  private let ca: PinnedCAs?
   private let store = TrustStore.current
   private let warn: @Sendable (String) -> Void
   private let position: Lock<Position>
@@ -41,14 +41,14 @@ final class RelayFinder: RelaySelector, @unchecked Sendable {
   private var isClosed = false
 
   init(
-    _ policy: RelayPolicy, authority: PinnedAuthorities?, api: TokenApi, on loop: AgentLoop,
+    _ policy: RelayPolicy, ca: PinnedCAs?, api: TokenApi, on loop: AgentLoop,
     warn: @escaping @Sendable (String) -> Void = { _ in }
   ) {
     let named = policy.named
     self.loop = loop
     self.api = api
     self.policy = policy
-    self.authority = authority
+    self.ca = ca
     self.warn = warn
     targets = named
     choice = RelayChoice(named: named.map(\.route))
@@ -196,8 +196,8 @@ final class RelayFinder: RelaySelector, @unchecked Sendable {
     if target.route.quic == nil { return nil }
     let name = target.place.serverName
     if let known = dialers[name] { return known }
-    if let authority {
-      dialers[name] = try? Http3Dialer(authorities: authority.certificates(), serverName: name)
+    if let ca {
+      dialers[name] = try? Http3Dialer(caCertificates: ca.certificates(), serverName: name)
     } else {
       dialers[name] = try? Http3Dialer(serverName: name, store: store)
     }

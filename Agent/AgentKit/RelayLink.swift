@@ -10,7 +10,7 @@ final class RelayLink: Sendable {
   let loop: AgentLoop
   let monitor: ConnectionMonitor
   private let selector: any RelaySelector
-  private let publishPatience: Interval?
+  private let publishTimeout: Interval?
   /// The cluster at which the agent is a guest; nil: the link is to its own.
   let peer: String?
   /// The number of different relays that the program named; nil for a guest.
@@ -19,11 +19,11 @@ final class RelayLink: Sendable {
   let apiAddresses: Set<String>
 
   init(_ settings: AgentSettings) throws(AgentError) {
-    let relays = try ServicePlace.list(settings.relays, "relay", pinned: settings.pinnedAuthorities)
-    let apis = try ServicePlace.list(settings.apis, "token API", pinned: settings.pinnedAuthorities)
+    let relays = try ServicePlace.list(settings.relays, "relay", pinned: settings.pinnedCAs)
+    let apis = try ServicePlace.list(settings.apis, "token API", pinned: settings.pinnedCAs)
     let loop = try AgentLoop(settings)
     self.loop = loop
-    publishPatience = relays.count > 1 ? AgentLimits.answer : nil
+    publishTimeout = relays.count > 1 ? AgentLimits.answer : nil
     peer = nil
     namedCount = Set(relays.map(\.address)).count
     apiAddresses = Set(apis.map(\.address))
@@ -34,7 +34,7 @@ final class RelayLink: Sendable {
         relays: relays, apis: apis, trustsNetwork: settings.nearest == true, usesQuic: settings.quic
       )
       selector = RelayFinder(
-        policy, authority: settings.pinnedAuthorities, api: api, on: loop, warn: monitor.warn)
+        policy, ca: settings.pinnedCAs, api: api, on: loop, warn: monitor.warn)
     } else {
       selector = OrderedRelays(relays, on: loop)
     }
@@ -47,7 +47,7 @@ final class RelayLink: Sendable {
   {
     peer = cluster
     loop = AgentLoop(home.loop.events)
-    publishPatience = AgentLimits.answer
+    publishTimeout = AgentLimits.answer
     namedCount = nil
     apiAddresses = []
     api = TokenApi(loop: loop, places: [], signIn)
@@ -156,7 +156,7 @@ final class RelayLink: Sendable {
   }
 
   func publish() async throws(AgentError) -> CallFeed {
-    try await begin("/posthouse.v1.ChannelService/Publish", patience: publishPatience)
+    try await begin("/posthouse.v1.ChannelService/Publish", timeout: publishTimeout)
   }
 
   /// Sends a request that may be repeated, and returns its answer. A request that a move cut short is repeated.
@@ -179,7 +179,7 @@ final class RelayLink: Sendable {
     _ method: MethodDescriptor, _ request: Request, metadata: [(String, String)]
   ) async throws(AgentError) -> Response {
     let feed = try await begin(
-      method.path, patience: publishPatience, isOptional: true, metadata: metadata)
+      method.path, timeout: publishTimeout, isOptional: true, metadata: metadata)
     return try await answer(to: request, on: feed, of: method.path)
   }
 
@@ -195,14 +195,14 @@ final class RelayLink: Sendable {
   }
 
   private func begin(
-    _ path: String, patience: Interval? = nil, isOptional: Bool = false,
+    _ path: String, timeout: Interval? = nil, isOptional: Bool = false,
     metadata further: [(String, String)] = []
   ) async throws(AgentError) -> CallFeed {
     if !isOptional { monitor.receiveAttempt() }
     let metadata = Self.metadata(bearing: try await credential()) + further
     let selection = selector.select()
     let feed = CallFeed(
-      loop: loop, patience: patience, isOptional: isOptional, judge: selection.judge)
+      loop: loop, timeout: timeout, isOptional: isOptional, judge: selection.judge)
     feed.begin { selection.client(.shared).call(path, metadata: metadata, feed) }
     return feed
   }

@@ -20,7 +20,7 @@ struct ServicePlace: Sendable {
   private let proxies: ProxyRules
 
   /// `text`: a `ServiceAddress`. `pinned`: nil for the system's CAs.
-  init(_ text: String, pinned: PinnedAuthorities?, proxies: ProxyRules = .current)
+  init(_ text: String, pinned: PinnedCAs?, proxies: ProxyRules = .current)
     throws(AgentError)
   {
     let address = try ServiceAddress(text)
@@ -39,7 +39,7 @@ struct ServicePlace: Sendable {
     }
     if !isSecure { return }
     var trust = TlsTrust()
-    trust.authorities = try pinned?.certificates() ?? []
+    trust.caCertificates = try pinned?.certificates() ?? []
     do throws(TlsError) {
       tls = try TlsClientContext(trust, protocols: [.h2])
     } catch {
@@ -118,7 +118,7 @@ struct ServicePlace: Sendable {
 
   /// - Throws: `bad_request` when there is none, or one is no address.
   static func list(
-    _ texts: [String], _ name: String, pinned: PinnedAuthorities?
+    _ texts: [String], _ name: String, pinned: PinnedCAs?
   ) throws(AgentError) -> [ServicePlace] {
     if texts.isEmpty {
       throw AgentError(

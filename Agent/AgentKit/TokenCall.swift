@@ -61,17 +61,17 @@ struct TokenCall: Sendable {
     {
       return .answered(value)
     }
-    var told = try? decoder.decode(Refusal.self, from: Data(answer.body))
-    if let code = told?.code { told?.code = AgentError.code(fromRelay: code) }
-    return outcome(answer, told, address)
+    var refusalBody = try? decoder.decode(Refusal.self, from: Data(answer.body))
+    if let code = refusalBody?.code { refusalBody?.code = AgentError.code(fromRelay: code) }
+    return outcome(answer, refusalBody, address)
   }
 
   private func outcome<Answer>(
-    _ answer: HttpAnswer, _ told: Refusal?, _ address: String
+    _ answer: HttpAnswer, _ refusalBody: Refusal?, _ address: String
   ) -> Outcome<Answer> {
-    let text = told?.error ?? "HTTP status \(answer.status)"
+    let text = refusalBody?.error ?? "HTTP status \(answer.status)"
     let reason = FaultReason.received(
-      answer.reason, code: told.flatMap { FaultCode(rawValue: $0.code) }, text: text)
+      answer.reason, code: refusalBody.flatMap { FaultCode(rawValue: $0.code) }, text: text)
     func error(_ kind: AgentError.Kind, _ code: String, _ text: String) -> AgentError {
       let remedy = FaultCode(rawValue: code).map(AgentError.remedy) ?? ""
       return AgentError(kind, code, text, remedy: code == "not_found" ? notFoundRemedy : remedy)
@@ -79,25 +79,26 @@ struct TokenCall: Sendable {
     }
     switch answer.status {
     case 401, 403:
-      let code = told?.code ?? (answer.status == 401 ? "unauthorized" : "forbidden")
+      let code = refusalBody?.code ?? (answer.status == 401 ? "unauthorized" : "forbidden")
       // The remedy would speak of an API key.
       if bearer != nil { return .refused(AgentError(.auth, code, "\(address): \(text)")) }
       return .refused(error(.auth, code, "\(address): \(text)"))
     // A node says this in place of a 401 to an address that has had many.
     case 429 where reason == .failedAuthentications:
       return .refused(error(.auth, "unauthorized", "\(address): \(text)"))
-    case 429 where told?.code != "quota_exceeded":
+    case 429 where refusalBody?.code != "quota_exceeded":
       return .limited(
         error(.runtime, "rate_limited", "\(address): \(text)"), seconds: answer.retryAfter)
     case 502, 503, 504:
       return .unavailable(
         error(
-          told == nil ? .transport : .runtime, told?.code ?? "unreachable", "\(address): \(text)"))
+          refusalBody == nil ? .transport : .runtime, refusalBody?.code ?? "unreachable",
+          "\(address): \(text)"))
     default:
       let lacksPath = reason == .noSuchApiPath || reason == .noSuchPath
       if lacksPath, let olderRelayError { return .refused(olderRelayError) }
-      if let told, !lacksPath {
-        return .refused(error(.runtime, told.code, text))
+      if let refusalBody, !lacksPath {
+        return .refused(error(.runtime, refusalBody.code, text))
       }
       return .failed(
         AgentError(
@@ -118,6 +119,6 @@ struct TokenCall: Sendable {
     let doubled = TokenApiLimits.shortestBackoff * (1 << min(count - 1, 16))
     let pause = min(doubled, TokenApiLimits.longestBackoff) * (0.5 + jitter / 2)
     guard let retryAfter, retryAfter > 1 else { return pause }
-    return min(.seconds(retryAfter), AgentLimits.apiPatience) + pause
+    return min(.seconds(retryAfter), AgentLimits.apiTimeout) + pause
   }
 }

@@ -57,7 +57,7 @@ final class TokenCalls: Sendable {
   /// Takes the addresses of a peer.
   func move(to site: PeerSite) throws(AgentError) {
     if self.site == site { return }
-    let places = try ServicePlace.list(site.urls, "token API", pinned: site.authority)
+    let places = try ServicePlace.list(site.urls, "token API", pinned: site.ca)
     state.withLock { state in
       state.site = site
       state.addresses.all.forEach(retire)
@@ -81,11 +81,11 @@ final class TokenCalls: Sendable {
     }
   }
 
-  /// Makes the call, and repeats it for `AgentLimits.apiPatience` while no node answers or the key's budget is used.
+  /// Makes the call, and repeats it for `AgentLimits.apiTimeout` while no node answers or the key's budget is used.
   /// - Throws: the refusal or the last failure; `cancelled`; `closed`.
   func ask<Answer: Decodable>(_ call: TokenCall) async throws(AgentError) -> Answer {
     // The time that a call spends parked is not part of its retry period.
-    var end = call.waits ? nil : ContinuousClock.now + AgentLimits.apiPatience
+    var end = call.waits ? nil : ContinuousClock.now + AgentLimits.apiTimeout
     var failures = 0
     var limits = 0
     var mistaken: Set<String> = []
@@ -127,7 +127,7 @@ final class TokenCalls: Sendable {
         pause = TokenCall.backoff(limits, retryAfter: seconds, jitter: .random(in: 0...1))
       }
       let now = ContinuousClock.now
-      let last = end ?? now + AgentLimits.apiPatience
+      let last = end ?? now + AgentLimits.apiTimeout
       if now >= last { throw failure }
       end = last
       try await Self.sleep(until: min(now + pause, last))

@@ -96,7 +96,7 @@ struct SharedSlots {
   }
 
   private func expireClaims(of queue: ServedQueue, at now: Instant) {
-    if !queue.engine.takesCalls || !queue.isReachable(at: now) { queue.account.owed = 0 }
+    if !queue.engine.acceptsCalls || !queue.isReachable(at: now) { queue.account.owed = 0 }
     let reservation = queue.account.reservation
     guard reservation.slots > 0 else { return }
     let hasNoCall =

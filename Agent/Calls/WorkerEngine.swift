@@ -129,10 +129,12 @@ package struct WorkerEngine {
   func hasLiveLease(at now: Instant) -> Bool { leases.values.contains { $0.until > now } }
   func silence(at now: Instant) -> Interval { now - (silentSince ?? now) }
   var hasJoined: Bool { confirmed >= joined?.stamp ?? .max }
-  var takesCalls: Bool { !isStalled && !isDraining }
+  var acceptsCalls: Bool { !isStalled && !isDraining }
 
   private var slots: Int { slots(within: offer?.limit ?? concurrency) }
-  private func slots(within limit: Int) -> Int { takesCalls ? max(limit - lingering.count, 0) : 0 }
+  private func slots(within limit: Int) -> Int {
+    acceptsCalls ? max(limit - lingering.count, 0) : 0
+  }
   private var sortedLeases: [(key: UInt64, value: Lease)] { leases.sorted { $0.key < $1.key } }
 
   // MARK: the program
@@ -320,7 +322,7 @@ package struct WorkerEngine {
     for tag in exchange(&held, with: []) {
       if let lease = leases[tag], lease.phase == .held { proceed(tag, lease, at: now) }
     }
-    if !takesCalls { giveBackWaiting(waiting.count, at: now) }
+    if !acceptsCalls { giveBackWaiting(waiting.count, at: now) }
     let isPromiseStale = promisedReturn.map { $0 != (offer?.returning ?? 0 > 0) } ?? false
     if channel.isOpen, slots > offered || isPromiseStale { renew(at: now) }
     channel.flush()
@@ -392,7 +394,7 @@ package struct WorkerEngine {
   }
 
   private mutating func proceed(_ tag: UInt64, _ lease: Lease, at now: Instant) {
-    if !takesCalls || lease.until <= now {
+    if !acceptsCalls || lease.until <= now {
       giveBack(tag, .unbegun)
     } else if waitsForOthers(lease, at: now) {
       held.append(tag)
@@ -415,7 +417,7 @@ package struct WorkerEngine {
   }
 
   private mutating func start(_ tag: UInt64, _ lease: Lease, at now: Instant) {
-    guard takesCalls, lease.until > now, var grant = lease.grant.take() else {
+    guard acceptsCalls, lease.until > now, var grant = lease.grant.take() else {
       return giveBack(tag, .unbegun)
     }
     let waited = UInt64(clamping: (now - lease.since).nanoseconds / 1_000_000)
@@ -444,7 +446,7 @@ package struct WorkerEngine {
     request.paused = slots == 0 && !isDraining
     request.leases = leases.keys.sorted()
     let returning = offer?.returning ?? 0
-    if takesCalls {
+    if acceptsCalls {
       request.lingering = UInt32(lingering.count - countStuckHandlers(at: now) + returning)
       request.busyElsewhere = UInt32(offer?.busy ?? 0)
     }

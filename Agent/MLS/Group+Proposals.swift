@@ -15,7 +15,7 @@ extension Group {
     let candidates = proposals.filter { one in
       guard case .member(let author) = one.sender else { return false }
       switch one.proposal {
-      case .add, .update, .remove: return policy.takesUp(one.proposal, Int(author))
+      case .add, .update, .remove: return policy.acceptsProposal(one.proposal, Int(author))
       default: return false
       }
     }

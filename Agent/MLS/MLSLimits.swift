@@ -29,7 +29,7 @@ public enum MLSLimits {
   /// Generations that a sender may be ahead: each costs a derivation.
   public static let generationsAhead: UInt32 = 1_000
   /// Keys of messages that have not come yet, for each sender and kind; the oldest go first.
-  public static let keysKept = 256
+  public static let retainedKeys = 256
   /// Messages that one key schedule may encrypt for a sender before a commit is due (RFC 9420 section 15.1 and AES-GCM's bound).
   public static let messagesAnEpoch: UInt32 = 1 << 24
 }

@@ -18,7 +18,7 @@ public struct MembersPolicy: Sendable {
   /// `Group.acceptableProposals`, and the host decides when to commit them.
   public var selectsProposals = false
   /// Under `selectsProposals`: whether a commit may take up this proposal of the member at this leaf.
-  package var takesUp: @Sendable (Proposal, _ author: Int) -> Bool = { _, _ in true }
+  package var acceptsProposal: @Sendable (Proposal, _ author: Int) -> Bool = { _, _ in true }
   /// Types of extensions that this member's leaf lists from its next commit on.
   package var listedExtensions: [UInt16] = []
   /// The extensions of this member's leaf from its next commit on; nil: they stay.

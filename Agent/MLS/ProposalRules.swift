@@ -77,8 +77,8 @@ struct ProposalList {
     let rules = LeafRules(suite: tree.suite, extensions: extensions, policy: policy)
     if contextExtensions != nil {
       let leaving = Set(removes)
-      let kept = rules.forMembers
-      for (index, leaf) in tree.members where !leaving.contains(index) { try kept.check(leaf) }
+      let retained = rules.forMembers
+      for (index, leaf) in tree.members where !leaving.contains(index) { try retained.check(leaf) }
     }
     for (leaf, node) in updates {
       guard let old = tree.leaf(leaf) else { throw .invalid(.memberExists) }

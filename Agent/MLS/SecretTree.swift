@@ -12,7 +12,7 @@ struct HashRatchet: Sendable {
   private var secret: Secret
   private(set) var next: UInt32 = 0
   /// Keys of messages that were passed over, with their generations.
-  private var kept: [UInt32: MessageKey] = [:]
+  private var retained: [UInt32: MessageKey] = [:]
 
   init(_ secret: Secret) { self.secret = secret }
 
@@ -39,18 +39,20 @@ struct HashRatchet: Sendable {
   mutating func forReceiving(
     _ suite: CipherSuite, _ generation: UInt32, ahead: UInt32 = MLSLimits.generationsAhead
   ) throws(MLSError) -> MessageKey {
-    if let key = kept.removeValue(forKey: generation) { return key }
+    if let key = retained.removeValue(forKey: generation) { return key }
     guard generation >= next else { throw .replayed }
     guard generation - next <= ahead, generation < .max else {
       throw .tooFarAhead(generation - next)
     }
-    skip(suite, to: generation - min(generation, UInt32(MLSLimits.keysKept)))
+    skip(suite, to: generation - min(generation, UInt32(MLSLimits.retainedKeys)))
     while next < generation {
       let passed = next
-      kept[passed] = advance(suite)
+      retained[passed] = advance(suite)
     }
-    if kept.count > MLSLimits.keysKept {
-      for old in kept.keys.sorted().prefix(kept.count - MLSLimits.keysKept) { kept[old] = nil }
+    if retained.count > MLSLimits.retainedKeys {
+      for old in retained.keys.sorted().prefix(retained.count - MLSLimits.retainedKeys) {
+        retained[old] = nil
+      }
     }
     return advance(suite)
   }
@@ -68,8 +70,8 @@ struct HashRatchet: Sendable {
   func write(to writer: inout SecretWriter) {
     writer.append(secret)
     writer.append(integer: next)
-    writer.append(integer: UInt32(kept.count))
-    for (generation, key) in kept {
+    writer.append(integer: UInt32(retained.count))
+    for (generation, key) in retained {
       writer.append(integer: generation)
       writer.append(key.key)
       writer.append(vector: key.nonce)
@@ -81,7 +83,7 @@ struct HashRatchet: Sendable {
     next = try reader.integer()
     for _ in 0..<(try reader.integer(UInt32.self)) {
       let generation: UInt32 = try reader.integer()
-      kept[generation] = MessageKey(key: try reader.secret(), nonce: try reader.bytes())
+      retained[generation] = MessageKey(key: try reader.secret(), nonce: try reader.bytes())
     }
   }
 }

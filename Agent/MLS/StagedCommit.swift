@@ -70,13 +70,13 @@ extension Group {
 
   /// Begins the epoch of an own commit from what `encodedState(merging:)` gave when it was staged. Keys of messages that
   /// came since then stay used.
-  public mutating func merge(kept bytes: Secret) throws(MLSError) {
-    let kept = try Group(resuming: bytes, unsure: 0, policy: policy, preSharedKeys: preSharedKeys)
-    guard kept.id == id, kept.number == number + 1 else {
-      throw .wrongEpoch(kept.number, current: number)
+  public mutating func merge(stored bytes: Secret) throws(MLSError) {
+    let stored = try Group(resuming: bytes, unsure: 0, policy: policy, preSharedKeys: preSharedKeys)
+    guard stored.id == id, stored.number == number + 1 else {
+      throw .wrongEpoch(stored.number, current: number)
     }
-    begin(kept.epoch)
-    state = kept.state
+    begin(stored.epoch)
+    state = stored.state
   }
 
   private mutating func begin(_ next: Epoch) {

@@ -58,14 +58,14 @@ extension RatchetTree {
     for node in nodes.indices where node % 2 == 1 {
       guard let parent = parent(node) else { continue }
       guard let left = TreeMath.left(node), let right = TreeMath.right(node) else { continue }
-      let isVouched =
-        vouches(for: node, parent, child: left, sibling: right)
-        || vouches(for: node, parent, child: right, sibling: left)
-      guard isVouched else { throw .invalid(.parentHash) }
+      let isCovered =
+        covers(for: node, parent, child: left, sibling: right)
+        || covers(for: node, parent, child: right, sibling: left)
+      guard isCovered else { throw .invalid(.parentHash) }
     }
   }
 
-  private func vouches(
+  private func covers(
     for node: Int, _ parent: ParentNode, child: Int, sibling: Int
   ) -> Bool {
     let resolution = resolution(child)
@@ -73,13 +73,13 @@ extension RatchetTree {
     let unmerged = Set(
       parent.unmerged.map { Int($0) }.filter { TreeMath.isBelow(leaf: $0, child) }.map { 2 * $0 })
     return resolution.contains { descendant in
-      guard self.keptHash(descendant) == hash else { return false }
+      guard self.cachedHash(descendant) == hash else { return false }
       return Set(resolution).subtracting([descendant]) == unmerged
     }
   }
 
   /// The parent hash that a node carries; nil: none.
-  private func keptHash(_ node: Int) -> [UInt8]? {
+  private func cachedHash(_ node: Int) -> [UInt8]? {
     switch nodes[node] {
     case .parent(let parent): return parent.parentHash
     case .leaf(let leaf):

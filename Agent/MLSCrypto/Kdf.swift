@@ -117,8 +117,8 @@ struct Hmac: ~Copyable {
 
   /// Starts a hash with the key, filled up to a block, under `pad`. `next`: nil for the same hash again.
   private func begin(_ pad: UInt8, with next: OpaquePointer?) {
-    withUnsafeTemporaryAllocation(byteCount: Hmac.longestBlock, alignment: 8) { room in
-      let block = UnsafeMutableRawBufferPointer(rebasing: room[..<blockBytes])
+    withUnsafeTemporaryAllocation(byteCount: Hmac.longestBlock, alignment: 8) { buffer in
+      let block = UnsafeMutableRawBufferPointer(rebasing: buffer[..<blockBytes])
       var count = key.count
       block.initializeMemory(as: UInt8.self, repeating: 0)
       if count > block.count {

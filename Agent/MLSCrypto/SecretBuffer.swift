@@ -9,16 +9,16 @@ public struct SecretBuffer: ~Copyable {
 
   private mutating func put(_ bytes: UnsafeRawBufferPointer) {
     let old = cell
-    let kept = count
-    if kept + bytes.count > old.count {
-      cell = Secret(count: max(old.count * 2, kept + bytes.count)) { out in
+    let retained = count
+    if retained + bytes.count > old.count {
+      cell = Secret(count: max(old.count * 2, retained + bytes.count)) { out in
         old.withUnsafeBytes {
-          out.copyMemory(from: UnsafeRawBufferPointer(rebasing: $0[..<kept]))
+          out.copyMemory(from: UnsafeRawBufferPointer(rebasing: $0[..<retained]))
         }
       }
     }
     cell.withMutableBytes {
-      UnsafeMutableRawBufferPointer(rebasing: $0[kept...]).copyMemory(from: bytes)
+      UnsafeMutableRawBufferPointer(rebasing: $0[retained...]).copyMemory(from: bytes)
     }
     count += bytes.count
   }

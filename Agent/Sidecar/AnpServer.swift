@@ -49,7 +49,7 @@ final class AnpServer: HttpHandler {
   // MARK: calls
 
   /// Errors of JSON-RPC, with AgentAnycast's -32000 for what went wrong with the task.
-  private enum Trouble: Int64 {
+  private enum ErrorCode: Int64 {
     case noJson = -32_700
     case noRequest = -32_600
     case noMethod = -32_601
@@ -63,8 +63,8 @@ final class AnpServer: HttpHandler {
       responder.respond(
         Self.response(.object([("jsonrpc", .string("2.0")), ("id", id), (name, value)])))
     }
-    func fail(_ trouble: Trouble, _ why: String) {
-      answer("error", .object([("code", .integer(trouble.rawValue)), ("message", .string(why))]))
+    func fail(_ problem: ErrorCode, _ why: String) {
+      answer("error", .object([("code", .integer(problem.rawValue)), ("message", .string(why))]))
     }
     guard let request else { return fail(.noJson, "the request is no JSON") }
     guard let method = request["method"]?.text else { return fail(.noRequest, "no method") }

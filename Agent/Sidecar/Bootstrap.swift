@@ -7,7 +7,7 @@ internal import Report
 /// Keeps connections to the peers that the settings name, and has those among them that are relays pass peers on to this daemon.
 /// One that is lost is dialled again, after a pause that grows.
 final class Bootstrap: @unchecked Sendable {
-  private let book: PeerBook
+  private let connector: PeerConnector
   private let log: Log
   private let addresses: [PeerID: [Multiaddr]]
   private let usesRelays: Bool
@@ -16,23 +16,23 @@ final class Bootstrap: @unchecked Sendable {
   /// This daemon can be reached through one relay more.
   var onRelay: (() -> Void)?
 
-  init(_ settings: SidecarSettings, _ book: PeerBook, _ log: Log) {
-    self.book = book
+  init(_ settings: SidecarSettings, _ connector: PeerConnector, _ log: Log) {
+    self.connector = connector
     self.log = log
     usesRelays = settings.usesRelays
     let named = settings.bootstrap.compactMap { address in address.peer.map { ($0, address) } }
     addresses = Dictionary(grouping: named, by: \.0).mapValues { $0.map(\.1) }
   }
 
-  func begin() { for peer in addresses.keys where peer != book.host.id { reach(peer) } }
+  func begin() { for peer in addresses.keys where peer != connector.host.id { reach(peer) } }
 
   func receiveLost(_ peer: PeerID) { if addresses[peer] != nil { reach(peer) } }
 
   private func reach(_ peer: PeerID) {
     let pause = pauses[peer] ?? 0
-    book.host.loop.schedule(after: .seconds(pause)) { [weak self] in
+    connector.host.loop.schedule(after: .seconds(pause)) { [weak self] in
       guard let self else { return }
-      book.reach(peer, at: addresses[peer] ?? []) { [weak self] reason in
+      connector.reach(peer, at: addresses[peer] ?? []) { [weak self] reason in
         guard let self else { return }
         pauses[peer] = Limits.anycastRedialSeconds.lowerBound
         guard let reason else { return reserve(at: peer) }
@@ -50,7 +50,7 @@ final class Bootstrap: @unchecked Sendable {
       let address = addresses[peer]?.first(where: { $0.transport != nil }),
       reserving.insert(peer).inserted
     else { return }
-    _ = try? book.host.listen(through: address) { [weak self] reason in
+    _ = try? connector.host.listen(through: address) { [weak self] reason in
       guard let self else { return }
       if let reason {
         log.debug("a bootstrap peer relays nothing", ["peer": .of(peer), "why": .of(reason)])

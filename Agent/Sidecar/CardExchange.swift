@@ -11,8 +11,8 @@ internal import TaskMessages
 final class CardExchange: @unchecked Sendable {
   static let name = "/agentanycast/card/1.0"
 
-  private let book: PeerBook
-  fileprivate var loop: EventLoop { book.host.loop }
+  private let connector: PeerConnector
+  fileprivate var loop: EventLoop { connector.host.loop }
   private(set) var own: AnycastAgentCard?
   private var cards: [PeerID: AnycastAgentCard] = [:]
   private var ages: [PeerID: UInt64] = [:]
@@ -20,17 +20,17 @@ final class CardExchange: @unchecked Sendable {
   /// A peer has shown its card; nil: the card is forgotten.
   var onCard: ((PeerID, AnycastAgentCard?) -> Void)?
 
-  init(_ book: PeerBook) {
-    self.book = book
-    book.host.serve(Self.name) { [unowned self] link in CardAnswer(self, link) }
+  init(_ connector: PeerConnector) {
+    self.connector = connector
+    connector.host.serve(Self.name) { [unowned self] link in CardAnswer(self, link) }
   }
 
-  func card(of peer: PeerID) -> AnycastAgentCard? { peer == book.host.id ? own : cards[peer] }
+  func card(of peer: PeerID) -> AnycastAgentCard? { peer == connector.host.id ? own : cards[peer] }
 
   /// Agents whose cards have the skill and whose programs run: the own one, and those that are connected.
   func agents(with skill: String) -> [AnycastSkillRegistration] {
-    let near = cards.filter { book.peers[$0.key] != nil }.map { ($0.key, $0.value) }
-    let all = near + (own.map { [(book.host.id, $0)] } ?? [])
+    let near = cards.filter { connector.peers[$0.key] != nil }.map { ($0.key, $0.value) }
+    let all = near + (own.map { [(connector.host.id, $0)] } ?? [])
     return all.filter { $0.1.serves(skill) }.map { peer, card in
       AnycastSkillRegistration(
         peerID: peer.description,
@@ -42,19 +42,19 @@ final class CardExchange: @unchecked Sendable {
   /// Shows the card to all peers. It names this daemon already.
   func show(_ card: AnycastAgentCard) {
     own = card
-    for peer in Array(book.peers.keys) { ask(peer) { _ in } }
+    for peer in Array(connector.peers.keys) { ask(peer) { _ in } }
   }
 
   /// Exchanges cards with a connected peer. `done` gets its card, or nil when it shows none.
   func ask(_ peer: PeerID, _ done: @escaping (AnycastAgentCard?) -> Void) {
-    guard let link = book.link(to: peer) else { return done(nil) }
+    guard let link = connector.link(to: peer) else { return done(nil) }
     let question = CardQuestion(self, link, done)
     link.open([Self.name], question) { _ in question.end(nil) }
   }
 
   /// What a peer is shown by a daemon whose agent has said nothing yet: only who it is.
   fileprivate var shown: AnycastAgentCard {
-    own ?? AnycastAgentCard(p2pExtension: .naming(book.host.id))
+    own ?? AnycastAgentCard(p2pExtension: .naming(connector.host.id))
   }
 
   /// Keeps a card that the peer of this connection has shown; nil when it is another agent's, or none.
@@ -88,7 +88,7 @@ final class CardExchange: @unchecked Sendable {
   }
 
   private func dropOne() {
-    let gone = ages.filter { book.peers[$0.key] == nil }
+    let gone = ages.filter { connector.peers[$0.key] == nil }
     guard let oldest = (gone.isEmpty ? ages : gone).min(by: { $0.value < $1.value }) else { return }
     cards[oldest.key] = nil
     ages[oldest.key] = nil
@@ -141,7 +141,7 @@ private class CardReader: PeerStreamDriver {
     do throws(FrameCutter.TooLong) {
       if let frame = try cutter.next() { take(frame) }
       // One card is all that a side has to say.
-      if cutter.kept > 4 + Limits.anycastCardBytes { stream?.reset() }
+      if cutter.bufferedBytes > 4 + Limits.anycastCardBytes { stream?.reset() }
     } catch {
       stream?.reset()
     }

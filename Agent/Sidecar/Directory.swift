@@ -16,7 +16,7 @@ final class Directory: @unchecked Sendable {
   private let registries: [RegistryLink]
   /// The loop of the calls to registries.
   private let callLoop: EventLoop?
-  private let book: PeerBook
+  private let connector: PeerConnector
   private let cards: CardExchange
   private let log: Log
   private var registering: Task<Void, Never>?
@@ -26,13 +26,13 @@ final class Directory: @unchecked Sendable {
   private let table: SkillTable?
 
   init(
-    _ settings: SidecarSettings, _ book: PeerBook, _ cards: CardExchange, _ log: Log
+    _ settings: SidecarSettings, _ connector: PeerConnector, _ cards: CardExchange, _ log: Log
   ) throws(Fault) {
-    self.book = book
+    self.connector = connector
     self.cards = cards
     self.log = log
     if let mode = settings.tableMode {
-      table = book.host.loop.call { SkillTable(mode, book, cards) }
+      table = connector.host.loop.call { SkillTable(mode, connector, cards) }
     } else {
       table = nil
     }
@@ -41,13 +41,13 @@ final class Directory: @unchecked Sendable {
       callLoop = nil
       return
     }
-    let identity = book.host.identity
+    let identity = connector.host.identity
     do {
       let loop = try EventLoop.start(index: 0, name: "registry")
       callLoop = loop
       registries = try settings.registries.map { address in
         try RegistryLink(
-          [address], authority: nil, peerID: identity.id.description, on: loop
+          [address], ca: nil, peerID: identity.id.description, on: loop
         ) { identity.sign($0) }
       }
     } catch {
@@ -64,26 +64,26 @@ final class Directory: @unchecked Sendable {
   ) {
     // Cards and the hash table have no tags.
     let table = tags.isEmpty ? table : nil
-    let loop = book.host.loop
+    let loop = connector.host.loop
     var reason = ""
     let search = SkillSearch(hasTable: table != nil) { [cards] in
       tags.isEmpty ? cards.agents(with: skill) : []
     } wait: { seconds, end in
       loop.schedule(after: .seconds(seconds), end)
-    } _: { [book] all in
+    } _: { [connector] all in
       SidecarMetrics.shared.countRoute(all == nil ? .error : all?.isEmpty == true ? .miss : .hit)
       guard let all else {
         return done(.failure(GrpcError(.unavailable, "no registry answers: \(reason)")))
       }
       let agents = Self.merge(all, limit: limit)
-      book.remember(agents)
+      connector.remember(agents)
       done(.success(agents))
     }
     table?.meet(skill, met: search.goOn, ended: search.receiveTableEnd)
     ask(AnycastDiscoverBySkillRequest(skillID: skill, tags: tags, limit: limit, federated: true)) {
-      (told, why) in
+      (reported, why) in
       reason = why
-      search.receiveRegistries(told)
+      search.receiveRegistries(reported)
     }
   }
 
@@ -95,7 +95,7 @@ final class Directory: @unchecked Sendable {
     if registries.isEmpty { return done([], "") }
     // Only the loop that gives it calls it.
     nonisolated(unsafe) let done = done
-    let loop = book.host.loop
+    let loop = connector.host.loop
     Task { [registries] in
       var answers: [[AnycastSkillRegistration]] = []
       var reason = ""
@@ -136,28 +136,28 @@ final class Directory: @unchecked Sendable {
   func locate(_ peer: PeerID) {
     table?.locate(peer)
     guard !registries.isEmpty, let skill = cards.card(of: peer)?.skills.first?.id else { return }
-    find(skill, tags: [:], limit: 1_000) { [book] found in
+    find(skill, tags: [:], limit: 1_000) { [connector] found in
       guard case .success(let agents) = found,
         let places = agents.first(where: { $0.peerID == peer.description })?.places
       else { return }
-      book.reach(peer, at: places) { _ in }
+      connector.reach(peer, at: places) { _ in }
     }
   }
 
   /// Connects to other agents with a skill. `found` gets those that were reached after a second, and again for each later one.
   func reachWorkers(with skill: String, _ found: @escaping ([PeerID]) -> Void) {
-    find(skill, tags: [:], limit: 0) { [book] agents in
+    find(skill, tags: [:], limit: 0) { [connector] agents in
       var reached: [PeerID] = []
       var isGathering = true
       for agent in ((try? agents.get()) ?? []).shuffled().prefix(Limits.taskSearchWorkers) {
         guard let peer = try? PeerID(agent.peerID) else { continue }
-        book.reach(peer, at: agent.places) { reason in
+        connector.reach(peer, at: agent.places) { reason in
           if reason != nil { return }
           reached.append(peer)
           if !isGathering { found(reached) }
         }
       }
-      book.host.loop.schedule(after: .seconds(1)) {
+      connector.host.loop.schedule(after: .seconds(1)) {
         isGathering = false
         found(reached)
       }
@@ -174,7 +174,7 @@ final class Directory: @unchecked Sendable {
   /// Removes what a daemon that was killed has left in the registries, unless an agent registers in time.
   func withdrawStale() {
     mayBeRegistered = true
-    book.host.loop.schedule(after: .seconds(Limits.taskResubscribeSeconds)) { [self] in
+    connector.host.loop.schedule(after: .seconds(Limits.taskResubscribeSeconds)) { [self] in
       if registering == nil { register(AnycastAgentCard()) }
     }
   }
@@ -185,11 +185,11 @@ final class Directory: @unchecked Sendable {
     if !card.skills.isEmpty { mayBeRegistered = true }
     if registries.isEmpty || !mayBeRegistered { return }
     let request = AnycastRegisterSkillsRequest(
-      peerID: book.host.id.description,
+      peerID: connector.host.id.description,
       skills: card.skills.map { skill in
         AnycastSkillInfo(skillID: skill.id, description: skill.description)
       }, agentName: card.name, agentDescription: card.description)
-    let placed = request.placed(at: book.host.addresses)
+    let placed = request.placed(at: connector.host.addresses)
     let before = registering
     before?.cancel()
     registering = Task { [registries, log] in

@@ -10,15 +10,15 @@ internal import Tasks
 /// has them. Lives on the loop.
 final class Figures: HttpHandler {
   private let tasks: TaskHost
-  private let book: PeerBook
+  private let connector: PeerConnector
   private let bootstrap: Int
   private let startedAt: Instant
 
-  init(_ tasks: TaskHost, _ book: PeerBook, _ settings: SidecarSettings) {
+  init(_ tasks: TaskHost, _ connector: PeerConnector, _ settings: SidecarSettings) {
     self.tasks = tasks
-    self.book = book
+    self.connector = connector
     bootstrap = settings.bootstrap.count
-    startedAt = book.host.loop.now.monotonic
+    startedAt = connector.host.loop.now.monotonic
   }
 
   func receive(_ request: HttpRequest, _ responder: HttpResponder) {
@@ -30,8 +30,8 @@ final class Figures: HttpHandler {
           body: Array(text.utf8)))
     case "/health":
       // With peers to stay connected to, one of them at least.
-      let isWell = bootstrap == 0 || !book.peers.isEmpty
-      let age = (book.host.loop.now.monotonic - startedAt).wholeSeconds
+      let isWell = bootstrap == 0 || !connector.peers.isEmpty
+      let age = (connector.host.loop.now.monotonic - startedAt).wholeSeconds
       let text =
         "{\"status\":\"\(isWell ? "healthy" : "degraded")\",\"version\":\"\(PosthouseVersion.text)\","
         + "\"uptime_seconds\":\(age)}"
@@ -54,7 +54,7 @@ final class Figures: HttpHandler {
       out += "# HELP agentanycast_\(name) \(help)\n# TYPE agentanycast_\(name) \(kind)\n"
       for (labels, value) in values { out += "agentanycast_\(name)\(labels) \(value)\n" }
     }
-    put("connected_peers", "gauge", "Peers that are connected.", [("", book.peers.count)])
+    put("connected_peers", "gauge", "Peers that are connected.", [("", connector.peers.count)])
     let ended = [AnycastTaskStatus.completed, .failed, .canceled, .rejected].map { status in
       let name = (status.name ?? "").dropFirst("TASK_STATUS_".count).lowercased()
       return ("{status=\"\(name)\"}", counts.ended[status] ?? 0)

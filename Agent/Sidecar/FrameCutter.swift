@@ -15,7 +15,7 @@ struct FrameCutter {
   init(limit: Int) { self.limit = limit }
 
   /// Bytes of a frame that is not whole yet.
-  var kept: Int { bytes.count - head }
+  var bufferedBytes: Int { bytes.count - head }
 
   mutating func add(_ more: [UInt8]) {
     if head == bytes.count {
@@ -28,10 +28,10 @@ struct FrameCutter {
 
   /// The next whole frame; nil: more bytes are wanted.
   mutating func next() throws(TooLong) -> [UInt8]? {
-    guard kept >= 4 else { return nil }
+    guard bufferedBytes >= 4 else { return nil }
     let length = Int(UInt32(bigEndianBytes: Array(bytes[head..<head + 4])))
     if length > limit { throw TooLong(length: length) }
-    guard kept >= 4 + length else { return nil }
+    guard bufferedBytes >= 4 + length else { return nil }
     let frame = Array(bytes[(head + 4)..<(head + 4 + length)])
     head += 4 + length
     // Cut off now and then, so that many small frames are not moved for each of them.

@@ -10,8 +10,8 @@ internal import TaskMessages
 final class Mailbox {
   static let name = "/agentanycast/a2a/1.0"
 
-  private let book: PeerBook
-  fileprivate var loop: EventLoop { book.host.loop }
+  private let connector: PeerConnector
+  fileprivate var loop: EventLoop { connector.host.loop }
   /// Bytes of frames that are not whole yet, over all streams, and of each peer.
   private var arriving = 0
   private var arrivingFrom: [PeerID: Int] = [:]
@@ -25,9 +25,9 @@ final class Mailbox {
     var streams = 0
   }
 
-  init(_ book: PeerBook) {
-    self.book = book
-    book.host.serve(Self.name) { [unowned self] link in EnvelopeReader(self, link) }
+  init(_ connector: PeerConnector) {
+    self.connector = connector
+    connector.host.serve(Self.name) { [unowned self] link in EnvelopeReader(self, link) }
   }
 
   /// Notes that a peer has brought more of frames that are not whole, or less. False: it is too much.
@@ -40,7 +40,7 @@ final class Mailbox {
 
   /// Sends envelopes in this order on one stream. Dropped without a connection, or with too much before them.
   func send(_ envelopes: [[UInt8]], to peer: PeerID) {
-    guard book.link(to: peer) != nil else { return }
+    guard connector.link(to: peer) != nil else { return }
     let parcel = envelopes.flatMap { FrameCutter.frame($0) }
     var queue = leaving[peer] ?? Leaving()
     guard queue.bytes + parcel.count <= Limits.anycastLeavingBytes else { return }
@@ -54,7 +54,7 @@ final class Mailbox {
     while var queue = leaving[peer], queue.streams < Limits.anycastStreams,
       !queue.parcels.isEmpty
     {
-      guard let link = book.link(to: peer) else {
+      guard let link = connector.link(to: peer) else {
         queue.parcels = []
         queue.bytes = 0
         leaving[peer] = queue.streams == 0 ? nil : queue
@@ -125,7 +125,7 @@ private final class EnvelopeReader: PeerStreamDriver {
   private let mailbox: Mailbox
   private let peer: PeerID?
   private var cutter = FrameCutter(limit: Limits.anycastFrameBytes)
-  private var kept = 0
+  private var bufferedBytes = 0
   private var timer = TimerID.none
 
   init(_ mailbox: Mailbox, _ link: PeerLink) {
@@ -156,14 +156,14 @@ private final class EnvelopeReader: PeerStreamDriver {
       stream?.reset()
       return
     }
-    let change = cutter.kept - kept
-    kept = cutter.kept
+    let change = cutter.bufferedBytes - bufferedBytes
+    bufferedBytes = cutter.bufferedBytes
     if !mailbox.note(change, from: peer) { stream?.reset() }
   }
 
   override func receiveClosed(_ reason: String) {
-    if let peer { _ = mailbox.note(-kept, from: peer) }
-    kept = 0
+    if let peer { _ = mailbox.note(-bufferedBytes, from: peer) }
+    bufferedBytes = 0
     mailbox.loop.cancel(timer)
   }
 }

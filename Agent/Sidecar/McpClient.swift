@@ -128,15 +128,15 @@ struct McpClient: Sendable {
     guard let number = message["id"]?.whole,
       let question = questions.removeValue(forKey: number)
     else { return [] }
-    let trouble = message.given("error").map { $0["message"]?.text ?? "an error without a reason" }
+    let problem = message.given("error").map { $0["message"]?.text ?? "an error without a reason" }
     let result = message["result"] ?? .null
     switch question {
     case .call:
-      return [.result(number, trouble.map { .failure($0) } ?? Self.outcome(of: result))]
-    case .greeting where trouble != nil:
+      return [.result(number, problem.map { .failure($0) } ?? Self.outcome(of: result))]
+    case .greeting where problem != nil:
       isModern = true
       return [.send(ask(.description, "server/discover", []))]
-    case _ where trouble != nil: return [.broken(trouble ?? "")]
+    case _ where problem != nil: return [.broken(problem ?? "")]
     case .greeting:
       read(result["serverInfo"], result)
       return [.send(Self.notification("notifications/initialized")), .send(askForTools())]

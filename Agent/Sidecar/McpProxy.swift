@@ -85,7 +85,7 @@ final class McpProxy: @unchecked Sendable {
 
   /// Ends a server that cannot be used; its end starts the next one.
   private func abandon(_ why: String) {
-    log.warn("the MCP server is ended", ["why": .of(why)])
+    log.warn("stopping the MCP server", ["why": .of(why)])
     let child = child
     _ = WorkerThread(named: "child-end") { child?.end(milliseconds: Limits.proxyEndMilliseconds) }
   }
@@ -96,12 +96,12 @@ final class McpProxy: @unchecked Sendable {
     child = nil
     isReady = false
     for (number, call) in calls {
-      finish(number, call, .failure("the MCP server has ended: \(how)"))
+      finish(number, call, .failure("the MCP server has exited: \(how)"))
     }
     if loop.now.monotonic - startedAt > .seconds(Limits.proxyRestartSeconds.upperBound) {
       pause = Limits.proxyRestartSeconds.lowerBound
     }
-    log.warn("the MCP server has ended", ["how": .of(how), "again_in_s": .of(Int(pause))])
+    log.warn("the MCP server has exited", ["how": .of(how), "again_in_s": .of(Int(pause))])
     loop.schedule(after: .seconds(pause)) { [self] in beginAgain() }
     pause = min(2 * pause, Limits.proxyRestartSeconds.upperBound)
   }

@@ -11,17 +11,17 @@ internal import Report
 /// are there.
 final class Neighbours: @unchecked Sendable {
   private let folder: String
-  private let book: PeerBook
+  private let connector: PeerConnector
   private let log: Log
   /// Others on the network; nil when nobody there could connect.
   private var network: LocalPeers?
   private let isOpen: Bool
-  private var own: String { "\(folder)/\(book.host.id)" }
+  private var own: String { "\(folder)/\(connector.host.id)" }
 
-  init(_ settings: SidecarSettings, _ book: PeerBook, _ log: Log) {
+  init(_ settings: SidecarSettings, _ connector: PeerConnector, _ log: Log) {
     folder = settings.nearPath
     isOpen = settings.isOpen
-    self.book = book
+    self.connector = connector
     self.log = log
   }
 
@@ -33,9 +33,9 @@ final class Neighbours: @unchecked Sendable {
 
   private func beginNetwork() {
     if !isOpen { return }
-    network = LocalPeers(book.host) { [book] peer, places in
-      if book.link(to: peer) == nil, book.peers.count < Limits.anycastNeighbours {
-        book.reach(peer, at: places.withoutNames) { _ in }
+    network = LocalPeers(connector.host) { [connector] peer, places in
+      if connector.link(to: peer) == nil, connector.peers.count < Limits.anycastNeighbours {
+        connector.reach(peer, at: places.withoutNames) { _ in }
       }
     }
   }
@@ -49,7 +49,7 @@ final class Neighbours: @unchecked Sendable {
 
   /// Returns false when the file cannot be written.
   @discardableResult private func showAddresses() -> Bool {
-    let places = book.host.addresses.map(\.description).joined(separator: "\n")
+    let places = connector.host.addresses.map(\.description).joined(separator: "\n")
     do throws(Fault) {
       try Folder.make(folder)
       try PrivateFile.write(own, Array(places.utf8))
@@ -63,14 +63,14 @@ final class Neighbours: @unchecked Sendable {
   private func meetFiles() {
     let names = (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []
     for name in names.sorted().prefix(Limits.anycastNeighbours) {
-      guard let peer = try? PeerID(name), peer != book.host.id else { continue }
+      guard let peer = try? PeerID(name), peer != connector.host.id else { continue }
       meet(peer)
     }
   }
 
   private func meet(_ peer: PeerID) {
     let places = addresses(of: peer)
-    book.reach(peer, at: places) { [folder, log] reason in
+    connector.reach(peer, at: places) { [folder, log] reason in
       guard let reason else { return }
       log.debug("a neighbour is gone", ["peer": .of(peer), "why": .of(reason)])
       // Left over from a daemon that was killed; a living one would have answered.

@@ -9,7 +9,7 @@ internal import WellKnownMessages
 
 /// The agent's calls about its daemon and peers: `agentanycast.v1.NodeService`, without tasks.
 final class NodeCalls: @unchecked Sendable {
-  private let book: PeerBook
+  private let connector: PeerConnector
   private let cards: CardExchange
   private let settings: SidecarSettings
   private let startedAt: Instant
@@ -25,12 +25,12 @@ final class NodeCalls: @unchecked Sendable {
   var onToolSkills: ((Set<String>) -> Void)?
 
   init(
-    _ settings: SidecarSettings, _ book: PeerBook, _ cards: CardExchange,
+    _ settings: SidecarSettings, _ connector: PeerConnector, _ cards: CardExchange,
     _ programs: AgentPrograms, startedAt: Instant
   ) {
     self.programs = programs
     self.settings = settings
-    self.book = book
+    self.connector = connector
     self.cards = cards
     self.startedAt = startedAt
     programs.onCard = { [unowned self] card, isPresent in
@@ -64,14 +64,15 @@ final class NodeCalls: @unchecked Sendable {
 
   var info: AnycastNodeInfo {
     AnycastNodeInfo(
-      peerID: book.host.id.description, listenAddresses: book.host.addresses.map(\.description),
-      connectedPeers: Int32(clamping: book.peers.count), startedAt: ProtoTimestamp(startedAt),
+      peerID: connector.host.id.description,
+      listenAddresses: connector.host.addresses.map(\.description),
+      connectedPeers: Int32(clamping: connector.peers.count), startedAt: ProtoTimestamp(startedAt),
       version: PosthouseVersion.text)
   }
 
   /// Connected peers.
   var peers: [AnycastPeerInfo] {
-    let ids = book.peers.keys.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }
+    let ids = connector.peers.keys.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }
     return ids.compactMap { describe($0) }
   }
 
@@ -131,11 +132,11 @@ final class NodeCalls: @unchecked Sendable {
       card.skills += tools.skills.filter { !own.contains($0.id) }
     }
     var part = card.p2pExtension ?? AnycastP2PExtension()
-    let own = AnycastP2PExtension.naming(book.host.id)
+    let own = AnycastP2PExtension.naming(connector.host.id)
     part.peerID = own.peerID
     part.didKey = own.didKey
     part.supportedTransports = ["tcp", "quic"]
-    part.relayAddresses = book.host.addresses.filter { $0.circuit != nil }.map(\.description)
+    part.relayAddresses = connector.host.addresses.filter { $0.circuit != nil }.map(\.description)
     if part.didWeb.isEmpty { part.didWeb = settings.webName }
     if part.didDns.isEmpty, !settings.domainName.isEmpty {
       part.didDns = "did:dns:" + settings.domainName
@@ -145,7 +146,8 @@ final class NodeCalls: @unchecked Sendable {
   }
 
   private func describe(_ peer: PeerID) -> AnycastPeerInfo? {
-    guard let entry = book.peers[peer], let link = book.link(to: peer) ?? entry.links.first
+    guard let entry = connector.peers[peer],
+      let link = connector.link(to: peer) ?? entry.links.first
     else { return nil }
     let addresses = link.identify?.addresses.map(\.description) ?? []
     return AnycastPeerInfo(
@@ -162,7 +164,7 @@ final class NodeCalls: @unchecked Sendable {
     if addresses.count < request.addresses.count, addresses.isEmpty {
       return answer(.failure(GrpcError(.invalidArgument, "no address is a multiaddr")))
     }
-    book.names.find(request.peerID) { [self] found in
+    connector.names.find(request.peerID) { [self] found in
       switch found {
       case .failure(let error): answer(.failure(error))
       case .success(let peer): connect(peer, at: addresses, answer)
@@ -174,7 +176,7 @@ final class NodeCalls: @unchecked Sendable {
     _ peer: PeerID, at addresses: [Multiaddr],
     _ answer: @escaping (Result<AnycastConnectPeerResponse, GrpcError>) -> Void
   ) {
-    book.reach(peer, at: addresses) { [self] reason in
+    connector.reach(peer, at: addresses) { [self] reason in
       if let reason {
         return answer(.failure(GrpcError(.unavailable, "\(peer) is not reached: \(reason)")))
       }
@@ -190,7 +192,7 @@ final class NodeCalls: @unchecked Sendable {
     _ text: String, isLocal: Bool = true,
     _ answer: @escaping (Result<AnycastGetPeerCardResponse, GrpcError>) -> Void
   ) {
-    book.names.find(text, isLocal: isLocal) { [cards] found in
+    connector.names.find(text, isLocal: isLocal) { [cards] found in
       switch found {
       case .failure(let error): answer(.failure(error))
       case .success(let peer):

@@ -56,36 +56,36 @@ public final class Sidecar: @unchecked Sendable {
     host.proxies = .current
     host.pingInterval = Self.pingInterval
     let outbound = OutboundClient(settings.outbound, web, proxies: .current, on: loop)
-    let book = PeerBook(host, outbound)
-    let cards = CardExchange(book)
-    let directory = try Directory(settings, book, cards, log)
+    let connector = PeerConnector(host, outbound)
+    let cards = CardExchange(connector)
+    let directory = try Directory(settings, connector, cards, log)
     self.directory = directory
-    try Self.recall(store, book, cards)
-    let tasks = try TaskHost(settings, book, Mailbox(book), store, log)
+    try Self.recall(store, connector, cards)
+    let tasks = try TaskHost(settings, connector, Mailbox(connector), store, log)
     self.tasks = tasks
     server = GrpcServer(loops: [loop], settings: Self.patient)
-    neighbours = settings.isFoundNearby ? Neighbours(settings, book, log) : nil
+    neighbours = settings.isFoundNearby ? Neighbours(settings, connector, log) : nil
     programs = try Self.recallPrograms(store, tasks, directory, host.id)
     let startedAt = loop.call { loop.now.wall } ?? .zero
-    let calls = NodeCalls(settings, book, cards, programs, startedAt: startedAt)
+    let calls = NodeCalls(settings, connector, cards, programs, startedAt: startedAt)
     if settings.registers { calls.onCard = { directory.register($0) } }
     calls.onToolSkills = { tasks.setToolSkills($0) }
     calls.register(on: server)
     let caller = A2ACaller(tasks, outbound, outageLife: settings.queueLife, log)
-    let taskCalls = TaskCalls(tasks, book, cards, directory, programs, caller)
+    let taskCalls = TaskCalls(tasks, connector, cards, directory, programs, caller)
     taskCalls.register(on: server)
     proxy = settings.proxied.isEmpty ? nil : McpProxy(settings.proxied, calls, tasks, log)
     health.register(on: server)
     health.set(NodeService.serviceName, .serving)
     ReflectionServer(services: [NodeService.serviceName, "grpc.health.v1.Health"])
       .register(on: server)
-    try begin(settings, book, cards, calls)
+    try begin(settings, connector, cards, calls)
     _ = loop.call { caller.resume(tasks.outside) }
     announce("PEER_ID=\(host.id)")
     for address in loop.call({ host.addresses }) ?? [] {
       announce("LISTEN_ADDR=\(address)/p2p/\(host.id)")
     }
-    try serve(settings, book, cards, bridgeAccess)
+    try serve(settings, connector, cards, bridgeAccess)
     try serve(McpTools(calls, taskCalls, tasks, directory), settings, toolsAccess)
     try serve(settings.calls)
     log.info("serving", ["peer": .of(host.id), "calls": .of(settings.calls)])
@@ -93,16 +93,16 @@ public final class Sidecar: @unchecked Sendable {
 
   /// Peers stay known over restarts: a task may wait for one.
   private static func recall(
-    _ store: TaskStore, _ book: PeerBook, _ cards: CardExchange
+    _ store: TaskStore, _ connector: PeerConnector, _ cards: CardExchange
   ) throws(Fault) {
     try store.load(.places) { peer, bytes in
       let lines = String(decoding: bytes, as: UTF8.self).split(separator: "\n")
-      book.remember(peer, at: lines.compactMap { try? Multiaddr(String($0)) })
+      connector.remember(peer, at: lines.compactMap { try? Multiaddr(String($0)) })
     }
     try store.load(.card) { peer, bytes in
       if let card = try? AnycastAgentCard(decoding: bytes) { cards.keep(card, of: peer) }
     }
-    book.onPlaces = { peer, places in
+    connector.onPlaces = { peer, places in
       let text = places.map { $0.map(\.description).joined(separator: "\n") }
       store.keep(.places, of: peer, text.map { Array($0.utf8) })
     }
@@ -137,24 +137,25 @@ public final class Sidecar: @unchecked Sendable {
 
   /// Listens to peers, and connects to those that are known.
   private func begin(
-    _ settings: SidecarSettings, _ book: PeerBook, _ cards: CardExchange, _ calls: NodeCalls
+    _ settings: SidecarSettings, _ connector: PeerConnector, _ cards: CardExchange,
+    _ calls: NodeCalls
   ) throws(Fault) {
-    let bootstrap = Bootstrap(settings, book, log)
+    let bootstrap = Bootstrap(settings, connector, log)
     bootstrap.onRelay = { calls.refresh() }
     _ = loop.call { [neighbours, tasks, directory] in
       // The host keeps it.
-      if settings.punchesHoles { _ = HolePuncher(book.host) }
-      if settings.usesRelays { book.relays = settings.bootstrap }
-      book.search = { neighbours?.addresses(of: $0) ?? [] }
+      if settings.punchesHoles { _ = HolePuncher(connector.host) }
+      if settings.usesRelays { connector.relays = settings.bootstrap }
+      connector.search = { neighbours?.addresses(of: $0) ?? [] }
       // The receiver of a task wants to know whose it is: cards first.
-      book.onConnected = { peer, _ in
-        cards.ask(peer) { _ in if book.link(to: peer) != nil { tasks.receiveConnected(peer) } }
+      connector.onConnected = { peer, _ in
+        cards.ask(peer) { _ in if connector.link(to: peer) != nil { tasks.receiveConnected(peer) } }
       }
-      book.onLost = { peer in
+      connector.onLost = { peer in
         tasks.receiveLost(peer)
         bootstrap.receiveLost(peer)
       }
-      book.host.onCertificateRotation = { calls.refresh() }
+      connector.host.onCertificateRotation = { calls.refresh() }
       tasks.onMissing = { directory.locate($0) }
       tasks.onSearch = { directory.reachWorkers(with: $0, $1) }
       tasks.begin()
@@ -163,9 +164,9 @@ public final class Sidecar: @unchecked Sendable {
     _ = loop.call { [neighbours, tasks, directory, log] in
       neighbours?.begin()
       bootstrap.begin()
-      AddressWatch(on: book.host.loop) {
+      AddressWatch(on: connector.host.loop) {
         log.info("the IP addresses of this machine have changed")
-        book.host.tellPeers()
+        connector.host.tellPeers()
         directory.receiveAddressChange()
         calls.refresh()
         neighbours?.receiveAddressChange()
@@ -187,14 +188,15 @@ public final class Sidecar: @unchecked Sendable {
 
   /// Serves what is switched on over HTTP.
   private func serve(
-    _ settings: SidecarSettings, _ book: PeerBook, _ cards: CardExchange, _ access: PortAccess?
+    _ settings: SidecarSettings, _ connector: PeerConnector, _ cards: CardExchange,
+    _ access: PortAccess?
   ) throws(Fault) {
     do throws(SocketError) {
       if let place = settings.bridge, let access {
         let sender =
           settings.webhooks.isEmpty
           ? nil : A2AHookSender(settings.webhooks, web, loop, log)
-        let desk = A2ADesk(tasks, book.host, sender)
+        let desk = A2ADesk(tasks, connector.host, sender)
         let calls = GrpcServer(loops: [loop])
         A2AGrpc.register(desk, access, on: calls)
         let server = HttpServer(
@@ -202,20 +204,20 @@ public final class Sidecar: @unchecked Sendable {
         ) { _ in
           HttpBridge(
             desk, cards, access, place: settings.bridgePlace, cardVersion: settings.cardVersion,
-            document: DidDocument.served(settings.webName, book.host.id))
+            document: DidDocument.served(settings.webName, connector.host.id))
         }
         let listener = try access.listen(server, at: place, on: loop)
         log.info("A2A over HTTP", ["address": .of(listener.endpoint)])
       }
       if let place = settings.anp {
         let server = HttpServer(loops: [loop], bodyBytes: Limits.anycastFrameBytes) { _ in
-          AnpServer(tasks, cards, book.host.id)
+          AnpServer(tasks, cards, connector.host.id)
         }
         let listener = try server.listen(place)
         log.info("ANP", ["address": .of(listener.endpoint)])
       }
       if let place = settings.figures {
-        let server = HttpServer(loops: [loop]) { _ in Figures(tasks, book, settings) }
+        let server = HttpServer(loops: [loop]) { _ in Figures(tasks, connector, settings) }
         let listener = try server.listen(place)
         log.info("metrics", ["address": .of(listener.endpoint)])
       }
@@ -272,7 +274,7 @@ public final class Sidecar: @unchecked Sendable {
     health.setAll(.notServing)
     _ = loop.call { [programs] in programs.close() }
     tasks.flush()
-    server.closeAll(.unavailable, "the daemon ends")
+    server.closeAll(.unavailable, "the daemon is stopping")
     let host = host
     // The second turn begins when what was written in the first one has left.
     _ = loop.call { host.close() }

@@ -130,7 +130,7 @@ final class SidecarMetrics: Sendable {
 
   private func closed(_ direction: Direction) -> CounterID {
     metrics.counter(
-      "agentanycast_connections_closed_total", "Connections to peers that have ended.",
+      "agentanycast_connections_closed_total", "Connections to peers that have closed.",
       ["direction": direction.rawValue])
   }
 

@@ -21,7 +21,7 @@ enum SidecarSchema {
       key(
         "bootstrap_peers", .list, "", "Peers to stay connected to: /ip4/.../tcp/.../p2p/ID,...",
         "--bootstrap-peers", "ADDRESSES"),
-      key("offline_queue_ttl", .duration, "24h", "How long tasks wait for a peer that is away."),
+      key("offline_queue_ttl", .duration, "24h", "How long tasks wait for a peer that is down."),
       key(
         "abandoned_task_ttl", .duration, "1h",
         "How long a task stays open whose agent took it and has gone."),
@@ -70,7 +70,7 @@ enum SidecarSchema {
       "The version of A2A whose card a caller gets who sends no A2A-Version."),
     key(
       "bridge.webhooks", .list, "",
-      "Servers that callers may have told of their tasks: HOST or HOST:PORT,..."),
+      "Servers that callers may name as webhooks for their tasks: HOST or HOST:PORT,..."),
     key("bridge.cors_origins", .list, "*", "Taken, without an effect: no site's pages may call."),
     key(
       "outbound.hosts", .list, "",

@@ -7,14 +7,14 @@ internal import TaskMessages
 /// Agents by their skills without a registry: each one is a provider of its skills in libp2p's hash table. Strangers keep these
 /// records, so an agent counts once it is connected and its own card names the skill. Used on the daemon's loop.
 final class SkillTable: @unchecked Sendable {
-  private let book: PeerBook
+  private let connector: PeerConnector
   private let cards: CardExchange
   private let table: KadService
 
-  init(_ mode: KadService.Mode, _ book: PeerBook, _ cards: CardExchange) {
-    self.book = book
+  init(_ mode: KadService.Mode, _ connector: PeerConnector, _ cards: CardExchange) {
+    self.connector = connector
     self.cards = cards
-    table = KadService(book.host, mode)
+    table = KadService(connector.host, mode)
   }
 
   /// AgentAnycast's key of a skill.
@@ -30,7 +30,7 @@ final class SkillTable: @unchecked Sendable {
   /// Connects to agents that are said to have the skill. `met` is called when one has shown its card, `ended` once there are no
   /// others to come.
   func meet(_ skill: String, met: @escaping () -> Void, ended: @escaping () -> Void) {
-    var seen: Set<PeerID> = [book.host.id]
+    var seen: Set<PeerID> = [connector.host.id]
     // The search itself, and each agent that it leads to.
     var open = 1
     let leave = {
@@ -38,10 +38,10 @@ final class SkillTable: @unchecked Sendable {
       if open == 0 { ended() }
     }
     table.findProviders(of: Self.key(of: skill), count: Limits.anycastTableAgents) {
-      [book, cards] agent in
+      [connector, cards] agent in
       guard seen.count <= Limits.anycastTableAgents, seen.insert(agent.id).inserted else { return }
       open += 1
-      book.reach(agent.id, at: agent.addresses) { reason in
+      connector.reach(agent.id, at: agent.addresses) { reason in
         if reason != nil { return leave() }
         cards.ask(agent.id) { card in
           if card != nil { met() }
@@ -55,8 +55,8 @@ final class SkillTable: @unchecked Sendable {
 
   /// Connects to a peer that is not where it was.
   func locate(_ peer: PeerID) {
-    table.findPeer(peer) { [book] places in
-      if !places.isEmpty { book.reach(peer, at: places) { _ in } }
+    table.findPeer(peer) { [connector] places in
+      if !places.isEmpty { connector.reach(peer, at: places) { _ in } }
     }
   }
 }
@@ -70,7 +70,7 @@ final class SkillSearch {
   private let wait: (_ seconds: Int64, _ end: @escaping () -> Void) -> Void
   private var done: ((Registrations?) -> Void)?
   /// The registries' answer; nil until one has answered.
-  private var told: Registrations?
+  private var reported: Registrations?
   private var registriesAreHeard = false
   private var tableIsHeard: Bool
   private var isHurried = false
@@ -88,8 +88,8 @@ final class SkillSearch {
     if hasTable { wait(Limits.anycastTableSeconds) { self.receiveTableEnd() } }
   }
 
-  func receiveRegistries(_ told: Registrations?) {
-    self.told = told
+  func receiveRegistries(_ reported: Registrations?) {
+    self.reported = reported
     registriesAreHeard = true
     goOn()
   }
@@ -102,7 +102,7 @@ final class SkillSearch {
   /// An agent has shown its card, or a registry has named some.
   func goOn() {
     guard done != nil, registriesAreHeard else { return }
-    let all = (told ?? []) + near()
+    let all = (reported ?? []) + near()
     if !tableIsHeard {
       if !all.isEmpty, !isHurried {
         isHurried = true
@@ -112,6 +112,6 @@ final class SkillSearch {
     }
     let tell = done
     done = nil
-    tell?(told == nil && all.isEmpty ? nil : all)
+    tell?(reported == nil && all.isEmpty ? nil : all)
   }
 }

@@ -11,7 +11,7 @@ internal import Tasks
 /// The agent's calls about tasks: the other half of `agentanycast.v1.NodeService`.
 final class TaskCalls: @unchecked Sendable {
   private let tasks: TaskHost
-  private let book: PeerBook
+  private let connector: PeerConnector
   private let cards: CardExchange
   private let directory: Directory
   private let programs: AgentPrograms
@@ -19,13 +19,13 @@ final class TaskCalls: @unchecked Sendable {
   private let caller: A2ACaller
 
   init(
-    _ tasks: TaskHost, _ book: PeerBook, _ cards: CardExchange, _ directory: Directory,
+    _ tasks: TaskHost, _ connector: PeerConnector, _ cards: CardExchange, _ directory: Directory,
     _ programs: AgentPrograms, _ caller: A2ACaller
   ) {
     self.programs = programs
     self.caller = caller
     self.tasks = tasks
-    self.book = book
+    self.connector = connector
     self.cards = cards
     self.directory = directory
   }
@@ -101,7 +101,7 @@ final class TaskCalls: @unchecked Sendable {
     }
     switch request.target {
     case .peerID(let name)?:
-      book.names.find(name, isLocal: isLocal) { [self] found in
+      connector.names.find(name, isLocal: isLocal) { [self] found in
         switch found {
         case .failure(let error): _ = answer(.failure(error))
         case .success(let peer): send(request, message, to: peer, answer)
@@ -139,10 +139,10 @@ final class TaskCalls: @unchecked Sendable {
     _ answer: SendAnswer
   ) {
     // Somebody who was there before gets the task when he comes back.
-    if peer == book.host.id || book.knows(peer) {
+    if peer == connector.host.id || connector.knows(peer) {
       return post(request, message, to: peer, answer)
     }
-    book.reach(peer) { [self] reason in
+    connector.reach(peer) { [self] reason in
       if let reason {
         _ = answer(.failure(GrpcError(.unavailable, "\(peer) is not reached: \(reason)")))
       } else {
@@ -153,7 +153,7 @@ final class TaskCalls: @unchecked Sendable {
 
   /// Any order but one: the own agent is asked when nobody else is there.
   private func order(_ agents: [AnycastSkillRegistration]) -> [AnycastSkillRegistration] {
-    let own = book.host.id.description
+    let own = connector.host.id.description
     return agents.filter { $0.peerID != own }.shuffled() + agents.filter { $0.peerID == own }
   }
 
@@ -173,8 +173,8 @@ final class TaskCalls: @unchecked Sendable {
       return offer(
         request, message, to: agents.dropFirst(), "\(agent.peerID) is no peer id", answer)
     }
-    if peer == book.host.id { return post(request, message, to: peer, answer) }
-    book.reach(peer, at: agent.places) { [self] reason in
+    if peer == connector.host.id { return post(request, message, to: peer, answer) }
+    connector.reach(peer, at: agent.places) { [self] reason in
       if let reason {
         offer(request, message, to: agents.dropFirst(), "\(peer): \(reason)", answer)
       } else {

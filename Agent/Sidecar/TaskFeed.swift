@@ -30,7 +30,7 @@ final class TaskFeed<Request: ProtoMessage>: GrpcHandler {
 
   func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
     guard subscription == nil, let request = try? unsafe Request(decoding: bytes) else {
-      return call.finish(.invalidArgument, "the call takes one \(Request.fullName)")
+      return call.finish(.invalidArgument, "the call requires one \(Request.fullName)")
     }
     guard let connection = call.connection else { return }
     let made = tasks.run { engine, _, _ throws(TaskFault) in try subscribe(request, &engine) }
@@ -58,7 +58,7 @@ final class TaskFeed<Request: ProtoMessage>: GrpcHandler {
   }
 
   func receiveHalfClose(on call: GrpcCall) {
-    if subscription == nil { call.finish(.invalidArgument, "the call takes a request") }
+    if subscription == nil { call.finish(.invalidArgument, "the call requires a request") }
   }
 
   func receiveDrained(_ bytes: Int, on call: GrpcCall) {

@@ -13,7 +13,7 @@ final class TaskHost: @unchecked Sendable {
   private var engine: TaskEngine
   let loop: EventLoop
   private let store: TaskStore
-  private let book: PeerBook
+  private let connector: PeerConnector
   private let mailbox: Mailbox
   private let log: Log
   /// Of the calls since the last write began.
@@ -33,17 +33,17 @@ final class TaskHost: @unchecked Sendable {
   var onSearch: ((String, @escaping ([PeerID]) -> Void) -> Void)?
 
   init(
-    _ settings: SidecarSettings, _ book: PeerBook, _ mailbox: Mailbox, _ store: TaskStore,
+    _ settings: SidecarSettings, _ connector: PeerConnector, _ mailbox: Mailbox, _ store: TaskStore,
     _ log: Log
   ) throws(Fault) {
-    var own = TaskSettings(own: book.host.id, seed: Random.bytes(32))
+    var own = TaskSettings(own: connector.host.id, seed: Random.bytes(32))
     own.letterLife = settings.queueLife
     own.aloneLife = settings.aloneLife
     own.silentLife = settings.silentLife
     own.allowedPeers = settings.allowedPeers
     engine = TaskEngine(settings: own)
-    loop = book.host.loop
-    self.book = book
+    loop = connector.host.loop
+    self.connector = connector
     self.mailbox = mailbox
     self.store = store
     self.log = log
@@ -134,38 +134,39 @@ final class TaskHost: @unchecked Sendable {
 
   private func commit() {
     let made = effects
-    let told = answers
+    let callbacks = answers
     effects = TaskEffects()
     answers = []
-    if made.rows.isEmpty { return carryOut(made, told, keptUpTo: engine.lastPlace) }
+    if made.rows.isEmpty { return carryOut(made, callbacks, persistedUpTo: engine.lastPlace) }
     isWriting = true
-    write(made, told, keptUpTo: engine.lastPlace)
+    write(made, callbacks, persistedUpTo: engine.lastPlace)
   }
 
   /// `place`: of the last task for the agent that is in these rows, or was written before them.
-  private func write(_ made: TaskEffects, _ told: [() -> Void], keptUpTo place: UInt64) {
+  private func write(_ made: TaskEffects, _ callbacks: [() -> Void], persistedUpTo place: UInt64) {
     // Only this loop calls what is handed over.
-    nonisolated(unsafe) let told = told
+    nonisolated(unsafe) let callbacks = callbacks
     store.write(made.rows) { [self] fault in
       loop.post { [self] in
         guard let fault else {
           isWriting = false
-          unsafe carryOut(made, told, keptUpTo: place)
+          unsafe carryOut(made, callbacks, persistedUpTo: place)
           return
         }
         log.error("tasks cannot be written; trying again", ["why": .of(fault)])
         loop.schedule(after: .seconds(1)) { [self] in
-          unsafe write(made, told, keptUpTo: place)
+          unsafe write(made, callbacks, persistedUpTo: place)
         }
       }
     }
   }
 
-  private func carryOut(_ made: TaskEffects, _ told: [() -> Void], keptUpTo place: UInt64) {
-    engine.keptPlace = place
+  private func carryOut(_ made: TaskEffects, _ callbacks: [() -> Void], persistedUpTo place: UInt64)
+  {
+    engine.persistedPlace = place
     for mail in made.mail { mailbox.send(mail.envelopes, to: mail.peer) }
     for peer in made.reach {
-      book.reach(peer) { [weak self] reason in if reason != nil { self?.onMissing?(peer) } }
+      connector.reach(peer) { [weak self] reason in if reason != nil { self?.onMissing?(peer) } }
     }
     for skill in made.searches {
       onSearch?(skill) { [weak self] workers in
@@ -174,7 +175,7 @@ final class TaskHost: @unchecked Sendable {
         }
       }
     }
-    for answer in told { answer() }
+    for answer in callbacks { answer() }
     for subscription in made.wakes { readers[subscription]?() }
     for sending in made.sendings { writers[sending]?() }
     for ending in made.endings { SidecarMetrics.shared.count(ending) }

@@ -84,9 +84,11 @@ struct AgentPool: Sendable {
     agents[number] = agent
   }
 
-  /// Takes the agent's next unread task, if its place is at most `keptPlace`. The task may have left the inbox since.
-  mutating func next(for number: UInt64, upTo keptPlace: UInt64) -> Delivery? {
-    guard let first = agents[number]?.unread.first, first.place <= keptPlace else { return nil }
+  /// Takes the agent's next unread task, if its place is at most `persistedPlace`. The task may have left the inbox since.
+  mutating func next(for number: UInt64, upTo persistedPlace: UInt64) -> Delivery? {
+    guard let first = agents[number]?.unread.first, first.place <= persistedPlace else {
+      return nil
+    }
     return agents[number]?.unread.pop()
   }
 }

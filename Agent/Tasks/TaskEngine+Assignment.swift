@@ -81,7 +81,7 @@ extension TaskEngine {
     for agent: UInt64, at now: Now, into effects: inout TaskEffects
   ) -> TaskRecord? {
     if hasNewAgent { assignWaiting(at: now, into: &effects) }
-    while let (place, id) = agents.next(for: agent, upTo: keptPlace) {
+    while let (place, id) = agents.next(for: agent, upTo: persistedPlace) {
       if let record = records[id], record.place == place { return record }
     }
     return nil

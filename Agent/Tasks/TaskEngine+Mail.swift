@@ -167,21 +167,21 @@ extension TaskEngine {
       keep(record, into: &effects)
       records[record.id] = record
     }
-    settle(number, into: &effects)
+    dequeueLetter(number, into: &effects)
     pump(peer, at: now, into: &effects)
   }
 
   /// Takes a letter out of all lines. The next one of its task gets its turn.
-  private mutating func settle(_ number: UInt64, into effects: inout TaskEffects) {
+  private mutating func dequeueLetter(_ number: UInt64, into effects: inout TaskEffects) {
     guard var record = letters[number].flatMap({ records[$0.taskID] }) else {
       return remove(number, next: nil, into: &effects)
     }
-    settle(number, of: &record, into: &effects)
+    dequeueLetter(number, of: &record, into: &effects)
     records[record.id] = record
   }
 
   /// The same for a record that the caller stores.
-  mutating func settle(
+  mutating func dequeueLetter(
     _ number: UInt64, of record: inout TaskRecord, into effects: inout TaskEffects
   ) {
     let wasFirst = record.letters.first == number
@@ -211,7 +211,7 @@ extension TaskEngine {
   mutating func dropLetters(
     of record: inout TaskRecord, at now: Now, into effects: inout TaskEffects
   ) {
-    for number in record.letters.reversed() { settle(number, of: &record, into: &effects) }
+    for number in record.letters.reversed() { dequeueLetter(number, of: &record, into: &effects) }
     if let peer = record.peer { pump(peer, at: now, into: &effects) }
   }
 
@@ -303,7 +303,7 @@ extension TaskEngine {
       } else if letter.silences + 1 >= Limits.taskUpstreamTries,
         letter.taskID.isEmpty || records[letter.taskID]?.dialect == .upstream
       {
-        settle(number, into: &effects)
+        dequeueLetter(number, into: &effects)
       } else {
         letters[number]?.silences += 1
         dispatch(number, at: now, into: &effects)
@@ -323,7 +323,7 @@ extension TaskEngine {
         apply(&record, .failed, TaskEngine.note(unreachedReason), at: now, into: &effects)
         records[record.id] = record
       } else {
-        settle(number, into: &effects)
+        dequeueLetter(number, into: &effects)
       }
     }
     failOverdue(at: now, into: &effects)

@@ -93,7 +93,7 @@ extension TaskEngine {
     if graves[taskID] != nil || graves[TaskEngine.grave(taskID, attempt: envelope.attempt)] != nil
       || returns && envelope.attempt < known?.attempt ?? 0
     {
-      counts.copies += 1
+      counts.duplicates += 1
       acknowledge(envelope, to: peer, at: now, into: &effects)
       return
     }
@@ -133,7 +133,7 @@ extension TaskEngine {
         createdAt: stamp, updatedAt: stamp, targetSkillID: payload.targetSkillID,
         originatorPeerID: peer.description),
       role: .received, peer: peer, changedAt: now.wall)
-    _ = record.takes(envelope)
+    _ = record.accepts(envelope)
     record.attempt = envelope.attempt
     if let earlier = records[taskID] {
       record.updates = earlier.updates
@@ -190,8 +190,8 @@ extension TaskEngine {
   private mutating func isNew(
     _ envelope: AnycastEnvelope, to record: inout TaskRecord
   ) -> Bool {
-    if record.takes(envelope) || settings.faults.contains(.copiesTaken) { return true }
-    counts.copies += 1
+    if record.accepts(envelope) || settings.faults.contains(.duplicatesAccepted) { return true }
+    counts.duplicates += 1
     return false
   }
 
@@ -232,7 +232,7 @@ extension TaskEngine {
     let isNews = isNew(envelope, to: &record)
     // Whoever speaks of a task has it.
     if let first = record.letters.first, taskLetter(of: record)?.tries ?? 0 > 0 {
-      settle(first, of: &record, into: &effects)
+      dequeueLetter(first, of: &record, into: &effects)
     }
     if isNews, case .taskStatusUpdate(let update)? = envelope.payload,
       receiveAssignment(update.assignment, of: &record, at: now, into: &effects)
@@ -296,14 +296,14 @@ extension TaskEngine {
     if let record = records[taskID], record.peer == peer {
       answer = TaskEngine.fit(record.task, into: Limits.taskContentBytes)
     }
-    var told = peers[peer]?.answers ?? (bytes: 0, since: now.monotonic)
-    if told.since + .seconds(1) <= now.monotonic { told = (bytes: 0, since: now.monotonic) }
-    told.bytes += answer.encodedSize
-    guard told.bytes <= Limits.taskAnswerBytes else {
+    var answered = peers[peer]?.answers ?? (bytes: 0, since: now.monotonic)
+    if answered.since + .seconds(1) <= now.monotonic { answered = (bytes: 0, since: now.monotonic) }
+    answered.bytes += answer.encodedSize
+    guard answered.bytes <= Limits.taskAnswerBytes else {
       counts.crowded += 1
       return
     }
-    peers[peer]?.answers = told
+    peers[peer]?.answers = answered
     acknowledge(envelope, to: peer, at: now, into: &effects)
     say(
       .getTaskResponse(AnycastGetTaskResponsePayload(task: answer)), attempt: envelope.attempt,

@@ -56,7 +56,7 @@ extension TaskEngine {
     guard record.dialect != .upstream else {
       throw TaskFault(
         .failedPrecondition,
-        "the sender's daemon takes no streams: complete the task with the artifact")
+        "the sender's daemon accepts no streams: complete the task with the artifact")
     }
     guard start.encodedSize <= Limits.taskChunkBytes else {
       throw .tooLarge("the start", start.encodedSize)
@@ -80,7 +80,7 @@ extension TaskEngine {
     into effects: inout TaskEffects
   ) throws(TaskFault) {
     guard let state = sendings[sending.number], !state.isClosed else {
-      throw TaskFault(.failedPrecondition, "the stream has ended")
+      throw TaskFault(.failedPrecondition, "the stream is closed")
     }
     if let fault = state.fault { throw fault }
     guard chunk.data.count <= Limits.taskChunkBytes else {
@@ -290,7 +290,7 @@ extension TaskEngine {
       if sendings[number]?.peer == nil { endUnread(number, at: now, into: &effects) }
       guard let sending = sendings[number], !sending.pieces.isEmpty else { continue }
       if sending.movedAt + still <= now.monotonic {
-        fail(number, TaskFault(.aborted, "the receiver takes no more"), into: &effects)
+        fail(number, TaskFault(.aborted, "the receiver accepts no more"), into: &effects)
       } else if sending.dueAt <= now.monotonic {
         sendPieces(number, at: now, into: &effects)
       } else {

@@ -159,7 +159,7 @@ extension TaskEngine {
         : record.stream.incoming.values.allSatisfy { $0.movedAt + pause < now.monotonic }
       let isOld =
         record.isEnded
-        && record.changedAt + .seconds(Limits.taskStreamKeptSeconds) < now.wall
+        && record.changedAt + .seconds(Limits.taskStreamRetentionSeconds) < now.wall
       if isOld || (isLeft && streamBytes >= Limits.taskStreamsBytes / 2) {
         forgetStream(of: record.id)
       }

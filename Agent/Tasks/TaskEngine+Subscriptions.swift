@@ -98,7 +98,8 @@ extension TaskEngine {
       }
     case .inbox(let place):
       let at = firstInbox(from: place + 1)
-      guard at < inbox.count, inbox[at].place <= keptPlace, let record = records[inbox[at].taskID]
+      guard at < inbox.count, inbox[at].place <= persistedPlace,
+        let record = records[inbox[at].taskID]
       else { return nil }
       subscriptions[subscription.number] = .inbox(place: inbox[at].place)
       return .task(TaskEngine.fit(record.task, into: Limits.taskContentBytes))

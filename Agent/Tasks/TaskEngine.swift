@@ -13,7 +13,7 @@ public struct TaskFaults: OptionSet, Sendable {
   /// All envelopes of a task leave at once.
   public static let unordered = TaskFaults(rawValue: 2)
   /// A copy of an envelope counts as a new one.
-  public static let copiesTaken = TaskFaults(rawValue: 4)
+  public static let duplicatesAccepted = TaskFaults(rawValue: 4)
   /// Only mail is a reason to connect to a peer, an open task is none.
   public static let noReconnect = TaskFaults(rawValue: 8)
   /// A recall takes effect although an agent has the task.
@@ -54,7 +54,7 @@ public struct TaskCounts: Equatable, Sendable {
   /// Ended tasks by status: completed, failed, canceled, rejected.
   public var ended: [AnycastTaskStatus: Int] = [:]
   /// Copies of envelopes that had been taken.
-  public var copies = 0
+  public var duplicates = 0
   /// Envelopes that break the rules, of unknown types, or about tasks that the peer has no part in.
   public var refused = 0
   /// Envelopes that found no room and were not acknowledged.
@@ -88,7 +88,7 @@ public struct TaskEngine: Sendable {
   public internal(set) var lastPlace: UInt64 = 0
   /// Tasks up to this place are on the disk: agents get no others, as one could report on a task that a crash takes away. For a
   /// host that goes on while it writes: it sets `lastPlace` as it was before the write, once that is done.
-  public var keptPlace = UInt64.max
+  public var persistedPlace = UInt64.max
   /// Envelopes that wait for an acknowledgement or their turn.
   var letters: [UInt64: TaskLetter] = [:]
   var letterNumbers: [String: UInt64] = [:]

@@ -102,7 +102,7 @@ struct TaskRecord: Sendable {
   }
 
   /// Whether an envelope of the peer is new; it is remembered then.
-  mutating func takes(_ envelope: AnycastEnvelope) -> Bool {
+  mutating func accepts(_ envelope: AnycastEnvelope) -> Bool {
     if envelope.sequence > 0 {
       dialect = .counted
       guard envelope.sequence > taken else { return false }

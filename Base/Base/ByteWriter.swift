@@ -21,7 +21,7 @@
   }
 
   @inlinable public mutating func advance(_ n: Int) {
-    invariant(n >= 0 && count &+ n <= capacity, "advanced past the reserved room")
+    invariant(n >= 0 && count &+ n <= capacity, "advanced past the reserved space")
     used &+= n
   }
 

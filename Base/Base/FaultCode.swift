@@ -187,7 +187,7 @@ public enum FaultCode: String, Sendable, CaseIterable {
     case .groupInfoStale: "The channel's last commit came without a GroupInfo: the one before tells of an earlier epoch."
     case .welcomesFull: "Too many Welcomes of this channel wait for their joiners."
     case .producerStale: "This producer sequence is older than the channel remembers and was not found."
-    case .retentionPassed: "The messages asked for are no longer kept."
+    case .retentionPassed: "The messages asked for are no longer stored."
     case .stalled: "The subscriber took no byte for stall_timeout, or its queue ran over."
     case .damaged: "A stored record fails its checksum and is not served."
     case .nameCollision: "Two channel names have one channel id."
@@ -228,7 +228,7 @@ public enum FaultCode: String, Sendable, CaseIterable {
     case .groupInfoStale: "Have a member commit with a GroupInfo, or join by a Welcome."
     case .welcomesFull: "Commit again once joiners have fetched theirs; a Welcome expires after seven days."
     case .producerStale: "Read the channel from the last acknowledged sequence before publishing on."
-    case .retentionPassed: "Read from the oldest kept sequence."
+    case .retentionPassed: "Read from the oldest stored sequence."
     case .stalled: "Read faster, and connect again."
     case .damaged: "Run `posthouse channel verify`; restore from a backup."
     case .nameCollision: "Rename one of them."
@@ -243,7 +243,7 @@ public enum FaultCode: String, Sendable, CaseIterable {
     case .registryFull: "Register with another relay, or raise registry.capacity."
     case .badCertificate: "Inspect the file with `posthouse tls show FILE`, and correct or replace it."
     case .outputLost: "Free space where the output goes, or redirect it. Check the command's effect before you repeat it."
-    case .clientOutdated: "pip install 'slim-bindings>=1.0.1', and write the app for it; all apps that talk with each other then want 1.x, or all 2.x and 3.x."
+    case .clientOutdated: "pip install 'slim-bindings>=1.0.1', and write the app for it; all apps that talk with each other then require 1.x, or all 2.x and 3.x."
     }
   }
 }

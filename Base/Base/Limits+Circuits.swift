@@ -30,7 +30,7 @@ extension Limits {
   /// Calls of an address that may fail in a row before further ones have to wait, and seconds of the longest wait: 1, then twice
   /// as long each time.
   public static let p2pFreeFailures = 3
-  public static let p2pMostPatienceSeconds: Int64 = 10
+  public static let p2pMaxDialTimeoutSeconds: Int64 = 10
   /// Addresses whose failures are remembered; of further ones nothing is.
   public static let p2pFailedAddresses = 1_000
   /// Bytes of a datagram that peers on the same network find each other by, and addresses that count in it; more are not read.

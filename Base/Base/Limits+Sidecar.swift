@@ -40,9 +40,9 @@ extension Limits {
   public static let a2aLineBytes = 4 << 20
   public static let a2aStallSeconds: Int64 = 20
   /// Bytes of artifacts in pieces that a task keeps for later callers. An artifact that does not fit reaches its followers only.
-  public static let a2aKeptBytes = taskContentBytes
+  public static let a2aRetainedBytes = taskContentBytes
   /// The same for all tasks together; beyond, the oldest artifacts are forgotten.
-  public static let a2aKeptTotalBytes = 64 << 20
+  public static let a2aRetainedTotalBytes = 64 << 20
   /// Seconds between two signs of life in a stream without events: proxies and clients give up a silent one.
   public static let a2aSilenceSeconds: Int64 = 15
   /// Webhooks of one task; more are refused. Events that wait for a webhook; beyond, the oldest are dropped. Times that one is

@@ -28,10 +28,10 @@ extension Limits {
   public static let checkpointStallSeconds = 60
   /// Milliseconds between trial writes while the disk has no room; they double up to the second number while the
   /// trials succeed and the log still cannot be written.
-  public static let roomTrialMilliseconds = 500
-  public static let roomTrialMostMilliseconds = 16_000
+  public static let spaceProbeMilliseconds = 500
+  public static let spaceProbeMaxMilliseconds = 16_000
   /// Bytes of free room that a trial write wants besides those for the rows in memory: opening the database anew takes as many.
-  public static let roomTrialBytes = 4 << 20
+  public static let spaceProbeBytes = 4 << 20
   /// Milliseconds that readers get to end before a database is opened anew; else it is tried later. Seconds it gets to
   /// close; else the process ends.
   public static let reopenWaitMilliseconds = 2_000

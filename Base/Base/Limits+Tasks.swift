@@ -69,7 +69,7 @@ extension Limits {
   /// Bytes of all streams that wait for subscribers; beyond, their senders wait, and from half of them on, streams are forgotten
   /// that nobody reads. Seconds that those of an ended task are kept otherwise.
   public static let taskStreamsBytes = 64 << 20
-  public static let taskStreamKeptSeconds: Int64 = 600
+  public static let taskStreamRetentionSeconds: Int64 = 600
   /// Seconds that a stream may stand still because nobody reads it, or its peer takes nothing; then it ends as an error.
   public static let taskStreamStillSeconds: Int64 = 60
   /// Seconds that a task stays open whose agent has gone (default; `abandoned_task_ttl`); then it fails.

@@ -155,7 +155,7 @@ public enum Limits {
   /// Minutes after which restoring the same backup again leads to a later multiple, also when nobody has counted.
   public static let restoreStepMinutes: UInt64 = 10
   /// Days after a restore in which `posthouse check` says since when revocations have to be repeated.
-  public static let restoredNoticeDays: Int64 = 30
+  public static let restoredWarningDays: Int64 = 30
   /// Ended keys, ended tenants and withdrawn grants that a node remembers for others, and for how many days; over it the oldest
   /// are dropped. An older backup brings back keys, tenants and grants that ended before.
   public static let ended = 1 << 20
@@ -168,7 +168,7 @@ public enum Limits {
   /// Winning commits kept in memory per channel; an older epoch is refused as stale.
   public static let commitsPerChannel = 65_536
   /// Seconds that a Welcome waits for its joiner.
-  public static let welcomeKeptSeconds: Int64 = 7 * 86_400
+  public static let welcomeRetentionSeconds: Int64 = 7 * 86_400
   /// Key packages that the Welcomes kept for one channel are for, and bytes of those Welcomes. Over it fetched ones go; when
   /// the others alone are more, a commit with Welcomes is refused (`welcomes_full`).
   public static let welcomesPerChannel = 4_096
@@ -237,7 +237,7 @@ public enum Limits {
   /// Scopes that a request for a key may name, repeated ones too; more: `bad_request`.
   public static let keyScopes = 64
   /// Seconds a completed or expired join request is still answered for; then it is forgotten.
-  public static let joinKeptSeconds = 600
+  public static let joinRetentionSeconds = 600
   /// Bytes of key packages and welcomes kept in memory for joins of one tenant's channels; more: `conflict`.
   public static let joinBytesPerTenant = 64 << 20
   /// Changes of accounts waiting for the disk; more: `unavailable`.
@@ -287,10 +287,10 @@ public enum Limits {
   public static let usedKeyPackages = 4_096
   /// Key packages of one agent that its own tenant takes: a second, and at once; and another tenant: seconds for each, and
   /// at once. More: `rate_limited`.
-  public static let takesPerSecond = 10
-  public static let takesBurst = 200
+  public static let keyPackageClaimsPerSecond = 10
+  public static let keyPackageClaimBurst = 200
   public static let strangerTakeSeconds: Int64 = 10
-  public static let strangerTakesBurst = 20
+  public static let strangerClaimBurst = 20
   /// Tenants whose takes of one agent's packages are counted; over the bound the counts start anew.
   public static let keyPackageTakers = 1_024
   /// Seconds between looks for key packages that have expired.
@@ -336,7 +336,7 @@ public enum Limits {
   public static let linkQueueBytes = 64 << 20
   /// Milliseconds after the last word of a node until requests that wait for it end with `unavailable`; no less than
   /// `linkSilenceMilliseconds`.
-  public static let linkPatienceMilliseconds: Int64 = 10_000
+  public static let linkTimeoutMilliseconds: Int64 = 10_000
   /// Milliseconds before a node is called again, the first time and at most; doubled each time.
   public static let linkFirstRetryMilliseconds: Int64 = 50
   public static let linkLastRetryMilliseconds: Int64 = 2_000
@@ -388,7 +388,7 @@ public enum Limits {
   /// Findings in one answer about such a run; the others come with the next.
   public static let verifyFindings = 1_000
   /// Seconds after which a run that nobody asks about ends.
-  public static let verifyPatienceSeconds: Int64 = 20
+  public static let verifyTimeoutSeconds: Int64 = 20
   /// Seconds a node without a map and without seeds waits for others that know it before it founds a cluster; on one machine
   /// milliseconds, which are longer than a round of calls to the host of the metadata.
   public static let clusterFoundSeconds: Int64 = 3
@@ -498,7 +498,7 @@ public enum Limits {
   /// Bytes of a file of certificates or of a key; longer ones are refused.
   public static let certificateFileBytes = 1 << 20
   /// Days that certificates are made for: a cluster's authority, a node's, and at most.
-  public static let authorityDays = 3_650
+  public static let caDays = 3_650
   public static let certificateDays = 365
   public static let certificateMaximumDays = 36_500
   /// Seconds that a certificate holds before it is made, for nodes whose clocks are behind.

@@ -9,7 +9,7 @@ public struct Certificate: Sendable, Hashable {
   public let subject: String
   public let issuer: String
   /// May sign certificates.
-  public let isAuthority: Bool
+  public let isCA: Bool
   /// The cluster that an authority signs for, when its certificate names one.
   public let cluster: String?
   /// The node that the certificate names: it has exactly one URI of the form `NodeIdentity.uri`, and is no authority's.
@@ -58,7 +58,7 @@ public struct Certificate: Sendable, Hashable {
     subject = commonName(X509_get_subject_name(x509))
     issuer = commonName(X509_get_issuer_name(x509))
     serial = hexSerial(X509_get0_serialNumber(x509))
-    isAuthority = X509_check_ca(x509) == 1
+    isCA = X509_check_ca(x509) == 1
     isSelfIssued =
       X509_NAME_cmp(X509_get_subject_name(x509), X509_get_issuer_name(x509)) == 0
     der = handle.der
@@ -66,9 +66,9 @@ public struct Certificate: Sendable, Hashable {
     hosts = names.hosts
     let ours = names.uris.filter { NodeIdentity.isOurs(uri: $0) }
     let only = ours.count == 1 ? ours[0] : ""
-    cluster = isAuthority ? ClusterAuthority.cluster(uri: only) : nil
+    cluster = isCA ? ClusterCA.cluster(uri: only) : nil
     node =
-      isAuthority
+      isCA
       ? nil
       : NodeIdentity(uri: only).flatMap {
         NodeIdentity(
@@ -131,8 +131,8 @@ final class X509Handle {
 
   var der: [UInt8] {
     let count = Int(max(0, i2d_X509(x509, nil)))
-    return [UInt8](unsafeUninitializedCapacity: count) { room, filled in
-      var at = room.baseAddress
+    return [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
+      var at = buffer.baseAddress
       filled = count == 0 ? 0 : Int(max(0, i2d_X509(x509, &at)))
     }
   }

@@ -30,8 +30,10 @@ public final class ChaChaPoly {
   ) {
     let start = out.count
     out.append(contentsOf: repeatElement(0, count: plain.count + Self.tagBytes))
-    let sealed = out.withUnsafeMutableBytes { room -> Bool in
-      guard let place = room.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return false }
+    let sealed = out.withUnsafeMutableBytes { buffer -> Bool in
+      guard let place = buffer.baseAddress?.assumingMemoryBound(to: UInt8.self) else {
+        return false
+      }
       return begin(nonce, additional, sealing: 1) && run(plain, place + start)
         && EVP_CIPHER_CTX_ctrl(
           context, EVP_CTRL_AEAD_GET_TAG, Int32(Self.tagBytes), place + start + plain.count) == 1
@@ -50,8 +52,10 @@ public final class ChaChaPoly {
     var tag = Array(sealed.suffix(Self.tagBytes))
     // A byte more, so that there is an address when there is no text.
     out.append(contentsOf: repeatElement(0, count: text.count + 1))
-    let isGenuine = out.withUnsafeMutableBytes { room -> Bool in
-      guard let place = room.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return false }
+    let isGenuine = out.withUnsafeMutableBytes { buffer -> Bool in
+      guard let place = buffer.baseAddress?.assumingMemoryBound(to: UInt8.self) else {
+        return false
+      }
       return begin(nonce, additional, sealing: 0)
         && EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_AEAD_SET_TAG, Int32(tag.count), &tag) == 1
         && run(text, place + start)

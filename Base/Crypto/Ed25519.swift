@@ -52,7 +52,7 @@ public struct Ed25519Key: Sendable {
     var signature = [UInt8](repeating: 0, count: Ed25519.signatureBytes)
     var count = signature.count
     guard let key = RawKey.parse(EVP_PKEY_ED25519, seed), let context = EVP_MD_CTX_new() else {
-      invariantFailure("libcrypto takes back an Ed25519 key")
+      invariantFailure("libcrypto rejects its own Ed25519 key")
     }
     defer {
       EVP_MD_CTX_free(context)

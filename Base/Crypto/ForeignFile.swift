@@ -10,7 +10,7 @@ enum ForeignFile {
     }
     if blocks.contains(where: { $0.label.hasSuffix("CERTIFICATE REQUEST") }) {
       return
-        "the file holds a request for a certificate (CSR), not the certificate that an authority made of it"
+        "the file holds a request for a certificate (CSR), not the certificate that a CA made of it"
     }
     return "the file holds no certificate (PEM or DER)"
   }
@@ -31,7 +31,7 @@ enum ForeignFile {
       return "the file holds no private key, but a certificate: are the two files exchanged?"
     }
     if blocks.contains(where: { $0.label.hasSuffix("PUBLIC KEY") }) {
-      return "the file holds a public key: the private one is wanted"
+      return "the file holds a public key: the private one is required"
     }
     return "the file holds no private key (PEM or DER)"
   }

@@ -138,7 +138,7 @@ struct PemText {
     }
     if start.contains("BEGIN ") {
       return
-        "the line before the base64 is not as it was written: it wants five hyphens on both sides, "
+        "the line before the base64 is not as it was written: it requires five hyphens on both sides, "
         + "-----BEGIN CERTIFICATE-----"
     }
     return nil

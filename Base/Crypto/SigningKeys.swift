@@ -83,7 +83,7 @@ public struct SigningKeys: Sendable {
   // MARK: in a cluster
 
   /// The same keys as the first ones of a cluster, for the node that founds it.
-  public func founding() -> SigningKeys {
+  public func bootstrapped() -> SigningKeys {
     edition > 0
       ? self : SigningKeys(current: current, previous: previous, next: next, edition: 1)
   }

@@ -33,11 +33,11 @@ public struct LogOperation {
   var bytes: Int { LogOperation.headBytes + keyBytes + valueBytes }
 
   /// Whether an operation of a known kind and table stands whole in so many bytes.
-  static func isWhole(_ start: UnsafeRawPointer, in room: Int) -> Bool {
-    guard room >= headBytes, Kind(rawValue: start.load(as: UInt8.self)) != nil,
+  static func isWhole(_ start: UnsafeRawPointer, in space: Int) -> Bool {
+    guard space >= headBytes, Kind(rawValue: start.load(as: UInt8.self)) != nil,
       Table(rawValue: start.load(fromByteOffset: 1, as: UInt8.self)) != nil
     else { return false }
-    return LogOperation(start).bytes <= room
+    return LogOperation(start).bytes <= space
   }
 }
 

@@ -82,11 +82,11 @@ public final class LogSegment: @unchecked Sendable {
   public var isEmpty: Bool { used == LogSegment.headBytes }
   public var bytesUsed: Int { used }
 
-  func hasRoom(for bytes: Int) -> Bool {
+  func hasFreeSpace(for bytes: Int) -> Bool {
     used + LogSegment.entryHeadBytes + bytes <= memory.capacity
   }
 
-  func takeRoom(_ bytes: Int) throws(Fault) {
+  func allocateSpace(_ bytes: Int) throws(Fault) {
     try file.grow(to: min(used + bytes, memory.capacity))
   }
 

@@ -13,14 +13,14 @@ public final class NodeLog: @unchecked Sendable {
     /// Whether the newest one may grow.
     var isOpen = false
     /// Number of the last segment that is settled.
-    var settled: UInt64
+    var flushed: UInt64
     var free: [SegmentFile] = []
   }
 
   /// The segments that were not settled at one moment, the newest first.
-  public struct Unsettled: Sendable {
+  public struct Unflushed: Sendable {
     public let segments: [LogSegment]
-    let settled: UInt64
+    let flushed: UInt64
   }
 
   private let directory: String
@@ -34,9 +34,9 @@ public final class NodeLog: @unchecked Sendable {
   /// Ranges of deleted keys that a segment may note; beyond, the next entry begins a segment.
   private static let mostRanges = 4_096
 
-  /// Reads all that follows `settled`, and makes nothing. A log that ends early is no fault here: `point` says how far it goes.
+  /// Reads all that follows `flushed`, and makes nothing. A log that ends early is no fault here: `point` says how far it goes.
   /// - Parameter segmentBytes: memory and disk of a segment.
-  public init(_ directory: String, after settled: LogPoint, segmentBytes: Int) throws(Fault) {
+  public init(_ directory: String, after flushed: LogPoint, segmentBytes: Int) throws(Fault) {
     self.directory = directory
     pool = SegmentPool(usual: segmentBytes)
     var found: [LogPoint: SegmentFile] = [:]
@@ -52,7 +52,7 @@ public final class NodeLog: @unchecked Sendable {
     }
     files = found.count + free.count
     var segments: [LogSegment] = []
-    point = settled
+    point = flushed
     while let file = found.removeValue(forKey: point) {
       let segment = LogSegment(file, after: point, pool.take(atLeast: file.size))
       try segment.replay()
@@ -64,7 +64,7 @@ public final class NodeLog: @unchecked Sendable {
     active = segments.first
     state = Lock(
       State(
-        segments: segments, isOpen: active != nil, settled: settled.segment, free: free))
+        segments: segments, isOpen: active != nil, flushed: flushed.segment, free: free))
   }
 
   private func makeFile() throws(Fault) -> SegmentFile {
@@ -84,9 +84,9 @@ public final class NodeLog: @unchecked Sendable {
   // MARK: writing, on one thread
 
   /// Whether an entry with so many bytes of operations goes into the segment in use.
-  public func hasRoom(for bytes: Int) -> Bool {
+  public func hasFreeSpace(for bytes: Int) -> Bool {
     guard let active else { return false }
-    return active.hasRoom(for: bytes) && active.rangeCount < NodeLog.mostRanges
+    return active.hasFreeSpace(for: bytes) && active.rangeCount < NodeLog.mostRanges
   }
 
   /// Whether the segment in use deletes a range of rows.
@@ -139,15 +139,15 @@ public final class NodeLog: @unchecked Sendable {
   }
 
   /// Whether enough was written for `beginWriting`.
-  public var wantsWriting: Bool { active?.file.wantsWriting ?? false }
+  public var needsWriting: Bool { active?.file.needsWriting ?? false }
 
   /// Shows the rows of an entry to readers.
   public func show(entry: Int) { active?.show(entry: entry) }
 
   /// Takes room for more bytes from the file system, as the next writes will.
-  public func tryRoom(_ bytes: Int) throws(Fault) {
-    if !hasRoom(for: 0) { try beginSegment(for: 0) }
-    try active?.takeRoom(bytes)
+  public func probeSpace(_ bytes: Int) throws(Fault) {
+    if !hasFreeSpace(for: 0) { try beginSegment(for: 0) }
+    try active?.allocateSpace(bytes)
   }
 
   // MARK: on any thread
@@ -169,16 +169,16 @@ public final class NodeLog: @unchecked Sendable {
   }
 
   /// Segments with rows that are not settled.
-  public var unsettled: Unsettled {
-    state.withLock { Unsettled(segments: $0.segments, settled: $0.settled) }
+  public var unflushed: Unflushed {
+    state.withLock { Unflushed(segments: $0.segments, flushed: $0.flushed) }
   }
 
   /// Whether nothing was settled since that is newer than the segments found then: else a reader may find older rows there
   /// than elsewhere.
-  public func isCurrent(_ found: Unsettled) -> Bool {
+  public func isCurrent(_ found: Unflushed) -> Bool {
     state.withLock { state in
-      if let newest = found.segments.first { return state.settled < newest.number }
-      return state.segments.isEmpty && state.settled == found.settled
+      if let newest = found.segments.first { return state.flushed < newest.number }
+      return state.segments.isEmpty && state.flushed == found.flushed
     }
   }
 
@@ -189,10 +189,10 @@ public final class NodeLog: @unchecked Sendable {
     }
   }
 
-  public var unsettledCount: Int { state.withLock { $0.segments.count } }
+  public var unflushedCount: Int { state.withLock { $0.segments.count } }
 
   /// Bytes of entries that are not settled.
-  public var unsettledBytes: Int {
+  public var unflushedBytes: Int {
     state.withLock { $0.segments.reduce(0) { $0 + $1.bytesUsed } }
   }
 
@@ -201,7 +201,7 @@ public final class NodeLog: @unchecked Sendable {
     state.withLock { state in
       invariant(state.segments.last === segment, "segment \(segment.number) is not the oldest")
       state.segments.removeLast()
-      state.settled = segment.number
+      state.flushed = segment.number
       state.free.append(segment.file)
     }
   }

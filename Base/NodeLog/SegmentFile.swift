@@ -17,7 +17,7 @@ final class SegmentFile: @unchecked Sendable {
     /// Where the last of them ended, and up to where the kernel was told to begin writing.
     var end = 0
     var begun = 0
-    var wantsWriting: Bool { end - begun >= SegmentFile.stepBytes }
+    var needsWriting: Bool { end - begun >= SegmentFile.stepBytes }
   }
   private let progress: Lock<Progress>
   /// How many writes the last sync has found.
@@ -77,13 +77,13 @@ final class SegmentFile: @unchecked Sendable {
   }
 
   /// Whether `beginWriting` is due.
-  var wantsWriting: Bool { progress.withLock { $0.wantsWriting } }
+  var needsWriting: Bool { progress.withLock { $0.needsWriting } }
 
   /// Tells the kernel to begin writing. From any thread: the call may block.
   func beginWriting() {
     let (from, to) = progress.withLock { progress in
       // Asked twice for the same bytes: the last page would be written again and again.
-      guard progress.wantsWriting else { return (0, 0) }
+      guard progress.needsWriting else { return (0, 0) }
       defer { progress.begun = progress.end }
       return (progress.begun, progress.end)
     }

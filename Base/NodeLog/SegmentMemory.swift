@@ -50,13 +50,13 @@ final class SegmentPool: Sendable {
   }
 
   fileprivate func giveBack(_ base: UnsafeMutableRawPointer, _ capacity: Int) {
-    let isKept =
+    let isRetained =
       capacity == usual
       && free.withLock { free in
         if free.count == SegmentPool.most { return false }
         free.append(Block(base: base))
         return true
       }
-    if !isKept { munmap(base, capacity) }
+    if !isRetained { munmap(base, capacity) }
   }
 }

@@ -80,10 +80,10 @@ public final class Metrics: Sendable {
     return state.withLock { state in
       let family = Metrics.family(&state, name, help, .histogram)
       if case .histogram(let id, _)? = Metrics.existing(state.families[family], text) { return id }
-      let kept = UnsafeMutablePointer<Int64>.allocate(capacity: bounds.count)
-      kept.initialize(from: bounds, count: bounds.count)
+      let storage = UnsafeMutablePointer<Int64>.allocate(capacity: bounds.count)
+      storage.initialize(from: bounds, count: bounds.count)
       let start = Metrics.reserve(&state, bounds.count + 2, name)
-      let id = HistogramID(cell: start, bounds: UnsafePointer(kept), boundCount: bounds.count)
+      let id = HistogramID(cell: start, bounds: UnsafePointer(storage), boundCount: bounds.count)
       state.families[family].series.append(
         Series(labels: text, source: .histogram(id, scale: scale)))
       return id

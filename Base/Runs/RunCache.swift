@@ -7,13 +7,13 @@ struct RunCache {
     var run: Run
     /// Counts the reads from memory. -1: the run was read ahead of its scan.
     var uses: Int
-    var isKept = false
+    var isRetained = false
   }
   private var runs: [RunPlace: Entry] = [:]
   /// Runs that were read last, oldest first, and their bytes.
   private var newest = PlaceQueue()
   private var newestBytes = 0
-  private var keptBytes = 0
+  private var retainedBytes = 0
   /// Runs that went unused: one that is read again soon is kept.
   private var gone = PlaceQueue()
   private var isGone: Set<RunPlace> = []
@@ -24,14 +24,14 @@ struct RunCache {
   /// `most`: bytes of runs; 0: none.
   init(most: Int) { self.most = most }
 
-  var bytes: Int { newestBytes + keptBytes }
+  var bytes: Int { newestBytes + retainedBytes }
   private var mostNewest: Int { min(most / 4, RunCache.scanBytes) }
   /// Bytes for runs that several scans have read ahead.
   private static let scanBytes = 16 << 20
   private static let mostGone = 4_096
 
   /// Whether a run of so many bytes would be kept.
-  func takes(_ bytes: Int) -> Bool { bytes <= mostNewest }
+  func accepts(_ bytes: Int) -> Bool { bytes <= mostNewest }
   func holds(_ place: RunPlace) -> Bool { runs[place] != nil }
 
   mutating func find(_ place: RunPlace) -> Run? {
@@ -42,7 +42,7 @@ struct RunCache {
   }
 
   mutating func add(_ run: Run, at place: RunPlace, isAhead: Bool) {
-    guard runs[place] == nil, takes(run.byteCount) else { return }
+    guard runs[place] == nil, accepts(run.byteCount) else { return }
     let wasHere = isGone.remove(place) != nil
     runs[place] = Entry(run: run, uses: (isAhead ? -1 : 0) + (wasHere ? 1 : 0))
     newest.append(place)
@@ -54,11 +54,11 @@ struct RunCache {
   /// Keeps the oldest of the newest runs, or lets it go.
   private mutating func judge(_ place: RunPlace) {
     // Its file may be gone.
-    guard let entry = runs[place], !entry.isKept else { return }
+    guard let entry = runs[place], !entry.isRetained else { return }
     newestBytes -= entry.run.byteCount
     if entry.uses > 0 {
-      runs[place] = Entry(run: entry.run, uses: 0, isKept: true)
-      keptBytes += entry.run.byteCount
+      runs[place] = Entry(run: entry.run, uses: 0, isRetained: true)
+      retainedBytes += entry.run.byteCount
       return
     }
     if entry.uses < 0 { aheadIsTaken.note(isRight: false) }
@@ -72,7 +72,7 @@ struct RunCache {
   private mutating func dropUnused() {
     let wanted = most - most / 8
     for _ in 0..<2 {
-      for (place, entry) in runs where entry.isKept {
+      for (place, entry) in runs where entry.isRetained {
         if bytes <= wanted { return }
         if entry.uses > 0 { runs[place]!.uses = 0 } else { remove(place) }
       }
@@ -81,7 +81,11 @@ struct RunCache {
 
   private mutating func remove(_ place: RunPlace) {
     guard let entry = runs.removeValue(forKey: place) else { return }
-    if entry.isKept { keptBytes -= entry.run.byteCount } else { newestBytes -= entry.run.byteCount }
+    if entry.isRetained {
+      retainedBytes -= entry.run.byteCount
+    } else {
+      newestBytes -= entry.run.byteCount
+    }
   }
 
   mutating func remove(file: UInt64) {

@@ -79,7 +79,7 @@ public final class RunFiles: Sendable {
   public func readAhead(_ place: RunPlace) {
     let done = Signal()
     let isWanted = state.withLock { state in
-      if !state.cache.takes(Int(place.bytes)) || state.cache.holds(place)
+      if !state.cache.accepts(Int(place.bytes)) || state.cache.holds(place)
         || state.ahead[place] != nil || !state.cache.aheadIsTaken.isDue()
       {
         return false

@@ -71,7 +71,7 @@ public final class RunWriter {
         && first.withUnsafeBytes { memcmp($0.baseAddress!, key.baseAddress!, shared) == 0 }
       if !isSame { endRun() }
     }
-    try makeRoom(for: 2 + shared + Run.rowHeadBytes + key.count + value.count)
+    try makeSpace(for: 2 + shared + Run.rowHeadBytes + key.count + value.count)
     if !isOpen {
       isOpen = true
       self.table = table
@@ -135,7 +135,7 @@ public final class RunWriter {
   }
 
   /// Writes what stands before the open run, as its sum is still to be made; grows the buffer when that is not enough.
-  private func makeRoom(for bytes: Int) throws(Fault) {
+  private func makeSpace(for bytes: Int) throws(Fault) {
     if held >= RunWriter.flushBytes {
       let ready = isOpen ? start - written : held
       try flush(ready / RunWriter.blockBytes * RunWriter.blockBytes)
@@ -178,7 +178,7 @@ public final class RunWriter {
     let end =
       bigEndianBytes(UInt64(list.count)) + bigEndianBytes(xxh3_128(list).low)
       + bigEndianBytes(RunWriter.magic)
-    try makeRoom(for: list.count + end.count + RunWriter.blockBytes)
+    try makeSpace(for: list.count + end.count + RunWriter.blockBytes)
     list.withUnsafeBytes { put($0) }
     end.withUnsafeBytes { put($0) }
     let size = bytes

@@ -23,9 +23,9 @@ extension NodeSettings {
     /// The pause between two scrubs; 0: there are none.
     public var scrubInterval: Interval
     /// Other nodes get copies of this node's slots.
-    public var copies: Bool
+    public var replicates: Bool
     /// Writes are answered once a majority of the copies has them.
-    public var majority: Bool
+    public var waitsForQuorum: Bool
     /// The silence of an owner after which this node votes for a failover; 0: never.
     public var failoverAfter: Interval
     /// Connections to a node that does not answer directly go through a third node.
@@ -60,8 +60,8 @@ extension NodeSettings.Cluster {
     certDir = s.text("cluster.cert_dir")
     profile = NodeSettings.Profile(rawValue: s.text("cluster.profile")) ?? .lan
     scrubInterval = s.duration("cluster.scrub_interval")
-    copies = s.flag("cluster.copies")
-    majority = copies && s.flag("cluster.majority")
+    replicates = s.flag("cluster.copies")
+    waitsForQuorum = replicates && s.flag("cluster.majority")
     detours = s.flag("cluster.detours")
     failoverAfter = s.duration("cluster.failover_after")
     if profile == .wan, s["cluster.failover_after"].origin == .standard {
@@ -78,7 +78,7 @@ extension NodeSettings.Cluster {
     if certDir.isEmpty {
       throw Fault(
         .badSetting,
-        "cluster.listen wants cluster.cert_dir: nodes know each other by certificates (posthouse tls issue)"
+        "cluster.listen requires cluster.cert_dir: nodes know each other by certificates (posthouse tls issue)"
       )
     }
     if failoverAfter.nanoseconds > 0,
@@ -87,7 +87,7 @@ extension NodeSettings.Cluster {
       throw Fault(
         .badSetting,
         "cluster.failover_after is at least \(Limits.failoverLeastMilliseconds)ms, or 0s for never: "
-          + "an idle owner speaks only every \(Limits.copyProbeMilliseconds) ms")
+          + "an idle owner speaks only every \(Limits.replicationProbeMilliseconds) ms")
     }
     if seeds.count > Limits.memberSeeds {
       throw Fault(.badSetting, "cluster.seeds: at most \(Limits.memberSeeds)")

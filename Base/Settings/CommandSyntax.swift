@@ -122,7 +122,7 @@ public struct CommandSyntax: Sendable {
     var words: [String] = []
     var at = 0
     var optionsEnded = false
-    var wantsHelp = false
+    var isHelpRequested = false
     while at < arguments.count {
       let word = arguments[at]
       at += 1
@@ -131,7 +131,7 @@ public struct CommandSyntax: Sendable {
       } else if word == "--" {
         optionsEnded = true
       } else if word == "--help" || word == "-h" {
-        wantsHelp = true
+        isHelpRequested = true
       } else if word.hasPrefix("--") {
         try long(word, words, arguments, &at, &parsed)
       } else {
@@ -139,13 +139,13 @@ public struct CommandSyntax: Sendable {
       }
     }
     if words.first == "help", !commands.isEmpty {
-      wantsHelp = true
+      isHelpRequested = true
       words.removeFirst()
     }
-    if wantsHelp { return .help(try help(for: words)) }
+    if isHelpRequested { return .help(try help(for: words)) }
     if commands.isEmpty {
       if let word = words.first {
-        throw Fault(.usage, "unexpected word \"\(word)\": \(program) takes options only")
+        throw Fault(.usage, "unexpected word \"\(word)\": \(program) accepts options only")
       }
       return .run(parsed)
     }
@@ -225,7 +225,7 @@ public struct CommandSyntax: Sendable {
       throw Fault(.usage, "\(shown) is given twice")
     }
     guard let placeholder = option.placeholder else {
-      if given != nil { throw Fault(.usage, "\(shown) takes no value") }
+      if given != nil { throw Fault(.usage, "\(shown) accepts no value") }
       parsed.options.append((option.name, ""))
       return
     }
@@ -235,7 +235,7 @@ public struct CommandSyntax: Sendable {
       parsed.options.append((option.name, arguments[at]))
       at += 1
     } else {
-      throw Fault(.usage, "\(shown) wants \(placeholder)")
+      throw Fault(.usage, "\(shown) requires \(placeholder)")
     }
   }
 
@@ -246,7 +246,7 @@ public struct CommandSyntax: Sendable {
     }
     let required = command.arguments.filter(\.isRequired)
     if parsed.arguments.count < required.count {
-      throw Fault(.usage, "\(command.name) wants \(required[parsed.arguments.count].name)")
+      throw Fault(.usage, "\(command.name) requires \(required[parsed.arguments.count].name)")
     }
     if parsed.arguments.count > command.arguments.count {
       throw Fault(

@@ -9,8 +9,8 @@ extension NodeSettings {
     public var endpoints: [HostPort] = []
     /// The program that members run: a path, or a name on the PATH.
     public var program: String
-    /// PEM files for an external etcd. Without `authority`, connections are plain text.
-    public var authority: String
+    /// PEM files for an external etcd. Without `caFile`, connections are plain text.
+    public var caFile: String
     public var certificate: String
     public var key: String
   }
@@ -22,7 +22,7 @@ extension NodeSettings.MetadataStorage {
 
   init(_ s: Settings) throws(Fault) {
     program = s.text("cluster.etcd_program")
-    authority = s.text("cluster.etcd_ca")
+    caFile = s.text("cluster.etcd_ca")
     certificate = s.text("cluster.etcd_cert")
     key = s.text("cluster.etcd_key")
     let text = s.text("cluster.metadata")
@@ -38,7 +38,7 @@ extension NodeSettings.MetadataStorage {
         "cluster.metadata = \(text): expected auto, embedded, or etcd://HOST:PORT,HOST:PORT with up to "
           + "\(Self.mostEndpoints) addresses")
     }
-    if certificate.isEmpty != key.isEmpty || (authority.isEmpty && !key.isEmpty) {
+    if certificate.isEmpty != key.isEmpty || (caFile.isEmpty && !key.isEmpty) {
       throw Fault(
         .badSetting, "cluster.etcd_cert and cluster.etcd_key need each other and cluster.etcd_ca")
     }

@@ -56,7 +56,7 @@ public struct NodeSettings: Sendable {
     public var peers: [FederationPeer]
     /// Certificate, key and authority for mutual TLS between relays.
     public var tls: Tls?
-    public var authority: String
+    public var caFile: String
   }
 
   public var data: String
@@ -121,9 +121,9 @@ public struct NodeSettings: Sendable {
   public var loopBlock: Int
   public var drain: Interval
   /// 0: without end.
-  public var takeoverWait: Interval
+  public var hotRestartWait: Interval
   /// `--takeover`: the running node's sockets are this one's.
-  public var takesOver = false
+  public var isHotRestart = false
   public var logLevel: String
   public var logForm: LogForm
 
@@ -203,7 +203,7 @@ public struct NodeSettings: Sendable {
     loops = Int(s.integer("loops"))
     loopBlock = Int(s.integer("loop_block"))
     drain = s.duration("drain")
-    takeoverWait = s.duration("takeover_wait")
+    hotRestartWait = s.duration("takeover_wait")
     logLevel = s.text("log.level")
     logForm = LogForm(rawValue: s.text("log.format")) ?? .auto
     try validate()
@@ -238,7 +238,7 @@ public struct NodeSettings: Sendable {
     }
     for (name, address) in tlsListeners where address != nil {
       if tls == nil {
-        throw Fault(.badSetting, "\(name) wants a certificate: set tls.cert and tls.key")
+        throw Fault(.badSetting, "\(name) requires a certificate: set tls.cert and tls.key")
       }
     }
     try validateFederation()
@@ -323,7 +323,7 @@ public enum NodeStart: Sendable {
     if let directory = parsed.value("--offline") { return .offline(directory) }
     let settings = try load(parsed, environment: environment, standardConfig: standardConfig)
     var node = try NodeSettings(settings)
-    node.takesOver = parsed.has("--takeover")
+    node.isHotRestart = parsed.has("--takeover")
     if parsed.has("--check") { return .check(node, settings) }
     return .run(node, settings)
   }
@@ -346,7 +346,7 @@ public enum NodeStart: Sendable {
     for (option, text) in parsed.options {
       if option == "--set" {
         guard let equals = text.firstIndex(of: "=") else {
-          throw Fault(.usage, "--set wants key=value, not \"\(text)\"")
+          throw Fault(.usage, "--set requires key=value, not \"\(text)\"")
         }
         try settings.apply(
           flag: "--set", key: String(text[..<equals]),
@@ -396,7 +396,7 @@ public enum NodeStart: Sendable {
       CommandOption(
         "--takeover", "Take the listening sockets of the node that runs on these settings."),
       CommandOption(
-        "--check", "Read the settings and the certificates they name, say what is wrong, and end."),
+        "--check", "Read the settings and the certificates they name, say what is wrong, and exit."),
       CommandOption(
         "--offline", value: "DIR",
         "Serve only the admin socket of a stopped node until standard input closes; `posthouse` runs this."

@@ -5,7 +5,7 @@ extension NodeSettings {
   public struct PeerRelay: Sendable, Equatable {
     public var listen: HostPort
     /// Over UDP as well.
-    public var takesQuic: Bool
+    public var acceptsQuic: Bool
     /// Told to peers besides the addresses that it listens at.
     public var announced: [HostPort]
     public var reservations: Int
@@ -17,7 +17,7 @@ extension NodeSettings {
     init?(_ s: Settings) throws(Fault) {
       guard let place = s.address("p2p.listen") else { return nil }
       listen = place
-      takesQuic = s.flag("p2p.quic")
+      acceptsQuic = s.flag("p2p.quic")
       announced = []
       if case .list(let texts) = s["p2p.announce"].value {
         for text in texts where !text.isEmpty {

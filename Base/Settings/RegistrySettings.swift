@@ -18,7 +18,7 @@ extension NodeSettings.Registry {
     tls =
       files[0].isEmpty && files[1].isEmpty
       ? nil : NodeSettings.Tls(certificate: files[0], key: files[1])
-    authority = files[2]
+    caFile = files[2]
     peers = []
     for text in Self.list(s, "federation.peers") {
       guard let address = HostPort(text) else {
@@ -61,7 +61,7 @@ extension NodeSettings {
       throw Fault(.badSetting, "federation.insecure names \(id), which is this relay's own id")
     }
     if let tls = registry.tls {
-      if tls.certificate.isEmpty || tls.key.isEmpty || registry.authority.isEmpty {
+      if tls.certificate.isEmpty || tls.key.isEmpty || registry.caFile.isEmpty {
         throw Fault(
           .badSetting, "federation.cert, federation.key and federation.ca belong together")
       }

@@ -10,7 +10,7 @@ public struct SettingSchema: Sendable {
     self.keys = keys
     var index: [String: Int] = [:]
     for (at, key) in keys.enumerated() {
-      invariant(index[key.name] == nil, "setting \(key.name) is there twice")
+      invariant(index[key.name] == nil, "setting \(key.name) appears twice")
       invariant(
         key.value(of: key.standard) != nil, "default of \(key.name) is not \(key.kind.wanted)")
       index[key.name] = at
@@ -56,10 +56,11 @@ extension SettingSchema {
       "http", .address, "127.0.0.1:8080", "Token API, metrics and health without TLS.",
       flag: "--http", placeholder: "HOST:PORT"),
     SettingKey(
-      "grpc_tls", .address, "off", "gRPC over TLS; wants a certificate.", flag: "--grpc-tls",
+      "grpc_tls", .address, "off", "gRPC over TLS; requires a certificate.", flag: "--grpc-tls",
       placeholder: "HOST:PORT"),
     SettingKey(
-      "http_tls", .address, "off", "Token API over TLS; wants a certificate.", flag: "--http-tls",
+      "http_tls", .address, "off", "Token API over TLS; requires a certificate.",
+      flag: "--http-tls",
       placeholder: "HOST:PORT"),
     SettingKey(
       "edge", .address, "off", "The same as edge_tls without TLS, for a proxy that terminates it.",
@@ -69,7 +70,7 @@ extension SettingSchema {
       "One HTTPS port for all that agents do, without metrics, console or admin calls.",
       flag: "--edge-tls", placeholder: "HOST:PORT"),
     SettingKey(
-      "quic", .address, "off", "gRPC and token API over HTTP/3 (UDP); wants a certificate.",
+      "quic", .address, "off", "gRPC and token API over HTTP/3 (UDP); requires a certificate.",
       flag: "--quic", placeholder: "HOST:PORT"),
     SettingKey(
       "tls.cert", .string, "", "Certificate chain (PEM), reloaded when it changes.", flag: "--cert",
@@ -143,7 +144,7 @@ extension SettingSchema {
     SettingKey("archive.enabled", .boolean, "true", "Keep messages; false relays them only."),
     SettingKey(
       "archive.durability", .choice(["written", "synced"]), "written",
-      "When a publish counts as kept: written survives kill -9, synced a power cut."),
+      "When a publish counts as persisted: written survives kill -9, synced a power cut."),
     SettingKey(
       "archive.accept_torn_tail", .boolean, "false",
       "Open an archive whose unsynced end was lost; the loss is logged."),
@@ -152,23 +153,24 @@ extension SettingSchema {
       "How far back a new subscriber's replay looks for the oldest commit."),
     SettingKey(
       "slim.archive", .boolean, "true",
-      "Keep the messages of SLIM groups too; false routes them only. Wants archive.enabled."),
+      "Keep the messages of SLIM groups too; false routes them only. Requires archive.enabled."),
     SettingKey(
       "slim.replay", .integer(0...10_000), "\(Limits.slimReplayMessages)",
       "Messages of a group that an app gets again when it subscribes; 0 for none."),
     SettingKey(
       "slim.replay_window", .duration, "\(Limits.slimReplaySeconds)s",
-      "How old they may be: for apps that were away for a moment."),
+      "How old they may be: for apps that were disconnected for a moment."),
     SettingKey(
       "slim.overflow", .choice(["disconnect", "drop-oldest"]), "disconnect",
-      "When an anycast finds a SLIM app's queue full: end that stream, or drop the oldest in it."),
+      "When an anycast finds a SLIM app's queue full: close that stream, or drop the oldest in it."),
     SettingKey(
       "slim.members_only", .list, "",
       "Orgs whose groups take messages from their subscribers only; * for all."),
     SettingKey("retention.age", .duration, "0", "Drop messages older than this; 0 keeps them."),
-    SettingKey("retention.bytes", .bytes, "0", "Bytes kept per channel; 0 keeps all."),
+    SettingKey("retention.bytes", .bytes, "0", "Bytes stored per channel; 0 keeps all."),
     SettingKey(
-      "retention.messages", .integer(0...Int64.max), "0", "Messages kept per channel; 0 keeps all."),
+      "retention.messages", .integer(0...Int64.max), "0",
+      "Messages stored per channel; 0 keeps all."),
     SettingKey(
       "disk.min_free", .bytes, SettingText.sizeText(Int64(Limits.diskMinFreeBytes)),
       "Below this many free bytes new messages are refused."),
@@ -180,13 +182,13 @@ extension SettingSchema {
   private static let streamKeys = [
     SettingKey(
       "stall_timeout", .duration, "\(Limits.stallSeconds / 60)m",
-      "A subscriber that takes no byte for this long is disconnected."),
+      "A subscriber that accepts no byte for this long is disconnected."),
     SettingKey(
       "tail.bytes", .bytes, SettingText.sizeText(Int64(Limits.channelTailBytes)),
-      "Recent messages kept in memory per channel."),
+      "Recent messages cached in memory per channel."),
     SettingKey(
       "tail.shard_bytes", .bytes, SettingText.sizeText(Int64(Limits.shardTailBytes)),
-      "Recent messages kept in memory per loop; the default shrinks under a memory limit."),
+      "Recent messages cached in memory per loop; the default shrinks under a memory limit."),
   ]
 
   private static let tenantKeys = [
@@ -228,7 +230,7 @@ extension SettingSchema {
       flag: "--registry-api", placeholder: "HOST:PORT"),
     SettingKey(
       "registry.ttl", .duration, "\(Limits.registryTTLSeconds)s",
-      "How long an agent is kept after its last heartbeat."),
+      "How long an agent stays registered after its last heartbeat."),
     SettingKey(
       "registry.capacity", .integer(1...100_000_000), "\(Limits.registryEntries)",
       "Agents registered here; more are refused."),
@@ -244,12 +246,13 @@ extension SettingSchema {
     ),
     SettingKey(
       "registry.tombstone_life", .duration, "\(Limits.tombstoneSeconds / 3600)h",
-      "How long deletes are remembered; a relay that was away for longer pulls everything anew."),
+      "How long deletes are remembered; a relay that was down for longer pulls everything anew."),
   ]
 
   private static let federationKeys = [
     SettingKey(
-      "federation.listen", .address, "off", "Federation over mutual TLS; wants federation.cert.",
+      "federation.listen", .address, "off",
+      "Registry federation over mutual TLS; requires federation.cert.",
       flag: "--federation", placeholder: "HOST:PORT"),
     SettingKey(
       "federation.cert", .string, "",
@@ -259,7 +262,7 @@ extension SettingSchema {
       "federation.key", .string, "", "Its private key (PEM).", flag: "--federation-key",
       placeholder: "FILE"),
     SettingKey(
-      "federation.ca", .string, "", "Authority (PEM) that all relays' certificates come from.",
+      "federation.ca", .string, "", "CA (PEM) that all relays' certificates come from.",
       flag: "--federation-ca", placeholder: "FILE"),
     SettingKey(
       "federation.relay_id", .string, "", "This relay's name among relays; empty: node_name.",
@@ -289,7 +292,7 @@ extension SettingSchema {
       "Peers may come over QUIC, too: to the UDP port of the same number."),
     SettingKey(
       "p2p.announce", .list, "",
-      "What peers are told besides p2p.listen, such as a public name.",
+      "Addresses advertised to peers besides p2p.listen, such as a public name.",
       flag: "--p2p-announce", placeholder: "HOST:PORT,..."),
     SettingKey(
       "p2p.reservations", .integer(1...1_000_000), "\(Limits.p2pReservations)",
@@ -309,11 +312,11 @@ extension SettingSchema {
       flag: "--cluster", placeholder: "HOST:PORT"),
     SettingKey(
       "cluster.advertise", .address, "off",
-      "What other nodes are told instead of cluster.listen: an address or a host name; {node} is node_name.",
+      "Advertised to other nodes instead of cluster.listen: an address or a host name; {node} is node_name.",
       flag: "--cluster-advertise", placeholder: "HOST:PORT"),
     SettingKey(
       "cluster.seeds", .list, "",
-      "Nodes to ask when this one knows none; none, or only itself: it founds the cluster.",
+      "Nodes to ask when this one knows none; none, or only itself: it bootstraps the cluster.",
       flag: "--seeds", placeholder: "HOST:PORT,..."),
     SettingKey(
       "cluster.expect", .integer(0...Int64(Limits.ringNodes)), "0",
@@ -336,13 +339,13 @@ extension SettingSchema {
       flag: "--cert-dir", placeholder: "DIR"),
     SettingKey(
       "cluster.metadata", .string, "auto",
-      "auto: from the third node on, the nodes run etcd; embedded: on the founder; etcd://HOST:PORT,...: your etcd."
+      "auto: from the third node on, the nodes run etcd; embedded: on the first node; etcd://HOST:PORT,...: your etcd."
     ),
     SettingKey(
       "cluster.etcd_program", .string, "etcd",
       "The etcd that nodes run: a path, or a name on the PATH."),
     SettingKey(
-      "cluster.etcd_ca", .string, "", "PEM file with the authority of your etcd; empty: no TLS."),
+      "cluster.etcd_ca", .string, "", "PEM file with the CA of your etcd; empty: no TLS."),
     SettingKey("cluster.etcd_cert", .string, "", "PEM client certificate for your etcd."),
     SettingKey("cluster.etcd_key", .string, "", "PEM key of that certificate."),
     SettingKey(
@@ -350,15 +353,15 @@ extension SettingSchema {
       "How fast a silent node is suspected: nodes on one machine, on one site, or far apart."),
     SettingKey(
       "cluster.scrub_interval", .duration, "24h",
-      "The pause between two scrubs, which check all files and compare channels with their copies; 0s: no scrubs."
+      "The pause between two scrubs, which check all files and compare channels with their replicas; 0s: no scrubs."
     ),
     SettingKey(
       "cluster.copies", .boolean, "true",
-      "Send copies of this node's slots to the nodes that follow them; how many there are, the ring says."
+      "Replicate this node's slots to their followers; the ring sets the number of replicas."
     ),
     SettingKey(
       "cluster.majority", .boolean, "true",
-      "With three copies or more, answer and deliver a message once a majority of them has it."),
+      "With three replicas or more, answer and deliver a message once a quorum of them has it."),
     SettingKey(
       "cluster.failover_after", .duration, "\(Limits.failoverMilliseconds)ms",
       "Followers serve the slots of a node that is silent for so long; wan: 4 s; 0s: never."),
@@ -368,7 +371,7 @@ extension SettingSchema {
     ),
     SettingKey(
       "cluster.found_after", .duration, "\(Limits.clusterFoundSeconds)s",
-      "A first node waits so long for others that know it, then it founds the cluster; local: 1.5 s."
+      "A first node waits so long for others that know it, then it bootstraps the cluster; local: 1.5 s."
     ),
   ]
 

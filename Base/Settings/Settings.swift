@@ -77,7 +77,7 @@ public struct Settings: Sendable {
       guard let value = key.value(of: item.value) else {
         throw Fault(
           .badSetting,
-          "\(path):\(item.line): \(key.name) wants \(key.kind.wanted), not \(item.value.shown)")
+          "\(path):\(item.line): \(key.name) requires \(key.kind.wanted), not \(item.value.shown)")
       }
       values[key.name] = Setting(key: key, value: value, origin: .file(path: path, line: item.line))
     }
@@ -100,7 +100,8 @@ public struct Settings: Sendable {
       known.insert(key.environmentName)
       guard let text = environment[key.environmentName] else { continue }
       guard let value = key.value(of: text) else {
-        throw Fault(.badSetting, "\(key.environmentName) wants \(key.kind.wanted), not \"\(text)\"")
+        throw Fault(
+          .badSetting, "\(key.environmentName) requires \(key.kind.wanted), not \"\(text)\"")
       }
       values[key.name] = Setting(key: key, value: value, origin: .environment(key.environmentName))
     }
@@ -117,7 +118,7 @@ public struct Settings: Sendable {
     guard let key = schema.key(name) else { throw Fault(.badSetting, "\(flag): " + unknown(name)) }
     guard let value = key.value(of: text) else {
       let what = flag == key.flag ? flag : "\(flag) \(name)"
-      throw Fault(.badSetting, "\(what) wants \(key.kind.wanted), not \"\(text)\"")
+      throw Fault(.badSetting, "\(what) requires \(key.kind.wanted), not \"\(text)\"")
     }
     values[key.name] = Setting(key: key, value: value, origin: .flag(flag))
   }

@@ -57,7 +57,7 @@ public struct TomlDocument: Sendable, Equatable {
     let flat = UnsafeRawBufferPointer(start: out, count: length)
     if failed != 0 {
       let report = String(decoding: flat, as: UTF8.self)
-      throw Fault(.badSetting, "\(name):\(TomlTrouble.explain(report, in: bytes))")
+      throw Fault(.badSetting, "\(name):\(TomlProblem.explain(report, in: bytes))")
     }
     do {
       items = try TomlDocument.read(flat)

@@ -30,7 +30,7 @@ struct UnknownCommand {
         guess.map { "did you mean \($0)?" } ?? "`\(syntax.program) --help` lists the commands"
       return "unknown command \(first); \(advice)"
     }
-    guard words.count > 1 else { return "\(first) wants one of \(choices)" }
+    guard words.count > 1 else { return "\(first) requires one of \(choices)" }
     let advice =
       nearest(to: words[1], under: first).map { "did you mean \($0)?" } ?? "there is \(choices)"
     return "unknown command \(first) \(words[1]); \(advice)"

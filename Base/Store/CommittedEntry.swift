@@ -6,7 +6,7 @@ public struct CommittedEntry: Sendable {
   public var position: UInt64
   public var sets: [WriteSet]
   /// For each set, whether its author asked for a sync.
-  public var wantsSync: [Bool]
+  public var requiresSync: [Bool]
 }
 
 /// The observer of all writes. An object, as a closure behind a lock gets one more wrapping with each read.

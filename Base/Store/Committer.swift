@@ -15,18 +15,18 @@ struct Submission: Sendable {
   var chain: WriteChain?
   var done: @Sendable (CommitResult) -> Void
 
-  var freesRoom: Bool { reclaims || set.deletesMessages }
+  var freesSpace: Bool { reclaims || set.deletesMessages }
 }
 
 /// Writes that must not overtake a failed one: after a failure those behind it are refused untried,
-/// until their author has heard of all and calls `mend`.
+/// until their author has heard of all and calls `repair`.
 public final class WriteChain: Sendable {
   private let broken = Lock(false)
   public init() {}
   var isBroken: Bool { broken.withLock { $0 } }
   func fail() { broken.withLock { $0 = true } }
   /// Lets the chain take writes again. Only while none of its writes is under way.
-  public func mend() { broken.withLock { $0 = false } }
+  public func repair() { broken.withLock { $0 = false } }
 }
 
 /// The commit thread, and the one beside it that syncs unsynced writes.
@@ -55,14 +55,14 @@ final class Committer: @unchecked Sendable {
     var refused: UInt64 = 0
     var written: UInt64 = 0
     var synced: UInt64 = 0
-    /// `failed` has ended writing for good; `trouble` is the last one, while it lasts.
+    /// `failed` has ended writing for good; `problem` is the last one, while it lasts.
     var failed: Fault?
-    var trouble: Fault?
+    var problem: Fault?
   }
 
   let current: CurrentDatabase
   let log: NodeLog
-  let settler: Settler
+  let logFlusher: LogFlusher
   let options: StoreOptions
   let path: String
   let mark: HeadMark
@@ -90,12 +90,13 @@ final class Committer: @unchecked Sendable {
   let observesBeforeSync = Lock(false)
 
   init(
-    current: CurrentDatabase, log: NodeLog, settler: Settler, options: StoreOptions, path: String,
+    current: CurrentDatabase, log: NodeLog, logFlusher: LogFlusher, options: StoreOptions,
+    path: String,
     mark: HeadMark, headFile: MarkFile, syncFile: MarkFile
   ) {
     self.current = current
     self.log = log
-    self.settler = settler
+    self.logFlusher = logFlusher
     self.options = options
     self.path = path
     self.mark = mark
@@ -105,7 +106,7 @@ final class Committer: @unchecked Sendable {
   }
 
   func start() {
-    settler.start { [self] text in _ = fail(text) }
+    logFlusher.start { [self] text in _ = fail(text) }
     threads.withLock { threads in
       threads.append(WorkerThread(named: "store-commit") { [self] in runCommits() })
       if options.syncEveryMilliseconds > 0 {
@@ -153,7 +154,7 @@ final class Committer: @unchecked Sendable {
       } else if group.isEmpty {
         if outage == nil {
           rest()
-        } else if !wake.wait(milliseconds: Limits.roomTrialMilliseconds) {
+        } else if !wake.wait(milliseconds: Limits.spaceProbeMilliseconds) {
           // Tried without a write, too: no client may come as long as the node says that it takes nothing.
           _ = endOutage()
         }
@@ -202,18 +203,18 @@ final class Committer: @unchecked Sendable {
       return
     }
     // Rows that cannot be settled for damage would fill the log for good.
-    if let fault = settler.trouble, fault.code == .damaged {
-      figures.withLock { $0.trouble = fault }
+    if let fault = logFlusher.problem, fault.code == .damaged {
+      figures.withLock { $0.problem = fault }
       return refuse(group, fault)
     }
     guard endOutage() else { return refuse(group, outage?.fault ?? Fault(.unavailable)) }
-    let room = roomFor(bytes)
+    let spaceFault = spaceFor(bytes)
     var entry = Entry()
     // In order, so that a refusal breaks its chain before the next of the chain is looked at.
     let refusals = group.map { submission -> Fault? in
-      if let refusal = refusal(of: submission, room) { return refusal }
+      if let refusal = refusal(of: submission, spaceFault) { return refusal }
       entry.add(submission)
-      if room != nil, submission.freesRoom, !submission.set.isEmpty { entry.reclaims = true }
+      if spaceFault != nil, submission.freesSpace, !submission.set.isEmpty { entry.reclaims = true }
       return nil
     }
     var result = CommitResult.success(figures.withLock { $0.written })
@@ -239,11 +240,11 @@ final class Committer: @unchecked Sendable {
   }
 
   /// Why a set is not even tried.
-  private func refusal(of submission: Submission, _ room: Fault?) -> Fault? {
+  private func refusal(of submission: Submission, _ spaceFault: Fault?) -> Fault? {
     if let chain = submission.chain, chain.isBroken {
       return Fault(.unavailable, "an earlier write of the same shard failed")
     }
-    guard let room, !submission.freesRoom else { return nil }
+    guard let spaceFault, !submission.freesSpace else { return nil }
     if submission.finishesWork, free ?? 0 > options.minFreeBytes / 8 + submission.set.bytes.count {
       return nil
     }
@@ -252,16 +253,16 @@ final class Committer: @unchecked Sendable {
       return nil
     }
     submission.chain?.fail()
-    return room
+    return spaceFault
   }
 
   /// The fault to answer with when the volume has no room for so many bytes.
-  private func roomFor(_ bytes: Int) -> Fault? {
+  private func spaceFor(_ bytes: Int) -> Fault? {
     guard options.minFreeBytes > 0 else { return nil }
     let now = monotonicMilliseconds()
     // No disk is written at 50 GB/s, so a gigabyte to spare lasts 20 ms.
-    let patience = free ?? 0 > options.minFreeBytes + (1 << 30) ? 20 : 1
-    if now - freeAt >= patience {
+    let checkInterval = free ?? 0 > options.minFreeBytes + (1 << 30) ? 20 : 1
+    if now - freeAt >= checkInterval {
       free = Volume(path)?.free
       freeAt = now
       lastFree.withLock { $0 = free ?? .max }
@@ -281,7 +282,7 @@ final class Committer: @unchecked Sendable {
     var operations = 0
     var isSynced = false
     /// The sets for the observer.
-    var observed = CommittedEntry(position: 0, sets: [], wantsSync: [])
+    var observed = CommittedEntry(position: 0, sets: [], requiresSync: [])
     /// There is no room, but for what frees some.
     var reclaims = false
 
@@ -291,7 +292,7 @@ final class Committer: @unchecked Sendable {
       sets.append(submission.set)
       if submission.isObserved {
         observed.sets.append(submission.set)
-        observed.wantsSync.append(submission.synced)
+        observed.requiresSync.append(submission.synced)
       }
       bytes += submission.set.bytes.count
       operations += submission.set.operations
@@ -302,12 +303,12 @@ final class Committer: @unchecked Sendable {
     var place: Int?
     do throws(Fault) {
       if entry.operations > 0 {
-        if !log.hasRoom(for: entry.bytes) {
-          do throws(Fault) { try settler.waitForRoom() } catch {
+        if !log.hasFreeSpace(for: entry.bytes) {
+          do throws(Fault) { try logFlusher.waitForSpace() } catch {
             return .failure(beginOutage(error))
           }
           try log.beginSegment(for: entry.bytes)
-          settler.look()
+          logFlusher.look()
         }
         place = try log.append(entry.sets, bytes: entry.bytes, operations: entry.operations)
       }
@@ -323,30 +324,30 @@ final class Committer: @unchecked Sendable {
       }
     }
     if !isEarly { report(entry.observed) }
-    if log.wantsWriting, !entry.isSynced {
+    if log.needsWriting, !entry.isSynced {
       if options.syncEveryMilliseconds > 0 { syncWake.raise() } else { log.beginWriting() }
     }
     if let place { log.show(entry: place) }
     // Deleted rows give back their room once the deletion is settled.
     if entry.reclaims {
       log.seal()
-      settler.look()
+      logFlusher.look()
     }
     var mark = mark
     mark.sequence = log.point.sequence
-    var trouble: Fault?
+    var problem: Fault?
     if !headFile.writeNext(mark) {
       let fault = systemFault("write", headFile.path)
       guard fault.isDiskOutage else { return .failure(fail(fault.detail)) }
       // The entry is in the log and stays written. A mark that is behind says too little, never too much.
-      trouble = beginOutage(fault)
+      problem = beginOutage(fault)
     }
     figures.withLock {
       $0.batches += 1
       $0.operations += UInt64(entry.operations)
       $0.bytes += UInt64(entry.bytes)
       $0.written = mark.sequence
-      $0.trouble = trouble
+      $0.problem = problem
       if entry.isSynced {
         $0.syncs += 1
         $0.synced = mark.sequence
@@ -367,7 +368,7 @@ final class Committer: @unchecked Sendable {
   }
 
   func fail(_ text: String) -> Fault {
-    let fault = Fault(.internal, "writing has ended: \(text)")
+    let fault = Fault(.internal, "writing has stopped: \(text)")
     let first = figures.withLock { figures in
       defer { figures.failed = figures.failed ?? fault }
       return figures.failed == nil
@@ -442,7 +443,7 @@ final class Committer: @unchecked Sendable {
   /// Ends the threads after the queued writes.
   func abandon() {
     join()
-    settler.stop()
+    logFlusher.stop()
   }
 
   /// Ends the threads, moves all rows to files, syncs, and writes both marks. A log that cannot be settled is read again at the
@@ -450,13 +451,13 @@ final class Committer: @unchecked Sendable {
   func stop() throws(Fault) {
     join()
     let last = log.seal()
-    if figures.withLock({ $0.failed }) == nil { try? settler.wait(for: last) }
-    settler.stop()
+    if figures.withLock({ $0.failed }) == nil { try? logFlusher.wait(for: last) }
+    logFlusher.stop()
     if let failed = figures.withLock({ $0.failed }) { throw failed }
     try log.sync()
     let database = current.value
     // Without room the tables stay as they are, for the next start.
-    if settler.trouble == nil { try? database.flushAll() }
+    if logFlusher.problem == nil { try? database.flushAll() }
     var mark = mark
     mark.sequence = figures.withLock { $0.written }
     guard headFile.write(mark), headFile.sync(), syncFile.write(mark), syncFile.sync() else {
@@ -469,9 +470,9 @@ final class Committer: @unchecked Sendable {
     queue.withLock { queue in
       guard !queue.stopping, queue.seals.isEmpty else { return }
       queue.seals.append { [self] in
-        guard log.hasOpenDeletions, log.unsettledCount == 1 else { return }
+        guard log.hasOpenDeletions, log.unflushedCount == 1 else { return }
         log.seal()
-        settler.look()
+        logFlusher.look()
       }
     }
     wake.raise()

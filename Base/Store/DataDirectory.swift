@@ -29,7 +29,7 @@ final class DataDirectory: @unchecked Sendable {
           throw Fault(
             .badSetting,
             "data = \(path): the directory it should be in, "
-              + "\(path.hasPrefix("/") ? "/" : "")\(parent), is not there")
+              + "\(path.hasPrefix("/") ? "/" : "")\(parent), does not exist")
         }
         throw systemFault("create", path)
       }
@@ -64,7 +64,7 @@ final class DataDirectory: @unchecked Sendable {
 
   /// Whether files here can be written past the page cache (O_DIRECT, open(2)): tmpfs and some network file systems
   /// cannot.
-  func takesDirectWrites() -> Bool {
+  func supportsDirectWrites() -> Bool {
     let name = path + "/.direct"
     let file = open(name, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | RunWriter.direct, 0o600)
     if file < 0 { return false }

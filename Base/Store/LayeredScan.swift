@@ -22,15 +22,15 @@ struct LayeredScan: ~Copyable {
     self.table = table
     self.isReverse = isReverse
     // The log first: a row that is settled meanwhile is then found twice, not nowhere.
-    var unsettled = store.log.unsettled
+    var unflushed = store.log.unflushed
     rows = LayeredScan.rows(store, table, from, to, isReverse, bulk)
     runs = try LayeredScan.runs(store, table, from, to, isReverse, bulk)
-    while !store.log.isCurrent(unsettled) {
-      unsettled = store.log.unsettled
+    while !store.log.isCurrent(unflushed) {
+      unflushed = store.log.unflushed
       rows = LayeredScan.rows(store, table, from, to, isReverse, bulk)
       runs = try LayeredScan.runs(store, table, from, to, isReverse, bulk)
     }
-    logs = unsettled.segments.map { LogRows($0, table, from: from, to: to, isReverse: isReverse) }
+    logs = unflushed.segments.map { LogRows($0, table, from: from, to: to, isReverse: isReverse) }
   }
 
   private static func rows(
@@ -96,25 +96,25 @@ struct LayeredScan: ~Copyable {
         continue
       }
       last = best
-      let isThere: Bool
+      let isPresent: Bool
       switch best {
       case nil: return false
       case .log(let index):
         let operation = logs[index].current!
-        isThere = operation.kind == .put && !isDeleted(key, before: index)
-        if isThere { body(key, operation.value) }
+        isPresent = operation.kind == .put && !isDeleted(key, before: index)
+        if isPresent { body(key, operation.value) }
       case .rows:
-        isThere = !isDeleted(key, before: logs.count)
-        if isThere { body(key, rows.value) }
+        isPresent = !isDeleted(key, before: logs.count)
+        if isPresent { body(key, rows.value) }
       case .runs:
         let runs = runs!
-        isThere = runs.withKey { key in
+        isPresent = runs.withKey { key in
           if isDeleted(key, before: logs.count) { return false }
           runs.withValue { body(key, $0) }
           return true
         }
       }
-      if isThere { return true }
+      if isPresent { return true }
     }
   }
 

@@ -40,10 +40,10 @@ struct OldFormat {
       let copy = try DataDirectory(unfinished, create: false)
       try database.copy(to: copy.database)
       try copy.finishCopy(
-        of: directory.path, sequence: sequence, taken: began, Store.filesWithCopies)
+        of: directory.path, sequence: sequence, taken: began, Store.filesInBackups)
     }
     options.onNote(
       "\(directory.path) is in format 2 from now on; \(target) is a backup in format 1, for an older program. Remove it when "
-        + "you do not need it any more: it takes more room the longer it stays")
+        + "you do not need it any more: it uses more space the longer it stays")
   }
 }

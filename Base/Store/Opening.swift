@@ -9,7 +9,7 @@ struct Opening {
   let directory: DataDirectory
   let options: StoreOptions
   var notes: [String] = []
-  private(set) var takesDirectWrites = false
+  private(set) var supportsDirectWrites = false
 
   init(directory: DataDirectory, options: StoreOptions) {
     self.directory = directory
@@ -55,10 +55,10 @@ struct Opening {
         "\(directory.path): \(free) bytes free, and opening needs \(Limits.storeOpenBytes)")
     }
     if case .format1 = finding { try OldFormat(directory, options).keep() }
-    takesDirectWrites = directory.takesDirectWrites()
+    supportsDirectWrites = directory.supportsDirectWrites()
     let database: Database
     do throws(RocksError) {
-      database = try Database.open(directory.database, options, directWrites: takesDirectWrites)
+      database = try Database.open(directory.database, options, directWrites: supportsDirectWrites)
     } catch {
       throw opened(error)
     }
@@ -84,7 +84,7 @@ struct Opening {
         return database.sequence == 0 ? .new : .format1(database.sequence)
       }
       let format = try Opening.format(found)
-      return format == 1 ? .format1(database.sequence) : .current(try SettledPoint.read(database))
+      return format == 1 ? .format1(database.sequence) : .current(try FlushedPoint.read(database))
     } catch {
       throw opened(error)
     }
@@ -106,7 +106,7 @@ struct Opening {
       return Fault(.unimplemented, "\(directory.path) was \(error.text)")
     }
     var fault = error.fault
-    if StorageTrouble(error.text).isMismatch {
+    if StorageProblem(error.text).isMismatch {
       fault.code = .damaged
     }
     fault.detail = "\(directory.path) cannot be opened: \(fault.detail)"
@@ -180,10 +180,10 @@ struct Opening {
   }
 
   private func stamp(_ database: Database, _ point: LogPoint) throws(RocksError) {
-    let batch = SettleBatch(database)
+    let batch = FlushBatch(database)
     let meta = database.family(.meta)
     batch.put(meta, Store.formatKey, bigEndianBytes(Store.format))
-    batch.put(meta, SettledPoint.key, SettledPoint.value(point))
+    batch.put(meta, FlushedPoint.key, FlushedPoint.value(point))
     try batch.write(synced: true)
   }
 }

@@ -15,16 +15,16 @@ struct Outage {
   init(_ cause: Fault, after last: Outage?, now: Int) {
     let code: FaultCode =
       cause.code == .diskFull ? .diskFull : cause.isDiskOutage ? .unavailable : .internal
-    let what = code == .diskFull ? "the disk has no room" : "the disk takes no writes"
+    let what = code == .diskFull ? "the disk has no free space" : "the disk accepts no writes"
     fault = Fault(
       code,
       "\(what): writes are refused until a trial write succeeds, reads go on (\(cause.detail))",
       reason: cause.reason)
     // After an outage that ended moments ago the wait doubles: when room is gone right after a trial found it, trials cost more
     // than they bring.
-    wait = Limits.roomTrialMilliseconds
-    if let last, let ended = last.ended, now - ended < 4 * Limits.roomTrialMostMilliseconds {
-      wait = min(last.wait * 2, Limits.roomTrialMostMilliseconds)
+    wait = Limits.spaceProbeMilliseconds
+    if let last, let ended = last.ended, now - ended < 4 * Limits.spaceProbeMaxMilliseconds {
+      wait = min(last.wait * 2, Limits.spaceProbeMaxMilliseconds)
     }
     next = now + wait
   }
@@ -35,7 +35,7 @@ extension Committer {
   func beginOutage(_ cause: Fault) -> Fault {
     let begun = outage ?? Outage(cause, after: lastOutage, now: monotonicMilliseconds())
     outage = begun
-    figures.withLock { $0.trouble = begun.fault }
+    figures.withLock { $0.problem = begun.fault }
     options.onNote("\(path): \(begun.fault.detail)")
     return begun.fault
   }
@@ -47,22 +47,22 @@ extension Committer {
     guard now >= ending.next else { return false }
     ending.next = now + ending.wait
     outage = ending
-    guard hasRoom() else { return false }
+    guard hasFreeSpace() else { return false }
     ending.ended = monotonicMilliseconds()
     lastOutage = ending
     outage = nil
-    figures.withLock { $0.trouble = nil }
-    options.onNote("\(path): the disk takes writes again")
+    figures.withLock { $0.problem = nil }
+    options.onNote("\(path): the disk accepts writes again")
     return true
   }
 
   /// Whether the log and the head mark take a trial write.
-  private func hasRoom() -> Bool {
-    if !log.hasRoom(for: 0), log.unsettledCount >= Limits.logSegments { return false }
+  private func hasFreeSpace() -> Bool {
+    if !log.hasFreeSpace(for: 0), log.unflushedCount >= Limits.logSegments { return false }
     var mark = mark
     mark.sequence = figures.withLock { $0.written }
     guard headFile.write(mark) else { return false }
-    return (try? log.tryRoom(Limits.roomTrialBytes)) != nil
+    return (try? log.probeSpace(Limits.spaceProbeBytes)) != nil
   }
 }
 

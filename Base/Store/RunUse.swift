@@ -76,7 +76,7 @@ struct RunChanges {
 
   /// Adds everything to a batch.
   /// - Returns: files that hold nothing any more. They may go once the batch is on disk.
-  mutating func move(to batch: SettleBatch, _ database: Database) -> [UInt64] {
+  mutating func move(to batch: FlushBatch, _ database: Database) -> [UInt64] {
     // A new piece may begin where another did: deletions come first.
     for key in changed.keys { batch.delete(database.runs, key) }
     for piece in changed.values.joined() { batch.put(database.runs, piece.key, piece.value) }

@@ -36,13 +36,13 @@ extension Store {
   /// Until it is whole the copy has a name with `.unfinished` in it, beside `target`. An unfinished copy is removed when making
   /// it fails, or by the next try when the process ended meanwhile.
   public func checkpoint(
-    to target: String, alsoCopy: [String] = Store.filesWithCopies, countsAsBackup: Bool = true
+    to target: String, alsoCopy: [String] = Store.filesInBackups, countsAsBackup: Bool = true
   ) throws(Fault) {
     var target = target
     while target.count > 1, target.hasSuffix("/") { target.removeLast() }
     var facts = stat()
     if lstat(target, &facts) == 0 { throw Fault(.conflict, "\(target) exists already") }
-    if let outage = committer.figures.withLock({ $0.trouble }) { throw outage }
+    if let outage = committer.figures.withLock({ $0.problem }) { throw outage }
     try makeCopy(target) { (unfinished) throws(Fault) in try fillCheckpoint(unfinished, alsoCopy) }
     if countsAsBackup { noteBackup() }
   }
@@ -50,7 +50,7 @@ extension Store {
   private func fillCheckpoint(_ target: String, _ alsoCopy: [String]) throws(Fault) {
     let began = Timestamp.now()
     let sequence = committer.figures.withLock { $0.written }
-    try settleAll()
+    try flushSegments()
     let copy = try DataDirectory(target, create: false)
     // Rows wait while the database is copied: by links, which takes moments, also when the copy goes to another disk.
     let staging = copy.device == directory.device ? copy.path : path + "/.copy"
@@ -59,11 +59,11 @@ extension Store {
       removeCopy(staging)
       guard mkdir(staging, 0o700) == 0 else { throw systemFault("create", staging) }
     }
-    try settler.keepingFiles { () throws(Fault) in
+    try logFlusher.keepingFiles { () throws(Fault) in
       // Half a segment, or a database without one of its files, would be no copy.
-      let files = try settler.pausing { () throws(Fault) in
+      let files = try logFlusher.pausing { () throws(Fault) in
         try database.copy(to: staging + "/db")
-        return settler.filesToCopy
+        return logFlusher.filesToCopy
       }
       if staging != copy.path {
         guard mkdir(copy.database, 0o700) == 0 else { throw systemFault("create", copy.database) }
@@ -102,7 +102,7 @@ extension DataDirectory {
 
 extension Store {
   /// Small private files of the data directory that go with a copy.
-  public static let filesWithCopies = ["signing-keys.json", "peer.key"]
+  public static let filesInBackups = ["signing-keys.json", "peer.key"]
 }
 
 extension Database {
@@ -115,7 +115,7 @@ extension Database {
       progress: { directoryBytes(path) + directoryBytes(path + ".tmp") },
       wake: { [self] in
         // Something must be there to flush: the deletion of a row that never was.
-        let batch = SettleBatch(self)
+        let batch = FlushBatch(self)
         batch.delete(family(.meta), Store.backupKey + [0])
         try? batch.write(synced: false)
         _ = WorkerThread(named: "store-wake") { [self] in try? flush(.meta, wait: false) }
@@ -136,7 +136,7 @@ func makeCopy(_ target: String, _ fill: (String) throws(Fault) -> Void) throws(F
     if errno == ENOENT {
       throw Fault(
         .notFound,
-        "\(target): the directory it is to be in is not there; make it, or mount its disk")
+        "\(target): the directory it is to be in does not exist; make it, or mount its disk")
     }
     throw systemFault("create", target)
   }

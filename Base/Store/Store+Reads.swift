@@ -10,8 +10,8 @@ extension Store {
     let isPacked = key.withUnsafeBytes { Packing.shared(table, $0) != nil }
     while true {
       // The log first: a row that is settled meanwhile is then found twice, not nowhere.
-      let unsettled = log.unsettled
-      for segment in unsettled.segments {
+      let unflushed = log.unflushed
+      for segment in unflushed.segments {
         switch segment.look(table, key) {
         case .value(let value): return value
         case .deleted: return nil
@@ -26,13 +26,13 @@ extension Store {
       if !isPacked { return nil }
       if let value = try packedValue(table, key) { return value }
       // A newer row may have left a run after RocksDB was looked at, and before the run was.
-      if log.isCurrent(unsettled) { return nil }
+      if log.isCurrent(unflushed) { return nil }
     }
   }
 
   /// The value under a key if the log still has it in memory. Never blocks on the disk.
   public func recent(_ table: Table, key: [UInt8]) -> [UInt8]? {
-    for segment in log.unsettled.segments {
+    for segment in log.unflushed.segments {
       switch segment.look(table, key) {
       case .value(let value): return value
       case .deleted: return nil

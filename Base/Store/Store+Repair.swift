@@ -32,7 +32,7 @@ public struct DamagedRun: Sendable {
 extension Store {
   /// Names of the run files in which any read has met damage, and which are still in use.
   public var damagedRunFiles: [String] {
-    runs.damaged.filter(settler.isInUse).sorted().map(RunFiles.name)
+    runs.damaged.filter(logFlusher.isInUse).sorted().map(RunFiles.name)
   }
 
   public static func isRunFile(_ name: String) -> Bool { RunFiles.number(name) != nil }
@@ -40,7 +40,7 @@ extension Store {
   /// Moves the readable runs of a file to a new file, and returns the damaged runs. A file without any is removed. Blocks.
   public func salvage(_ name: String) throws(Fault) -> [DamagedRun] {
     guard let file = RunFiles.number(name) else { throw Fault(.badRequest, "\(name) has no runs") }
-    return try onSettler { (settler) throws(Fault) in try settler.salvage(file) }
+    return try onLogFlusher { (logFlusher) throws(Fault) in try logFlusher.salvage(file) }
   }
 
   /// Durably stores rows in place of damaged runs. The file of the runs is removed with its last run. Blocks.
@@ -51,17 +51,17 @@ extension Store {
     }
     // The rows may reflect deletions that are only in the log: a power cut must not undo these deletions.
     try write(WriteSet(), synced: true)
-    return try onSettler { (settler) throws(Fault) in try settler.replace(repairs) }
+    return try onLogFlusher { (logFlusher) throws(Fault) in try logFlusher.replace(repairs) }
   }
 
-  private func onSettler(
-    _ job: @escaping @Sendable (Settler) throws(Fault) -> [DamagedRun]
+  private func onLogFlusher(
+    _ job: @escaping @Sendable (LogFlusher) throws(Fault) -> [DamagedRun]
   ) throws(Fault) -> [DamagedRun] {
     let result = Lock<Result<[DamagedRun], Fault>>(
       .failure(Fault(.draining, "the store is closed")))
-    settler.perform { [settler] in
+    logFlusher.perform { [logFlusher] in
       let made = Result { () throws(Fault) in
-        try settler.pausing { () throws(Fault) in try job(settler) }
+        try logFlusher.pausing { () throws(Fault) in try job(logFlusher) }
       }
       result.withLock { $0 = made }
     }

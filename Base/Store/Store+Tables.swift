@@ -41,7 +41,7 @@ extension Store {
       StoredFile(name: $0.name, table: $0.table, path: directory.database + "/" + $0.name)
     }
     return tables
-      + settler.filesToCopy.map {
+      + logFlusher.filesToCopy.map {
         StoredFile(name: RunFiles.name($0), table: .records, path: runs.path($0))
       }
   }

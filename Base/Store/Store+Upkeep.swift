@@ -32,7 +32,7 @@ public struct StoreFigures: Sendable {
   public var diskFree = 0
   public var diskTotal = 0
   /// Why writes are refused now, nil when they are not.
-  public var trouble: Fault?
+  public var problem: Fault?
 }
 
 extension Store {
@@ -52,14 +52,14 @@ extension Store {
     let spare = diskFree() - options.minFreeBytes
     if spare < options.minFreeBytes / 4 { committer.flushDeletions() }
     // Below the limit, files with fewer deleted rows are worth rewriting.
-    if !wasShort.withLock({ exchange(&$0, with: spare < 0) }), spare < 0 { settler.look() }
+    if !wasShort.withLock({ exchange(&$0, with: spare < 0) }), spare < 0 { logFlusher.look() }
   }
 
   /// Why a write would be refused now: the disk is below `disk.min_free` or writing has failed. For
   /// `/readyz`.
-  public func writeTrouble() -> Fault? {
+  public func writeProblem() -> Fault? {
     let figures = committer.figures.withLock { $0 }
-    if let fault = figures.failed ?? figures.trouble { return fault }
+    if let fault = figures.failed ?? figures.problem { return fault }
     guard options.minFreeBytes > 0 else { return nil }
     let free = diskFree()
     guard free < options.minFreeBytes else { return nil }
@@ -93,8 +93,8 @@ extension Store {
     out.refusedSets = counted.refused
     out.writtenSequence = counted.written
     out.syncedSequence = counted.synced
-    out.memtableBytes = sum("rocksdb.cur-size-all-mem-tables") + log.unsettledBytes
-    out.tableBytes = sum("rocksdb.live-sst-files-size") + settler.runBytes
+    out.memtableBytes = sum("rocksdb.cur-size-all-mem-tables") + log.unflushedBytes
+    out.tableBytes = sum("rocksdb.live-sst-files-size") + logFlusher.runBytes
     out.pendingCompactionBytes = sum("rocksdb.estimate-pending-compaction-bytes")
     out.cacheBytes = figure("rocksdb.block-cache-usage", .records) + runs.cachedBytes
     out.runningCompactions = figure("rocksdb.num-running-compactions", .meta)
@@ -105,7 +105,7 @@ extension Store {
       out.diskFree = volume.free
       out.diskTotal = volume.total
     }
-    out.trouble = writeTrouble()
+    out.problem = writeProblem()
     return out
   }
 
@@ -131,16 +131,16 @@ extension Store {
   /// Gives back the room of deleted rows in `from ..< to` (nil: the ends of the table) by rewriting the
   /// files. Call after the deletion is committed, inside `upkeep`. (The store does it by itself too; this does it now.)
   public func compact(_ table: Table, from: [UInt8]? = nil, to: [UInt8]? = nil) {
-    try? settleAll()
+    try? flushSegments()
     database.compact(table, from: from, to: to)
-    settler.perform { [settler] in settler.reclaim(table, from: from ?? [], to: to) }
+    logFlusher.perform { [logFlusher] in logFlusher.reclaim(table, from: from ?? [], to: to) }
   }
 
   /// Moves all that was written so far from the log to files. Blocks; inside `upkeep`.
   public func flush() throws(Fault) {
-    try settleAll()
+    try flushSegments()
     do throws(RocksError) { try database.flushAll() } catch { throw error.fault }
   }
 
-  func settleAll() throws(Fault) { try settler.wait(for: try committer.seal()) }
+  func flushSegments() throws(Fault) { try logFlusher.wait(for: try committer.seal()) }
 }

@@ -26,7 +26,7 @@ public final class Store: Sendable {
   private let current: CurrentDatabase
   let log: NodeLog
   let runs: RunFiles
-  let settler: Settler
+  let logFlusher: LogFlusher
   let committer: Committer
   private let readers: WorkQueue
   private let upkeepQueue: WorkQueue
@@ -59,16 +59,17 @@ public final class Store: Sendable {
     openingNotes = opening.notes
     recoveredSequence = log.point.sequence
     runs = RunFiles(
-      directory.runs, cacheBytes: options.blockCacheBytes / 2, isDirect: opening.takesDirectWrites)
-    settler = try Settler(
+      directory.runs, cacheBytes: options.blockCacheBytes / 2,
+      isDirect: opening.supportsDirectWrites)
+    logFlusher = try LogFlusher(
       current: current, log: log, files: runs, options: options, path: path,
-      isDirect: opening.takesDirectWrites)
+      isDirect: opening.supportsDirectWrites)
     // The mark of what is synced is written next.
     try log.secure()
     let mark = HeadMark(
       sequence: log.point.sequence, boot: BootID.current(), device: directory.device)
     committer = Committer(
-      current: current, log: log, settler: settler, options: options, path: path, mark: mark,
+      current: current, log: log, logFlusher: logFlusher, options: options, path: path, mark: mark,
       headFile: try MarkFile(directory.headMark, mark),
       syncFile: try MarkFile(directory.syncMark, mark))
     backedUp = Lock(nil)

@@ -78,7 +78,7 @@ public final class EtcdStore: MetadataStore {
       }
     case .keepAlive(let lease):
       call("Lease/LeaseKeepAlive", EtcdIdRequest(id: lease), EtcdLeaseResponse.self) {
-        .kept(lease: lease, seconds: max(0, Int($0.ttl)), revision: $0.header?.revision ?? 0)
+        .renewed(lease: lease, seconds: max(0, Int($0.ttl)), revision: $0.header?.revision ?? 0)
       }
     case .revoke(let lease):
       call("Lease/LeaseRevoke", EtcdIdRequest(id: lease), EtcdHeaderResponse.self, hedged: false) {

@@ -16,7 +16,7 @@ extension Limits {
   /// Seconds of the coordinator's lease, which is renewed every second.
   public static let etcdLeaseSeconds = 4
   /// Revisions that compaction keeps. Most revisions hold a whole map.
-  public static let etcdKeptRevisions: UInt64 = 64
+  public static let etcdRetainedRevisions: UInt64 = 64
   /// Seconds that a move waits for the new etcd's first answer.
   public static let etcdStartSeconds: Int64 = 15
   /// Exits in a row, without an answer in between, after which a member is replaced.

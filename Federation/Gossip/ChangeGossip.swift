@@ -95,7 +95,7 @@ public struct ChangeGossip: Sendable {
     progress[peer].offered = registry.origins[0].sequence
     progress[peer].dueAt = nil
     // Records of third nodes follow only if the answer shows that the peer lacks them.
-    gossip.peers[peer].takesOwnOnly = true
+    gossip.peers[peer].acceptsOwnOnly = true
     return gossip.begin(peer, &registry, at: now)
   }
 

@@ -105,14 +105,14 @@ extension Gossip {
 
   /// Refuses a vector that is too long, and the records that come with it, unread.
   private mutating func check(_ vector: [AnycastVectorElement]) throws(Fault) {
-    if let trouble = Gossip.trouble(vector) {
+    if let problem = Gossip.problem(vector) {
       longVectors += 1
-      throw Fault(.tooLarge, trouble)
+      throw Fault(.tooLarge, problem)
     }
   }
 
   /// The fault of a vector that is too long; nil: it keeps the bound.
-  static func trouble(_ vector: [AnycastVectorElement]) -> String? {
+  static func problem(_ vector: [AnycastVectorElement]) -> String? {
     vector.count <= Limits.registryOrigins
       ? nil : "a vector of \(vector.count) origins, where \(Limits.registryOrigins) are possible"
   }

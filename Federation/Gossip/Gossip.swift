@@ -113,7 +113,7 @@ public struct Gossip: Sendable {
     if let theirs = peers[at].vector, peers[at].kind == .posthouse,
       peers[at].noPushUntil <= now.monotonic, !registry.isStale(theirs)
     {
-      let delta = registry.delta(beyond: theirs, ownOnly: peers[at].takesOwnOnly)
+      let delta = registry.delta(beyond: theirs, ownOnly: peers[at].acceptsOwnOnly)
       request.registrations = wire(delta.records, registry, now)
       request.coverage = delta.coverage.map { AnycastCoverage($0) }
       peers[at].counts.sent += delta.records.count
@@ -170,7 +170,7 @@ public struct Gossip: Sendable {
     peers[at].counts.received += accepted
     peers[at].counts.refused += refused + damaged
     peers[at].vector = vector
-    peers[at].takesOwnOnly = response.ownOnly
+    peers[at].acceptsOwnOnly = response.ownOnly
     let isFull = peers[at].pages >= Limits.gossipPages
     if peers[at].phase == .repairing {
       return repairOn(response, at, &registry, at: now)
@@ -203,7 +203,7 @@ public struct Gossip: Sendable {
     guard let theirs = peers[at].vector, peers[at].noPushUntil <= now.monotonic,
       !registry.isStale(theirs)
     else { return nil }
-    let delta = registry.delta(beyond: theirs, ownOnly: peers[at].takesOwnOnly)
+    let delta = registry.delta(beyond: theirs, ownOnly: peers[at].acceptsOwnOnly)
     if delta.coverage.isEmpty { return nil }
     return push(delta, at, &registry, at: now)
   }
@@ -250,9 +250,9 @@ public struct Gossip: Sendable {
   private mutating func refuses(
     _ vector: [AnycastVectorElement], _ call: GossipCall, at now: Now
   ) -> Bool {
-    guard let trouble = Gossip.trouble(vector) else { return false }
+    guard let problem = Gossip.problem(vector) else { return false }
     longVectors += 1
-    receiveFailure("it answers with \(trouble)", to: call, at: now)
+    receiveFailure("it answers with \(problem)", to: call, at: now)
     return true
   }
 

@@ -49,7 +49,7 @@ public struct GossipPeer: Sendable {
 
   var exchange: UInt64 = 0
   var pages = 0
-  var takesOwnOnly = false
+  var acceptsOwnOnly = false
   var noPushUntil = Instant.zero
   var nextRepair = Instant.zero
   var nextSweep = Instant.zero

@@ -18,7 +18,7 @@ public struct DetourChoice: Sendable {
 
   public private(set) var way = Way.direct
   /// The silence after which a way counts as cut.
-  private let patience: Interval
+  private let timeout: Interval
   /// The last answer over `way`.
   private var heardAt: Instant
   /// The streaks of the ways that are not in use.
@@ -29,8 +29,8 @@ public struct DetourChoice: Sendable {
   /// The time at which the budget of trials is full again.
   private var rested = Instant.zero
 
-  public init(patience: Interval, at now: Instant) {
-    self.patience = patience
+  public init(timeout: Interval, at now: Instant) {
+    self.timeout = timeout
     heardAt = now
   }
 
@@ -41,13 +41,13 @@ public struct DetourChoice: Sendable {
   /// `isFar`: the peer is in another region, so its trials have a budget.
   public mutating func tick(at now: Instant, helpers: [NodeID], isFar: Bool = false) -> Set<Way> {
     ticks += 1
-    streaks = streaks.filter { [patience] in now - $0.value.last <= patience }
+    streaks = streaks.filter { [timeout] in now - $0.value.last <= timeout }
     guard isSilent(at: now) else {
       trial = nil
       return [way, .direct]
     }
     // A peer that is gone has no detour, and is sought less often.
-    if now - heardAt > patience(times: Limits.detourEagerPatiences), streaks.isEmpty {
+    if now - heardAt > timeout(times: Limits.detourEagerPatiences), streaks.isEmpty {
       way = .direct
       if ticks % Limits.detourLazyTicks != 0 { return [.direct] }
     }
@@ -63,7 +63,7 @@ public struct DetourChoice: Sendable {
       return
     }
     var streak = Streak(first: now, last: now)
-    if let old = streaks[other], now - old.last <= patience {
+    if let old = streaks[other], now - old.last <= timeout {
       streak = Streak(first: old.first, last: now, count: old.count + 1)
     }
     streaks[other] = streak
@@ -71,7 +71,7 @@ public struct DetourChoice: Sendable {
     // starts, the helper may connect first, and the second answer then overtakes the direct way's handshake.
     let isOnlyWay = isSilent(at: now) && streak.count >= (other == .direct ? 2 : 3)
     let isHealed =
-      other == .direct && now - streak.first >= patience(times: Limits.detourReturnPatiences)
+      other == .direct && now - streak.first >= timeout(times: Limits.detourReturnPatiences)
     if isOnlyWay || isHealed {
       way = other
       heardAt = now
@@ -80,7 +80,7 @@ public struct DetourChoice: Sendable {
     }
   }
 
-  public func isSilent(at now: Instant) -> Bool { now - heardAt > patience }
+  public func isSilent(at now: Instant) -> Bool { now - heardAt > timeout }
 
   /// Keeps a helper that answers or has had too little time, and otherwise takes the next one. False: the next one has to wait.
   private mutating func advanceTrial(among helpers: [NodeID], hasBudget: Bool, at now: Instant)
@@ -88,21 +88,21 @@ public struct DetourChoice: Sendable {
   {
     var next = 0
     if let trial, let place = helpers.firstIndex(of: trial.node) {
-      if streaks[.through(trial.node)] != nil || now - trial.since < patience { return true }
+      if streaks[.through(trial.node)] != nil || now - trial.since < timeout { return true }
       next = (place + 1) % helpers.count
     }
     if hasBudget, !helpers.isEmpty {
-      let after = max(rested, now) + patience(times: Limits.detourTrialPatiences)
+      let after = max(rested, now) + timeout(times: Limits.detourTrialPatiences)
       let burst = Int64(max(helpers.count, Limits.detourTrialBurst))
-      if after - now > patience(times: Limits.detourTrialPatiences * burst) { return false }
+      if after - now > timeout(times: Limits.detourTrialPatiences * burst) { return false }
       rested = after
     }
     trial = helpers.isEmpty ? nil : (helpers[next], now)
     return true
   }
 
-  private func patience(times: Int64) -> Interval {
-    Interval(nanoseconds: patience.nanoseconds * times)
+  private func timeout(times: Int64) -> Interval {
+    Interval(nanoseconds: timeout.nanoseconds * times)
   }
 }
 

@@ -64,7 +64,7 @@ public enum LinkEffect<Item: Sendable>: Sendable {
 }
 
 /// One end of the link between two nodes: messages arrive once, in order, over as many connections as it takes, while both
-/// processes live and are out of each other's reach for less than `patience`.
+/// processes live and are out of each other's reach for less than `timeout`.
 ///
 /// No I/O, no clock. The end with the smaller node id connects. Each message has a number and is kept until the peer confirms
 /// it; a new connection begins with a hello that names the last message received, and goes on after it.
@@ -74,7 +74,7 @@ public struct LinkSession<Item: Sendable>: Sendable {
     public var queueBytes = Limits.linkQueueBytes
     public var queueItems = Limits.linkQueueItems
     /// When the peer is out of reach for so long, waiting messages come back.
-    public var patience = Interval.milliseconds(Limits.linkPatienceMilliseconds)
+    public var timeout = Interval.milliseconds(Limits.linkTimeoutMilliseconds)
     /// First wait before connecting again, doubled up to the last.
     public var firstRetry = Interval.milliseconds(Limits.linkFirstRetryMilliseconds)
     public var lastRetry = Interval.milliseconds(Limits.linkLastRetryMilliseconds)
@@ -153,16 +153,16 @@ public struct LinkSession<Item: Sendable>: Sendable {
 
   public enum Admission: Hashable, Sendable { case taken, full, unreachable }
 
-  /// Takes a message over. `full`: the queue has no room. `unreachable`: the peer is out of reach for longer than `patience`.
+  /// Takes a message over. `full`: the queue has no room. `unreachable`: the peer is out of reach for longer than `timeout`.
   /// `isEssential`: a message that cannot be refused without breaking an agreement between the ends; there is four times the
   /// room for those.
   @inlinable public mutating func enqueue(
     _ item: Item, bytes: Int, isEssential: Bool = false, into effects: inout [LinkEffect<Item>]
   ) -> Admission {
     if gaveUp { return .unreachable }
-    let room = isEssential ? 4 : 1
-    guard queuedBytes + bytes <= settings.queueBytes * room,
-      queue.count - head < settings.queueItems * room
+    let space = isEssential ? 4 : 1
+    guard queuedBytes + bytes <= settings.queueBytes * space,
+      queue.count - head < settings.queueItems * space
     else {
       tally.refused += 1
       return .full
@@ -269,8 +269,8 @@ public struct LinkSession<Item: Sendable>: Sendable {
     }
     // A process that sent messages had heard of this one; a process under the same name that has not is another: started from a
     // copy of its disk, say.
-    let isCopy = received > 0 && hello.heardIncarnation == 0
-    let isNew = theirs.map { $0 != (hello.incarnation, hello.epoch) || isCopy } ?? false
+    let isClone = received > 0 && hello.heardIncarnation == 0
+    let isNew = theirs.map { $0 != (hello.incarnation, hello.epoch) || isClone } ?? false
     if theirs == nil || isNew {
       theirs = (hello.incarnation, hello.epoch)
       received = 0
@@ -377,7 +377,7 @@ public struct LinkSession<Item: Sendable>: Sendable {
 
   public mutating func receiveTick(at now: Instant, into effects: inout [LinkEffect<Item>]) {
     askedFor = .distantFuture
-    let isTooLong = isWaitedFor && now - downSince >= settings.patience
+    let isTooLong = isWaitedFor && now - downSince >= settings.timeout
     // A hello on its way must stay true: its connection ends before the peer is given up.
     if state == .greeting, isTooLong || now >= greetingBy { refuse(.silent, at: now, &effects) }
     if isTooLong { giveUp(&effects) }
@@ -419,7 +419,7 @@ public struct LinkSession<Item: Sendable>: Sendable {
   private mutating func schedule(_ effects: inout [LinkEffect<Item>]) {
     var at = greetingBy
     if connects, state == .down { at = min(at, retryAt) }
-    if isWaitedFor { at = min(at, downSince + settings.patience) }
+    if isWaitedFor { at = min(at, downSince + settings.timeout) }
     guard at < askedFor else { return }
     askedFor = at
     effects.append(.wake(at: at))

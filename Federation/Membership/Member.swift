@@ -36,7 +36,7 @@ public struct Member: Hashable, Sendable {
   }
 
   /// nil when it keeps the bounds of its fields.
-  var trouble: String? {
+  var problem: String? {
     if id == .none { return "a member without an id" }
     if address.isEmpty || address.utf8.count > Limits.memberAddressBytes {
       return "member \(id): an address of \(address.utf8.count) bytes"

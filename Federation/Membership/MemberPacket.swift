@@ -106,7 +106,7 @@ extension Member: WireValue {
     guard let state = MemberState(rawValue: try r.byte()) else { throw .malformed }
     let (incarnation, address) = try (r.varint(), r.countedUTF8(atMost: Limits.memberAddressBytes))
     let member = Self(id: id, address: address, incarnation: incarnation, state: state)
-    if member.trouble != nil { throw .malformed }
+    if member.problem != nil { throw .malformed }
     return member
   }
 

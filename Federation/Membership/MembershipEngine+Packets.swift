@@ -60,8 +60,8 @@ extension MembershipEngine {
       let known = peers[target]?.member ?? Member(id: target, address: address)
       send(.ping(sequence: sequence, target: target), to: known, &effects)
     case .gossip: return
-    case .sync(let wants):
-      if wants { sendAll(to: sender.address, answer: false, &effects) }
+    case .sync(let needsAnswer):
+      if needsAnswer { sendAll(to: sender.address, answer: false, &effects) }
     }
   }
 
@@ -213,7 +213,7 @@ extension MembershipEngine {
   mutating func sendAll(
     to address: String, answer: Bool, _ effects: inout [MembershipEffect]
   ) {
-    let room = Limits.memberPacketBytes - MemberPacket.overhead - me.updateBytes
+    let space = Limits.memberPacketBytes - MemberPacket.overhead - me.updateBytes
     var updates: [MemberUpdate] = []
     var bytes = 0
     var asks = answer
@@ -226,7 +226,9 @@ extension MembershipEngine {
       bytes = 0
     }
     for (_, peer) in peers.sorted(by: { $0.key < $1.key }) {
-      if bytes + peer.member.updateBytes > room || updates.count == Limits.memberUpdates { flush() }
+      if bytes + peer.member.updateBytes > space || updates.count == Limits.memberUpdates {
+        flush()
+      }
       updates.append(MemberUpdate(peer.member, by: peer.suspectors.first ?? me.id))
       bytes += peer.member.updateBytes
     }

@@ -96,7 +96,7 @@ public struct MembershipEngine: Sendable {
     me: Member, profile: MembershipProfile, seeds: [String], random: UInt64, at now: Instant,
     into effects: inout [MembershipEffect]
   ) {
-    invariant(me.trouble == nil && me.state == .alive, "\(me) cannot be a member")
+    invariant(me.problem == nil && me.state == .alive, "\(me) cannot be a member")
     self.me = me
     self.profile = profile
     self.seeds = Array(seeds.filter { $0 != me.address }.prefix(Limits.memberSeeds))

@@ -345,7 +345,8 @@ public struct MetadataEngine: Sendable {
       seconds = whole
       deadlines[lease] = now + .seconds(Int64(whole))
     }
-    effects.append(.answer(token: token, .kept(lease: lease, seconds: seconds, revision: revision)))
+    effects.append(
+      .answer(token: token, .renewed(lease: lease, seconds: seconds, revision: revision)))
     wake(&effects)
   }
 

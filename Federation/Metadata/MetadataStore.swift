@@ -156,7 +156,7 @@ public enum MetadataAnswer: Hashable, Sendable {
   case transacted(succeeded: Bool, [MetadataResult], revision: UInt64)
   case granted(lease: UInt64, seconds: Int, revision: UInt64)
   /// `seconds` 0: there is no such lease any more.
-  case kept(lease: UInt64, seconds: Int, revision: UInt64)
+  case renewed(lease: UInt64, seconds: Int, revision: UInt64)
   case revoked(revision: UInt64)
   /// Changes of a watch, whole revisions, in order.
   case changed([MetadataChange], revision: UInt64)

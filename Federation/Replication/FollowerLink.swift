@@ -12,7 +12,8 @@ public struct FollowerLink: Sendable {
   /// The bounds of `heartbeat`: a third of the least timeout of a failover, and of the default between regions.
   private static let heartbeats =
     Interval.milliseconds(
-      Limits.copyProbeMilliseconds)...Interval.milliseconds(Limits.failoverWanMilliseconds / 3)
+      Limits.replicationProbeMilliseconds)...Interval.milliseconds(
+      Limits.failoverWanMilliseconds / 3)
 
   public let id: NodeID
   public internal(set) var sender: ReplicaSender
@@ -51,8 +52,8 @@ public struct FollowerLink: Sendable {
   /// Whether the follower has confirmed all changes that were handed in.
   public var isCaughtUp: Bool { calls.isEmpty && sender.waitingBytes == 0 }
 
-  public func isAway(at now: Instant) -> Bool {
-    health.isAway(at: now, called: calledAt, hasRequest: !calls.isEmpty)
+  public func isUnreachable(at now: Instant) -> Bool {
+    health.isUnreachable(at: now, called: calledAt, hasRequest: !calls.isEmpty)
   }
   public func isSilent(at now: Instant) -> Bool {
     FollowerHealth.isSilent(at: now, called: calledAt)
@@ -61,13 +62,13 @@ public struct FollowerLink: Sendable {
 
   /// Estimates the nanoseconds that the next answer takes.
   func delay(at now: Instant) -> Int64 {
-    health.trouble.isEmpty ? pace.delay(at: now, called: calledAt) : .max
+    health.problem.isEmpty ? pace.delay(at: now, called: calledAt) : .max
   }
 
   public func vote(on slot: UInt16) -> ReplicaVote {
     if isOld { return .exempt }
     let vote = sender.vote(on: slot)
-    return vote == .learner && !health.trouble.isEmpty ? .missing : vote
+    return vote == .learner && !health.problem.isEmpty ? .missing : vote
   }
 
   // MARK: requests
@@ -93,7 +94,7 @@ public struct FollowerLink: Sendable {
       } else if sender.hasFewChanges, !isDue(pace.batchDue) {
         return nil
       }
-      let isProbed = health.trouble.isEmpty && sender.wantedCount > 0
+      let isProbed = health.problem.isEmpty && sender.wantedCount > 0
       let probeDue = isProbed ? pace.lastCall + heartbeat : .distantFuture
       pace.isNeeded = false
       guard var request = sender.next(at: now, evenEmpty: probeDue <= now) else {
@@ -145,15 +146,15 @@ public struct FollowerLink: Sendable {
     window = 1
     for at in calls.indices { calls[at].answer = nil }
     guard lasting.contains(fault.code) else {
-      health.noteTrouble("\(fault)", at: now)
-      retryAt = now + .milliseconds(Limits.copyRetryMilliseconds)
+      health.noteProblem("\(fault)", at: now)
+      retryAt = now + .milliseconds(Limits.replicationRetryMilliseconds)
       return false
     }
     isOld = fault.code == .unimplemented
-    health.noteTrouble(
-      isOld ? "it is of a version that keeps no copies: upgrade it" : "\(fault)", at: now)
+    health.noteProblem(
+      isOld ? "it is of a version that keeps no replicas: upgrade it" : "\(fault)", at: now)
     calls = []
-    sender.receiveRefused(until: now + .seconds(Limits.copyRefusedSeconds))
+    sender.receiveRefused(until: now + .seconds(Limits.replicationRefusedSeconds))
     return true
   }
 }

@@ -35,8 +35,9 @@ public struct FollowerPace: Sendable {
   /// The time at which a few changes are sent.
   public var batchDue: Instant {
     if isNeeded { return lastCall }
-    let usual = Interval.milliseconds(Limits.spareCopyMilliseconds).nanoseconds
-    let rest = min(answerNanoseconds * Limits.spareCopyAnswers, usual * Limits.spareCopyPauses)
+    let usual = Interval.milliseconds(Limits.spareReplicaMilliseconds).nanoseconds
+    let rest = min(
+      answerNanoseconds * Limits.spareReplicaAnswers, usual * Limits.spareReplicaPauses)
     return lastCall + Interval(nanoseconds: max(usual, rest))
   }
 }

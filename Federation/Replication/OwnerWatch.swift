@@ -48,7 +48,7 @@ public struct OwnerWatch: Sendable {
 
   /// Whether the owner has been silent for so many times the timeout.
   public func isSilent(_ owner: NodeID, at now: Instant, times: Int64 = 1) -> Bool {
-    timeout.nanoseconds > 0 && !stoodStill(at: now)
+    timeout.nanoseconds > 0 && !wasStalled(at: now)
       && owners[owner].map { (now - $0.since).nanoseconds / times >= timeout.nanoseconds } ?? false
   }
 
@@ -58,7 +58,7 @@ public struct OwnerWatch: Sendable {
     guard far.contains(owner), let since = owners[owner]?.since else {
       return isSilent(owner, at: now)
     }
-    return !stoodStill(at: now) && (now - since).nanoseconds >= timeout.nanoseconds / 3 * 2
+    return !wasStalled(at: now) && (now - since).nanoseconds >= timeout.nanoseconds / 3 * 2
   }
 
   /// The time by which the owner's silence exceeds the timeout.
@@ -73,7 +73,7 @@ public struct OwnerWatch: Sendable {
 
   /// Returns the silent owners whose failover is to be tried, ascending.
   public mutating func receiveTick(at now: Instant) -> [NodeID] {
-    if stoodStill(at: now) { excuse(at: now) }
+    if wasStalled(at: now) { excuse(at: now) }
     lastTick = now
     return owners.filter { isSilent($0.key, at: now) && $0.value.nextTry <= now }.keys.sorted()
   }
@@ -86,7 +86,7 @@ public struct OwnerWatch: Sendable {
   }
 
   /// Whether this node has missed ticks for half the timeout, so that requests may wait unread.
-  private func stoodStill(at now: Instant) -> Bool {
+  private func wasStalled(at now: Instant) -> Bool {
     (now - lastTick).nanoseconds > timeout.nanoseconds / 2
   }
 }

@@ -24,8 +24,8 @@ extension ReplicaFollower {
     -> [FailoverVote]
   {
     guard view.map.version == version, !isBusy(with: owner) else { return [] }
-    let settled = slots.filter { !isBusy(with: replicas[$0]?.owner ?? owner) }
-    let cast = votes(on: settled, of: owner, in: view)
+    let idle = slots.filter { !isBusy(with: replicas[$0]?.owner ?? owner) }
+    let cast = votes(on: idle, of: owner, in: view)
     for vote in cast { promise(vote.slot, in: view.map) }
     return cast
   }

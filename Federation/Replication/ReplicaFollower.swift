@@ -173,7 +173,7 @@ public struct ReplicaFollower: Sendable {
     switch step {
     case .leave: return stopFollowing(slot)
     case .log(_, let rows, let anew):
-      guard rows.count <= Limits.copyInlineBytes || view.hasSpace() else {
+      guard rows.count <= Limits.replicationInlineBytes || view.hasSpace() else {
         stopFollowing(slot)
         return write.refused.append(slot)
       }

@@ -191,12 +191,12 @@ public struct ReplicaLeader: Sendable {
   public mutating func receiveFault(_ fault: Fault, of call: CallID, at now: Instant) {
     guard let at = index(of: call.follower), followers[at].attempt == call.attempt else { return }
     if !fault.isSilence { followers[at].silentTicks = 0 }
-    let before = followers[at].health.trouble
+    let before = followers[at].health.problem
     lastAttempt += 1
     hasNews = true
     if followers[at].receive(fault, nextAttempt: lastAttempt, at: now) {
-      let trouble = followers[at].health.trouble
-      if trouble != before { effects.append(.refused(by: call.follower, trouble)) }
+      let problem = followers[at].health.problem
+      if problem != before { effects.append(.refused(by: call.follower, problem)) }
     } else if followers[at].sender.wantedCount == 0 {
       // The node follows nothing any more, and may be gone.
       followers.remove(at: at)
@@ -236,7 +236,7 @@ public struct ReplicaLeader: Sendable {
     var starts = found
     for holding in holdings where starts[holding.slot] == .anew && holding.last > 0 {
       let isOtherReplaced = followers.contains {
-        $0.id != id && $0.health.trouble.isEmpty && $0.sender.isReplacing(holding.slot)
+        $0.id != id && $0.health.problem.isEmpty && $0.sender.isReplacing(holding.slot)
       }
       if isOtherReplaced { starts[holding.slot] = .later }
     }
@@ -324,7 +324,7 @@ public struct ReplicaLeader: Sendable {
   }
 
   /// Renews the in-sync marks; every write that was acknowledged by an earlier plan must have been handed in. Called every
-  /// `Limits.copyTickMilliseconds`.
+  /// `Limits.replicationTickMilliseconds`.
   /// - Returns: the slots whose quorum has been silent for the hold time, again after each further one. Another node may
   ///   serve them.
   public mutating func receiveTick() -> Set<UInt16> {
@@ -336,7 +336,7 @@ public struct ReplicaLeader: Sendable {
       followers[at].silentTicks =
         followers[at].sender.wantedCount > 0 ? followers[at].silentTicks + 1 : 0
     }
-    let timeout = Limits.publishHoldSeconds * 1_000 / Int(Limits.copyTickMilliseconds)
+    let timeout = Limits.publishHoldSeconds * 1_000 / Int(Limits.replicationTickMilliseconds)
     guard followers.contains(where: { $0.silentTicks > 0 && $0.silentTicks % timeout == 0 }) else {
       return []
     }

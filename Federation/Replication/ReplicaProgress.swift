@@ -44,5 +44,5 @@ public struct ReplicaProgress: Sendable {
 
 extension ReplicaSender {
   /// Counts the replicas that are left alone, as they are newer than the disk here.
-  public var newerCount: Int { slots.values.count { $0.phase == .kept } }
+  public var newerCount: Int { slots.values.count { $0.phase == .newer } }
 }

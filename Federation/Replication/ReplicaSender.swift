@@ -21,7 +21,7 @@ public struct ReplicaSender: Sendable {
     case joining
     case inSync
     /// The replica is newer than the disk here, and left alone.
-    case kept
+    case newer
     /// The slot is being handed over to the node: nothing more is sent, whatever happens, until `unseal`.
     case sealed(isTaken: Bool)
   }
@@ -96,8 +96,9 @@ public struct ReplicaSender: Sendable {
   var caughtUp: Set<UInt16> = []
 
   public init(
-    pageBytes: Int = Limits.copyPageBytes, requestBytes: Int = Limits.copyRequestBytes,
-    waitingBytes: Int = Limits.copyWaitingBytes
+    pageBytes: Int = Limits.replicationPageBytes,
+    requestBytes: Int = Limits.replicationRequestBytes,
+    waitingBytes: Int = Limits.replicationWaitingBytes
   ) {
     self.pageBytes = pageBytes
     self.requestBytes = requestBytes
@@ -116,7 +117,7 @@ public struct ReplicaSender: Sendable {
   public var wantedSlots: [UInt16] { slots.keys }
   /// A replica that the node had is being replaced as a whole.
   public func isReplacing(_ slot: UInt16) -> Bool {
-    slots[slot].map { $0.isFresh && !$0.isConfirmed && $0.phase != .kept } ?? false
+    slots[slot].map { $0.isFresh && !$0.isConfirmed && $0.phase != .newer } ?? false
   }
   public func isInSync(_ slot: UInt16) -> Bool { slots[slot]?.isConfirmed == true }
   /// Whether the node has the seal on its disk, behind all changes of the slot.
@@ -128,7 +129,7 @@ public struct ReplicaSender: Sendable {
     if state.isConfirmed {
       return .has(state.lastChange <= takenPosition ? position : takenPosition)
     }
-    if state.phase == .kept { return .exempt }
+    if state.phase == .newer { return .exempt }
     return state.isLearner ? .learner : .missing
   }
 
@@ -287,7 +288,7 @@ public struct ReplicaSender: Sendable {
       }
       _ = takeHeld(slot)
       if start == .newer {
-        slots[slot]!.phase = .kept
+        slots[slot]!.phase = .newer
         put(.mark(slot, layout: 0))
         continue
       }
@@ -528,7 +529,7 @@ public struct ReplicaSender: Sendable {
 
   /// Claims slots again after a pause that grows: mostly the node's map is a few milliseconds behind.
   private mutating func putOff(_ some: Set<UInt16>, at now: Instant) {
-    let bounds = Limits.copyClaimMilliseconds
+    let bounds = Limits.replicationClaimMilliseconds
     var byPause: [Int64: Set<UInt16>] = [:]
     for slot in some {
       guard let refusals = slots[slot]?.refusals else { continue }

@@ -152,7 +152,7 @@ public enum ReplicaStart: Sendable, Equatable {
 public enum ReplicaRead: Sendable, Equatable {
   /// Compare the follower's replicas with the slots here.
   case compare([ReplicaHolding], ticket: UInt64)
-  /// Read the slot's log behind this index, about `Limits.copyPageBytes` of it.
+  /// Read the slot's log behind this index, about `Limits.replicationPageBytes` of it.
   case readLog(UInt16, after: UInt64, ticket: UInt64)
   /// Read the rest of the log, and every row beside it. `isFresh`: the node had nothing that belongs to the log.
   case readState(UInt16, after: UInt64, isFresh: Bool, ticket: UInt64)

@@ -12,19 +12,19 @@ struct FailureDomains {
   let zoneLimits: [Int]
   let regionLimits: [Int]
 
-  /// `copies` is at most the number of nodes. `spansRegions` has an effect with three named regions or more.
-  init(nodes: [RingNode], copies: Int, spansRegions: Bool) {
+  /// `replicaCount` is at most the number of nodes. `spansRegions` has an effect with three named regions or more.
+  init(nodes: [RingNode], replicaCount: Int, spansRegions: Bool) {
     let places = Set(nodes.map(\.place)).sorted()
     let spans = spansRegions && nodes.pooledRegions.count >= 3
     let names = spans ? Set(nodes.map(\.region)).sorted() : [""]
     let members = names.map { name in nodes.filter { !spans || $0.region == name } }
-    let ofRegions = spans ? Self.limits(of: members, copies: copies) : [copies]
+    let ofRegions = spans ? Self.limits(of: members, replicaCount: replicaCount) : [replicaCount]
     let zoneSizes = members.map { Dictionary(grouping: $0, by: \.place).values.map(\.count) }
     func capacity(_ region: Int, perZone: Int) -> Int {
       min(ofRegions[region], zoneSizes[region].reduce(0) { $0 + min($1, perZone) })
     }
     let perZone = Self.least { limit in
-      names.indices.reduce(0) { $0 + capacity($1, perZone: limit) } >= copies
+      names.indices.reduce(0) { $0 + capacity($1, perZone: limit) } >= replicaCount
     }
     zoneOfNode = nodes.map { places.firstIndex(of: $0.place)! }
     regionOfZone = places.map { spans ? names.firstIndex(of: $0.region)! : 0 }
@@ -41,9 +41,9 @@ struct FailureDomains {
 
   func region(of node: Int) -> Int { regionOfZone[zoneOfNode[node]] }
 
-  private static func limits(of regions: [[RingNode]], copies: Int) -> [Int] {
-    let limit = least { limit in regions.reduce(0) { $0 + min($1.count, limit) } >= copies }
-    guard limit > 1, 2 * limit >= copies else { return regions.map { _ in limit } }
+  private static func limits(of regions: [[RingNode]], replicaCount: Int) -> [Int] {
+    let limit = least { limit in regions.reduce(0) { $0 + min($1.count, limit) } >= replicaCount }
+    guard limit > 1, 2 * limit >= replicaCount else { return regions.map { _ in limit } }
     // Two regions could hold all replicas, as with four. Only the heaviest region may then reach the limit.
     let weights = regions.map { $0.count < limit ? 0 : $0.reduce(0) { $0 + $1.weight } }
     let heaviest = weights.indices.max { weights[$0] < weights[$1] }

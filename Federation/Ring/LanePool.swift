@@ -51,7 +51,7 @@ extension LanePool {
 extension [RingNode] {
   /// The named regions in which nodes take slots, ascending; none if there are fewer than two.
   var pooledRegions: [String] {
-    let names = Set(filter(\.takesSlots).map(\.region)).subtracting([""])
+    let names = Set(filter(\.acceptsSlots).map(\.region)).subtracting([""])
     return names.count < 2 ? [] : names.sorted()
   }
 }

@@ -27,9 +27,9 @@ extension RingMap {
   public func needsRegionPlan(allowsLanes: Bool) -> Bool {
     if allowsLanes, regions.addingPools(for: nodes, slotCount: slotCount) != regions { return true }
     if regions.pools.isEmpty { return false }
-    let takers = nodes.filter(\.takesSlots)
+    let takers = nodes.filter(\.acceptsSlots)
     let domains = FailureDomains(
-      nodes: takers, copies: min(replicas, takers.count), spansRegions: true)
+      nodes: takers, replicaCount: min(replicas, takers.count), spansRegions: true)
     guard domains.spansRegions else { return false }
     let regionOf = Dictionary(
       uniqueKeysWithValues: takers.indices.map { (takers[$0].id, domains.region(of: $0)) })

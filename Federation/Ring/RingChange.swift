@@ -79,10 +79,10 @@ extension RingMap {
   private func changed(from r: inout ByteReader) throws -> RingMap {
     let hasRegions = try RingMap.readFormat(from: &r)
     let bits = Int(try r.byte())
-    let copies = Int(try r.byte())
+    let replicaCount = Int(try r.byte())
     let base = try r.bigEndian(UInt32.self)
     guard bits == slotBits, base == crc32c(encoded) else { throw RingCodecError.otherBase }
-    guard (1...Limits.ringReplicas).contains(copies) else { throw RingCodecError.damaged }
+    guard (1...Limits.ringReplicas).contains(replicaCount) else { throw RingCodecError.damaged }
     var next = self
     next.clusterVersion = .unrecorded
     next.version = try r.varint()
@@ -90,7 +90,7 @@ extension RingMap {
     guard next.revision > revision, next.version >= version else { throw RingCodecError.damaged }
     next.nodes = try RingNode.read(from: &r)
     next.regions = hasRegions ? try RingRegions(from: &r, slotCount: slotCount) : RingRegions()
-    next.widen(to: copies)
+    next.widen(to: replicaCount)
     let ids = next.nodes.map(\.id)
     var last = -1
     var row = Placement(owner: .none, followers: [])

@@ -16,9 +16,9 @@ extension RingMap {
   mutating func transfer(_ slot: UInt16, to successor: NodeID, cause: OwnerChange) {
     let planned = intended(slot)
     let others = (followers(of: Int(slot)) + [owner(of: slot)]).filter { $0 != successor }
-    let isThere = planned.owner == successor
-    set(isThere ? planned : Placement(owner: successor, followers: others), of: Int(slot))
-    moves[slot] = isThere ? nil : RingMove(target: planned, attempt: revision)
+    let isAtTarget = planned.owner == successor
+    set(isAtTarget ? planned : Placement(owner: successor, followers: others), of: Int(slot))
+    moves[slot] = isAtTarget ? nil : RingMove(target: planned, attempt: revision)
     beginEpoch(of: Int(slot), cause: cause)
   }
 }

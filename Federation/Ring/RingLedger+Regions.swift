@@ -87,7 +87,7 @@ extension RingLedger {
     guard nodes.contains(where: { $0.region == region }) else {
       throw .unknownRegion(region, known: Set(nodes.map(\.region)).sorted())
     }
-    guard nodes.contains(where: { $0.region == region && $0.takesSlots }) else {
+    guard nodes.contains(where: { $0.region == region && $0.acceptsSlots }) else {
       throw .noTakers(region: region)
     }
   }

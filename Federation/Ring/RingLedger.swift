@@ -126,8 +126,8 @@ public struct RingLedger: Hashable, Sendable {
   }
 
   /// Gives slots to nodes that have copies of them, as their owner will not come back. The staged change says that it is gone.
-  public mutating func inherit(_ heirs: [UInt16: NodeID], cause: OwnerChange) {
-    if !heirs.isEmpty { current = current.inherited(by: heirs, cause: cause) }
+  public mutating func inherit(_ newOwners: [UInt16: NodeID], cause: OwnerChange) {
+    if !newOwners.isEmpty { current = current.inherited(by: newOwners, cause: cause) }
   }
 
   /// Drops the staged change.

@@ -57,11 +57,12 @@ extension RingMap {
   private init(from r: inout ByteReader) throws {
     let hasRegions = try RingMap.readFormat(from: &r)
     let bits = Int(try r.byte())
-    let copies = Int(try r.byte())
-    guard Limits.ringSlotBits.contains(bits), (1...Limits.ringReplicas).contains(copies) else {
+    let replicaCount = Int(try r.byte())
+    guard Limits.ringSlotBits.contains(bits), (1...Limits.ringReplicas).contains(replicaCount)
+    else {
       throw RingCodecError.damaged
     }
-    self.init(slotBits: bits, replicas: copies)
+    self.init(slotBits: bits, replicas: replicaCount)
     version = try r.varint()
     revision = try r.varint()
     nodes = try RingNode.read(from: &r)

@@ -8,7 +8,7 @@ public struct RegionStanding: Hashable, Sendable {
     /// Some slots are on their way into the region.
     case moving
     /// The owners and followers of all slots are in the region.
-    case kept
+    case satisfied = "kept"
     /// Some slots stay outside the region.
     case broken
   }
@@ -17,7 +17,7 @@ public struct RegionStanding: Hashable, Sendable {
   /// The names of the nodes that hold the slots.
   public var nodes: [String]
   /// Why the binding is not kept, or not with all copies.
-  public var trouble: RingNote?
+  public var problem: RingNote?
 }
 
 extension RingMap {
@@ -83,13 +83,13 @@ extension RingRegions {
       guard binding.isBound else { return standing }
       let strangers = holders(then).filter { $0.region != region }.map(\.name).sorted()
       let isInside = held.allSatisfy { $0.region == region }
-      standing.state = !strangers.isEmpty ? .broken : isInside ? .kept : .moving
-      let takers = nodes.count { $0.region == region && $0.takesSlots }
+      standing.state = !strangers.isEmpty ? .broken : isInside ? .satisfied : .moving
+      let takers = nodes.count { $0.region == region && $0.acceptsSlots }
       if !strangers.isEmpty {
-        standing.trouble = .outsideRegion(
+        standing.problem = .outsideRegion(
           tenant: org, region: region, nodes: strangers, hasTakers: takers > 0)
       } else if takers < replicas {
-        standing.trouble = .fewInRegion(
+        standing.problem = .fewInRegion(
           tenant: org, region: region, nodes: takers, replicas: replicas)
       }
       return standing

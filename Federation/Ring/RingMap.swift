@@ -64,7 +64,7 @@ public struct RingMap: Hashable, Sendable {
   /// A map in which nobody owns anything: version and revision 0. The bounds are the caller's to keep.
   public init(slotBits: Int = Limits.slotBits, replicas: Int = 3) {
     invariant(Limits.ringSlotBits.contains(slotBits), "a ring of 2^\(slotBits) slots")
-    invariant((1...Limits.ringReplicas).contains(replicas), "\(replicas) copies")
+    invariant((1...Limits.ringReplicas).contains(replicas), "\(replicas) replicas")
     self.slotBits = slotBits
     self.replicas = replicas
     owners = Array(repeating: .none, count: 1 << slotBits)
@@ -108,12 +108,12 @@ public struct RingMap: Hashable, Sendable {
   public func node(named name: String) -> RingNode? { nodes.first { $0.name == name } }
 
   /// Slots owned, and copies held (the owned ones counted), of a node.
-  public func load(of node: NodeID) -> (owned: Int, copies: Int) {
+  public func load(of node: NodeID) -> (owned: Int, replicaCount: Int) {
     var owned = 0
-    var copies = 0
+    var replicaCount = 0
     for owner in owners where owner == node { owned += 1 }
-    for follower in followers where follower == node { copies += 1 }
-    return (owned, owned + copies)
+    for follower in followers where follower == node { replicaCount += 1 }
+    return (owned, owned + replicaCount)
   }
 
   /// The map after `slot` was handed to the target of its move: the new owner's epoch is one higher. Throws `noSuchMove` unless
@@ -160,13 +160,13 @@ public struct RingMap: Hashable, Sendable {
   }
 
   /// The map after these nodes took slots over from owners that will not come back.
-  public func inherited(by heirs: [UInt16: NodeID], cause: OwnerChange) -> RingMap {
+  public func inherited(by newOwners: [UInt16: NodeID], cause: OwnerChange) -> RingMap {
     var next = self
     next.revision += 1
-    for (slot, heir) in heirs where place(of: heir) != nil && Int(slot) < slotCount {
+    for (slot, newOwner) in newOwners where place(of: newOwner) != nil && Int(slot) < slotCount {
       next.moves[slot] = nil
       next.set(
-        Placement(owner: heir, followers: followers(of: Int(slot)).filter { $0 != heir }),
+        Placement(owner: newOwner, followers: followers(of: Int(slot)).filter { $0 != newOwner }),
         of: Int(slot))
       next.beginEpoch(of: Int(slot), cause: cause)
     }
@@ -214,9 +214,9 @@ public struct RingMap: Hashable, Sendable {
     if count == replicas { return }
     var wider: [NodeID] = []
     for slot in 0..<slotCount {
-      let kept = followers(of: slot).prefix(count - 1)
-      wider += kept
-      wider += Array(repeating: .none, count: count - 1 - kept.count)
+      let retained = followers(of: slot).prefix(count - 1)
+      wider += retained
+      wider += Array(repeating: .none, count: count - 1 - retained.count)
     }
     replicas = count
     followers = wider

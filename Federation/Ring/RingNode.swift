@@ -36,13 +36,13 @@ public struct RingNode: Hashable, Sendable {
   }
 
   /// Whether a plan puts slots on it.
-  public var takesSlots: Bool { weight > 0 && (state == .joining || state == .serving) }
+  public var acceptsSlots: Bool { weight > 0 && (state == .joining || state == .serving) }
 
   /// The zone with its region: equal zone names in two regions are two zones.
   var place: Place { Place(region: region, zone: zone) }
 
   /// nil when a plan may take it, else why not.
-  public var trouble: String? {
+  public var problem: String? {
     if let outOfBounds { return outOfBounds }
     for (what, text) in [("name", name), ("zone", zone), ("region", region)]
     where text.unicodeScalars.contains(where: { $0.properties.generalCategory == .control }) {

@@ -40,16 +40,16 @@ extension RingPlan {
 
   /// Adds notes on why the plan is not even, or copies are not in distinct zones. `free`: the slots outside bindings.
   mutating func explain(_ takers: [RingNode], _ shares: RingShares, of free: [Placement]) {
-    if shares.copies < shares.wanted {
+    if shares.replicaCount < shares.wanted {
       notes.append(.fewNodes(nodes: takers.count, replicas: shares.wanted))
     }
     let domains = shares.domains
     if let perZone = domains.zoneLimits.max(), perZone > 1 {
       notes.append(
-        .fewZones(zones: domains.zoneNames.count, replicas: shares.copies, perZone: perZone))
+        .fewZones(zones: domains.zoneNames.count, replicas: shares.replicaCount, perZone: perZone))
     }
-    if shares.copies < 2 { return }
-    let (_, fullZones, fullRegions) = shares.idealCopies()
+    if shares.replicaCount < 2 { return }
+    let (_, fullZones, fullRegions) = shares.idealReplicas()
     var holds = Array(repeating: 0, count: takers.count)
     let index = Dictionary(uniqueKeysWithValues: takers.enumerated().map { ($1.id, $0) })
     for placement in free {
@@ -57,7 +57,7 @@ extension RingPlan {
         if let i = index[node] { holds[i] += 1 }
       }
     }
-    let all = shares.copies * shares.slots
+    let all = shares.replicaCount * shares.slots
     let fair = takers.indices.map { shares.share(of: all, $0).whole }
     func shortfall(_ isMember: (Int) -> Bool) -> (held: Int, share: Int)? {
       let members = takers.indices.filter(isMember)
@@ -67,15 +67,16 @@ extension RingPlan {
     }
     for region in fullRegions.indices where fullRegions[region] && domains.spansRegions {
       guard let (held, share) = shortfall({ domains.region(of: $0) == region }) else { continue }
-      notes.append(.regionFull(region: domains.regionNames[region], copies: held, share: share))
+      notes.append(
+        .regionFull(region: domains.regionNames[region], replicaCount: held, share: share))
     }
     for zone in fullZones.indices where fullZones[zone] && fullZones.count > 1 {
       guard let (held, share) = shortfall({ domains.zoneOfNode[$0] == zone }) else { continue }
-      notes.append(.zoneFull(zone: domains.zoneNames[zone], copies: held, share: share))
+      notes.append(.zoneFull(zone: domains.zoneNames[zone], replicaCount: held, share: share))
     }
     var off = takers.indices.filter { shares.isOff(holds[$0], of: all, $0) }
     for i in off where holds[i] == shares.slots && fair[i] > holds[i] {
-      notes.append(.nodeFull(node: takers[i].name, copies: holds[i], share: fair[i]))
+      notes.append(.nodeFull(node: takers[i].name, replicaCount: holds[i], share: fair[i]))
     }
     off.removeAll { holds[$0] == shares.slots && fair[$0] > holds[$0] }
     let most = off.max { a, b in
@@ -84,7 +85,7 @@ extension RingPlan {
     if let most {
       notes.append(
         .uneven(
-          nodes: off.count, most: takers[most].name, copies: holds[most], share: fair[most]))
+          nodes: off.count, most: takers[most].name, replicaCount: holds[most], share: fair[most]))
     }
   }
 
@@ -98,14 +99,14 @@ extension RingNote: CustomStringConvertible {
   public var description: String {
     switch self {
     case .fewNodes(let nodes, let replicas):
-      "\(replicas) copies are wanted and \(nodes) nodes take slots: each slot has \(nodes)"
+      "\(replicas) replicas are required and \(nodes) nodes accept slots: each slot has \(nodes)"
     case .fewZones(let zones, let replicas, let perZone):
-      "\(zones) zones for \(replicas) copies: up to \(perZone) copies of a slot share a zone"
-    case .zoneFull(let zone, let copies, let share):
-      "zone \(zone) holds \(copies) copies, not the \(share) of its weight: copies of a slot are kept in "
+      "\(zones) zones for \(replicas) replicas: up to \(perZone) replicas of a slot share a zone"
+    case .zoneFull(let zone, let replicaCount, let share):
+      "zone \(zone) holds \(replicaCount) replicas, not the \(share) of its weight: replicas of a slot are placed in "
         + "distinct zones, so other zones hold more"
-    case .regionFull(let region, let copies, let share):
-      "region \(region) holds \(copies) replicas, not the \(share) of its weight: the replicas of a slot "
+    case .regionFull(let region, let replicaCount, let share):
+      "region \(region) holds \(replicaCount) replicas, not the \(share) of its weight: the replicas of a slot "
         + "span the regions, so the nodes of smaller regions hold more"
     case .newPool(let region, let replicas):
       "region \(region) gets a pool for its lanes: about 1 in 1,024 channels, skills and tenants hash into it, "
@@ -115,22 +116,22 @@ extension RingNote: CustomStringConvertible {
     case .abandonedPool(let slots):
       "\(slots) of the slots that are given up held a region's lanes, and had no replica outside it: "
         + "a channel, skill or tenant whose name hashes into them is given up too"
-    case .nodeFull(let node, let copies, let share):
-      "node \(node) has a copy of each slot, \(copies), not the \(share) of its weight"
-    case .uneven(let nodes, let most, let copies, let share):
-      "\(nodes) nodes hold more or fewer copies than by weight, most of all \(most): \(copies), not \(share)"
+    case .nodeFull(let node, let replicaCount, let share):
+      "node \(node) has a replica of each slot, \(replicaCount), not the \(share) of its weight"
+    case .uneven(let nodes, let most, let replicaCount, let share):
+      "\(nodes) nodes hold more or fewer replicas than by weight, most of all \(most): \(replicaCount), not \(share)"
     case .abandoned(let node, let slots):
-      "\(slots) slots are \(node)'s, which is gone: they go on from copies, or empty where there is none"
+      "\(slots) slots are \(node)'s, which is gone: they go on from replicas, or empty where there is none"
     case .stays(let node, let slots):
-      "\(slots) slots stay on \(node): no other node takes them"
+      "\(slots) slots stay on \(node): no other node accepts them"
     case .fewInRegion(let tenant, let region, 0, _):
-      "\(tenant) is bound to \(region), where no node takes slots: its slots stay where they are"
+      "\(tenant) is bound to \(region), where no node accepts slots: its slots stay where they are"
     case .fewInRegion(let tenant, let region, let nodes, let replicas):
-      "\(tenant) is bound to \(region), where \(nodes == 1 ? "1 node takes" : "\(nodes) nodes take") "
-        + "slots: its slots have \(nodes) of \(replicas) copies"
+      "\(tenant) is bound to \(region), where \(nodes == 1 ? "1 node accepts" : "\(nodes) nodes accept") "
+        + "slots: its slots have \(nodes) of \(replicas) replicas"
     case .outsideRegion(let tenant, let region, let nodes, let hasTakers):
       "\(tenant) is bound to \(region), but has slots on \(nodes.joined(separator: ", "))"
-        + (hasTakers ? "" : ", and no node of \(region) takes slots")
+        + (hasTakers ? "" : ", and no node of \(region) accepts slots")
     case .leavesRegion(let region, let slots):
       "\(slots) slots of bound tenants would leave \(region), where no node is left for them: the plan "
         + "cannot be applied"

@@ -7,14 +7,14 @@ public enum RingNote: Hashable, Sendable {
   /// Some zone holds several copies of a slot: there are not zones enough, or they have too few nodes.
   case fewZones(zones: Int, replicas: Int, perZone: Int)
   /// A zone holds as many copies as it may, fewer than its weight asks for; the others hold the rest.
-  case zoneFull(zone: String, copies: Int, share: Int)
+  case zoneFull(zone: String, replicaCount: Int, share: Int)
   /// The same for a region.
-  case regionFull(region: String, copies: Int, share: Int)
+  case regionFull(region: String, replicaCount: Int, share: Int)
   /// A node is so heavy that it has a copy of every slot, and would hold more by its weight.
-  case nodeFull(node: String, copies: Int, share: Int)
+  case nodeFull(node: String, replicaCount: Int, share: Int)
   /// So many nodes hold copies that differ from their share by more than one and 2 %, as an effect of the notes before;
   /// `most` differs most. Slots owned always are even.
-  case uneven(nodes: Int, most: String, copies: Int, share: Int)
+  case uneven(nodes: Int, most: String, replicaCount: Int, share: Int)
   /// A node is gone, and these slots' archive was only there.
   case abandoned(node: String, slots: Int)
   /// A node that drains keeps slots, since no other takes any.
@@ -72,14 +72,14 @@ public struct RingPlan: Hashable, Sendable {
   }
 
   /// Slots owned and copies held (those counted) of a node under this plan.
-  public func load(of node: NodeID) -> (owned: Int, copies: Int) {
+  public func load(of node: NodeID) -> (owned: Int, replicaCount: Int) {
     var owned = 0
-    var copies = 0
+    var replicaCount = 0
     for placement in placements {
       if placement.owner == node { owned += 1 }
-      if placement.owner == node || placement.followers.contains(node) { copies += 1 }
+      if placement.owner == node || placement.followers.contains(node) { replicaCount += 1 }
     }
-    return (owned, copies)
+    return (owned, replicaCount)
   }
 
   /// The map that applying the plan makes: owners stay until their slots are handed over, moves begin, joining nodes
@@ -95,9 +95,9 @@ public struct RingPlan: Hashable, Sendable {
     var named = Set(next.owners)
     named.formUnion(next.followers)
     for move in next.moves.values { named.formUnion([move.target.owner] + move.target.followers) }
-    var kept = nodes.filter { $0.state != .gone || named.contains($0.id) }
-    for i in kept.indices where kept[i].state == .joining { kept[i].state = .serving }
-    next.nodes = kept
+    var retained = nodes.filter { $0.state != .gone || named.contains($0.id) }
+    for i in retained.indices where retained[i].state == .joining { retained[i].state = .serving }
+    next.nodes = retained
     return next
   }
 
@@ -149,7 +149,7 @@ extension RingMap {
     let replicas = replicas ?? self.replicas
     let nodes = wanted.sorted { $0.id < $1.id }
     try RingMap.check(nodes, replicas: replicas)
-    let takers = nodes.filter(\.takesSlots)
+    let takers = nodes.filter(\.acceptsSlots)
     if takers.isEmpty { throw .noNode }
     let like = like.flatMap { $0.slotBits == slotBits ? $0 : nil }
     let regions =
@@ -181,12 +181,12 @@ extension RingMap {
       base: self, nodes: nodes, replicas: replicas, regions: regions, placements: placements)
     plan.count()
     plan.explain(takers, shares, of: free.map { placements[$0] })
-    plan.notes += plan.standings.compactMap(\.trouble) + leaving
+    plan.notes += plan.standings.compactMap(\.problem) + leaving
     for region in nodes.pooledRegions where allowsLanes && self.regions.pools[region] == nil {
-      let copies = min(replicas, takers.count { $0.region == region })
+      let replicaCount = min(replicas, takers.count { $0.region == region })
       let isCreated = regions.pools[region] != nil
       plan.notes.append(
-        isCreated ? .newPool(region: region, replicas: copies) : .noPool(region: region))
+        isCreated ? .newPool(region: region, replicas: replicaCount) : .noPool(region: region))
     }
     return plan
   }
@@ -220,12 +220,12 @@ extension RingMap {
 
   static func check(_ nodes: [RingNode], replicas: Int) throws(RingError) {
     guard (1...Limits.ringReplicas).contains(replicas) else {
-      throw .badNodes("\(replicas) copies; 1 to \(Limits.ringReplicas) are possible")
+      throw .badNodes("\(replicas) replicas; 1 to \(Limits.ringReplicas) are possible")
     }
     if nodes.count > Limits.ringNodes { throw .badNodes("\(nodes.count) nodes") }
     var names: Set<String> = []
     for (i, node) in nodes.enumerated() {
-      if let trouble = node.trouble { throw .badNodes(trouble) }
+      if let problem = node.problem { throw .badNodes(problem) }
       if i > 0, nodes[i - 1].id == node.id { throw .badNodes("two nodes with id \(node.id)") }
       if !names.insert(node.name).inserted { throw .badNodes("two nodes named \(node.name)") }
     }

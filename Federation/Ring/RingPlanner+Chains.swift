@@ -65,7 +65,7 @@ extension RingPlanner {
   }
 
   private var needsChains: Bool {
-    for node in ids.indices where followed[node] > room[node] { return true }
+    for node in ids.indices where followed[node] > space[node] { return true }
     for node in followers where node < 0 { return true }
     return false
   }
@@ -83,7 +83,7 @@ extension RingPlanner {
       }
     }
     for node in ids.indices {
-      while followed[node] > room[node] {
+      while followed[node] > space[node] {
         guard let path = chain(from: [node], &offers), run(path) else { break }
         moved = true
       }
@@ -105,7 +105,7 @@ extension RingPlanner {
       }
       if node < 0 { return nil }
       done[node] = true
-      if followed[node] < room[node] { return unwind(node, from) }
+      if followed[node] < space[node] { return unwind(node, from) }
       for to in 0..<n where !done[to] && to != node {
         guard let offer = offers.best(node, to, self), cost[node] + offer.cost < cost[to] else {
           continue

@@ -53,16 +53,16 @@ extension RingPlanner {
   /// Lets nodes keep the copies they hold, unless a node became the owner, its zone or region has enough, or there are too
   /// many copies; then the node that has most beyond its room gives its copy up.
   mutating func keepFollowers() {
-    func kept(_ slot: Int) -> [Int] {
+    func retained(_ slot: Int) -> [Int] {
       (slot * heldWide..<(slot + 1) * heldWide).map { held[$0] }
         .filter { $0 >= 0 && $0 != owner[slot] }
     }
-    var excess = room.map { -$0 }
+    var excess = space.map { -$0 }
     for slot in 0..<slots {
-      for node in kept(slot) { excess[node] += 1 }
+      for node in retained(slot) { excess[node] += 1 }
     }
     for slot in 0..<slots {
-      let ordered = kept(slot).enumerated().sorted { a, b in
+      let ordered = retained(slot).enumerated().sorted { a, b in
         (excess[a.element], a.offset) < (excess[b.element], b.offset)
       }
       for (_, node) in ordered where !(fits(slot, node, for: -1) && put(slot, node)) {
@@ -76,7 +76,7 @@ extension RingPlanner {
     for slot in 0..<slots {
       while open(slot) {
         var best = -1
-        for node in ids.indices where followed[node] < room[node] && fits(slot, node, for: -1) {
+        for node in ids.indices where followed[node] < space[node] && fits(slot, node, for: -1) {
           if best < 0
             || rendezvous(slot: slot, node: ids[node]) > rendezvous(slot: slot, node: ids[best])
           {
@@ -92,8 +92,8 @@ extension RingPlanner {
   /// Takes copies from nodes that have too many and gives them to nodes with room, where that goes directly.
   mutating func evenFollowers() {
     for node in ids.indices {
-      while followed[node] > room[node] {
-        let takers = ids.indices.filter { followed[$0] < room[$0] }
+      while followed[node] > space[node] {
+        let takers = ids.indices.filter { followed[$0] < space[$0] }
         var wishes: [(rank: UInt64, slot: Int, to: Int)] = []
         for slot in 0..<slots where follows(slot, node) {
           var best: (rank: UInt64, slot: Int, to: Int)?
@@ -108,8 +108,8 @@ extension RingPlanner {
         if wishes.isEmpty { break }
         wishes.sort { ($0.rank, $0.slot) > ($1.rank, $1.slot) }
         for wish in wishes {
-          if followed[node] <= room[node] { break }
-          if followed[wish.to] < room[wish.to] { replace(wish.slot, node, by: wish.to) }
+          if followed[node] <= space[node] { break }
+          if followed[wish.to] < space[wish.to] { replace(wish.slot, node, by: wish.to) }
         }
       }
     }
@@ -122,7 +122,7 @@ extension RingPlanner {
       while open(slot) {
         var best = -1
         for node in ids.indices where fits(slot, node, for: -1) {
-          if best < 0 || room[node] - followed[node] > room[best] - followed[best] { best = node }
+          if best < 0 || space[node] - followed[node] > space[best] - followed[best] { best = node }
         }
         if best < 0 { break }
         _ = put(slot, best)

@@ -23,7 +23,7 @@ struct RingPlanner {
   var inZone: [Int] = []
   var inRegion: [Int] = []
   /// Followers a node should have.
-  var room: [Int] = []
+  var space: [Int] = []
 
   /// `held` has `heldWide` nodes a slot, owner first.
   init(shares: RingShares, ids: [UInt64], slots: Int, held: [Int], heldWide: Int) {
@@ -33,10 +33,10 @@ struct RingPlanner {
     self.slots = slots
     self.held = held
     self.heldWide = heldWide
-    wide = shares.copies - 1
+    wide = shares.replicaCount - 1
     owner = (0..<slots).map { held[$0 * heldWide] }
     owned = Array(repeating: 0, count: ids.count)
-    followers = Array(repeating: -1, count: slots * (shares.copies - 1))
+    followers = Array(repeating: -1, count: slots * (shares.replicaCount - 1))
     followed = Array(repeating: 0, count: ids.count)
     holding = Array(repeating: false, count: slots * ids.count)
     for node in owner where node >= 0 { owned[node] += 1 }
@@ -48,10 +48,10 @@ struct RingPlanner {
   mutating func run() {
     placeOwners()
     if wide == 0 { return }
-    var copies = Array(repeating: 0, count: ids.count)
-    for node in held where node >= 0 { copies[node] += 1 }
-    let targets = shares.copyTargets(now: copies, owned: owned)
-    room = targets.indices.map { targets[$0] - owned[$0] }
+    var replicaCount = Array(repeating: 0, count: ids.count)
+    for node in held where node >= 0 { replicaCount[node] += 1 }
+    let targets = shares.replicaTargets(now: replicaCount, owned: owned)
+    space = targets.indices.map { targets[$0] - owned[$0] }
     has = Array(repeating: false, count: slots * ids.count)
     inZone = Array(repeating: 0, count: slots * domains.zoneNames.count)
     inRegion = Array(repeating: 0, count: slots * domains.regionNames.count)

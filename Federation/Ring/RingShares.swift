@@ -8,14 +8,14 @@ struct RingShares {
   var slots: Int
   /// Copies wanted, and copies there can be: no more than nodes.
   var wanted: Int
-  var copies: Int
+  var replicaCount: Int
 
   init(nodes: [RingNode], slots: Int, replicas: Int, spansRegions: Bool = false) {
     weights = nodes.map(\.weight)
     self.slots = slots
     wanted = replicas
-    copies = min(replicas, nodes.count)
-    domains = FailureDomains(nodes: nodes, copies: copies, spansRegions: spansRegions)
+    replicaCount = min(replicas, nodes.count)
+    domains = FailureDomains(nodes: nodes, replicaCount: replicaCount, spansRegions: spansRegions)
   }
 
   var weightSum: Int { weights.reduce(0, +) }
@@ -50,8 +50,8 @@ struct RingShares {
 
   /// Copies to hold, owned ones counted: the weighted share as far as a node (each slot once), its zone and its region can hold
   /// so many; the rest goes to the others by weight.
-  func copyTargets(now: [Int], owned: [Int]) -> [Int] {
-    let (ideal, fullZones, fullRegions) = idealCopies()
+  func replicaTargets(now: [Int], owned: [Int]) -> [Int] {
+    let (ideal, fullZones, fullRegions) = idealReplicas()
     var targets = ideal.map { Int($0) }
     // Rounding keeps the sum of each full zone, of each full region, and of the rest.
     let groups = Dictionary(grouping: weights.indices) { node in
@@ -82,37 +82,38 @@ struct RingShares {
 
   /// Copies of each node as real numbers, and the zones and regions that are full. Water-filling: one level rises for all nodes,
   /// and stops for a zone or region once that is full.
-  func idealCopies() -> (copies: [Double], fullZones: [Bool], fullRegions: [Bool]) {
+  func idealReplicas() -> (replicaCount: [Double], fullZones: [Bool], fullRegions: [Bool]) {
     let zones = domains.zoneNames.indices
     let regions = domains.regionNames.indices
     let members = zones.map { zone in weights.indices.filter { domains.zoneOfNode[$0] == zone } }
-    let zoneRoom = zones.map { Double(min(domains.zoneLimits[$0], members[$0].count) * slots) }
-    let regionRoom = domains.regionLimits.map { Double($0 * slots) }
+    let zoneCapacity = zones.map { Double(min(domains.zoneLimits[$0], members[$0].count) * slots) }
+    let regionCapacity = domains.regionLimits.map { Double($0 * slots) }
     func held(_ level: Double, node: Int) -> Double {
       min(Double(slots), level * Double(weights[node]))
     }
     func held(_ level: Double, zone: Int) -> Double {
-      min(zoneRoom[zone], members[zone].reduce(0.0) { $0 + held(level, node: $1) })
+      min(zoneCapacity[zone], members[zone].reduce(0.0) { $0 + held(level, node: $1) })
     }
     func held(_ level: Double, region: Int) -> Double {
       var sum = 0.0
       for zone in zones where domains.regionOfZone[zone] == region {
         sum += held(level, zone: zone)
       }
-      return min(regionRoom[region], sum)
+      return min(regionCapacity[region], sum)
     }
     let top = Double(slots) + 1
     let level = bisect(top) { level in
-      regions.reduce(0.0) { $0 + held(level, region: $1) } >= Double(copies * slots)
+      regions.reduce(0.0) { $0 + held(level, region: $1) } >= Double(replicaCount * slots)
     }
-    let fullRegions = regions.map { held(level, region: $0) >= regionRoom[$0] }
+    let fullRegions = regions.map { held(level, region: $0) >= regionCapacity[$0] }
     let regionLevels = regions.map { region in
-      fullRegions[region] ? bisect(top) { held($0, region: region) >= regionRoom[region] } : level
+      fullRegions[region]
+        ? bisect(top) { held($0, region: region) >= regionCapacity[region] } : level
     }
     var levels = domains.regionOfZone.map { regionLevels[$0] }
-    let fullZones = zones.map { held(levels[$0], zone: $0) >= zoneRoom[$0] - 1e-6 }
+    let fullZones = zones.map { held(levels[$0], zone: $0) >= zoneCapacity[$0] - 1e-6 }
     for zone in zones where fullZones[zone] {
-      levels[zone] = bisect(top) { held($0, zone: zone) >= zoneRoom[zone] - 1e-6 }
+      levels[zone] = bisect(top) { held($0, zone: zone) >= zoneCapacity[zone] - 1e-6 }
     }
     let ideal = weights.indices.map { held(levels[domains.zoneOfNode[$0]], node: $0) }
     return (ideal.map { abs($0 - $0.rounded()) < 1e-6 ? $0.rounded() : $0 }, fullZones, fullRegions)

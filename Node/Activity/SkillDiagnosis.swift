@@ -74,7 +74,8 @@ private struct Evidence {
         isWarning: figures.unsent > 0)
     }
     return Finding(
-      cause: .noWorker, text: "no worker takes calls, with \(count(queue.waiting, "call")) waiting",
+      cause: .noWorker,
+      text: "no worker accepts calls, with \(count(queue.waiting, "call")) waiting",
       advice: "Start a worker, or read the log of the last one.",
       isWarning: queue.waiting > 0 && figures.longestWaitNs > 0)
   }

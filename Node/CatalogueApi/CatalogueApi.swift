@@ -16,9 +16,9 @@ package final class CatalogueApi: Sendable {
   private let gate: RequestGate
   private let turns: LoopBound<TenantTurns<() -> Void>>
 
-  package init(host: CatalogueHost, authority: Authority, plane: DataPlaneHost) {
+  package init(host: CatalogueHost, tokenHost: TokenHost, plane: DataPlaneHost) {
     self.host = host
-    gate = RequestGate(authority: authority, shard: plane.shards[0])
+    gate = RequestGate(tokenHost: tokenHost, shard: plane.shards[0])
     turns = LoopBound(TenantTurns(), on: host.loop)
   }
 

@@ -21,7 +21,9 @@ extension Check {
     }
     if !found.isEmpty || next == .max { return found }
     let days = (next - health.wall.nanoseconds) / day
-    return [Finding(check: "certificates", grade: .ok, text: "the next one ends in \(days) days")]
+    return [
+      Finding(check: "certificates", grade: .ok, text: "the next one expires in \(days) days")
+    ]
   }
 
   /// nil: it is well.

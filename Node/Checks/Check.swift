@@ -9,7 +9,8 @@ struct Check: Sendable {
 
   /// In the order in which they are shown.
   static let all: [Check] = [
-    .node, .disk, .auth, .restore, .tenants, .members, .data, .metadata, .slots, .copies, .versions,
+    .node, .disk, .auth, .restore, .tenants, .members, .data, .metadata, .slots, .replicas,
+    .versions,
     .ring, .regions,
     .reports, .links, .clocks, .relays, .federation, .issuers, .certificates, .backups, .limits,
     .reported,
@@ -64,16 +65,16 @@ extension CheckLine {
       return
     }
     // The worst first; else in the order of the nodes.
-    let troubles = [Finding.Grade.bad, .warning].flatMap { one in found.filter { $0.grade == one } }
+    let problems = [Finding.Grade.bad, .warning].flatMap { one in found.filter { $0.grade == one } }
     let isAlone = health.reports.count < 2
     func joined(_ part: (Finding) -> String, _ lead: (String) -> String) -> String {
       var texts: [(text: String, nodes: [String])] = []
-      for trouble in troubles where !part(trouble).isEmpty {
-        let names = trouble.node.isEmpty || isAlone ? [] : [trouble.node]
-        if let at = texts.firstIndex(where: { $0.text == part(trouble) }) {
+      for problem in problems where !part(problem).isEmpty {
+        let names = problem.node.isEmpty || isAlone ? [] : [problem.node]
+        if let at = texts.firstIndex(where: { $0.text == part(problem) }) {
           texts[at].nodes += names
         } else {
-          texts.append((part(trouble), names))
+          texts.append((part(problem), names))
         }
       }
       return texts.map { one in
@@ -84,11 +85,11 @@ extension CheckLine {
     }
     text = joined(\.text) { "\($0): " }
     // Advice for the asked node alone can be typed as it stands.
-    let isHere = troubles.allSatisfy { $0.node.isEmpty || $0.node == health.name }
+    let isHere = problems.allSatisfy { $0.node.isEmpty || $0.node == health.name }
     advice = joined(\.advice) { isHere ? "" : "on \($0): " }
     var named: [String] = []
-    for trouble in troubles where !trouble.node.isEmpty && !named.contains(trouble.node) {
-      named.append(trouble.node)
+    for problem in problems where !problem.node.isEmpty && !named.contains(problem.node) {
+      named.append(problem.node)
     }
     nodes = named
   }

@@ -10,7 +10,7 @@ extension Check {
       [
         Finding(
           check: "tenants", grade: .warning, text: "\(fault.code.rawValue): \(fault)",
-          advice: "a node that keeps tenants is away")
+          advice: "a node that keeps tenants is down")
       ]
     case .none:
       [
@@ -39,7 +39,7 @@ extension Check {
   }
 
   /// One that left on purpose and owns nothing is not missed; one that was never heard from is.
-  static func isAway(_ n: AdminClusterNode) -> Bool {
+  static func isUnreachable(_ n: AdminClusterNode) -> Bool {
     switch n.member {
     case "self", "alive": false
     case "left": n.owned > 0
@@ -53,25 +53,29 @@ extension Check {
   static let members = clustered("members") { nodes, ring, health in
     // A node whose slots have failed over owns none, and is missed as a follower.
     let holders = Set(ring.nodes.filter { $0.copies > 0 }.map(\.nodeID))
-    let away = nodes.filter { isAway($0) || $0.member == "left" && holders.contains($0.nodeID) }
-    if away.isEmpty {
+    let unreachable = nodes.filter {
+      isUnreachable($0) || $0.member == "left" && holders.contains($0.nodeID)
+    }
+    if unreachable.isEmpty {
       return Finding(
         check: "members", grade: .ok, text: "\(nodes.count) of \(nodes.count) nodes up")
     }
     return Finding(
       check: "members", grade: .bad,
-      text: away.map { "\($0.name) \($0.member == "unknown" ? "never heard from" : $0.member)" }
-        .joined(separator: ", "),
+      text: unreachable.map {
+        "\($0.name) \($0.member == "unknown" ? "never heard from" : $0.member)"
+      }
+      .joined(separator: ", "),
       advice: RegionOutage(health)?.remedy
         ?? "start them (systemctl start posthoused); for one that is lost: "
-        + (isMetadataWritable(health) ? forgetAdvice(away) : "repair the metadata first"))
+        + (isMetadataWritable(health) ? forgetAdvice(unreachable) : "repair the metadata first"))
   }
 
   /// Only a node that still owns slots takes data with it.
-  private static func forgetAdvice(_ away: [AdminClusterNode]) -> String {
-    let owners = away.filter { $0.owned > 0 }
+  private static func forgetAdvice(_ unreachable: [AdminClusterNode]) -> String {
+    let owners = unreachable.filter { $0.owned > 0 }
     if owners.isEmpty { return "posthouse node forget NODE" }
-    if owners.count == away.count { return "posthouse node forget NODE --allow-loss" }
+    if owners.count == unreachable.count { return "posthouse node forget NODE --allow-loss" }
     return "posthouse node forget NODE, with --allow-loss for \(Readable.list(owners.map(\.name)))"
   }
 
@@ -113,7 +117,7 @@ extension Check {
           advice: "try again with a longer --timeout")
       ]
     }
-    let alive = Set((health.members?.nodes ?? []).filter { !isAway($0) }.map(\.nodeID))
+    let alive = Set((health.members?.nodes ?? []).filter { !isUnreachable($0) }.map(\.nodeID))
     return health.missing.filter { $0.code != "unimplemented" && alive.contains($0.nodeID) }.map {
       Finding(
         check: "reports", grade: .warning, text: "does not say how it is: \($0.why)",

@@ -2,7 +2,7 @@ internal import AdminMessages
 
 extension Check {
   /// Seconds that a link may be down after a restart.
-  private static let linkPatience: Int64 = 5_000_000_000
+  private static let linkTimeout: Int64 = 5_000_000_000
 
   /// Two nodes that do not reach each other while a third reaches both: each is alive by all accounts. Without a detour,
   /// requests of one's agents for the other's channels wait.
@@ -34,7 +34,7 @@ extension Check {
             text: "reaches \(peer.name) only through \(peer.through)",
             advice: advice(report.name, peer.name), node: report.name))
       }
-      for peer in report.peers where !peer.linked && peer.sinceNs >= linkPatience {
+      for peer in report.peers where !peer.linked && peer.sinceNs >= linkTimeout {
         guard !isUp(report.nodeID, peer.nodeID),
           let third = reports.first(where: { reachesBoth($0, report.nodeID, peer.nodeID) }),
           seen.insert([report.nodeID, peer.nodeID]).inserted

@@ -26,9 +26,9 @@ extension Check {
     -> Finding
   {
     let host = nodes.first(where: \.hostsMetadata)
-    guard let host, !isAway(host) else {
+    guard let host, !isUnreachable(host) else {
       return finding(
-        .bad, host.map { "\($0.name), its host, is away" } ?? "no node hosts it",
+        .bad, host.map { "\($0.name), its host, is down" } ?? "no node hosts it",
         "start its host: joins and changes of the ring wait for it")
     }
     guard let status, status.mode == "external" || (status.mode == "auto" && nodes.count >= 3)
@@ -37,7 +37,7 @@ extension Check {
     }
     let reason = status.trouble.isEmpty ? "" : " (\(status.trouble))"
     return finding(
-      .warning, "only on \(host.name)\(reason): while it is away, failover, joins and moves wait",
+      .warning, "only on \(host.name)\(reason): while it is down, failover, joins and moves wait",
       (status.mode == "auto" ? "with etcd-server installed on three nodes: " : "")
         + "posthouse metadata move")
   }
@@ -49,7 +49,7 @@ extension Check {
     if !status.trouble.isEmpty {
       return finding(
         .bad, "\(status.trouble): failover, joins and moves wait",
-        (isExternal ? "bring etcd back" : "start a majority of \(names)")
+        (isExternal ? "bring etcd back" : "start a quorum of \(names)")
           + "; if it is lost for good: posthouse metadata recover")
     }
     if !status.alarms.isEmpty {
@@ -62,7 +62,7 @@ extension Check {
     }
     let unwell = status.members.filter { !["leader", "follower"].contains($0.state) }
     if !unwell.isEmpty {
-      let down = nodes.filter { isAway($0) || isDown($0) }.map(\.name)
+      let down = nodes.filter { isUnreachable($0) || isDown($0) }.map(\.name)
         .filter { name in unwell.contains { $0.node == name } }
       return finding(
         .warning, "\(place); " + unwell.map { "\($0.node): \($0.state)" }.joined(separator: ", "),
@@ -82,7 +82,7 @@ extension Check {
       )
     }
     if !isExternal, status.members.count < min(3, staying.count) {
-      let unfit = staying.filter { isAway($0) || !$0.held.isEmpty }
+      let unfit = staying.filter { isUnreachable($0) || !$0.held.isEmpty }
       return finding(
         .warning, "\(place) only: without one of them, failover, joins and moves wait",
         staying.count - unfit.count > status.members.count

@@ -30,7 +30,7 @@ extension Check {
   }
 
   private static let running = each("node") { s in
-    if s.draining { return Finding(check: "node", grade: .bad, text: "draining: it will end") }
+    if s.draining { return Finding(check: "node", grade: .bad, text: "draining: it will stop") }
     if s.ready {
       return Finding(check: "node", grade: .ok, text: "\(s.nodeName) \(s.build), ready")
     }
@@ -44,7 +44,7 @@ extension Check {
     if s.diskFreeBytes >= 2 << 30 { return Finding(check: "disk", grade: .ok, text: free) }
     return Finding(
       check: "disk", grade: .warning, text: free,
-      advice: "make room, or lower retention; below disk.min_free messages are refused")
+      advice: "free disk space, or lower retention; below disk.min_free messages are refused")
   }
 
   static let auth = each("auth") { s in

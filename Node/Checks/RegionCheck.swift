@@ -5,13 +5,13 @@ extension Check {
   static let regions = Check(name: "regions") { health in
     let bindings = health.ring.bindings
     let losses = health.regionLosses
-    var problems = bindings.compactMap(trouble)
+    var problems = bindings.compactMap(problem)
     if let outage = RegionOutage(health) { return [outage.finding(losses)] + problems }
     problems += layoutProblems(losses, health)
     var facts = describe(losses)
     if problems.isEmpty, !bindings.isEmpty {
       facts.append(
-        bindings.count == 1 ? "1 binding is kept" : "\(bindings.count) bindings are kept")
+        bindings.count == 1 ? "1 binding is satisfied" : "\(bindings.count) bindings are satisfied")
     }
     if facts.isEmpty { return problems }
     // A line with problems shows no finding that is ok.
@@ -55,21 +55,21 @@ extension Check {
         "add nodes in \(region), or use other names")
     }
     guard ring.regions.count(where: \.hasLanes) >= 3 else { return found }
-    let isSettled = !ring.needsRegionPlan && ring.moving == 0
-    if isSettled, ring.replicas >= 3, ring.regions.contains(where: { $0.slotsWithoutQuorum > 0 }) {
+    let isStable = !ring.needsRegionPlan && ring.moving == 0
+    if isStable, ring.replicas >= 3, ring.regions.contains(where: { $0.slotsWithoutQuorum > 0 }) {
       warn(
         "one region holds half or more of a slot's \(ring.replicas) replicas",
         ring.replicas == 4 ? "use 3 or 5 replicas" : "add nodes to the smaller regions")
     }
     if health.members?.metadata?.store == "etcd", let loss = losses.first(where: \.stopsMetadata) {
       warn(
-        "etcd has no majority without \(loss.region.name)",
+        "etcd has no quorum without \(loss.region.name)",
         "if this lasts, install etcd-server on a node of every region")
     }
     return found
   }
 
-  private static func trouble(_ binding: AdminRegionBinding) -> Finding? {
+  private static func problem(_ binding: AdminRegionBinding) -> Finding? {
     let tenant = binding.tenant
     let region = binding.region
     switch binding.state {
@@ -77,7 +77,7 @@ extension Check {
       return Finding(
         check: "regions", grade: .bad, text: binding.trouble,
         advice:
-          "give region \(region) a node that takes slots, or: posthouse tenant region \(tenant) --unbind"
+          "give region \(region) a node that accepts slots, or: posthouse tenant region \(tenant) --unbind"
       )
     case "kept":
       if binding.trouble.isEmpty { return nil }

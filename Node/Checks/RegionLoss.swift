@@ -32,7 +32,7 @@ public struct RegionLoss: Sendable {
     var parts: [String] = []
     if region.slotsWithoutQuorum > 0 { parts.append(Self.count(region.slotsWithoutQuorum, "slot")) }
     if stopsMetadata {
-      parts.append((isEmbedded ? "the metadata" : "etcd's majority") + " (so no slot fails over)")
+      parts.append((isEmbedded ? "the metadata" : "etcd's quorum") + " (so no slot fails over)")
     }
     if let first = region.tenants.first {
       let count = region.tenants.count
@@ -58,7 +58,8 @@ public struct RegionLoss: Sendable {
   }
 
   /// The caveat for a cluster with exactly two regions.
-  public static let twoRegions = "two regions cannot survive the loss of either: that takes three"
+  public static let twoRegions =
+    "two regions cannot survive the loss of either: that requires three"
 }
 
 extension Health {

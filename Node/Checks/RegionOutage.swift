@@ -58,7 +58,7 @@ extension Health {
   /// Whether the node is down or has not answered this check. Membership alone takes many seconds over a wide-area network.
   func isSilent(_ node: AdminClusterNode) -> Bool {
     if reports.contains(where: { $0.nodeID == node.nodeID }) { return false }
-    return Check.isAway(node) || Check.isDown(node)
+    return Check.isUnreachable(node) || Check.isDown(node)
       || missing.contains { $0.nodeID == node.nodeID && $0.code != "unimplemented" }
   }
 }

@@ -15,10 +15,10 @@ extension Check {
     let ring = health.ring
     let ownerless = nodes.filter { $0.owned > 0 && (isDown($0) || health.isSilent($0)) }
     let slots = ownerless.reduce(0) { $0 + Int($1.owned) }
-    if ownerless.contains(where: isAway) {
+    if ownerless.contains(where: isUnreachable) {
       return Finding(
         check: "slots", grade: .bad,
-        text: "\(slots) of \(ring.slots) belong to nodes that are away",
+        text: "\(slots) of \(ring.slots) belong to nodes that are down",
         advice: "start those nodes: nobody else serves these channels; the log of a follower says "
           + "why they do not fail over")
     }
@@ -62,7 +62,7 @@ extension Check {
   }
 
   /// Replicas of slots on other nodes.
-  static let copies = Check(name: "copies") { health in
+  static let replicas = Check(name: "copies") { health in
     guard let nodes = health.members?.nodes.filter({ !$0.forgotten }), health.ring.replicas > 1
     else { return [] }
     // After a failover one node may own all slots, and still have followers.
@@ -71,7 +71,9 @@ extension Check {
     guard isReplicated else { return [] }
     // A node that does not serve replicates nothing, whatever its version and settings.
     let unready = Set(health.reports.filter { $0.status?.ready == false }.map(\.nodeID))
-    let idle = nodes.filter { !isAway($0) && (!$0.held.isEmpty || unready.contains($0.nodeID)) }
+    let idle = nodes.filter {
+      !isUnreachable($0) && (!$0.held.isEmpty || unready.contains($0.nodeID))
+    }
     let found =
       unreplicated(nodes, idle, health) + [outOfSync(nodes, idle, health)].compactMap(\.self)
     let wanted = nodes.reduce(0) { $0 + Int($1.copiesWanted) }
@@ -86,7 +88,9 @@ extension Check {
     func measured(_ node: AdminClusterNode) -> AdminReplicationReport {
       health.reports.first { $0.nodeID == node.nodeID }?.replication ?? AdminReplicationReport()
     }
-    var quiet = nodes.filter { $0.owned > 0 && $0.copiesWanted == 0 && $0.hasLoad && !isAway($0) }
+    var quiet = nodes.filter {
+      $0.owned > 0 && $0.copiesWanted == 0 && $0.hasLoad && !isUnreachable($0)
+    }
     var findings: [Finding] = []
     func explain(
       _ applies: (AdminClusterNode) -> Bool, _ words: (String) -> (text: String, advice: String)
@@ -168,16 +172,16 @@ extension Check {
     isComplete: Bool = true
   ) -> String {
     let ids = Set(followers.map(\.nodeID))
-    let away = nodes.filter { isAway($0) || isDown($0) && ids.contains($0.nodeID) }
+    let unreachable = nodes.filter { isUnreachable($0) || isDown($0) && ids.contains($0.nodeID) }
       .filter { !isComplete || ids.contains($0.nodeID) }
     let idle = idle.filter { !isComplete || ids.contains($0.nodeID) }
-    let explained = Set((away + idle).map(\.nodeID))
+    let explained = Set((unreachable + idle).map(\.nodeID))
     let others = followers.filter { !explained.contains($0.nodeID) }
     var steps: [String] = []
     func add(_ names: [String], _ step: (String) -> String) {
       if !names.isEmpty { steps.append(step(Readable.list(names))) }
     }
-    add(away.map(\.name)) { "start \($0)" }
+    add(unreachable.map(\.name)) { "start \($0)" }
     add(idle.map(\.name)) { "see the lines node and data for \($0)" }
     add(names(others.filter(\.tooOld))) { "upgrade \($0)" }
     add(names(others.filter { $0.newer > 0 })) {

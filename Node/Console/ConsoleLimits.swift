@@ -11,7 +11,7 @@ public enum ConsoleLimits {
   /// Answers are reused for this long, so that many open pages cost as much as one a second.
   public static let reuse = Interval.seconds(1)
   /// Longest wait for other nodes; a later answer goes into the next overview.
-  public static let patience = Interval.milliseconds(400)
+  public static let timeout = Interval.milliseconds(400)
   /// Measurements older than this are discarded: no page was open meanwhile.
   public static let stale = Interval.seconds(10)
   /// Channels surveyed in one turn of a loop; the rest wait for the next turn.

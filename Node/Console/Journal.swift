@@ -66,12 +66,12 @@ public struct Journal: Sendable {
   /// A failover is a change of owner in which the former owner took no part.
   private func kind(of slot: UInt16, in next: RingMap) -> Event.Kind {
     let from = map.owner(of: slot)
-    let isAway = (members[from]?.presence ?? .up) != .up
-    if next.node(from).map({ $0.state == .gone }) ?? isAway { return .failover }
+    let isUnreachable = (members[from]?.presence ?? .up) != .up
+    if next.node(from).map({ $0.state == .gone }) ?? isUnreachable { return .failover }
     // A node that returns can finish a hand-over before membership notices its return.
     if map.move(of: slot)?.target.owner == next.owner(of: slot) { return .move }
     // Empty slots move without a hand-over, but only with a new version of the layout.
-    return next.version == map.version || isAway ? .failover : .move
+    return next.version == map.version || isUnreachable ? .failover : .move
   }
 
   private mutating func append(_ event: Event) {

@@ -164,7 +164,7 @@ struct Mark {
   var last: UInt64 = 0
   var hash = RecordHash()
   var oldest: UInt64 = 1
-  var bytesKept: UInt64 = 0
+  var bytesStored: UInt64 = 0
   var bytesEver: UInt64 = 0
   var deleted = false
   var named = false
@@ -305,7 +305,7 @@ final class Channel {
     row.opener = gate.opener
     row.oldest = mark.oldest
     row.commitFloor = gate.floor
-    row.bytesKept = mark.bytesKept
+    row.bytesStored = mark.bytesStored
     row.bytesEver = mark.bytesEver
     return row
   }

@@ -4,7 +4,7 @@ enum Due {
   case stall(Session)
   case hold(Channel)
   case retryWrites
-  case majority
+  case quorum
   case retention
   case usage
 }

@@ -107,7 +107,7 @@ struct EpochGate {
   }
 
   /// The write of everything up to `sequence` was confirmed.
-  mutating func settle(through sequence: UInt64) {
+  mutating func confirmWrite(through sequence: UInt64) {
     while let first = undo.first, first.sequence <= sequence { undo.removeFirst() }
   }
 

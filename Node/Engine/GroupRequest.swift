@@ -116,7 +116,7 @@ public struct CommitBundle: Sendable {
 /// The relay's own word in a channel that a commit is void. It stands in the place of that commit, and where its epoch was
 /// opened again: a message whose payload is the commit's sequence. To a client that does not know it it is one that cannot
 /// be decrypted.
-public enum VoidNotice {
+public enum VoidMarker {
   /// The session message type of records and deliveries: no client's message has it.
   public static let type: UInt8 = 0xff
   public static let payloadType = "application/x-posthouse-void"
@@ -136,6 +136,6 @@ public enum VoidNotice {
 
   /// The void commit's sequence; nil: the message is none of the relay's own.
   public static func commit(type: UInt8, payload: [UInt8]) -> UInt64? {
-    type == VoidNotice.type && payload.count == 8 ? UInt64(bigEndianBytes: payload[...]) : nil
+    type == VoidMarker.type && payload.count == 8 ? UInt64(bigEndianBytes: payload[...]) : nil
   }
 }

@@ -25,7 +25,7 @@ struct GroupShelf {
     var epoch: UInt64
     var digest: (UInt64, UInt64)
     /// Where the channel says so.
-    var notice: UInt64
+    var marker: UInt64
     var place: EpochGate.Place { EpochGate.Place(generation: generation, epoch: epoch) }
   }
 
@@ -61,10 +61,10 @@ struct GroupShelf {
   mutating func put(
     _ bundle: CommitBundle, _ commit: CommitRow, of channel: ChannelID, into set: inout WriteSet
   ) {
-    for one in makeRoom(for: bundle, at: commit.wall) {
+    for one in makeSpace(for: bundle, at: commit.wall) {
       GroupRow.delete(.welcome, one, of: channel, from: &set)
     }
-    for one in bundle.kept(with: commit) {
+    for one in bundle.storedWelcomes(with: commit) {
       set.put(
         .state, key: GroupRow.key(.welcome, one.place, of: channel), value: GroupRow.value(one))
       put(bundle.welcomes[Int(one.place.part) - 1].bytes, one.place, of: channel, into: &set)
@@ -115,7 +115,7 @@ struct GroupShelf {
   // MARK: confirmed writes
 
   mutating func add(_ bundle: CommitBundle, _ commit: CommitRow) {
-    welcomes += bundle.kept(with: commit)
+    welcomes += bundle.storedWelcomes(with: commit)
     if let made = bundle.info(with: commit) { info = made }
   }
 
@@ -135,14 +135,14 @@ struct GroupShelf {
 
   /// Writes behind `sequence` failed.
   mutating func rollBack(to sequence: UInt64) {
-    repairing = repairing.filter { $0.value.notice <= sequence }
+    repairing = repairing.filter { $0.value.marker <= sequence }
     sealedInfos = info.map { [$0.place] } ?? []
   }
 
   // MARK: room
 
   private static func isExpired(_ one: Welcome, at wall: Instant) -> Bool {
-    one.wall.nanoseconds <= wall.nanoseconds &- Limits.welcomeKeptSeconds &* 1_000_000_000
+    one.wall.nanoseconds <= wall.nanoseconds &- Limits.welcomeRetentionSeconds &* 1_000_000_000
   }
 
   /// Nobody waits for it: it has expired, or all that it is for have asked for it.
@@ -151,7 +151,7 @@ struct GroupShelf {
   }
 
   /// Whether all of it fits, once Welcomes that nobody waits for have gone.
-  func hasRoom(for bundle: CommitBundle, at wall: Instant) -> Bool {
+  func hasFreeSpace(for bundle: CommitBundle, at wall: Instant) -> Bool {
     if bundle.welcomes.isEmpty { return true }
     var references = bundle.references
     var bytes = bundle.bytes - (bundle.groupInfo?.count ?? 0)
@@ -163,7 +163,7 @@ struct GroupShelf {
   }
 
   /// Forgets Welcomes that have expired, and as many of those that were fetched as the bundle needs. Their rows are to go.
-  private mutating func makeRoom(
+  private mutating func makeSpace(
     for bundle: CommitBundle, at wall: Instant
   ) -> [GroupRow.Place] {
     var references = bundle.references
@@ -225,7 +225,7 @@ struct GroupShelf {
 
 extension CommitBundle {
   /// What a channel remembers of the Welcomes.
-  fileprivate func kept(with commit: CommitRow) -> [GroupShelf.Welcome] {
+  fileprivate func storedWelcomes(with commit: CommitRow) -> [GroupShelf.Welcome] {
     welcomes.enumerated().map { at, one in
       GroupShelf.Welcome(
         place: GroupRow.Place(sequence: commit.sequence, part: UInt16(at + 1)),
@@ -297,7 +297,7 @@ enum GroupRow {
 
   static func value(_ one: GroupShelf.Void) -> [UInt8] {
     [1] + bigEndianBytes(one.generation) + bigEndianBytes(one.epoch)
-      + bigEndianBytes(one.digest.0) + bigEndianBytes(one.digest.1) + bigEndianBytes(one.notice)
+      + bigEndianBytes(one.digest.0) + bigEndianBytes(one.digest.1) + bigEndianBytes(one.marker)
   }
 
   /// nil: the row is damaged.
@@ -333,7 +333,7 @@ enum GroupRow {
       case .void:
         let one = GroupShelf.Void(
           sequence: place.sequence, generation: generation, epoch: epoch,
-          digest: (try r.bigEndian(), try r.bigEndian()), notice: try r.bigEndian())
+          digest: (try r.bigEndian(), try r.bigEndian()), marker: try r.bigEndian())
         return .void(one)
       }
     }

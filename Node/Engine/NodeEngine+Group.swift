@@ -42,8 +42,8 @@ extension NodeEngine {
         "Welcomes for \(bundle.references) members are over the limit of \(Limits.welcomesPerChannel)"
       )
     }
-    return c.shelf.hasRoom(for: bundle, at: now.wall)
-      ? nil : Fault(.welcomesFull, "no room for \(bundle.references) more in \(c.ref.name)")
+    return c.shelf.hasFreeSpace(for: bundle, at: now.wall)
+      ? nil : Fault(.welcomesFull, "no space for \(bundle.references) more in \(c.ref.name)")
   }
 
   /// `EngineFaults.earlyWelcome`.
@@ -81,7 +81,7 @@ extension NodeEngine {
   }
 
   /// The write that has the request's message is confirmed: what came with it counts from here on.
-  mutating func settleGroup(_ item: Item, _ c: Channel, wall: Instant, at now: Now) {
+  mutating func confirmGroup(_ item: Item, _ c: Channel, wall: Instant, at now: Now) {
     guard let request = item.publication.request,
       case .append(let sequence, let generation) = item.role
     else { return }
@@ -115,10 +115,10 @@ extension NodeEngine {
     // The second of two requests, or a retry, gets the answer of the first.
     if let known = c.shelf.void(at: sequence), known.epoch == epoch {
       leave(item, c)
-      return answer(item, c.ref, .accepted(sequence: known.notice, duplicate: true))
+      return answer(item, c.ref, .accepted(sequence: known.marker, duplicate: true))
     }
     if let other = c.shelf.repairing[sequence], other.epoch == epoch {
-      return latecome(item, c, .duplicate(of: other.notice))
+      return latecome(item, c, .duplicate(of: other.marker))
     }
     let commit: EpochGate.Commit
     do throws(Fault) {
@@ -128,11 +128,11 @@ extension NodeEngine {
     }
     c.shelf.repairing[sequence] = GroupShelf.Void(
       sequence: sequence, generation: commit.place.generation, epoch: epoch, digest: commit.digest,
-      notice: c.last + 1)
+      marker: c.last + 1)
     leave(item, c)
     var item = item
-    item.publication.frame = VoidNotice.frame(c.ref, of: sequence)
-    item.publication.type = VoidNotice.type
+    item.publication.frame = VoidMarker.frame(c.ref, of: sequence)
+    item.publication.type = VoidMarker.type
     // Retries are known by the void commit.
     item.publication.producer = 0
     item.publication.producerSequence = 0
@@ -147,7 +147,7 @@ extension NodeEngine {
     guard c.ref.archived, c.ref.family == .skytale else {
       throw Fault(.unimplemented, "the node keeps no commits of this channel")
     }
-    if let trouble = inTrouble { throw trouble }
+    if let problem = currentProblem { throw problem }
     let place = EpochGate.Place(generation: c.gate.generation, epoch: epoch)
     guard let commit = c.gate.commit(place), commit.sequence <= c.written.last else {
       throw Fault(.notFound, "the group has no commit of epoch \(epoch)")
@@ -178,10 +178,10 @@ extension NodeEngine {
   /// What readers get in the place of a void commit.
   func hidden(_ delivery: Delivery, _ c: Channel) -> Delivery {
     var hidden = delivery
-    hidden.frame = VoidNotice.frame(c.ref, of: delivery.sequence)
+    hidden.frame = VoidMarker.frame(c.ref, of: delivery.sequence)
     hidden.frame.patch(delivery.sequence, at: hidden.frame.count - Limits.suffixBytes)
     hidden.hasSuffix = true
-    hidden.type = VoidNotice.type
+    hidden.type = VoidMarker.type
     return hidden
   }
 

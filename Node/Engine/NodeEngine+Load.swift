@@ -120,7 +120,7 @@ extension NodeEngine {
     c.written.last = head.last
     c.written.hash = head.hash
     c.written.oldest = head.oldest
-    c.written.bytesKept = head.bytesKept
+    c.written.bytesStored = head.bytesStored
     c.written.bytesEver = head.bytesEver
     c.written.deleted = head.deleted
     c.sealed = c.written

@@ -11,7 +11,7 @@ extension NodeEngine {
     guard base > bases[slot] ?? 0 else { return }
     bases[slot] = base
     for c in loaded where c.slot == slot {
-      if case .ready = c.phase, c.isSettled { passLoss(c) }
+      if case .ready = c.phase, c.isQuiescent { passLoss(c) }
     }
   }
 

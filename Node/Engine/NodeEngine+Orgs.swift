@@ -74,7 +74,7 @@ extension NodeEngine {
   /// Notes by how much a confirmed part changes its channel's size. Before the part is applied.
   @inline(__always) mutating func noteGrowth(_ part: Part) {
     let c = part.channel
-    let bytes = Int64(truncatingIfNeeded: part.mark.bytesKept &- c.written.bytesKept)
+    let bytes = Int64(truncatingIfNeeded: part.mark.bytesStored &- c.written.bytesStored)
     guard settings.reportsGrowth, bytes != 0 else { return }
     if growth.last?.org == c.org {
       growth[growth.count - 1].bytes &+= bytes

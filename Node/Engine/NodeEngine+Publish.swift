@@ -33,7 +33,7 @@ extension NodeEngine {
       return
     }
     // No client speaks for the relay.
-    if publication.type == VoidNotice.type { item.publication.type = 0 }
+    if publication.type == VoidMarker.type { item.publication.type = 0 }
     guard let c = touch(ref) else {
       answer(item, ref, .refused(Fault(.nameCollision), winner: 0))
       return
@@ -78,17 +78,17 @@ extension NodeEngine {
       return
     }
     // Paused for the whole shard: not before it is half empty.
-    let room = counters.pendingBytes <= settings.shardPendingBytes / 2
-    var kept: [Session] = []
+    let space = counters.pendingBytes <= settings.shardPendingBytes / 2
+    var retained: [Session] = []
     for s in pausedSessions {
-      if room, s.pendingBytes <= settings.sessionPendingBytes / 2 {
+      if space, s.pendingBytes <= settings.sessionPendingBytes / 2 {
         s.paused = false
         effects.append(.event(s.id, .resume))
       } else {
-        kept.append(s)
+        retained.append(s)
       }
     }
-    pausedSessions = kept
+    pausedSessions = retained
   }
 
   mutating func answer(_ item: Item, _ ref: ChannelRef, _ outcome: PublishOutcome) {
@@ -133,7 +133,7 @@ extension NodeEngine {
   }
 
   /// Trouble with the disk: nothing new is ordered.
-  var inTrouble: Fault? {
+  var currentProblem: Fault? {
     diskFull ? Fault(.diskFull) : writeFailure
   }
 
@@ -143,7 +143,7 @@ extension NodeEngine {
 
   /// The same for one channel. A queue's log goes on while the disk is full, as only its entries can free its space; the queue
   /// refuses new calls itself.
-  func trouble(of c: Channel) -> Fault? { c.floor == nil ? inTrouble : writeFailure }
+  func problem(of c: Channel) -> Fault? { c.floor == nil ? currentProblem : writeFailure }
 
   // MARK: order
 
@@ -166,8 +166,8 @@ extension NodeEngine {
   mutating func accept(_ item: Item, _ c: Channel, at now: Now) {
     if let request = item.publication.request, serve(request, item, c, at: now) { return }
     if !overdueSlots.isEmpty, c.ref.archived, overdueSlots.contains(c.slot) {
-      awaitRetry(of: item, c, NodeEngine.noMajority, at: now)
-      return endWithoutMajority(item, c)
+      awaitRetry(of: item, c, NodeEngine.noQuorum, at: now)
+      return failWithoutQuorum(item, c)
     }
     if !fullOrgs.isEmpty, c.ref.archived, fullOrgs.contains(c.org), c.floor == nil {
       if !isRetry(item, c, at: now) { refuseFull(item, c, at: now) }
@@ -178,7 +178,7 @@ extension NodeEngine {
         hold(item, c, at: now)
       } else if !isRetry(item, c, at: now) {
         // Only a publish that is surely not in the channel is refused.
-        refuseForNow(item, c, inTrouble ?? Fault(.unavailable), at: now)
+        refuseForNow(item, c, currentProblem ?? Fault(.unavailable), at: now)
       }
       return
     }
@@ -373,8 +373,8 @@ extension NodeEngine {
     let p = item.publication
     c.written.last = c.last
     c.sealed.last = c.last
-    if p.producer != 0 { c.producers.settle(p.producer, p.producerSequence) }
-    if p.mls == .commit { c.gate.settle(through: c.last) }
+    if p.producer != 0 { c.producers.confirmWrite(p.producer, p.producerSequence) }
+    if p.mls == .commit { c.gate.confirmWrite(through: c.last) }
     _ = c.gate.trim(to: settings.commitsPerChannel, written: c.last)
     let count = UInt64(p.count)
     let size = UInt64(item.payloadBytes)

@@ -12,8 +12,8 @@ struct UnreleasedPart {
 // that a slot whose followers lag holds up no other slot.
 extension NodeEngine {
   /// The fault of a request whose slot has waited too long for its copies.
-  public static let noMajority = Fault(
-    .unavailable, "fewer than a majority of the nodes that keep copies answer")
+  public static let noQuorum = Fault(
+    .unavailable, "no quorum of replicas answers")
   /// The fault of a request whose slot another node has taken. The request may have taken effect there.
   public static let ownerChanged = Fault(
     .unavailable, ReleasedTexts.ownerChanged, reason: .ownerChanged)
@@ -35,7 +35,7 @@ extension NodeEngine {
   /// Takes the result of a write that other nodes must have too. Its parts wait until their slots' watermarks reach `position`,
   /// which may have happened while this node synced.
   public mutating func receiveWrittenLocally(ticket: UInt64, position: UInt64, at now: Now) {
-    if settings.faults.contains(.answerBeforeMajority) {
+    if settings.faults.contains(.answerBeforeQuorum) {
       return receiveWritten(ticket: ticket, at: now)
     }
     guard let write = takeWritten(ticket, at: now) else { return }
@@ -92,7 +92,7 @@ extension NodeEngine {
     noteGrowth(part)
     if part.deletes { return finishDelete(part, at: now) }
     if !settings.faults.contains(.deliverBeforeAppend) { publish(part, at: now) }
-    settle(part, at: now)
+    confirmWrite(part, at: now)
     let before = total
     for at in part.items.indices {
       let messages = part.items[at].publication.count
@@ -116,15 +116,15 @@ extension NodeEngine {
   // MARK: without a majority
 
   private mutating func watchMajorities(at now: Now) {
-    guard !majorityTimer, !unreleased.isEmpty else { return }
-    majorityTimer = true
-    timers.set(now.monotonic + .milliseconds(Limits.copyTickMilliseconds), .majority)
+    guard !isQuorumTimerSet, !unreleased.isEmpty else { return }
+    isQuorumTimerSet = true
+    timers.set(now.monotonic + .milliseconds(Limits.replicationTickMilliseconds), .quorum)
   }
 
   /// Ends the streams that wait in slots whose oldest part is older than the hold time. The parts stay: they are in the log, and
   /// are released when a majority is back. So the streams get no refusal, which would say "never in the channel".
   mutating func expireUnreleased(at now: Now) {
-    majorityTimer = false
+    isQuorumTimerSet = false
     for slot in unreleased.keys.sorted() {
       guard let queue = unreleased[slot], queue[0].since + settings.holdTime <= now.monotonic
       else { continue }
@@ -141,7 +141,7 @@ extension NodeEngine {
   public mutating func endReaders(of slots: Set<UInt16>, sparing spared: SessionID) {
     for c in loaded.filter({ $0.ref.archived && slots.contains($0.slot) }) {
       for s in c.subscriptions where s.until == .max && s.session.id != spared {
-        end(s.session, NodeEngine.noMajority)
+        end(s.session, NodeEngine.noQuorum)
       }
     }
   }
@@ -154,24 +154,24 @@ extension NodeEngine {
   private mutating func endLatecomers(of c: Channel) {
     let waiting = c.latecomers
     c.latecomers = []
-    for item in waiting { endWithoutMajority(item, c) }
+    for item in waiting { failWithoutQuorum(item, c) }
   }
 
   /// Drops a publish that has no place in the channel, and ends its stream.
-  mutating func endWithoutMajority(_ item: Item, _ c: Channel) {
+  mutating func failWithoutQuorum(_ item: Item, _ c: Channel) {
     leave(item, c)
     endInDoubt(item.session, c)
   }
 
   private mutating func endInDoubt(_ session: Session, _ c: Channel) {
-    let isDeposed = isSealed(c.slot) && deposedSlots.contains(c.slot)
-    end(session, isDeposed ? NodeEngine.ownerChanged : NodeEngine.noMajority)
+    let isFenced = isSealed(c.slot) && fencedSlots.contains(c.slot)
+    end(session, isFenced ? NodeEngine.ownerChanged : NodeEngine.noQuorum)
   }
 
   /// Drops the publishes of a sealed slot that another node has taken, and ends their streams. Readers stay, for
   /// `releaseSlot`. Writes in flight come back later, so the host repeats the call until the slot is quiet.
-  public mutating func deposeSlot(_ slot: UInt16, at now: Now) {
-    deposedSlots.insert(slot)
+  public mutating func fenceSlot(_ slot: UInt16, at now: Now) {
+    fencedSlots.insert(slot)
     overdueSlots.insert(slot)
     for c in dropUnreleased(slot) {
       if c.deleteToken != nil, c.partsInFlight == 0 { failDelete(c, NodeEngine.ownerChanged) }
@@ -201,7 +201,7 @@ extension NodeEngine {
       part.channel.partsInFlight -= 1
       endPublishers(of: part)
       for item in part.items { leave(item, part.channel) }
-      if part.deletes { failDelete(part.channel, NodeEngine.noMajority) }
+      if part.deletes { failDelete(part.channel, NodeEngine.noQuorum) }
       touched.append(part.channel)
     }
     return touched

@@ -32,7 +32,7 @@ extension NodeEngine {
   public mutating func holdLog(_ id: ChannelID) -> Range<UInt64>? {
     guard let c = channels[id], case .ready = c.phase, c.floor != nil else { return nil }
     c.floor = 0
-    guard c.isSettled, !c.retentionBusy else { return nil }
+    guard c.isQuiescent, !c.retentionBusy else { return nil }
     return c.written.oldest..<max(c.written.oldest, c.written.last + 1)
   }
 
@@ -62,21 +62,21 @@ extension NodeEngine {
   mutating func examine(_ c: Channel, at now: Now) {
     let p = policy(c)
     if c.shelf.hasExpired(at: now.wall), case .ready = c.phase, !c.blocked,
-      inTrouble == nil, !sealedSlots.contains(c.slot)
+      currentProblem == nil, !sealedSlots.contains(c.slot)
     {
       mark(c)
     }
     guard case .ready = c.phase, c.ref.archived, !p.isUnlimited, !c.retentionBusy,
-      c.deleteToken == nil, trouble(of: c) == nil, c.written.last >= c.written.oldest,
+      c.deleteToken == nil, problem(of: c) == nil, c.written.last >= c.written.oldest,
       sealedSlots.isEmpty || !sealedSlots.contains(c.slot)
     else { return }
     let messages = c.losses.messages(from: c.written.oldest, through: c.written.last)
     if let oldest = c.oldestRecord {
-      guard exceeds(p, oldest, messages: messages, bytes: c.written.bytesKept, at: now) else {
+      guard exceeds(p, oldest, messages: messages, bytes: c.written.bytesStored, at: now) else {
         return
       }
     } else if p.age.nanoseconds <= 0, p.messages == 0 || messages <= p.messages,
-      p.bytes == 0 || c.written.bytesKept <= p.bytes
+      p.bytes == 0 || c.written.bytesStored <= p.bytes
     {
       return
     }
@@ -92,7 +92,7 @@ extension NodeEngine {
   /// Decides how many of the oldest records retention drops.
   mutating func decide(_ rows: [Row], _ c: Channel, at now: Now) {
     c.retentionBusy = false
-    guard c.deleteToken == nil, trouble(of: c) == nil, !sealedSlots.contains(c.slot) else { return }
+    guard c.deleteToken == nil, problem(of: c) == nil, !sealedSlots.contains(c.slot) else { return }
     let p = policy(c)
     var trim = Trim(
       oldest: c.written.oldest, records: 0, bytes: 0, slotIndexes: [], producers: [], next: nil)
@@ -118,7 +118,7 @@ extension NodeEngine {
       guard
         exceeds(
           p, record, messages: c.losses.messages(from: trim.oldest, through: c.written.last),
-          bytes: c.written.bytesKept &- trim.bytes, at: now)
+          bytes: c.written.bytesStored &- trim.bytes, at: now)
       else {
         trim.next = record
         break
@@ -151,7 +151,7 @@ extension NodeEngine {
     c.trim = nil
     part.trim = trim
     part.mark.oldest = trim.oldest
-    part.mark.bytesKept -= min(part.mark.bytesKept, trim.bytes)
+    part.mark.bytesStored -= min(part.mark.bytesStored, trim.bytes)
     let id = c.ref.id
     set.deleteRange(
       .records, from: id.bytes + bigEndianBytes(UInt64(0)), to: RecordKey.key(id, trim.oldest))
@@ -202,8 +202,8 @@ extension NodeEngine {
           c.ref, token: token, Fault(.unavailable, "the channel is on its way to another node")))
       return
     }
-    if let trouble = inTrouble, failing || failure != nil {
-      effects.append(.deleted(c.ref, token: token, trouble))
+    if let problem = currentProblem, failing || failure != nil {
+      effects.append(.deleted(c.ref, token: token, problem))
       return
     }
     if let lastRecord, c.sealed.hash != lastRecord || !c.pending.isEmpty {
@@ -239,7 +239,7 @@ extension NodeEngine {
     }
     var mark = c.sealed
     mark.oldest = mark.last + 1
-    mark.bytesKept = 0
+    mark.bytesStored = 0
     mark.deleted = true
     mark.named = false
     var row = c.head(mark)

@@ -38,7 +38,7 @@ extension NodeEngine {
   public func slotIsQuiet(_ slot: UInt16) -> Bool {
     // Writes that take back failed ones go before all else.
     guard undo.isEmpty, undoHeads.isEmpty else { return false }
-    return !loaded.contains { $0.slot == slot && !$0.isSettled }
+    return !loaded.contains { $0.slot == slot && !$0.isQuiescent }
       && !lookups.values.contains {
         switch $0 {
         case .retry(let c, _), .producer(let c), .retention(let c), .group(let c, _, _, _):
@@ -53,11 +53,11 @@ extension NodeEngine {
   public mutating func releaseSlot(_ slot: UInt16, at now: Now) -> [MovedCursor] {
     sealedSlots.remove(slot)
     overdueSlots.remove(slot)
-    deposedSlots.remove(slot)
+    fencedSlots.remove(slot)
     ownership[slot] = nil
     var moved: [MovedCursor] = []
     for c in loaded.filter({ $0.slot == slot }) {
-      invariant(c.isSettled, "\(c.ref.name) is released with publishes in hand")
+      invariant(c.isQuiescent, "\(c.ref.name) is released with publishes in hand")
       for s in c.subscriptions { moved.append(move(s)) }
       while let s = c.subscriptions.last { remove(s) }
       c.phase = .broken(Fault(.unavailable, "the channel moved to another node"))
@@ -78,7 +78,7 @@ extension NodeEngine {
     invariant(Int(slot) % shards == shard && next > 0, "slot \(slot) in shard \(shard)")
     if ownership[slot] == epoch, slotNext[Int(slot)] >= next { return }
     abandonUnreleased(slot, at: now)
-    deposedSlots.remove(slot)
+    fencedSlots.remove(slot)
     bases[slot] = base == 0 ? nil : base
     // No session used the slot here; a channel that was loaded all the same is as old as the rows
     // were then.
@@ -132,7 +132,7 @@ extension NodeEngine {
 
 extension Channel {
   /// True when no message, write or lookup of the channel is under way.
-  var isSettled: Bool {
+  var isQuiescent: Bool {
     if case .loading = phase { return false }
     return pending.isEmpty && latecomers.isEmpty && partsInFlight == 0 && held.isEmpty
       && waiting.isEmpty && !blocked && trim == nil && deleteToken == nil && !inDirty

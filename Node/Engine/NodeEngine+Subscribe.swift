@@ -165,7 +165,7 @@ extension NodeEngine {
     while i < c.live.count {
       let s = c.live[i]
       let id = s.session.id
-      guard takesAll(s, newest, first: first, count: count, bytes: bytes) else {
+      guard acceptsAll(s, newest, first: first, count: count, bytes: bytes) else {
         if deliverSome(to: s, newest, c, at: now) { i += 1 }
         continue
       }
@@ -191,7 +191,7 @@ extension NodeEngine {
   }
 
   /// Whether a live session gets all of the newest messages, as most do; then its cursor stands behind them.
-  private mutating func takesAll(
+  private mutating func acceptsAll(
     _ s: Subscription, _ newest: [TailPart], first: UInt64, count: Int, bytes: Int
   ) -> Bool {
     let session = s.session
@@ -224,7 +224,7 @@ extension NodeEngine {
     parts: for part in newest where part.end > next && s.left > 0 {
       let count = Int(part.end - part.first)
       if next == part.first, count > 1, !session.id.isBehindLink,
-        takesAll(s, [part], first: next, count: count, bytes: part.bytes)
+        acceptsAll(s, [part], first: next, count: count, bytes: part.bytes)
       {
         effects.append(.deliverRuns(session.id, c.ref, part.runs))
         next = part.end

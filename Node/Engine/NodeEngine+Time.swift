@@ -11,7 +11,7 @@ extension NodeEngine {
       case .stall(let session): stall(session, at: now)
       case .hold(let c): expireHeld(c, at: now)
       case .retryWrites: retryWrites(at: now)
-      case .majority: expireUnreleased(at: now)
+      case .quorum: expireUnreleased(at: now)
       case .retention: sweepRetention(at: now)
       case .usage:
         usageTimer = false

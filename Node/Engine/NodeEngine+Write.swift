@@ -158,7 +158,7 @@ extension NodeEngine {
         count: UInt64(messages), bytes: UInt64(bytes), wall: part.wall)
     }
     part.mark.last += UInt64(messages)
-    part.mark.bytesKept += UInt64(bytes)
+    part.mark.bytesStored += UInt64(bytes)
     part.mark.bytesEver += UInt64(bytes)
     part.mark.deleted = false
   }
@@ -237,7 +237,7 @@ extension NodeEngine {
   }
 
   /// Answers what a confirmed part holds, and what waited for it.
-  mutating func settle(_ part: Part, at now: Now) {
+  mutating func confirmWrite(_ part: Part, at now: Now) {
     let c = part.channel
     var counting: (session: Session, count: Int)?
     for at in part.items.indices {
@@ -255,13 +255,13 @@ extension NodeEngine {
       }
       let item = part.items[at]
       if item.publication.producer != 0 {
-        c.producers.settle(item.publication.producer, item.publication.producerSequence)
+        c.producers.confirmWrite(item.publication.producer, item.publication.producerSequence)
       }
-      if item.publication.request != nil { settleGroup(item, c, wall: part.wall, at: now) }
+      if item.publication.request != nil { confirmGroup(item, c, wall: part.wall, at: now) }
       answer(item, c.ref, .accepted(sequence: sequence, duplicate: false))
     }
     tell(counting)
-    c.gate.settle(through: part.mark.last)
+    c.gate.confirmWrite(through: part.mark.last)
     guard !c.latecomers.isEmpty else { return }
     let late = c.latecomers
     c.latecomers = []

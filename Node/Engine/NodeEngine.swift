@@ -30,7 +30,7 @@ public struct ChannelState: Sendable, Equatable {
   /// Last written sequence.
   public var last: UInt64
   public var oldest: UInt64
-  public var bytesKept: UInt64
+  public var bytesStored: UInt64
   public var bytesEver: UInt64
   public var generation: UInt32
   public var commits: Int
@@ -100,8 +100,8 @@ public struct NodeEngine {
   /// The refused publishes whose retries are awaited.
   var retries = RetryFence<ChannelID>()
   /// Slots that another node has taken, until they are released.
-  var deposedSlots: Set<UInt16> = []
-  var majorityTimer = false
+  var fencedSlots: Set<UInt16> = []
+  var isQuorumTimerSet = false
   var nextTicket: UInt64 = 1
   /// Failed writes whose successors are not all reported yet.
   var failed: [WriteInFlight] = []
@@ -256,7 +256,7 @@ public struct NodeEngine {
   public func channelState(_ id: ChannelID) -> ChannelState? {
     guard let c = channels[id], case .ready = c.phase else { return nil }
     return ChannelState(
-      last: c.written.last, oldest: c.written.oldest, bytesKept: c.written.bytesKept,
+      last: c.written.last, oldest: c.written.oldest, bytesStored: c.written.bytesStored,
       bytesEver: c.written.bytesEver, generation: c.gate.generation, commits: c.gate.count,
       producers: c.producers.count, subscribers: c.subscriptions.count,
       lagging: c.subscriptions.count - c.live.count, pending: Int(c.last - c.written.last),

@@ -87,7 +87,7 @@ struct ProducerTable {
       .take(p, at: sequence, clock: clock, keeping: bound, written: written)
   }
 
-  mutating func settle(_ producer: UInt64, _ p: UInt64) { producers[producer]?.written = p }
+  mutating func confirmWrite(_ producer: UInt64, _ p: UInt64) { producers[producer]?.written = p }
 
   /// Takes back what a producer has after `sequence`.
   mutating func rollBack(_ producer: UInt64, to sequence: UInt64) {
@@ -95,9 +95,9 @@ struct ProducerTable {
     while let run = known.runs.last, run.lastSequence > sequence {
       known.runs.removeLast()
       if run.sequence <= sequence {
-        var kept = run
-        kept.count = UInt32(sequence - run.sequence + 1)
-        known.runs.append(kept)
+        var retained = run
+        retained.count = UInt32(sequence - run.sequence + 1)
+        known.runs.append(retained)
         break
       }
       runs -= 1

@@ -87,7 +87,7 @@ public struct Publication: Sendable {
 
   /// The publish asks for nothing but a place for its message: others like it can go with it.
   public var isPlain: Bool {
-    producer == 0 && request == nil && mls != .commit && type != VoidNotice.type
+    producer == 0 && request == nil && mls != .commit && type != VoidMarker.type
       && (token == 0 || token == Publication.counted)
   }
 

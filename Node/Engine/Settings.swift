@@ -34,8 +34,8 @@ public struct Retention: Sendable, Equatable {
   public var isUnlimited: Bool { age.nanoseconds <= 0 && bytes == 0 && messages == 0 }
 
   /// Whether a channel of this size may have something to drop.
-  public func mayDrop(bytes kept: UInt64, messages count: UInt64) -> Bool {
-    age.nanoseconds > 0 || bytes > 0 && kept > bytes || messages > 0 && count > messages
+  public func mayDrop(bytes retained: UInt64, messages count: UInt64) -> Bool {
+    age.nanoseconds > 0 || bytes > 0 && retained > bytes || messages > 0 && count > messages
   }
 }
 
@@ -50,7 +50,7 @@ public struct EngineFaults: OptionSet, Sendable {
   /// A joiner gets its Welcome before the epoch gate has judged the commit.
   public static let earlyWelcome = EngineFaults(rawValue: 4)
   /// Messages are answered and delivered before other nodes have them.
-  public static let answerBeforeMajority = EngineFaults(rawValue: 8)
+  public static let answerBeforeQuorum = EngineFaults(rawValue: 8)
 }
 
 /// The settings of an engine; the defaults are those of `Limits`.

@@ -78,7 +78,7 @@ public struct HeadRow: Sendable, Equatable {
   public var opener: Opener?
   public var oldest: UInt64 = 1
   public var commitFloor: UInt64 = 0
-  public var bytesKept: UInt64 = 0
+  public var bytesStored: UInt64 = 0
   public var bytesEver: UInt64 = 0
   public init() {}
 
@@ -113,7 +113,7 @@ public struct HeadRow: Sendable, Equatable {
     w.append(bigEndian: opener?.run ?? 0)
     w.append(bigEndian: oldest)
     w.append(bigEndian: commitFloor)
-    w.append(bigEndian: bytesKept)
+    w.append(bigEndian: bytesStored)
     w.append(bigEndian: bytesEver)
   }
 
@@ -132,12 +132,12 @@ public struct HeadRow: Sendable, Equatable {
       if flags & 2 != 0 { row.opener = opener }
       row.oldest = try r.bigEndian()
       row.commitFloor = try r.bigEndian()
-      row.bytesKept = try r.bigEndian()
+      row.bytesStored = try r.bigEndian()
       row.bytesEver = try r.bigEndian()
       // Counts that no channel reaches: taken for real, the next message would overflow them.
       let bound: UInt64 = 1 << 62
       guard row.oldest >= 1, row.last < bound, row.oldest <= row.last + 1,
-        row.bytesKept < bound, row.bytesEver < bound
+        row.bytesStored < bound, row.bytesEver < bound
       else { throw .malformed }
     }
     self = row

@@ -227,7 +227,7 @@ struct ApiRouter {
         request: try members.string("request_id"), welcome: try members.base64("welcome"))
     }
     if members.has("request_id") {
-      throw Fault(.badRequest, "`request_id` and `request_ids` are both there: leave out one")
+      throw Fault(.badRequest, "`request_id` and `request_ids` are both given: leave out one")
     }
     return .putWelcomes(
       requests: try members.strings("request_ids"), welcome: try members.base64("welcome"))
@@ -243,7 +243,7 @@ struct ApiRouter {
         channel: channel, maxUses: uses, ttlSeconds: seconds, tenant: tenant ?? "")
     }
     if tenant != nil {
-      throw Fault(.badRequest, "`tenant` is for federation invites: add `federation`, true")
+      throw Fault(.badRequest, "`tenant` is for invites to another tenant: add `federation`, true")
     }
     return .createInvite(channel: channel, maxUses: uses, ttlSeconds: seconds)
   }
@@ -253,7 +253,7 @@ struct ApiRouter {
     let token = try members.optionalString("token")
     let other = try members.optionalString("federation_token")
     if token != nil, other != nil {
-      throw Fault(.badRequest, "`token` and `federation_token` are both there: leave out one")
+      throw Fault(.badRequest, "`token` and `federation_token` are both given: leave out one")
     }
     if let found = token ?? other { return found }
     return try members.string("token")

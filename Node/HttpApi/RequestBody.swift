@@ -20,7 +20,7 @@ struct RequestBody {
     }
     if text.isEmpty { return }
     let value: JsonValue
-    do throws(JsonTrouble) {
+    do throws(JsonSyntaxError) {
       value = try JsonReader.read(
         text, within: known.contains("jwks") ? Self.keySetBounds : Self.bounds)
     } catch {

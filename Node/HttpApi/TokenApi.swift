@@ -44,7 +44,7 @@ public final class TokenApi {
       guard route.methods.contains(request.method) else {
         var answer = ApiAnswer(
           status: 405, code: "bad_request",
-          "this path takes \(route.methods.joined(separator: ", "))")
+          "this path accepts \(route.methods.joined(separator: ", "))")
         answer.headers.append(("allow", route.methods.joined(separator: ", ")))
         respond(answer, responder)
         return
@@ -128,7 +128,7 @@ public final class TokenApi {
     throw Fault(
       .unauthorized,
       "\(fault.detail.isEmpty ? "no valid credential" : fault.detail); streams need none here (--auth open), "
-        + "but this call acts for a tenant and wants its API key")
+        + "but this call acts for a tenant and requires its API key")
   }
 
   private func isWelcomeStranger(_ fault: Fault) -> Bool {

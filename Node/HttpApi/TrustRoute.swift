@@ -149,7 +149,7 @@ extension TrustAnswer.Kind {
       .object([
         ("token", .string(made.token)), ("tenant", .string(made.tenant)),
         ("urls", .strings(made.peer?.urls ?? [])),
-        ("authority", .string(Authorities.pem(made.peer?.authorities ?? []))),
+        ("authority", .string(CACertificates.pem(made.peer?.authorities ?? []))),
       ])
     case .peers, .guests, .expiresUnix, .done, .successor: .null
     }

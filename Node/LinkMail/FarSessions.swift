@@ -222,7 +222,7 @@ public struct FarSessions {
     guard let use = use(far, moved.ref, owner, &effects), use.cursor == nil else { return }
     let start = moved.ref.archived ? Start.sequence(moved.next) : .live
     var cursor = FarCursor(start: start, follow: moved.follow, limit: moved.limit, token: 0)
-    cursor.isTold = true
+    cursor.isAnnounced = true
     cursor.last = moved.ref.archived ? moved.next - 1 : nil
     cursor.own = moved.own
     use.cursor = cursor
@@ -329,7 +329,7 @@ public struct FarSessions {
       guard let (far, use) = find(id, channel, owner) else { return }
       for i in 0..<UInt64(count) {
         let outcome = PublishOutcome.accepted(sequence: sequence &+ i, duplicate: false)
-        _ = settle(far, use, token &+ i, .none, outcome, &effects)
+        _ = resolve(far, use, token &+ i, .none, outcome, &effects)
       }
       answered(far, &effects)
     case .event(let id, .subscribed(let channel, let token, let head, let fault)):
@@ -409,7 +409,7 @@ public struct FarSessions {
     _ effects: inout [FarEffect]
   ) -> Bool {
     guard let far = sessions[id] else { return false }
-    if let use = far.find(ref.id), use.owner == owner, use.takes(delivery, from: far.producer) {
+    if let use = far.find(ref.id), use.owner == owner, use.accepts(delivery, from: far.producer) {
       return true
     }
     credit(id, bytes: delivery.frame.count, to: owner, into: &effects)
@@ -426,7 +426,7 @@ public struct FarSessions {
     if let fault {
       use.cursor = nil
       // A session that has heard that it is subscribed cannot hear that it is not.
-      if cursor.isTold { return effects.append(.event(id, .end(fault))) }
+      if cursor.isAnnounced { return effects.append(.event(id, .end(fault))) }
     } else {
       if cursor.last == nil {
         switch cursor.start {
@@ -437,11 +437,11 @@ public struct FarSessions {
         case .replay, .sequence: break
         }
       }
-      let wasTold = cursor.isTold
+      let wasAnnounced = cursor.isAnnounced
       cursor.isAnswered = true
-      cursor.isTold = true
+      cursor.isAnnounced = true
       use.cursor = cursor
-      if wasTold { return }
+      if wasAnnounced { return }
     }
     effects.append(.event(id, .subscribed(use.ref, token: cursor.token, head: head, fault)))
   }
@@ -458,7 +458,7 @@ public struct FarSessions {
     {
       return giveUp(far, fault, &effects)
     }
-    if settle(far, use, number, mls, outcome, &effects) { answered(far, &effects) }
+    if resolve(far, use, number, mls, outcome, &effects) { answered(far, &effects) }
   }
 
   /// Lets a session go on that has room again, and forgets a leaving one that has no answer to wait
@@ -472,7 +472,7 @@ public struct FarSessions {
   }
 
   /// False: no publish waited for that answer.
-  private func settle(
+  private func resolve(
     _ far: Far, _ use: FarUse, _ number: UInt64, _ mls: MLSKind, _ outcome: PublishOutcome,
     _ effects: inout [FarEffect]
   ) -> Bool {
@@ -536,7 +536,7 @@ public struct FarSessions {
   public mutating func receiveUnowned(_ ref: ChannelRef, into effects: inout [FarEffect]) {
     for far in sessions.all {
       guard far.find(ref.id)?.waits == true else { continue }
-      giveUp(far, Fault(.unavailable, "no node takes the channel at the moment"), &effects)
+      giveUp(far, Fault(.unavailable, "no node accepts the channel at the moment"), &effects)
     }
   }
 

@@ -150,8 +150,8 @@ final class FarUse {
   }
 
   /// Whether the message is one for the session's cursor: it did not come before, and is not the session's own.
-  func takes(_ delivery: Delivery, from own: UInt64) -> Bool {
-    cursor?.takes(delivery, isArchived: ref.archived, from: own) == true
+  func accepts(_ delivery: Delivery, from own: UInt64) -> Bool {
+    cursor?.accepts(delivery, isArchived: ref.archived, from: own) == true
   }
 }
 
@@ -168,7 +168,7 @@ struct FarCursor {
   var first: UInt64 = 0
   var isAnswered = false
   /// The session has heard that it is subscribed.
-  var isTold = false
+  var isAnnounced = false
   /// The last sequence that came, or was there where it began; nil: not known yet.
   var last: UInt64?
   var count: UInt64 = 0
@@ -176,7 +176,7 @@ struct FarCursor {
   /// to it.
   var own: [ClosedRange<UInt64>] = []
 
-  mutating func takes(_ delivery: Delivery, isArchived: Bool, from own: UInt64) -> Bool {
+  mutating func accepts(_ delivery: Delivery, isArchived: Bool, from own: UInt64) -> Bool {
     let sequence = delivery.sequence
     // A channel that nobody keeps counts anew with another owner.
     guard isAnswered, sequence > last ?? 0 || !isArchived else { return false }

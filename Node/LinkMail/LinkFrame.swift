@@ -94,7 +94,7 @@ public struct LinkBatch: ~Copyable {
   public var bytes: Int { count == 0 ? 0 : writer.count }
 
   /// Whether the next mail may stand in the same frame: its number follows, and the frame is not full.
-  public func hasRoom(for sequence: UInt64, bytes: Int) -> Bool {
+  public func hasFreeSpace(for sequence: UInt64, bytes: Int) -> Bool {
     count == 0 || (sequence == next && writer.count + bytes <= Limits.linkBatchBytes)
   }
 

@@ -142,10 +142,10 @@ package final class NodeContext: @unchecked Sendable {
   }
 
   /// The replicas that writes of this node wait for; nil: writes wait for none. From any thread.
-  package var awaitedCopies: (any QuorumWaiter)? { quorum?.isAwaited.value == true ? quorum : nil }
+  package var awaitedQuorum: (any QuorumWaiter)? { quorum?.isAwaited.value == true ? quorum : nil }
 
   /// The transport refuses by itself what is too large or breaks its protocol: the log says it as of any other refusal.
-  package var turnedAway: TurnedAway {
+  package var onRejected: RejectionHandler {
     let refusals = refusals
     return { what, peer, why, now in refusals.note(what, from: peer.text, why, at: now) }
   }

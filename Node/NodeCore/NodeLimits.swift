@@ -18,7 +18,7 @@ package enum NodeLimits {
   /// How long it waits for one that has the sockets or the directory to serve; beyond, it ends all the same.
   package static let successorMilliseconds: Int64 = 10_000
   /// The time that the running node has to answer a successor; beyond, the takeover fails.
-  package static let takeoverAnswer = Interval.seconds(5)
+  package static let hotRestartAnswerTimeout = Interval.seconds(5)
   /// The pause between two polls of a node that waits to bootstrap a cluster.
   package static let bootstrapPollPause = Interval.milliseconds(300)
   /// How long a node waits for the addresses of its seeds; beyond, it uses the last ones.
@@ -34,7 +34,7 @@ package enum NodeLimits {
   static let refusalLines = 20
   static let refusalPeriod = Interval.seconds(10)
   /// How long `posthouse check` warns after a connection was refused at the limit on open files.
-  package static let fileLimitNotice = Interval.minutes(5)
+  package static let fileLimitWarningInterval = Interval.minutes(5)
   /// Pause after each message of a stream whose tenant is over quota.
   package static let overQuotaPauseMilliseconds: Int64 = 250
   /// Bytes that a loop publishes before quotas are checked ahead of the next second, and the least time between such checks.

@@ -8,12 +8,12 @@ package final class Problems: Sendable {
   /// Says or renews the one trouble of `check`, a word that is the same on all nodes. `found` names the cause, `cure` what
   /// to do or to type; a warning leaves the exit code of `posthouse check` as it is.
   package func say(_ check: String, isWarning: Bool = false, _ found: String, cure: String) {
-    let trouble = AdminTrouble(check: check, warning: isWarning, found: found, cure: cure)
+    let problem = AdminTrouble(check: check, warning: isWarning, found: found, cure: cure)
     said.change { list in
       if let at = list.firstIndex(where: { $0.check == check }) {
-        list[at] = trouble
+        list[at] = problem
       } else {
-        list.append(trouble)
+        list.append(problem)
       }
     }
   }

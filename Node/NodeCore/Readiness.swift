@@ -6,7 +6,7 @@ package final class Readiness: Sendable {
     var draining = false
     var moving = false
     var starting = true
-    var trouble: Fault?
+    var problem: Fault?
     var waiting: Obstacle?
     var forgotten: String?
     var restored: String?
@@ -40,10 +40,10 @@ package final class Readiness: Sendable {
       return s.diskFull != full
     }
   }
-  package var isDiskFull: Bool { state.withLock { $0.diskFull || $0.trouble?.code == .diskFull } }
+  package var isDiskFull: Bool { state.withLock { $0.diskFull || $0.problem?.code == .diskFull } }
   package func setDiskHung(_ hung: Bool) { state.withLock { $0.diskHung = hung } }
   package var isDiskHung: Bool { state.withLock { $0.diskHung } }
-  package func setTrouble(_ trouble: Fault?) { state.withLock { $0.trouble = trouble } }
+  package func setProblem(_ problem: Fault?) { state.withLock { $0.problem = problem } }
   /// Notes the condition that must be met before the node serves at all; nil: none.
   /// `fault` is the failure of the last attempt to join.
   package func setWaiting(_ text: String?, after fault: Fault? = nil) {
@@ -100,9 +100,9 @@ package final class Readiness: Sendable {
       if let forgotten = s.forgotten { add(.removed, forgotten) }
       if let restored = s.restored { add(.other, restored) }
       if let held = s.held { add(.other, held.why) }
-      if let trouble = s.trouble, forWrites || trouble.code != .diskFull {
-        let isDisk = trouble.code == .diskFull || trouble.reason == .readOnlyFileSystem
-        add(isDisk ? .disk : trouble.code == .damaged ? .damage : .other, "store: \(trouble)")
+      if let problem = s.problem, forWrites || problem.code != .diskFull {
+        let isDisk = problem.code == .diskFull || problem.reason == .readOnlyFileSystem
+        add(isDisk ? .disk : problem.code == .damaged ? .damage : .other, "store: \(problem)")
       }
       return out
     }

@@ -78,7 +78,7 @@ extension AdminCalls {
     let node = node
     node.loops[0].post {
       let request = TokenRequest(.admin(actor: "operator"), action)
-      node.authority.cluster!.listReached(request) { result, silent in
+      node.tokenHost.cluster!.listReached(request) { result, silent in
         let answer = result.flatMap { found -> Result<[UInt8], Fault> in
           guard case .tenants(let views, let next) = found else {
             return .failure(Fault(.internal, "an answer of the wrong shape"))

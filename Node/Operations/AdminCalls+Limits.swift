@@ -49,7 +49,7 @@ extension AdminCalls {
 
   /// Adds what this node knows of a tenant's limits and stored bytes. On loop 0.
   func addLimits(to tenant: inout AdminTenant) {
-    guard let keeper = node.authority.limitKeeper else { return }
+    guard let keeper = node.tokenHost.limitKeeper else { return }
     var limits = keeper.limits(tenant.tenant)
     limits.channels = [:]
     tenant.limits = AdminTenantLimits(limits)

@@ -31,7 +31,7 @@ final class AdminCalls: @unchecked Sendable {
     _ action: TokenAction, _ home: EventLoop,
     _ reply: @escaping @Sendable (Result<TokenReply, Fault>) -> Void
   ) {
-    node.authority.submit(TokenRequest(.admin(actor: actor), action), from: home, reply)
+    node.tokenHost.submit(TokenRequest(.admin(actor: actor), action), from: home, reply)
   }
 
   /// The action of a tenant or key call, and how its reply is written.
@@ -46,7 +46,7 @@ final class AdminCalls: @unchecked Sendable {
       reply(.failure(error))
       return
     }
-    if method == AdminService.listTenants, node.authority.cluster != nil,
+    if method == AdminService.listTenants, node.tokenHost.cluster != nil,
       let request = try? AdminListTenantsRequest(decoding: bytes), request.partial
     {
       return listTenantsReached(action, home, reply)
@@ -179,7 +179,7 @@ final class AdminCalls: @unchecked Sendable {
     out.bytesToday = view.today.bytes
     addLimits(to: &out)
     if let erasure = view.erasure {
-      out.erasure = erasure == .done ? "done" : erasure == .kept ? "kept" : "pending"
+      out.erasure = erasure == .done ? "done" : erasure == .retained ? "kept" : "pending"
       out.quota = AdminQuota()
       out.channels = 0
       out.erasedChannels = UInt64(view.channels)
@@ -220,10 +220,10 @@ final class AdminCalls: @unchecked Sendable {
     node.store.read { store in
       let limit = request.channelLimit
       let found = Result { () throws(Fault) in
-        let copies = try SlotRows.replicaSlots(in: store)
+        let replicaSlots = try SlotRows.replicaSlots(in: store)
         return try inventory.channels(
           prefix: request.prefix, after: request.after, limit: limit
-        ) { isOwn($0) && !copies.contains($0) }
+        ) { isOwn($0) && !replicaSlots.contains($0) }
       }.map { list in
         var out = AdminListChannelsResponse()
         out.channels = list
@@ -278,7 +278,7 @@ final class AdminCalls: @unchecked Sendable {
       return
     }
     guard request.confirm else {
-      reply(.failure(Fault(.badRequest, "deleting a channel wants confirm = true")))
+      reply(.failure(Fault(.badRequest, "deleting a channel requires confirm = true")))
       return
     }
     let inventory = inventory
@@ -414,7 +414,7 @@ final class AdminCalls: @unchecked Sendable {
       out.draining = node.readiness.isDraining
       out.formatVersion = UInt32(Store.format)
       out.revocationsSinceUnixNs =
-        node.authority.losses.repeatSince(at: Timestamp.now())?.nanoseconds ?? 0
+        node.tokenHost.losses.repeatSince(at: Timestamp.now())?.nanoseconds ?? 0
       let answer = out
       home.post { reply(answer) }
     }

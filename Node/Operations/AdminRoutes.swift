@@ -55,7 +55,7 @@ package struct AdminRoutes {
     }
     audited(server, AdminService.rotateSigningKey, AdminRotateSigningKeyRequest.self) {
       caller, request, home, reply in
-      node.authority.rotateSigningKey(sparing: request.spareLiveTokens, actor: caller.actor) {
+      node.tokenHost.rotateSigningKey(sparing: request.spareLiveTokens, actor: caller.actor) {
         result in
         home.post { reply(result.map { AdminRotateSigningKeyResponse(kid: $0) }) }
       }
@@ -111,7 +111,7 @@ package struct AdminRoutes {
       node.adminTokens.revoke($1.token, by: $0, $2, $3)
     }
     audited(server, AdminService.confirmRevocations, AdminConfirmRevocationsRequest.self) {
-      node.authority.losses.confirm(actor: $0.actor, $2, $3)
+      node.tokenHost.losses.confirm(actor: $0.actor, $2, $3)
     }
   }
 
@@ -179,7 +179,7 @@ package struct AdminRoutes {
       if let caller, onlyReads || caller.token?.isReadOnly != true { return make(caller) }
       let fault = Fault(
         .forbidden,
-        caller == nil ? gate.authority.adminTokens.operatorRule : "the admin token is read-only",
+        caller == nil ? gate.tokenHost.adminTokens.operatorRule : "the admin token is read-only",
         reason: .adminAccess)
       call.refuse(fault.code.grpc, "\(fault.code.rawValue): \(fault)", metadata: fault.trailers)
       return nil

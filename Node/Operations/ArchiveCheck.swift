@@ -122,8 +122,8 @@ struct ArchiveCheck {
       }
     }
     for id in strays where known[id] == nil { known[id] = strayName(id) }
-    let copies = (try? SlotRows.replicaSlots(in: store)) ?? []
-    return known.filter { !copies.contains($0.key.slot) }.sorted { $0.key < $1.key }.map {
+    let replicaSlots = (try? SlotRows.replicaSlots(in: store)) ?? []
+    return known.filter { !replicaSlots.contains($0.key.slot) }.sorted { $0.key < $1.key }.map {
       ($0.key, $0.value)
     }
   }

@@ -27,7 +27,7 @@ package final class HttpFront: HttpHandler, @unchecked Sendable {
     TokenApi(
       settings: node.settings.tokenSettings,
       submit: { [unowned node] request, reply in
-        node.authority.submit(request) { result in
+        node.tokenHost.submit(request) { result in
           if case .failure(let fault) = result {
             node.adminTokens.noteRefusal(request.caller, fault)
           }
@@ -38,7 +38,7 @@ package final class HttpFront: HttpHandler, @unchecked Sendable {
       tokenForAnyone: node.settings.auth != .open
         ? nil
         : { [unowned node] (ttl) throws(Fault) in
-          try node.authority.tokenForAnyone(ttlSeconds: ttl, at: node.loops[0].now.wall)
+          try node.tokenHost.tokenForAnyone(ttlSeconds: ttl, at: node.loops[0].now.wall)
         },
       relays: relays)
   }

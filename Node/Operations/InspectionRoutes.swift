@@ -95,7 +95,7 @@ package struct InspectionRoutes: Sendable {
       unaryCall { call, bytes, reply in
         let caller = Presented(from: call.peer, field: call.metadata(_:))
         home.post {
-          let gate = RequestGate(authority: node.authority, shard: node.shards[0])
+          let gate = RequestGate(tokenHost: node.tokenHost, shard: node.shards[0])
           gate.identify(caller) { holder in
             do throws(Fault) {
               let scope = try admit(holder.get())

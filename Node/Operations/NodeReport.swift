@@ -71,10 +71,10 @@ extension AdminCalls {
       var out = AdminNodeReport()
       out.name = node.cluster?.name ?? node.settings.nodeName
       out.status = status
-      out.federation = node.authority.peers
-      out.issuers = node.authority.issuerReports
-      out.troubles = node.problems.all + work.troubles
-      out.limitUses = node.authority.limitUses.prefix(NodeLimits.reportedLimitUses).map {
+      out.federation = node.tokenHost.peers
+      out.issuers = node.tokenHost.issuerReports
+      out.troubles = node.problems.all + work.adminProblems
+      out.limitUses = node.tokenHost.limitUses.prefix(NodeLimits.reportedLimitUses).map {
         AdminLimitUse(tenant: $0.org, limit: $0.limit.rawValue, used: $0.used, most: $0.most)
       }
       out.lastBackupUnixNs = (node.store.lastBackup ?? 0) * 1_000_000

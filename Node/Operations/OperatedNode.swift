@@ -13,7 +13,7 @@ package protocol OperatedNode: AnyObject, Sendable {
   var settings: NodeSettings { get }
   var log: Log { get }
   var plane: DataPlaneHost { get }
-  var authority: Authority! { get }
+  var tokenHost: TokenHost! { get }
   var cluster: ClusterHost? { get }
   var registryHost: RegistryHost? { get }
   var catalogue: CatalogueHost? { get }
@@ -39,7 +39,7 @@ extension OperatedNode {
   var regions: Guarded<RingRegions> { context.regions }
   package var shards: [Shard] { plane.shards }
   package var links: LinkHost? { plane.links }
-  var adminTokens: AdminTokens { authority.adminTokens }
+  var adminTokens: AdminTokens { tokenHost.adminTokens }
 }
 
 /// How a node ends.

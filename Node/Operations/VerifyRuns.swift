@@ -23,7 +23,7 @@ final class VerifyRuns: @unchecked Sendable {
       var askedAt = Timestamp.now()
     }
     func isForgotten(at wall: Instant) -> Bool {
-      wall - state.value.askedAt > .seconds(Limits.verifyPatienceSeconds)
+      wall - state.value.askedAt > .seconds(Limits.verifyTimeoutSeconds)
     }
   }
 

@@ -17,8 +17,8 @@ package struct BinaryCall: Sendable {
   /// A restored node to every node: an `RevokedQuestion`.
   package static let ended = BinaryCall("Ended")
   /// `ReadBook` and `TellBook` for version 0.1.0.
-  package static let notices = BinaryCall("Notices")
-  package static let told = BinaryCall("Told")
+  package static let readRevocations = BinaryCall("Notices")
+  package static let pushRevocations = BinaryCall("Told")
   /// Any node to the metadata's host: fetches the signing keys, and replaces them.
   package static let keys = BinaryCall("Keys")
   package static let rotateKey = BinaryCall("RotateKey")

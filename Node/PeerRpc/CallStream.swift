@@ -64,7 +64,7 @@ final class CallStream: GrpcClientHandler {
 
   /// Sends a request over a new or ready stream. `done` is called once, never before this returns.
   func ask(_ request: [UInt8], timeout: Interval, _ done: @escaping Done) {
-    guard let call else { invariantFailure("the stream takes no request") }
+    guard let call else { invariantFailure("the stream accepts no request") }
     let deadline = call.loop.schedule(after: timeout) { [self] in
       let late = takeAll(on: call)
       call.cancel()

@@ -49,7 +49,7 @@ package final class Detours: @unchecked Sendable {
   private let loop: EventLoop
   private let tls: ClusterTlsContext
   private let news: NewsBoard
-  private let patience: Interval
+  private let probeTimeout: Interval
   private let onChange: @Sendable (Change) -> Void
   /// The nodes for which, and to which, this node carries detours.
   private let addresses = Guarded<[NodeID: HostPort]>([:])
@@ -57,12 +57,12 @@ package final class Detours: @unchecked Sendable {
   @LoopBound private var near: Set<NodeID>
 
   package init(
-    tls: ClusterTlsContext, news: NewsBoard, patience: Interval, index: Int,
+    tls: ClusterTlsContext, news: NewsBoard, probeTimeout: Interval, index: Int,
     onChange: @escaping @Sendable (Change) -> Void
   ) throws(SocketError) {
     self.tls = tls
     self.news = news
-    self.patience = patience
+    self.probeTimeout = probeTimeout
     self.onChange = onChange
     loop = try EventLoop.start(index: index, name: "detours")
     _peers = LoopBound([:], on: loop)
@@ -83,7 +83,7 @@ package final class Detours: @unchecked Sendable {
         }
       }
       for (id, address) in wanted where peers[id] == nil {
-        peers[id] = Peer(address, DetourChoice(patience: patience, at: loop.now.monotonic))
+        peers[id] = Peer(address, DetourChoice(timeout: probeTimeout, at: loop.now.monotonic))
       }
     }
   }
@@ -117,14 +117,15 @@ package final class Detours: @unchecked Sendable {
       }
       for way in ways where !spared.contains(id) { ping(id, peer, over: way) }
     }
-    loop.schedule(after: Interval(nanoseconds: patience.nanoseconds * 2 / 5)) { [self] in tick() }
+    loop.schedule(after: Interval(nanoseconds: probeTimeout.nanoseconds * 2 / 5)) { [self] in tick()
+    }
   }
 
   /// Counts recent answers to replication as answers to direct pings. Returns the peers that need no ping.
   private func takeHeartbeats(at now: Instant) -> Set<NodeID> {
     var spared: Set<NodeID> = []
     for (id, peer) in peers where peer.choice.way == .direct {
-      guard let answered = news.answeredAt(id), now - answered < patience else { continue }
+      guard let answered = news.answeredAt(id), now - answered < probeTimeout else { continue }
       // Dated to this tick, so that a late heartbeat leads to a ping before it leads to a search.
       peer.choice.receiveAnswer(over: .direct, at: now)
       spared.insert(id)
@@ -137,7 +138,7 @@ package final class Detours: @unchecked Sendable {
       return
     }
     peer.probes[way] = probe
-    probe.ping(timeout: Interval(nanoseconds: patience.nanoseconds * 2)) { [self] in
+    probe.ping(timeout: Interval(nanoseconds: probeTimeout.nanoseconds * 2)) { [self] in
       let now = loop.now.monotonic
       let old = peer.choice.way
       let wasSilent = peer.choice.isSilent(at: now)

@@ -90,7 +90,7 @@ final class HostedQueue: @unchecked Sendable {
     shard.runEffects()
   }
 
-  private func readIfSettled() {
+  private func readIfQuiescent() {
     guard case .waiting = phase, let sequences = shard.engine.holdLog(channel.id) else { return }
     phase = .reading
     loader = LogLoader(sequences)
@@ -193,7 +193,7 @@ final class HostedQueue: @unchecked Sendable {
     case .answer(_, _, _, .refused(let fault, _)), .subscribed(_, _, _, let fault?),
       .end(let fault):
       host.drop(self, fault)
-    case .subscribed: readIfSettled()
+    case .subscribed: readIfQuiescent()
     default: break
     }
   }
@@ -212,7 +212,7 @@ final class HostedQueue: @unchecked Sendable {
 
   func tick() {
     if case .waiting(let end) = phase {
-      return now.monotonic < end ? readIfSettled() : host.drop(self, NodeEngine.noMajority)
+      return now.monotonic < end ? readIfQuiescent() : host.drop(self, NodeEngine.noQuorum)
     }
     guard isServing else { return }
     updateSpace()

@@ -23,7 +23,7 @@ final class PeerProofs {
     if mode == .off { return false }
     guard let text = call.proof else {
       if mode == .required {
-        throw Fault(.unauthorized, "this relay wants calls signed with the key of the peer_id")
+        throw Fault(.unauthorized, "this relay requires calls signed with the key of the peer_id")
       }
       return false
     }

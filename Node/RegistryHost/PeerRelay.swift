@@ -52,7 +52,7 @@ package final class PeerRelay: @unchecked Sendable {
     autoNat = AutoNatService(host)
     table = loop.call { [host] in KadService(host, .server) }
     host.announced = settings.announced.flatMap { place in
-      [Self.address(place), settings.takesQuic ? Self.address(place, isQuic: true) : nil]
+      [Self.address(place), settings.acceptsQuic ? Self.address(place, isQuic: true) : nil]
         .compactMap(\.self)
     }
     loop.post { [self] in everySecond() }
@@ -150,8 +150,8 @@ extension PeerRelay {
     }
     gauge("dht_records", "Records that this node keeps there for peers") { $0.records }
     counter("dht_requests", "Requests of peers to the hash table") { $0.requests }
-    counter("reachable", "Peers told that they can be reached (AutoNAT)") { $0.reached }
-    counter("unreachable", "Peers told that they cannot, or asked wrongly (AutoNAT)") {
+    counter("reachable", "Peers notified that they can be reached (AutoNAT)") { $0.reached }
+    counter("unreachable", "Peers notified that they cannot, or asked wrongly (AutoNAT)") {
       $0.unreached
     }
   }

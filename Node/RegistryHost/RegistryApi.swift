@@ -205,7 +205,7 @@ package final class RegistryApi: HttpHandler {
       return false
     }
     return Self.isTrusted(request)
-      && host.authority.adminTokens.isOperator(credential, request.peer, at: host.loop.now)
+      && host.tokenHost.adminTokens.isOperator(credential, request.peer, at: host.loop.now)
   }
 
   /// A web page can have its own site's name lead to this machine, and read what is served here. So a call without a credential

@@ -12,7 +12,7 @@ import RegistryMessages
 /// other relays. Everything but `init` and `start` runs on that loop.
 package final class RegistryHost: @unchecked Sendable {
   let node: NodeContext
-  let authority: Authority
+  let tokenHost: TokenHost
   /// nil: `p2p.listen` is off. Set once, before `start`.
   package var peerRelay: PeerRelay?
   /// The relay's name among AgentAnycast's peers: its peer id, or, when it relays for none, its relay id.
@@ -35,9 +35,9 @@ package final class RegistryHost: @unchecked Sendable {
   private var rounds = GossipRounds(.registry)
   private(set) var isSealed = false
   /// The last log line on peers that name too many relays: its time, and the counts in it.
-  private var toldAt: Instant?
-  private var toldOriginless = 0
-  private var toldLongVectors = 0
+  private var loggedAt: Instant?
+  private var loggedOriginless = 0
+  private var loggedLongVectors = 0
   /// Figures for metrics; from any thread.
   package let facts = Guarded(Facts())
 
@@ -59,9 +59,9 @@ package final class RegistryHost: @unchecked Sendable {
   }
 
   /// Empty: `start` reads the store's rows.
-  package init(authority: Authority, index: Int) throws(Fault) {
-    self.authority = authority
-    node = authority.node
+  package init(tokenHost: TokenHost, index: Int) throws(Fault) {
+    self.tokenHost = tokenHost
+    node = tokenHost.node
     var settings = node.settings.registry
     settings.relayID = try node.relayName()
     self.settings = settings
@@ -145,22 +145,22 @@ package final class RegistryHost: @unchecked Sendable {
   private func complain() {
     let originless = registry.counts.originless
     let longVectors = gossip.longVectors
-    guard originless > toldOriginless || longVectors > toldLongVectors,
-      toldAt.map({ loop.now.monotonic - $0 >= .minutes(1) }) ?? true
+    guard originless > loggedOriginless || longVectors > loggedLongVectors,
+      loggedAt.map({ loop.now.monotonic - $0 >= .minutes(1) }) ?? true
     else { return }
-    toldAt = loop.now.monotonic
-    if originless > toldOriginless {
+    loggedAt = loop.now.monotonic
+    if originless > loggedOriginless {
       node.log.warn(
         "the registry has records of as many relays as it can: those of further ones are refused",
-        ["relays": .of(registry.origins.count), "records": .of(originless - toldOriginless)])
+        ["relays": .of(registry.origins.count), "records": .of(originless - loggedOriginless)])
     }
-    if longVectors > toldLongVectors {
+    if longVectors > loggedLongVectors {
       node.log.warn(
         "a relay names too many relays: what it sends is refused",
-        ["vectors": .of(longVectors - toldLongVectors)])
+        ["vectors": .of(longVectors - loggedLongVectors)])
     }
-    toldOriginless = originless
-    toldLongVectors = longVectors
+    loggedOriginless = originless
+    loggedLongVectors = longVectors
   }
 
   private func everyRound() {

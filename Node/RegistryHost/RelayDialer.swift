@@ -21,7 +21,7 @@ package final class RelayDialer: @unchecked Sendable {
       if let tls = settings.tls {
         context = try TlsClientContext(
           TlsTrust(
-            authority: settings.authority,
+            caFile: settings.caFile,
             identity: TlsFiles(certificate: tls.certificate, key: tls.key)), protocols: [.h2])
       }
     } catch {

@@ -37,7 +37,7 @@ final class TenantRegistryHost: @unchecked Sendable {
     let request = TokenRequest(.bearer(token, peer: source), .prove(polling: true))
     let back = LoopBound(done, on: host.loop)
     let isOpen = host.node.settings.auth == .open
-    host.authority.submit(request, from: host.loop) { result in
+    host.tokenHost.submit(request, from: host.loop) { result in
       switch result {
       case .success(.proven(let caller)) where caller.principal.isOfPeer:
         back.value(

@@ -16,11 +16,11 @@ struct CertificateWatch {
   init(_ settings: NodeSettings) {
     var all = [settings.tls, settings.registry.tls].compactMap(\.self)
       .flatMap { [$0.certificate, $0.key] }
-    all.append(settings.registry.authority)
+    all.append(settings.registry.caFile)
     if let cluster = settings.cluster {
       let files = ClusterTlsContext.Files(directory: cluster.certDir, node: settings.nodeName)
-      all += [files.authority, files.certificate, files.key]
-      all += [cluster.metadata.authority, cluster.metadata.certificate, cluster.metadata.key]
+      all += [files.caFile, files.certificate, files.key]
+      all += [cluster.metadata.caFile, cluster.metadata.certificate, cluster.metadata.key]
     }
     paths = all.filter { !$0.isEmpty }
     loaded = paths.map(fileVersion)

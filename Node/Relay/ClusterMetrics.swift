@@ -72,18 +72,18 @@ extension NodeHost {
     _ facts: Guarded<ReplicationFacts>, _ follower: FollowerHost
   ) {
     metrics.gauge(
-      "posthouse_copies_wanted", "Copies that other nodes are to have of this node's slots"
+      "posthouse_copies_wanted", "Replicas that other nodes are to have of this node's slots"
     ) { Double(facts.value.wanted) }
-    metrics.gauge("posthouse_copies_whole", "Copies of this node's slots that are whole") {
+    metrics.gauge("posthouse_copies_whole", "Replicas of this node's slots that are in sync") {
       Double(facts.value.inSync)
     }
     metrics.gauge(
       "posthouse_copies_waiting_bytes", "Bytes written here that wait to be sent to followers"
     ) { Double(facts.value.waitingBytes) }
     metrics.gauge(
-      "posthouse_copies_slots_waiting", "Slots in which requests wait for a majority of the copies"
+      "posthouse_copies_slots_waiting", "Slots in which requests wait for a quorum of replicas"
     ) { Double(facts.value.slotsWaiting) }
-    metrics.gauge("posthouse_copies_kept", "Copies of other nodes' slots on this node") {
+    metrics.gauge("posthouse_copies_kept", "Replicas of other nodes' slots on this node") {
       Double(follower.read(\.replicas.count))
     }
     metrics.counter("posthouse_copies_sent_bytes_total", "Bytes sent to followers") {

@@ -21,7 +21,7 @@ struct FileLimitWatch {
         cure: "raise LimitNOFILE of the service (or ulimit -Hn), and restart the node")
       refused = total
       lastRefusal = now
-    } else if let lastRefusal, now - lastRefusal > NodeLimits.fileLimitNotice {
+    } else if let lastRefusal, now - lastRefusal > NodeLimits.fileLimitWarningInterval {
       log.info("connections are no longer refused at the limit on open files")
       problems.end(Self.check)
       self.lastRefusal = nil

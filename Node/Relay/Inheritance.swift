@@ -59,7 +59,7 @@ public struct Inheritance: Sendable {
           + "admin_socket")
     }
     do {
-      try line.send(TakeoverWords.hello)
+      try line.send(HotRestartLines.hello)
       let (offer, sockets) = try answer(line)
       try offer.check(settings)
       guard offer.sockets.count == sockets.count else {
@@ -82,8 +82,10 @@ public struct Inheritance: Sendable {
           throw Fault(.unavailable, "\(error) (setting \(place.name))")
         }
       }
-      try line.send(TakeoverWords.take)
-      guard try line.receive(within: NodeLimits.takeoverAnswer)?.line == TakeoverWords.taken else {
+      try line.send(HotRestartLines.take)
+      guard
+        try line.receive(within: NodeLimits.hotRestartAnswerTimeout)?.line == HotRestartLines.taken
+      else {
         throw Fault(.conflict, "the running node is draining already, or handed over to another")
       }
       out.admin = try ListenSocket(.unix(path: settings.adminSocket), replacing: true)
@@ -99,13 +101,13 @@ public struct Inheritance: Sendable {
 
   private static func answer(
     _ line: DescriptorLine
-  ) throws -> (TakeoverOffer, [ListenSocket]) {
-    guard let (text, sockets) = try line.receive(within: NodeLimits.takeoverAnswer),
-      let offer = TakeoverOffer(line: text)
+  ) throws -> (HotRestartOffer, [ListenSocket]) {
+    guard let (text, sockets) = try line.receive(within: NodeLimits.hotRestartAnswerTimeout),
+      let offer = HotRestartOffer(line: text)
     else {
       throw Fault(
         .unimplemented,
-        "the running node knows no takeover of this kind, or is starting or draining")
+        "the running node does not support this kind of hot restart, or is starting or draining")
     }
     return (offer, sockets)
   }
@@ -161,7 +163,7 @@ extension NodeSettings {
       ("p2p.listen", p2p?.listen), ("probes.listen", probes.listen),
       ("edge", edge), ("edge_tls", edgeTls),
     ]
-    let peers = p2p.flatMap { $0.takesQuic ? $0.listen : nil }
+    let peers = p2p.flatMap { $0.acceptsQuic ? $0.listen : nil }
     return streams.map { ListenPlace(name: $0, place: $1) } + [
       ListenPlace(name: "p2p.quic", place: peers, isDatagram: true),
       ListenPlace(name: "quic", place: quic, isDatagram: true),
@@ -171,7 +173,7 @@ extension NodeSettings {
 
 /// The lines of a takeover, over the admin socket: hello, the offer with the sockets, take, taken.
 /// Their first byte is not that of HTTP/2, which the socket speaks otherwise.
-enum TakeoverWords {
+enum HotRestartLines {
   static let hello = "takeover 1"
   static let take = "take"
   static let taken = "taken"
@@ -179,7 +181,7 @@ enum TakeoverWords {
 }
 
 /// The running node's word on itself, on one line; its sockets come with it in this order.
-struct TakeoverOffer: Equatable {
+struct HotRestartOffer: Equatable {
   var process: Int
   /// The format of its archive.
   var format: UInt32
@@ -211,7 +213,7 @@ struct TakeoverOffer: Equatable {
 
   /// Refuses an offer when this program could not go on where that node stops.
   func check(_ settings: NodeSettings) throws(Fault) {
-    guard directory == TakeoverOffer.identity(settings.data) else {
+    guard directory == HotRestartOffer.identity(settings.data) else {
       throw Fault(
         .badSetting,
         "the node at \(settings.adminSocket) has another data directory than \(settings.data)")

@@ -18,7 +18,7 @@ extension NodeHost {
         let context = try TlsServerContext(
           TlsFiles(
             certificate: files.certificate, key: files.key,
-            clientAuthority: settings.registry.authority), protocols: [.h2])
+            clientCAFile: settings.registry.caFile), protocols: [.h2])
         found += context.certificates
       }
       if let cluster = settings.cluster {
@@ -74,7 +74,7 @@ extension NodeHost {
   }
 
   private static func endsSoon(_ one: CertificateInUse) -> String {
-    "\(one.path): the certificate of \(one.certificate.subject) ends on "
+    "\(one.path): the certificate of \(one.certificate.subject) expires on "
       + Timestamp.text(one.certificate.notAfter)
   }
 

@@ -31,7 +31,8 @@ extension NodeHost {
       let order =
         held
         ?? DrainOrder(
-          inheritance.isHeldElsewhere ? .moving : .ending, grace: settings.drain, why: "told to end"
+          inheritance.isHeldElsewhere ? .moving : .ending, grace: settings.drain,
+          why: "asked to stop"
         )
       held = order
       return order
@@ -47,7 +48,7 @@ extension NodeHost {
     readiness.setDraining(isMoving: order.reason != .ending)
     health.setAll(.notServing)
     log.info("draining", ["why": .of(order.why)])
-    _ = loops[0].call { [authority] in authority?.stopParking() }
+    _ = loops[0].call { [tokenHost] in tokenHost?.stopParking() }
     switch order.reason {
     case .ending:
       peerRelay?.close()
@@ -55,19 +56,19 @@ extension NodeHost {
       listeners.quic?.listener.close()
       sealRegistry()
       flushShards()
-      finishCopies()
+      finishReplication()
       stopLoops()
       closeStore()
     case .moving, .successor:
       peerRelay?.stopListening {}
       listeners.quic?.listener.stopAccepting()
-      moveAway(order)
+      handOffAndDrain(order)
       // Two processes that read one UDP socket would take each other's packets.
       listeners.quic?.listener.close()
       for shard in shards { _ = shard.loop.call { shard.seal() } }
       sealRegistry()
       flushShards()
-      finishCopies()
+      finishReplication()
       closeStore()
       waitForSuccessor(order)
       part()
@@ -123,7 +124,7 @@ extension NodeHost {
 
   /// Agents' streams end at once and in good order, but for those of SLIM apps: they go on until the other
   /// node accepts. What else is under way gets its time.
-  private func moveAway(_ order: DrainOrder) {
+  private func handOffAndDrain(_ order: DrainOrder) {
     let servers = servers
     if order.reason == .successor { listeners.adminListener?.leavePath() }
     for server in webServers { server.drain() }
@@ -207,7 +208,7 @@ extension NodeHost {
   }
 
   /// Sends the last writes to the nodes that follow this one's slots, if they answer soon.
-  private func finishCopies() {
+  private func finishReplication() {
     guard let slots else { return }
     waitUntil(.seconds(1)) { slots.leader.isCaughtUp }
     slots.leader.stop()

@@ -52,15 +52,15 @@ extension NodeHost {
       if serving == .all { try listenProbes() }
       if serving == .all, let cluster {
         readiness.setWaiting("not in the cluster yet")
-        authority.cluster?.recovery.withholdUntilAsked()
+        tokenHost.cluster?.recovery.withholdUntilAsked()
         try listenCluster(cluster)
         try cluster.waitForMap {
           reloadChangedCertificates()
           return goOnWaiting()
         }
-        authority.cluster?.recovery.recover(goOnWaiting)
-        authority.adminTokens.catchUp(goOnWaiting)
-        authority.cluster?.signing.waitForKeys(goOnWaiting)
+        tokenHost.cluster?.recovery.recover(goOnWaiting)
+        tokenHost.adminTokens.catchUp(goOnWaiting)
+        tokenHost.cluster?.signing.waitForKeys(goOnWaiting)
         readiness.setWaiting(nil)
       }
       // Before the first connection is taken: one that waited in the backlog is answered at once.
@@ -82,19 +82,19 @@ extension NodeHost {
   }
 
   private func listenAdmin() throws {
-    let server = GrpcServer(loops: loops, turnedAway: context.turnedAway)
+    let server = GrpcServer(loops: loops, onRejected: context.onRejected)
     register(on: server, trusted: true)
     if inheritance.admin == nil, let missing = Folder.missing(above: settings.adminSocket) {
       throw Fault(
         .badSetting,
-        "admin_socket = \(settings.adminSocket): the directory \(missing) is not there; make it")
+        "admin_socket = \(settings.adminSocket): the directory \(missing) does not exist; make it")
     }
     let socket = try inheritance.admin ?? ListenSocket(.unix(path: settings.adminSocket))
     socket.spareReserve(beyond: .operators)
     listeners.adminListener = server.listen(
       socket,
-      aside: GrpcServer.Aside(firstByte: TakeoverWords.firstByte) { [unowned self] in
-        TakeoverDriver(self)
+      aside: GrpcServer.Aside(firstByte: HotRestartLines.firstByte) { [unowned self] in
+        HotRestartDriver(self)
       })
     listeners.admin = server
     addresses.admin = settings.adminSocket
@@ -103,7 +103,7 @@ extension NodeHost {
   private func listenProbes() throws {
     guard let place = settings.probes.listen else { return }
     let front = ProbeFront(node: self)
-    let server = HttpServer(loops: [loops[0]], turnedAway: context.turnedAway) { _ in front }
+    let server = HttpServer(loops: [loops[0]], onRejected: context.onRejected) { _ in front }
     addresses.probes = try listen("probes.listen", place) { server.listen($0) }
     listeners.probes = server
   }
@@ -112,7 +112,7 @@ extension NodeHost {
   /// open. Agents that lost their connections to the node before are accepted on the sockets it left, and SLIM apps get
   /// their links; all else waits in order until `listenAgents`. Whatever takes time is done now.
   func prepareEarly() -> @Sendable () -> Void {
-    let server = GrpcServer(loops: loops, turnedAway: context.turnedAway)
+    let server = GrpcServer(loops: loops, onRejected: context.onRejected)
     let gate = register(on: server, trusted: false)
     let keys = Guarded<SigningKeySet?>(nil)
     server.holdCalls(
@@ -139,7 +139,7 @@ extension NodeHost {
       early.serveHeld()
       return
     }
-    let server = GrpcServer(loops: loops, turnedAway: context.turnedAway)
+    let server = GrpcServer(loops: loops, onRejected: context.onRejected)
     register(on: server, trusted: false)
     listeners.agents = server
     try listenAgents(server) { _ in true }
@@ -173,7 +173,7 @@ extension NodeHost {
       loops: [loops[0]],
       grpcAnswer:
         "\(ReleasedTexts.httpPort) (setting http); gRPC is served at \(place) (setting grpc)",
-      turnedAway: context.turnedAway
+      onRejected: context.onRejected
     ) { _ in front }
     if let place = settings.http {
       addresses.http = try listen("http", place) { server.listen($0) }
@@ -192,13 +192,13 @@ extension NodeHost {
   private func listenEdge() throws {
     if settings.edge == nil, settings.edgeTls == nil { return }
     guard let catalogueApi else { invariantFailure("a node that serves agents has a catalogue") }
-    let grpc = GrpcServer(loops: loops, turnedAway: context.turnedAway)
+    let grpc = GrpcServer(loops: loops, onRejected: context.onRejected)
     registerForAgents(on: grpc, trusted: false)
     let registry = settings.registryAddress == nil ? nil : registryHost
     if let registry { RegistryRoutes(host: registry).register(onEdge: grpc) }
     let front = EdgeFront(node: self, skills: catalogueApi, hasRegistry: registry != nil)
     let handler = ForwardingHandler(to: front, on: loops[0])
-    let server = CombinedServer(grpc, turnedAway: context.turnedAway) { _ in handler }
+    let server = CombinedServer(grpc, onRejected: context.onRejected) { _ in handler }
     listeners.edge = server
     if let place = settings.edge {
       addresses.edge = try listen("edge", place) { server.listen($0, block: settings.loopBlock) }
@@ -214,7 +214,7 @@ extension NodeHost {
   /// Serves gRPC and the HTTP API on one UDP socket, over all loops.
   private func listenQuic(_ socket: ListenSocket, _ agents: GrpcServer, _ front: HttpFront) throws {
     let handler = ForwardingHandler(to: front, on: loops[0])
-    let web = HttpServer(loops: loops, turnedAway: context.turnedAway) { _ in handler }
+    let web = HttpServer(loops: loops, onRejected: context.onRejected) { _ in handler }
     let quic = try QuicFront(
       socket, tlsFiles(), nodeName: settings.nodeName, grpc: agents, web: web)
     listeners.quic = quic
@@ -226,7 +226,7 @@ extension NodeHost {
   }
 
   private func listenRegistry(_ host: RegistryHost) throws {
-    let server = GrpcServer(loops: [host.loop], turnedAway: context.turnedAway)
+    let server = GrpcServer(loops: [host.loop], onRejected: context.onRejected)
     RegistryRoutes(host: host).register(on: server)
     health.register(on: server)
     let services = [
@@ -235,14 +235,14 @@ extension NodeHost {
     ]
     for service in services { health.set(service, .serving) }
     let gate = StreamGate(
-      node: context, findAuthority: { [unowned self] in authority }, trusted: false)
+      node: context, findTokenHost: { [unowned self] in tokenHost }, trusted: false)
     ReflectionServer(services: services).register(on: server) { gate.admitReflection($0, $1) }
     if let place = settings.registryAddress {
       addresses.registry = try listen("registry.listen", place) { server.listen($0) }
     }
     if let place = settings.registryApi {
       let api = RegistryApi(host) { [unowned self] in answerMetrics($0, $1) }
-      let web = HttpServer(loops: [host.loop], turnedAway: context.turnedAway) { _ in api }
+      let web = HttpServer(loops: [host.loop], onRejected: context.onRejected) { _ in api }
       addresses.registryApi = try listen("registry.api", place) { web.listen($0) }
       listeners.registryApi = web
     }
@@ -250,7 +250,7 @@ extension NodeHost {
       let context = try TlsServerContext(
         TlsFiles(
           certificate: files.certificate, key: files.key,
-          clientAuthority: settings.registry.authority), protocols: [.h2])
+          clientCAFile: settings.registry.caFile), protocols: [.h2])
       listeners.tls.append(context)
       addresses.federation = try listen("federation.listen", place) {
         server.listen($0, tls: { context.makeWire() })
@@ -262,7 +262,7 @@ extension NodeHost {
   /// Listens for libp2p peers, over TCP and QUIC on ports of the same number.
   private func listenPeers(_ relay: PeerRelay, _ p2p: NodeSettings.PeerRelay) throws {
     let bound = try listen("p2p.listen", p2p.listen) { relay.listen(on: $0) }
-    if p2p.takesQuic, var place = HostPort(bound) {
+    if p2p.acceptsQuic, var place = HostPort(bound) {
       place.host = p2p.listen.host
       let socket: ListenSocket
       do throws(Fault) {
@@ -284,7 +284,7 @@ extension NodeHost {
     // Parked calls of the token API hold their streams, and must leave room for the other calls.
     var http: Http2Settings = host.news.isEnabled ? .betweenRegions : .betweenNodes
     http.maximumStreams = Limits.clusterCalls
-    let server = GrpcServer(loops: [loops[0]], settings: http, turnedAway: context.turnedAway)
+    let server = GrpcServer(loops: [loops[0]], settings: http, onRejected: context.onRejected)
     let spread = loops.count < SlotHost.loopsForSpreading ? loops[...0] : loops[1...]
     let replicas = GrpcServer(loops: Array(spread), settings: http)
     host.calls.register(on: server, home: loops[0], replicas: replicas)
@@ -346,7 +346,7 @@ extension NodeHost {
 
   private func tlsFiles() throws -> TlsFiles {
     guard let files = settings.tls else {
-      throw Fault(.badSetting, "a TLS listener wants --cert and --key")
+      throw Fault(.badSetting, "a TLS listener requires --cert and --key")
     }
     return TlsFiles(certificate: files.certificate, key: files.key)
   }
@@ -362,7 +362,7 @@ extension NodeHost {
   @discardableResult
   private func registerForAgents(on server: GrpcServer, trusted: Bool) -> StreamGate {
     let gate = StreamGate(
-      node: context, findAuthority: { [unowned self] in authority }, trusted: trusted)
+      node: context, findTokenHost: { [unowned self] in tokenHost }, trusted: trusted)
     let limits = GrpcLimits(messageBytes: Limits.messageBytes)
     server.register(DataPlaneService.openChannel, limits: limits) { call in
       gate.open(call) {

@@ -25,13 +25,14 @@ extension NodeHost {
     }
     metrics.gauge(
       "posthouse_certificate_end_timestamp_seconds",
-      "When the first of the certificates in use ends; 0: there is none"
+      "When the first of the certificates in use expires; 0: there is none"
     ) { [unowned self] in
       let ends = certificates.map(\.certificate.notAfter.nanoseconds)
       return Double(ends.min() ?? 0) / 1e9
     }
-    metrics.gauge("posthouse_troubles", "Troubles the node finds with itself; see posthouse check")
-    {
+    metrics.gauge(
+      "posthouse_troubles", "Problems that the node finds with itself; see posthouse check"
+    ) {
       [problems] in Double(problems.all.count)
     }
     metrics.gauge(
@@ -66,7 +67,7 @@ extension NodeHost {
       $0.commitsRefused
     }
     counter("posthouse_generations_total", "MLS group generations opened") { $0.generations }
-    counter("posthouse_dropped_without_right_total", "Messages dropped for want of a right") {
+    counter("posthouse_dropped_without_right_total", "Messages dropped for lack of a permission") {
       $0.withoutRight
     }
     counter("posthouse_cover_frames_total", "Cover frames dropped") { $0.coverFrames }
@@ -94,7 +95,7 @@ extension NodeHost {
       $0.badMacs
     }
     slim("posthouse_slim_expired_total", "SLIM publishes whose ttl ran out") { $0.expired }
-    slim("posthouse_slim_overflows_total", "SLIM streams ended because their queue ran over") {
+    slim("posthouse_slim_overflows_total", "SLIM streams closed because their queue ran over") {
       $0.overflows
     }
     slim("posthouse_slim_dropped_total", "SLIM anycasts dropped from full queues") { $0.dropped }
@@ -136,7 +137,7 @@ extension NodeHost {
     }
     gauge("posthouse_queue_waiting_calls", "Calls that wait for a worker") { $0.waiting }
     gauge("posthouse_queue_running_calls", "Calls that a worker has") { $0.running }
-    gauge("posthouse_queue_dead_letters", "Calls that are kept after their last attempt") {
+    gauge("posthouse_queue_dead_letters", "Calls that are stored after their last attempt") {
       $0.dead
     }
     metrics.gauge(

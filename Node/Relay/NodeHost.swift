@@ -26,7 +26,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
   package let plane: DataPlaneHost
   private let seams: NodeSeams
 
-  package private(set) var authority: Authority!
+  package private(set) var tokenHost: TokenHost!
   /// nil: `registry.listen`, `registry.api` and `federation.listen` are off, or only the admin socket is served.
   package private(set) var registryHost: RegistryHost?
   /// nil: only the admin socket is served.
@@ -109,7 +109,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     options.onNote = { [log] in log.warn("store: \($0)") }
     measureSyncs(&options)
     if inheritance.mayWait {
-      options.whenInUse = waitForDirectory(settings.takeoverWait, log, goOnWaiting)
+      options.whenInUse = waitForDirectory(settings.hotRestartWait, log, goOnWaiting)
       options.whenHeld = prepareEarly()
     }
     if serving == .all { try bindBeforeData() }
@@ -121,17 +121,17 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     }
     try plane.open(faults: seams.engineFaults) { QueueHost(shard: $0) }
     if serving == .all { catalogue = try CatalogueHost(plane: plane, index: shardCount + 8) }
-    authority = try Authority(plane: plane)
-    catalogueApi = catalogue.map { CatalogueApi(host: $0, authority: authority, plane: plane) }
+    tokenHost = try TokenHost(plane: plane)
+    catalogueApi = catalogue.map { CatalogueApi(host: $0, tokenHost: tokenHost, plane: plane) }
     if serving == .all || (try? ClusterRows(store: store).identity() == nil) == true {
-      authority.eraser = TenantEraser(authority)
+      tokenHost.eraser = TenantEraser(tokenHost)
     }
-    plane.start(refusing: authority.revokedAtStart(), followsAnother: inheritance.mayWait)
+    plane.start(refusing: tokenHost.revokedAtStart(), followsAnother: inheritance.mayWait)
     let registryPlaces = [
       settings.registryAddress, settings.registryApi, settings.federationAddress,
     ]
     if serving == .all, registryPlaces.contains(where: { $0 != nil }) {
-      registryHost = try RegistryHost(authority: authority, index: shardCount)
+      registryHost = try RegistryHost(tokenHost: tokenHost, index: shardCount)
     }
     if serving == .all, let p2p = settings.p2p {
       // The registry has two loops, the cluster up to four.
@@ -139,25 +139,25 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
       registryHost?.peerRelay = peerRelay
     }
     if serving == .all { try joinCluster(recovering: recovery) }
-    if cluster == nil { authority.forgetReplicas(try SlotRows.replicaSlots(in: store)) }
+    if cluster == nil { tokenHost.forgetReplicas(try SlotRows.replicaSlots(in: store)) }
     if cluster == nil, context.restoration.value?.revocations == .unasked {
       context.receiveRevocations(.missing)
     }
     if let cluster {
-      try authority.enter(cluster)
+      try tokenHost.enter(cluster)
       try slots?.moves.recall(cluster.map.value)
       if let copied = try slots?.opener.recall(cluster.map.value) {
-        _ = loops[0].call { [authority] in authority!.forgetReplicas(copied) }
+        _ = loops[0].call { [tokenHost] in tokenHost!.forgetReplicas(copied) }
       }
     }
     if serving == .all {
-      try authority.losses.recall()
+      try tokenHost.losses.recall()
       console = ConsoleHost(node: self)
-      authority.limitKeeper = LimitKeeper(authority)
+      tokenHost.limitKeeper = LimitKeeper(tokenHost)
     }
     if let catalogue {
-      authority.keyFetcher = KeyFetcher(authority, catalogue: catalogue)
-      authority.skillExporter = SkillExporter(authority, catalogue: catalogue)
+      tokenHost.keyFetcher = KeyFetcher(tokenHost, catalogue: catalogue)
+      tokenHost.skillExporter = SkillExporter(tokenHost, catalogue: catalogue)
     }
     registerMetrics()
     registryHost?.start()
@@ -207,7 +207,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
 
   private func everySecond() {
     if shards[0].isSealed { return }
-    authority.tick()
+    tokenHost.tick()
     watchDisk()
     fileLimitWatch.look(at: loops[0].now.monotonic, problems, log)
     context.dataAge.look(in: store)
@@ -238,11 +238,11 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
         shard.runEffects()
       }
     }
-    let trouble = store.writeTrouble()
-    readiness.setTrouble(trouble)
+    let problem = store.writeProblem()
+    readiness.setProblem(problem)
     if let cluster, let switchover = slots?.switchover {
       cluster.loop.post {
-        switchover.receiveDisk(free: free, isRefusing: full || trouble?.code == .diskFull)
+        switchover.receiveDisk(free: free, isRefusing: full || problem?.code == .diskFull)
       }
     }
     hangWatch.receive(commit: store.commitUnderWay)
@@ -271,7 +271,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     links?.stop()
     for loop in loops { loop.stop() }
     for loop in loops { loop.join() }
-    authority?.keyFetcher?.stop()
+    tokenHost?.keyFetcher?.stop()
     registryHost?.stop()
     catalogue?.stop()
     cluster?.stop()
@@ -293,7 +293,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     else { return fault }
     return Fault(
       .damaged,
-      "\(fault.detail). If other nodes have copies of this node's slots, no backup is needed: "
+      "\(fault.detail). If other nodes have replicas of this node's slots, no backup is needed: "
         + RepairReport.startEmpty(settings.data))
   }
 }

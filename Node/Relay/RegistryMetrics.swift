@@ -29,7 +29,7 @@ extension NodeHost {
     counter("registry_unregistrations", "UnregisterSkills that took something away") {
       $0.counts.unregistered
     }
-    counter("registry_expirations", "Agents ended for want of a heartbeat") { $0.counts.expired }
+    counter("registry_expirations", "Agents expired for lack of a heartbeat") { $0.counts.expired }
     counter("registry_discoveries", "DiscoverBySkill answered") { $0.counts.discovered }
     counter("registry_records_merged", "Records of other relays that were news") {
       $0.counts.merged

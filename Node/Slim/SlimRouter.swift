@@ -124,17 +124,17 @@ public struct SlimRouter {
     }
     peer.places[name] = place
     if place.unnamed == 0, place.ids.isEmpty {
-      settle(session, peer, name)
+      pruneRoute(session, peer, name)
       if !name.isAny {
         peer.places[name.any]?.implied -= 1
-        settle(session, peer, name.any)
+        pruneRoute(session, peer, name.any)
       }
     }
     if peer.places.isEmpty { peers[session] = nil }
   }
 
   /// Takes the session out of a route it has no reason to stand in any more.
-  private mutating func settle(_ session: SessionID, _ peer: Peer, _ name: SlimName) {
+  private mutating func pruneRoute(_ session: SessionID, _ peer: Peer, _ name: SlimName) {
     guard let place = peer.places[name], place.isEmpty else { return }
     leave(session, peer.family, name, at: place.index)
     peer.places[name] = nil
@@ -298,7 +298,7 @@ public struct SlimRouter {
 
   /// The names whose counts the other nodes have heard, without the counts: those may change until
   /// they are asked for.
-  public func toldNames() -> [SlimInterest] {
+  public func announcedNames() -> [SlimInterest] {
     tables.joined().lazy.filter { $0.value.countAtNodes > 0 }
       .map { SlimInterest(family: $0.value.family, name: $0.key, count: 0) }
   }

@@ -28,8 +28,8 @@ extension ClusterRows {
   /// before.
   package func beginDirectory(isNew: Bool) throws(Fault) -> ClusterDataDirectory {
     var directory = ClusterDataDirectory(id: newDirectoryID(), isNew: isNew)
-    if let kept = try store.get(.meta, key: ClusterRows.directoryKey) {
-      directory = try ClusterRows.directory(kept, store.path)
+    if let stored = try store.get(.meta, key: ClusterRows.directoryKey) {
+      directory = try ClusterRows.directory(stored, store.path)
     }
     directory.start += 1
     directory.run = Random.uint64() | 1

@@ -54,7 +54,7 @@ package struct Restoration: Sendable, Equatable {
   /// The time from which on an operator has to repeat revocations; nil: other nodes knew them, or
   /// it is long ago.
   package func repeatSince(at wall: Instant) -> Instant? {
-    let isNew = wall - begun < .seconds(Limits.restoredNoticeDays * 86_400)
+    let isNew = wall - begun < .seconds(Limits.restoredWarningDays * 86_400)
     return revocations == .missing && isNew ? taken : nil
   }
 }

@@ -58,7 +58,7 @@ package struct RevocationDoubt: Sendable, Equatable {
   }
 
   private static func isRecent(_ time: Instant, at wall: Instant) -> Bool {
-    wall - time < .seconds(Limits.restoredNoticeDays * 86_400)
+    wall - time < .seconds(Limits.restoredWarningDays * 86_400)
   }
 
   /// Whether an earlier loss still calls for a warning.

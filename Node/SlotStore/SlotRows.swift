@@ -68,7 +68,7 @@ package enum SlotRows {
   /// Bytes of records kept in the slot. Blocks on the disk.
   package static func bytes(_ slot: UInt16, in store: Store) throws(Fault) -> UInt64 {
     var sum: UInt64 = 0
-    try eachHead(slot, in: store) { sum &+= $1.bytesKept }
+    try eachHead(slot, in: store) { sum &+= $1.bytesStored }
     return sum
   }
 
@@ -217,7 +217,7 @@ package struct SlotLook: Sendable {
 /// move: u16 slot, u64 attempt, u64 epoch, u64 source, u64 target. seal: u64 run, u32 count. All big-endian.
 package enum SlotMoveRow {
   static let intents = Array("co".utf8)
-  static let copies = Array("ct".utf8)
+  static let incoming = Array("ct".utf8)
 
   package struct Copy: Equatable, Sendable {
     package var id: SlotMoveID
@@ -251,13 +251,14 @@ package enum SlotMoveRow {
   }
 
   package static func intentKey(_ slot: UInt16) -> [UInt8] { intents + bigEndianBytes(slot) }
-  package static func copyKey(_ slot: UInt16) -> [UInt8] { copies + bigEndianBytes(slot) }
+  package static func copyKey(_ slot: UInt16) -> [UInt8] { incoming + bigEndianBytes(slot) }
 
   /// Reads all rows of hand-overs. Blocks on the disk.
-  package static func all(in store: Store) throws(Fault) -> (intents: [SlotIntent], copies: [Copy])
-  {
+  package static func all(in store: Store) throws(Fault) -> (
+    intents: [SlotIntent], incoming: [Copy]
+  ) {
     let leaving = try store.rows(.meta, prefix: intents).filter { $0.key.count == 4 }
-    let coming = try store.rows(.meta, prefix: copies).filter { $0.key.count == 4 }
+    let coming = try store.rows(.meta, prefix: incoming).filter { $0.key.count == 4 }
     do {
       return (try leaving.map { try intent($0.value) }, try coming.map { try copy($0.value) })
     } catch {

@@ -107,10 +107,10 @@ struct Accounts {
     }
     for mutation in later { apply(mutation, at: now, loading: true) }
     for mutation in last + details { apply(mutation, at: now, loading: true) }
-    orgs.settle()
+    orgs.sortLoaded()
     let first = UsageRow.day(now.wall) &- UInt32(Limits.usageDays)
     for total in usage where total.day >= first { add(total, writer: writer) }
-    for id in loaded { settle(id) }
+    for id in loaded { sortLoaded(id) }
     return damaged
   }
 
@@ -127,9 +127,9 @@ struct Accounts {
     byID[total.tenant]!.usage[total.day] = day
   }
 
-  private mutating func settle(_ id: TenantID) {
-    byID[id]!.names.settle()
-    byID[id]!.agents.settle()
+  private mutating func sortLoaded(_ id: TenantID) {
+    byID[id]!.names.sortLoaded()
+    byID[id]!.agents.sortLoaded()
     for channel in Array(byID[id]!.waiting.keys) {
       let joins = byID[id]!.joins
       byID[id]!.waiting[channel]!.sort { a, b in
@@ -251,7 +251,7 @@ struct Accounts {
   private mutating func putJoin(_ tenant: TenantID, _ record: JoinRecord, at now: Now) {
     guard byID[tenant] != nil else { return }
     var record = record
-    record.keptUntil = now.monotonic + .seconds(Int64(Limits.joinKeptSeconds))
+    record.retainedUntil = now.monotonic + .seconds(Int64(Limits.joinRetentionSeconds))
     if let old = byID[tenant]!.joins[record.id] {
       record.served = old.served
       record.leasedUntil = old.leasedUntil

@@ -141,7 +141,7 @@ struct AgentDirectory {
   private var active = AgentIndex()
   private var open = AgentIndex()
   /// Both are in order: false while rows are loaded.
-  private var isSettled = true
+  private var isSorted = true
   /// Bytes kept in memory.
   private(set) var bytes = 0
 
@@ -174,14 +174,14 @@ struct AgentDirectory {
       unlist(old)
     }
     guard record.isActive else { return }
-    isSettled = isSettled && !loading
+    isSorted = isSorted && !loading
     active.insert(record, loading: loading)
     if record.details.isPublic { open.insert(record, loading: loading) }
   }
 
   private mutating func unlist(_ record: AgentRecord) {
     guard record.isActive else { return }
-    settle()
+    sortLoaded()
     active.remove(record)
     if record.details.isPublic { open.remove(record) }
   }
@@ -206,11 +206,11 @@ struct AgentDirectory {
     bytes -= old.bytes
   }
 
-  mutating func settle() {
-    if isSettled { return }
-    active.settle()
-    open.settle()
-    isSettled = true
+  mutating func sortLoaded() {
+    if isSorted { return }
+    active.sortLoaded()
+    open.sortLoaded()
+    isSorted = true
   }
 
   /// Active agents in the order of their DIDs, with this capability (empty: any), and how many there are.
@@ -248,9 +248,9 @@ struct AgentIndex {
     }
   }
 
-  mutating func settle() {
-    all.settle()
-    for capability in Array(capable.keys) { capable[capability]!.settle() }
+  mutating func sortLoaded() {
+    all.sortLoaded()
+    for capability in Array(capable.keys) { capable[capability]!.sortLoaded() }
   }
 
   /// Each once.

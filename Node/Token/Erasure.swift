@@ -7,7 +7,7 @@ public import Base
 /// messages of a later tenant are newer than the cutoff of any row of this one.
 public enum Erasure: Equatable, Sendable {
   /// Channels may remain, and may be a later tenant's: an operator decides.
-  case kept
+  case retained
   /// Channels whose last message is not newer than the cutoff (wall clock) are being erased.
   case pending(cutoff: Instant)
   case done
@@ -20,13 +20,13 @@ public enum Erasure: Equatable, Sendable {
     switch quota.tokensPerDay {
     case 1: self = .pending(cutoff: Instant(nanoseconds: Int64(clamping: quota.bytesPerDay)))
     case 2: self = .done
-    default: self = .kept
+    default: self = .retained
     }
   }
 
   var quota: TokenQuota {
     switch self {
-    case .kept: .unlimited
+    case .retained: .unlimited
     case .pending(let cutoff):
       TokenQuota(bytesPerDay: UInt64(clamping: cutoff.nanoseconds), tokensPerDay: 1)
     case .done: TokenQuota(tokensPerDay: 2)

@@ -154,7 +154,7 @@ public enum JWT {
     let parsed = FlatJSON.parse(payload)
     if parsed?["iss"] == .string(issuer), parsed?["sub"] == .string(anyone) {
       throw refusal(
-        "the token is nobody's: a node with --auth open made it, this one wants a tenant's")
+        "the token is nobody's: a node with --auth open made it, this one requires a tenant's")
     }
     guard let members = parsed,
       [issuer, boundIssuer, exchangedIssuer].contains(members["iss"]?.text),
@@ -200,7 +200,7 @@ public enum JWT {
         + "install skytale-sdk==0.3.0, or for development set allow_redacted = true on the node"
     }
     if Credential(.apiKey, text) != nil {
-      return "this is an API key: a stream wants the token that POST /v1/tokens makes of it"
+      return "this is an API key: a stream requires the token that POST /v1/tokens makes of it"
     }
     if Credential(.invite, text) != nil {
       return "this is an invite: it goes into the body of POST /v1/channels/join"

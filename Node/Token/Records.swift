@@ -116,7 +116,7 @@ struct JoinRecord {
   /// memory, monotonic: when the joiner last asked for its welcome.
   var lastPoll = Instant.zero
   /// memory, monotonic: when a completed or expired one is forgotten.
-  var keptUntil = Instant.zero
+  var retainedUntil = Instant.zero
   /// memory
   var fetched = false
 

@@ -3,7 +3,7 @@ internal import Base
 /// Names in the order of their UTF-8. Appended unsorted while rows are loaded, then settled once.
 struct SortedNames {
   private var names: [String] = []
-  private var settled = true
+  private var isSorted = true
 
   var count: Int { names.count }
 
@@ -13,17 +13,17 @@ struct SortedNames {
 
   mutating func append(_ name: String) {
     names.append(name)
-    settled = false
+    isSorted = false
   }
 
-  mutating func settle() {
-    if !settled { names.sort(by: Self.precedes) }
-    settled = true
+  mutating func sortLoaded() {
+    if !isSorted { names.sort(by: Self.precedes) }
+    isSorted = true
   }
 
   /// The first place whose name is not before `name`.
   func place(of name: String) -> Int {
-    invariant(settled, "names are looked up before they are sorted")
+    invariant(isSorted, "names are looked up before they are sorted")
     return names.indices.partitionPoint { !Self.precedes(names[$0], name) }
   }
 
@@ -43,7 +43,7 @@ struct SortedNames {
 
   mutating func removeAll() {
     names.removeAll()
-    settled = true
+    isSorted = true
   }
 
   /// Up to `limit` names from this place on.

@@ -100,7 +100,7 @@ extension TokenEngine {
       throw Fault(.unavailable, "an id was drawn twice")
     }
     try check(agent.details)
-    try requireRoom(agent.bytes, account)
+    try requireFreeSpace(agent.bytes, account)
     return .change(
       Change(
         mutations: mutations + [.putAgent(account.record.id, agent)],
@@ -118,7 +118,7 @@ extension TokenEngine {
       return .answer(.agent(view(old, account, isOwn: true, at: now), created: false))
     }
     try check(new.record.details)
-    try requireRoom(new.record.bytes - old.record.bytes, account)
+    try requireFreeSpace(new.record.bytes - old.record.bytes, account)
     new.record.updated = now.wall
     return .change(
       Change(
@@ -198,7 +198,7 @@ extension TokenEngine {
   }
 
   /// Refuses what would keep too much of a tenant in memory.
-  func requireRoom(_ bytes: Int, _ account: Account) throws(Fault) {
+  func requireFreeSpace(_ bytes: Int, _ account: Account) throws(Fault) {
     guard bytes <= 0 || account.agents.bytes + bytes <= Limits.agentBytesPerTenant else {
       throw Fault(
         .conflict,

@@ -28,9 +28,9 @@ extension TokenEngine {
   /// The actions that make these lines true again of the tenants here: ended keys end, tenants are
   /// suspended or deleted, withdrawn grants are withdrawn. In the order of the lines; no action for
   /// what is so already, or is not here.
-  public func endings(_ lines: [NoticeLine], wall: Instant) -> [TokenAction] {
+  public func endings(_ lines: [RevocationLine], wall: Instant) -> [TokenAction] {
     lines.compactMap { line in
-      switch line.notice {
+      switch line.revocation {
       case .keyEnded(let tenant, let key, ""):
         guard line.stands, let known = accounts[tenant]?.keys[key], known.isActive(wall) else {
           return nil

@@ -43,7 +43,7 @@ extension TokenEngine {
       change.mutations = [.putTenant(record)]
     } else if pass.found == 0 || !mayRepeat {
       let isDone = pass.newest == nil
-      record.quota = (isDone ? Erasure.done : .kept).quota
+      record.quota = (isDone ? Erasure.done : .retained).quota
       change.mutations = [.clearUsage(tenant), .putTenant(record)]
       let action = isDone ? "tenant.erase" : "tenant.erase_partly"
       change.effects = [.audit(action: action, actor: "node", subject: record.org)]
@@ -56,12 +56,12 @@ extension TokenEngine {
     switch old.erasure {
     case .pending:
       throw Fault(.conflict, "the channels of a deleted tenant of this name are still being erased")
-    case .kept where !keepsChannels:
+    case .retained where !keepsChannels:
       throw Fault(
         .conflict,
         "a deleted tenant of this name may have left channels: `posthouse tenant delete \(old.org)` erases them, "
           + "`posthouse tenant create \(old.org) --keep-channels` gives them to the new tenant")
-    case .kept, .done, nil: break
+    case .retained, .done, nil: break
     }
   }
 }

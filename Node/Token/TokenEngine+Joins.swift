@@ -277,8 +277,8 @@ extension TokenEngine {
     case .completed:
       if !join.fetched {
         accounts[address.tenant]!.joins[join.id]!.fetched = true
-        accounts[address.tenant]!.joins[join.id]!.keptUntil =
-          now.monotonic + .seconds(Int64(Limits.joinKeptSeconds))
+        accounts[address.tenant]!.joins[join.id]!.retainedUntil =
+          now.monotonic + .seconds(Int64(Limits.joinRetentionSeconds))
       }
     case .expired:
       if let reason = join.details.refusal {
@@ -323,7 +323,7 @@ extension TokenEngine {
   ) -> (mutation: Mutation?, next: Instant?)? {
     guard let invite = accounts[tenant]?.invites[id] else { return nil }
     // An expired invite is kept a while, so that its holder hears that it has expired.
-    let end = invite.expires + .seconds(Int64(Limits.joinKeptSeconds))
+    let end = invite.expires + .seconds(Int64(Limits.joinRetentionSeconds))
     if end <= now.wall { return (.dropInvite(tenant, id), nil) }
     return (nil, now.monotonic + max(end - now.wall, .seconds(1)))
   }
@@ -341,11 +341,11 @@ extension TokenEngine {
       expired.status = .expired
       expired.keyPackage = []
       return (
-        .putJoin(tenant, expired), now.monotonic + .seconds(Int64(Limits.joinKeptSeconds))
+        .putJoin(tenant, expired), now.monotonic + .seconds(Int64(Limits.joinRetentionSeconds))
       )
     case .completed, .expired:
-      return join.keptUntil <= now.monotonic
-        ? (.dropJoin(tenant, id), nil) : (nil, join.keptUntil)
+      return join.retainedUntil <= now.monotonic
+        ? (.dropJoin(tenant, id), nil) : (nil, join.retainedUntil)
     }
   }
 }

@@ -28,7 +28,7 @@ extension TokenEngine {
     for (index, message) in all + (lastResort.map { [(nil, $0)] } ?? []) {
       do throws(Fault) {
         let package = try checked(message, isLastResort: index == nil, state, at: now)
-        try requireRoom(bytes + package.bytes, account)
+        try requireFreeSpace(bytes + package.bytes, account)
         bytes += package.bytes
         if package.state == .lastResort, let old = state.lastResorts[package.suite] {
           change.mutations.append(.putKeyPackage(tenant, agent: id, old.asUsed))
@@ -97,7 +97,7 @@ extension TokenEngine {
       throw Fault(.badRequest, "its lifetime begins in the future: look at the agent's clock")
     }
     guard second + Limits.keyPackageLeftSeconds < last else {
-      throw Fault(.badRequest, "its lifetime is over, or ends within a minute: make a new one")
+      throw Fault(.badRequest, "its lifetime is over, or expires within a minute: make a new one")
     }
     guard first > agent.forgotten else {
       throw Fault(
@@ -124,9 +124,9 @@ extension TokenEngine {
   private func forgetting(_ state: AgentState, _ tenant: TenantID) -> [Mutation] {
     if state.used.count < Limits.usedKeyPackages { return [] }
     var agent = state.record
-    let kept = Limits.usedKeyPackages / 8 * 7
+    let retained = Limits.usedKeyPackages / 8 * 7
     let oldest = state.used.values.sorted { ($0.notBefore, $0.id) < ($1.notBefore, $1.id) }
-      .dropLast(kept)
+      .dropLast(retained)
     agent.forgotten = max(agent.forgotten, oldest.last!.notBefore)
     return oldest.map { .dropKeyPackage(tenant, agent: agent.id, $0.id) }
       + [.putAgent(tenant, agent)]
@@ -156,14 +156,15 @@ extension TokenEngine {
         isLastResort: isLastResort,
         expires: Instant(nanoseconds: Int64(clamping: package.notAfter) &* 1_000_000_000),
         stock: isOwn ? stock : nil))
-    let told = caller.audit(
+    let auditEffect = caller.audit(
       "key-package.take",
       "\(did) of \(account.record.org)\(isLastResort ? ", the last resort" : "")")
-    if isLastResort { return .answer(reply, effects: [told]) }
+    if isLastResort { return .answer(reply, effects: [auditEffect]) }
     return .change(
       Change(
         mutations: forgetting(state, tenant)
-          + [.putKeyPackage(tenant, agent: id, package.asUsed)], reply: reply, effects: [told]))
+          + [.putKeyPackage(tenant, agent: id, package.asUsed)], reply: reply,
+        effects: [auditEffect]))
   }
 
   /// Counts a take; false when the tenant takes too many.
@@ -175,10 +176,11 @@ extension TokenEngine {
     let isFew =
       taker == tenant
       ? takers[taker, default: RateBucket()].take(
-        at: now.monotonic, perSecond: Limits.takesPerSecond, burst: Limits.takesBurst)
+        at: now.monotonic, perSecond: Limits.keyPackageClaimsPerSecond,
+        burst: Limits.keyPackageClaimBurst)
       : takers[taker, default: RateBucket()].take(
         at: now.monotonic, every: Limits.strangerTakeSeconds * 1_000_000_000,
-        burst: Limits.strangerTakesBurst)
+        burst: Limits.strangerClaimBurst)
     accounts[tenant]!.agents[agent]!.takers = takers
     return isFew
   }

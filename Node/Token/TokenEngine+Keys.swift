@@ -46,7 +46,8 @@ extension TokenEngine {
     }
     // Ten years: beyond that, say never.
     guard ttlSeconds.map({ (1...315_360_000).contains($0) }) ?? true else {
-      throw Fault(.badRequest, "ttl_seconds is 1 to 315360000, or absent for a key without end")
+      throw Fault(
+        .badRequest, "ttl_seconds is 1 to 315360000, or absent for a key that never expires")
     }
     try requireQuota(caller, at: now)
     var change = Change(mutations: try account.spaceForKey(at: now))

@@ -9,7 +9,7 @@ public struct LimitUse: Equatable, Sendable {
   /// The share of a limit from which on a tenant is near it.
   public static let near = 0.8
   /// How long a tenant counts as having reached its limit of calls after a refusal.
-  static let refusalNotice = Interval.minutes(1)
+  static let refusalLogInterval = Interval.minutes(1)
 
   public var org: String
   public var limit: Limit
@@ -69,7 +69,9 @@ extension TokenEngine {
       look(.messages, today.messages, of: quota.messagesPerDay)
       look(.tokens, today.tokens, of: quota.tokensPerDay)
       if limits.storedBytes > 0 { look(.stored, stored(org), of: limits.storedBytes) }
-      if let refused = account.calls.refusedAt, now.monotonic - refused < LimitUse.refusalNotice {
+      if let refused = account.calls.refusedAt,
+        now.monotonic - refused < LimitUse.refusalLogInterval
+      {
         look(.calls, limits.callsPerSecond, of: limits.callsPerSecond)
       }
     }

@@ -4,10 +4,10 @@ public import Base
 
 extension TokenEngine {
   /// The notices that the other nodes need of the tenants here, `slow` apart.
-  public func notices(
+  public func revocationEntries(
     wall: Instant, where isAsked: (TenantID) -> Bool = { _ in true }
-  ) -> [Notice] {
-    var out: [Notice] = []
+  ) -> [RevocationEntry] {
+    var out: [RevocationEntry] = []
     for (tenant, account) in accounts.byID where isAsked(tenant) {
       let record = account.record
       if record.state != .active || record.generation > 1 {

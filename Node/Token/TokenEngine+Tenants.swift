@@ -126,7 +126,7 @@ extension TokenEngine {
     var tenant = account.record
     tenant.state = .deleted
     let erasure: Erasure =
-      caller.actor == Self.restorer ? .kept : .pending(cutoff: now.wall + Erasure.margin)
+      caller.actor == Self.restorer ? .retained : .pending(cutoff: now.wall + Erasure.margin)
     // A peer has no channels.
     tenant.quota = (tenant.isTenant ? erasure : .done).quota
     change.mutations += [.clear(id), .putTenant(tenant)]

@@ -240,8 +240,8 @@ public struct TokenEngine {
         decision = .change(Change(mutations: sweep.mutations, effects: sweep.effects))
       }
       switch decision {
-      case .answer(let reply, let told):
-        effects += told
+      case .answer(let reply, let answerEffects):
+        effects += answerEffects
         if let token = job.token { effects.append(.reply(token: token, .success(reply))) }
       case .wait(let wait):
         guard case .request(let request, _) = job.work, let token = job.token else {

@@ -186,7 +186,7 @@ public enum TokenEffect: Sendable {
   /// A tenant may use a channel of another org from now on.
   case granted(ChannelID, TenantID, org: String)
   case grantRevoked(ChannelID, TenantID)
-  /// End the streams that were opened with this key: revoked or expired. `guest`: as in its `Notice`.
+  /// End the streams that were opened with this key: revoked or expired. `guest`: as in its `RevocationEntry`.
   case keyEnded(TenantID, RecordID, guest: String = "")
   /// End all streams of this tenant: suspended or deleted.
   case tenantEnded(TenantID, isDeleted: Bool)

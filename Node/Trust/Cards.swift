@@ -95,7 +95,9 @@ extension TrustCard {
         "\(quoted(url)) is no public address of a token API: write https://HOST[:PORT], or http://127.0.0.1:PORT"
       )
     }
-    if !authorities.isEmpty { _ = try Authorities.read(Array(Authorities.pem(authorities).utf8)) }
+    if !authorities.isEmpty {
+      _ = try CACertificates.read(Array(CACertificates.pem(authorities).utf8))
+    }
   }
 
   /// Guests send their credentials there, so plaintext is for one machine only.

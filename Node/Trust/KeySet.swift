@@ -86,7 +86,7 @@ extension JsonValue {
     try demand(!start.isEmpty, "\(name) is empty")
     try demand(!start.starts(with: "<".utf8), "\(name) is not JSON, but HTML or XML")
     try demand(!start.starts(with: "-----BEGIN".utf8), "\(name) is not JSON, but PEM")
-    do throws(JsonTrouble) {
+    do throws(JsonSyntaxError) {
       self = try JsonReader.read(bytes)
     } catch {
       // The cause may quote a member's name of any length.

@@ -45,7 +45,7 @@ extension TrustIssuer {
     try demand(
       jwksUrl.utf8.count <= TrustLimits.recordBytes,
       "a URL has at most \(TrustLimits.recordBytes) bytes")
-    if !new.authority.isEmpty { authorities = try Authorities.read(new.authority) }
+    if !new.authority.isEmpty { authorities = try CACertificates.read(new.authority) }
     guard hasFixedKeys else { return }
     try demand(
       jwksUrl.isEmpty && authorities.isEmpty,
@@ -79,7 +79,7 @@ extension TrustIssuer {
 }
 
 /// The CA certificates of an issuer or a peer, in DER.
-public enum Authorities {
+public enum CACertificates {
   /// Throws `bad_request`.
   public static func read(_ file: [UInt8]) throws(Fault) -> [[UInt8]] {
     try demand(

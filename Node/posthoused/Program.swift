@@ -80,7 +80,7 @@ import Settings
     let host: NodeHost
     do {
       let inheritance =
-        node.takesOver
+        node.isHotRestart
         ? try Inheritance.fromPredecessor(settings: node, log: log)
         : try Inheritance.fromSupervisor(
           environment: ProcessInfo.processInfo.environment, settings: node)

@@ -82,8 +82,8 @@ public enum SlimForward {
     _ bytes: UnsafeRawBufferPointer, _ envelope: SlimEnvelope, _ header: SlimHeader, _ isB: Bool
   ) -> (frame: Bytes, macOffset: Int)? {
     let body = header.body.shifted(envelope.headerRecord.lowerBound)
-    let kept = unsafe keptBytes(bytes, body, isB)
-    var headerSize = kept
+    let retained = unsafe retainedBytes(bytes, body, isB)
+    var headerSize = retained
     if isB { headerSize += 1 + WireSize.uint32(header.ttl - 1) + macRecordBytes }
     let publishSize =
       envelope.body.count - envelope.headerRecord.count + 1 + WireSize.delimited(headerSize)
@@ -100,7 +100,7 @@ public enum SlimForward {
       unsafe w.raw(part(bytes, envelope.body.lowerBound..<envelope.headerRecord.lowerBound))
       w.tag(10)
       w.length(headerSize)
-      unsafe eachKept(bytes, body, isB) { unsafe w.raw(part(bytes, $0)) }
+      unsafe forEachRetained(bytes, body, isB) { unsafe w.raw(part(bytes, $0)) }
       if isB {
         w.tag(48)
         w.uint32(header.ttl - 1)
@@ -119,16 +119,16 @@ public enum SlimForward {
   /// Tag, length and value of a MAC.
   private static var macRecordBytes: Int { 2 + SlimHeader.macBytes }
 
-  private static func keptBytes(
+  private static func retainedBytes(
     _ bytes: UnsafeRawBufferPointer, _ body: Range<Int>, _ isB: Bool
   ) -> Int {
     var n = 0
-    unsafe eachKept(bytes, body, isB) { n += $0.count }
+    unsafe forEachRetained(bytes, body, isB) { n += $0.count }
     return n
   }
 
   /// Calls `keep` for every record of a header that goes on as it is, in order. The header was read before.
-  private static func eachKept(
+  private static func forEachRetained(
     _ bytes: UnsafeRawBufferPointer, _ body: Range<Int>, _ isB: Bool, _ keep: (Range<Int>) -> Void
   ) {
     var r = unsafe WireReader(bytes, range: body)

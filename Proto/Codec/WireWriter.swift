@@ -2,7 +2,7 @@ public import Base
 
 /// Writes the protobuf wire format into a buffer whose size was computed before. Overrunning it is
 /// our own mistake and traps.
-/// SAFETY: the code that makes a writer marks that the buffer outlives it; every write asks `room`
+/// SAFETY: the code that makes a writer marks that the buffer outlives it; every write asks `ensureSpace`
 /// first.
 @safe @frozen public struct WireWriter {
   @usableFromInline let whole: UnsafeMutableRawBufferPointer
@@ -16,7 +16,7 @@ public import Base
   /// Offset of the next byte.
   @inlinable public var position: Int { at }
 
-  @inlinable func room(_ n: Int) {
+  @inlinable func ensureSpace(_ n: Int) {
     unsafe invariant(
       n <= whole.count &- at, "an encoded message is larger than its computed size")
   }
@@ -31,7 +31,7 @@ public import Base
   }
 
   @inlinable public mutating func byte(_ value: UInt8) {
-    room(1)
+    ensureSpace(1)
     unsafe whole[at] = value
     at &+= 1
   }
@@ -46,12 +46,12 @@ public import Base
   @inlinable public mutating func bool(_ value: Bool) { byte(value ? 1 : 0) }
 
   @inlinable public mutating func fixed64(_ value: UInt64) {
-    room(8)
+    ensureSpace(8)
     unsafe whole.storeBytes(of: value.littleEndian, toByteOffset: at, as: UInt64.self)
     at &+= 8
   }
   @inlinable public mutating func fixed32(_ value: UInt32) {
-    room(4)
+    ensureSpace(4)
     unsafe whole.storeBytes(of: value.littleEndian, toByteOffset: at, as: UInt32.self)
     at &+= 4
   }
@@ -65,14 +65,14 @@ public import Base
     guard bytes.count > 0, let from = bytes.baseAddress, let to = unsafe whole.baseAddress else {
       return
     }
-    room(bytes.count)
+    ensureSpace(bytes.count)
     unsafe (to + at).copyMemory(from: from, byteCount: bytes.count)
     at &+= bytes.count
   }
 
   /// `n` zero bytes.
   @inlinable public mutating func zeros(_ n: Int) {
-    room(n)
+    ensureSpace(n)
     for i in 0..<n { unsafe whole[at &+ i] = 0 }
     at &+= n
   }

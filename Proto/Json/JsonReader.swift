@@ -19,7 +19,7 @@ public struct JsonBounds: Sendable {
 }
 
 /// Where and why bytes are not the JSON that we accept.
-public struct JsonTrouble: Error, CustomStringConvertible {
+public struct JsonSyntaxError: Error, CustomStringConvertible {
   var line: Int
   /// In characters, from 1.
   var column: Int
@@ -38,9 +38,9 @@ public struct JsonReader {
 
   public static func read(
     _ bytes: [UInt8], within bounds: JsonBounds = JsonBounds()
-  ) throws(JsonTrouble) -> JsonValue {
+  ) throws(JsonSyntaxError) -> JsonValue {
     var reader = JsonReader(bytes, within: bounds)
-    guard let value = reader.document() else { throw reader.trouble }
+    guard let value = reader.document() else { throw reader.problem }
     return value
   }
 
@@ -57,11 +57,11 @@ public struct JsonReader {
     return at == bytes.count ? value : nil
   }
 
-  private var trouble: JsonTrouble {
+  private var problem: JsonSyntaxError {
     let before = bytes.prefix(at)
     // Bytes that go on with a character begin none.
     let column = before.reversed().prefix { $0 != 0x0a }.count { $0 & 0xc0 != 0x80 } + 1
-    return JsonTrouble(line: before.count { $0 == 0x0a } + 1, column: column, why: why ?? found)
+    return JsonSyntaxError(line: before.count { $0 == 0x0a } + 1, column: column, why: why ?? found)
   }
 
   /// Names what stands where reading ended.
@@ -129,7 +129,7 @@ public struct JsonReader {
       skipSpace()
       guard let name = string() else { return nil }
       guard names.insert(name).inserted else {
-        why = "`\(name)` is there twice"
+        why = "`\(name)` appears twice"
         return nil
       }
       skipSpace()

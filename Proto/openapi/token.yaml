@@ -277,7 +277,7 @@ paths:
       summary: Make an API key
       description: |
         Needs the scope `keys` and an API key that has every scope it gives. A tenant has at most 1,000 keys; the oldest
-        that is revoked or expired makes room. The key of a bound key has the same binding.
+        that is revoked or expired no longer counts. The key of a bound key has the same binding.
       requestBody:
         required: false
         content:
@@ -331,7 +331,7 @@ paths:
       operationId: revokeKey
       tags: [keys]
       summary: Revoke an API key
-      description: Needs the scope `keys`. Its open invites are revoked, and its streams end within seconds. Repeating it changes nothing.
+      description: Needs the scope `keys`. Its open invites are revoked, and its streams close within seconds. Repeating it changes nothing.
       parameters:
         - {$ref: "#/components/parameters/RecordId"}
       responses:
@@ -467,7 +467,7 @@ paths:
     delete:
       operationId: endChannel
       tags: [channels]
-      summary: End a channel's registration
+      summary: Delete a channel's registration
       description: |
         Needs the scope `channels`. Its creator, invites, waiting joins and grants end with it; archived messages stay
         until an operator erases them. With open invites or grants it also needs the scope `invites`.
@@ -698,7 +698,7 @@ paths:
     delete:
       operationId: revokeInvite
       tags: [invites]
-      summary: End an invite
+      summary: Revoke an invite
       description: Needs the scope `invites`.
       parameters:
         - {$ref: "#/components/parameters/RecordId"}
@@ -780,7 +780,7 @@ paths:
         Needs the scope `channels`. Up to `limit` requests and 1 MiB, those served least, then the oldest. They are leased:
         hidden from other calls for five seconds. Empty for a guest tenant, unless its grant names an admin.
 
-        With `wait` the call is parked until a request arrives or a lease runs out. The node does not notice that a parked
+        With `wait` the call is parked until a request arrives or a lease runs out. The node does not detect that a parked
         call's client has gone, and such a call can still take a lease; the newest call is served first. To avoid that,
         wait with `limit=0`, which leases nothing, and call again when `available` is not 0.
       parameters:
@@ -891,7 +891,7 @@ paths:
       tags: [joins]
       summary: What became of a join request
       description: |
-        Needs the scope `channels`. Only for the tenant that joins. A welcome is kept for ten minutes after it was first
+        Needs the scope `channels`. Only for the tenant that joins. A welcome is stored for ten minutes after it was first
         fetched. With `wait` the call is parked while the request is pending; it does not expire meanwhile.
         A refused request is answered with 403, `forbidden`, and the reason in `error`.
       parameters:
@@ -902,7 +902,7 @@ paths:
         - {$ref: "#/components/parameters/Wait"}
       responses:
         "200":
-          description: The welcome, once it is there.
+          description: The welcome, once it has arrived.
           content:
             application/json:
               schema:
@@ -931,7 +931,7 @@ paths:
         - {name: did, in: query, description: Only the agent with this DID., schema: {type: string}}
         - name: tenant
           in: query
-          description: Another tenant, of which only public agents are there; the caller's own when left out.
+          description: Another tenant, of which only public agents are visible; the caller's own when left out.
           schema: {type: string}
         - name: limit
           in: query
@@ -1034,7 +1034,7 @@ paths:
       parameters:
         - name: tenant
           in: query
-          description: Another tenant, of which only public agents are there; the caller's own when left out.
+          description: Another tenant, of which only public agents are visible; the caller's own when left out.
           schema: {type: string}
       responses:
         "200":
@@ -1192,7 +1192,7 @@ paths:
       tags: [key packages]
       summary: Upload MLS key packages of an agent
       description: |
-        Needs the scope `channels`. Others add the agent to a group with them while it is away. A key package is a KeyPackage of
+        Needs the scope `channels`. Others add the agent to a group with them while it is offline. A key package is a KeyPackage of
         MLS 1.0 (RFC 9420) in standard base64 with padding, with or without the head of an MLSMessage, at most 64 KiB. Its
         credential is a basic one and names the agent's DID; its lifetime has begun, goes on for more than a minute and is 366
         days at most; and its init key was never uploaded before. Signatures are not checked here: who adds the agent does that.
@@ -1217,7 +1217,7 @@ paths:
                   type: string
                   description: |
                     Given out, as often as needed, while no other is left; replaces the one of the same cipher suite. Upload a new one now and then:
-                    its secret is kept as long as it is here.
+                    its secret is stored as long as it is here.
       responses:
         "201":
           description: At least one was stored; `refused` names the others.
@@ -1273,7 +1273,7 @@ paths:
       summary: Take one key package, to add the agent to a group
       description: |
         Needs the scope `channels`. Nobody else gets the same one, unless it is the last resort. For an agent of another tenant,
-        name that `tenant`; the agent must be `public`. A tenant takes 10 a second of an agent of its own and 200 at once, and one in 10
+        name that `tenant`; the agent must be `public`. A tenant may claim 10 a second of an agent of its own and 200 at once, and one in 10
         seconds of another tenant's agent and 20 at once; more: 429. An answer that is lost loses its package.
       requestBody:
         required: false
@@ -1451,7 +1451,7 @@ paths:
       summary: Export a skill to a peer
       description: >-
         Needs an API key with the scope `invites`, and of a bound key the right to serve the skill. Replaces an earlier export of the skill to that peer.
-        An export by a bound or an expiring key ends with that key.
+        An export by a bound or an expiring key lasts as long as that key.
         A tenant has at most 200 exports to a peer, of 4 KiB and 16 tags each.
       requestBody:
         required: true
@@ -1644,7 +1644,7 @@ components:
         application/json:
           schema: {$ref: "#/components/schemas/Error"}
     Unauthorized:
-      description: No valid credential (`unauthorized`), its key has ended (`key_revoked`), or an issuer's token has (`token_expired`).
+      description: No valid credential (`unauthorized`), its key is revoked or expired (`key_revoked`), or an issuer's token has expired (`token_expired`).
       headers:
         WWW-Authenticate:
           schema: {type: string}
@@ -1662,7 +1662,7 @@ components:
         application/json:
           schema: {$ref: "#/components/schemas/Error"}
     Conflict:
-      description: Something else is there already, or a bound is reached (`conflict`, `name_collision`).
+      description: Something else exists already, or a bound is reached (`conflict`, `name_collision`).
       content:
         application/json:
           schema: {$ref: "#/components/schemas/Error"}

@@ -127,7 +127,7 @@ public struct Catalogue: Sendable {
   /// The owners of names may have changed. `term` is the revision of the ring map.
   public mutating func receiveOwners(term: UInt64) {
     self.term = term
-    if settings.plant != .orphansKept { unchecked = items.keys.sorted() }
+    if settings.plant != .orphansRetained { unchecked = items.keys.sorted() }
   }
 
   /// Returns the orphans to ask about. The answer is `claim` or `remove`; without one, the question is repeated.
@@ -266,7 +266,7 @@ public struct Catalogue: Sendable {
     }
     if claims[name] == nil {
       if items[name] != nil { unchecked.append(name) }
-    } else if settings.plant != .staleRecordKept {
+    } else if settings.plant != .staleRecordRetained {
       enforceClaim(name, at: now)
     }
   }

@@ -5,9 +5,9 @@ public struct CatalogueSettings: Sendable {
   /// Bugs that tests plant.
   public enum Plant: Sendable {
     /// An owner leaves another node's record of its skill in force.
-    case staleRecordKept
+    case staleRecordRetained
     /// A new owner does not look for items whose queues are gone.
-    case orphansKept
+    case orphansRetained
     /// An owner replaces records whatever their terms.
     case termsIgnored
     /// The items of a node that restarts vanish until it issues them again.

@@ -174,8 +174,8 @@ public struct Registration: Equatable, Sendable {
 
   /// Fields 1 to 4 of `SkillRegistration`, peer_id first: equal registrations give equal bytes.
   public func encoded() -> Bytes {
-    unsafe Bytes(count: encodedSize) { room in
-      var w = unsafe WireWriter(room)
+    unsafe Bytes(count: encodedSize) { buffer in
+      var w = unsafe WireWriter(buffer)
       Self.put(10, peerID, &w)
       for skill in skills {
         w.tag(18)

@@ -132,7 +132,7 @@ extension Registry {
       origins[$0].horizon > origins[$0].sequence
     }
     if rebuilding.isEmpty { return }
-    let skipsEmpty = roomForFloors == 0
+    let skipsEmpty = spaceForFloors == 0
     var levels: [String: UInt64] = [:]
     for element in theirs { levels[element.origin] = element.level }
     for home in rebuilding where !skipsEmpty || !origins[home].isEmpty {

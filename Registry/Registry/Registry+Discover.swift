@@ -211,10 +211,10 @@ extension Registry {
       size += whole
       count += 1
     }
-    return unsafe Bytes(count: size + GrpcFrame.prefixBytes) { room in
-      unsafe GrpcFrame.writePrefix(size, to: room)
+    return unsafe Bytes(count: size + GrpcFrame.prefixBytes) { buffer in
+      unsafe GrpcFrame.writePrefix(size, to: buffer)
       var w = unsafe WireWriter(
-        UnsafeMutableRawBufferPointer(rebasing: room[GrpcFrame.prefixBytes...]))
+        UnsafeMutableRawBufferPointer(rebasing: buffer[GrpcFrame.prefixBytes...]))
       if !head.isEmpty { unsafe head.withUnsafeBytes { unsafe w.raw($0) } }
       for i in 0..<count {
         w.tag(10)

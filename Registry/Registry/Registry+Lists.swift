@@ -38,7 +38,7 @@ extension Registry {
   public mutating func listAgents(
     offering skill: String? = nil, from offset: Int = 0, limit: Int, at now: Now
   ) -> Page<ListedAgent> {
-    invariant(settings.keepsLists, "lists are kept where they are asked for")
+    invariant(settings.keepsLists, "lists are maintained where they are asked for")
     // Expired registrations do not count.
     expire(at: now)
     var list: Int?
@@ -64,7 +64,7 @@ extension Registry {
   public func listSkills(
     from offset: Int = 0, limit: Int, describing: Bool = false
   ) -> Page<ListedSkill> {
-    invariant(settings.keepsLists, "lists are kept where they are asked for")
+    invariant(settings.keepsLists, "lists are maintained where they are asked for")
     var page = Page<ListedSkill>(total: lists.skills.count)
     if limit <= 0 || offset >= page.total { return page }
     var bytes = 0

@@ -50,7 +50,7 @@ extension Registry {
       || grows && footprint.foreign >= settings.foreignCapacityBytes
     if !record.isTombstone, isFull {
       counts.refused += 1
-      return .refused("no room for more agents of other relays")
+      return .refused("no space for more agents of other relays")
     }
     let source: UInt16
     do { source = try sourceNumber(record.source) } catch {
@@ -178,7 +178,7 @@ extension Registry {
     let last = Record.lastCounter(wall: now.wall)
     var believed: [VectorElement] = []
     believed.reserveCapacity(vector.count)
-    var roomForFloors: Int?
+    var spaceForFloors: Int?
     for element in vector {
       guard element.beat <= last, element.sequence <= last, element.incarnation <= last,
         element.floor <= last, element.horizon <= last
@@ -194,9 +194,9 @@ extension Registry {
         continue
       }
       if isFloored {
-        let room = roomForFloors ?? self.roomForFloors
-        known = room > 0 ? flooredNumber(element.origin, at: now) : nil
-        roomForFloors = known == nil ? room : room - 1
+        let space = spaceForFloors ?? self.spaceForFloors
+        known = space > 0 ? flooredNumber(element.origin, at: now) : nil
+        spaceForFloors = known == nil ? space : space - 1
       } else if known == nil {
         known = originNumber(element.origin, at: now)
       }
@@ -269,7 +269,7 @@ extension Registry {
   public func isStale(_ theirs: [VectorElement]) -> Bool {
     var known: [String: VectorElement] = [:]
     for element in theirs { known[element.origin] = element }
-    let skipsEmpty = roomForFloors == 0
+    let skipsEmpty = spaceForFloors == 0
     return origins.contains { origin in
       if origin.floor == 0 || skipsEmpty && origin.isEmpty { return false }
       guard let element = known[origin.id], element.incarnation == origin.incarnation else {
@@ -281,7 +281,7 @@ extension Registry {
 
   /// Whether this relay is stale, seen from one with this vector.
   public func isStaleBeside(_ theirs: [VectorElement]) -> Bool {
-    let skipsEmpty = roomForFloors == 0
+    let skipsEmpty = spaceForFloors == 0
     return theirs.contains { element in
       if element.floor == 0 { return false }
       guard let number = originNumbers[element.origin] else { return true }

@@ -11,7 +11,7 @@ extension Registry {
     return replaceNext(by: id, sparesFloors: false, at: now)
   }
 
-  /// The number of an origin without records whose deletes have been forgotten; there must be room for it (`roomForFloors`).
+  /// The number of an origin without records whose deletes have been forgotten; there must be room for it (`spaceForFloors`).
   /// Only an origin that has neither records nor forgotten deletes gives way to it.
   mutating func flooredNumber(_ id: String, at now: Now) -> UInt32? {
     if id.isEmpty || id.utf8.count > Limits.relayIDBytes { return nil }
@@ -22,7 +22,7 @@ extension Registry {
   /// How many more origins without records may have forgotten deletes: three quarters of the places in all, so that a peer that
   /// claims such origins cannot take the places that records need. At 0 they make nobody stale: relays that hold different ones
   /// of them would wait for each other for ever. Should a record come back that way, its home ends it.
-  var roomForFloors: Int {
+  var spaceForFloors: Int {
     let most = settings.originCapacity - settings.originCapacity / 4
     if origins.count <= most { return most - origins.count + 1 }
     var count = 0

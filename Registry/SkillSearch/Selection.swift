@@ -23,10 +23,10 @@ struct Selection {
 
   /// Keeps the members that are in any of the lists.
   mutating func keep(_ lists: [[Posting]]) {
-    var kept = [UInt8](repeating: 0, count: marks.count)
+    var retained = [UInt8](repeating: 0, count: marks.count)
     for list in lists {
-      for posting in list { kept[posting.number] = marks[posting.number] }
+      for posting in list { retained[posting.number] = marks[posting.number] }
     }
-    marks = kept
+    marks = retained
   }
 }

@@ -56,7 +56,7 @@ struct CheckTests {
           advice: "on n2: journalctl -u posthoused -n 50", nodes: ["n2"]))
     health.reports[0].status?.diskFreeBytes = 1 << 30
     #expect(line(.disk, health)?.text == "n1: 1.0 GiB free, 0 B used")
-    #expect(line(.disk, health)?.advice.hasPrefix("make room") == true)
+    #expect(line(.disk, health)?.advice.hasPrefix("free disk space") == true)
     for at in 0..<3 { health.reports[at].status?.auth = "open" }
     #expect(line(.auth, health)?.text == "open: streams need no token")
   }

@@ -47,9 +47,9 @@ private func parse(_ line: String) throws -> CommandSyntax.Parsed? {
       ),
       (
         "tenant",
-        "tenant wants one of create, ls, show, suspend, resume, delete, quota, retention, region"
+        "tenant requires one of create, ls, show, suspend, resume, delete, quota, retention, region"
       ),
-      ("tenant create", "tenant create wants NAME"),
+      ("tenant create", "tenant create requires NAME"),
       ("tenant create a b", "tenant create: unexpected word \"b\""),
       ("tenant list", "unknown command tenant list; did you mean tenant ls?"),
       ("channel rm a/b/c", "unknown command channel rm; did you mean channel delete?"),
@@ -57,25 +57,25 @@ private func parse(_ line: String) throws -> CommandSyntax.Parsed? {
       ("list tenants", "unknown command list; did you mean tenant ls?"),
       ("tenant ls --frobnicate", "unknown option --frobnicate"),
       ("tenant ls --limt 3", "unknown option --limt; did you mean --limit?"),
-      ("tenant ls -q", "unknown option -q"), ("tenant ls --limit", "--limit wants N"),
+      ("tenant ls -q", "unknown option -q"), ("tenant ls --limit", "--limit requires N"),
       ("tenant show x --limit 3", "--limit does not go with tenant show"),
       ("status --yes", "--yes does not go with status"),
-      ("tenant delete x --yes=1", "--yes takes no value"),
+      ("tenant delete x --yes=1", "--yes accepts no value"),
       ("status -o json -o table", "-o is given twice"),
-      ("status -o yaml", "-o wants one of table, wide, json, jsonl, name, not \"yaml\""),
-      ("status --timeout soon", "--timeout wants a duration such as 30s, not \"soon\""),
+      ("status -o yaml", "-o requires one of table, wide, json, jsonl, name, not \"yaml\""),
+      ("status --timeout soon", "--timeout requires a duration such as 30s, not \"soon\""),
       (
         "status --data a --admin-socket b",
         "--admin-socket and --data name two nodes: give one of them"
       ),
       ("-o json", "a command is missing"),
       ("completion csh", "there is completion for bash, zsh and fish, not for csh"),
-      ("backup restore", "backup restore wants --from DIR and --data DIR"),
+      ("backup restore", "backup restore requires --from DIR and --data DIR"),
       ("ring stage n2 --weight 10001", "--weight is 0 to 10000, not 10001"),
       ("node join n2 --weight 10001", "--weight is 0 to 10000, not 10001"),
       ("ring stage n2 --zone a --replicas 0", "--replicas is 1 to 7, not 0"),
       ("ring stage --replicas 8", "--replicas is 1 to 7, not 8"),
-      ("ring stage", "ring stage wants a change, such as --weight N"),
+      ("ring stage", "ring stage requires a change, such as --weight N"),
     ])
   func mistakes(_ line: String, _ message: String) {
     let shell = Shell()
@@ -126,7 +126,7 @@ private func parse(_ line: String) throws -> CommandSyntax.Parsed? {
         "--address n:1 --ca /ca.pem --admin-token t", [:],
         .remote(
           RemoteNode(
-            address: HostPort(host: "n", port: 1), token: "t", isTls: true, authority: "/ca.pem"))
+            address: HostPort(host: "n", port: 1), token: "t", isTls: true, caFile: "/ca.pem"))
       ),
     ] as [(String, [String: String], NodeTarget)])
   func target(_ options: String, _ environment: [String: String], _ expected: NodeTarget) throws {

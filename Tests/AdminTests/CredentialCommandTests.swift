@@ -150,7 +150,7 @@ private let secret = "a skill secret with blanks inside it"
     ] as [(String, String?, String?)])
   func url(listed: String, host: String?, chosen: String?) {
     let urls = listed.split(separator: " ").map(String.init)
-    #expect(RelayUrl.choose(from: urls, remoteHost: host, hasAuthority: false) == chosen)
+    #expect(RelayUrl.choose(from: urls, remoteHost: host, hasCA: false) == chosen)
   }
 
   @Test("A new key loses a removed skill, and never becomes unlimited by that")

@@ -42,23 +42,24 @@ struct OutageCheckTests {
   mutating func election() throws {
     list.nodes[0].copiesWanted = 0
     list.nodes[0].copiesWhole = 0
-    #expect(try finding(.copies).advice == "check again in a few seconds")
+    #expect(try finding(.replicas).advice == "check again in a few seconds")
     replication = AdminReplicationReport(slotsHeld: 10)
-    #expect(try finding(.copies).text == "the slots of n1 are not replicated until their election")
-    #expect(try finding(.copies).advice == "see the line recovery or rollback")
+    #expect(
+      try finding(.replicas).text == "the slots of n1 are not replicated until their election")
+    #expect(try finding(.replicas).advice == "see the line recovery or rollback")
     replication.slotsHeld = 0
-    #expect(try finding(.copies).text == "n1 keeps its slots to itself")
+    #expect(try finding(.replicas).text == "n1 keeps its slots to itself")
   }
 
   @Test("A node on an empty disk needs no upgrade, no other setting and no etcd package")
   mutating func emptyDisk() throws {
     list.nodes[1].copiesWanted = 0
     list.nodes[1].copiesWhole = 0
-    #expect(try finding(.copies).advice.contains("cluster.copies = false"))
+    #expect(try finding(.replicas).advice.contains("cluster.copies = false"))
     list.nodes[1].held = "n2 runs on an empty directory"
     list.metadata?.members.remove(at: 1)
-    #expect(try finding(.copies).grade == .warning)
-    #expect(try finding(.copies).advice == "see the lines node and data for n2")
+    #expect(try finding(.replicas).grade == .warning)
+    #expect(try finding(.replicas).advice == "see the lines node and data for n2")
     #expect(try finding(.metadata).advice == "bring back n2, or add a node")
   }
 
@@ -85,9 +86,9 @@ struct OutageCheckTests {
   @Test("Replicas that are out of sync are not promised to catch up")
   mutating func behind() throws {
     list.nodes[0].copiesWhole = 10
-    #expect(try finding(.copies).advice.hasPrefix("check again in a minute"))
+    #expect(try finding(.replicas).advice.hasPrefix("check again in a minute"))
     list.nodes[2].member = "dead"
-    #expect(try finding(.copies).advice == "start n3")
+    #expect(try finding(.replicas).advice == "start n3")
   }
 
   @Test(
@@ -105,7 +106,7 @@ struct OutageCheckTests {
     replication.followers[0].inSync = 4
     replication.followers[0].hasProgressed = hasProgressed
     replication.followers[0].idleNs = Int64(idle) * Self.second
-    let found = try finding(.copies)
+    let found = try finding(.replicas)
     #expect(found.text.hasPrefix("6 of 60 replicas out of sync (on n2)"))
     #expect(found.grade == grade && found.advice == advice)
   }
@@ -116,10 +117,10 @@ struct OutageCheckTests {
     replication.followers[0].idleNs = 90 * Self.second
     list.nodes[2].copiesWanted = 0
     list.nodes[2].copiesWhole = 0
-    #expect(try finding(.copies).grade == .bad)
+    #expect(try finding(.replicas).grade == .bad)
     list.nodes[1].owned = 0
     list.nodes[2].owned = 0
-    #expect(try finding(.copies).grade == .bad)
+    #expect(try finding(.replicas).grade == .bad)
   }
 
   @Test("Slots that acknowledge nothing, or without a quorum, are bad")

@@ -72,7 +72,7 @@ struct RegionCheckTests {
   mutating func votes() throws {
     health.ring.regions[0].nodes.append("eu2")
     health.members?.metadata?.members[2].node = "eu2"
-    #expect(try line("regions").text.hasPrefix("etcd has no majority without eu"))
+    #expect(try line("regions").text.hasPrefix("etcd has no quorum without eu"))
     health.ring.regions.removeLast()
     #expect(try line("regions").grade == .ok)
     #expect(try line("regions").text.hasSuffix(RegionLoss.twoRegions))

@@ -110,8 +110,8 @@ private func object(_ text: String) throws -> [String: Any] {
   @Test(
     "Mistakes end with the code of their kind",
     arguments: [
-      ("tls issue --dir CA --out X", ExitCode.usage, "tls issue wants --node NODE_NAME"),
-      ("tls issue --dir CA --node n1", .usage, "tls issue wants --out CERTDIR"),
+      ("tls issue --dir CA --out X", ExitCode.usage, "tls issue requires --node NODE_NAME"),
+      ("tls issue --dir CA --node n1", .usage, "tls issue requires --out CERTDIR"),
       ("tls issue --dir CA --node n1 --node-id 12 --out X", .usage, "16 hex digits"),
       (
         "tls issue --dir CA --node n1 --node-id 0000000000000000 --out X", .usage, "zero is no id"
@@ -150,7 +150,7 @@ private func object(_ text: String) throws -> [String: Any] {
   func age(_ made: Int64, _ days: Int, _ code: ExitCode, _ words: String, _ state: String) throws {
     let place = Place()
     let now = Instant(nanoseconds: Int64(Date().timeIntervalSince1970) * 1_000_000_000)
-    let authority = try ClusterAuthority.make(
+    let authority = try ClusterCA.make(
       cluster: "prod", at: now + .seconds(-100 * 86_400))
     let node = try authority.issue(
       node: NodeID(1), name: "n1", days: days, at: now + .seconds(made * 86_400))
@@ -241,7 +241,7 @@ private func object(_ text: String) throws -> [String: Any] {
     let a = try certificate("a")
     let b = try certificate("b")
     try place.write("out/b.pem", [])
-    let made = try CertificateFiles.authority(place.path + "/ca").0.issue(
+    let made = try CertificateFiles.loadCA(place.path + "/ca").0.issue(
       node: NodeID(7), name: "c", days: 1, at: a.notBefore + .seconds(-81_000))
     try place.write("out/c.pem", made.certificatePem)
     try PrivateFile.write(place.path + "/out/c.key", made.keyPem)

@@ -59,19 +59,19 @@ struct PromiseChecker {
     // The stretches of the log between two messages that the program has read, in which it was told of an error.
     var excused: [ClosedRange<Int>] = []
     var last = 0
-    var isTold = false
+    var isAnnounced = false
     for event in history {
       switch event {
       case .message(let id, let time):
         read.insert(id)
-        if isTold { excused.append(last...time) }
+        if isAnnounced { excused.append(last...time) }
         last = time
-        isTold = false
-      case .loss: isTold = true
-      case .ended(let ended): isTold = isTold || ended == seat
+        isAnnounced = false
+      case .loss: isAnnounced = true
+      case .ended(let ended): isAnnounced = isAnnounced || ended == seat
       }
     }
-    if isTold { excused.append(last...Int.max) }
+    if isAnnounced { excused.append(last...Int.max) }
     for id in acknowledged where !read.contains(id) {
       let message = messages[id]
       guard let time = message.time, time < last || isFinal, message.seats.contains(seat),

@@ -197,7 +197,7 @@ final class SimRelay {
 
   private static func entry(_ delivery: Delivery) -> LogEntry {
     let payload = SkytaleFrame.payload(of: delivery.frame).map { delivery.frame.array($0.payload) }
-    let voids = VoidNotice.commit(type: delivery.type, payload: payload ?? [])
+    let voids = VoidMarker.commit(type: delivery.type, payload: payload ?? [])
     return LogEntry(
       sequence: delivery.sequence, payload: voids == nil ? payload ?? [] : [],
       producer: delivery.producer, number: delivery.producerSequence, voids: voids ?? 0,

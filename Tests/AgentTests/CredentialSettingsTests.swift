@@ -50,7 +50,7 @@ final class CredentialSettingsTests {
     let alone = try await read(["CREDENTIAL_FILE": save(utf16)])
     #expect(alone.identity == "alice" && alone.api == "https://relay.invalid")
     #expect(alone.apiKey == "inner" && alone.directory.isEmpty)
-    #expect(alone.pinnedAuthorities == .pem("pem"))
+    #expect(alone.pinnedCAs == .pem("pem"))
     #expect(!"\(alone)".contains("inner") && alone.plaintextWarning == nil)
     #expect(
       try await read(["CREDENTIAL": line, "URL": "http://old.invalid"]).plaintextWarning != nil)
@@ -59,7 +59,7 @@ final class CredentialSettingsTests {
       "TRUSTED_ROOTS": " beta@far = \(other.uppercased()),", "DISTRUSTED": other.uppercased(),
       "CALL_REPLAY_WINDOW": "0",
     ])
-    #expect(changed.api == "https://proxy.invalid" && changed.pinnedAuthorities == .file("ca"))
+    #expect(changed.api == "https://proxy.invalid" && changed.pinnedCAs == .file("ca"))
     #expect(changed.apiKey == nil && changed.issuerToken?.tenant == "acme")
     #expect(changed.trustedRoots == ["beta@far": other] && changed.distrusted == [other])
     #expect(changed.replayWindow == .zero)

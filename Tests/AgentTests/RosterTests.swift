@@ -301,7 +301,7 @@ final class RosterTests {
     #expect(
       view(alice).events.filter { $0.kind == .refused }.map(\.detail)
         == [
-          "is for another tenant", "is used up", "has expired or was ended",
+          "is for another tenant", "is used up", "has expired or was revoked",
           "is not open in this channel",
         ]
         .map { "its invitation " + $0 })

@@ -43,7 +43,7 @@ struct SecurityTests {
     let keys = try #require(try store.value(.pending, "/keys/" + Self.channel))
     let holder = Holder(
       try Group(
-        resuming: try KeptRow(frame).state, keys: try KeptRow(keys).state, unsure: 0,
+        resuming: try StoredGroupRow(frame).state, keys: try StoredGroupRow(keys).state, unsure: 0,
         policy: MembersPolicy()))
     return entries.compactMap { entry in
       guard let message = try? MLSMessage(decoding: entry.payload),

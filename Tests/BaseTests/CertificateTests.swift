@@ -29,16 +29,16 @@ import Testing
   }
 
   @Test("an authority signs what it is asked for, and reads back") func issue() throws {
-    let made = try ClusterAuthority.make(cluster: "prod", days: 100, at: wall)
-    #expect(made.own.certificate.cluster == "prod" && made.own.certificate.isAuthority)
+    let made = try ClusterCA.make(cluster: "prod", days: 100, at: wall)
+    #expect(made.own.certificate.cluster == "prod" && made.own.certificate.isCA)
     #expect(made.own.certificate.node == nil && made.own.certificate.serial.count == 32)
-    let authority = try ClusterAuthority(
+    let authority = try ClusterCA(
       certificatePem: made.own.certificatePem, keyPem: made.own.keyPem)
     #expect(authority.cluster == "prod" && authority.own.certificate == made.own.certificate)
     let hosts = ["n1.example.org", "10.0.0.1", "::1", "*.n1.example.org"]
     let node = try authority.issue(node: NodeID(0xab), name: "n1", hosts: hosts, days: 10, at: wall)
     let read = try #require(try Certificate.read(pem: node.certificatePem).first)
-    #expect(read == node.certificate && read.hosts == hosts && !read.isAuthority)
+    #expect(read == node.certificate && read.hosts == hosts && !read.isCA)
     #expect(read.subject == "n1" && read.issuer == "prod" && read.cluster == nil)
     #expect(read.node?.uri == "posthouse://prod/node/00000000000000ab" && read.node?.name == "n1")
     #expect(read.notBefore == wall + .seconds(-Limits.certificateBackdateSeconds))
@@ -61,7 +61,7 @@ import Testing
       ("n1", [], 1, 36_501), ("n1", Array(repeating: "a", count: 65), 1, 5),
     ] as [(String, [String], UInt64, Int)])
   func bounds(_ name: String, _ hosts: [String], _ node: UInt64, _ days: Int) throws {
-    let authority = try ClusterAuthority.make(cluster: "prod", at: wall)
+    let authority = try ClusterCA.make(cluster: "prod", at: wall)
     let fault = #expect(throws: Fault.self) {
       try authority.issue(node: NodeID(node), name: name, hosts: hosts, days: days, at: wall)
     }
@@ -69,8 +69,8 @@ import Testing
   }
 
   @Test("files that do not belong together are refused") func mixed() throws {
-    let a = try ClusterAuthority.make(cluster: "prod", at: wall)
-    let b = try ClusterAuthority.make(cluster: "prod", at: wall)
+    let a = try ClusterCA.make(cluster: "prod", at: wall)
+    let b = try ClusterCA.make(cluster: "prod", at: wall)
     let node = try a.issue(node: NodeID(1), name: "n1", at: wall)
     for (certificate, key) in [
       (a.own.certificatePem, b.own.keyPem), (node.certificatePem, node.keyPem),
@@ -78,7 +78,7 @@ import Testing
       (a.own.certificatePem.dropLast(40) + [], a.own.keyPem),
     ] {
       let fault = #expect(throws: Fault.self) {
-        _ = try ClusterAuthority(certificatePem: certificate, keyPem: key)
+        _ = try ClusterCA(certificatePem: certificate, keyPem: key)
       }
       #expect(fault?.code == .badCertificate)
     }
@@ -92,7 +92,7 @@ import Testing
       (71 * 86_400, .endsSoon), (100 * 86_400, .endsSoon), (100 * 86_400 + 1, .expired),
     ] as [(Int64, Certificate.Age)])
   func age(_ seconds: Int64, _ age: Certificate.Age) throws {
-    let authority = try ClusterAuthority.make(cluster: "prod", at: wall)
+    let authority = try ClusterCA.make(cluster: "prod", at: wall)
     let node = try authority.issue(node: NodeID(1), name: "n1", days: 100, at: wall)
     #expect(node.certificate.age(at: wall + .seconds(seconds)) == age)
     let short = try authority.issue(node: NodeID(1), name: "n1", days: 3, at: wall)
@@ -100,7 +100,7 @@ import Testing
   }
 
   @Test("damaged bytes are refused or read, and never more") func damage() throws {
-    let authority = try ClusterAuthority.make(cluster: "prod", at: wall)
+    let authority = try ClusterCA.make(cluster: "prod", at: wall)
     let node = try authority.issue(
       node: NodeID(1), name: "n1", hosts: ["a.example.org", "10.0.0.1"], at: wall)
     let pem = node.certificatePem

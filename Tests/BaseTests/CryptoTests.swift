@@ -80,8 +80,8 @@ import Testing
       let path = directory + "/k.json"
       let alone = try SigningKeys.loadOrCreate(path: path, now: .zero)
       #expect(alone.edition == 0 && SigningKeys(decoding: alone.encoded) == nil)
-      let founded = alone.founding()
-      #expect(founded.edition == 1 && founded.founding().edition == 1)
+      let founded = alone.bootstrapped()
+      #expect(founded.edition == 1 && founded.bootstrapped().edition == 1)
       #expect(founded.activating().edition == 1, "nothing to activate")
       let announced = founded.announcing(.make(now: .zero))
       let next = try #require(announced.next)

@@ -32,7 +32,7 @@ import Testing
       ("data = “data”\n", "t:1:", "curly quote"), ("data = ‘data’\n", "t:1:", "curly quote"),
       ("data\u{a0}= \"x\"\n", "t:1:", "non-breaking"),
       ("data = \"C:\\Users\\x\"\n", "t:1:", "single quotes"),
-      ("data = \"a\"\nloops = 1\ndata = \"b\"\n", "t:3:", "data is there twice"),
+      ("data = \"a\"\nloops = 1\ndata = \"b\"\n", "t:3:", "data appears twice"),
       ("data: \"x\"\n", "t:1:", "with =, not with a colon"), ("data =\n", "t:1:", "no value"),
       ("insecure = True\n", "t:1:", "insecure = true"),
       ("cluster.seeds = [10.0.0.1:7400, n2:7400]\n", "t:1:", "texts in a list stand in quotes"),

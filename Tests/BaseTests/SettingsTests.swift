@@ -79,24 +79,27 @@ private func fault(_ body: () throws -> Void) -> Fault? {
       ),
       ("min_free = 1", "p.toml:1: unknown setting min_free; did you mean disk.min_free?"),
       ("zebra = 1", "p.toml:1: unknown setting zebra"),
-      ("grpc = 5000", "p.toml:1: grpc wants HOST:PORT or off, not 5000"),
-      ("grpc = \"5000\"", "p.toml:1: grpc wants HOST:PORT or off, not \"5000\""),
-      ("loops = \"2\"", "p.toml:1: loops wants a whole number from 0 to 55, not \"2\""),
-      ("loops = 256", "p.toml:1: loops wants a whole number from 0 to 55, not 256"),
-      ("insecure = \"true\"", "p.toml:1: insecure wants true or false, not \"true\""),
-      ("insecure = 1", "p.toml:1: insecure wants true or false, not 1"),
+      ("grpc = 5000", "p.toml:1: grpc requires HOST:PORT or off, not 5000"),
+      ("grpc = \"5000\"", "p.toml:1: grpc requires HOST:PORT or off, not \"5000\""),
+      ("loops = \"2\"", "p.toml:1: loops requires a whole number from 0 to 55, not \"2\""),
+      ("loops = 256", "p.toml:1: loops requires a whole number from 0 to 55, not 256"),
+      ("insecure = \"true\"", "p.toml:1: insecure requires true or false, not \"true\""),
+      ("insecure = 1", "p.toml:1: insecure requires true or false, not 1"),
       (
         "stall_timeout = 600",
-        "p.toml:1: stall_timeout wants a duration such as 10m, 90s or 250ms, not 600"
+        "p.toml:1: stall_timeout requires a duration such as 10m, 90s or 250ms, not 600"
       ),
       (
         "stall_timeout = 1.5",
-        "p.toml:1: stall_timeout wants a duration such as 10m, 90s or 250ms, not 1.5"
+        "p.toml:1: stall_timeout requires a duration such as 10m, 90s or 250ms, not 1.5"
       ),
-      ("auth = \"maybe\"", "p.toml:1: auth wants one of required, open, not \"maybe\""),
-      ("data = 1979-05-27", "p.toml:1: data wants a text, not a date, a time or a table in a list"),
-      ("data = [1, 2]", "p.toml:1: data wants a text, not a list of other things"),
-      ("[[data]]\nx = 1", "p.toml:1: data wants a text, not a list of other things"),
+      ("auth = \"maybe\"", "p.toml:1: auth requires one of required, open, not \"maybe\""),
+      (
+        "data = 1979-05-27",
+        "p.toml:1: data requires a text, not a date, a time or a table in a list"
+      ),
+      ("data = [1, 2]", "p.toml:1: data requires a text, not a list of other things"),
+      ("[[data]]\nx = 1", "p.toml:1: data requires a text, not a list of other things"),
     ])
   func wrongFile(_ toml: String, _ message: String) throws {
     let found = try #require(fault { _ = try read(toml: toml) })
@@ -148,10 +151,10 @@ private func fault(_ body: () throws -> Void) -> Fault? {
     arguments: [
       (
         ["POSTHOUSE_LOOPS": "many"], [],
-        "POSTHOUSE_LOOPS wants a whole number from 0 to 55, not \"many\""
+        "POSTHOUSE_LOOPS requires a whole number from 0 to 55, not \"many\""
       ),
-      ([:], ["--auth", "maybe"], "--auth wants one of required, open, not \"maybe\""),
-      ([:], ["--set", "loops=x"], "--set loops wants a whole number from 0 to 55, not \"x\""),
+      ([:], ["--auth", "maybe"], "--auth requires one of required, open, not \"maybe\""),
+      ([:], ["--set", "loops=x"], "--set loops requires a whole number from 0 to 55, not \"x\""),
       ([:], ["--set", "loop=1"], "--set: unknown setting loop; did you mean loops?"),
     ] as [([String: String], [String], String)])
   func wrongValues(_ environment: [String: String], _ arguments: [String], _ message: String) throws
@@ -203,7 +206,7 @@ private func fault(_ body: () throws -> Void) -> Fault? {
     "Settings that belong together are checked together",
     arguments: [
       (["--cert", "c"], "tls.cert and tls.key belong together"),
-      (["--grpc-tls", "127.0.0.1:1"], "grpc_tls wants a certificate"),
+      (["--grpc-tls", "127.0.0.1:1"], "grpc_tls requires a certificate"),
       (["--grpc", "off"], "grpc and grpc_tls are both off"),
       (["--set", "token.ttl=31d", "--set", "token.max_ttl=31d"], "token.max_ttl is at most 30d"),
       (["--set", "token.ttl=2d", "--set", "token.max_ttl=1d"], "token.ttl is at least 1s"),
@@ -365,7 +368,7 @@ private func fault(_ body: () throws -> Void) -> Fault? {
     #expect(typo?.code == .usage)
     #expect(typo?.detail == "unknown option --htpp; did you mean --http?")
     let word = fault { _ = try NodeStart.read(arguments: ["serve"], environment: [:]) }
-    #expect(word?.detail == "unexpected word \"serve\": posthoused takes options only")
+    #expect(word?.detail == "unexpected word \"serve\": posthoused accepts options only")
   }
 }
 

@@ -6,8 +6,8 @@ internal import Seeded
 
 /// The bugs that a run can plant in `Catalogue` and `ChangeGossip`.
 public enum CataloguePlant: String, CaseIterable, Sendable {
-  case staleRecordKept = "stale-record-kept"
-  case orphansKept = "orphans-kept"
+  case staleRecordRetained = "stale-record-kept"
+  case orphansRetained = "orphans-kept"
   case termsIgnored = "terms-ignored"
   case noGracePeriod = "no-grace-period"
   case failureForgotten = "failure-forgotten"
@@ -15,8 +15,8 @@ public enum CataloguePlant: String, CaseIterable, Sendable {
 
   var ofCatalogue: CatalogueSettings.Plant? {
     switch self {
-    case .staleRecordKept: .staleRecordKept
-    case .orphansKept: .orphansKept
+    case .staleRecordRetained: .staleRecordRetained
+    case .orphansRetained: .orphansRetained
     case .termsIgnored: .termsIgnored
     case .noGracePeriod: .noGracePeriod
     case .failureForgotten, .neverQuiet: nil

@@ -135,7 +135,7 @@ struct GroupTests {
   func expiry() {
     let rig = EngineRig()
     commit(rig, 1, 0, "a", GroupBytes.bundle([7]))
-    rig.pass(.seconds(Limits.welcomeKeptSeconds - 1))
+    rig.pass(.seconds(Limits.welcomeRetentionSeconds - 1))
     _ = rig.hear()
     rig.askWelcome(2, ref, 7)
     rig.pass(.seconds(1))
@@ -310,9 +310,9 @@ struct GroupTests {
   /// The void commits that deliveries name.
   func voids(_ said: [Effect]) -> [UInt64] {
     said.compactMap { effect in
-      guard case .deliver(_, _, let d) = effect, d.type == VoidNotice.type else { return nil }
+      guard case .deliver(_, _, let d) = effect, d.type == VoidMarker.type else { return nil }
       return SkytaleFrame.payload(of: d.frame).flatMap {
-        VoidNotice.commit(type: d.type, payload: d.frame.array($0.payload))
+        VoidMarker.commit(type: d.type, payload: d.frame.array($0.payload))
       }
     }
   }
@@ -378,7 +378,7 @@ struct GroupTests {
     rig.turn {
       $0.receivePublish(
         EngineRig.session(1), kind: .skytale, principal: EngineRig.principal("acme"), channel: ref,
-        Publication(frame: EngineRig.frame("12345678"), hasSuffix: true, type: VoidNotice.type),
+        Publication(frame: EngineRig.frame("12345678"), hasSuffix: true, type: VoidMarker.type),
         at: $1)
     }
     #expect(voids(rig.said) == [])

@@ -45,7 +45,7 @@ struct OrgLimitTests {
     rig.pass(.seconds(11))
     #expect(rig.engine.channelState(ref.id)?.oldest == 4)
     #expect(rig.engine.channelState(other.id)?.oldest == 1)
-    #expect(rig.engine.channelState(ref.id)?.bytesKept == UInt64(sum()))
+    #expect(rig.engine.channelState(ref.id)?.bytesStored == UInt64(sum()))
     rig.turn { $0.receiveDelete(ref, token: 1, at: $1) }
     #expect(sum() == 0)
   }

@@ -30,7 +30,7 @@ import Testing
       far.receiveOwner(of: ref, owner, into: &made)
     }
     made = []
-    let refusal = PublishOutcome.refused(NodeEngine.noMajority, winner: 0)
+    let refusal = PublishOutcome.refused(NodeEngine.noQuorum, winner: 0)
     far.receive(
       .event(id, .answer(0, token: token, mls: .none, refusal)), from: owner, into: &made)
     let isInDoubt = history != .firstTry

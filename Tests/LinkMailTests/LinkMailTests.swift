@@ -263,8 +263,8 @@ import Testing
       var bytes = batch.bytes
       #expect(count == 0 && bytes == 0)
       for i in 0..<40 as Range<UInt64> {
-        let hasRoom = batch.hasRoom(for: round * 100 + i, bytes: 20)
-        #expect(hasRoom)
+        let hasFreeSpace = batch.hasFreeSpace(for: round * 100 + i, bytes: 20)
+        #expect(hasFreeSpace)
         batch.append(sequence: round * 100 + i, .credit(SessionID(i), bytes: i))
       }
       count = batch.count
@@ -295,11 +295,11 @@ import Testing
       (8, Limits.linkBatchBytes),
     ]
     var room: [Bool] = []
-    for (sequence, bytes) in tries { room.append(batch.hasRoom(for: sequence, bytes: bytes)) }
+    for (sequence, bytes) in tries { room.append(batch.hasFreeSpace(for: sequence, bytes: bytes)) }
     #expect(room == [true, false, false, true, false])
     // One that is longer than a frame should be goes alone.
     _ = batch.take()
-    let alone = batch.hasRoom(for: 99, bytes: Limits.messageBytes)
+    let alone = batch.hasFreeSpace(for: 99, bytes: Limits.messageBytes)
     #expect(alone)
   }
 }

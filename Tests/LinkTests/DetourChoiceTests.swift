@@ -9,7 +9,7 @@ import Testing
   /// A choice with a patience of 500 ms, which ticks every 200 ms.
   private struct World {
     var now = Instant.zero
-    var choice = DetourChoice(patience: .milliseconds(500), at: .zero)
+    var choice = DetourChoice(timeout: .milliseconds(500), at: .zero)
     var isFar = false
     var pings: [Way: Int] = [:]
 

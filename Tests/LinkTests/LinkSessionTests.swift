@@ -166,7 +166,7 @@ import Testing
   @Test("When only one gives the other up, both learn that what they agreed is void")
   func oneGivesUp() {
     var impatient = LinkSession<Int>.Settings()
-    impatient.patience = .milliseconds(300)
+    impatient.timeout = .milliseconds(300)
     var world = LinkWorld(impatient, other: .init())
     for _ in 0..<3 { for i in 0..<2 { world.carry(to: i) } }
     world.isCut = true

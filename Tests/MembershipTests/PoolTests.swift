@@ -200,15 +200,15 @@ struct PoolTests {
       sender: Member(id: Pool.id(3), address: Pool.address(3)), message: .gossip,
       updates: [MemberUpdate(lie, by: Pool.id(3))])
     pool.act(0) { $0.receive(packet, at: $1, into: &$2) }
-    func isTold(_ pool: Pool) -> Bool {
+    func isAnnounced(_ pool: Pool) -> Bool {
       (0..<4).allSatisfy {
         let seen = pool.nodes[$0].engine?.member(Pool.id(4))
         return seen?.state == .alive && seen?.address == Pool.address(4)
           && (seen?.incarnation ?? 0) > 1 << 40
       }
     }
-    pool.run(milliseconds: 60_000, until: isTold)
-    #expect(isTold(pool))
+    pool.run(milliseconds: 60_000, until: isAnnounced)
+    #expect(isAnnounced(pool))
   }
 
   @Test("A member's load does not grow with the pool")

@@ -126,8 +126,8 @@ struct MetadataTests {
     #expect(bench.put("m/2", "here", lease: 7) == .failed(.noLease))
     bench.request(.watch(.all, from: 0), token: 5)
     bench.now = .zero + .seconds(9)
-    #expect(bench.ask(.keepAlive(lease: 1)) == .kept(lease: 1, seconds: 10, revision: 2))
-    #expect(bench.ask(.keepAlive(lease: 3)) == .kept(lease: 3, seconds: 0, revision: 2))
+    #expect(bench.ask(.keepAlive(lease: 1)) == .renewed(lease: 1, seconds: 10, revision: 2))
+    #expect(bench.ask(.keepAlive(lease: 3)) == .renewed(lease: 3, seconds: 0, revision: 2))
     bench.now = .zero + .seconds(18)
     bench.step { $0.receiveTick(at: $1, into: &$2) }
     #expect(bench.pending == nil && bench.wakes.last == .zero + .seconds(19))

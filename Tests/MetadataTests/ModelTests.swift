@@ -155,7 +155,7 @@ struct ModelRun {
       let lease = UInt64(1 + random.below(5))
       let alive = model.leases[lease]
       ask(.keepAlive(lease: lease))
-      guard case .kept(_, let seconds, _)? = bench.answers.last?.answer else { return }
+      guard case .renewed(_, let seconds, _)? = bench.answers.last?.answer else { return }
       if seconds > 0, let alive {
         model.leases[lease]?.until = bench.now + .seconds(Int64(alive.seconds))
       }

@@ -101,7 +101,7 @@ struct DialPatienceTests {
   @Test("An address that fails again and again is left alone for a while, longer each time")
   func waits() throws {
     let address = try Multiaddr("/ip4/127.0.0.1/tcp/1")
-    var patience = DialPatience()
+    var patience = DialTimeout()
     var now = Instant.zero
     var waits: [Int64] = []
     for _ in 0..<10 {

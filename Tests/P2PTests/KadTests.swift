@@ -155,10 +155,10 @@ struct KadTests {
         _ = try engine.answer(request, from: peer, at: "10.0.0.1", now: .zero)
       }
     }
-    #expect(engine.keptRecords == Limits.kadRecords / 8)
+    #expect(engine.storedRecordCount == Limits.kadRecords / 8)
     let request = KadMessage(.addProvider, [1], providers: [peers[8]])
     _ = try engine.answer(request, from: peers[8], at: "10.0.0.2", now: .zero)
-    #expect(engine.keptRecords == Limits.kadRecords / 8 + 1)
+    #expect(engine.storedRecordCount == Limits.kadRecords / 8 + 1)
   }
 
   @Test("A server that comes back without its records gets them again")
@@ -181,7 +181,7 @@ struct KadTests {
     network.act(server) { server, now, _ in
       _ = try? server.answer(
         KadMessage(.addProvider, key, providers: [agent]), from: agent, now: now)
-      #expect(server.keptRecords == 1)
+      #expect(server.storedRecordCount == 1)
     }
   }
 
@@ -194,7 +194,7 @@ struct KadTests {
     let place = [try Multiaddr("/ip4/10.0.0.1/tcp/1")]
     let lie = KadMessage(.addProvider, [1], providers: [KadPeer(other, at: place)])
     #expect(try engine.answer(lie, from: KadPeer(one, at: place), now: .zero) == nil)
-    #expect(engine.keptRecords == 0)
+    #expect(engine.storedRecordCount == 0)
     #expect(throws: PeerFault.nothingInCommon("kind of value for the DHT")) {
       try engine.answer(KadMessage(.putValue, [1]), from: KadPeer(one, at: place), now: .zero)
     }
@@ -237,6 +237,6 @@ struct KadTests {
   func reach(text: String, from tellers: [AddressReach]) throws {
     let address = try Multiaddr(text)
     #expect(
-      [.machine, .network, .world].filter { address.isCallable(whenToldFrom: $0) } == tellers)
+      [.machine, .network, .world].filter { address.isCallable(whenAdvertisedFrom: $0) } == tellers)
   }
 }

@@ -23,7 +23,7 @@ import Testing
       ("", "line 1, column 1: it ends too soon"),
       ("{\"a\":1,}", "line 1, column 8: there is a comma behind the last entry"),
       ("[\"é\",\n\"é\" 2]", "line 2, column 5: 2 is not expected here"),
-      ("{\"a\":1,\"a\":2}", "line 1, column 11: `a` is there twice"),
+      ("{\"a\":1,\"a\":2}", "line 1, column 11: `a` appears twice"),
       ("01", "line 1, column 1: a number begins with 0"),
       ("\"\\ud800\"", "line 1, column 8: \" is not expected here"),
       ("nul", "line 1, column 1: n is not expected here"),
@@ -32,14 +32,14 @@ import Testing
       ("\"a", "line 1, column 3: it ends too soon"),
     ])
   func refused(text: String, why: String) {
-    let trouble = #expect(throws: JsonTrouble.self) { try JsonReader.read(Array(text.utf8)) }
+    let trouble = #expect(throws: JsonSyntaxError.self) { try JsonReader.read(Array(text.utf8)) }
     #expect(trouble?.description == why)
   }
 
   @Test("is bounded in depth and number, whatever strangers send")
   func bounds() throws {
     let deep = String(repeating: "[", count: 100_000)
-    let trouble = #expect(throws: JsonTrouble.self) { try JsonReader.read(Array(deep.utf8)) }
+    let trouble = #expect(throws: JsonSyntaxError.self) { try JsonReader.read(Array(deep.utf8)) }
     #expect(trouble?.column == 34)
     let bounds = JsonBounds(values: 3)
     #expect(JsonValue(parsing: Array("[1,2]".utf8), within: bounds) != nil)

@@ -48,7 +48,7 @@ struct AgentApiTests {
     func tenant(_ org: String) throws -> String {
       let answer = Lock<Result<TokenReply, Fault>?>(nil)
       let request = TokenRequest(.admin(actor: "test"), .createTenant(org: org, withKey: true))
-      host.authority.submit(request, from: host.loops[1]) { result in
+      host.tokenHost.submit(request, from: host.loops[1]) { result in
         answer.withLock { $0 = result }
       }
       try awaitThat { answer.withLock { $0 != nil } }

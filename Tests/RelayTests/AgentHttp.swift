@@ -37,7 +37,7 @@ enum AgentHttp {
   static func client(_ endpoint: Endpoint, metadata: [(String, String)] = []) throws
     -> GrpcBlockingClient
   {
-    let dialer = isVersion3 ? try Http3Dialer(authority: files.get().certificate) : nil
+    let dialer = isVersion3 ? try Http3Dialer(caFile: files.get().certificate) : nil
     return try GrpcBlockingClient(endpoint, dialer: dialer, metadata: metadata)
   }
 }

@@ -336,7 +336,7 @@ import Token
   @Test(
     "What is no JSON is told with line, column and cause",
     arguments: [
-      ("{\"a\":1,\n \"a\":2}", "line 2, column 5: `a` is there twice"),
+      ("{\"a\":1,\n \"a\":2}", "line 2, column 5: `a` appears twice"),
       ("{'a':1}", "line 1, column 2: texts stand between"),
       ("{“a”:1}", "curly"), ("{\"a\":1,}", "comma behind the last"), ("{\"a\":1", "ends too soon"),
       ("// x\n{}", "no comments"),

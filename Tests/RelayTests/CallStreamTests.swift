@@ -23,7 +23,7 @@ struct CallStreamTests {
 
     init(takesStreams: Bool) throws {
       folders = [try TestFolder(), try TestFolder()]
-      let authority = try ClusterAuthority.make(cluster: "test", at: wallClock())
+      let authority = try ClusterCA.make(cluster: "test", at: wallClock())
       let contexts = try folders.enumerated().map { place, folder in
         try ClusterTlsContext(authority.certify(UInt64(place + 1), in: folder.path))
       }
@@ -97,7 +97,7 @@ struct CallStreamTests {
   @Test("Owners' connections are served on the other loops in turn, and unnamed ones on the first")
   func spread() throws {
     let folders = [try TestFolder(), try TestFolder()]
-    let authority = try ClusterAuthority.make(cluster: "test", at: wallClock())
+    let authority = try ClusterCA.make(cluster: "test", at: wallClock())
     let tls = try [0, 1].map {
       try ClusterTlsContext(authority.certify(UInt64($0 + 1), in: folders[$0].path))
     }

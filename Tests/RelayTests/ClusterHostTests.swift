@@ -256,7 +256,7 @@ struct ClusterHostTests {
     let cluster = try TestCluster()
     let first = try cluster.start(1)
     defer { first.drain() }
-    let stranger = try ClusterAuthority.make(cluster: "test", days: 30, at: cluster.wall)
+    let stranger = try ClusterCA.make(cluster: "test", days: 30, at: cluster.wall)
     try cluster.certify(2, by: stranger)
     let refused = #expect(throws: Fault.self) {
       try cluster.start(2, seeds: [first.addresses.cluster], patience: 2)

@@ -40,14 +40,14 @@ struct ClusterParkingTests {
     /// Asks the last node, and returns once the first has parked the call. The closure waits for the answer.
     func park(_ key: String, _ action: TokenAction) throws -> () throws -> Result<TokenReply, Fault>
     {
-      let before = cluster.on(0) { $0.authority.parkedCount }
+      let before = cluster.on(0) { $0.tokenHost.parkedCount }
       let answer = Lock<Result<TokenReply, Fault>?>(nil)
       let node = cluster.living.last!
-      node.authority.submit(TokenRequest(.bearer(key, peer: "p"), action), from: node.loops[1]) {
+      node.tokenHost.submit(TokenRequest(.bearer(key, peer: "p"), action), from: node.loops[1]) {
         result in
         answer.withLock { $0 = result }
       }
-      try awaitThat(10) { cluster.on(0) { $0.authority.parkedCount } > before }
+      try awaitThat(10) { cluster.on(0) { $0.tokenHost.parkedCount } > before }
       return {
         try awaitThat(10) { answer.withLock { $0 != nil } }
         return answer.withLock { $0! }
@@ -87,7 +87,7 @@ struct ClusterParkingTests {
 
     let moved = try scene.park(scene.owner, waiting)
     let slot = TenantID(org: scene.org).slot
-    cluster.on(0) { $0.authority.receiveDeparted([slot]) }
+    cluster.on(0) { $0.tokenHost.receiveDeparted([slot]) }
     guard case .pendingBatch(_, 0) = try moved().get() else { throw Fault(.internal) }
   }
 

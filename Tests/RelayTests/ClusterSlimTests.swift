@@ -22,10 +22,10 @@ struct ClusterSlimTests {
 
   /// Channels belong to the last node. Replays are off unless asked for: a late look for one would repeat the first messages.
   private func linked(
-    _ count: Int, loops: Int = 2, patience: Interval = .seconds(10), replays: Bool = false
+    _ count: Int, loops: Int = 2, timeout: Interval = .seconds(10), replays: Bool = false
   ) throws -> LinkedNodes {
     var settings = LinkedNodes.LinkSettings()
-    settings.patience = patience
+    settings.timeout = timeout
     let cluster = try LinkedNodes(count, loops: loops, settings: settings, replays: replays)
     #expect(cluster.waitUntilUp())
     return cluster
@@ -130,7 +130,7 @@ struct ClusterSlimTests {
   @Test(
     "A node out of reach has no subscribers, is not waited for, and has them again when it is back")
   func unreachable() throws {
-    let cluster = try linked(2, patience: .milliseconds(300))
+    let cluster = try linked(2, timeout: .milliseconds(300))
     let reader = try app(cluster, 0, .slimA, 1)
     let writer = try app(cluster, 1, .slimA, 2)
     try reader.join(reader.name)
@@ -161,7 +161,7 @@ struct ClusterSlimTests {
     "Members get the messages that their node has missed, in order",
     arguments: families)
   func missed(family: Family) throws {
-    let cluster = try linked(2, patience: .milliseconds(300))
+    let cluster = try linked(2, timeout: .milliseconds(300))
     let group = Self.group(family)
     let members = try (0..<4 as Range<UInt64>).map { try app(cluster, 0, family, 10 + $0) }
     let writer = try app(cluster, 1, family, 1)
@@ -304,8 +304,8 @@ struct ClusterSlimTests {
     }
     sender.start()
     var got = 0
-    func next(within patience: Interval) throws -> Bool {
-      guard try reader.next(within: patience) != nil else { return false }
+    func next(within timeout: Interval) throws -> Bool {
+      guard try reader.next(within: timeout) != nil else { return false }
       got += 1
       read.value = got
       return true
@@ -332,7 +332,7 @@ struct ClusterSlimTests {
 
   @Test("Members of a group whose owner is gone hear each other, without the archive")
   func ownerGone() throws {
-    let cluster = try linked(3, patience: .milliseconds(300))
+    let cluster = try linked(3, timeout: .milliseconds(300))
     let group = Self.group(.slimA)
     cluster.stop(2)
     let far = cluster.nodes.prefix(2).flatMap(\.host.shards)

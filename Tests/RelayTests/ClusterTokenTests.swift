@@ -260,7 +260,7 @@ struct ClusterTokenTests {
     let readers = try (0..<3).map { try cluster.reader($0, try cluster.jwt($0, guestKey), channel) }
     let tenant = TenantID(org: owner)
     let id = ChannelID(family: .skytale, name: channel)
-    let grant = Notice.Subject.grant(id, TenantID(org: guest))
+    let grant = RevocationEntry.Subject.grant(id, TenantID(org: guest))
     let row = GrantRow.key(channel: id, tenant: TenantID(org: guest))
 
     func depart(_ place: Int) -> [Row] {
@@ -272,16 +272,16 @@ struct ClusterTokenTests {
             return true
           }
         }
-        tokens.authority.receiveDeparted([tenant.slot])
+        tokens.tokenHost.receiveDeparted([tenant.slot])
         return rows
       }
     }
 
     let rows = depart(0)
     #expect(!rows.isEmpty)
-    cluster.on(1) { $0.authority.receiveArrived(tenant.slot, rows, after: nil) }
-    #expect(cluster.on(1) { $0.authority.knows(tenant) && $0.revocations.board.own.stands(grant) })
-    #expect(cluster.on(0) { !$0.authority.knows(tenant) && $0.revocations.board.own.stands(grant) })
+    cluster.on(1) { $0.tokenHost.receiveArrived(tenant.slot, rows, after: nil) }
+    #expect(cluster.on(1) { $0.tokenHost.knows(tenant) && $0.revocations.board.own.stands(grant) })
+    #expect(cluster.on(0) { !$0.tokenHost.knows(tenant) && $0.revocations.board.own.stands(grant) })
     try awaitThat(10) { cluster.on(0) { !$0.revocations.board.own.stands(grant) } }
     // Notices travel in the order of the calls that follow them.
     for place in 0..<3 { _ = try cluster.bearer(place, guestKey, .account(org: nil)) }
@@ -293,7 +293,7 @@ struct ClusterTokenTests {
     }
 
     // The way back is lost.
-    cluster.on(1) { $0.authority.receiveDeparted([tenant.slot]) }
+    cluster.on(1) { $0.tokenHost.receiveDeparted([tenant.slot]) }
     for reader in readers { #expect(cluster.end(of: reader.1) == .permissionDenied) }
     for place in 0..<3 {
       try awaitThat(5) { try cluster.nodes[place].store.get(.state, key: row) == nil }
@@ -341,7 +341,7 @@ struct ClusterTokenTests {
     let key = try cluster.tenant(0, cluster.org(at: 1, "rot"))
     let before = cluster.nodes[0].context.signing.value.current.kid
     let done = Lock<Result<String, Fault>?>(nil)
-    cluster.nodes[2].authority.rotateSigningKey { result in done.withLock { $0 = result } }
+    cluster.nodes[2].tokenHost.rotateSigningKey { result in done.withLock { $0 = result } }
     var tokens: [String] = []
     let end = Timestamp.now() + .seconds(20)
     while Timestamp.now() < end {

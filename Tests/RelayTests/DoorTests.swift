@@ -39,7 +39,7 @@ struct DoorTests {
 
     func ask(_ caller: TokenCaller, _ action: TokenAction) throws -> TokenReply {
       let answer = Lock<Result<TokenReply, Fault>?>(nil)
-      host.authority.submit(TokenRequest(caller, action), from: host.loops[1]) { result in
+      host.tokenHost.submit(TokenRequest(caller, action), from: host.loops[1]) { result in
         answer.withLock { $0 = result }
       }
       try awaitThat { answer.withLock { $0 != nil } }

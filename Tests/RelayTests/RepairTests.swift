@@ -115,7 +115,9 @@ import Testing
     try toggleFork()
     let file = URL(filePath: cluster.data(1) + "/runs/00000001.run")
     try Data(count: try Data(contentsOf: file).count).write(to: file)
-    try cluster.until("the fork is reported") { says("\(name) differs from the copy on n1 and n3") }
+    try cluster.until("the fork is reported") {
+      says("\(name) differs from the replica on n1 and n3")
+    }
     try cluster.until("no copy is taken") { says("n1 has other rows") }
     try toggleFork()
     try cluster.until("repaired", seconds: 120) {

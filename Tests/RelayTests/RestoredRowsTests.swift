@@ -52,7 +52,7 @@ import Testing
 
     try DiskStart.noteRestore(BackupMark(taken: Timestamp.now()), in: store)
     let left = try SlotMoveRow.all(in: store)
-    #expect(left.intents.isEmpty && left.copies.isEmpty)
+    #expect(left.intents.isEmpty && left.incoming.isEmpty)
     #expect(try ReplicaRows.all(in: store).mapValues(\.state) == [1: .consistent, 2: .partial])
     func start(isBackup: Bool = false, isSynced: Bool = false, boot: String = "a") throws
       -> RecoveryRow

@@ -8,7 +8,7 @@ import Token
 
 @Suite("Revocation logs between nodes") struct RevocationWireTests {
   private static let tenant = TenantID(.max - 1)
-  private static let notices: [Notice] =
+  private static let notices: [RevocationEntry] =
     [
       .keyEnded(tenant, RecordID(7)), .slow(tenant),
       .granted(ChannelID(high: .max, low: 9), tenant, org: "acme"),
@@ -20,11 +20,11 @@ import Token
   @Test("Every kind of notice arrives as it was sent", arguments: RevocationWire.allCases)
   func roundTrip(_ wire: RevocationWire) {
     let lines = Self.notices.flatMap {
-      [NoticeLine($0, stands: true), NoticeLine($0, stands: false)]
+      [RevocationLine($0, stands: true), RevocationLine($0, stands: false)]
     }
-    let page = NoticePage(epoch: .max, from: 3, to: 15, lines: lines, more: true)
+    let page = RevocationPage(epoch: .max, from: 3, to: 15, lines: lines, more: true)
     #expect(wire.page(wire.encode(page)) == page)
-    let query = NoticeQuery(epoch: .max, after: 15)
+    let query = RevocationQuery(epoch: .max, after: 15)
     #expect(wire.query(wire.encode(query)) == query)
   }
 
@@ -32,15 +32,16 @@ import Token
     "A page that moves no reader on, or breaks a bound, is refused",
     arguments: RevocationWire.allCases)
   func malformed(_ wire: RevocationWire) {
-    let slow = NoticeLine(.slow(Self.tenant), stands: true)
+    let slow = RevocationLine(.slow(Self.tenant), stands: true)
     let org = String(repeating: "a", count: Limits.channelNameBytes + 1)
-    let long = NoticeLine(.granted(ChannelID(high: 1, low: 2), Self.tenant, org: org), stands: true)
-    let crowd = Array(repeating: slow, count: NoticeBook.pageLines + 1)
+    let long = RevocationLine(
+      .granted(ChannelID(high: 1, low: 2), Self.tenant, org: org), stands: true)
+    let crowd = Array(repeating: slow, count: RevocationLog.pageLines + 1)
     for page in [
-      NoticePage(epoch: 1, from: 3, to: 3, lines: [], more: true),
-      NoticePage(epoch: 1, from: 3, to: 2, lines: [], more: false),
-      NoticePage(epoch: 1, from: 0, to: 1, lines: [long], more: false),
-      NoticePage(epoch: 1, from: 0, to: 9_999, lines: crowd, more: false),
+      RevocationPage(epoch: 1, from: 3, to: 3, lines: [], more: true),
+      RevocationPage(epoch: 1, from: 3, to: 2, lines: [], more: false),
+      RevocationPage(epoch: 1, from: 0, to: 1, lines: [long], more: false),
+      RevocationPage(epoch: 1, from: 0, to: 9_999, lines: crowd, more: false),
     ] {
       #expect(wire.page(wire.encode(page)) == nil)
     }
@@ -54,7 +55,7 @@ import Token
     let question = RevokedQuestion(since: Instant(nanoseconds: 5), highest: 6, after: [7])
     #expect(question.encoded == head + key)
     #expect(try RevokedQuestion(decoding: head + key) == question)
-    let lines = [NoticeLine(.slow(Self.tenant), stands: true)]
+    let lines = [RevocationLine(.slow(Self.tenant), stands: true)]
     let answer = RevokedAnswer(
       lacksSince: question.since, highest: 6, next: [7], signingKeys: [8], lines: lines)
     let start: [[UInt8]] = [head, [1], key, [0, 0, 0, 1, 8]]
@@ -67,12 +68,12 @@ import Token
   @Test("Guests' names arrive, but not at a released node") func guests() {
     let org = String(repeating: "a", count: 63) + "@relay.example.org"
     let lines = [
-      Notice.keyEnded(Self.tenant, RecordID(7), guest: org),
+      RevocationEntry.keyEnded(Self.tenant, RecordID(7), guest: org),
       .granted(ChannelID(high: 1, low: 2), Self.tenant, org: org),
-    ].map { NoticeLine($0, stands: true) }
-    let page = NoticePage(epoch: 1, from: 0, to: 2, lines: lines, more: false)
+    ].map { RevocationLine($0, stands: true) }
+    let page = RevocationPage(epoch: 1, from: 0, to: 2, lines: lines, more: false)
     let read = [RevocationWire.messages, .released].map { $0.page($0.encode(page))?.lines }
-    #expect(read == [lines, [NoticeLine(.keyEnded(Self.tenant, RecordID(7)), stands: true)]])
+    #expect(read == [lines, [RevocationLine(.keyEnded(Self.tenant, RecordID(7)), stands: true)]])
   }
 
   @Test("A notice of a later version is passed over, and the reader moves on")
@@ -81,6 +82,6 @@ import Token
       epoch: 1, through: 2,
       notices: [ClusterNotice(kind: .init(rawValue: 99)), ClusterNotice(kind: .slow, tenant: 5)])
     let page = RevocationWire.messages.page(sent.encoded())
-    #expect(page?.to == 2 && page?.lines == [NoticeLine(.slow(TenantID(5)), stands: true)])
+    #expect(page?.to == 2 && page?.lines == [RevocationLine(.slow(TenantID(5)), stands: true)])
   }
 }

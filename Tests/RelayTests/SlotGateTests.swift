@@ -85,7 +85,7 @@ struct SlotGateTests {
     let own = NodeID(2)
     let gate = try #require(node.cluster?.moves?.gate)
     let links = try #require(node.links)
-    let tokens = try #require(node.authority.cluster)
+    let tokens = try #require(node.tokenHost.cluster)
     let tenant = (0...).lazy.map { TenantID(org: "org\($0)") }.first {
       cluster.place(of: $0.slot) == 1
     }!

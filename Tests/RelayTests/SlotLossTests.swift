@@ -100,7 +100,7 @@ struct SlotLossTests {
     try cluster.start(again: 1)
     #expect(known(1) == .known)
     // The others keep no word back from it, nor it from them.
-    let tokens = try #require(cluster.nodes[1].authority.cluster)
+    let tokens = try #require(cluster.nodes[1].tokenHost.cluster)
     try cluster.until("all are heard") {
       tokens.loop.call { tokens.recovery.unheard.isEmpty } ?? false
     }

@@ -478,7 +478,7 @@ struct SlotMoveTests {
   ) -> Result<TokenReply, Fault> {
     let answer = Handoff<Result<TokenReply, Fault>>()
     let node = cluster.nodes[place]
-    node.authority.submit(TokenRequest(caller, action), from: node.loops[1]) { answer.put($0) }
+    node.tokenHost.submit(TokenRequest(caller, action), from: node.loops[1]) { answer.put($0) }
     guard case .element(let result) = answer.take(timeout: .seconds(20)) else {
       return .failure(Fault(.deadlineExceeded))
     }

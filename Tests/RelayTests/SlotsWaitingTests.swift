@@ -108,7 +108,7 @@ struct SlotsWaitingTests {
     var waiting = filled([(.empty, 0..<3), (.large, 3..<5)], to: back)
     fill(&waiting, [(.empty, 200..<203)], to: other)
     var taken: [NodeID: Places] = [:]
-    waiting.noteAway(back, at: .zero + .seconds(20))
+    waiting.noteDown(back, at: .zero + .seconds(20))
     #expect(leave(&waiting, to: back, &taken, after: 20) == [3, 4])
     #expect(leave(&waiting, to: other, &taken, after: 20) == [200, 201, 202])
     #expect(leave(&waiting, to: back, &taken, after: 21) == [0, 1, 2])

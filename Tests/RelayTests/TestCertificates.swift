@@ -4,7 +4,7 @@ import FoundationEssentials
 import Report
 import Tls
 
-extension ClusterAuthority {
+extension ClusterCA {
   /// Writes the files of `posthouse tls issue --out` for node `n<number>`, whose id is its number by default.
   @discardableResult
   func certify(
@@ -14,7 +14,7 @@ extension ClusterAuthority {
     let made = try issue(node: NodeID(id ?? number), name: "n\(number)", days: days, at: wall)
     try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
     let files = ClusterTlsContext.Files(directory: directory)
-    try PrivateFile.write(files.authority, own.certificatePem)
+    try PrivateFile.write(files.caFile, own.certificatePem)
     try PrivateFile.write(files.certificate, made.certificatePem)
     try PrivateFile.write(files.key, made.keyPem)
     return files

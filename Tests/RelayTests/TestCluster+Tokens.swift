@@ -85,7 +85,7 @@ extension TestCluster {
     let signal = Signal()
     let node = nodes[place]
     // From another loop, as streams do it.
-    node.authority.submit(TokenRequest(caller, action), from: node.loops[1]) { result in
+    node.tokenHost.submit(TokenRequest(caller, action), from: node.loops[1]) { result in
       answer.withLock { $0 = result }
       signal.raise()
     }
@@ -102,7 +102,7 @@ extension TestCluster {
     let signal = Signal()
     let node = nodes[place]
     node.loops[0].post {
-      let value = work(node.authority.cluster!)
+      let value = work(node.tokenHost.cluster!)
       answer.withLock { $0 = value }
       signal.raise()
     }

@@ -16,7 +16,7 @@ import Tls
 /// Real nodes of one cluster in this process. Node `n1` has the id 1 and the place 0 in `nodes`.
 final class TestCluster: @unchecked Sendable {
   let folder: TestFolder
-  let authority: ClusterAuthority
+  let authority: ClusterCA
   let wall = Timestamp.now()
   /// The nodes' log lines.
   let lines = Lock("")
@@ -32,7 +32,7 @@ final class TestCluster: @unchecked Sendable {
     self.settings = settings
     self.seams = seams
     folder = try TestFolder()
-    authority = try ClusterAuthority.make(
+    authority = try ClusterCA.make(
       cluster: "test", days: 3_000, at: wall + .seconds(-100 * 86_400))
     for place in 0..<count { nodes.append(try start(place: place)) }
     if count > 0 { try settle() }
@@ -47,7 +47,7 @@ final class TestCluster: @unchecked Sendable {
   /// A certificate of `n1` and so on, with the number as its id, unless it says otherwise.
   @discardableResult
   func certify(
-    _ number: UInt64, by other: ClusterAuthority? = nil, id: UInt64? = nil,
+    _ number: UInt64, by other: ClusterCA? = nil, id: UInt64? = nil,
     at wall: Instant? = nil, days: Int = 30
   ) throws -> ClusterTlsContext.Files {
     try (other ?? authority).certify(

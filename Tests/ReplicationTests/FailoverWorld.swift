@@ -7,7 +7,7 @@ import Seeded
 /// Faults of a host that the invariants must notice.
 enum FailoverPlant: CaseIterable {
   /// The owner answers as soon as its own log has a message.
-  case answerBeforeMajority
+  case answerBeforeQuorum
   /// A follower takes changes in spite of its promise.
   case promiseIgnored
   /// A restart forgets the promise.
@@ -102,7 +102,7 @@ struct FailoverWorld {
     let followers = nodes[id]!.map.followers(of: 0)
     if followers.contains(follower) { copy(from: id, to: follower) }
     let votes = followers.map { nodes[id]!.confirmed[$0].map(ReplicaVote.has) ?? .missing }
-    let count = plant == .answerBeforeMajority ? .max : ReplicaVote.quorum(of: votes) ?? 0
+    let count = plant == .answerBeforeQuorum ? .max : ReplicaVote.quorum(of: votes) ?? 0
     let released = nodes[id]!.log.prefix(Int(clamping: count))
     if released.starts(with: answered) {
       answered = Array(released)

@@ -71,7 +71,7 @@ import Testing
     var health = FollowerHealth()
     health.declinesSlots = true
     #expect(!health.isSteady(at: time(9)) && !health.isBehind(at: time(9)))
-    #expect(health.isAway(at: time(9), called: nil, hasRequest: false))
+    #expect(health.isUnreachable(at: time(9), called: nil, hasRequest: false))
   }
 
   @Test("A full disk accepts slots after a margin and a hold-down time that doubles on a relapse")

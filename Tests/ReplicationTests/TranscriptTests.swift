@@ -151,7 +151,7 @@ private struct Replicas {
   mutating func repeated() {
     fillWindows()
     #expect(replicas.deliver(to: b, losingAnswer: true) + replicas.deliver(to: b) == [])
-    #expect(replicas.advance(milliseconds: Limits.copyRetryMilliseconds) == ["n2 gets [5]"])
+    #expect(replicas.advance(milliseconds: Limits.replicationRetryMilliseconds) == ["n2 gets [5]"])
     #expect(replicas.deliver(to: b) == ["committed [5]", "n2 gets [6]"])
     #expect(replicas.deliver(to: b) == ["committed [6]"])
   }

@@ -75,8 +75,8 @@ struct HandOverTests {
     let tooLarge = hold.hold(0, bytes: Limits.moveHeldBytes + 1)
     #expect(!tooLarge)
     for number in 0..<Limits.moveHeldMessages {
-      let isKept = hold.hold(number, bytes: 1)
-      #expect(isKept)
+      let isRetained = hold.hold(number, bytes: 1)
+      #expect(isRetained)
     }
     let tooMany = hold.hold(0, bytes: 1)
     #expect(!tooMany && hold.take() == Array(0..<Limits.moveHeldMessages))
@@ -86,8 +86,8 @@ struct HandOverTests {
     let isMore = large.hold(2, bytes: 1)
     #expect(isLarge && !isMore && large.items == [1])
     // The time of another holding.
-    let isKept = small.hold(3, bytes: 9)
-    #expect(isKept && small.expire(6) == [] && !small.hasGivenUp && small.items == [3])
+    let isRetained = small.hold(3, bytes: 9)
+    #expect(isRetained && small.expire(6) == [] && !small.hasGivenUp && small.items == [3])
     #expect(small.expire(7) == [3] && small.hasGivenUp)
     let isLate = small.hold(4, bytes: 1)
     #expect(!isLate && small.items == [])
@@ -96,23 +96,23 @@ struct HandOverTests {
   @Test("What is held goes on waiting when the slot is held anew, for no longer than before")
   func heldAnew() {
     var hold = SlotHold<Int>(serial: 7, mostItems: 9, mostBytes: 10)
-    var isKept = hold.hold(1, bytes: 8)
-    #expect(isKept)
+    var isRetained = hold.hold(1, bytes: 8)
+    #expect(isRetained)
     var next = SlotHold(serial: 8, after: hold, mostItems: 9, mostBytes: 10)
-    isKept = next.hold(2, bytes: 3)
-    #expect(!isKept)
-    isKept = next.hold(2, bytes: 2)
-    #expect(isKept && next.items == [1, 2])
+    isRetained = next.hold(2, bytes: 3)
+    #expect(!isRetained)
+    isRetained = next.hold(2, bytes: 2)
+    #expect(isRetained && next.items == [1, 2])
     // A third holding: the times of all of them come in their order.
     var third = SlotHold(serial: 9, after: next, mostItems: 9, mostBytes: 10)
     #expect(third.expire(6) == [] && third.expire(7) == [1] && !third.hasGivenUp)
-    isKept = third.hold(3, bytes: 8)
-    #expect(isKept && third.expire(7) == [] && third.items == [2, 3])
+    isRetained = third.hold(3, bytes: 8)
+    #expect(isRetained && third.expire(7) == [] && third.items == [2, 3])
     #expect(third.expire(8) == [2] && third.expire(9) == [3] && third.hasGivenUp)
     // A hold that has given up holds nothing; the next does.
     var last = SlotHold(serial: 10, after: third)
-    isKept = last.hold(5, bytes: 1)
-    #expect(isKept && last.take() == [5])
+    isRetained = last.hold(5, bytes: 1)
+    #expect(isRetained && last.take() == [5])
   }
 
   @Test("An intent found at start waits for a map as new as the try")

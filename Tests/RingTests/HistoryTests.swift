@@ -96,7 +96,7 @@ struct History {
     var wanted = nodes
     let dies = random.below(4) == 0
     for var node in ledger.current.nodes where !nodes.contains(where: { $0.id == node.id }) {
-      if ledger.current.load(of: node.id).copies == 0 { continue }
+      if ledger.current.load(of: node.id).replicaCount == 0 { continue }
       node.state = dies ? .gone : .draining
       wanted.append(node)
     }
@@ -116,20 +116,20 @@ struct History {
   }
 
   private mutating func check(_ plan: RingPlan, _ before: RingMap) {
-    let takers = plan.nodes.filter(\.takesSlots)
+    let takers = plan.nodes.filter(\.acceptsSlots)
     let weights = takers.reduce(0) { $0 + $1.weight }
     sums.plans += 1
     checkWhole(plan, Set(takers.map(\.id)), takers)
     var base: [NodeID: Int] = [:]
     var now: [NodeID: Int] = [:]
-    var copies: [NodeID: Int] = [:]
+    var replicaCount: [NodeID: Int] = [:]
     for slot in plan.placements.indices {
       let held = before.intended(UInt16(slot)).owner
       base[takers.contains { $0.id == held } ? held : before.owner(of: UInt16(slot)), default: 0] +=
         1
       now[plan.placements[slot].owner, default: 0] += 1
       for node in [plan.placements[slot].owner] + plan.placements[slot].followers {
-        copies[node, default: 0] += 1
+        replicaCount[node, default: 0] += 1
       }
     }
     // Owners: within one slot of the share, always. The least movement: what all could keep of what they have.
@@ -147,7 +147,7 @@ struct History {
       if (base[node.id] ?? 0) > whole, Double(whole) < share { wouldRoundUp += 1 }
     }
     kept += min(extra, wouldRoundUp)
-    checkCopies(plan, takers, copies, weights)
+    checkCopies(plan, takers, replicaCount, weights)
     let stayed = plan.placements.indices.count { slot in
       let held = before.intended(UInt16(slot)).owner
       let from = takers.contains { $0.id == held } ? held : before.owner(of: UInt16(slot))
@@ -155,17 +155,17 @@ struct History {
     }
     sums.leastMoved += before.slotCount - kept
     sums.moved += before.slotCount - stayed
-    if before.version > 0 { countCopies(plan, before, copies) }
+    if before.version > 0 { countCopies(plan, before, replicaCount) }
   }
 
   /// Copies are off by more than one and 2 % only where the plan says so, and why.
   private mutating func checkCopies(
-    _ plan: RingPlan, _ takers: [RingNode], _ copies: [NodeID: Int], _ weights: Int
+    _ plan: RingPlan, _ takers: [RingNode], _ replicaCount: [NodeID: Int], _ weights: Int
   ) {
     let all = min(plan.replicas, takers.count) * plan.base.slotCount
     let off = takers.count { node in
       let share = Double(all * node.weight) / Double(weights)
-      return abs(Double(copies[node.id] ?? 0) - share) > max(1, share / 50) + 0.001
+      return abs(Double(replicaCount[node.id] ?? 0) - share) > max(1, share / 50) + 0.001
     }
     if off > 0 { sums.uneven += 1 }
     var said = 0
@@ -206,7 +206,7 @@ struct History {
   }
 
   private mutating func countCopies(
-    _ plan: RingPlan, _ before: RingMap, _ copies: [NodeID: Int]
+    _ plan: RingPlan, _ before: RingMap, _ replicaCount: [NodeID: Int]
   ) {
     var had: [NodeID: Int] = [:]
     for slot in plan.placements.indices {
@@ -216,6 +216,6 @@ struct History {
       let now = [plan.placements[slot].owner] + plan.placements[slot].followers
       sums.copied += now.count { !holders.contains($0) }
     }
-    for (node, count) in copies { sums.leastCopied += max(0, count - (had[node] ?? 0)) }
+    for (node, count) in replicaCount { sums.leastCopied += max(0, count - (had[node] ?? 0)) }
   }
 }

@@ -133,7 +133,7 @@ struct MapTests {
     var ledger = try Self.ledger(nodes: 10)
     for n in 1...10 {
       let load = ledger.current.load(of: NodeID(UInt64(n)))
-      #expect((409...410).contains(load.owned) && (1_228...1_229).contains(load.copies))
+      #expect((409...410).contains(load.owned) && (1_228...1_229).contains(load.replicaCount))
     }
     try ledger.stage(Self.node(11, zone: "z1"))
     #expect(try ledger.plan().moves.count == 372)

@@ -61,7 +61,7 @@ struct RegionTests {
     try ledger.bind("acme", preparedAt: ledger.current.revision, used: [:], slots: slots)
     let plan = try ledger.plan()
     #expect(plan.moves.count <= slots + before.nodes.count && plan.abandoned.isEmpty)
-    #expect(plan.standings.map(\.state) == [.kept] && plan.notes.isEmpty)
+    #expect(plan.standings.map(\.state) == [.satisfied] && plan.notes.isEmpty)
     try Self.settle(&ledger)
     let mine = try #require(ledger.current.regions["acme"]).channels
     #expect(mine.slots.count == slots && mine.contains(Self.slot("acme")))
@@ -120,7 +120,7 @@ struct RegionTests {
       try Self.settle(&ledger, allowingLoss: true)
       #expect(Self.regions(of: "acme", ledger.current) == ["eu"])
       #expect(Self.regions(of: "globex", ledger.current) == ["us"])
-      #expect(ledger.current.standings.map(\.state) == [.kept, .kept])
+      #expect(ledger.current.standings.map(\.state) == [.satisfied, .satisfied])
     }
   }
 
@@ -183,7 +183,7 @@ struct RegionTests {
     try Self.settle(&ledger)
     #expect(ledger.current.standings.map(\.state) == [.broken])
     #expect(
-      ledger.current.standings.first?.trouble
+      ledger.current.standings.first?.problem
         == .outsideRegion(tenant: "acme", region: "eu", nodes: ["n1"], hasTakers: false))
     try ledger.stage(Self.node(4, "eu"))
     try Self.settle(&ledger)

@@ -53,7 +53,7 @@ struct SpreadTests {
     before = ledger
     try ledger.add("r0")
     try RegionTests.settle(&ledger)
-    let share = ledger.current.load(of: NodeID(10)).copies
+    let share = ledger.current.load(of: NodeID(10)).replicaCount
     #expect(Self.copied(from: before, to: ledger) <= share * 105 / 100)
   }
 

@@ -131,14 +131,14 @@ struct RingSession {
         + "\(plan.cancelled) stay after all, \(plan.founded) are new, \(plan.abandoned.count) lost; "
         + "\(plan.newCopies) new copies"
     ]
-    let weights = plan.nodes.filter(\.takesSlots).reduce(0) { $0 + $1.weight }
+    let weights = plan.nodes.filter(\.acceptsSlots).reduce(0) { $0 + $1.weight }
     for node in plan.nodes {
-      let share = node.takesSlots ? plan.base.slotCount * node.weight * 10 / weights : 0
+      let share = node.acceptsSlots ? plan.base.slotCount * node.weight * 10 / weights : 0
       let then = plan.load(of: node.id)
       let now = plan.base.load(of: node.id)
       lines.append(
         "\(node.name) \(node.zone) \(node.weight) \(node.state): owns \(now.owned) -> \(then.owned) of "
-          + "\(share / 10).\(share % 10), copies \(now.copies) -> \(then.copies)")
+          + "\(share / 10).\(share % 10), copies \(now.replicaCount) -> \(then.replicaCount)")
     }
     var pairs: [String: [String]] = [:]
     for move in plan.moves {
@@ -177,7 +177,7 @@ struct RingSession {
       + map.nodes.map { node in
         let load = map.load(of: node.id)
         return
-          "\(node.name) \(node.zone) \(node.weight) \(node.state): owns \(load.owned), holds \(load.copies)"
+          "\(node.name) \(node.zone) \(node.weight) \(node.state): owns \(load.owned), holds \(load.replicaCount)"
       }
   }
 }

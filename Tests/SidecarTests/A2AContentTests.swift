@@ -118,8 +118,9 @@ import WellKnownMessages
       let chunk = AnycastStreamChunk(artifactID: "a", data: data, isLast: data == all.last)
       _ = pieces.receive(AnycastSubscribeTaskStreamResponse(event: .streamChunk(chunk)))
     }
-    #expect(pieces.kept[0].parts[0].content == .rawPart(AnycastRawPart(data: all.flatMap { $0 })))
-    #expect(pieces.kept[0].parts[0].metadata == ["b": "c"])
+    #expect(
+      pieces.retained[0].parts[0].content == .rawPart(AnycastRawPart(data: all.flatMap { $0 })))
+    #expect(pieces.retained[0].parts[0].metadata == ["b": "c"])
   }
 
   @Test("gRPC bodies have the bounds of JSON bodies")

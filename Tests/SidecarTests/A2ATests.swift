@@ -240,7 +240,7 @@ private func change(
           AnycastStreamChunk(artifactID: "a", data: Array(data), isLast: number == 2)))
     }
     #expect(told == ["t", "íme ", "🕰"])
-    #expect(pieces.kept.first?.parts[0].content == .textPart(AnycastTextPart(text: "tíme 🕰")))
+    #expect(pieces.retained.first?.parts[0].content == .textPart(AnycastTextPart(text: "tíme 🕰")))
   }
 
   @Test("An artifact is kept whole or not at all")
@@ -256,11 +256,11 @@ private func change(
         _ = pieces.receive(AnycastSubscribeTaskStreamResponse(event: .streamChunk(chunk)))
       }
     }
-    receive("a", [1_000, Limits.a2aKeptBytes, 10])
-    #expect(pieces.kept.isEmpty && pieces.keptBytes == 0)
+    receive("a", [1_000, Limits.a2aRetainedBytes, 10])
+    #expect(pieces.retained.isEmpty && pieces.retainedBytes == 0)
     receive("b", [100, 20])
     receive("b", [7])
-    #expect(pieces.kept.map(\.artifactID) == ["b"] && pieces.keptBytes == 7)
+    #expect(pieces.retained.map(\.artifactID) == ["b"] && pieces.retainedBytes == 7)
   }
 }
 
@@ -328,7 +328,7 @@ private func change(
     guard
       case .send(let sent, _) = try A2AOperation.send.call(parameters, .anycast, isStrict: false)
     else { return }
-    #expect(sent.wantsTask)
+    #expect(sent.requiresTask)
   }
 
   @Test(

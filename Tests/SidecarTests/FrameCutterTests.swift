@@ -16,7 +16,7 @@ struct FrameCutterTests {
       while let frame = try cutter.next() { found.append(frame) }
     }
     #expect(found == frames)
-    #expect(cutter.kept == 0)
+    #expect(cutter.bufferedBytes == 0)
   }
 
   @Test("A frame over the limit is refused by its length, before it has come")

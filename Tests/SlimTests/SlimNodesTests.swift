@@ -86,7 +86,7 @@ struct SlimNodesTests {
         say(nil, from: link)
         // Counts that are lost with the process that heard them are sent anew.
         theirView[link] = [:]
-        for one in routers[0].toldNames() {
+        for one in routers[0].announcedNames() {
           hear(routers[0].countAtNodes(one.family, one.name), link)
         }
       case 8: endTurn(loop)

@@ -63,7 +63,7 @@ import Testing
       ),
     ] as [(String, Meaning)])
   func meaning(text: String, expected: Meaning) {
-    let trouble = StorageTrouble(text)
+    let trouble = StorageProblem(text)
     switch expected {
     case .refuseForNow: #expect(trouble.fault.isDiskOutage)
     case .end: #expect(trouble == .fatal(text))
@@ -80,11 +80,11 @@ import Testing
     try withVolume(volume, megabytes: 64) {
       let store = try Store(path: volume + "/data", options: small { $0.minFreeBytes = 16 << 20 })
       for n in 0..<100 { try store.write(set(n), synced: false) }
-      #expect(store.writeTrouble() == nil)
+      #expect(store.writeProblem() == nil)
       try fill(volume, leaving: 8 << 20)
       let fault = outcome(store, set(100))
       #expect(fault?.code == .diskFull && fault?.detail.contains("disk.min_free") == true)
-      #expect(store.writeTrouble()?.code == .diskFull)
+      #expect(store.writeProblem()?.code == .diskFull)
       for n in 0..<100 { #expect(try store.get(.state, key: key(n)) == value(n)) }
       #expect(try store.get(.state, key: key(100)) == nil)
       var own = WriteSet()
@@ -102,7 +102,7 @@ import Testing
       #expect(try store.get(.state, key: key(0)) == nil)
       unlink(volume + "/ballast")
       #expect(outcome(store, set(100)) == nil)
-      #expect(store.writeTrouble() == nil)
+      #expect(store.writeProblem() == nil)
       try store.close()
     }
   }
@@ -138,7 +138,7 @@ import Testing
       submit(5, reclaims: false, chain)
       #expect(eventually { answers.withLock { $0.count } == 5 })
       #expect(answers.withLock { $0.last } == .unavailable)
-      chain.mend()
+      chain.repair()
       submit(6, reclaims: false, chain)
       #expect(eventually { answers.withLock { $0.count } == 6 })
       #expect(try store.get(.state, key: key(6)) == value(6))
@@ -170,7 +170,7 @@ import Testing
           next += 1
         }
         #expect(refused?.code == .diskFull, "\(String(describing: refused))")
-        #expect(store.writeTrouble()?.code == .diskFull)
+        #expect(store.writeProblem()?.code == .diskFull)
         for n in answered { #expect(try store.get(.state, key: key(n)) == value(n, bytes: 8_000)) }
         unlink(volume + "/ballast")
         // RocksDB looks for room every few seconds.
@@ -181,7 +181,7 @@ import Testing
           return result == nil
         }
         #expect(recovered)
-        #expect(store.writeTrouble() == nil)
+        #expect(store.writeProblem() == nil)
         for _ in 0..<100 {
           #expect(outcome(store, set(next, bytes: 8_000), synced: true) == nil)
           answered.append(next)
@@ -245,7 +245,7 @@ import Testing
       for _ in 0..<3 {
         try fill(volume, leaving: 0)
         while outcome(store, set(next, bytes: 8_000)) == nil, next < 20_000 { next += 1 }
-        #expect(next < 20_000 && store.writeTrouble()?.code == .diskFull)
+        #expect(next < 20_000 && store.writeProblem()?.code == .diskFull)
         unlink(volume + "/ballast")
         #expect(eventually(seconds: 40) { outcome(store, set(next, bytes: 8_000)) == nil })
         next += 1
@@ -299,7 +299,7 @@ import Testing
         }
       }
       guard refused > 80, lines.withLock({ $0.count }) == 1 else { exit(4) }
-      guard store.writeTrouble()?.code == .internal else { exit(5) }
+      guard store.writeProblem()?.code == .internal else { exit(5) }
     }
   }
 }

@@ -12,7 +12,7 @@ import Testing
     let directory = try DataDirectory(path, create: true)
     let database = try Database(
       directory.database, small(), readOnly: false, names: Table.allCases.map(Database.familyName))
-    let batch = SettleBatch(database)
+    let batch = FlushBatch(database)
     batch.put(database.family(.meta), Store.formatKey, bigEndianBytes(format))
     for (table, rows) in truth.tables {
       for (key, value) in rows { batch.put(database.family(table), key, value) }

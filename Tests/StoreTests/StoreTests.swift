@@ -267,7 +267,7 @@ import Testing
     #expect(store.approximateSize(.state, from: key(0), to: key(9_000)) < before / 4)
     #expect(store.diskUsed() > 0 && store.diskFree() > 0)
     let figures = store.figures()
-    #expect(figures.sets == 3_002 && figures.bytes > 3_000_000 && figures.trouble == nil)
+    #expect(figures.sets == 3_002 && figures.bytes > 3_000_000 && figures.problem == nil)
     #expect(try store.rows(.state).count == 11)
     try store.close()
   }

@@ -82,7 +82,7 @@ struct RuleTests {
     let first = try rig.send()
     try rig.deliver()
     let subscription = try rig.engines[1].subscribeToIncoming()
-    rig.engines[1].keptPlace = rig.engines[1].lastPlace
+    rig.engines[1].persistedPlace = rig.engines[1].lastPlace
     let second = try rig.send()
     try rig.deliver()
     func read() -> [String] {
@@ -91,7 +91,7 @@ struct RuleTests {
       }
     }
     #expect(read() == [first])
-    rig.engines[1].keptPlace = rig.engines[1].lastPlace
+    rig.engines[1].persistedPlace = rig.engines[1].lastPlace
     #expect(read() == [second])
   }
 
@@ -354,7 +354,9 @@ struct RuleTests {
 
   @Test(
     "A planted bug is found",
-    arguments: [TaskFaults.rowsForgotten, .unordered, .copiesTaken, .noReconnect, .neverParked])
+    arguments: [
+      TaskFaults.rowsForgotten, .unordered, .duplicatesAccepted, .noReconnect, .neverParked,
+    ])
   func plants(_ fault: TaskFaults) {
     #expect((1...UInt64(60)).contains { TaskWorld.run(seed: $0, faults: fault).violation != nil })
   }

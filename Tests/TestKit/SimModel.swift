@@ -166,7 +166,7 @@ final class SimModel {
       return fail("\(ref.name) \(d.sequence) delivered before it was appended")
     }
     let at = Int(d.sequence) - 1
-    if d.type == VoidNotice.type, c.entries[at].type != VoidNotice.type {
+    if d.type == VoidMarker.type, c.entries[at].type != VoidMarker.type {
       if !c.entries[at].isVoid { fail("\(ref.name) \(d.sequence) is called void, and is not") }
     } else if c.entries[at].hash != d.frame.withUnsafeBytes({ xxh64($0) }) {
       fail("\(ref.name) \(d.sequence): delivered bytes are not those appended")
@@ -316,7 +316,7 @@ final class SimModel {
     var epochs = Set<Epoch>()
     var producers: [UInt64: UInt64] = [:]
     var bySession: [SessionID: UInt64] = [:]
-    for (i, e) in c.entries.enumerated().dropFirst(c.deleted) where e.type != VoidNotice.type {
+    for (i, e) in c.entries.enumerated().dropFirst(c.deleted) where e.type != VoidMarker.type {
       if !ids.insert(e.id).inserted, e.mls != .commit || !forgetsCommits {
         fail("\(c.ref.name) \(i + 1): message \(e.id) stands twice")
       }

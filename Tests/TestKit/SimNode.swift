@@ -69,7 +69,7 @@ final class SimNode {
   private var queue: [Write] = []
   private lazy var copies = SimCopies(self)
   private var committing = false
-  private var toldAt: Int64 = 0
+  private var loggedAt: Int64 = 0
   /// Failed writes that a shard does not know of yet.
   private var unreported: [Int]
 
@@ -270,8 +270,8 @@ final class SimNode {
 
   /// Results reach the engines a little later, in order.
   private func tell(_ write: Write, _ body: @escaping (inout NodeEngine, Now) -> Void) {
-    toldAt = max(toldAt, world.clock.nanoseconds + Int64(world.random.within(1_000...100_000)))
-    world.clock.at(toldAt) { [weak self] in
+    loggedAt = max(loggedAt, world.clock.nanoseconds + Int64(world.random.within(1_000...100_000)))
+    world.clock.at(loggedAt) { [weak self] in
       guard let self, self.alive else { return }
       self.input(write.shard, body)
     }

@@ -7,13 +7,13 @@ public enum SimPlant: String, Sendable, CaseIterable {
   case deliverBeforeAppend = "deliver-before-append"
   case secondCommit = "second-commit"
   case earlyWelcome = "early-welcome"
-  case answerBeforeMajority = "answer-before-majority"
+  case answerBeforeQuorum = "answer-before-majority"
   var faults: EngineFaults {
     switch self {
     case .deliverBeforeAppend: .deliverBeforeAppend
     case .secondCommit: .secondCommit
     case .earlyWelcome: .earlyWelcome
-    case .answerBeforeMajority: .answerBeforeMajority
+    case .answerBeforeQuorum: .answerBeforeQuorum
     }
   }
 }

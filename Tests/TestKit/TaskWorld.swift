@@ -299,8 +299,8 @@ public struct TaskWorld {
           envelope.sequence = 0
           envelope.attempt = 0
         }
-        let isCopy = daemons[wire.to].seen.contains(envelope.envelopeID)
-        if daemons[wire.to].isUpstream, isCopy { continue }
+        let isClone = daemons[wire.to].seen.contains(envelope.envelopeID)
+        if daemons[wire.to].isUpstream, isClone { continue }
         let heard = act(wire.to) { [envelope] in
           $0.receive(envelope, from: from, at: $1, into: &$2)
           return true

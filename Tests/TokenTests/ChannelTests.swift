@@ -257,9 +257,9 @@ import Testing
       "the owner's commit stands")
     #expect(try bench.welcome(acme, left) == (.completed, [7]))
     #expect(try bench.welcome(acme, kept).0 == .pending)
-    bench.live(seconds: Limits.joinKeptSeconds + Limits.pendingExpirySeconds + 10)
+    bench.live(seconds: Limits.joinRetentionSeconds + Limits.pendingExpirySeconds + 10)
     #expect(try bench.fault(acme, .getWelcome(request: left)) == .notFound)
-    bench.live(seconds: 2 * Limits.joinKeptSeconds)
+    bench.live(seconds: 2 * Limits.joinRetentionSeconds)
     #expect(!bench.disk[.tokens]!.keys.contains { $0.first == RowKind.join })
     bench.live(seconds: 3_600)
     #expect(!bench.disk[.tokens]!.keys.contains { $0.first == RowKind.invite })
@@ -280,7 +280,7 @@ import Testing
     #expect(bench.waiting.count == 1)
     bench.holdsWrites = false
     bench.finishWrites()
-    bench.live(seconds: Limits.joinKeptSeconds + 5)
+    bench.live(seconds: Limits.joinRetentionSeconds + 5)
     #expect(try bench.fault(acme, .getWelcome(request: id)) == .notFound)
   }
 

@@ -27,9 +27,11 @@ import Testing
     _ = try bench.admin(.createTenant(org: "erin", withKey: true))
     _ = try bench.admin(.revokeGrant(channel: name, org: "bob"))
     let channel = ChannelID(family: .skytale, name: name)
-    var lines = bench.engine.notices(wall: bench.now.wall).map { NoticeLine($0, stands: true) }
+    var lines = bench.engine.revocationEntries(wall: bench.now.wall).map {
+      RevocationLine($0, stands: true)
+    }
     lines.append(
-      NoticeLine(.granted(channel, TenantID(org: "bob"), org: "bob"), stands: false))
+      RevocationLine(.granted(channel, TenantID(org: "bob"), org: "bob"), stands: false))
 
     let actions = backup.engine.endings(lines, wall: backup.now.wall)
     #expect(actions.count == 5)

@@ -53,7 +53,7 @@ import Testing
       bench.restart()
     }
     bench.pass(of: acme) { $0.newest = $0.cutoff + .seconds(1) }
-    #expect(erasure == .kept)
+    #expect(erasure == .retained)
     #expect(try bench.fault(TokenBench.admin, create) == .conflict)
     #expect(try bench.fault(TokenBench.admin, .recreateTenant(org: "acme", withKey: false)) == nil)
   }

@@ -250,7 +250,7 @@ import Testing
     #expect(try bench.fault(bob, taking) == .notFound)
     _ = try bench.ask(acme, .changeAgent(did: did, AgentChange(isPublic: true)))
     #expect(try bench.fault(bob, .takeKeyPackage(org: nil, did: did)) == .notFound)
-    for _ in 0..<Limits.strangerTakesBurst {
+    for _ in 0..<Limits.strangerClaimBurst {
       let view = try take(&bench, bob, org: "acme")
       #expect(view.stock == nil && view.org == "acme")
     }
@@ -258,13 +258,13 @@ import Testing
     bench.pass(.seconds(Limits.strangerTakeSeconds))
     #expect(try bench.fault(bob, taking) == nil)
     #expect(try bench.fault(bob, taking) == .rateLimited)
-    for _ in 0..<Limits.takesBurst { _ = try take(&bench, acme) }
+    for _ in 0..<Limits.keyPackageClaimBurst { _ = try take(&bench, acme) }
     #expect(try bench.fault(acme, .takeKeyPackage(org: nil, did: did)) == .rateLimited)
     let told = bench.effects.compactMap { effect -> String? in
       guard case .audit("key-package.take", let actor, _) = effect else { return nil }
       return actor
     }
-    #expect(told.count == Limits.strangerTakesBurst + 1 + Limits.takesBurst)
+    #expect(told.count == Limits.strangerClaimBurst + 1 + Limits.keyPackageClaimBurst)
     #expect(Set(told).count == 2)
   }
 

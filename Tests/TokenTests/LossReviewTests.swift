@@ -51,8 +51,8 @@ import Token
   func unlisted() {
     let tenant = TenantID(5)
     let channel = ChannelID(high: 1, low: 2)
-    var book = NoticeBook(epoch: 1)
-    let notices: [Notice] = [
+    var book = RevocationLog(epoch: 1)
+    let notices: [RevocationEntry] = [
       .granted(channel, tenant, org: "bob"), .tenant(tenant, .suspended, created: .zero),
     ]
     book.replace(notices)

@@ -105,7 +105,7 @@ import Testing
     let first = try request()
     let second = try request()
     _ = try bench.ask(acme, .putWelcome(request: second, welcome: [1]))
-    try wait(seconds: Limits.joinKeptSeconds + 20, polling: first)
+    try wait(seconds: Limits.joinRetentionSeconds + 20, polling: first)
     try wait()
     #expect(try isGranted())
   }

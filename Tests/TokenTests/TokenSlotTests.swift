@@ -133,7 +133,7 @@ import Testing
       try one.fault(acme, .revokeKey(id: extra.id)) == nil
     else { throw TokenBench.Unexpected() }
     let tenant = TenantID(org: "acme")
-    let before = Set(one.engine.notices(wall: one.now.wall))
+    let before = Set(one.engine.revocationEntries(wall: one.now.wall))
     #expect(before.count == 2)
     // Exactly what the ranges of its slot hold.
     let ranges = TokenRows.ranges(tenant.slot)
@@ -151,8 +151,8 @@ import Testing
     one.engine.forget { $0.slot == tenant.slot }
     #expect(!one.engine.knows(tenant) && one.engine.knows(TenantID(org: "bob")))
     #expect(two.engine.knows(tenant) && two.engine.damagedRows == 0)
-    #expect(Set(two.engine.notices(wall: two.now.wall)) == before)
-    #expect(one.engine.notices(wall: one.now.wall).isEmpty)
+    #expect(Set(two.engine.revocationEntries(wall: two.now.wall)) == before)
+    #expect(one.engine.revocationEntries(wall: one.now.wall).isEmpty)
     #expect(try one.fault(acme, .account(org: nil)) == .unauthorized)
     guard case .account(let view, _) = try two.ask(acme, .account(org: nil)) else {
       throw TokenBench.Unexpected()
@@ -164,7 +164,7 @@ import Testing
     #expect(left.map(\.org) == ["bob"])
     // Back again, beside what is there.
     one.engine.receiveRows(rows, at: one.now)
-    #expect(Set(one.engine.notices(wall: one.now.wall)) == before)
+    #expect(Set(one.engine.revocationEntries(wall: one.now.wall)) == before)
   }
 
   @Test("While a change of a tenant is written its slot is not handed over")

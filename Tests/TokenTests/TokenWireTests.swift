@@ -50,7 +50,7 @@ import Testing
         }
         _ = try? TokenForward(decoding: bytes)
         _ = try? TokenAnswer(decoding: bytes)
-        _ = try? NoticePage(decoding: bytes)
+        _ = try? RevocationPage(decoding: bytes)
         _ = try? UsageReport.decode(bytes)
       }
     }

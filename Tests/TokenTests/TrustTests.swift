@@ -136,10 +136,12 @@ import TrustMessages
   }
 
   /// The standing notices, as another node reads them.
-  private func notices() throws -> [NoticeLine] {
-    let lines = bench.engine.notices(wall: bench.now.wall).map { NoticeLine($0, stands: true) }
-    let page = NoticePage(epoch: 1, from: 0, to: 1, lines: lines, more: false)
-    return try NoticePage(decoding: page.encoded).lines
+  private func notices() throws -> [RevocationLine] {
+    let lines = bench.engine.revocationEntries(wall: bench.now.wall).map {
+      RevocationLine($0, stands: true)
+    }
+    let page = RevocationPage(epoch: 1, from: 0, to: 1, lines: lines, more: false)
+    return try RevocationPage(decoding: page.encoded).lines
   }
 
   @Test(

@@ -13,11 +13,11 @@ internal import Tls
 private final class Certificates {
   let path = "/tmp/posthouse-links-\(UInt32.random(in: 0 ... .max))"
   static let epoch = Instant(nanoseconds: 1_800_000_000 * 1_000_000_000)
-  let authority: ClusterAuthority
+  let authority: ClusterCA
 
   init(cluster: String = "test") throws {
     mkdir(path, 0o700)
-    authority = try ClusterAuthority.make(
+    authority = try ClusterCA.make(
       cluster: cluster, days: 9_000, at: Certificates.day(-1_000))
   }
   deinit { system("rm -rf \(path)") }
@@ -28,7 +28,7 @@ private final class Certificates {
     let directory = "\(path)/\(name)"
     mkdir(directory, 0o700)
     let files = ClusterTlsContext.Files(directory: directory)
-    try PrivateFile.write(files.authority, authority.own.certificatePem)
+    try PrivateFile.write(files.caFile, authority.own.certificatePem)
     try PrivateFile.write(files.certificate, made.certificatePem)
     try PrivateFile.write(files.key, made.keyPem)
     return files
@@ -89,9 +89,9 @@ struct Impostor: Sendable, CustomTestStringConvertible {
 
   static let all = [
     Impostor(shows: .old, reason: .expired, text: "the certificate of old expired on 20"),
-    Impostor(shows: .early, reason: .notYetValid, text: "early does not hold yet before 20"),
+    Impostor(shows: .early, reason: .notYetValid, text: "early is not valid yet before 20"),
     Impostor(
-      shows: .stranger, reason: .otherAuthority, text: "n9 is signed by test, which is not this"),
+      shows: .stranger, reason: .otherCA, text: "n9 is signed by test, which is not this"),
     Impostor(
       shows: .foreign, reason: .otherCluster,
       text: "the peer is n9 (0000000000000009) of elsewhere, this is cluster test"),
@@ -110,7 +110,7 @@ struct Impostor: Sendable, CustomTestStringConvertible {
     case .early:
       made = try c.authority.issue(node: NodeID(9), name: "early", at: Certificates.day(2))
     case .stranger:
-      made = try ClusterAuthority.make(cluster: "test", at: issued).issue(
+      made = try ClusterCA.make(cluster: "test", at: issued).issue(
         node: NodeID(9), name: "n9", at: issued)
     case .foreign:
       made = try c.authority.sign(
@@ -279,7 +279,7 @@ struct Impostor: Sendable, CustomTestStringConvertible {
     #expect(throws: TlsError.self) {
       _ = try context(
         ClusterTlsContext.Files(
-          authority: mixed.authority, certificate: "\(c.path)/n1/node.pem", key: mixed.key))
+          caFile: mixed.caFile, certificate: "\(c.path)/n1/node.pem", key: mixed.key))
     }
   }
 
@@ -360,7 +360,7 @@ struct Impostor: Sendable, CustomTestStringConvertible {
       try c.authority.issue(node: NodeID(5), name: "n5", days: 90, at: Certificates.day(0)),
       try c.authority.issue(node: NodeID(1), name: "n1", days: 5, at: Certificates.day(-10)),
       try c.authority.sign(name: "n1", uri: nil, hosts: ["a"], days: 9, at: Certificates.day(0)),
-      try ClusterAuthority.make(cluster: "test", at: Certificates.day(0)).issue(
+      try ClusterCA.make(cluster: "test", at: Certificates.day(0)).issue(
         node: NodeID(1), name: "n1", at: Certificates.day(0)),
     ] {
       _ = try c.write(made, "n1")
@@ -380,8 +380,8 @@ struct Impostor: Sendable, CustomTestStringConvertible {
     let both = c.authority.own.certificatePem + next.authority.own.certificatePem
     let old = try c.node(1, "n1")
     let new = try next.node(2, "n2")
-    try PrivateFile.write(old.authority, both)
-    try PrivateFile.write(new.authority, both)
+    try PrivateFile.write(old.caFile, both)
+    try PrivateFile.write(new.caFile, both)
     let server = try context(old)
     let (rig, listener) = try serve(server)
     defer { withExtendedLifetime(rig) {} }

@@ -19,19 +19,19 @@ import Testing
       }
     }
     #expect(got == messages)
-    #expect(deframer.kept == 0)
+    #expect(deframer.bufferedBytes == 0)
   }
 
   @Test("stashed bytes are cut later") func stash() {
     var deframer = Deframer()
     let two = framed([1, 2]).array() + framed([3]).array() + [0, 0]
     two.withUnsafeBytes { deframer.stash($0) }
-    #expect(deframer.kept == two.count)
+    #expect(deframer.bufferedBytes == two.count)
     var got: [[UInt8]] = []
     var none = UnsafeRawBufferPointer(start: nil, count: 0)
     while case .message(let m) = deframer.next(&none, limit: 10) { got.append(Array(m)) }
     #expect(got == [[1, 2], [3]])
-    #expect(deframer.kept == 2)
+    #expect(deframer.bufferedBytes == 2)
   }
 
   @Test("limits and flags are checked before a byte is kept") func refused() {

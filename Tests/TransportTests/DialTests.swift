@@ -110,7 +110,7 @@ internal import Tls
     defer { system("rm -rf \(place)") }
     let rig = try Rig()
     let files = try selfSigned(place, "one")
-    let trust = try TlsClientContext(TlsTrust(authority: files.certificate), protocols: [.h2])
+    let trust = try TlsClientContext(TlsTrust(caFile: files.certificate), protocols: [.h2])
     func outcome(_ listener: Listener, as name: String = "localhost") throws -> String {
       try GrpcBlockingClient(listener.endpoint, tls: { _ in trust.makeWire(serverName: name) })
         .outcome()

@@ -97,7 +97,7 @@ import Testing
     let why = "too_large: a message of 11 bytes is over the limit of 10 bytes"
     #expect(error?.status == .resourceExhausted && error?.code == "too_large")
     #expect(error?.message == why)
-    #expect(rig.turnedAway.withLock { $0 } == ["message \(why) (/t.T/Small)"])
+    #expect(rig.onRejected.withLock { $0 } == ["message \(why) (/t.T/Small)"])
   }
 
   @Test(
@@ -109,7 +109,7 @@ import Testing
       _ = try client.unary(
         "/t.T/Reverse", [1], metadata: [("x-big", String(repeating: "a", count: bytes))])
     }
-    #expect(error?.code == "too_large" && rig.turnedAway.withLock { $0.count } == 1)
+    #expect(error?.code == "too_large" && rig.onRejected.withLock { $0.count } == 1)
     lasting.send([1])
     #expect(try lasting.next() == [1])
   }

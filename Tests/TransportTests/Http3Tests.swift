@@ -24,7 +24,7 @@ import Testing
     let listener = try Rig().listenQuic(keys)
     #expect(try ask(listener, keys).contains("name in the certificate does not match"))
     #expect(try ask(listener, QuicKeys.shared.get()).contains("NOT trusted"))
-    #expect(throws: SocketError.self) { try Http3Dialer(authority: "/dev/null") }
+    #expect(throws: SocketError.self) { try Http3Dialer(caFile: "/dev/null") }
   }
 
   @Test("A full listener and a closed port refuse without a timeout") func refusals() throws {

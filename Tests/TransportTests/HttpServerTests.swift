@@ -170,11 +170,11 @@ private final class Web {
   let port: Int
 
   init(
-    idle: HttpIdle = HttpIdle(), places: Int = 100, turnedAway: TurnedAway? = nil
+    idle: HttpIdle = HttpIdle(), places: Int = 100, onRejected: RejectionHandler? = nil
   ) throws {
     prepareProcessForSockets()
     loop = try EventLoop.start(index: 0, name: "web")
-    server = HttpServer(loops: [loop], idle: idle, turnedAway: turnedAway) { _ in Mirror() }
+    server = HttpServer(loops: [loop], idle: idle, onRejected: onRejected) { _ in Mirror() }
     port = try server.listen(
       .tcp(host: "127.0.0.1", port: 0), maximumConnections: places
     ).port

@@ -28,16 +28,16 @@ import Testing
 
   @Test("speak in lines, and end when their input does")
   func lines() throws {
-    #expect(try run(["cat"], lines: ["a", "", "b"]) == ["a", "", "b", "it ended with status 0"])
+    #expect(try run(["cat"], lines: ["a", "", "b"]) == ["a", "", "b", "it exited with status 0"])
     let said = try run(["sh", "-c", "echo no >&2; read x; printf $x; exit 3"], lines: ["end"])
-    #expect(Set(said) == ["! no", "end", "it ended with status 3"])
-    #expect(said.last == "it ended with status 3")
+    #expect(Set(said) == ["! no", "end", "it exited with status 3"])
+    #expect(said.last == "it exited with status 3")
   }
 
   @Test("are heard to their last complaint, which may take longer than they live")
   func lastWords() throws {
     let late = "(sleep 0.3; echo late >&2) > /dev/null & echo soon"
-    #expect(try run(["sh", "-c", late]) == ["soon", "! late", "it ended with status 0"])
+    #expect(try run(["sh", "-c", late]) == ["soon", "! late", "it exited with status 0"])
   }
 
   @Test("are ended when a line has no end")

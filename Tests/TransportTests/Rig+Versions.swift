@@ -33,7 +33,7 @@ struct QuicKeys {
     defer { system("rm -rf \(place)") }
     let files = try selfSigned(place, "one")
     certificate = try QuicCertificate(chainFile: files.certificate, keyFile: files.key)
-    dialer = try Http3Dialer(authority: files.certificate, serverName: serverName)
+    dialer = try Http3Dialer(caFile: files.certificate, serverName: serverName)
   }
 }
 

@@ -12,7 +12,7 @@ final class Rig: @unchecked Sendable {
   var endpoint: Endpoint?
   let log = Lock<[String]>([])
   /// The refusals that an operator would hear of.
-  let turnedAway = Lock<[String]>([])
+  let onRejected = Lock<[String]>([])
   /// Handlers that wait to be resumed by a test.
   let held = Lock<[GrpcCall]>([])
 
@@ -21,7 +21,7 @@ final class Rig: @unchecked Sendable {
     loops = try (0..<count).map { index throws(SocketError) in
       try EventLoop.start(index: index, name: "test")
     }
-    let told = turnedAway
+    let told = onRejected
     server = GrpcServer(loops: loops, settings: settings) { what, _, why, _ in
       told.withLock { $0.append("\(what) \(why)") }
     }

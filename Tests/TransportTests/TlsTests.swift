@@ -19,7 +19,7 @@ internal import Tls
     let context = try TlsServerContext(files, protocols: [.h2])
     let listener = try rig.server.listen(
       .tcp(host: "localhost", port: 0), tls: { context.makeWire() })
-    let trust = try TlsClientContext(TlsTrust(authority: files.certificate), protocols: [.h2])
+    let trust = try TlsClientContext(TlsTrust(caFile: files.certificate), protocols: [.h2])
     let client = try GrpcBlockingClient(listener.endpoint, tls: { trust.makeWire(serverName: $0) })
     let body = [UInt8](repeating: 3, count: 300_000)
     #expect(try client.unary("/t.T/Reverse", body) == body)
@@ -49,7 +49,7 @@ internal import Tls
     let listener = try rig.server.listen(
       .tcp(host: "localhost", port: 0), tls: { context.makeWire() })
     func client(_ authority: String) throws -> GrpcBlockingClient {
-      let trust = try TlsClientContext(TlsTrust(authority: authority), protocols: [.h2])
+      let trust = try TlsClientContext(TlsTrust(caFile: authority), protocols: [.h2])
       return try GrpcBlockingClient(listener.endpoint, tls: { trust.makeWire(serverName: $0) })
     }
     let old = try client("\(place)/old.pem")
@@ -75,13 +75,13 @@ internal import Tls
     let mine = try selfSigned(own, "client")
     let rig = try Rig()
     let context = try TlsServerContext(
-      TlsFiles(certificate: files.certificate, key: files.key, clientAuthority: mine.certificate),
+      TlsFiles(certificate: files.certificate, key: files.key, clientCAFile: mine.certificate),
       protocols: [.h2])
     let listener = try rig.server.listen(
       .tcp(host: "localhost", port: 0), tls: { context.makeWire() })
     let known = try TlsClientContext(
-      TlsTrust(authority: files.certificate, identity: mine), protocols: [.h2])
-    let nobody = try TlsClientContext(TlsTrust(authority: files.certificate), protocols: [.h2])
+      TlsTrust(caFile: files.certificate, identity: mine), protocols: [.h2])
+    let nobody = try TlsClientContext(TlsTrust(caFile: files.certificate), protocols: [.h2])
     let good = try GrpcBlockingClient(listener.endpoint, tls: { known.makeWire(serverName: $0) })
     #expect(try good.unary("/t.T/Reverse", [1]) == [1])
     let bad = try GrpcBlockingClient(listener.endpoint, tls: { nobody.makeWire(serverName: $0) })

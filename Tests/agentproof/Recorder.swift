@@ -11,7 +11,7 @@ final class Recorder: @unchecked Sendable {
   struct Notes {
     var seen: Set<String> = []
     var faults: [String] = []
-    var isAway = false
+    var isUnreachable = false
   }
   private let notes = Lock(Notes())
 
@@ -51,7 +51,7 @@ private final class Member: @unchecked Sendable {
 
 extension Recorder.Notes {
   fileprivate mutating func take(_ entry: ReadResponse, _ member: Member) {
-    guard !isAway, let message = try? MLSMessage(decoding: entry.payload),
+    guard !isUnreachable, let message = try? MLSMessage(decoding: entry.payload),
       let place = message.place, place.epoch >= member.group.number || !message.isCommit
     else { return }
     if let used = member.group.keyUsed(by: message) {
@@ -68,7 +68,7 @@ extension Recorder.Notes {
     } catch {
       // A founder that lost everything begins a new group: this one is over.
       if entry.generation > 0 {
-        isAway = true
+        isUnreachable = true
       } else {
         faults.append("\(entry.sequence): \(error)")
       }

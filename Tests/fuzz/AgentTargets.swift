@@ -74,10 +74,10 @@ struct AgentWireTarget: FuzzTarget {
 struct AgentRowTarget: FuzzTarget {
   static let name = "agent-rows"
   let corpus: [[UInt8]]
-  private let forms: [KeptForm]
+  private let forms: [StoredForm]
 
   init() {
-    let samples = (try? KeptForm.samples()) ?? []
+    let samples = (try? StoredForm.samples()) ?? []
     corpus = samples.map { $0.row.withUnsafeBytes { Array($0) } }
     forms = samples.map(\.form)
   }

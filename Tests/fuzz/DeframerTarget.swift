@@ -66,7 +66,7 @@ struct DeframerTarget: FuzzTarget {
       switch deframer.next(&input, limit: DeframerTarget.limit) {
       case .needsMore:
         try check(input.isEmpty, "more is wanted and bytes are left")
-        try check(deframer.kept <= Mutator.limit, "more is kept than came")
+        try check(deframer.bufferedBytes <= Mutator.limit, "more is kept than came")
         return
       case .message(let message):
         try check(message.count <= DeframerTarget.limit, "a message over the limit")

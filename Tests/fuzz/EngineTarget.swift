@@ -28,7 +28,7 @@ struct EngineTarget: FuzzTarget {
     corpus = lasts.map { last in
       var head = HeadRow()
       head.last = last
-      head.bytesKept = last * 40
+      head.bytesStored = last * 40
       head.bytesEver = last * 50
       head.generation = 1
       if last > 8 { head.oldest = last - 8 }

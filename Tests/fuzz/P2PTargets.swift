@@ -92,7 +92,7 @@ struct YamuxTarget: FuzzTarget {
       opening + frame(YamuxFrame(.data, .ends, stream: 1, length: 40), body),
       frame(YamuxFrame(.data, [.opens, .ends], stream: 3, length: 40), body) + opening,
       opening + frame(YamuxFrame(.window, .resets, stream: 1)) + opening,
-      frame(YamuxFrame(.ping, .opens, length: 5)) + frame(YamuxFrame(.ping, .takes, length: 5)),
+      frame(YamuxFrame(.ping, .opens, length: 5)) + frame(YamuxFrame(.ping, .ack, length: 5)),
       opening + frame(YamuxFrame(.window, stream: 1, length: 99)) + frame(YamuxFrame(.goAway)),
     ]
   }

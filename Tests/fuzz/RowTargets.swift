@@ -20,7 +20,7 @@ struct StateRowTarget: FuzzTarget {
     head.last = 900
     head.oldest = 5
     head.generation = 3
-    head.bytesKept = 70_000
+    head.bytesStored = 70_000
     // With an opener: the flag, and its tenant, key, session and run.
     var opened = head.encoded
     opened[1] |= 2

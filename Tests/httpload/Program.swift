@@ -30,9 +30,9 @@ import Tls
     else { fail(usage) }
     prepareProcessForSockets()
     let loop = try EventLoop.start(index: 0)
-    let tls = try TlsClientContext(TlsTrust(authority: words[2]), protocols: [.h2])
+    let tls = try TlsClientContext(TlsTrust(caFile: words[2]), protocols: [.h2])
     let dialer =
-      words[0] == "h3" ? try Http3Dialer(authority: words[2], serverName: "localhost") : nil
+      words[0] == "h3" ? try Http3Dialer(caFile: words[2], serverName: "localhost") : nil
     let connect: @Sendable () -> GrpcClient = {
       GrpcClient(
         loop: loop, endpoint: endpoint, tls: { _ in tls.makeWire(serverName: "localhost") },

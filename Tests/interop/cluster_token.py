@@ -296,7 +296,7 @@ def rotations(r: Report, c: Cluster, nodes: list[Member], keys: dict[str, str], 
             if len(kids) == 1:
                 told = member.posthouse("signing-key", "rotate")
                 r.check("a rotation that ends live tokens wants --yes, and says how many", told.returncode == 4
-                        and re.search(r"end \d+ tokens? that (is|are) still good", told.stderr), told.stderr)
+                        and re.search(r"revoke \d+ tokens? that (is|are) still good", told.stderr), told.stderr)
             done = member.json("signing-key", "rotate", "--yes") or {}
             worst = max(worst, time.monotonic() - began)
             kids.append(done.get("kid"))

@@ -63,7 +63,7 @@ def main() -> int:
         done = c.posthouse("n1", "node", "replace", "n2", "--allow-loss", "--yes", "-o", "json")
         answer = json.loads(done.stdout or "{}")
         r.check(
-            "node replace: all its slots go on from copies",
+            "node replace: all its slots go on from replicas",
             done.returncode == 0 and answer["inherited"] == answer["slots"] > 1_000,
             done.stdout + done.stderr,
         )
@@ -98,13 +98,13 @@ def main() -> int:
         unsaid = c.posthouse("n1", "node", "forget", "n3", "--yes")
         r.check(
             "node forget wants --allow-loss",
-            unsaid.returncode != 0 and "go on from copies" in unsaid.stderr,
+            unsaid.returncode != 0 and "go on from replicas" in unsaid.stderr,
             unsaid.stderr,
         )
         done = c.posthouse("n1", "node", "forget", "n3", "--allow-loss", "--yes", "-o", "json")
         answer = json.loads(done.stdout or "{}")
         r.check(
-            "node forget: its slots go on from copies",
+            "node forget: its slots go on from replicas",
             done.returncode == 0 and answer["inherited"] > 1_000 and answer["abandoned"] == 0,
             done.stdout + done.stderr,
         )

@@ -274,7 +274,7 @@ def seeds_later(programs: str, report: Report) -> None:
         case.second.stop()
         case.second.seeds = [f"127.0.0.1:{case.first.cluster}"]
         case.second.start()
-        cause = "founded a cluster of its own"
+        cause = "bootstrapped a cluster of its own"
         named = poll(15, lambda: any(cause in one for one in case.second.found()), 0.2)
         case.check("check names the cause", named, case.second.found())
         case.check("no good key is unknown", case.second.token(key) in (200, 503), case.second.token(key))

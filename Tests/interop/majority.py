@@ -14,7 +14,7 @@ from kit.cluster import NO_FAILOVER, Cluster, channel_of, stopped, whole
 from kit.node import Publisher, Report, arguments, poll, read_channel
 from kit.traffic import Follower, Producer, faults, go_on
 
-# A node ends the streams of a channel whose owner is out of reach for so long (Limits.linkPatienceMilliseconds).
+# A node ends the streams of a channel whose owner is out of reach for so long (Limits.linkTimeoutMilliseconds).
 PATIENCE = 10
 
 
@@ -31,7 +31,7 @@ def followers_stop(r: Report, c: Cluster, until_the_fault: bool) -> None:
         time.sleep(0.2)
         publisher.publish(channel, b"both", producer=1, number=3)
         if until_the_fault:
-            r.check("the stream ends, and says why", publisher.ended.wait(15) and "majority" in str(publisher.error))
+            r.check("the stream ends, and says why", publisher.ended.wait(15) and "quorum" in str(publisher.error))
         time.sleep(0.5)
         r.check("with both stopped, nothing is answered or delivered", 3 not in publisher.acked and len(reader.got) < 3)
         r.check("and a read ends before that message", len(list(read_channel(address, None, channel))) == 2)

@@ -146,7 +146,7 @@ def scenario(r: Report, c: Cluster, count: int) -> None:
     regions = {one["tenant"]: one["region"] for one in c.json("n1", "tenant", "ls")}
     r.check("tenant ls has the regions", regions == {org: "eu", "globex": "us"}, regions)
     notes = c.json("n3", "ring", "plan")["notes"]
-    r.check("ring plan says that eu is small", any("eu, where 2 nodes take slots" in one for one in notes), notes)
+    r.check("ring plan says that eu is small", any("eu, where 2 nodes accept slots" in one for one in notes), notes)
     lines = grades(c, "n3")
     r.check("and so does check", lines.get("regions") == "warning", lines)
 

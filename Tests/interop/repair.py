@@ -155,9 +155,9 @@ class Trial:
             self.start(node)
         self.expect(
             "a message that is damaged everywhere is refused, with the reason",
-            lambda: not self.is_read(channel) and any("no good copy" in text for text in self.refused),
+            lambda: not self.is_read(channel) and any("no intact replica" in text for text in self.refused),
         )
-        self.expect("check says so", lambda: f"no good copy of records of {channel} at 1 " in self.check_text())
+        self.expect("check says so", lambda: f"no intact replica of records of {channel} at 1 " in self.check_text())
         self.expect("the metrics say so", lambda: self.metric("repair_damaged_files") == 1)
         self.expect("other channels are served", lambda: all(self.is_read(self.channels[n]) for n in ("n1", "n3")))
         self.r.check("the damaged files are kept", all(path.exists() for path, _ in places.values()))

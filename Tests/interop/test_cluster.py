@@ -78,7 +78,7 @@ def operators(r: Report, c: Cluster, key: str) -> dict[str, str]:
     c.posthouse("n1", "tenant", "create", "globex")
     granted = c.posthouse("n2", "channel", "grant", channels["n1"], "globex")
     r.check("channel grant, asked elsewhere, finds the channel", granted.returncode == 0
-            and "No message was kept" not in granted.stdout, granted.stdout + granted.stderr)
+            and "No message was stored" not in granted.stdout, granted.stdout + granted.stderr)
     extra = channel_of(c, "n3")
     publisher = Publisher(c.nodes["n3"]["grpc"], token(c, "n3", key))
     publisher.publish(extra, b"to be deleted")

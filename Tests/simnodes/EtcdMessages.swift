@@ -75,7 +75,7 @@ extension MetadataAnswer {
         header: header(revision), succeeded: succeeded, responses: results.map(\.etcd)
       ).encoded()
     case .granted(let lease, let seconds, let revision),
-      .kept(let lease, let seconds, let revision):
+      .renewed(let lease, let seconds, let revision):
       return EtcdLeaseResponse(header: header(revision), id: lease, ttl: Int64(seconds)).encoded()
     case .revoked(let revision), .compacted(let revision):
       return EtcdHeaderResponse(header: header(revision)).encoded()

@@ -58,7 +58,7 @@ final class KeyOperator {
 
   /// Asks the node's token engine, as the HTTP API does.
   private func token(for key: String, at node: SimulatedNode) -> String? {
-    guard let authority = node.host?.authority else { return nil }
+    guard let authority = node.host?.tokenHost else { return nil }
     let answer = Handoff<Result<TokenReply, Fault>>()
     let request = TokenRequest(
       .bearer(key, peer: "agent"), .issueToken(ttlSeconds: nil, scope: nil))

@@ -21,7 +21,7 @@ import machine
 /// that bug in its code.
 enum Plant: String, CaseIterable {
   // The owner.
-  case answerBeforeMajority = "answer-before-majority"
+  case answerBeforeQuorum = "answer-before-majority"
   case deliverBeforeAppend = "deliver-before-append"
   case diskNotSynced = "disk-not-synced"
   // Changes at the follower.
@@ -70,7 +70,7 @@ enum Plant: String, CaseIterable {
 
   func apply(to seams: inout NodeSeams, of node: SimulatedNode, in world: World) {
     switch self {
-    case .answerBeforeMajority: seams.engineFaults = .answerBeforeMajority
+    case .answerBeforeQuorum: seams.engineFaults = .answerBeforeQuorum
     case .deliverBeforeAppend: seams.engineFaults = .deliverBeforeAppend
     case .diskNotSynced: machine_skip_syncs(node.number)
     case .powerCutUnnoticed: seams.bootID = "0"

@@ -47,7 +47,7 @@ final class SimulatedNode: @unchecked Sendable {
   static func issueCertificates(in home: String) throws {
     let since = Instant(nanoseconds: 1_700_000_000 * 1_000_000_000)
     let days = 30_000
-    let authority = try ClusterAuthority.make(cluster: "simulated", days: days, at: since)
+    let authority = try ClusterCA.make(cluster: "simulated", days: days, at: since)
     for number in 1...most {
       let made = try authority.issue(
         node: NodeID(UInt64(number)), name: "n\(number)", days: days, at: since)

@@ -284,7 +284,7 @@ final class World: @unchecked Sendable {
     var since = elapsed
     let isCalm = poll(.seconds(90)) {
       if unrest != nil { since = elapsed }
-      return elapsed > since + .milliseconds(Limits.copyTickMilliseconds + 100)
+      return elapsed > since + .milliseconds(Limits.replicationTickMilliseconds + 100)
     }
     if !isCalm { fail("the cluster does not come to rest: \(unrest ?? "")") }
     mayReportLoss = false

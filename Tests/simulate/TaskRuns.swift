@@ -5,7 +5,8 @@ import TestKit
 /// `simulate tasks`: daemons that exchange tasks under a seed.
 struct TaskRuns {
   private static let plants: [(name: String, fault: TaskFaults)] = [
-    ("rows-forgotten", .rowsForgotten), ("unordered", .unordered), ("copies-taken", .copiesTaken),
+    ("rows-forgotten", .rowsForgotten), ("unordered", .unordered),
+    ("copies-taken", .duplicatesAccepted),
     ("no-reconnect", .noReconnect), ("assigned-recalled", .assignedRecalled),
     ("never-parked", .neverParked),
   ]

@@ -24,7 +24,7 @@ internal import Codec
   deinit { unsafe base?.deallocate() }
 
   /// Bytes kept.
-  public var kept: Int { tail - head - handedOut }
+  public var bufferedBytes: Int { tail - head - handedOut }
 
   /// The next message of the kept bytes and `input`; takes from `input` as many bytes as the message needs.
   public mutating func next(_ input: inout UnsafeRawBufferPointer, limit: Int) -> Step {
@@ -49,7 +49,7 @@ internal import Codec
       }
       if unsafe input.isEmpty { return .needsMore }
       let part = min(wanted &- have, input.count)
-      unsafe keep(UnsafeRawBufferPointer(rebasing: input[..<part]), roomFor: wanted)
+      unsafe keep(UnsafeRawBufferPointer(rebasing: input[..<part]), spaceFor: wanted)
       unsafe input = UnsafeRawBufferPointer(rebasing: input[part...])
     }
   }
@@ -66,10 +66,10 @@ internal import Codec
         unsafe input = UnsafeRawBufferPointer(rebasing: input[whole...])
         return unsafe .message(message)
       }
-      unsafe keep(input, roomFor: whole)
+      unsafe keep(input, spaceFor: whole)
     case .incomplete:
       if unsafe input.isEmpty { return .needsMore }
-      unsafe keep(input, roomFor: 64)
+      unsafe keep(input, spaceFor: 64)
     }
     unsafe input = UnsafeRawBufferPointer(start: nil, count: 0)
     return .needsMore
@@ -78,7 +78,7 @@ internal import Codec
   /// Keeps bytes without looking at them: the reader has paused.
   public mutating func stash(_ input: UnsafeRawBufferPointer) {
     if handedOut > 0 { drop() }
-    unsafe keep(input, roomFor: 0)
+    unsafe keep(input, spaceFor: 0)
   }
 
   private mutating func drop() {
@@ -97,7 +97,7 @@ internal import Codec
     capacity = 0
   }
 
-  private mutating func keep(_ bytes: UnsafeRawBufferPointer, roomFor whole: Int) {
+  private mutating func keep(_ bytes: UnsafeRawBufferPointer, spaceFor whole: Int) {
     guard let from = bytes.baseAddress, bytes.count > 0 else { return }
     let have = tail - head
     let needed = have + bytes.count

@@ -104,7 +104,7 @@ public final class GrpcBlockingClient: @unchecked Sendable {
 public final class GrpcBlockingStream: GrpcClientHandler, @unchecked Sendable {
   private let loop: EventLoop
   private let inbox = Handoff<Bytes>()
-  private let room = Handoff<Void>()
+  private let writable = Handoff<Void>()
   private struct Shared {
     var queued = 0
     var paused = false
@@ -138,7 +138,7 @@ public final class GrpcBlockingStream: GrpcClientHandler, @unchecked Sendable {
         return false
       }
       if !wait { break }
-      _ = room.take(timeout: .milliseconds(50))
+      _ = writable.take(timeout: .milliseconds(50))
     }
     loop.post { self.call?.send(frame) }
   }
@@ -202,7 +202,7 @@ public final class GrpcBlockingStream: GrpcClientHandler, @unchecked Sendable {
       s.queued -= bytes
       return was > GrpcBlockingStream.writeAheadBytes
     }
-    if wake { room.put(()) }
+    if wake { writable.put(()) }
   }
 
   public func receiveStatus(_ status: GrpcStatus, _ message: String, on call: GrpcClientCall) {
@@ -217,6 +217,6 @@ public final class GrpcBlockingStream: GrpcClientHandler, @unchecked Sendable {
     }
     self.call = nil
     inbox.end()
-    room.end()
+    writable.end()
   }
 }

@@ -231,7 +231,7 @@ public final class GrpcCall: GrpcStream, @unchecked Sendable {
     guard fault.code == .tooLarge, isOpen, !isFinished else { return }
     TransportCounts.shared.tooLarge.increment()
     let why = "\(fault.code.rawValue): \(fault)" + (path.isEmpty ? "" : " (\(path))")
-    shard.turnedAway?("message", peer, why, loop.now.monotonic)
+    shard.onRejected?("message", peer, why, loop.now.monotonic)
   }
 
   /// Lets the request's fields go. A long stream needs them no more once it is open, and they hold its credential.
@@ -267,9 +267,9 @@ public final class GrpcCall: GrpcStream, @unchecked Sendable {
   }
 
   private func tellClosed() {
-    guard let told = handler else { return }
+    guard let recipient = handler else { return }
     handler = nil
-    told.receiveClosed(on: self)
+    recipient.receiveClosed(on: self)
   }
 
   // MARK: events

@@ -67,7 +67,7 @@ public final class GrpcClientCall: GrpcStream, @unchecked Sendable {
 
   /// Ends the call from this side: the handler hears of it once, and the stream is reset if it is still there.
   private func end(_ status: GrpcStatus, _ message: String) {
-    guard let told = handler else { return }
+    guard let recipient = handler else { return }
     handler = nil
     again = nil
     loop.cancel(timer)
@@ -77,7 +77,7 @@ public final class GrpcClientCall: GrpcStream, @unchecked Sendable {
       discardQueue()
       reset(.cancel)
     }
-    told.receiveStatus(status, message, on: self)
+    recipient.receiveStatus(status, message, on: self)
   }
 
   // MARK: events
@@ -133,7 +133,7 @@ public final class GrpcClientCall: GrpcStream, @unchecked Sendable {
       }
       end(status, message)
     } else {
-      end(.internal, "the server ended the stream without a status")
+      end(.internal, "the server closed the stream without a status")
     }
   }
 
@@ -266,7 +266,7 @@ public final class GrpcClient: HttpOwner, @unchecked Sendable {
       if session.open(call, HeaderBlock(fields), end: false) {
         if let timeout { call.arm(timeout) }
       } else {
-        failLater(call, "the connection takes no more calls")
+        failLater(call, "the connection accepts no more calls")
       }
     } catch {
       failLater(call, error.description)

@@ -28,12 +28,12 @@ public final class GrpcServer: @unchecked Sendable {
   public let sessionCount = Atomic<Int>(0)
 
   public init(
-    loops: [EventLoop], settings: HttpSettings = HttpSettings(), turnedAway: TurnedAway? = nil
+    loops: [EventLoop], settings: HttpSettings = HttpSettings(), onRejected: RejectionHandler? = nil
   ) {
     self.loops = loops
     self.settings = settings
     let routes = routes
-    shards = loops.map { _ in GrpcShard(routes, turnedAway) }
+    shards = loops.map { _ in GrpcShard(routes, onRejected) }
     for shard in shards { shard.server = self }
   }
 
@@ -266,7 +266,7 @@ public final class GrpcServer: @unchecked Sendable {
 /// A server's side on one loop; only touched there.
 final class GrpcShard: HttpOwner, @unchecked Sendable {
   let routes: GrpcRoutes
-  let turnedAway: TurnedAway?
+  let onRejected: RejectionHandler?
   private var open: [ObjectIdentifier: (number: UInt64, session: HttpSession)] = [:]
   private var lastNumber: UInt64 = 0
   var isDraining = false
@@ -280,9 +280,9 @@ final class GrpcShard: HttpOwner, @unchecked Sendable {
   private var recentPath = ""
   private var recentRoute: GrpcRoutes.Route?
 
-  init(_ routes: GrpcRoutes, _ turnedAway: TurnedAway?) {
+  init(_ routes: GrpcRoutes, _ onRejected: RejectionHandler?) {
     self.routes = routes
-    self.turnedAway = turnedAway
+    self.onRejected = onRejected
   }
 
   /// The sessions, oldest first: an order by addresses would differ between two simulated runs.
@@ -337,7 +337,7 @@ final class GrpcShard: HttpOwner, @unchecked Sendable {
   }
 
   override func receiveBreach(_ session: HttpSession, _ why: String) {
-    turnedAway?("connection", session.peer, why, session.loop.now.monotonic)
+    onRejected?("connection", session.peer, why, session.loop.now.monotonic)
   }
 
   override func receiveClosed(_ session: HttpSession, reason: String) {
@@ -401,10 +401,10 @@ public func framed(_ message: [UInt8]) -> Bytes {
 }
 
 public func framed(_ message: UnsafeRawBufferPointer) -> Bytes {
-  unsafe Bytes(count: message.count + GrpcFrame.prefixBytes) { room in
-    unsafe GrpcFrame.writePrefix(message.count, to: room)
+  unsafe Bytes(count: message.count + GrpcFrame.prefixBytes) { buffer in
+    unsafe GrpcFrame.writePrefix(message.count, to: buffer)
     if message.count > 0 {
-      unsafe UnsafeMutableRawBufferPointer(rebasing: room[GrpcFrame.prefixBytes...])
+      unsafe UnsafeMutableRawBufferPointer(rebasing: buffer[GrpcFrame.prefixBytes...])
         .copyMemory(from: message)
     }
   }

@@ -92,7 +92,7 @@ open class GrpcStream: HttpStream, @unchecked Sendable {
     }
     // Paused: the rest is kept and not given back to the window.
     unsafe deframer.stash(input)
-    consumeSoon(unconsumed &- deframer.kept)
+    consumeSoon(unconsumed &- deframer.bufferedBytes)
   }
 
   private func fail(_ status: GrpcStatus, _ message: String) {
@@ -107,11 +107,11 @@ open class GrpcStream: HttpStream, @unchecked Sendable {
 
   public final override func receiveEnd() {
     if isDeaf { return }
-    if isPaused || isDelivering, deframer.kept > 0 || isPaused {
+    if isPaused || isDelivering, deframer.bufferedBytes > 0 || isPaused {
       endWaits = true
       return
     }
-    if deframer.kept > 0 {
+    if deframer.bufferedBytes > 0 {
       fail(.internal, "the stream ended inside a message")
       return
     }

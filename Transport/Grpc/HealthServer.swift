@@ -48,20 +48,20 @@ public final class HealthServer: @unchecked Sendable {
 
   /// Sets the state of one service and tells its watchers.
   public func set(_ service: String, _ status: HealthServingStatus) {
-    let told = state.withLock { s -> [HealthWatcher] in
+    let recipients = state.withLock { s -> [HealthWatcher] in
       s.services[service] = status
       return s.watchers.values.filter { $0.service == service }
     }
-    for watcher in told { watcher.update() }
+    for watcher in recipients { watcher.update() }
   }
 
   /// Sets every service: `.notServing` when the node drains.
   public func setAll(_ status: HealthServingStatus) {
-    let told = state.withLock { s -> [HealthWatcher] in
+    let recipients = state.withLock { s -> [HealthWatcher] in
       for name in s.services.keys { s.services[name] = status }
       return Array(s.watchers.values)
     }
-    for watcher in told { watcher.update() }
+    for watcher in recipients { watcher.update() }
   }
 
   fileprivate func add(_ watcher: HealthWatcher) {
@@ -91,7 +91,7 @@ private final class HealthWatcher: GrpcHandler, @unchecked Sendable {
 
   func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
     guard request == nil, let made = try? unsafe HealthCheckRequest(decoding: bytes) else {
-      call.finish(.invalidArgument, "Watch takes one HealthCheckRequest")
+      call.finish(.invalidArgument, "Watch requires one HealthCheckRequest")
       return
     }
     request = made
@@ -101,7 +101,7 @@ private final class HealthWatcher: GrpcHandler, @unchecked Sendable {
   }
 
   func receiveHalfClose(on call: GrpcCall) {
-    if request == nil { call.finish(.invalidArgument, "Watch takes one HealthCheckRequest") }
+    if request == nil { call.finish(.invalidArgument, "Watch requires one HealthCheckRequest") }
   }
 
   func receiveClosed(on call: GrpcCall) {

@@ -34,8 +34,8 @@ struct FrameRing: ~Copyable {
   }
 
   private mutating func growFillings() {
-    let room = fillingMask < 0 ? 4 : (fillingMask &+ 1) &* 2
-    let next = UnsafeMutablePointer<HoleFilling>.allocate(capacity: room)
+    let newCapacity = fillingMask < 0 ? 4 : (fillingMask &+ 1) &* 2
+    let next = UnsafeMutablePointer<HoleFilling>.allocate(capacity: newCapacity)
     if let fillings {
       let first = min(fillingCount, fillingMask &+ 1 &- fillingHead)
       next.update(from: fillings + fillingHead, count: first)
@@ -43,7 +43,7 @@ struct FrameRing: ~Copyable {
       fillings.deallocate()
     }
     fillings = next
-    fillingMask = room &- 1
+    fillingMask = newCapacity &- 1
     fillingHead = 0
   }
 
@@ -77,8 +77,8 @@ struct FrameRing: ~Copyable {
   }
 
   private mutating func grow() {
-    let room = mask < 0 ? 4 : (mask &+ 1) &* 2
-    let next = UnsafeMutablePointer<Bytes>.allocate(capacity: room)
+    let newCapacity = mask < 0 ? 4 : (mask &+ 1) &* 2
+    let next = UnsafeMutablePointer<Bytes>.allocate(capacity: newCapacity)
     if let slots {
       let first = min(count, mask &+ 1 &- head)
       next.moveInitialize(from: slots + head, count: first)
@@ -86,7 +86,7 @@ struct FrameRing: ~Copyable {
       slots.deallocate()
     }
     slots = next
-    mask = room &- 1
+    mask = newCapacity &- 1
     head = 0
   }
 
@@ -128,19 +128,19 @@ struct FrameRing: ~Copyable {
 
   /// Drops the buffers behind the first `n` bytes, but no part of a buffer that has begun to leave.
   mutating func truncate(keeping n: Int) {
-    var kept = 0
+    var retained = 0
     var sum = 0
-    while kept < count, sum < n || (kept == 0 && offset > 0) {
-      let size = (slots.unsafelyUnwrapped + ((head &+ kept) & mask)).pointee.count
-      sum += kept == 0 ? size - offset : size
-      kept += 1
+    while retained < count, sum < n || (retained == 0 && offset > 0) {
+      let size = (slots.unsafelyUnwrapped + ((head &+ retained) & mask)).pointee.count
+      sum += retained == 0 ? size - offset : size
+      retained += 1
     }
-    for i in kept..<count {
+    for i in retained..<count {
       let slot = slots.unsafelyUnwrapped + ((head &+ i) & mask)
       if slot.pointee.hole > 0 { fillingCount &-= 1 }
       slot.deinitialize(count: 1)
     }
-    count = kept
+    count = retained
     bytes = sum
   }
 
@@ -148,21 +148,21 @@ struct FrameRing: ~Copyable {
   /// bytes reach into, and none that has begun to leave.
   /// - Returns: how many buffers went.
   mutating func dropOldest(to most: Int, sparing: Int) -> Int {
-    var kept = 0
+    var retained = 0
     var sum = 0
-    var keptHoles = 0
+    var retainedHoles = 0
     func slot(_ i: Int) -> UnsafeMutablePointer<Bytes> {
       slots.unsafelyUnwrapped + ((head &+ i) & mask)
     }
-    while kept < count, sum < sparing || (kept == 0 && offset > 0) {
-      sum += kept == 0 ? slot(0).pointee.count - offset : slot(kept).pointee.count
-      if slot(kept).pointee.hole > 0 { keptHoles += 1 }
-      kept += 1
+    while retained < count, sum < sparing || (retained == 0 && offset > 0) {
+      sum += retained == 0 ? slot(0).pointee.count - offset : slot(retained).pointee.count
+      if slot(retained).pointee.hole > 0 { retainedHoles += 1 }
+      retained += 1
     }
     var dropped = 0
     var droppedHoles = 0
-    while kept + dropped < count, bytes > most {
-      let gone = slot(kept + dropped)
+    while retained + dropped < count, bytes > most {
+      let gone = slot(retained + dropped)
       bytes -= gone.pointee.count
       if gone.pointee.hole > 0 { droppedHoles += 1 }
       gone.deinitialize(count: 1)
@@ -170,13 +170,13 @@ struct FrameRing: ~Copyable {
     }
     if dropped == 0 { return 0 }
     // Buffers kept in front move up to those kept behind.
-    for i in stride(from: kept - 1, through: 0, by: -1) {
+    for i in stride(from: retained - 1, through: 0, by: -1) {
       slot(i + dropped).moveInitialize(from: slot(i), count: 1)
     }
     head = (head &+ dropped) & mask
     count -= dropped
     if droppedHoles > 0, let fillings {
-      for i in stride(from: keptHoles - 1, through: 0, by: -1) {
+      for i in stride(from: retainedHoles - 1, through: 0, by: -1) {
         fillings[(fillingHead &+ i &+ droppedHoles) & fillingMask] =
           fillings[(fillingHead &+ i) & fillingMask]
       }

@@ -28,14 +28,14 @@ public struct HeaderFields: @unchecked Sendable {
   public var listBytes: Int { byteCount &+ (32 &- HeaderFields.prefix) &* count }
 
   /// True when one more field, whose name and value have `bytes` together, stays within the limits of a header block.
-  package func hasRoom(for bytes: Int) -> Bool {
+  package func hasFreeSpace(for bytes: Int) -> Bool {
     count < Limits.headerFields && listBytes &+ bytes &+ 32 <= Limits.headerListBytes
   }
 
   public mutating func append(_ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) {
-    let room = HeaderFields.prefix &+ name.count &+ value.count
-    if !isKnownUniquelyReferenced(&storage) || byteCount &+ room > storage!.header.capacity {
-      grow(by: room)
+    let space = HeaderFields.prefix &+ name.count &+ value.count
+    if !isKnownUniquelyReferenced(&storage) || byteCount &+ space > storage!.header.capacity {
+      grow(by: space)
     }
     let lengths = UInt64(UInt32(name.count)) | UInt64(UInt32(value.count)) << 32
     storage.unsafelyUnwrapped.withUnsafeMutablePointers { head, bytes in
@@ -45,14 +45,14 @@ public struct HeaderFields: @unchecked Sendable {
       if let from = value.baseAddress {
         memcpy(to + HeaderFields.prefix + name.count, from, value.count)
       }
-      head.pointee.bytes &+= room
+      head.pointee.bytes &+= space
     }
     count &+= 1
   }
 
-  private mutating func grow(by room: Int) {
+  private mutating func grow(by space: Int) {
     let held = byteCount
-    let capacity = max(HeaderFields.usualBytes, 2 * held, held + room)
+    let capacity = max(HeaderFields.usualBytes, 2 * held, held + space)
     let made = Storage.create(minimumCapacity: capacity) { _ in
       Head(bytes: held, capacity: capacity)
     }

@@ -67,7 +67,7 @@ final class Http1Connection: ConnectionDriver {
         // The head as a whole has its time from its first byte; a body must make progress.
         if !parser.isInHead { bodySeen += before }
         if wasIdle || wasInHead != parser.isInHead { arm() }
-        if parser.wantsContinue {
+        if parser.awaitsContinue {
           parser.didContinue()
           connection.output.append(utf8: "HTTP/1.1 100 Continue\r\n\r\n")
           connection.markDirty()
@@ -276,9 +276,9 @@ final class Http1Connection: ConnectionDriver {
     isClosing = true
     loop.cancel(timer)
     shard.remove(self)
-    let told = pieces
+    let recipient = pieces
     pieces = nil
-    told?.close()
+    recipient?.close()
   }
 }
 

@@ -90,8 +90,8 @@ public struct Http1Parser {
   var authorization: String? { values("authorization").first }
 
   /// Set once when a head asked for `100 Continue` and its body has not come.
-  public private(set) var wantsContinue = false
-  public mutating func didContinue() { wantsContinue = false }
+  public private(set) var awaitsContinue = false
+  public mutating func didContinue() { awaitsContinue = false }
 
   /// Takes bytes from the front of `input`.
   public mutating func receive(_ input: inout UnsafeRawBufferPointer) -> Outcome {
@@ -163,7 +163,7 @@ public struct Http1Parser {
     state = .head
     headBytes = 0
     trailerCount = 0
-    wantsContinue = false
+    awaitsContinue = false
     return done
   }
 
@@ -249,7 +249,7 @@ extension Http1Parser {
       values("expect").contains(where: { $0.lowercasedAscii == "100-continue" })
     {
       request.expectsContinue = true
-      wantsContinue = true
+      awaitsContinue = true
     }
     return false
   }

@@ -27,15 +27,15 @@ private func borrowed(_ pointer: UnsafeMutableRawPointer) -> Unmanaged<HttpStrea
 }
 
 /// nghttp2 asks how much a stream has to send; the bytes themselves follow in `sendCallback`.
-let readCallback: nghttp2_data_source_read_callback = { handle, id, _, room, flags, source, _ in
+let readCallback: nghttp2_data_source_read_callback = { handle, id, _, space, flags, source, _ in
   borrowed(source.unsafelyUnwrapped.pointee.ptr)._withUnsafeGuaranteedRef { s in
     let waiting = s.ring.bytes
     if waiting > 0 {
       flags.unsafelyUnwrapped.pointee |= UInt32(NGHTTP2_DATA_FLAG_NO_COPY.rawValue)
-      if waiting <= room, s.isEnding, s.outgoingTrailers == nil {
+      if waiting <= space, s.isEnding, s.outgoingTrailers == nil {
         flags.unsafelyUnwrapped.pointee |= UInt32(NGHTTP2_DATA_FLAG_EOF.rawValue)
       }
-      s.promised = min(room, waiting)
+      s.promised = min(space, waiting)
       return s.promised
     }
     if s.isEnding {
@@ -88,7 +88,7 @@ private let onHeader: nghttp2_on_header_callback = {
   guard let raw = nghttp2_session_get_stream_user_data(handle, id) else { return 0 }
   borrowed(raw)._withUnsafeGuaranteedRef { s in
     if s.headersTooLarge { return }
-    if !s.incoming.hasRoom(for: nameLength &+ length) {
+    if !s.incoming.hasFreeSpace(for: nameLength &+ length) {
       s.headersTooLarge = true
       s.incoming.removeAll()
       return

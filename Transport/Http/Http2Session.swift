@@ -211,7 +211,7 @@ public final class Http2Session: HttpSession {
     let n = nghttp2_session_mem_recv(
       handle, bytes.bindMemory(to: UInt8.self).baseAddress, bytes.count)
     isReceiving = false
-    if !owing.isEmpty { settleWindows() }
+    if !owing.isEmpty { flushWindows() }
     if !endedStreams.isEmpty { endedStreams.removeAll(keepingCapacity: endedStreams.count < 64) }
     if n < 0 {
       TransportCounts.shared.protocolErrors.increment()
@@ -226,7 +226,7 @@ public final class Http2Session: HttpSession {
     }
   }
 
-  private func settleWindows() {
+  private func flushWindows() {
     for stream in owing {
       let n = stream.consumable
       stream.consumable = 0
@@ -331,10 +331,10 @@ public final class Http2Session: HttpSession {
         awaitingPong = false
       } else {
         // A stopped process still has a living kernel: with streams open only a long stall counts.
-        let patience = streamCount == 0 ? settings.keepaliveTimeout : settings.stallTimeout
+        let timeout = streamCount == 0 ? settings.keepaliveTimeout : settings.stallTimeout
         let written = settings.writesDeferTimeout ? socket.lastWrite : socket.lastDrain
         let progress = max(written, pingSent)
-        if now - progress >= patience {
+        if now - progress >= timeout {
           TransportCounts.shared.keepaliveTimeouts.increment()
           socket.close("no answer to a keepalive ping")
           return

@@ -37,9 +37,9 @@ public final class HttpPieces: @unchecked Sendable {
   func open(_ sink: Sink) { self.sink = sink }
 
   func close() {
-    let told = onClosed
+    let callback = onClosed
     forget()
-    told?()
+    callback?()
   }
 
   private func forget() {

@@ -21,14 +21,14 @@ public final class HttpServer: @unchecked Sendable {
   public init(
     loops: [EventLoop], grpcAnswer: String = "gRPC is not served here",
     grpcCalls: GrpcCalls? = nil, idle: HttpIdle = HttpIdle(),
-    bodyBytes: Int = Limits.httpBodyBytes, turnedAway: TurnedAway? = nil,
+    bodyBytes: Int = Limits.httpBodyBytes, onRejected: RejectionHandler? = nil,
     _ make: (EventLoop) -> any HttpHandler
   ) {
     self.loops = loops
     shards = loops.map {
       HttpShard(
         handler: make($0), grpcAnswer: grpcAnswer, grpcCalls: grpcCalls, idle: idle,
-        bodyBytes: bodyBytes, turnedAway: turnedAway)
+        bodyBytes: bodyBytes, onRejected: onRejected)
     }
     for shard in shards { shard.server = self }
   }
@@ -93,7 +93,7 @@ final class HttpShard: HttpOwner, @unchecked Sendable {
   let grpcCalls: HttpServer.GrpcCalls?
   let idle: HttpIdle
   let bodyBytes: Int
-  private let turnedAway: TurnedAway?
+  private let onRejected: RejectionHandler?
   weak var server: HttpServer?
   /// The bytes in the bodies of all open `RequestStream`s of this loop.
   var bufferedBytes = 0
@@ -105,10 +105,10 @@ final class HttpShard: HttpOwner, @unchecked Sendable {
 
   init(
     handler: any HttpHandler, grpcAnswer: String, grpcCalls: HttpServer.GrpcCalls?, idle: HttpIdle,
-    bodyBytes: Int, turnedAway: TurnedAway?
+    bodyBytes: Int, onRejected: RejectionHandler?
   ) {
     self.grpcCalls = grpcCalls
-    self.turnedAway = turnedAway
+    self.onRejected = onRejected
     self.handler = handler
     self.grpcAnswer = grpcAnswer
     self.idle = idle
@@ -154,14 +154,14 @@ final class HttpShard: HttpOwner, @unchecked Sendable {
       TransportCounts.shared.protocolErrors.increment()
     }
     let code = isLarge ? "too_large" : "bad_request"
-    turnedAway?("request", peer, "\(code): \(refusal.reason)", loop.now.monotonic)
+    onRejected?("request", peer, "\(code): \(refusal.reason)", loop.now.monotonic)
     return .refusal(refusal.status, code: code, refusal.reason)
   }
 
   override func makeStream(on session: HttpSession) -> HttpStream { RequestStream(self) }
 
   override func receiveBreach(_ session: HttpSession, _ why: String) {
-    turnedAway?("connection", session.peer, why, session.loop.now.monotonic)
+    onRejected?("connection", session.peer, why, session.loop.now.monotonic)
   }
 
   override func receiveClosed(_ session: HttpSession, reason: String) {
@@ -423,8 +423,8 @@ final class RequestStream: HttpStream, @unchecked Sendable {
     dropBody()
     isAnswered = true
     session.loop.cancel(timer)
-    let told = pieces
+    let recipient = pieces
     pieces = nil
-    told?.close()
+    recipient?.close()
   }
 }

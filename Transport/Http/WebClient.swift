@@ -16,7 +16,7 @@ public struct WebRequest: Sendable {
   /// Judges the addresses that the server's name leads to; nil: all are dialled.
   public var addressFilter: AddressFilter?
   /// CA certificates in DER, which this call trusts instead of the client's.
-  public var authorities: [[UInt8]] = []
+  public var caCertificates: [[UInt8]] = []
   public init(
     _ method: String, _ address: WebAddress, headers: [(String, String)] = [],
     body: [UInt8] = [], timeout: Interval, answerBytes: Int
@@ -62,12 +62,12 @@ public final class WebClient: Sendable {
 
   private let loop = Lock<EventLoop?>(nil)
   private let tls = Lock<TlsClientContext?>(nil)
-  private let authority: String?
+  private let caFile: String?
   private let proxies: ProxyRules
 
-  /// `authority`: a PEM file of authorities to trust instead of the system's.
-  public init(authority: String? = nil, proxies: ProxyRules = .direct) {
-    self.authority = authority
+  /// `caFile`: a PEM file of authorities to trust instead of the system's.
+  public init(caFile: String? = nil, proxies: ProxyRules = .direct) {
+    self.caFile = caFile
     self.proxies = proxies
   }
 
@@ -88,7 +88,7 @@ public final class WebClient: Sendable {
         exchange.forwarder = address.isSecure ? nil : proxy
         _ = try Connection.dial(
           exchange.forwarder?.endpoint ?? address.endpoint, on: loop,
-          wire: try wire(for: address, request.authorities),
+          wire: try wire(for: address, request.caCertificates),
           driver: exchange, through: address.isSecure ? proxy : nil,
           only: proxy == nil ? request.addressFilter : nil)
         exchange.watch(loop)
@@ -110,16 +110,17 @@ public final class WebClient: Sendable {
   }
 
   /// nil: the address is one in the clear.
-  private func wire(for address: WebAddress, _ authorities: [[UInt8]]) throws(SocketError) -> Wire?
+  private func wire(for address: WebAddress, _ caCertificates: [[UInt8]]) throws(SocketError)
+    -> Wire?
   {
     guard address.isSecure else { return nil }
     let context = try tls.withLock { held in
       Result { () throws(TlsError) -> TlsClientContext in
-        if let held, authorities.isEmpty { return held }
-        var trust = TlsTrust(authority: authority)
-        trust.authorities = authorities
+        if let held, caCertificates.isEmpty { return held }
+        var trust = TlsTrust(caFile: caFile)
+        trust.caCertificates = caCertificates
         let made = try TlsClientContext(trust, protocols: [.http11])
-        if authorities.isEmpty { held = made }
+        if caCertificates.isEmpty { held = made }
         return made
       }.mapError { SocketError("TLS: \($0)") }
     }.get()
@@ -158,9 +159,9 @@ private final class WebExchange: ConnectionDriver {
   }
 
   func finish(_ result: Result<WebAnswer, WebFault>) {
-    guard let told = done else { return }
+    guard let callback = done else { return }
     done = nil
-    told(
+    callback(
       result.mapError { fault in
         var fault = fault
         fault.wasSent = wasSent
@@ -214,7 +215,7 @@ private final class WebExchange: ConnectionDriver {
   override func receiveEnd() {
     end(
       reader.isWholeAtEnd
-        ? .success(reader.answer) : .failure(WebFault("the server ended the connection too soon")))
+        ? .success(reader.answer) : .failure(WebFault("the server closed the connection too soon")))
   }
 
   override func receiveClosed(_ reason: String) {

@@ -10,13 +10,13 @@ public struct Http3Dialer: HttpDialer {
   private let trust: QuicCertificate
   private let serverName: String?
 
-  /// `authority`: a PEM file of trusted authorities; nil: those of `store`. `serverName`: the name that certificates must have;
+  /// `caFile`: a PEM file of trusted authorities; nil: those of `store`. `serverName`: the name that certificates must have;
   /// nil: the endpoint's host.
-  public init(authority: String? = nil, serverName: String? = nil, store: TrustStore = .current)
+  public init(caFile: String? = nil, serverName: String? = nil, store: TrustStore = .current)
     throws(SocketError)
   {
     do throws(QuicFault) {
-      trust = try QuicCertificate(trusting: authority, otherwise: store)
+      trust = try QuicCertificate(trusting: caFile, otherwise: store)
     } catch {
       throw SocketError(error.description)
     }
@@ -24,9 +24,9 @@ public struct Http3Dialer: HttpDialer {
   }
 
   /// Trusts only these CA certificates, in DER.
-  public init(authorities: [[UInt8]], serverName: String?) throws(SocketError) {
+  public init(caCertificates: [[UInt8]], serverName: String?) throws(SocketError) {
     do throws(QuicFault) {
-      trust = try QuicCertificate(trusting: authorities)
+      trust = try QuicCertificate(trusting: caCertificates)
     } catch {
       throw SocketError(error.description)
     }

@@ -194,7 +194,7 @@ final class Http3Session: HttpSession {
 
   /// Sends one DATA frame and returns the length of its payload.
   private func sendData(of stream: HttpStream, on id: Int64, _ quic: QuicConnection) -> Int {
-    let count = quic.room(for: min(stream.queuedBytes, Limits.http3FrameBytes), on: id)
+    let count = quic.space(for: min(stream.queuedBytes, Limits.http3FrameBytes), on: id)
     if count == 0 { return 0 }
     // The length always takes the two-byte form.
     let head = (UInt8(FrameType.data.rawValue), UInt8(0x40 | count >> 8), UInt8(count & 0xFF))

@@ -85,7 +85,7 @@ enum Qpack {
       !UnsafeBufferPointer(start: name.base, count: name.len).contains(where: upperCase.contains),
       value.allSatisfy({ $0 == 9 || ($0 >= 0x20 && $0 != 0x7F) })
     else { throw .messageError }
-    section.isTooLarge = !section.fields.hasRoom(for: name.len + value.count)
+    section.isTooLarge = !section.fields.hasFreeSpace(for: name.len + value.count)
     if section.isTooLarge { return }
     section.fields.append(UnsafeRawBufferPointer(start: name.base, count: name.len), value)
   }

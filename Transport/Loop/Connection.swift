@@ -193,7 +193,7 @@ public final class Connection: EventSource, @unchecked Sendable {
   private func stepHandshake() {
     guard let wire else { return }
     switch wire.handshake() {
-    case .wantsMore: break
+    case .needsMoreIO: break
     case .done:
       state = .open
       isWritable = true
@@ -228,17 +228,17 @@ public final class Connection: EventSource, @unchecked Sendable {
       readPending = true
       return
     }
-    let room = loop.readBuffer
+    let buffer = loop.readBuffer
     // TLS gives a record at a time, at most 16 KiB.
     var budget = wire == nil ? 4 : 16
     while budget > 0 {
-      let n = wireIsBroken ? readPlain(room) : wire?.read(into: room) ?? readPlain(room)
+      let n = wireIsBroken ? readPlain(buffer) : wire?.read(into: buffer) ?? readPlain(buffer)
       if n > 0 {
         lastRead = loop.now.monotonic
-        if state == .open { driver.receiveBytes(UnsafeRawBufferPointer(rebasing: room[..<n])) }
+        if state == .open { driver.receiveBytes(UnsafeRawBufferPointer(rebasing: buffer[..<n])) }
         if readHeldSecrets {
           readHeldSecrets = false
-          room[..<n].initializeMemory(as: UInt8.self, repeating: 0)
+          buffer[..<n].initializeMemory(as: UInt8.self, repeating: 0)
         }
         if state == .closed { return }
         if readPaused, state == .open {
@@ -248,7 +248,7 @@ public final class Connection: EventSource, @unchecked Sendable {
         }
         // A short read has emptied the socket; the next bytes make a new edge. An end that came
         // with these makes none.
-        if wire?.isDrained ?? (n < room.count), !endIsNear { break }
+        if wire?.isDrained ?? (n < buffer.count), !endIsNear { break }
         budget &-= 1
       } else if n == Wire.later {
         break
@@ -279,8 +279,8 @@ public final class Connection: EventSource, @unchecked Sendable {
     if descriptor >= 0, !hasAnswered { sys_quickack(descriptor) }
   }
 
-  private func readPlain(_ room: UnsafeMutableRawBufferPointer) -> Int {
-    let n = sys_recv(descriptor, room.baseAddress, room.count)
+  private func readPlain(_ buffer: UnsafeMutableRawBufferPointer) -> Int {
+    let n = sys_recv(descriptor, buffer.baseAddress, buffer.count)
     if n >= 0 { return n }
     return sys_is_again(n) != 0 ? Wire.later : Wire.broken
   }
@@ -385,17 +385,17 @@ public final class Connection: EventSource, @unchecked Sendable {
 
   private func finish(_ reason: String) {
     if state == .closed { return }
-    let told = state == .lingering
+    let wasNotified = state == .lingering
     state = .closed
     loop.cancel(timer)
     pendingDial.take()?.cancel()
     if descriptor >= 0 { sys_close(descriptor) }
     descriptor = -1
     loop.unregister(self)
-    if !told { driver.receiveClosed(reason) }
+    if !wasNotified { driver.receiveClosed(reason) }
     onClosed?()
     onClosed = nil
   }
 
-  public override func receiveLoopStopped() { finish("the loop has ended") }
+  public override func receiveLoopStopped() { finish("the loop has stopped") }
 }

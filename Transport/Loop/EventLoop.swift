@@ -219,11 +219,11 @@ public final class EventLoop: @unchecked Sendable {
 
   private func run() {
     threadID.store(sys_thread_id(), ordering: .relaxed)
-    let room = 256
-    let events = UnsafeMutablePointer<epoll_event>.allocate(capacity: room)
+    let maxEvents = 256
+    let events = UnsafeMutablePointer<epoll_event>.allocate(capacity: maxEvents)
     defer { events.deallocate() }
     while !stopping {
-      let n = waitForEvents(events, room)
+      let n = waitForEvents(events, maxEvents)
       invariant(n >= 0, "epoll_wait failed with \(n)")
       eventsInTurn = (0..<Int(n)).count { sys_event_data(events + $0) != 0 }
       now = EventLoop.readClocks()
@@ -244,14 +244,15 @@ public final class EventLoop: @unchecked Sendable {
     finished.end()
   }
 
-  private func waitForEvents(_ events: UnsafeMutablePointer<epoll_event>, _ room: Int) -> Int32 {
+  private func waitForEvents(_ events: UnsafeMutablePointer<epoll_event>, _ maxEvents: Int) -> Int32
+  {
     let isExpecting = expectsSoon && answerComesSoon.isDue()
     expectsSoon = false
     let milliseconds = waitMilliseconds()
     if isExpecting, milliseconds != 0 {
       let until = sys_monotonic_ns() + Int64(Limits.shortWaitMicroseconds) * 1_000
       repeat {
-        let n = sys_epoll_wait(epoll, events, Int32(room), 0)
+        let n = sys_epoll_wait(epoll, events, Int32(maxEvents), 0)
         if n != 0 || hasPosts {
           answerComesSoon.note(isRight: true)
           return n
@@ -259,11 +260,11 @@ public final class EventLoop: @unchecked Sendable {
       } while sys_monotonic_ns() < until
       answerComesSoon.note(isRight: false)
     }
-    if milliseconds == 0 { return sys_epoll_wait(epoll, events, Int32(room), 0) }
+    if milliseconds == 0 { return sys_epoll_wait(epoll, events, Int32(maxEvents), 0) }
     // The flag is set before the look at the inbox: a later post finds the flag.
     isAsleep.store(true, ordering: .sequentiallyConsistent)
     defer { isAsleep.store(false, ordering: .relaxed) }
-    return sys_epoll_wait(epoll, events, Int32(room), hasPosts ? 0 : milliseconds)
+    return sys_epoll_wait(epoll, events, Int32(maxEvents), hasPosts ? 0 : milliseconds)
   }
 
   private var hasPosts: Bool { inbox.withLock { !$0.posts.isEmpty } }

@@ -19,11 +19,11 @@ public struct OutputBuffer: ~Copyable {
 
   /// Room for `n` more bytes. Follow with `advance`.
   @inlinable public mutating func reserve(_ n: Int) -> UnsafeMutableRawPointer {
-    if tail &+ n > capacity { makeRoom(n) }
+    if tail &+ n > capacity { makeSpace(n) }
     return base.unsafelyUnwrapped + tail
   }
 
-  @usableFromInline mutating func makeRoom(_ n: Int) {
+  @usableFromInline mutating func makeSpace(_ n: Int) {
     let held = count
     if held &+ n <= capacity, let base {
       base.copyMemory(from: base + head, byteCount: held)

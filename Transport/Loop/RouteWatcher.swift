@@ -4,9 +4,9 @@ internal import CSys
 /// Tells a loop's datagram sockets when this machine's addresses or routes have changed.
 final class RouteWatcher: EventSource, @unchecked Sendable {
   /// Changes come in bursts; sockets hear of them at most this often.
-  private static let settling = Interval.milliseconds(100)
+  private static let debounce = Interval.milliseconds(100)
   private let descriptor = sys_route_watch()
-  private var isSettling = false
+  private var isDebouncing = false
 
   /// Watches nothing where netlink is forbidden.
   override init(loop: EventLoop) {
@@ -18,10 +18,10 @@ final class RouteWatcher: EventSource, @unchecked Sendable {
 
   override func receiveReady(_ mask: UInt32) {
     _ = sys_recv(descriptor, loop.readBuffer.baseAddress, loop.readBuffer.count)
-    if isSettling { return }
-    isSettling = true
-    loop.schedule(after: Self.settling) { [self] in
-      isSettling = false
+    if isDebouncing { return }
+    isDebouncing = true
+    loop.schedule(after: Self.debounce) { [self] in
+      isDebouncing = false
       for source in loop.sources { (source as? DatagramSocket)?.receiveRouteChange() }
     }
   }

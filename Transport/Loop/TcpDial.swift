@@ -50,9 +50,9 @@ final class TcpDial {
   }
 
   private func finish(_ outcome: Outcome) {
-    let told = done
+    let callback = done
     cancel()
-    told?(outcome)
+    callback?(outcome)
   }
 
   private func attempt(

@@ -4,7 +4,7 @@ internal import CSys
 /// The layer between a socket and its clear bytes: TLS. A connection without one speaks in the clear.
 open class Wire {
   public enum Step: Sendable {
-    case done, wantsMore
+    case done, needsMoreIO
     /// Clear text for a log; never a secret.
     case failed(String)
   }
@@ -25,7 +25,7 @@ open class Wire {
   /// Goes on with the handshake as far as the socket allows.
   open func handshake() -> Step { .failed("TLS could not start") }
   /// Bytes read, 0 at the end of the stream, `Wire.later`, or `Wire.broken`.
-  open func read(into room: UnsafeMutableRawBufferPointer) -> Int { Wire.broken }
+  open func read(into buffer: UnsafeMutableRawBufferPointer) -> Int { Wire.broken }
   /// Whether the last `read` has left nothing in the socket or in this layer, so that later bytes make a new event.
   open var isDrained: Bool { false }
   open func write(_ bytes: UnsafeRawBufferPointer) -> Int { Wire.broken }

@@ -13,7 +13,7 @@ public enum McpHttpStep: Sendable {
 public struct McpHttpCall: Sendable {
   public let call: McpCall
   /// The client reads events only.
-  let takesEvents: Bool
+  let acceptsEvents: Bool
 }
 
 /// One endpoint, whatever the path, for POSTs. There are no sessions, which the protocol leaves to the server: clients that have
@@ -27,30 +27,30 @@ extension McpEngine {
     case .failure(let refusal): return .respond(Self.refusal(refusal))
     case .success(.request(let message)):
       let isModern = message.isModern || McpRevision.modern.contains(revision)
-      let trouble = isModern ? message.modernTrouble(in: request) : Self.trouble(revision)
-      if let trouble { return .respond(Self.refusal(trouble, to: message.id)) }
-      return finish(serve(message), isModern: isModern, !Self.takesJson(request))
+      let problem = isModern ? message.modernProblem(in: request) : Self.problem(revision)
+      if let problem { return .respond(Self.refusal(problem, to: message.id)) }
+      return finish(serve(message), isModern: isModern, !Self.acceptsJson(request))
     case .success(.notification), .success(.response):
       let isKnown = McpRevision.modern.contains(revision)
-      if let trouble = isKnown ? nil : Self.trouble(revision) {
-        return .respond(Self.refusal(trouble))
+      if let problem = isKnown ? nil : Self.problem(revision) {
+        return .respond(Self.refusal(problem))
       }
       return .respond(HttpResponse(status: 202))
     }
   }
 
   /// Revisions before 2025-06-18 do not name themselves.
-  private static func trouble(_ revision: String) -> McpRefusal? {
+  private static func problem(_ revision: String) -> McpRefusal? {
     revision.isEmpty || McpRevision.greeting.contains(revision) ? nil : .revision(revision)
   }
 
   public func response(to call: McpHttpCall, _ result: McpResult) -> HttpResponse {
-    Self.response(answer(call.call, result), asEvents: call.takesEvents)
+    Self.response(answer(call.call, result), asEvents: call.acceptsEvents)
   }
 
-  private func finish(_ step: McpStep, isModern: Bool, _ takesEvents: Bool) -> McpHttpStep {
+  private func finish(_ step: McpStep, isModern: Bool, _ acceptsEvents: Bool) -> McpHttpStep {
     switch step {
-    case .call(let call): return .call(McpHttpCall(call: call, takesEvents: takesEvents))
+    case .call(let call): return .call(McpHttpCall(call: call, acceptsEvents: acceptsEvents))
     case .answer(let answer):
       // Since 2026-07-28 errors of the protocol have a status; a proxy can tell them then.
       var status = 200
@@ -58,7 +58,7 @@ extension McpEngine {
         status = code == McpRefusal.Code.noMethod.rawValue ? 404 : 400
       }
       return .respond(
-        Self.response(answer, status: status, asEvents: takesEvents && status == 200))
+        Self.response(answer, status: status, asEvents: acceptsEvents && status == 200))
     case .cancel, .nothing: return .respond(HttpResponse(status: 202))
     }
   }
@@ -75,7 +75,7 @@ extension McpEngine {
       response.headers.append(("allow", "POST"))
       return response
     }
-    guard takesJson(request) || accepted(request).contains("text/event-stream") else {
+    guard acceptsJson(request) || accepted(request).contains("text/event-stream") else {
       return refusal(406, "accept lists application/json and text/event-stream")
     }
     let type = request.header("content-type")?.lowercased() ?? ""
@@ -96,15 +96,15 @@ extension McpEngine {
     return all.isEmpty ? "*/*" : all.joined(separator: ",").lowercased()
   }
 
-  private static func takesJson(_ request: HttpRequest) -> Bool {
+  private static func acceptsJson(_ request: HttpRequest) -> Bool {
     let accepted = accepted(request)
     return ["application/json", "application/*", "*/*"].contains { accepted.contains($0) }
   }
 
   // MARK: responses
 
-  private static func refusal(_ trouble: McpRefusal, to id: JsonValue = .null) -> HttpResponse {
-    response(trouble.answer(to: id), status: 400)
+  private static func refusal(_ problem: McpRefusal, to id: JsonValue = .null) -> HttpResponse {
+    response(problem.answer(to: id), status: 400)
   }
 
   private static func refusal(_ status: Int, _ why: String) -> HttpResponse {
@@ -126,8 +126,8 @@ extension McpEngine {
 
 extension McpRequest {
   /// The same over HTTP, where the fields of the head repeat what the body says.
-  func modernTrouble(in request: HttpRequest) -> McpRefusal? {
-    guard let revision else { return modernTrouble }
+  func modernProblem(in request: HttpRequest) -> McpRefusal? {
+    guard let revision else { return modernProblem }
     var pairs = [("mcp-protocol-version", revision), ("mcp-method", method)]
     if method == "tools/call", let name = parameters?["name"]?.text {
       pairs.append(("mcp-name", name))
@@ -140,7 +140,7 @@ extension McpRequest {
         return McpRefusal(.headersDiffer, "\(field) is not what the body says")
       }
     }
-    return modernTrouble
+    return modernProblem
   }
 
   /// Values beyond plain ASCII are written as `=?base64?...?=`.

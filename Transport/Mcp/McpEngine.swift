@@ -28,7 +28,7 @@ public struct McpEngine: Sendable {
         ? parameters?["requestId"].map { .cancel($0) } ?? .nothing : .nothing
     case .success(.response): .nothing
     case .success(.request(let request)):
-      if let refusal = request.isModern ? request.modernTrouble : nil {
+      if let refusal = request.isModern ? request.modernProblem : nil {
         .answer(refusal.answer(to: request.id))
       } else {
         serve(request)

@@ -30,7 +30,7 @@ struct McpRequest: Sendable {
   var revision: String? { meta?[McpRevision.key("protocolVersion")]?.text }
 
   /// Why a request that stands alone cannot be served; nil: it can.
-  var modernTrouble: McpRefusal? {
+  var modernProblem: McpRefusal? {
     guard let revision else {
       return McpRefusal(
         .badParameters, "params._meta has no \(McpRevision.key("protocolVersion"))")
@@ -89,7 +89,7 @@ enum McpMessage {
 
   static func read(_ bytes: [UInt8]) -> Result<McpMessage, McpRefusal> {
     let json: JsonValue
-    do throws(JsonTrouble) {
+    do throws(JsonSyntaxError) {
       json = try JsonReader.read(bytes)
     } catch {
       return .failure(McpRefusal(.noJson, "no JSON: \(error)"))

@@ -33,7 +33,7 @@ public struct McpTool: Sendable {
       let value = given?[parameter.name] ?? .null
       if value == .null {
         if parameter.isRequired { return .failure(McpMisuse("\(parameter.name) is required")) }
-      } else if !parameter.kind.takes(value) {
+      } else if !parameter.kind.accepts(value) {
         return .failure(McpMisuse("\(parameter.name) is \(parameter.kind.words)"))
       }
     }
@@ -54,7 +54,7 @@ public struct McpParameter: Sendable {
     case whole(ClosedRange<Int64>)
     case flag
 
-    fileprivate func takes(_ value: JsonValue) -> Bool {
+    fileprivate func accepts(_ value: JsonValue) -> Bool {
       switch (self, value) {
       case (.text, .string), (.flag, .bool): true
       case (.whole(let range), _): value.whole.map { range.contains($0) } ?? false

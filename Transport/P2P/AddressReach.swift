@@ -47,7 +47,7 @@ extension Multiaddr {
   }
 
   /// Whether to call the address when a peer tells it that is itself reached so.
-  public func isCallable(whenToldFrom teller: AddressReach) -> Bool {
+  public func isCallable(whenAdvertisedFrom teller: AddressReach) -> Bool {
     reach.map { $0 >= teller } ?? false
   }
 }

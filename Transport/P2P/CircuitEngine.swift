@@ -101,7 +101,7 @@ public struct CircuitEngine: Sendable {
       forget(peer)
       throw .noReservation
     }
-    guard circuits.count < rules.circuits, hasRoom(caller.peer), hasRoom(peer) else {
+    guard circuits.count < rules.circuits, hasFreeSpace(caller.peer), hasFreeSpace(peer) else {
       throw .limitExceeded
     }
     lastCircuit += 1
@@ -113,7 +113,7 @@ public struct CircuitEngine: Sendable {
     return (lastCircuit, place.link)
   }
 
-  private func hasRoom(_ peer: PeerID) -> Bool { (perPeer[peer] ?? 0) < rules.circuitsPerPeer }
+  private func hasFreeSpace(_ peer: PeerID) -> Bool { (perPeer[peer] ?? 0) < rules.circuitsPerPeer }
 
   /// Bytes want to pass. False: the circuit has carried all that it may in this direction, and ends.
   public mutating func pass(_ count: Int, over id: CircuitID, fromCaller: Bool) -> Bool {

@@ -18,7 +18,7 @@ public struct CircuitStatus: RawRepresentable, Error, Hashable, Sendable, Custom
   public var description: String {
     switch self {
     case .ok: "ok"
-    case .reservationRefused: "the relay takes no more reservations"
+    case .reservationRefused: "the relay accepts no more reservations"
     case .limitExceeded: "a limit of the relay is reached"
     case .permissionDenied: "the relay does not allow it"
     case .connectionFailed: "the relay cannot reach the peer"

@@ -49,7 +49,7 @@ public struct KadEngine: Sendable {
   }
 
   public var servers: Int { table.count }
-  public var keptRecords: Int { records.count }
+  public var storedRecordCount: Int { records.count }
 
   // MARK: for others
 
@@ -159,12 +159,12 @@ public struct KadEngine: Sendable {
     _ effects: inout [Effect]
   ) -> SearchID? {
     // Half of the room is for those that somebody waits for.
-    let room =
+    let space =
       switch purpose {
       case .providers, .peer: Limits.kadSearches
       case .provide, .neighbours: Limits.kadSearches / 2
       }
-    guard searches.count < room else { return nil }
+    guard searches.count < space else { return nil }
     lastSearch += 1
     let id = lastSearch
     let closest = table.closest(to: KadPoint(of: key))

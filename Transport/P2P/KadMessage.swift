@@ -92,9 +92,11 @@ public struct KadMessage: Hashable, Sendable {
 
   /// The same without addresses that a peer there cannot know, or that would take a look-up. So a stranger gets nobody to
   /// call what only this machine or its own network can reach.
-  public func told(from reach: AddressReach) -> KadMessage {
+  public func advertised(from reach: AddressReach) -> KadMessage {
     func limited(_ peers: [KadPeer]) -> [KadPeer] {
-      peers.map { KadPeer($0.id, at: $0.addresses.filter { $0.isCallable(whenToldFrom: reach) }) }
+      peers.map {
+        KadPeer($0.id, at: $0.addresses.filter { $0.isCallable(whenAdvertisedFrom: reach) })
+      }
     }
     return KadMessage(kind, key, closer: limited(closer), providers: limited(providers))
   }

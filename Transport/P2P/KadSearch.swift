@@ -89,8 +89,8 @@ struct KadSearch: Sendable {
   }
 
   /// One without an address is held back, as the next answer may have some.
-  private mutating func note(_ told: [KadPeer]) {
-    for provider in told where provider.id != own && providers[provider.id] != true {
+  private mutating func note(_ advertised: [KadPeer]) {
+    for provider in advertised where provider.id != own && providers[provider.id] != true {
       guard provider.addresses.isEmpty else {
         providers[provider.id] = true
         found.append(provider)

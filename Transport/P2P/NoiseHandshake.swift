@@ -79,7 +79,7 @@ public struct NoiseHandshake {
 
   /// The keys of the connection, once the handshake is whole.
   public consuming func finish() -> NoiseChannel {
-    invariant(isWhole, "a handshake that is not whole has no keys")
+    invariant(isWhole, "a handshake that is not complete has no keys")
     let (first, second) = derive([])
     return isDialer
       ? NoiseChannel(sending: first, receiving: second)

@@ -28,7 +28,7 @@ public enum PeerFault: Error, Hashable, Sendable, CustomStringConvertible {
     case .nothingInCommon(let name): "the peer offers no \(name) that is known here"
     case .unconfirmedCertificate: "the peer does not confirm every certhash of the address"
     case .silent: "the peer does not answer"
-    case .goneAway: "the peer takes no more streams"
+    case .goneAway: "the peer accepts no more streams"
     }
   }
 }

@@ -32,7 +32,7 @@ public struct Yamux {
     var consumed = 0
     /// All that the peer may have on its way, and when it was last told of more.
     var wholeWindow = Limits.p2pWindowBytes
-    var told: Instant
+    var windowUpdatedAt: Instant
     var grows = true
     var queue: [UInt8] = []
     var mostWaiting = Limits.p2pQueueBytes
@@ -93,7 +93,7 @@ public struct Yamux {
     let id = nextID
     nextID += 2
     untaken += 1
-    streams[id] = Stream(told: now, isTaken: false)
+    streams[id] = Stream(windowUpdatedAt: now, isTaken: false)
     tell(YamuxFrame(.window, .opens, stream: id))
     return id
   }
@@ -147,7 +147,7 @@ public struct Yamux {
     let more = stream.consumed + growth(&stream)
     stream.receiveWindow += more
     stream.consumed = 0
-    stream.told = now
+    stream.windowUpdatedAt = now
     tell(YamuxFrame(.window, stream: id, length: UInt32(more)))
   }
 
@@ -157,7 +157,7 @@ public struct Yamux {
   /// A window that is used up in a few round trips is what holds the peer back: it doubles.
   private mutating func growth(_ stream: inout Stream) -> Int {
     guard stream.grows, let roundTrip,
-      now - stream.told < Interval(nanoseconds: 3 * roundTrip.nanoseconds)
+      now - stream.windowUpdatedAt < Interval(nanoseconds: 3 * roundTrip.nanoseconds)
     else {
       return 0
     }
@@ -291,7 +291,7 @@ public struct Yamux {
     case .ping:
       guard frame.stream == 0 else { throw .malformed("yamux") }
       if frame.flags.contains(.opens) {
-        tell(YamuxFrame(.ping, .takes, length: frame.length))
+        tell(YamuxFrame(.ping, .ack, length: frame.length))
       } else {
         events.append(.pong(frame.length))
       }
@@ -301,7 +301,7 @@ public struct Yamux {
     case .window, .data:
       guard frame.stream != 0 else { throw .malformed("yamux") }
       if frame.flags.contains(.opens) { try receiveOpening(frame, &events) }
-      if frame.flags.contains(.takes), streams[frame.stream]?.isTaken == false {
+      if frame.flags.contains(.ack), streams[frame.stream]?.isTaken == false {
         streams[frame.stream]?.isTaken = true
         untaken -= 1
       }
@@ -337,15 +337,15 @@ public struct Yamux {
       return
     }
     theirs += 1
-    streams[frame.stream] = Stream(told: now, isTaken: true)
-    tell(YamuxFrame(.window, .takes, stream: frame.stream))
+    streams[frame.stream] = Stream(windowUpdatedAt: now, isTaken: true)
+    tell(YamuxFrame(.window, .ack, stream: frame.stream))
     events.append(.opened(frame.stream))
   }
 
   private mutating func receiveWindow(_ frame: YamuxFrame) throws(PeerFault) {
     guard frame.length > 0, var stream = streams.removeValue(forKey: frame.stream) else { return }
     stream.sendWindow += Int(frame.length)
-    guard stream.sendWindow <= Int(UInt32.max) else { throw .tooMuch("room for a stream") }
+    guard stream.sendWindow <= Int(UInt32.max) else { throw .tooMuch("window for a stream") }
     markReady(frame.stream, &stream)
     streams[frame.stream] = stream
   }

@@ -13,7 +13,7 @@ public struct YamuxFrame: Hashable, Sendable {
     public let rawValue: UInt16
     public init(rawValue: UInt16) { self.rawValue = rawValue }
     public static let opens = Flags(rawValue: 1)
-    public static let takes = Flags(rawValue: 2)
+    public static let ack = Flags(rawValue: 2)
     public static let ends = Flags(rawValue: 4)
     public static let resets = Flags(rawValue: 8)
   }

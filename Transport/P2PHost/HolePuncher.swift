@@ -145,12 +145,12 @@ private final class PunchAnswer: PeerStreamDriver {
       while let message = try reader.next(&input, "words on hole punching") {
         guard let link, link.isRelayed else { throw .malformed("DCUtR") }
         switch (try HolePunch(bytes: message), addresses) {
-        case (.connect(let told), nil):
-          addresses = told
+        case (.connect(let advertised), nil):
+          addresses = advertised
           _ = stream?.write(puncher.greeting.delimited[...])
-        case (.sync, let told?):
+        case (.sync, let advertised?):
           isOver = true
-          puncher.punch(told, link, isDialer: true, after: .seconds(0))
+          puncher.punch(advertised, link, isDialer: true, after: .seconds(0))
           stream?.finish()
           return
         default: throw .malformed("DCUtR")

@@ -26,7 +26,7 @@ public final class KadService: @unchecked Sendable {
   /// Requests of others that were answered or taken.
   public private(set) var served = 0
   public var servers: Int { engine.servers }
-  public var records: Int { engine.keptRecords }
+  public var records: Int { engine.storedRecordCount }
 
   public init(_ host: PeerHost, _ mode: Mode) {
     self.host = host
@@ -65,7 +65,7 @@ public final class KadService: @unchecked Sendable {
     guard link.identify?.protocols.contains(KadMessage.name) == true, !link.isRelayed else {
       return nil
     }
-    return link.told
+    return link.advertised
   }
 
   private func receive(_ link: PeerLink) {
@@ -77,10 +77,10 @@ public final class KadService: @unchecked Sendable {
 
   /// Answers a request; nil: it has no answer.
   func answer(_ request: KadMessage, _ link: PeerLink) throws(PeerFault) -> KadMessage? {
-    guard let peer = link.told else { return nil }
+    guard let peer = link.advertised else { return nil }
     var known: KadPeer?
     if request.kind == .findNode, let id = try? PeerID(bytes: request.key), id != peer.id {
-      known = host.directLink(to: id)?.told
+      known = host.directLink(to: id)?.advertised
     }
     served += 1
     return try engine.answer(
@@ -168,13 +168,13 @@ extension PeerLink {
   /// The circle that the peer calls from. A peer behind a relay may be anywhere.
   var reach: AddressReach { isRelayed ? .world : AddressReach(host: place) ?? .world }
 
-  /// Makes `told`: the address that the peer was called at, then those that it names itself.
+  /// Makes `advertised`: the address that the peer was called at, then those that it names itself.
   var forOthers: KadPeer? {
     guard let peer else { return nil }
     let reach = reach
     var addresses = isDialer && !isRelayed ? [seen].compactMap(\.self) : []
     for address in identify?.addresses ?? []
-    where address.isCallable(whenToldFrom: reach) && !addresses.contains(address) {
+    where address.isCallable(whenAdvertisedFrom: reach) && !addresses.contains(address) {
       addresses.append(address)
       if addresses.count == Limits.kadAddresses { break }
     }

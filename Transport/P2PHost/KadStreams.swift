@@ -53,7 +53,7 @@ final class KadQuestion: PeerStreamDriver {
       guard answer.kind == question.kind else { throw .malformed("the DHT") }
       let reach = stream?.link?.reach ?? .world
       stream?.finish()
-      tell(answer.told(from: reach))
+      tell(answer.advertised(from: reach))
     } catch {
       stream?.reset()
     }
@@ -100,7 +100,7 @@ final class KadAnswer: PeerStreamDriver {
         answers = answers.dropFirst(stream.write(answers))
         guard answers.isEmpty else { return stream.pauseReading() }
         guard let message = try reader.next(&requests, "requests to the DHT") else { break }
-        let request = try KadMessage(bytes: message).told(from: link.reach)
+        let request = try KadMessage(bytes: message).advertised(from: link.reach)
         let answer = try service.answer(request, link)
         answers = (answer?.delimited ?? [])[...]
       }

@@ -57,11 +57,11 @@ final class SocketCarrier: ConnectionDriver, LinkCarrier {
 
   override func fill() {
     beginTurn()
-    let room = Limits.connectionQueueBytes - socket.output.count
-    guard room > 0, link.hasOutput else { return }
+    let space = Limits.connectionQueueBytes - socket.output.count
+    guard space > 0, link.hasOutput else { return }
     if sent >= Limits.p2pTurnBytes { return socket.markDirty() }
     scratch.removeAll(keepingCapacity: true)
-    link.fill(&scratch, limit: min(room, Limits.p2pTurnBytes))
+    link.fill(&scratch, limit: min(space, Limits.p2pTurnBytes))
     sent += scratch.count
     socket.output.append(scratch)
   }

@@ -55,8 +55,8 @@ public final class PeerCall {
   private func finish(_ reason: String?, _ link: PeerLink? = nil) {
     host.loop.cancel(next)
     host.loop.cancel(end)
-    let told = done
+    let callback = done
     done = nil
-    told?(link, reason)
+    callback?(link, reason)
   }
 }

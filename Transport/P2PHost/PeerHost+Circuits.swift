@@ -41,7 +41,7 @@ extension PeerHost {
       switch answer {
       case .failure(let fault): ready(nil, "relay \(relay): \(fault)")
       case .success(let agreed):
-        guard hasRoom else {
+        guard hasFreeSpace else {
           agreed.stream.reset()
           return ready(nil, "too many connections")
         }
@@ -64,7 +64,7 @@ extension PeerHost {
     _ peer: PeerID, _ limit: CircuitLimit, from relay: PeerID?, on stream: PeerStream,
     _ rest: ArraySlice<UInt8>
   ) {
-    guard let relay, relays[relay]?.reservation != nil, peer != id, hasRoom else {
+    guard let relay, relays[relay]?.reservation != nil, peer != id, hasFreeSpace else {
       _ = stream.write(StopMessage.status(.permissionDenied).delimited[...])
       return stream.finish()
     }

@@ -22,7 +22,7 @@ public final class PeerHost: @unchecked Sendable {
   private var direct: [PeerID: [PeerLink]] = [:]
   private var lastNumber: UInt64 = 0
   private var willTell = false
-  private var patience = DialPatience()
+  private var dialTimeout = DialTimeout()
   /// The port of the first listener, which connections can leave from.
   private var ownPort: UInt16?
   /// UDP sockets with connections over QUIC, and their certificate.
@@ -109,13 +109,13 @@ public final class PeerHost: @unchecked Sendable {
   /// (`…/p2p/RELAY/p2p-circuit/p2p/PEER`). When the address names a peer, no other one will do. `ready` is called once: with the
   /// connection, or with the reason that there is none.
   public func dial(_ address: Multiaddr, _ ready: @escaping (PeerLink?, String) -> Void) {
-    if let wait = patience.wait(for: address, now: loop.now.monotonic) {
+    if let wait = dialTimeout.wait(for: address, now: loop.now.monotonic) {
       return ready(
         nil, "\(address) has not answered lately; it is called again in \(wait.wholeSeconds + 1) s")
     }
     dialNow(address) { [weak self] link, reason in
       if let self {
-        patience.receive(isReached: link != nil, address, now: loop.now.monotonic)
+        dialTimeout.receive(isReached: link != nil, address, now: loop.now.monotonic)
       }
       ready(link, reason)
     }
@@ -143,7 +143,7 @@ public final class PeerHost: @unchecked Sendable {
       return ready(
         nil, "\(address) is not an address over plain TCP, QUIC version 1 or WebTransport")
     }
-    guard hasRoom else { return ready(nil, "too many connections") }
+    guard hasFreeSpace else { return ready(nil, "too many connections") }
     var made: PeerLink?
     let link = makeLink(expecting: address.peer, isDialer: isDialer) { reason in
       ready(reason == nil ? made : nil, reason ?? "")
@@ -201,7 +201,7 @@ public final class PeerHost: @unchecked Sendable {
 
   // MARK: for its connections
 
-  var hasRoom: Bool { links.count < Limits.p2pConnections }
+  var hasFreeSpace: Bool { links.count < Limits.p2pConnections }
 
   /// `relay`: the one that the connection goes through.
   func makeLink(
@@ -250,8 +250,8 @@ public final class PeerHost: @unchecked Sendable {
 
   func driver(_ name: String, _ link: PeerLink) -> PeerStreamDriver? { makers[name]?(link) }
 
-  func welcome(_ link: PeerLink, isTold: Bool) {
-    if isTold { onPeer?(link) }
+  func welcome(_ link: PeerLink, isAnnounced: Bool) {
+    if isAnnounced { onPeer?(link) }
     let question = IdentifyQuestion { [weak self, weak link] said in
       guard let said, let link else { return }
       link.identify = said
@@ -270,8 +270,8 @@ public final class PeerHost: @unchecked Sendable {
     for relay in Array(relays.values) { relay.receiveLost(link, reason) }
     if wasWelcome { onLost?(link, reason) }
   }
-  func receiveDescription(of link: PeerLink, isTold: Bool) {
-    if isTold { onIdentify?(link) }
+  func receiveDescription(of link: PeerLink, isAnnounced: Bool) {
+    if isAnnounced { onIdentify?(link) }
     for hear in described { hear(link) }
   }
   /// For services of this host: a peer has said what it is, at first or anew.

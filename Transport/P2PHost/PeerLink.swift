@@ -34,12 +34,12 @@ public final class PeerLink {
   /// What the peer has said of itself, as soon as it has.
   public internal(set) var identify: Identify? {
     didSet {
-      told = forOthers
-      host.receiveDescription(of: self, isTold: isWelcome)
+      advertised = forOthers
+      host.receiveDescription(of: self, isAnnounced: isWelcome)
     }
   }
   /// The peer as others may be told of it; nil until it has proved who it is.
-  private(set) var told: KadPeer?
+  private(set) var advertised: KadPeer?
   /// Tries to replace this circuit by a direct connection.
   var punches = 0
 
@@ -207,12 +207,12 @@ public final class PeerLink {
       case .ready:
         loop.cancel(timer)
         tick()
-        told = forOthers
+        advertised = forOthers
         host.receiveReady(self)
         tellReady(nil)
         if isClosed { break }
         isWelcome = !endsWithStreams
-        host.welcome(self, isTold: isWelcome)
+        host.welcome(self, isAnnounced: isWelcome)
       case .opened(let id, let name, let isOurs): opened(id, name, isOurs)
       case .refused(let id):
         openings.removeValue(forKey: id)?.1("the peer has none of the protocols")

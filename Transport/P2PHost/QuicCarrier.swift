@@ -45,18 +45,18 @@ class QuicCarrier: QuicDriver, LinkCarrier {
   /// Passes on the events of an authenticated connection, or its end.
   final func deliver(_ events: [QuicEvent]) {
     streams.connection = connection
-    var told: [PeerConnection.Event] = []
+    var pendingEvents: [PeerConnection.Event] = []
     for event in events {
       if case .closed(let reason) = event {
-        link.receive(told)
+        link.receive(pendingEvents)
         if !isClosed {
           isClosed = true
           link.receiveClosed(reason)
         }
         return
       }
-      streams.receive(event, &told)
+      streams.receive(event, &pendingEvents)
     }
-    link.receive(told)
+    link.receive(pendingEvents)
   }
 }

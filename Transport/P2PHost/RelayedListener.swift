@@ -30,8 +30,8 @@ public final class RelayedListener {
   /// there are those that the relay tells.
   public var addresses: [Multiaddr] {
     guard let reservation else { return [] }
-    let told = reservation.addresses.filter { $0.peer == relayID && $0 != relay }
-    return ([relay] + told).compactMap { try? $0.adding(.circuit) }
+    let advertised = reservation.addresses.filter { $0.peer == relayID && $0 != relay }
+    return ([relay] + advertised).compactMap { try? $0.adding(.circuit) }
   }
 
   /// Gives the reservation up. The relay forgets it with the connection, which other streams may still need.
@@ -66,7 +66,7 @@ public final class RelayedListener {
   private func receive(_ given: Reservation?) {
     let now = UInt64(host.loop.now.wall.nanoseconds / 1_000_000_000)
     guard let given, given.expires > now else {
-      return fail("the relay's reservation has ended already")
+      return fail("the relay's reservation has expired already")
     }
     let isNew = reservation == nil
     reservation = given
@@ -147,7 +147,7 @@ final class HopQuestion: PeerStreamDriver {
     _ = stream?.write(question.delimited[...])
     // The relay waits for the other peer as long: its own answer comes first.
     timer = loop.schedule(after: .seconds(Limits.p2pRelayAnswerSeconds + 5)) { [weak self] in
-      self?.tell(.failure(.broken("it takes too long")))
+      self?.tell(.failure(.broken("it timed out")))
       self?.stream?.reset()
     }
   }

@@ -39,9 +39,9 @@ public final class ChildProgram: Sendable {
   public init(
     _ command: [String], longest: Int, diesAtOnce: Bool = false, _ events: Events
   ) throws(Fault) {
-    let isThere = command.first.flatMap(Self.path) != nil
+    let isPresent = command.first.flatMap(Self.path) != nil
     // A missing program is started alone, which reports the reason.
-    let command = isThere ? Self.ending(by: diesAtOnce ? "KILL" : "TERM") + command : command
+    let command = isPresent ? Self.ending(by: diesAtOnce ? "KILL" : "TERM") + command : command
     // One at a time: a pipe that is not marked yet would stay open in another child, and never end.
     let started = Self.starting.withLock { _ in Self.start(command) }
     let ours: [Int32]
@@ -119,7 +119,7 @@ public final class ChildProgram: Sendable {
       usleep(20_000)
     }
     let signal = status & 0x7f
-    return signal == 0 ? "it ended with status \(status >> 8 & 0xff)" : "signal \(signal) ended it"
+    return signal == 0 ? "it exited with status \(status >> 8 & 0xff)" : "signal \(signal) ended it"
   }
 
   private static let starting = Lock(())

@@ -11,15 +11,15 @@ public func readLines(
 ) {
   _ = WorkerThread(named: name) {
     var line: [UInt8] = []
-    var room = [UInt8](repeating: 0, count: 64 << 10)
+    var buffer = [UInt8](repeating: 0, count: 64 << 10)
     while true {
-      let count = room.withUnsafeMutableBytes { readSome(descriptor, $0) }
+      let count = buffer.withUnsafeMutableBytes { readSome(descriptor, $0) }
       if count <= 0 {
         // The last line may have no end.
         if !line.isEmpty { receive(line) }
         return end(count == 0 ? nil : "reading: \(reason(errno))")
       }
-      var rest = room[..<count]
+      var rest = buffer[..<count]
       while let at = rest.firstIndex(of: UInt8(ascii: "\n")) {
         line += rest[..<at]
         receive(line)
@@ -33,9 +33,9 @@ public func readLines(
 }
 
 /// Waits where the other side has made the pipe non-blocking.
-private func readSome(_ descriptor: Int32, _ room: UnsafeMutableRawBufferPointer) -> Int {
+private func readSome(_ descriptor: Int32, _ buffer: UnsafeMutableRawBufferPointer) -> Int {
   while true {
-    let count = read(descriptor, room.baseAddress, room.count)
+    let count = read(descriptor, buffer.baseAddress, buffer.count)
     if count >= 0 { return count }
     guard waitFor(descriptor, POLLIN) else { return -1 }
   }

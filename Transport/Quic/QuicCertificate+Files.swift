@@ -33,11 +33,11 @@ extension QuicCertificate {
   }
 
   /// Loads the authorities that a client trusts from a PEM file. nil: from the store, of which some paths may be unreadable.
-  public convenience init(trusting authorityFile: String?, otherwise store: TrustStore)
+  public convenience init(trusting caPath: String?, otherwise store: TrustStore)
     throws(QuicFault)
   {
     try self.init()
-    if let file = authorityFile {
+    if let file = caPath {
       let count = gnutls_certificate_set_x509_trust_file(credentials, file, GNUTLS_X509_FMT_PEM)
       try QuicCertificate.check("reading \(file)", count)
       if count == 0 { throw QuicFault("\(file) holds no certificate") }
@@ -56,9 +56,9 @@ extension QuicCertificate {
   }
 
   /// Loads the CAs that a client trusts from certificates in DER.
-  public convenience init(trusting authorities: [[UInt8]]) throws(QuicFault) {
+  public convenience init(trusting caCertificates: [[UInt8]]) throws(QuicFault) {
     try self.init()
-    for var der in authorities {
+    for var der in caCertificates {
       let count = der.withUnsafeMutableBufferPointer { bytes in
         var datum = gnutls_datum_t(data: bytes.baseAddress, size: UInt32(bytes.count))
         return gnutls_certificate_set_x509_trust_mem(credentials, &datum, GNUTLS_X509_FMT_DER)

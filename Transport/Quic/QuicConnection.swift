@@ -30,7 +30,7 @@ public final class QuicConnection {
   private var timerDue = UInt64.max
   private var refusal: String?
   /// The peer must prove its address before the library goes on.
-  private(set) var wantsRetry = false
+  private(set) var needsRetry = false
   /// The last packet, for a peer that has not heard it.
   private var farewell: [UInt8] = []
   private var farewells = 0
@@ -123,11 +123,11 @@ public final class QuicConnection {
   public var canOpenStream: Bool { state == .open && ngtcp2_conn_get_streams_bidi_left(core) > 0 }
 
   /// Returns how many of `count` bytes fit the stream's queue and the peer's window. After 0, `writable` follows.
-  public func room(for count: Int, on id: Int64) -> Int {
+  public func space(for count: Int, on id: Int64) -> Int {
     guard state == .open, let stream = streams[id], !stream.isStopped else { return 0 }
     let credit = Int(ngtcp2_conn_get_max_stream_data_left(core, id)) - stream.unsentBytes
     stream.awaitsCredit = credit <= 0
-    return stream.room(for: max(0, min(count, credit)))
+    return stream.space(for: max(0, min(count, credit)))
   }
 
   /// Queues `head`, then `count` bytes that `produce` writes piece by piece, whether there is room or not.
@@ -262,7 +262,7 @@ public final class QuicConnection {
       ending = .handshakeTimeout
       return finish("the peer does not answer")
     case NGTCP2_ERR_DROP_CONN, NGTCP2_ERR_RETRY:
-      wantsRetry = code == NGTCP2_ERR_RETRY
+      needsRetry = code == NGTCP2_ERR_RETRY
       return finish("not a connection")
     default: break
     }
@@ -326,7 +326,7 @@ public final class QuicConnection {
     let time = endpoint.time
     pacer.refill(window: before.cwnd, roundTrip: before.min_rtt, at: time)
     let isLossy = repeatPolicy.isLossy(at: endpoint.loop.now.monotonic)
-    var copies: [[UInt8]] = []
+    var duplicates: [[UInt8]] = []
     while !endpoint.isFull {
       if state == .open, heldBytes < Limits.quicHeldBytes, isRunningDry { driver.fill() }
       let count = writePacket(to: batch.free, at: time)
@@ -337,7 +337,7 @@ public final class QuicConnection {
       if isLossy, route.remote == validated,
         updateRecovery().bytes_in_flight <= RepeatPolicy.flightBytes
       {
-        copies.append(Array(batch.free[..<count]))
+        duplicates.append(Array(batch.free[..<count]))
       }
       batch.add(count, over: newRoute)
       pacer.spend(count)
@@ -345,7 +345,7 @@ public final class QuicConnection {
     batch.send()
     let after = updateRecovery()
     if state == .open, profile.repeatsPackets {
-      repeatPackets(copies, before.bytes_in_flight, after)
+      repeatPackets(duplicates, before.bytes_in_flight, after)
     }
     setTimer()
   }
@@ -366,20 +366,21 @@ public final class QuicConnection {
   }
 
   /// Tells the policy of the last loss, and sends the copies of a flush if the policy wants them.
-  private func repeatPackets(_ copies: [[UInt8]], _ flightBefore: UInt64, _ stat: quic_recovery) {
+  private func repeatPackets(_ duplicates: [[UInt8]], _ flightBefore: UInt64, _ stat: quic_recovery)
+  {
     if stat.loss_ts != 0, stat.min_rtt != .max {
       repeatPolicy.receiveLoss(
         at: Instant(nanoseconds: Int64(stat.loss_ts)),
         roundTrip: Interval(nanoseconds: Int64(stat.min_rtt)))
     }
-    guard !copies.isEmpty,
+    guard !duplicates.isEmpty,
       RepeatPolicy.repeats(
         flightBefore: Int(flightBefore), flightAfter: Int(stat.bytes_in_flight),
         hasBacklog: nextSender() != nil)
     else { return }
     endpoint.loop.schedule(after: RepeatPolicy.delay) { [self, route] in
       guard state == .open, route.remote == validated else { return }
-      for copy in copies { endpoint.sendPacket(copy, over: route) }
+      for copy in duplicates { endpoint.sendPacket(copy, over: route) }
     }
   }
 
@@ -504,7 +505,7 @@ public final class QuicConnection {
     quic_note_stream_losses(&recovery, core, id, &stream.lostPackets, endpoint.time)
   }
 
-  func noteRoom(_ id: Int64) {
+  func noteSpace(_ id: Int64) {
     guard let stream = streams[id] else { return }
     if stream.awaitsCredit { events.append(.writable(id)) }
     stream.awaitsCredit = false

@@ -278,7 +278,7 @@ public final class QuicEndpoint: DatagramSocket, @unchecked Sendable {
     else { return }
     keep(connection)
     connection.receive(packet, over: path)
-    if connection.wantsRetry { sendRetry(accepted, path) }
+    if connection.needsRetry { sendRetry(accepted, path) }
   }
 
   /// Returns true when a connection may be made for a first packet. Otherwise keeps nothing; may answer with a shorter packet.

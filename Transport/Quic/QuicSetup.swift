@@ -200,7 +200,7 @@ enum QuicSetup {
       return 0
     }
     calls.extend_max_stream_data = { _, id, _, user, _ in
-      quicConnection(user).noteRoom(id)
+      quicConnection(user).noteSpace(id)
       return 0
     }
     calls.stream_reset = { _, id, _, code, user, _ in

@@ -47,7 +47,7 @@ final class QuicStream {
   func write(_ bytes: UnsafeRawBufferPointer) -> Int {
     if isFinished { return 0 }
     if isStopped { return bytes.count }
-    let taken = room(for: bytes.count)
+    let taken = space(for: bytes.count)
     append(UnsafeRawBufferPointer(rebasing: bytes[..<taken]))
     return taken
   }
@@ -56,10 +56,10 @@ final class QuicStream {
   var heldBytes: Int { Int(end - start) }
 
   /// Returns how many of `count` bytes fit, and remembers when some do not.
-  func room(for count: Int) -> Int {
-    let room = max(0, mostBytes - heldBytes)
-    if room < count { isAwaited = true }
-    return min(room, count)
+  func space(for count: Int) -> Int {
+    let space = max(0, mostBytes - heldBytes)
+    if space < count { isAwaited = true }
+    return min(space, count)
   }
 
   func append(_ bytes: UnsafeRawBufferPointer) {

@@ -11,24 +11,24 @@ internal import Report
 /// at: nodes move. There are no tickets, so every connection shows its certificate anew. ALPN is h2.
 /// Safe from any thread.
 public final class ClusterTlsContext: Sendable {
-  /// PEM files. `authority` may hold several authorities: the old and the new one while they change.
+  /// PEM files. `caFile` may hold several authorities: the old and the new one while they change.
   public struct Files: Sendable {
-    public var authority: String
+    public var caFile: String
     public var certificate: String
     public var key: String
 
-    public init(authority: String, certificate: String, key: String) {
-      self.authority = authority
+    public init(caFile: String, certificate: String, key: String) {
+      self.caFile = caFile
       self.certificate = certificate
       self.key = key
     }
 
     /// The files that `posthouse tls issue --out` wrote into a directory. In one of `posthouse tls cluster`, those of `node`.
     public init(directory: String, node: String = "") {
-      authority = "\(directory)/\(ClusterFiles.authority)"
+      caFile = "\(directory)/\(ClusterFiles.ca)"
       certificate = "\(directory)/\(ClusterFiles.node)"
       key = "\(directory)/\(ClusterFiles.nodeKey)"
-      if !node.isEmpty, fileIdentity(authority) != nil, fileIdentity(certificate) == nil,
+      if !node.isEmpty, fileIdentity(caFile) != nil, fileIdentity(certificate) == nil,
         fileIdentity(key) == nil
       {
         certificate = "\(directory)/\(node).pem"
@@ -127,7 +127,7 @@ public final class ClusterTlsContext: Sendable {
     posthouse_ssl_links_only(raw)
     let inUse = [
       try handle.show(certificate: files.certificate, key: files.key),
-      try handle.believe(files.authority),
+      try handle.believe(files.caFile),
     ]
     if let time {
       X509_VERIFY_PARAM_set_time(SSL_CTX_get0_param(raw), Int(time.nanoseconds / 1_000_000_000))
@@ -168,7 +168,7 @@ public final class ClusterTlsContext: Sendable {
       if X509_verify_cert(check) == 1 { continue }
       let verdict = Verdict(chain: check, certificate)
       throw TlsError(
-        description: "\(files.certificate) (authority \(files.authority)): \(verdict.text)")
+        description: "\(files.certificate) (CA \(files.caFile)): \(verdict.text)")
     }
     guard let node = certificate.node else {
       throw TlsError(

@@ -144,9 +144,9 @@ final class ClusterWire: TlsWire {
     case 43, 46: "it cannot use this node's certificate"
     case 44: "this node's certificate was revoked"
     case 45: "this node's certificate has expired, by its clock"
-    case 48: "it does not know the authority of this node's certificate"
+    case 48: "it does not know the CA of this node's certificate"
     case 70: "it does not speak TLS 1.3"
-    case 116: "it wants a certificate"
+    case 116: "it requires a certificate"
     case 120: "it does not speak h2 (ALPN)"
     default: "TLS alert \(alert)"
     }
@@ -174,22 +174,22 @@ struct Verdict {
     let code = X509_STORE_CTX_get_error(chain)
     let isOwn = X509_STORE_CTX_get_error_depth(chain) == 0
     let whose =
-      isOwn ? "the certificate of \(certificate.subject)" : "the authority \(certificate.issuer)"
+      isOwn ? "the certificate of \(certificate.subject)" : "the CA \(certificate.issuer)"
     switch code {
     case X509_V_ERR_CERT_HAS_EXPIRED:
       let end = isOwn ? " on " + Timestamp.text(certificate.notAfter) : ""
       self.init(.expired, "\(whose) expired\(end)")
     case X509_V_ERR_CERT_NOT_YET_VALID:
       let start = isOwn ? " before " + Timestamp.text(certificate.notBefore) : ""
-      self.init(.notYetValid, "\(whose) does not hold yet\(start); is a clock wrong?")
+      self.init(.notYetValid, "\(whose) is not valid yet\(start); is a clock wrong?")
     case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT, X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY,
       X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT, X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN,
       X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE, X509_V_ERR_CERT_SIGNATURE_FAILURE,
       X509_V_ERR_CERT_UNTRUSTED:
       self.init(
-        .otherAuthority,
+        .otherCA,
         "the certificate of \(certificate.subject) is signed by \(certificate.issuer), which is not "
-          + "this cluster's authority")
+          + "this cluster's CA")
     default:
       let why = X509_verify_cert_error_string(Int(code)).map { String(cString: $0) } ?? "?"
       self.init(.badCertificate, "\(whose) cannot be used: \(why)")
@@ -203,8 +203,8 @@ extension Certificate {
     guard let x509 else { return nil }
     let count = i2d_X509(x509, nil)
     guard count > 0, Int(count) <= Limits.certificateFileBytes else { return nil }
-    let der = [UInt8](unsafeUninitializedCapacity: Int(count)) { room, filled in
-      var at = room.baseAddress
+    let der = [UInt8](unsafeUninitializedCapacity: Int(count)) { buffer, filled in
+      var at = buffer.baseAddress
       filled = max(0, Int(i2d_X509(x509, &at)))
     }
     guard let read = try? Certificate(der: der) else { return nil }

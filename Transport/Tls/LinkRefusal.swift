@@ -8,7 +8,7 @@ public struct LinkRefusal: Error, Sendable, CustomStringConvertible {
     case expired
     case notYetValid = "not_yet_valid"
     /// Signed by somebody else than our cluster's authority.
-    case otherAuthority = "other_authority"
+    case otherCA = "other_authority"
     case otherCluster = "other_cluster"
     /// The certificate holds no node's URI, or several.
     case noNode = "no_node"

@@ -30,7 +30,7 @@ extension CertificateInUse {
     case .expired:
       "\(path): the certificate of \(certificate.subject) expired on \(Timestamp.text(certificate.notAfter))"
     case .notYetValid:
-      "\(path): the certificate of \(certificate.subject) does not hold before "
+      "\(path): the certificate of \(certificate.subject) is not valid before "
         + "\(Timestamp.text(certificate.notBefore)); is a clock wrong?"
     case .valid, .endsSoon: nil
     }
@@ -85,7 +85,7 @@ extension ContextHandle {
         X509_STORE_add_cert(SSL_CTX_get_cert_store(context), $0) == 1
           && (!namingIt || SSL_CTX_add_client_CA(context, $0) == 1)
       }
-      guard isTaken else { throw failure("authority \(path)") }
+      guard isTaken else { throw failure("CA \(path)") }
     }
     return CertificateInUse(path: path, believed: all)
   }

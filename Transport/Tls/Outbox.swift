@@ -16,7 +16,7 @@ final class Outbox {
     guard let method = Outbox.method, let bio = BIO_new(method) else { return nil }
     self.counter = counter
     held = .allocate(capacity: 1)
-    held.initialize(to: posthouse_outbox(bytes: nil, used: 0, room: 0))
+    held.initialize(to: posthouse_outbox())
     BIO_set_data(bio, held)
     SSL_set0_wbio(ssl, bio)
   }

@@ -14,11 +14,11 @@ public struct TlsFiles: Sendable {
   public var certificate: String
   public var key: String
   /// Clients must present a certificate of this authority. nil: none is asked for.
-  public var clientAuthority: String?
-  public init(certificate: String, key: String, clientAuthority: String? = nil) {
+  public var clientCAFile: String?
+  public init(certificate: String, key: String, clientCAFile: String? = nil) {
     self.certificate = certificate
     self.key = key
-    self.clientAuthority = clientAuthority
+    self.clientCAFile = clientCAFile
   }
 }
 
@@ -77,8 +77,8 @@ public final class TlsServerContext: Sendable {
     _ = posthouse_ssl_min_version(raw, TLS1_2_VERSION)
     _ = posthouse_ssl_modes(raw)
     var inUse = [try handle.show(certificate: files.certificate, key: files.key)]
-    if let authority = files.clientAuthority {
-      inUse.append(try handle.believe(authority, namingIt: true))
+    if let caFile = files.clientCAFile {
+      inUse.append(try handle.believe(caFile, namingIt: true))
       SSL_CTX_set_verify(raw, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nil)
     }
     var name = Array("posthouse".utf8)
@@ -91,15 +91,15 @@ public final class TlsServerContext: Sendable {
 /// How a client checks the server.
 public struct TlsTrust: Sendable {
   /// PEM file of authorities. nil: those of the system.
-  public var authority: String?
+  public var caFile: String?
   /// CA certificates in DER, in the place of that file.
-  public var authorities: [[UInt8]] = []
+  public var caCertificates: [[UInt8]] = []
   /// False accepts any certificate: for tests against self-made ones only.
   public var verifies: Bool
   /// Certificate and key this side presents, PEM.
   public var identity: TlsFiles?
-  public init(authority: String? = nil, verifies: Bool = true, identity: TlsFiles? = nil) {
-    self.authority = authority
+  public init(caFile: String? = nil, verifies: Bool = true, identity: TlsFiles? = nil) {
+    self.caFile = caFile
     self.verifies = verifies
     self.identity = identity
   }
@@ -136,13 +136,13 @@ public final class TlsClientContext: Sendable {
     _ = posthouse_ssl_min_version(raw, TLS1_2_VERSION)
     _ = posthouse_ssl_modes(raw)
     var inUse: [CertificateInUse] = []
-    if !trust.authorities.isEmpty {
-      guard let all = try? trust.authorities.map({ try Certificate(der: $0) }) else {
+    if !trust.caCertificates.isEmpty {
+      guard let all = try? trust.caCertificates.map({ try Certificate(der: $0) }) else {
         throw TlsError(description: "a CA certificate cannot be read")
       }
       inUse.append(try handle.believe(all, from: "in memory"))
-    } else if let authority = trust.authority {
-      inUse.append(try handle.believe(authority))
+    } else if let caFile = trust.caFile {
+      inUse.append(try handle.believe(caFile))
     } else {
       handle.trust(.current)
     }

@@ -65,6 +65,6 @@ final class InspectingWire: TlsWire {
     return try? Certificate(der: der)
   }
 
-  override func read(into room: UnsafeMutableRawBufferPointer) -> Int { Wire.broken }
+  override func read(into buffer: UnsafeMutableRawBufferPointer) -> Int { Wire.broken }
   override func write(_ bytes: UnsafeRawBufferPointer) -> Int { Wire.broken }
 }

@@ -84,7 +84,7 @@ class TlsWire: Wire {
       return .done
     }
     switch SSL_get_error(ssl, result) {
-    case SSL_ERROR_WANT_READ, SSL_ERROR_WANT_WRITE: return .wantsMore
+    case SSL_ERROR_WANT_READ, SSL_ERROR_WANT_WRITE: return .needsMoreIO
     case SSL_ERROR_SSL:
       failed = true
       let code = ERR_get_error()
@@ -133,7 +133,7 @@ class TlsWire: Wire {
     }
   }
 
-  override func read(into room: UnsafeMutableRawBufferPointer) -> Int {
+  override func read(into buffer: UnsafeMutableRawBufferPointer) -> Int {
     ERR_clear_error()
     // The callback's argument becomes non-null when the socket has given less than OpenSSL asked for.
     BIO_set_callback_arg(SSL_get_rbio(ssl), nil)
@@ -143,7 +143,7 @@ class TlsWire: Wire {
       }
       return Int(result)
     }
-    let n = SSL_read(ssl, room.baseAddress, Int32(clamping: room.count))
+    let n = SSL_read(ssl, buffer.baseAddress, Int32(clamping: buffer.count))
     return n > 0 ? Int(n) : outcome(n)
   }
 

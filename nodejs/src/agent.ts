@@ -108,7 +108,7 @@ export class Agent {
   /** What a replica on another machine needs besides its API key. Throws if the agent has a credential in its place. */
   get skillSecret(): string {
     if (this.#opened.skillSecret) return this.#opened.skillSecret;
-    const remedy = "give its replicas the credential";
+    const remedy = "give its workers the credential";
     throw new PosthouseError(`runtime error: an agent with a credential has no skill secret (${remedy})`, "bad_request", remedy);
   }
 

@@ -84,7 +84,7 @@ export class Channel implements AsyncIterable<Message> {
    */
   async post(data: Uint8Array | string, options: SendOptions = NONE): Promise<void> {
     this.outbox.throwFailure();
-    if (!this.outbox.add(this.enqueue(data, options))) await this.outbox.waitForRoom(new Limits(options, "post", this.agent));
+    if (!this.outbox.add(this.enqueue(data, options))) await this.outbox.waitForSpace(new Limits(options, "post", this.agent));
     if (++this.posts % POSTS_PER_TURN === 0) await nextTurn();
   }
 

@@ -26,16 +26,16 @@ export class Feed<Key, Event> {
   /** The last request is never cancelled, because it may have taken events of another copy. */
   private async read(): Promise<void> {
     this.isReading = true;
-    const copies = new BroadcastChannel(`posthouse.${this.method}`);
-    copies.onmessage = (message) => this.deliver(message.data as Event);
-    copies.unref();
+    const broadcast = new BroadcastChannel(`posthouse.${this.method}`);
+    broadcast.onmessage = (message) => this.deliver(message.data as Event);
+    broadcast.unref();
     while (this.subscribers.size > 0) {
       const { fields } = await answerOf(begin(this.method, {}));
       for (const event of fields.events) {
-        if (!this.deliver(event)) copies.postMessage(event);
+        if (!this.deliver(event)) broadcast.postMessage(event);
       }
     }
-    copies.close();
+    broadcast.close();
     this.isReading = false;
   }
 

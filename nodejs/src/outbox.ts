@@ -33,7 +33,7 @@ export class Outbox {
   }
 
   /** Waits until the newest message is within the window. */
-  async waitForRoom(limits: Limits): Promise<void> {
+  async waitForSpace(limits: Limits): Promise<void> {
     await this.waitFor(this.tickets.at(-WINDOW), limits);
   }
 

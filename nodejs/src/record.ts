@@ -21,10 +21,10 @@ function fitDescription(text: string, warn: Warn): string {
 
 function fitTags(tags: Readonly<Record<string, string>>, warn: Warn): Record<string, string> {
   const all = Object.entries(tags).sort();
-  const kept = all.filter((pair) => pair.every((text) => Buffer.byteLength(text) <= TAG_BYTES)).slice(0, TAGS);
-  const omitted = all.length - kept.length;
+  const fitting = all.filter((pair) => pair.every((text) => Buffer.byteLength(text) <= TAG_BYTES)).slice(0, TAGS);
+  const omitted = all.length - fitting.length;
   if (omitted > 0) warn(`${omitted} of its tags are left out; the limit is ${TAGS} tags of ${TAG_BYTES} bytes`);
-  return Object.fromEntries(kept);
+  return Object.fromEntries(fitting);
 }
 
 function exampleText(example: unknown): string {

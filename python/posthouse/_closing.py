@@ -60,7 +60,7 @@ def _flush(
     for channel in channels:
         for stop in list(channel.stoppers):
             stop(end)
-    failures = [(one.name, failure) for one in channels if (failure := one.outbox.settle(end))]
+    failures = [(one.name, failure) for one in channels if (failure := one.outbox.final_flush(end))]
     # An exception that is under way stays the one that the program sees.
     for name, failure in failures[1 if error is None else 0 :]:
         logger.error("%s: posted messages are not confirmed at close: %s", name, failure)
@@ -75,7 +75,7 @@ def _flush(
 def retire(channel: ChannelState) -> None:
     """Lets go of a channel that a rejoin has replaced. Its unread messages come in the new one."""
     channel.inbox.release()
-    if failure := channel.outbox.settle(time.monotonic()):
+    if failure := channel.outbox.final_flush(time.monotonic()):
         logger.error("%s: messages posted before the rejoin are not confirmed: %s", channel.name, failure)
 
 

@@ -189,7 +189,7 @@ class Inbox:
             while len(found) < most and most_bytes > 0:
                 if passed == len(ready):
                     if passed and self._is_full():
-                        if found or not self._make_room(reader):
+                        if found or not self._make_space(reader):
                             break
                         passed = len(ready)
                     if not self._collect():
@@ -281,7 +281,7 @@ class Inbox:
         is_far = self._taken - ready[0].index >= PASSED_DISTANCE
         return is_far or len(ready) >= PASSED or sum(map(Slot.size, ready)) >= PASSED_BYTES
 
-    def _make_room(self, reader: Reader) -> bool:
+    def _make_space(self, reader: Reader) -> bool:
         """Drops the older half of what was passed over, if no reader has taken any for too long."""
         if self._stalled_since is None:
             self._stalled_since = time.monotonic()

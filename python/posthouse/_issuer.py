@@ -16,7 +16,7 @@ from . import _arguments, _library, _log_events
 TokenCallback = Callable[[], str | Awaitable[str]]
 
 # The seconds that the library waits for a token before it asks again.
-_PATIENCE = 30.0
+_TOKEN_TIMEOUT = 30.0
 
 _numbers = itertools.count(1)
 _sources: weakref.WeakValueDictionary[int, IssuerToken] = weakref.WeakValueDictionary()
@@ -58,10 +58,10 @@ class IssuerToken:
         assert callable(self._source)
         token = self._source()
         if inspect.isawaitable(token):
-            work = asyncio.wait_for(token, _PATIENCE)
+            work = asyncio.wait_for(token, _TOKEN_TIMEOUT)
             loop = self._loop
             if loop and loop.is_running():
-                token = asyncio.run_coroutine_threadsafe(work, loop).result(_PATIENCE)
+                token = asyncio.run_coroutine_threadsafe(work, loop).result(_TOKEN_TIMEOUT)
             else:
                 token = asyncio.run(work)
         return _arguments.text(token, "the token")

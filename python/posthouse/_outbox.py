@@ -181,7 +181,7 @@ class Outbox:
     def _timed_out(self, some: list[Posting]) -> PosthouseError:
         return self._requests.connection.timed_out(f"{sum(one._result is None for one in some)} posted messages")
 
-    def settle(self, end: float | None) -> PosthouseError | None:
+    def final_flush(self, end: float | None) -> PosthouseError | None:
         """The last flush: gives up what is unanswered at the time ``end``, and returns the first unreported failure."""
         some = self._oldest(len(self._open))
         if not some:

@@ -157,7 +157,7 @@ class AgentBase:
             PosthouseError: The agent has a credential in its place.
         """
         if not (secret := self._find_skill_secret()):
-            remedy = "give its replicas the credential"
+            remedy = "give its workers the credential"
             text = f"runtime error: an agent with a credential has no skill secret ({remedy})"
             raise PosthouseError(text, "bad_request", remedy)
         return secret.read()

@@ -70,7 +70,7 @@ def main() -> int:
     parser.add_argument("channel", nargs="?", help="org/namespace/service")
     parser.add_argument("--join", metavar="TOKEN", help="an invitation")
     parser.add_argument("--name", help="your name in the channel (default: POSTHOUSE_IDENTITY, else your user name)")
-    parser.add_argument("--dir", default="", help="where your keys are kept")
+    parser.add_argument("--dir", default="", help="where your keys are stored")
     options = parser.parse_args()
     name, token = _place(options.channel, options.join)
     if not name:

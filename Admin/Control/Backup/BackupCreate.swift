@@ -23,7 +23,9 @@ enum BackupCreate: Command {
       return true
     }
     call.renderer.clearProgress()
-    guard last.done else { throw Fault(.unavailable, "the node ended the backup before its end") }
+    guard last.done else {
+      throw Fault(.unavailable, "the node closed the stream before the backup was complete")
+    }
     call.renderer.show(
       .record(
         [Field("Backup", last.directory)],

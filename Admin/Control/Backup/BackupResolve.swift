@@ -34,11 +34,11 @@ enum BackupResolve: Command {
     var found: AdminResolveRestoreResponse = try link.call(
       AdminService.resolveRestore, AdminResolveRestoreRequest(node: name), timeout: timeout)
     if found.slots == 0 {
-      return show(found, kept: nil, call, Note("No slot of \(found.node) waits for a decision."))
+      return show(found, choice: nil, call, Note("No slot of \(found.node) waits for a decision."))
     }
     guard keep != .unspecified else {
       let command = call.again("posthouse backup resolve \(name) --keep replicas")
-      return show(found, kept: nil, call, Note("To decide: \(command), or --keep backup"))
+      return show(found, choice: nil, call, Note("To decide: \(command), or --keep backup"))
     }
     try call.confirm(
       keep == .backup
@@ -48,23 +48,23 @@ enum BackupResolve: Command {
     found = try link.call(
       AdminService.resolveRestore, AdminResolveRestoreRequest(node: name, keep: keep),
       timeout: timeout)
-    show(found, kept: word, call, Note("Next: \(call.again("posthouse check"))", .good))
+    show(found, choice: word, call, Note("Next: \(call.again("posthouse check"))", .good))
   }
 
   private static func show(
-    _ r: AdminResolveRestoreResponse, kept: String?, _ call: Call, _ note: Note
+    _ r: AdminResolveRestoreResponse, choice: String?, _ call: Call, _ note: Note
   ) {
     call.renderer.show(
       .record(
         [
           Field("Node", r.node), Field("Slots", "\(r.slots)"),
           Field("Newer on", Shown.list(r.newer)), Field("Not compared", Shown.list(r.unheard)),
-          Field("Kept", Shown.orDash(kept ?? "")),
+          Field("Chosen", Shown.orDash(choice ?? "")),
         ],
         .object([
           JsonMember("node", .string(r.node)), JsonMember("slots", .unsigned(UInt64(r.slots))),
           JsonMember("newer", .strings(r.newer)), JsonMember("unheard", .strings(r.unheard)),
-          JsonMember("kept", kept.map { .string($0) } ?? .null),
+          JsonMember("kept", choice.map { .string($0) } ?? .null),
         ]), name: r.node, notes: [note]))
   }
 }

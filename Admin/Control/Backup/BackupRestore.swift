@@ -17,7 +17,7 @@ enum BackupRestore: Command {
 
   static func run(_ call: Call) throws(Fault) {
     guard let source = call.parsed.value("--from"), let target = call.parsed.value("--data") else {
-      throw Fault(.usage, "backup restore wants --from DIR and --data DIR")
+      throw Fault(.usage, "backup restore requires --from DIR and --data DIR")
     }
     guard unsafe access(source + "/db/CURRENT", F_OK) == 0 else {
       throw Fault(.notFound, "\(source) is no backup: it holds no database (db/CURRENT)")
@@ -52,7 +52,8 @@ enum BackupRestore: Command {
           JsonMember("taken", Shown.timeJson(mark.taken.nanoseconds)),
         ]), name: target,
         notes: [
-          Note("Channels go on behind all sequences they had; readers are told what is lost."),
+          Note(
+            "Channels go on behind all sequences they had; readers are notified of what is lost."),
           Note(
             "What was revoked, suspended, deleted or rotated since \(since) is good again: do it again. In a cluster "
               + "newer replicas may have it, and posthouse check says when they may not."),
@@ -68,7 +69,7 @@ enum BackupRestore: Command {
       guard let missing = Folder.missing(above: target) else { throw fault }
       throw Fault(
         .notFound,
-        "\(target): the directory \(missing) above it is not there; make it, or mount its disk")
+        "\(target): the directory \(missing) above it does not exist; make it, or mount its disk")
     }
     var names = try DirectoryCopy.names(target)
     if names == [".restore"] {

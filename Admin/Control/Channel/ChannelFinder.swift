@@ -27,10 +27,11 @@ enum ChannelFinder {
     let found = page.channels.filter { isUnder(name, $0.name) }
     if !found.isEmpty { return found }
     if let silence { throw silence }
-    if let away = page.missing.first {
+    if let unreachable = page.missing.first {
       throw Fault(
         .unavailable,
-        "no channel \(name) on the nodes that answer; \(away.name) does not: \(away.why)")
+        "no channel \(name) on the nodes that answer; \(unreachable.name) does not: \(unreachable.why)"
+      )
     }
     return []
   }
@@ -47,7 +48,7 @@ enum ChannelFinder {
     guard let channel = found.first else {
       throw Fault(
         .notFound,
-        "no channel \(name), neither of Skytale nor of SLIM; \(call.again("posthouse channel ls")) lists what is kept"
+        "no channel \(name), neither of Skytale nor of SLIM; \(call.again("posthouse channel ls")) lists the stored channels"
       )
     }
     return channel

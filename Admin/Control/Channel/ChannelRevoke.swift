@@ -26,7 +26,7 @@ enum GrantChange {
     if granted, try isMissing(name, call) {
       notes.append(
         Note(
-          "No message was kept under this name yet: the grant counts once there is one. Was it spelled as meant?"
+          "No message was stored under this name yet: the grant counts once there is one. Was it spelled as meant?"
         ))
     }
     call.renderer.show(

@@ -32,7 +32,7 @@ enum ChannelVerify: Command {
     }
     call.renderer.clearProgress()
     guard isDone || !missing.nodes.isEmpty else {
-      throw Fault(.unavailable, "the node ended the check before its end")
+      throw Fault(.unavailable, "the node closed the stream before the check was complete")
     }
     show(call, last, findings, missing)
     missing.tell(call, "archive")
@@ -70,12 +70,12 @@ enum ChannelVerify: Command {
       notes.append(
         Note(
           "Damaged: \(findings.count) findings. Next: restore from a backup (posthouse backup restore), "
-            + "unless posthouse check says that copies have repaired the files.",
+            + "unless posthouse check says that the files were repaired from replicas.",
           .bad))
     } else if missing.nodes.isEmpty {
-      notes.append(Note("Whole: every stored message is as it was written.", .good))
+      notes.append(Note("Intact: every stored message is as it was written.", .good))
     } else {
-      notes.append(Note("Whole as far as it was read: not on \(missing.names).", .bad))
+      notes.append(Note("Intact as far as it was read: not on \(missing.names).", .bad))
     }
     call.renderer.show(
       .record(

@@ -24,14 +24,15 @@ enum ChannelView {
   }
 
   static func fields(_ c: AdminChannel) -> [Field] {
-    let kept = c.lastSequence >= c.firstSequence && c.lastSequence > 0
+    let hasMessages = c.lastSequence >= c.firstSequence && c.lastSequence > 0
     let losses = c.losses.map {
       Field("Lost", "\($0.firstSequence) to \($0.lastSequence), with a disk")
     }
     return [
       Field("Channel", c.name), Field("State", Shown.orDash(c.state)),
       Field(
-        "Kept", kept ? "\(c.firstSequence) to \(c.lastSequence), \(Shown.size(c.bytes))" : "nothing"
+        "Stored",
+        hasMessages ? "\(c.firstSequence) to \(c.lastSequence), \(Shown.size(c.bytes))" : "nothing"
       ),
     ] + losses + [
       Field("MLS", "generation \(c.generation), epoch \(c.mlsEpoch)"),

@@ -54,11 +54,13 @@ enum NodeView {
   }
 
   /// The list is whole without them, but what it says of them is old.
-  static func noteAway(_ list: AdminListNodesResponse, _ call: Call) {
-    let away = list.nodes.filter { !$0.forgotten && ["dead", "unknown"].contains($0.member) }
-    if away.isEmpty { return }
+  static func noteDown(_ list: AdminListNodesResponse, _ call: Call) {
+    let unreachable = list.nodes.filter {
+      !$0.forgotten && ["dead", "unknown"].contains($0.member)
+    }
+    if unreachable.isEmpty { return }
     call.renderer.showMissing(
-      away.map { ($0.name, "it does not answer") }, "as it was when last heard of,")
+      unreachable.map { ($0.name, "it does not answer") }, "as it was when last heard of,")
   }
 
   /// The role of the node with `hostsMetadata`.
@@ -84,7 +86,7 @@ enum NodeList: Command {
       .list(
         NodeView.columns, list.nodes.map(NodeView.row),
         more: "Cluster \(list.cluster), ring version \(list.version); * \(role)"))
-    NodeView.noteAway(list, call)
+    NodeView.noteDown(list, call)
   }
 }
 
@@ -192,7 +194,7 @@ enum NodeForget: Command {
         RingView.fields(plan), RingView.json(plan), name: name,
         notes: (plan.abandoned > 0 ? plan.notes.map { Note($0, .bad) } : []) + [
           Note(
-            "Forgotten. It serves nothing as soon as it hears so; one that can reach no other node does not: end it.",
+            "Forgotten. It serves nothing as soon as it hears so; one that can reach no other node does not: stop it.",
             .good)
         ]))
   }
@@ -223,7 +225,7 @@ enum GossipRtt: Command {
         ]), name: n.name)
     }
     call.renderer.show(.list(columns, rows))
-    NodeView.noteAway(list, call)
+    NodeView.noteDown(list, call)
   }
 }
 
@@ -241,7 +243,7 @@ enum ClusterInit: Command {
         AdminService.getStatus, AdminGetStatusRequest(), timeout: try call.timeout())
       try call.confirm(
         question:
-          "This founds a new cluster on \(status.nodeName) (data \(status.dataDirectory)); nodes that have one "
+          "This bootstraps a new cluster on \(status.nodeName) (data \(status.dataDirectory)); nodes that have one "
           + "already stay in theirs", name: status.nodeName)
     }
     let made: AdminInitClusterResponse = try call.link().call(
@@ -254,7 +256,7 @@ enum ClusterInit: Command {
           JsonMember("version", .unsigned(made.version)),
         ]), name: made.cluster,
         notes: [
-          Note("Founded: this node hosts the metadata and owns every slot.", .good),
+          Note("Bootstrapped: this node hosts the metadata and owns every slot.", .good),
           Note("Next: start the other nodes with --seeds; posthouse node ls"),
         ]))
   }

@@ -33,7 +33,7 @@ enum NodeReplace: Command {
           Note(
             found.slots == 0
               ? summary(found)
-              : "Bring the disk. To go on without, from the copies that there are: "
+              : "Bring the disk. To go on without, from the remaining replicas: "
                 + call.again("posthouse node replace \(name) --allow-loss")),
         ])
       call.outcome = .refused
@@ -51,7 +51,7 @@ enum NodeReplace: Command {
           done.slots == 0
             ? summary(done)
             : done.inherited > 0
-              ? "Other nodes serve its slots from copies within seconds; it gets its share back while they are used."
+              ? "Other nodes serve its slots from replicas within seconds; it gets its share back while they are used."
               : done.held.isEmpty
                 ? "\(done.node) serves its slots as soon as it starts, on whichever data directory that is."
                 : "\(done.node) serves its slots again within seconds.", .good),
@@ -61,22 +61,22 @@ enum NodeReplace: Command {
 
   private static func summary(_ r: AdminReplaceNodeResponse) -> String {
     if r.slots == 0 {
-      return "Nothing is lost: \(r.node) is filled from copies, and then gets its slots back."
+      return "Nothing is lost: \(r.node) is filled from replicas, and then gets its slots back."
     }
     let effect =
       r.clean == r.inherited
       ? "which have every acknowledged message" : "without messages that only it had"
-    let copies =
+    let replicaText =
       r.inherited == 0
       ? ""
-      : "\(r.inherited) slots of \(r.node) go on from copies, \(effect)"
-    if r.slots == r.inherited { return copies }
+      : "\(r.inherited) slots of \(r.node) go on from replicas, \(effect)"
+    if r.slots == r.inherited { return replicaText }
     let lost = "\(r.slots - r.inherited) slots of \(r.node)"
     let names =
       r.channels.isEmpty && r.tenants.isEmpty
       ? "no node knows a channel or tenant in them by name"
       : "tenants known in them: \(Shown.list(r.tenants)); channels: \(Shown.list(r.channels))"
-    return (copies.isEmpty ? "" : copies + ". ")
+    return (replicaText.isEmpty ? "" : replicaText + ". ")
       + "What only its disk had of \(lost) is lost: \(names)"
   }
 
@@ -90,7 +90,7 @@ enum NodeReplace: Command {
       .record(
         [
           Field("Node", r.node), Field("Slots", "\(r.slots)"),
-          Field("From copies", "\(r.inherited)"), Field("Without loss", "\(r.clean)"),
+          Field("From replicas", "\(r.inherited)"), Field("Without loss", "\(r.clean)"),
           Field("State", Shown.orDash(r.held)),
           Field("Tenants known", Shown.list(r.tenants)),
           Field("Channels known", Shown.list(r.channels)),

@@ -51,11 +51,11 @@ struct ResizePlan {
     }
     // Nodes outside the scope receive slots too, unless another resize is removing them.
     let receivers =
-      staying + list.nodes.filter { !$0.forgotten && !isInScope($0.name) && Self.takesSlots($0) }
+      staying + list.nodes.filter { !$0.forgotten && !isInScope($0.name) && Self.acceptsSlots($0) }
     if let node = receivers.first(where: { !Self.isUp($0) || !$0.held.isEmpty }) {
       return .wait("\(node.name) is to stay, and does not serve")
     }
-    if let node = leavers.first(where: Self.takesSlots) {
+    if let node = leavers.first(where: Self.acceptsSlots) {
       return .drain(node.name)
     }
     if let obstacle = obstacle(list, try ring(), receivers: receivers.map(\.name)) {
@@ -84,7 +84,7 @@ struct ResizePlan {
     return drained.first.map { "\($0.node) is a member of etcd" }
   }
 
-  private static func takesSlots(_ node: AdminClusterNode) -> Bool {
+  private static func acceptsSlots(_ node: AdminClusterNode) -> Bool {
     ["serving", "joining"].contains(node.ring)
   }
 

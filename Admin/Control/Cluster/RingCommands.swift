@@ -95,7 +95,7 @@ enum RingOwner: Command {
 
   static func run(_ call: Call) throws(Fault) {
     let name = call.word(0)
-    if name.isEmpty { throw Fault(.usage, "ring owner wants the name of a channel or an org") }
+    if name.isEmpty { throw Fault(.usage, "ring owner requires the name of a channel or an org") }
     let ring: AdminRing = try call.link().call(
       AdminService.getRing,
       AdminGetRingRequest(withSlots: false, here: call.parsed.has("--here"), name: name),
@@ -192,10 +192,10 @@ enum RingStage: Command {
     request.replicas = try call.number("--replicas", in: 1...Limits.ringReplicas) ?? 0
     let ofNode = ["--weight", "--zone", "--region", "--state"].filter { call.parsed.has($0) }
     if request.node.isEmpty, let option = ofNode.first {
-      throw Fault(.usage, "\(option) wants the NODE it is for")
+      throw Fault(.usage, "\(option) requires the NODE it is for")
     }
     if ofNode.isEmpty, request.replicas == 0 {
-      throw Fault(.usage, "ring stage wants a change, such as --weight N")
+      throw Fault(.usage, "ring stage requires a change, such as --weight N")
     }
     let plan: AdminRingPlan = try call.link().call(
       AdminService.stageRing, request, timeout: try call.timeout())
@@ -217,7 +217,7 @@ enum RingApply: Command {
 
   static func run(_ call: Call) throws(Fault) {
     guard let version = try call.number("--version") else {
-      throw Fault(.usage, "ring apply wants --version N, as ring plan showed it")
+      throw Fault(.usage, "ring apply requires --version N, as ring plan showed it")
     }
     let plan: AdminRingPlan = try call.link().call(
       AdminService.applyRing,
@@ -237,7 +237,7 @@ enum RingRevert: Command {
     var request = AdminStageRingRequest()
     if let text = call.parsed.argument(0) {
       guard let version = UInt64(text), version > 0 else {
-        throw Fault(.usage, "ring revert wants a version such as 3, not \"\(text)\"")
+        throw Fault(.usage, "ring revert requires a version such as 3, not \"\(text)\"")
       }
       request.revertTo = version
     } else {

@@ -6,12 +6,12 @@ internal import Settings
 /// How the ring looks in every command.
 enum RingView {
   static let nodeColumns: [Column] = [
-    .left("NODE"), .left("STATE"), .right("WEIGHT"), .right("SLOTS"), .right("COPIES"),
+    .left("NODE"), .left("STATE"), .right("WEIGHT"), .right("SLOTS"), .right("REPLICAS"),
     .left("ZONE"), .left("REGION"), .wide("ID"),
   ]
 
   /// Whole copies of a node's slots on other nodes, and how many there are to be.
-  private static func copies(_ n: AdminRingNode) -> String {
+  private static func replicaText(_ n: AdminRingNode) -> String {
     if n.copiesWanted == 0 { return "-" }
     return n.copiesWhole == n.copiesWanted
       ? "\(n.copiesWhole)" : "\(n.copiesWhole) of \(n.copiesWanted)"
@@ -20,7 +20,7 @@ enum RingView {
   static func row(_ n: AdminRingNode) -> ViewRow {
     ViewRow(
       cells: [
-        n.name, n.state, "\(n.weight)", "\(n.owned)", copies(n), Shown.orDash(n.zone),
+        n.name, n.state, "\(n.weight)", "\(n.owned)", replicaText(n), Shown.orDash(n.zone),
         Shown.orDash(n.region), n.nodeID,
       ], json: json(n, plan: false), name: n.name)
   }
@@ -83,7 +83,7 @@ enum RingView {
     if p.continued > 0 { fields.append(Field("On their way", "\(p.continued)")) }
     if p.cancelled > 0 { fields.append(Field("Moves given up", "\(p.cancelled)")) }
     if p.founded > 0 { fields.append(Field("First owners", "\(p.founded)")) }
-    if p.inherited > 0 { fields.append(Field("From copies", "\(p.inherited) slots")) }
+    if p.inherited > 0 { fields.append(Field("From replicas", "\(p.inherited) slots")) }
     if p.clean > 0 { fields.append(Field("Without loss", "\(p.clean) slots")) }
     if p.abandoned > 0 { fields.append(Field("Slots lost", "\(p.abandoned)")) }
     fields.append(

@@ -10,20 +10,20 @@ enum ContextList: Command {
   static func run(_ call: Call) throws(Fault) {
     let file = try ContextFile.load(call.environment)
     let columns: [Column] = [
-      .left("CONTEXT"), .left("NODE"), .left("TLS"), .wide("AUTHORITY"), .wide("TOKEN FILE"),
+      .left("CONTEXT"), .left("NODE"), .left("TLS"), .wide("CA"), .wide("TOKEN FILE"),
     ]
     let rows = file.entries.sorted { $0.key < $1.key }.map { name, entry in
       ViewRow(
         cells: [
           name + (name == file.current ? " *" : ""), entry.place, entry.isTls ? "yes" : "no",
-          Shown.orDash(entry.authority), Shown.orDash(entry.tokenFile),
+          Shown.orDash(entry.caFile), Shown.orDash(entry.tokenFile),
         ],
         json: .object([
           JsonMember("context", .string(name)),
           JsonMember("current", .bool(name == file.current)),
           JsonMember("admin_socket", .string(entry.socket)),
           JsonMember("address", .string(entry.address)), JsonMember("data", .string(entry.data)),
-          JsonMember("tls", .bool(entry.isTls)), JsonMember("ca", .string(entry.authority)),
+          JsonMember("tls", .bool(entry.isTls)), JsonMember("ca", .string(entry.caFile)),
           JsonMember("token_file", .string(entry.tokenFile)),
         ]), name: name)
     }
@@ -53,20 +53,20 @@ enum ContextAdd: Command {
     let entry = ContextFile.Entry(
       socket: call.parsed.value("--admin-socket") ?? "",
       address: call.parsed.value("--address") ?? "", data: call.parsed.value("--data") ?? "",
-      isTls: call.parsed.has("--tls"), authority: call.parsed.value("--ca") ?? "",
+      isTls: call.parsed.has("--tls"), caFile: call.parsed.value("--ca") ?? "",
       tokenFile: call.parsed.value("--token-file") ?? "")
     guard [entry.socket, entry.address, entry.data].filter({ !$0.isEmpty }).count == 1 else {
-      throw Fault(.usage, "context add wants one of --admin-socket, --address and --data")
+      throw Fault(.usage, "context add requires one of --admin-socket, --address and --data")
     }
     if !entry.address.isEmpty, HostPort(entry.address) == nil {
-      throw Fault(.usage, "--address wants HOST:PORT, not \"\(entry.address)\"")
+      throw Fault(.usage, "--address requires HOST:PORT, not \"\(entry.address)\"")
     }
     // Commands run anywhere.
     for (option, path) in [
-      ("--admin-socket", entry.socket), ("--data", entry.data), ("--ca", entry.authority),
+      ("--admin-socket", entry.socket), ("--data", entry.data), ("--ca", entry.caFile),
       ("--token-file", entry.tokenFile),
     ] where !path.isEmpty && !path.hasPrefix("/") {
-      throw Fault(.usage, "\(option) in a context wants a whole path, not \"\(path)\"")
+      throw Fault(.usage, "\(option) in a context requires an absolute path, not \"\(path)\"")
     }
     var file = try ContextFile.load(call.environment)
     file.entries[name] = entry

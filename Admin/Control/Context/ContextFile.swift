@@ -12,7 +12,7 @@ struct ContextFile: Equatable {
     var address = ""
     var data = ""
     var isTls = false
-    var authority = ""
+    var caFile = ""
     /// A file with an admin credential.
     var tokenFile = ""
 
@@ -47,7 +47,7 @@ struct ContextFile: Equatable {
         file.entries[words[0], default: Entry()].address = text
       case (2, "data", .string(let text)): file.entries[words[0], default: Entry()].data = text
       case (2, "tls", .boolean(let flag)): file.entries[words[0], default: Entry()].isTls = flag
-      case (2, "ca", .string(let text)): file.entries[words[0], default: Entry()].authority = text
+      case (2, "ca", .string(let text)): file.entries[words[0], default: Entry()].caFile = text
       case (2, "token_file", .string(let text)):
         file.entries[words[0], default: Entry()].tokenFile = text
       default:
@@ -59,7 +59,7 @@ struct ContextFile: Equatable {
 
   func save(_ environment: [String: String]) throws(Fault) {
     guard let path = ContextFile.path(environment) else {
-      throw Fault(.usage, "contexts are kept under HOME or XDG_CONFIG_HOME: neither is set")
+      throw Fault(.usage, "contexts are stored under HOME or XDG_CONFIG_HOME: neither is set")
     }
     try Folder.make("/" + path.split(separator: "/").dropLast().joined(separator: "/"))
     try PrivateFile.write(path, Array(text.utf8))
@@ -72,7 +72,7 @@ struct ContextFile: Equatable {
       out += "\n[\(name)]\n"
       for (key, value) in [
         ("admin_socket", entry.socket), ("address", entry.address), ("data", entry.data),
-        ("ca", entry.authority), ("token_file", entry.tokenFile),
+        ("ca", entry.caFile), ("token_file", entry.tokenFile),
       ] where !value.isEmpty {
         out += "\(key) = \(ContextFile.quoted(value))\n"
       }

@@ -52,11 +52,11 @@ struct CredentialAdvice {
     let isRotated = generation > old.certificate.generation
     if isRotated {
       lines.append(
-        "Deploy this credential to all replicas. Other credentials that serve its skills need generation \(generation) too."
+        "Deploy this credential to all workers. Other credentials that serve its skills need generation \(generation) too."
       )
     }
     lines.append(
-      "The old certificate, \(old.certificate.fingerprint), ends at \(CredentialView(old).expiry). "
+      "The old certificate, \(old.certificate.fingerprint), expires at \(CredentialView(old).expiry). "
         + "If it leaks, its callers and other agents must --distrust that fingerprint.")
     if call.parsed.has("--unserve") {
       lines.append(

@@ -133,7 +133,7 @@ struct CredentialOptions {
       terms.authorityPem = nil
     } else if let path = parsed.value("--ca") {
       // Only the certificates: the file may hold a private key too.
-      terms.authorityPem = Authorities.pem(try CertificateFile.certificates(path).map(\.der))
+      terms.authorityPem = CACertificates.pem(try CertificateFile.certificates(path).map(\.der))
     }
   }
 

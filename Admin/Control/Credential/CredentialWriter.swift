@@ -140,14 +140,14 @@ struct CredentialWriter {
       remoteHost = node.address.host
     }
     terms.url = RelayUrl.choose(
-      from: try keys.urls(), remoteHost: remoteHost, hasAuthority: terms.authorityPem != nil)
+      from: try keys.urls(), remoteHost: remoteHost, hasCA: terms.authorityPem != nil)
     return keys
   }
 
   private func store(_ credential: AgentCredential, in output: SecretOutput?) throws(Fault) {
     if let output { return try output.write(credential.text) }
     call.renderer.show(CredentialView(credential).secretLine(call.renderer.form))
-    if call.renderer.settle() != nil {
+    if call.renderer.flush() != nil {
       throw Fault(.outputLost, "the credential could not be written to standard output")
     }
   }

@@ -21,11 +21,11 @@ enum RelayUrl {
 
   /// Chooses among a node's URLs; nil: none is known to reach the node without sending the key over a network in clear text.
   /// - Parameter remoteHost: The name by which this command has reached a node on another machine.
-  static func choose(from listed: [String], remoteHost: String?, hasAuthority: Bool) -> String? {
+  static func choose(from listed: [String], remoteHost: String?, hasCA: Bool) -> String? {
     let addresses = listed.compactMap { WebAddress($0) }
     let open = addresses.filter { !$0.hostPort.isLoopback }
     guard var best = open.first(where: \.isSecure) else {
-      let local = addresses.first { $0.isSecure == hasAuthority } ?? addresses.first
+      let local = addresses.first { $0.isSecure == hasCA } ?? addresses.first
       return remoteHost == nil && open.isEmpty ? local.map(text) : nil
     }
     if best.hostPort.isWildcard {

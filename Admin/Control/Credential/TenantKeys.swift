@@ -13,7 +13,7 @@ final class TenantKeys: KeyService {
 
   private let web = WebClient(proxies: .current)
   private let apiKey: String
-  private let authorities: [[UInt8]]
+  private let caCertificates: [[UInt8]]
   private let timeout: Interval
   /// The first is in use; those that did not answer are removed.
   private var addresses: [WebAddress]
@@ -22,13 +22,13 @@ final class TenantKeys: KeyService {
   init(keyFile: String, tenant: String, terms: CredentialTerms, _ call: Call) throws(Fault) {
     guard let url = terms.url else { throw Fault(.usage, "--tenant-key-file requires --url") }
     if let option = NodeTarget.options.first(where: call.parsed.has) {
-      throw Fault(.usage, "--tenant-key-file asks the node at --url, and takes no \(option)")
+      throw Fault(.usage, "--tenant-key-file asks the node at --url, and does not accept \(option)")
     }
     addresses = try RelayUrl.parse(url)
     apiKey = try SecretInput.apiKey(keyFile)
     timeout = try call.timeout()
     let pem = Array((terms.authorityPem ?? "").utf8)
-    authorities = pem.isEmpty ? [] : try Certificate.read(pem: pem).map(\.der)
+    caCertificates = pem.isEmpty ? [] : try Certificate.read(pem: pem).map(\.der)
     if !call.parsed.has("--insecure"),
       let plain = addresses.first(where: \.isExposed)
     {
@@ -95,7 +95,7 @@ final class TenantKeys: KeyService {
       method, base.at(prefix + path),
       headers: [("authorization", "Bearer " + apiKey), ("content-type", "application/json")],
       body: body?.bytes ?? [], timeout: timeout, answerBytes: Self.answerBytes)
-    request.authorities = authorities
+    request.caCertificates = caCertificates
     let results = Handoff<Result<WebAnswer, WebFault>>()
     web.call(request) { results.put($0) }
     guard case .element(let result) = results.take() else { throw Fault(.deadlineExceeded) }

@@ -30,7 +30,8 @@ enum DevRun: Command {
     if let option = (NodeTarget.options + ["--tls", "--ca", "--insecure"]).first(
       where: call.parsed.has)
     {
-      throw Fault(.usage, "dev runs its own node under XDG_STATE_HOME, and takes no \(option)")
+      throw Fault(
+        .usage, "dev runs its own node under XDG_STATE_HOME, and does not accept \(option)")
     }
     guard let directory = DevDirectory(call.environment) else {
       throw Fault(.usage, "dev requires an absolute path in HOME or XDG_STATE_HOME")

@@ -37,7 +37,7 @@ final class GrpcLink: AdminLink {
     do {
       var wire: (@Sendable (String) -> Wire?)?
       if node.isTls {
-        let context = try TlsClientContext(TlsTrust(authority: node.authority), protocols: [.h2])
+        let context = try TlsClientContext(TlsTrust(caFile: node.caFile), protocols: [.h2])
         wire = { context.makeWire(serverName: $0) }
       }
       let endpoint = Endpoint.tcp(host: node.address.host, port: node.address.port)
@@ -113,9 +113,9 @@ final class GrpcLink: AdminLink {
 enum SocketProbe {
   static func check(_ path: String) throws(Fault) {
     var address = sockaddr_un()
-    let room = MemoryLayout.size(ofValue: address.sun_path)
-    guard path.utf8.count < room else {
-      throw Fault(.usage, "\(path) is longer than the \(room - 1) bytes a socket path may have")
+    let space = MemoryLayout.size(ofValue: address.sun_path)
+    guard path.utf8.count < space else {
+      throw Fault(.usage, "\(path) is longer than the \(space - 1) bytes a socket path may have")
     }
     address.sun_family = sa_family_t(AF_UNIX)
     unsafe withUnsafeMutableBytes(of: &address.sun_path) {

@@ -82,7 +82,7 @@ enum NodeTarget: Equatable {
     _ context: ContextFile.Entry?
   ) throws(Fault) -> NodeTarget {
     guard let address = HostPort(text) else {
-      throw Fault(.usage, "--address wants HOST:PORT, not \"\(text)\"")
+      throw Fault(.usage, "--address requires HOST:PORT, not \"\(text)\"")
     }
     var token = parsed.value("--admin-token") ?? environment["POSTHOUSE_ADMIN_TOKEN"] ?? ""
     if token.isEmpty, let path = context?.tokenFile, !path.isEmpty {
@@ -94,18 +94,18 @@ enum NodeTarget: Equatable {
     if token.isEmpty, !address.isLoopback {
       throw Fault(
         .usage,
-        "a remote node wants an admin token: --admin-token or POSTHOUSE_ADMIN_TOKEN (made there by "
+        "a remote node requires an admin token: --admin-token or POSTHOUSE_ADMIN_TOKEN (made there by "
           + "`posthouse admin token`)")
     }
-    let known = context.flatMap { $0.authority.isEmpty ? nil : $0.authority }
-    let authority = parsed.value("--ca") ?? known
-    let isTls = parsed.has("--tls") || authority != nil || context?.isTls == true
+    let known = context.flatMap { $0.caFile.isEmpty ? nil : $0.caFile }
+    let caFile = parsed.value("--ca") ?? known
+    let isTls = parsed.has("--tls") || caFile != nil || context?.isTls == true
     // A token on the open network is a token given away.
     if !isTls, !address.isLoopback, !parsed.has("--insecure") {
       throw Fault(
         .usage, "\(address) would get the admin token in clear text: use --tls, or say --insecure")
     }
-    return .remote(RemoteNode(address: address, token: token, isTls: isTls, authority: authority))
+    return .remote(RemoteNode(address: address, token: token, isTls: isTls, caFile: caFile))
   }
 }
 
@@ -115,7 +115,7 @@ struct RemoteNode: Equatable, Sendable {
   var token: String
   var isTls = false
   /// PEM file of authorities; nil: those of the system.
-  var authority: String?
+  var caFile: String?
 }
 
 /// Opens the link a target stands for.

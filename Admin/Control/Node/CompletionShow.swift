@@ -26,7 +26,7 @@ enum CompletionShow: Command {
       return call.renderer.show(.text(shell.script, member: "script"))
     }
     guard text.utf8.count <= lineBytes else {
-      throw Fault(.usage, "--line takes at most \(lineBytes) bytes")
+      throw Fault(.usage, "--line accepts at most \(lineBytes) bytes")
     }
     let line = CompletionLine(text)
     let isDaemon = line.words.first?.hasSuffix(NodeStart.syntax.program) == true

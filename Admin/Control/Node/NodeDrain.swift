@@ -27,7 +27,7 @@ enum NodeDrain: Command {
       let status: AdminNodeStatus = try link.call(
         AdminService.getStatus, AdminGetStatusRequest(), timeout: try call.timeout())
       try call.confirm(
-        question: "This ends the node \(status.nodeName) (data \(status.dataDirectory), gRPC "
+        question: "This stops the node \(status.nodeName) (data \(status.dataDirectory), gRPC "
           + "\(Shown.orDash(status.grpcAddress))); to empty another one: posthouse node drain NODE",
         name: status.nodeName)
     }
@@ -44,7 +44,7 @@ enum NodeDrain: Command {
           JsonMember("grace_ms", .unsigned(UInt64(begun.graceMs))),
         ]), name: "\(begun.pid)",
         notes: [
-          Note("Draining: the node takes nothing new and exits by itself.", .good),
+          Note("Draining: the node accepts nothing new and exits by itself.", .good),
           Note("Next: \(call.again("posthouse status"))"),
         ]))
   }
@@ -66,7 +66,7 @@ enum NodeDrain: Command {
         notes: plan.notes.map { Note($0, .bad) } + [
           Note("\(name) gets no slots any more, and hands over those it has.", .good),
           Note(
-            "When \(call.again("posthouse node show \(name)")) says 0 slots, end it: posthouse node drain --yes, asked there."
+            "When \(call.again("posthouse node show \(name)")) says 0 slots, stop it: posthouse node drain --yes, asked there."
           ),
         ]))
   }
@@ -76,7 +76,7 @@ enum NodeDrain: Command {
     guard let text = call.parsed.value("--grace") else { return 0 }
     let words = text.allSatisfy(\.isNumber) ? text + "s" : text
     guard let interval = SettingText.duration(words), interval.nanoseconds >= 1_000_000 else {
-      throw Fault(.usage, "--grace wants a duration such as 5s, not \"\(text)\"")
+      throw Fault(.usage, "--grace requires a duration such as 5s, not \"\(text)\"")
     }
     return UInt32(clamping: interval.nanoseconds / 1_000_000)
   }

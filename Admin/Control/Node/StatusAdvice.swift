@@ -49,7 +49,7 @@ struct StatusAdvice {
     case .certificate:
       "posthouse tls show FILE, for node.pem and ca.pem in the node's cluster.cert_dir"
     case .notInCluster:
-      "start the nodes that cluster.seeds names; only if no cluster was ever founded: "
+      "start the nodes that cluster.seeds names; only if no cluster was ever bootstrapped: "
         + "posthouse cluster init"
     case .damage: "posthouse channel verify"
     case .starting, .stoppedMember, .other: nil

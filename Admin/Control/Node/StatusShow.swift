@@ -59,7 +59,7 @@ enum StatusShow: Command {
   ) -> Verdict {
     if s.draining {
       return Verdict(
-        good: false, text: "Draining: the node takes no new streams and will end.",
+        good: false, text: "Draining: the node accepts no new streams and will stop.",
         next: "posthouse status")
     }
     if !s.ready {

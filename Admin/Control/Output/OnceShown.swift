@@ -22,7 +22,7 @@ extension Call {
     _ view: View, once: OnceShown, takingBack: (() throws(Fault) -> String)?
   ) throws(Fault) {
     renderer.show(view)
-    var lost = renderer.settle()
+    var lost = renderer.flush()
     // The name is all that scripts want on stdout; the secret is for whoever called them.
     if lost == nil, renderer.form == .name, !once.isName,
       !renderer.tell("\(once.what), shown this once: \(once.text)")
@@ -36,16 +36,16 @@ extension Call {
       case .lost(let why): why
       }
     let sentence = "the \(once.what) could not be written (\(why))"
-    var trouble = ""
+    var problem = ""
     if let takingBack {
       do throws(Fault) {
         throw Fault(.outputLost, "\(sentence), so \(try takingBack())")
       } catch {
         if error.code == .outputLost { throw error }
-        trouble = ", nor taken back (\(error))"
+        problem = ", nor taken back (\(error))"
       }
     }
-    throw Fault(.outputLost, "\(sentence)\(trouble); here it is, this once: \(once.text)")
+    throw Fault(.outputLost, "\(sentence)\(problem); here it is, this once: \(once.text)")
   }
 }
 
@@ -61,7 +61,7 @@ extension Renderer {
 
   /// Throws when output was lost. That a reader has enough is no failure: `posthouse channel ls | head`.
   func checkOutput() throws(Fault) {
-    guard case .lost(let why)? = settle() else { return }
+    guard case .lost(let why)? = flush() else { return }
     throw Fault(.outputLost, "the command ran, but its output could not be written: \(why)")
   }
 }

@@ -36,8 +36,8 @@ package final class Renderer {
   }
 
   /// Finds the failure that kept output from arriving, disks asked; nil when all of it did.
-  package func settle() -> OutputFailure? {
-    if failure == nil { failure = terminal.settleOutput() }
+  package func flush() -> OutputFailure? {
+    if failure == nil { failure = terminal.syncOutput() }
     return failure
   }
 
@@ -74,10 +74,10 @@ package final class Renderer {
       let widths = shown.indices.map { at in
         max(columns[shown[at]].title.count, cells.map { $0[at].count }.max() ?? 0)
       }
-      let kept = shown.map { columns[$0] }
+      let visible = shown.map { columns[$0] }
       out(
-        cells.reduce(into: head(line(kept.map(\.title), kept, widths))) {
-          $0 += line($1, kept, widths)
+        cells.reduce(into: head(line(visible.map(\.title), visible, widths))) {
+          $0 += line($1, visible, widths)
         })
     }
   }
@@ -130,8 +130,8 @@ package final class Renderer {
     streamed = (columns, 0)
     switch form {
     case .table, .wide:
-      let kept = columns.filter { form == .wide || !$0.isWide }
-      out(head(line(kept.map(\.title), kept, kept.map { max($0.width, $0.title.count) })))
+      let visible = columns.filter { form == .wide || !$0.isWide }
+      out(head(line(visible.map(\.title), visible, visible.map { max($0.width, $0.title.count) })))
     case .json: out("[")
     case .jsonl, .name: break
     }
@@ -143,11 +143,11 @@ package final class Renderer {
     switch form {
     case .table, .wide:
       let shown = current.columns.indices.filter { form == .wide || !current.columns[$0].isWide }
-      let kept = shown.map { current.columns[$0] }
+      let visible = shown.map { current.columns[$0] }
       out(
         line(
-          shown.map { Printable.text(row.cells[$0]) }, kept,
-          kept.map { max($0.width, $0.title.count) }))
+          shown.map { Printable.text(row.cells[$0]) }, visible,
+          visible.map { max($0.width, $0.title.count) }))
     case .json: out((current.rows == 0 ? "\n  " : ",\n  ") + row.json.compact)
     case .jsonl: out(row.json.compact + "\n")
     case .name: out(Printable.text(row.name) + "\n")

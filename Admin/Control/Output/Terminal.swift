@@ -21,7 +21,7 @@ public protocol Terminal: Sendable {
   /// The same for output that may not be text.
   func put(bytes: [UInt8]) -> OutputFailure?
   /// Waits until a file has what was written; some disks tell only then that they are full.
-  func settleOutput() -> OutputFailure?
+  func syncOutput() -> OutputFailure?
   func write(error: String)
   /// False when nobody can have read it.
   func put(error: String) -> Bool
@@ -34,7 +34,7 @@ extension Terminal {
   public func put(bytes: [UInt8]) -> OutputFailure? {
     put(output: String(decoding: bytes, as: UTF8.self))
   }
-  public func settleOutput() -> OutputFailure? { nil }
+  public func syncOutput() -> OutputFailure? { nil }
   public func put(error: String) -> Bool {
     write(error: error)
     return true
@@ -57,7 +57,7 @@ public struct ProcessTerminal: Terminal {
   public func put(bytes: [UInt8]) -> OutputFailure? { send(1, bytes) }
   public func write(error: String) { _ = send(2, error) }
   public func put(error: String) -> Bool { send(2, error) == nil }
-  public func settleOutput() -> OutputFailure? {
+  public func syncOutput() -> OutputFailure? {
     var facts = stat()
     guard unsafe fstat(1, &facts) == 0, facts.st_mode & S_IFMT == S_IFREG, fsync(1) != 0 else {
       return nil

@@ -27,7 +27,7 @@ package struct AgentTrial: Sendable {
   /// The gRPC address; nil: the agent finds it.
   package let relay: String?
   /// A PEM file of CAs.
-  package let authority: String?
+  package let caFile: String?
   package let access: Access
   /// The longest wait for one step.
   package let timeout: Interval

@@ -40,7 +40,7 @@ enum PathCheck: Command {
     let report = PathView(
       diagnoses: observations.map { observed in
         var seen = observed
-        if PathDiagnosis(seen).wantsErrorPage { seen.errorPage = prober.errorPage(seen.address) }
+        if PathDiagnosis(seen).needsErrorPage { seen.errorPage = prober.errorPage(seen.address) }
         return PathDiagnosis(seen)
       })
     call.renderer.show(report.view(call.renderer.form))

@@ -10,7 +10,7 @@ extension PathDiagnosis {
     } else if reply.hasMessage {
       add(probe, .ok, stream.kind.success)
     } else if reply.nodeFault == .unauthorized, !seen.hasToken {
-      add(probe, .skipped, "reaches the node, which wants a credential (--key-file)")
+      add(probe, .skipped, "reaches the node, which requires a credential (--key-file)")
     } else if let fault = reply.nodeFault {
       let isRefused = ExitCode(fault) == .refused && fault != .rateLimited
       find(
@@ -62,9 +62,11 @@ extension PathDiagnosis {
     switch idle {
     case .survived(let time): return (nil, "open after \(rounded(time)) of silence", nil)
     case _ where wasInterrupted:
-      return (.nodeUnavailable, "the node ended a stream or went out of reach during the wait", nil)
+      return (
+        .nodeUnavailable, "the node closed a stream or went out of reach during the wait", nil
+      )
     case .dead(let time):
-      let text = "a firewall or balancer drops idle connections without notice within"
+      let text = "a firewall or balancer silently drops idle connections within"
       return (.idleCut, "\(text) \(rounded(time))", nil)
     case .ended(let reply):
       var manner = "ending the HTTP/2 stream"

@@ -57,7 +57,7 @@ struct PathDiagnosis: Sendable {
   }
 
   /// Knowing the proxy would narrow the remedies or show that there is one, and the address takes requests.
-  var wantsErrorPage: Bool {
+  var needsErrorPage: Bool {
     guard proxies.isEmpty, (seen.call ?? seen.page) != nil else { return false }
     return isApi && seen.role == .either || findings.contains { !$0.remedies.isEmpty }
   }
@@ -88,7 +88,7 @@ struct PathDiagnosis: Sendable {
     case .handshakeFailed(let reason): find("connect", .tlsFailed, "no handshake (\(reason))")
     case .otherScheme where seen.address.isSecure:
       find("connect", .portWithoutTls, "the port speaks clear text, not TLS")
-    case .otherScheme: find("connect", .portWantsTls, "the port speaks TLS, not clear text")
+    case .otherScheme: find("connect", .portRequiresTls, "the port speaks TLS, not clear text")
     }
   }
 
@@ -140,19 +140,19 @@ struct PathDiagnosis: Sendable {
 
   /// Explains why the first request did not reach the expected service.
   private mutating func judgeFailure(_ reply: PathReply, page: PathReply) {
-    let wantsGrpc = seen.role != .api
-    let probe = wantsGrpc ? "grpc" : "http"
+    let needsGrpc = seen.role != .api
+    let probe = needsGrpc ? "grpc" : "http"
     let lacksAlpn = reply.closeCause == .noSharedProtocol
     if page.isFromApi {
       find(probe, .wrongPort, "the address leads to the node's HTTP API, not to its gRPC port")
-    } else if !wantsGrpc, page.isHttp1Refusal || page.status == 405 || lacksAlpn {
+    } else if !needsGrpc, page.isHttp1Refusal || page.status == 405 || lacksAlpn {
       find(probe, .wrongPort, "the address does not lead to the HTTP API (\(page.summary))")
     } else if reply.status == nil, reply.closeCause?.concernsCertificate == true {
       find(probe, .tlsFailed, "the connection was refused (\(reply.summary))")
     } else if page.isGatewayError || reply.grpcStatus == .unavailable {
       let evidence = reply.status == nil ? page : reply
       find(probe, .noNode, "\(proxyName) reaches no node (\(evidence.summary))")
-    } else if wantsGrpc, !reply.isHttp2, lacksAlpn || page.status != nil {
+    } else if needsGrpc, !reply.isHttp2, lacksAlpn || page.status != nil {
       find(probe, .noHttp2, "\(proxyName) does not offer HTTP/2 to clients")
       // A TCP proxy passes our own HTTP/1.1 on, so the node's refusal counts only behind an HTTP proxy.
       if page.isHttp1Refusal, !proxies.isEmpty { findHttp1ToNode() }

@@ -28,13 +28,14 @@ struct PathPlan {
   init(_ parsed: CommandSyntax.Parsed) throws(Fault) {
     let unused = ["--address", "--admin-socket", "--admin-token", "--context", "--data", "--tls"]
     if let option = unused.first(where: parsed.has) {
-      throw Fault(.usage, "path connects to its URL as an agent does, and takes no \(option)")
+      throw Fault(
+        .usage, "path connects to its URL as an agent does, and does not accept \(option)")
     }
     address = try Self.address(parsed.argument(0) ?? "", named: "URL")
     api = try parsed.value("--api").map { text throws(Fault) in
       try Self.address(text, named: "--api")
     }
-    trust = TlsTrust(authority: parsed.value("--ca"))
+    trust = TlsTrust(caFile: parsed.value("--ca"))
     idle = try Self.duration(parsed, "--idle", least: 0) ?? .seconds(Limits.pathIdleSeconds)
     timeout = try Self.duration(parsed, "--timeout", least: 1) ?? .seconds(Limits.pathAnswerSeconds)
     try readAccess(parsed)
@@ -54,7 +55,7 @@ struct PathPlan {
     access.map {
       AgentTrial(
         url: (api ?? address).origin, relay: api == nil ? nil : address.origin,
-        authority: trust.authority, access: $0, timeout: timeout)
+        caFile: trust.caFile, access: $0, timeout: timeout)
     }
   }
 
@@ -71,8 +72,8 @@ struct PathPlan {
     let given = try SecretInput.credential(file)
     access = .credential(given)
     credential = given.terms.apiKey.map { .apiKey($0) }
-    if trust.authority == nil, let pem = given.terms.authorityPem {
-      trust.authorities = try Certificate.read(pem: Array(pem.utf8)).map(\.der)
+    if trust.caFile == nil, let pem = given.terms.authorityPem {
+      trust.caCertificates = try Certificate.read(pem: Array(pem.utf8)).map(\.der)
     }
   }
 
@@ -96,7 +97,8 @@ struct PathPlan {
     guard let value = SettingText.duration(text), value >= .seconds(least), value <= most else {
       throw Fault(
         .usage,
-        "\(option) wants a duration from \(least)s to \(SettingText.text(most)), not \"\(text)\"")
+        "\(option) requires a duration from \(least)s to \(SettingText.text(most)), not \"\(text)\""
+      )
     }
     return value
   }

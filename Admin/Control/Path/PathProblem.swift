@@ -2,7 +2,7 @@
 enum PathProblem: String, Sendable, CaseIterable {
   case unreachable
   case portWithoutTls = "port_without_tls"
-  case portWantsTls = "port_wants_tls"
+  case portRequiresTls = "port_wants_tls"
   case tlsFailed = "tls_failed"
   case noTls13 = "no_tls13"
   case certificateName = "certificate_name"
@@ -32,7 +32,7 @@ enum PathProblem: String, Sendable, CaseIterable {
     switch self {
     case .unreachable: "Check host and port, that the proxy runs, and the firewalls on the way."
     case .portWithoutTls: "Use http:// for this port, or switch TLS on at the listener."
-    case .portWantsTls: "Use https:// for this port."
+    case .portRequiresTls: "Use https:// for this port."
     case .tlsFailed:
       "Offer TLS 1.2 or 1.3 for this host name, and demand no client certificate. "
         + "If the proxy passes TLS through, check the node behind it."
@@ -42,7 +42,7 @@ enum PathProblem: String, Sendable, CaseIterable {
     case .certificateExpired: "Renew the certificate and its chain, then reload the proxy."
     case .certificateNotYetValid: "Check the clocks of this machine and of the issuer."
     case .certificateUntrusted:
-      "Serve the intermediate certificates too. For a private authority, pass --ca FILE."
+      "Serve the intermediate certificates too. For a private CA, pass --ca FILE."
     case .noHttp2: "Switch HTTP/2 on at the listener: gRPC needs it on both sides of a proxy."
     case .noHttp2ToNode: "Make the proxy speak HTTP/2 to the node's gRPC port."
     case .noNode:

@@ -8,7 +8,7 @@ internal import Tls
 final class ProbeClient {
   private let loop: EventLoop
   private let web: WebClient
-  private let authorities: [[UInt8]]
+  private let caCertificates: [[UInt8]]
   private let http2: TlsClientContext
   private let anyHttp: TlsClientContext
   private let changes = Handoff<Void>()
@@ -16,8 +16,8 @@ final class ProbeClient {
 
   init(trust: TlsTrust, timeout: Interval) throws(Fault) {
     self.timeout = timeout
-    web = WebClient(authority: trust.authority)
-    authorities = trust.authorities
+    web = WebClient(caFile: trust.caFile)
+    caCertificates = trust.caCertificates
     do {
       http2 = try TlsClientContext(trust, protocols: [.h2])
       anyHttp = try TlsClientContext(trust, protocols: [.h2, .http11])
@@ -96,7 +96,7 @@ final class ProbeClient {
     var request = WebRequest(
       method, address, headers: [("user-agent", "posthouse")] + fields, body: body,
       timeout: .seconds(timeout.wholeSeconds + 2), answerBytes: Limits.pathAnswerBytes)
-    request.authorities = authorities
+    request.caCertificates = caCertificates
     web.call(request) { result in
       switch result {
       case .success(let answer):

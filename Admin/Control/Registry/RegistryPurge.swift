@@ -14,7 +14,7 @@ enum RegistryPurge: Command {
 
   static func run(_ call: Call) throws(Fault) {
     guard let origin = call.parsed.value("--origin") else {
-      throw Fault(.usage, "registry purge wants --origin RELAY")
+      throw Fault(.usage, "registry purge requires --origin RELAY")
     }
     try call.confirm("Forgetting the agents of \(origin)", name: origin)
     let done: AdminPurgeOriginResponse = try call.link().call(

@@ -78,7 +78,7 @@ enum RegistryView {
     var tags: [String: String] = [:]
     for text in texts {
       guard let equals = text.firstIndex(of: "="), equals != text.startIndex else {
-        throw Fault(.usage, "--tag wants KEY=VALUE, not \"\(text)\"")
+        throw Fault(.usage, "--tag requires KEY=VALUE, not \"\(text)\"")
       }
       tags[String(text[..<equals])] = String(text[text.index(after: equals)...])
     }

@@ -23,7 +23,7 @@ enum TenantCreate: Command {
     }
     let without = call.parsed.has("--no-key")
     let region = call.parsed.value("--region")
-    if region == "" { throw Fault(.usage, "--region wants the name of a region") }
+    if region == "" { throw Fault(.usage, "--region requires the name of a region") }
     let slots = try TenantRegion.slots(call, hasRegion: region != nil)
     if let region {
       try TenantRegion.reserve(

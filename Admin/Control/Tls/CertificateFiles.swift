@@ -12,17 +12,17 @@ enum CertificateFiles {
   }
 
   /// The authority of a directory, and its file as it is: it may hold a second, older one behind it.
-  static func authority(_ directory: String) throws(Fault) -> (ClusterAuthority, pem: [UInt8]) {
-    guard let pem = try CertificateFile.read("\(directory)/\(ClusterFiles.authority)"),
+  static func loadCA(_ directory: String) throws(Fault) -> (ClusterCA, pem: [UInt8]) {
+    guard let pem = try CertificateFile.read("\(directory)/\(ClusterFiles.ca)"),
       let key = try PrivateFile.read(
-        "\(directory)/\(ClusterFiles.authorityKey)", limit: Limits.certificateFileBytes)
+        "\(directory)/\(ClusterFiles.caKey)", limit: Limits.certificateFileBytes)
     else {
       throw Fault(
         .notFound,
-        "\(directory) holds no cluster authority; make one: posthouse tls init --dir \(directory)")
+        "\(directory) holds no cluster CA; make one: posthouse tls init --dir \(directory)")
     }
     do throws(Fault) {
-      return (try ClusterAuthority(certificatePem: pem, keyPem: Secret(key)), pem)
+      return (try ClusterCA(certificatePem: pem, keyPem: Secret(key)), pem)
     } catch {
       throw Fault(error.code, "\(directory): \(error.detail)")
     }
@@ -32,7 +32,7 @@ enum CertificateFiles {
     "--dir", value: "DIR", "The CA's directory. Default: \(defaultDirectory).")
   static let daysOption = CommandOption(
     "--days", value: "N",
-    "Days until it expires. Default: \(Limits.authorityDays) for a CA, \(Limits.certificateDays) "
+    "Days until it expires. Default: \(Limits.caDays) for a CA, \(Limits.certificateDays) "
       + "for a node.")
   static let defaultDirectory = "cluster-ca"
 
@@ -53,7 +53,7 @@ enum CertificateFiles {
   {
     guard let text = call.parsed.value(option), !text.isEmpty else {
       throw Fault(
-        .usage, "\(call.parsed.command?.name ?? "the command") wants \(option) \(placeholder)")
+        .usage, "\(call.parsed.command?.name ?? "the command") requires \(option) \(placeholder)")
     }
     return text
   }

@@ -6,7 +6,7 @@ internal import Json
 enum CertificateView {
   static func kind(_ c: Certificate) -> String {
     c.cluster != nil
-      ? "cluster authority" : c.isAuthority ? "authority" : c.node != nil ? "node" : "other"
+      ? "cluster authority" : c.isCA ? "authority" : c.node != nil ? "node" : "other"
   }
 
   static func fields(_ c: Certificate, at wall: Instant) -> [Field] {
@@ -48,7 +48,7 @@ enum CertificateView {
   /// Warns of a certificate's age; nil for a valid one.
   static func warning(_ c: Certificate, at wall: Instant) -> Note? {
     let renewal =
-      c.isAuthority
+      c.isCA
       ? "see \"Certificates of a cluster\" in docs/operating/tls.md"
       : "posthouse tls issue --node \(c.subject) --out DIR --yes"
     switch c.age(at: wall) {

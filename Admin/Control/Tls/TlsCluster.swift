@@ -30,10 +30,10 @@ enum TlsCluster: Command {
     let out = try CertificateFiles.required(call, "--out", "CERTDIR")
     let days = try CertificateFiles.days(call, orElse: Limits.certificateDays)
     let wall = Timestamp.now()
-    let (authority, pem) = try authority(call, in: directory, for: out, at: wall)
+    let (ca, pem) = try loadCA(call, in: directory, for: out, at: wall)
     var files: [(path: String, content: BaseCrypto.Secret)] = []
-    if try CertificateFile.read("\(out)/\(ClusterFiles.authority)") != pem {
-      files.append(("\(out)/\(ClusterFiles.authority)", Secret(pem)))
+    if try CertificateFile.read("\(out)/\(ClusterFiles.ca)") != pem {
+      files.append(("\(out)/\(ClusterFiles.ca)", Secret(pem)))
     }
     var rows: [ViewRow] = []
     for name in names {
@@ -41,8 +41,8 @@ enum TlsCluster: Command {
       let key = "\(out)/\(name).key"
       let old = try? CertificateFile.certificates(path).first
       let hosts = CertificateFiles.hosts(call).map { $0.replacing("{node}", with: name) }
-      let made = try authority.issue(
-        node: old?.node?.node ?? id(of: name, in: authority.cluster), name: name, hosts: hosts,
+      let made = try ca.issue(
+        node: old?.node?.node ?? id(of: name, in: ca.cluster), name: name, hosts: hosts,
         days: days, at: wall)
       if let old, old.hosts == made.certificate.hosts, isFresh(old, at: wall),
         (try? KeyedChain(certificate: path, key: key)) != nil
@@ -70,15 +70,15 @@ enum TlsCluster: Command {
   }
 
   /// Reads the CA, or creates it. Certificates of another CA in `out` are never replaced: running nodes would lose each other.
-  private static func authority(
+  private static func loadCA(
     _ call: Call, in directory: String, for out: String, at wall: Instant
-  ) throws(Fault) -> (ClusterAuthority, pem: [UInt8]) {
+  ) throws(Fault) -> (ClusterCA, pem: [UInt8]) {
     try Folder.make(out)
     if fileIdentity(out) == fileIdentity(directory) {
       throw Fault(.usage, "the CA's key belongs on no node: give another --out than --dir")
     }
-    let own = "\(directory)/\(ClusterFiles.authority)"
-    let inUse = "\(out)/\(ClusterFiles.authority)"
+    let own = "\(directory)/\(ClusterFiles.ca)"
+    let inUse = "\(out)/\(ClusterFiles.ca)"
     let name = call.parsed.value("--name")
     if CertificateFiles.exists(inUse) {
       let signer = try CertificateFile.certificates(inUse).first
@@ -87,18 +87,18 @@ enum TlsCluster: Command {
         throw Fault(.conflict, "\(out) has certificates of a CA that is not in \(directory)")
       }
     } else if !CertificateFiles.exists(own) {
-      let made = try ClusterAuthority.make(cluster: name ?? "posthouse", at: wall).own
+      let made = try ClusterCA.make(cluster: name ?? "posthouse", at: wall).own
       try Folder.make(directory)
       try PrivateFile.write([
-        ("\(directory)/\(ClusterFiles.authorityKey)", made.keyPem),
+        ("\(directory)/\(ClusterFiles.caKey)", made.keyPem),
         (own, Secret(made.certificatePem)),
       ])
     }
-    let (authority, pem) = try CertificateFiles.authority(directory)
-    if let name, name != authority.cluster {
-      throw Fault(.conflict, "\(directory) has the CA of cluster \(authority.cluster), not \(name)")
+    let (ca, pem) = try CertificateFiles.loadCA(directory)
+    if let name, name != ca.cluster {
+      throw Fault(.conflict, "\(directory) has the CA of cluster \(ca.cluster), not \(name)")
     }
-    return (authority, pem)
+    return (ca, pem)
   }
 
   /// A node's id follows from its name, so a lost certificate can be issued again. The Helm chart computes the same.

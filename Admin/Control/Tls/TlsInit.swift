@@ -18,25 +18,25 @@ enum TlsInit: Command {
 
   static func run(_ call: Call) throws(Fault) {
     let directory = call.parsed.value("--dir") ?? CertificateFiles.defaultDirectory
-    let days = try CertificateFiles.days(call, orElse: Limits.authorityDays)
-    let certificatePath = "\(directory)/\(ClusterFiles.authority)"
-    let keyPath = "\(directory)/\(ClusterFiles.authorityKey)"
-    let isThere = [certificatePath, keyPath].contains { CertificateFiles.exists($0) }
+    let days = try CertificateFiles.days(call, orElse: Limits.caDays)
+    let certificatePath = "\(directory)/\(ClusterFiles.ca)"
+    let keyPath = "\(directory)/\(ClusterFiles.caKey)"
+    let hasFiles = [certificatePath, keyPath].contains { CertificateFiles.exists($0) }
     var before: String?
-    if isThere { before = try? CertificateFile.certificates(certificatePath).first?.cluster }
+    if hasFiles { before = try? CertificateFile.certificates(certificatePath).first?.cluster }
     let name = call.parsed.value("--name") ?? before ?? "posthouse"
     let wall = Timestamp.now()
-    let authority = try ClusterAuthority.make(cluster: name, days: days, at: wall)
-    if isThere {
+    let ca = try ClusterCA.make(cluster: name, days: days, at: wall)
+    if hasFiles {
       try call.confirm(
-        "replacing the authority in \(directory), whose certificates no node will take any more,",
+        "replacing the CA in \(directory), whose certificates no node will accept any more,",
         name: before ?? name)
     }
     try Folder.make(directory)
     try PrivateFile.write([
-      (keyPath, authority.own.keyPem), (certificatePath, Secret(authority.own.certificatePem)),
+      (keyPath, ca.own.keyPem), (certificatePath, Secret(ca.own.certificatePem)),
     ])
-    let certificate = authority.own.certificate
+    let certificate = ca.own.certificate
     call.renderer.show(
       .record(
         [Field("Cluster", name)] + [Field("Directory", directory)]

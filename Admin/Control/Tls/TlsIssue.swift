@@ -33,17 +33,17 @@ enum TlsIssue: Command {
     let out = try CertificateFiles.required(call, "--out", "CERTDIR")
     let days = try CertificateFiles.days(call, orElse: Limits.certificateDays)
     let hosts = CertificateFiles.hosts(call)
-    let (authority, authorityPem) = try CertificateFiles.authority(directory)
-    if CertificateFiles.exists("\(out)/\(ClusterFiles.authorityKey)") {
+    let (ca, authorityPem) = try CertificateFiles.loadCA(directory)
+    if CertificateFiles.exists("\(out)/\(ClusterFiles.caKey)") {
       throw Fault(
-        .usage, "\(out) holds the authority's key, which belongs on no node: give another --out")
+        .usage, "\(out) holds the CA's key, which belongs on no node: give another --out")
     }
     let before = try? CertificateFile.certificates("\(out)/\(ClusterFiles.node)").first
     let wall = Timestamp.now()
-    let made = try authority.issue(
-      node: try node(call, name, authority.cluster, before), name: name, hosts: hosts, days: days,
+    let made = try ca.issue(
+      node: try node(call, name, ca.cluster, before), name: name, hosts: hosts, days: days,
       at: wall)
-    let paths = [ClusterFiles.nodeKey, ClusterFiles.node, ClusterFiles.authority].map {
+    let paths = [ClusterFiles.nodeKey, ClusterFiles.node, ClusterFiles.ca].map {
       "\(out)/\($0)"
     }
     if paths.contains(where: { CertificateFiles.exists($0) }) {
@@ -66,7 +66,7 @@ enum TlsIssue: Command {
         if text == String(repeating: "0", count: 16) {
           throw Fault(.usage, "--node-id \(text): zero is no id, any other number is")
         }
-        throw Fault(.usage, "--node-id wants 16 hex digits in lower case, not \"\(text)\"")
+        throw Fault(.usage, "--node-id requires 16 hex digits in lower case, not \"\(text)\"")
       }
       return given
     }
@@ -79,7 +79,7 @@ enum TlsIssue: Command {
   ) {
     var notes: [Note] = []
     if (certificate.notAfter - wall).wholeSeconds < Int64(days) * 86_400 - 60 {
-      notes.append(Note("It ends with the authority, sooner than asked for.", .bad))
+      notes.append(Note("It expires with the CA, sooner than asked for.", .bad))
     }
     notes.append(
       Note(

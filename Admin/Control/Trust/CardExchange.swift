@@ -27,7 +27,7 @@ struct CardExchange {
       name: name,
       urls: call.parsed.values("--url").map { $0.hasSuffix("/") ? String($0.dropLast()) : $0 })
     if let path = call.parsed.value("--authority") {
-      card.authorities = path == "system" ? [[]] : try Authorities.read(call.file(path))
+      card.authorities = path == "system" ? [[]] : try CACertificates.read(call.file(path))
     }
     let made: TrustCardText =
       card == TrustCard()

@@ -68,7 +68,7 @@ extension Call {
       .list(
         [
           .left("SKILL"), .left("PEER"), .left("CALLERS"), .wide("TAGS"), .wide("DESCRIPTION"),
-          .wide("ENDS WITH KEY"),
+          .wide("EXPIRES WITH KEY"),
         ], rows
       ))
   }

@@ -78,7 +78,7 @@ enum TopShow: Command {
   private static func interval(_ call: Call) throws(Fault) -> Interval {
     guard let text = call.parsed.value("--interval") else { return .seconds(2) }
     guard let interval = SettingText.duration(text), interval.nanoseconds >= 10_000_000 else {
-      throw Fault(.usage, "--interval wants a duration such as 2s, not \"\(text)\"")
+      throw Fault(.usage, "--interval requires a duration such as 2s, not \"\(text)\"")
     }
     return interval
   }

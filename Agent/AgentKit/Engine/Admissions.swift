@@ -154,7 +154,7 @@ struct Admissions {
   private static func breach(
     of invitation: OpenInvitation, by request: JoinRequest, _ isRepeated: Bool, at now: Now
   ) -> String? {
-    if invitation.expires <= now.unixSeconds { return "its invitation has expired or was ended" }
+    if invitation.expires <= now.unixSeconds { return "its invitation has expired or was revoked" }
     if invitation.usesLeft == 0, !isRepeated { return "its invitation is used up" }
     guard invitation.needsCredential || request.tenant ?? invitation.tenant == invitation.tenant
     else {

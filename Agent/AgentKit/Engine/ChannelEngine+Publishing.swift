@@ -113,7 +113,7 @@ extension ChannelEngine {
     // A key that may not make this commit would be refused on every connection, and could never send again.
     if error.code == "forbidden", answer.number == window.commitNumber {
       retryCommit()
-      group.wantsNewKeys = false
+      group.needsNewKeys = false
     }
     // The relay is busy, or the credential needs renewing: the next connection brings everything again.
     if error.isRetriable || error.kind == .auth { return receiveFailure(error) }
@@ -158,7 +158,7 @@ extension ChannelEngine {
 
   /// Whether the group needs a commit that no caller has asked for.
   private func needsCommit(at now: Now) -> Bool {
-    if group.wantsNewKeys { return true }
+    if group.needsNewKeys { return true }
     guard window.hasNext() else { return false }
     if group.mustRenew { return true }
     // A member commits valid proposals before it sends (RFC 9420 section 12.4).
@@ -252,14 +252,14 @@ extension ChannelEngine {
     guard let item else { return }
     if let done = item.done { return done(.failure(error)) }
     effects.append(.warning("cannot change the keys of \(name): \(error)"))
-    group.wantsNewKeys = false
+    group.needsNewKeys = false
     if group.mustRenew { for one in window.takeWaiting() { one.done(.failure(error)) } }
   }
 
   // MARK: blocked epochs
 
   /// Deals with a refused commit whose winner the log has shown, and this agent has not applied.
-  func settleRefusedCommit() {
+  func resolveRefusedCommit() {
     guard let winner = commits.winner, winner <= group.cursor, !faults.contains(.badCommitAwaited)
     else { return }
     if group.position.hasGap { return handle(.ending(.outdated)) }

@@ -176,7 +176,7 @@ extension ChannelEngine {
   private func receiveLoss(_ cause: LossCause) {
     if case .unreadable = cause {
       report(cause, mayRepeat: true)
-      if !group.badCommits.hasDoubtful { group.wantsNewKeys = true }
+      if !group.badCommits.hasDoubtful { group.needsNewKeys = true }
       return
     }
     report(cause, mayRepeat: false)

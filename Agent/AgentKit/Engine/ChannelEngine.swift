@@ -178,7 +178,7 @@ final class ChannelEngine {
     guard isOld || keyLife.map({ age >= $0.wholeSeconds }) == true, !group.isAlone,
       nextKeyUpdate.map({ $0 <= now.monotonic }) ?? true
     else { return }
-    group.wantsNewKeys = true
+    group.needsNewKeys = true
     nextKeyUpdate = now.monotonic + ChannelEngine.keyUpdateRetry
   }
 
@@ -201,7 +201,7 @@ final class ChannelEngine {
     if error?.code == "retention_passed", !faults.contains(.retentionRetried) {
       return receiveRetentionPassed()
     }
-    let error = error ?? AgentError(.transport, "unavailable", "the relay ended the stream")
+    let error = error ?? AgentError(.transport, "unavailable", "the relay closed the stream")
     let delay = reader.receiveFailure(error)
     if reader.isRefused, error.code != "retention_passed", !faults.contains(.refusalRetried) {
       interrupt(error)
@@ -237,7 +237,7 @@ final class ChannelEngine {
     group.verifier?.unixSeconds = now.unixSeconds
     guard isRunning else { return }
     receiveAnswered()
-    if isRunning, reader.isFollowing { settleRefusedCommit() }
+    if isRunning, reader.isFollowing { resolveRefusedCommit() }
     do throws(AgentError) {
       try save()
       guard isRunning, reader.isFollowing else { return }

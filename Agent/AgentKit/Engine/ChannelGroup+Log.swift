@@ -299,7 +299,7 @@ extension ChannelGroup {
     let eviction = Eviction(commit.message)
     if eviction != nil, position.hasGap { return .ending(.outdated) }
     do throws(MLSError) {
-      try mls.merge(kept: commit.after)
+      try mls.merge(stored: commit.after)
     } catch {
       return .ending(.outdated)
     }

@@ -6,7 +6,7 @@ internal import MLSCrypto
 
 /// A row of a channel in the directory: cursor (8), flags (1: owner, 2: before the commit that began the group, 4: there is a
 /// place), place of the commit that began the epoch (8), then the group or the keys of its messages.
-struct KeptRow {
+struct StoredGroupRow {
   let cursor: UInt64
   let flags: UInt8
   let begunAt: UInt64
@@ -28,8 +28,8 @@ struct KeptRow {
 extension ChannelGroup {
   /// Goes on from stored rows: the group, and the keys of its messages. A directory of format 1 has one row for both.
   convenience init(_ frameRow: Secret, keys keysRow: Secret?, home: String = "") throws(MLSError) {
-    let frame = try KeptRow(frameRow)
-    let keys = try keysRow.map { row throws(MLSError) in try KeptRow(row) }
+    let frame = try StoredGroupRow(frameRow)
+    let keys = try keysRow.map { row throws(MLSError) in try StoredGroupRow(row) }
     let latest = keys ?? frame
     var mls = try Group(
       resuming: frame.state, keys: keys?.state, unsure: 0, policy: ChannelGroup.policy)
@@ -62,7 +62,7 @@ extension ChannelGroup {
         throw AgentError(Fault(.damaged, "the roster of \(name) in \(store.directory) is damaged"))
       }
     }
-    group.wantsNewKeys = group.membership.shouldShare(isOwner: group.isOwner)
+    group.needsNewKeys = group.membership.shouldShare(isOwner: group.isOwner)
     group.selectProposals()
     if let commit = pending.flatMap({ PendingCommit($0) }), commit.epoch == group.epoch {
       group.pending = commit
@@ -91,9 +91,10 @@ extension ChannelGroup {
   /// Returns false when the row is not this group's membership.
   func resume(members row: Secret) -> Bool {
     guard
-      let kept = Membership(row, home: membership.home, ownLeaf: ownLeaf, leaves: membership.leaves)
+      let stored = Membership(
+        row, home: membership.home, ownLeaf: ownLeaf, leaves: membership.leaves)
     else { return false }
-    membership = kept
+    membership = stored
     hasNewMembership = false
     return true
   }
@@ -101,7 +102,7 @@ extension ChannelGroup {
   var frameRow: Secret { row(mls.encodedFrame()) }
   var keysRow: Secret { row(mls.encodedKeys()) }
 
-  /// An MLS state as a `KeptRow`.
+  /// An MLS state as a `StoredGroupRow`.
   func row(_ state: Secret) -> Secret {
     var buffer = SecretBuffer()
     buffer.append(bigEndian: cursor)

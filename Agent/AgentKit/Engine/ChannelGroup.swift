@@ -48,7 +48,7 @@ final class ChannelGroup {
   /// A member has proposed something in this epoch that has not been looked at.
   var hasNewProposals = false
   /// A commit is due: to start the ratchet of an unreadable sender anew, to share the roster, or by the schedule.
-  var wantsNewKeys = false
+  var needsNewKeys = false
   var faults: ChannelFaults = []
   /// nil until `adopt`: no member is certified or distrusted.
   var verifier: MemberVerifier?
@@ -268,6 +268,6 @@ final class ChannelGroup {
     hasForerunner = false
     hasNewProposals = false
     pending = nil
-    wantsNewKeys = membership.shouldShare(isOwner: isOwner)
+    needsNewKeys = membership.shouldShare(isOwner: isOwner)
   }
 }

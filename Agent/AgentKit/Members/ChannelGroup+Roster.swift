@@ -97,7 +97,7 @@ extension ChannelGroup {
     let isEnforced = membership.enforcesRoles
     let requiresVerified = membership.roster.requiresVerified
     let ignoresRoles = faults.contains(.proposalsOfAnyRole)
-    mls.policy.takesUp = { proposal, author in
+    mls.policy.acceptsProposal = { proposal, author in
       let mayPropose = isAdmin && (entries[author]?.role == .admin || ignoresRoles)
       switch proposal {
       case .update(let node):
@@ -148,14 +148,14 @@ extension ChannelGroup {
       }
       isProved = isProved || isPinned(signer)
     }
-    let isVouchedFor = isProved && (isCertified || note?.isVouchedFor == true)
+    let isEndorsed = isProved && (isCertified || note?.isEndorsed == true)
     let believed = membership.members.filter { leaf, _ in
       let isMarked = membership.roster.entries[leaf]?.isVerified == true
-      return isMarked && (isVouchedFor || leaf == ownLeaf) || isProved && leaf == mls.joinSigner
+      return isMarked && (isEndorsed || leaf == ownLeaf) || isProved && leaf == mls.joinSigner
     }
     membership = view(trusting: Set(believed.values.map(\.key)), membership.standings)
-    if let note, isProved, note.isVouchedFor { openSecrets(note) }
+    if let note, isProved, note.isEndorsed { openSecrets(note) }
     selectProposals()
-    return isVouchedFor
+    return isEndorsed
   }
 }

@@ -228,8 +228,8 @@ struct Membership {
       let stays =
         was != nil && isSame && trusted.contains(leaf.key)
         && (entry.isVerified || was?.isVerified == false)
-      let isVouchedFor = entry.isVerified && was?.isVerified != true && isBelieved
-      if stays || isVouchedFor || entry.isVerified && index == ownLeaf { next.insert(leaf.key) }
+      let isEndorsed = entry.isVerified && was?.isVerified != true && isBelieved
+      if stays || isEndorsed || entry.isVerified && index == ownLeaf { next.insert(leaf.key) }
     }
     trusted = next
   }
@@ -249,7 +249,7 @@ struct Membership {
       }
     }
     for leaf in gone { note(old.entries[leaf]?.isLeaving == true ? .left : .removed, before[leaf]) }
-    for leaf in change.kept {
+    for leaf in change.remaining {
       guard let was = before[leaf], let now = members[leaf] else { continue }
       if was.key != now.key || was.name != now.name {
         note(.keyChanged, now, "it was \(was.label) with the fingerprint \(was.fingerprint)")
@@ -261,7 +261,7 @@ struct Membership {
 
   /// The author of a commit sees to the grants of the guests that it changes. A guest cannot, so the admins do it then.
   private mutating func noteGrants(_ change: TreeChange, before: [Int: Member]) {
-    let changed = change.kept.filter { before[$0]?.role != members[$0]?.role }
+    let changed = change.remaining.filter { before[$0]?.role != members[$0]?.role }
     let all = change.removed.map { before[$0] } + change.added.union(changed).map { members[$0] }
     for case let one? in all {
       if let tenant = one.tenant, tenant != home {

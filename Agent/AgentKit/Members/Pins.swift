@@ -35,13 +35,13 @@ struct Pins: Sendable {
   /// `pinsFirstUse`: a key under a name that has no pin becomes its pin.
   func check(_ agent: MemberName, key: [UInt8], pinsFirstUse: Bool) throws(AgentError) -> Finding {
     let fingerprint = Member.fingerprint(of: key)
-    let kept = try withStore { () throws(Fault) in try store.value(.pending, row(agent)) }
-    guard let kept, kept.count > 1 else {
+    let stored = try withStore { () throws(Fault) in try store.value(.pending, row(agent)) }
+    guard let stored, stored.count > 1 else {
       if pinsFirstUse { try pin(agent, fingerprint: fingerprint, isVerified: false) }
       return .unverified
     }
-    let pinned = String(decoding: kept.readable(1..<kept.count), as: UTF8.self)
+    let pinned = String(decoding: stored.readable(1..<stored.count), as: UTF8.self)
     guard pinned == fingerprint else { return .changed(from: pinned) }
-    return kept.readable(0..<1) == [1] ? .verified : .unverified
+    return stored.readable(0..<1) == [1] ? .verified : .unverified
   }
 }

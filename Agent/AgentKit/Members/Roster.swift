@@ -53,7 +53,7 @@ struct TreeChange {
     removed = Set(before.keys.filter { after[$0] == nil || added.contains($0) })
   }
 
-  var kept: [Int] { before.keys.filter { !removed.contains($0) }.sorted() }
+  var remaining: [Int] { before.keys.filter { !removed.contains($0) }.sorted() }
 }
 
 /// Tenants, roles and open invitations of a channel. Every commit and Welcome of this kit carries it whole (`RosterNote`), so

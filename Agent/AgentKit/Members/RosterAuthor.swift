@@ -49,7 +49,7 @@ struct RosterAuthor {
       note.roster.invitations = note.roster.endedInvitations
     }
     note.added = added
-    note.isVouchedFor = membership.canVerify
+    note.isEndorsed = membership.canVerify
     note.speaksForTenant = speaksForTenant
     if !added.isEmpty { note.history = membership.history }
     note.secrets = sealSecrets(change, note.roster)

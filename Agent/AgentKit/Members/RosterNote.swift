@@ -14,7 +14,7 @@ struct RosterNote: Equatable {
   /// In a Welcome: `InvitationSecret.welcomeProof` for each joiner that proved a secret.
   var proofs: [[UInt8]] = []
   /// The author believes every mark of the roster. An admin that a relay has lured into a group of its own does not.
-  var isVouchedFor = false
+  var isEndorsed = false
   /// The leaves that the commit adds, for its author after a restart. Others see them in the commit.
   var added: [Int] = []
   /// `ChannelGroup.speaksForTenant` of the author.
@@ -32,7 +32,7 @@ struct RosterNote: Equatable {
       buffer.append(sized: one.value.ciphertext)
     }
     buffer.append(list: proofs) { $0.append(sized: $1) }
-    buffer.append(flags: [isVouchedFor, speaksForTenant])
+    buffer.append(flags: [isEndorsed, speaksForTenant])
     buffer.append(list: added) { $0.append(bigEndian: UInt32($1)) }
     history.write(to: &buffer)
     let bytes = buffer.finish()
@@ -55,7 +55,7 @@ extension RosterNote {
     else { return nil }
     self.init(
       roster: roster, secrets: Dictionary(secrets) { first, _ in first }, proofs: proofs,
-      isVouchedFor: flags[0], added: added, speaksForTenant: flags[1],
+      isEndorsed: flags[0], added: added, speaksForTenant: flags[1],
       history: MemberHistory(from: &reader))
   }
 }

@@ -18,7 +18,7 @@ struct RosterRules {
     guard Set(new.entries.keys) == Set(change.after.keys), !new.isProvisional else {
       return "its roster does not list the group's members"
     }
-    for leaf in change.kept {
+    for leaf in change.remaining {
       guard let before = change.before[leaf], let after = change.after[leaf],
         before.credential == after.credential, before.key == after.key, after.enforcesRoles,
         old.entries[leaf]?.tenant == new.entries[leaf]?.tenant

@@ -47,7 +47,7 @@ final class ClusterLinks: Sendable {
         [home, settings] () async throws(AgentError) in
         let made = try await home.api.assertion(for: settings.identity, to: cluster)
         let site = PeerSite(
-          urls: made.urls, authority: made.authority.isEmpty ? nil : .pem(made.authority))
+          urls: made.urls, ca: made.authority.isEmpty ? nil : .pem(made.authority))
         return SignIn.Proof(token: made.token, tenant: made.tenant, site: site)
       }
       let link = RelayLink(guestAt: cluster, signIn, settings, beside: home)

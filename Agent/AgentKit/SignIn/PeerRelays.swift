@@ -7,7 +7,7 @@ struct PeerSite: Equatable, Sendable {
   /// The URLs of the peer's token API.
   var urls: [String]
   /// Its CAs; nil: the system's.
-  var authority: PinnedAuthorities?
+  var ca: PinnedCAs?
 }
 
 /// Selects the nearest node of a peer cluster, whose addresses come with the first token.
@@ -47,8 +47,8 @@ final class PeerRelays: RelaySelector {
     // Addresses that no node lists are a proxy's, which must carry gRPC too.
     let policy = RelayPolicy(
       relays: try ServicePlace.list(
-        listed.isEmpty ? site.urls : listed, "relay", pinned: site.authority),
-      apis: try ServicePlace.list(site.urls, "token API", pinned: site.authority),
+        listed.isEmpty ? site.urls : listed, "relay", pinned: site.ca),
+      apis: try ServicePlace.list(site.urls, "token API", pinned: site.ca),
       usesQuic: usesQuic)
     state.withLock { state in
       if state.found?.site == site { return }
@@ -56,7 +56,7 @@ final class PeerRelays: RelaySelector {
         state.moves += old.moves + 1
         loop.post { old.close() }
       }
-      state.found = (site, RelayFinder(policy, authority: site.authority, api: api, on: loop))
+      state.found = (site, RelayFinder(policy, ca: site.ca, api: api, on: loop))
     }
   }
 }

@@ -35,7 +35,7 @@ public struct IssuerToken: Sendable {
   }
 
   fileprivate func proof() async throws(AgentError) -> SignIn.Proof {
-    let text = try await within(AgentLimits.apiPatience, "getting the issuer's token") {
+    let text = try await within(AgentLimits.apiTimeout, "getting the issuer's token") {
       () async throws(AgentError) in
       do {
         return try await fetch()

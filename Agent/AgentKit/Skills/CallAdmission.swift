@@ -32,7 +32,7 @@ final class CallAdmission {
     }
     guard request.head.wantsSecret else { return nil }
     hub.context.link.monitor.warn(
-      "the secret of \(queue) is handed to the replica with the fingerprint \(caller.fingerprint)")
+      "the secret of \(queue) is handed to the worker with the fingerprint \(caller.fingerprint)")
     return Piece(form: Payload.Kind.bytes.rawValue, data: keyring.secretToHandOver, isLast: true)
   }
 
@@ -45,7 +45,7 @@ final class CallAdmission {
         caller.isVerified && request.head.proof.isEmpty && caller.tenant == queue.tenant
         && caller.name == hub.context.settings.identity
       return isReplica && !hasCredential
-        ? nil : "the worker does not trust the key of \(caller.name) as a replica"
+        ? nil : "the worker does not trust the key of \(caller.name) as another worker of the skill"
     }
     if let doubt = request.doubt,
       options.requiresVerified

@@ -217,7 +217,7 @@ final class QueueLeases {
     }
     guard admission.mayCall(request.caller.tenant) else {
       // In a deployment, another replica may admit the tenant.
-      let reason = "the tenant \(request.caller.tenant) is not among this replica's callers"
+      let reason = "the tenant \(request.caller.tenant) is not among this worker's callers"
       hub.log.warn(.refusedCall, "a call of \(skill) is returned: \(reason)", at: now)
       return queue.engine.giveBack(
         grant.tag, .retry(reason: reason, pauseMilliseconds: 1_000, counts: false))

@@ -46,7 +46,7 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
   /// The agent's own node has sent NEAREST on the present stream, so the stream's failure is no loss of the relay.
   private var hasReachedNode = false
   /// The last message was a heartbeat of the agent's own node: that node is well, and the queue's owner has not answered.
-  private var isOwnerAway = false
+  private var isOwnerDown = false
   /// The time at which the owner's absence is logged; nil: the owner answers.
   private var warnsAt: Instant?
   private var isClosed = false
@@ -59,7 +59,7 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
   /// Since when a request has waited without a sign of life, and for how long it may. That doubles with each silence, as the
   /// cause may be a slow network.
   private var silentSince: Instant?
-  private var patience = AgentLimits.silence
+  private var timeout = AgentLimits.silence
   private var now: Instant { link.loop.events.now.monotonic }
 
   init(_ links: ClusterLinks, at cluster: String? = nil) {
@@ -92,7 +92,7 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
     address = link.address
     judge = selection.judge
     isAnswered = false
-    isOwnerAway = false
+    isOwnerDown = false
     silentSince = now
     self.token = token
     unopened = selection
@@ -112,8 +112,8 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
   }
 
   func tick() {
-    guard let since = silentSince, now - since > patience, let silent = call.take() else { return }
-    patience = min(Interval(nanoseconds: 2 * patience.nanoseconds), .minutes(2))
+    guard let since = silentSince, now - since > timeout, let silent = call.take() else { return }
+    timeout = min(Interval(nanoseconds: 2 * timeout.nanoseconds), .minutes(2))
     judge(false)
     silent.cancel()
     var text = "the relay does not answer"
@@ -136,11 +136,11 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
     }
     if response.kind == .unspecified { return receiveHeartbeat() }
     if response.kind == .nearest { return receiveNearest(response) }
-    isOwnerAway = false
+    isOwnerDown = false
     warnsAt = nil
     lastError = nil
     if response.kind == .renewed, let since = silentSince, now - since < .seconds(1), isAnswered {
-      patience = AgentLimits.silence
+      timeout = AgentLimits.silence
     }
     silentSince = nil
     if !exchange(&isAnswered, with: true) {
@@ -159,7 +159,7 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
   }
 
   private func receiveHeartbeat() {
-    isOwnerAway = true
+    isOwnerDown = true
     judge(true)
     link.monitor.receiveConnected(to: address)
     // A heartbeat also follows requests that have no answer.
@@ -190,7 +190,7 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
         judge(false)
         return fail(error, isFinal: httpPorts.count >= link.namedCount ?? 1)
       }
-    } else if error.kind == .transport, code != nil, isOwnerAway {
+    } else if error.kind == .transport, code != nil, isOwnerDown {
       // The node paces such attempts, and ends the stream when the queue has another owner.
       pause = Self.pauses.lowerBound
       return fail(error, isFinal: false, isOfOwner: true)

@@ -63,7 +63,7 @@ public struct ServeOptions: Sendable {
       "a lease lasts 1 second to 10 minutes")
     try require(
       (Duration.zero ... .seconds(Limits.queueKeepSeconds)).contains(keep),
-      "a result is kept for at most 7 days")
+      "a result is stored for at most 7 days")
     try require(
       callers.count <= Limits.queueCallers,
       "a skill names at most \(Limits.queueCallers) tenants as its callers")

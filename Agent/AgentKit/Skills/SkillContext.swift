@@ -40,7 +40,7 @@ final class SkillContext: Sendable {
     let own = Member.fingerprint(of: signer.publicKey)
     let remedy =
       settings.credential == nil
-      ? "give this replica the first worker's credential or skill secret, "
+      ? "give this worker the first worker's credential or skill secret, "
         + "or give it none and have a running worker trust the fingerprint \(own)"
       : "use a credential of the first worker's root, "
         + "or import its skill secret with `posthouse credential renew --import-secret-file`"

@@ -104,7 +104,7 @@ final class SkillWorker: HubMember, QueueEnd {
     giveBackUnbegun(AgentError(.runtime, "lease_lost", "the program was stalled"))
     hub.log.warn(
       .stall,
-      "the worker of \(queue) is stalled: the program takes no events, as its event loop is blocked or has stopped; "
+      "the worker of \(queue) is stalled: the program accepts no events, as its event loop is blocked or has stopped; "
         + "it gets no calls, and those that have not begun go to other workers",
       alsoToStderr: options.logsStallsToStderr, at: now)
   }
@@ -121,7 +121,7 @@ final class SkillWorker: HubMember, QueueEnd {
 
   private var condition: (state: SkillHealth.State, reason: String, topic: SkillLog.Topic?) {
     if stopsAt != nil { return (.draining, "the worker is stopping", nil) }
-    if isStalled { return (.stalled, "the program takes no events", nil) }
+    if isStalled { return (.stalled, "the program accepts no events", nil) }
     if let error = keyring.outdated
       ?? hub.context.settings.credential?.expiry(at: hub.now.wallSeconds)
     {

@@ -38,7 +38,7 @@ struct A2AMessage {
   /// False: the task is answered as it is.
   var waits = true
   /// The answer is always a task, never words alone.
-  var wantsTask = false
+  var requiresTask = false
   var history: Int?
   var hook: A2AHook?
 

@@ -195,7 +195,7 @@ final class A2ACaller: @unchecked Sendable {
       if remote.isUnsent, let message = task.messages.last {
         postAgain(message, for: taskID)
       } else if remote.taskID.isEmpty {
-        fail(taskID, "the daemon ended before the agent's server had answered; it may work on it")
+        fail(taskID, "the daemon stopped before the agent's server had answered; it may work on it")
       } else if let call = calls[taskID], isAsked(call) {
         ask(taskID)
       }
@@ -340,10 +340,10 @@ final class A2ACaller: @unchecked Sendable {
     default: break
     }
     if isNews, there.status != .submitted {
-      let told = tasks.run { engine, now, effects throws(TaskFault) in
+      let reported = tasks.run { engine, now, effects throws(TaskFault) in
         try engine.report(taskID, there.status, note, at: now, into: &effects)
       }
-      if case .failure(let fault) = told { return fail(taskID, fault.description) }
+      if case .failure(let fault) = reported { return fail(taskID, fault.description) }
     }
     askLater(taskID)
   }

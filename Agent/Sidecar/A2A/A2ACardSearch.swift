@@ -74,7 +74,7 @@ struct A2ACardSearch {
     if body.starts(with: [0xef, 0xbb, 0xbf]) { body.removeFirst(3) }
     // Many servers answer every GET with a page or a greeting.
     let greeting = "\(name) is no card but another document, so the URL itself was called"
-    do throws(JsonTrouble) {
+    do throws(JsonSyntaxError) {
       let card = try JsonReader.read(body, within: JsonValue.a2aBounds).camelCased
       let members = ["name", "url", "supportedInterfaces", "skills", "capabilities"]
       guard members.contains(where: { card[$0] != nil }) else {

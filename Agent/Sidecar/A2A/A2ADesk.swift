@@ -88,7 +88,7 @@ final class A2ADesk: @unchecked Sendable {
         }
       case .follow(let taskID):
         try service.admitFollower(taskID)
-        try checkRoom()
+        try checkCapacity()
         tasks.ask { [self] (result: Result<AnycastTask, GrpcError>) in
           opened(result.mapError { A2AFault($0) }.flatMap { task in stream(task) })
         } _: { engine, _, _ throws(TaskFault) in
@@ -110,7 +110,7 @@ final class A2ADesk: @unchecked Sendable {
     }
   }
 
-  private func checkRoom() throws(A2AFault) {
+  private func checkCapacity() throws(A2AFault) {
     if open >= Limits.anycastBridgeCalls {
       throw A2AFault(.busy, "too many calls wait for the agent")
     }
@@ -151,8 +151,8 @@ final class A2ADesk: @unchecked Sendable {
       hasArtifacts: query.hasArtifacts)
     var bytes = 0
     for taskID in found.taskIDs {
-      let kept = tasks.run { engine, _, _ throws(TaskFault) in try engine.task(taskID) }
-      guard case .success(let task) = kept else { continue }
+      let stored = tasks.run { engine, _, _ throws(TaskFault) in try engine.task(taskID) }
+      guard case .success(let task) = stored else { continue }
       var shown = service.shown(task, history: query.history)
       if !query.hasArtifacts { shown.task.artifacts = [] }
       bytes += shown.task.encodedSize + (shown.note?.encodedSize ?? 0)
@@ -173,7 +173,7 @@ final class A2ADesk: @unchecked Sendable {
   ) throws(A2AFault) {
     let fingerprint = sent.fingerprint
     if let hook = sent.hook { try hooks?.check(hook) }
-    try checkRoom()
+    try checkCapacity()
     if let taskID = service.task(repeatedBy: fingerprint),
       case .success = tasks.run({ engine, _, _ throws(TaskFault) in try engine.task(taskID) })
     {
@@ -256,22 +256,23 @@ final class A2ADesk: @unchecked Sendable {
         guard sent.waits else {
           return answer(.success(.sent(service.shown(task, history: sent.history))))
         }
-        let takesWords = sent.taskID.isEmpty && !sent.wantsTask
-        wait(for: task.taskID, takesWords: takesWords, history: sent.history, answer)
+        let acceptsMessageReply = sent.taskID.isEmpty && !sent.requiresTask
+        wait(
+          for: task.taskID, acceptsMessageReply: acceptsMessageReply, history: sent.history, answer)
       }
     }
   }
 
   /// Answers when the agent has ended the task or asks for something, or with the task as it is when the caller's time is over.
   private func wait(
-    for taskID: String, takesWords: Bool, history: Int?, _ answer: @escaping Answer
+    for taskID: String, acceptsMessageReply: Bool, history: Int?, _ answer: @escaping Answer
   ) {
     var timer = TimerID.none
     var listener: UInt64 = 0
     let end = { [self] in
       loop.cancel(timer)
       leave(taskID, listener)
-      if takesWords, let entry = try? service.entry(taskID), let reply = entry.reply {
+      if acceptsMessageReply, let entry = try? service.entry(taskID), let reply = entry.reply {
         return answer(.success(.message(reply, contextID: entry.contextID)))
       }
       let task = tasks.run { engine, _, _ throws(TaskFault) in try engine.task(taskID) }

@@ -112,7 +112,7 @@ final class A2AHookSender: @unchecked Sendable {
     if isDone || line.tries >= Limits.a2aHookTries {
       if !isDone {
         log.warn(
-          "a webhook takes no events", ["task": .of(line.hook.taskID), "status": .of(status)])
+          "a webhook accepts no events", ["task": .of(line.hook.taskID), "status": .of(status)])
       }
       bytes -= line.waiting.removeFirst().count
       line.tries = 0

@@ -17,7 +17,7 @@ extension JsonValue {
 
   /// Reads a caller's body.
   static func request(_ bytes: [UInt8]) throws(A2AFault) -> JsonValue {
-    do throws(JsonTrouble) {
+    do throws(JsonSyntaxError) {
       return try JsonReader.read(bytes, within: a2aBounds)
     } catch {
       throw A2AFault(.parse, "Invalid JSON payload: \("\(error)".prefix(200))")

@@ -83,7 +83,7 @@ enum A2AOperation: String, CaseIterable {
     let annex = try A2AForm.members(["metadata", "tenant"], of: p)
     sent.message.parts[.request] = annex
     sent.tenant = annex["tenant"]?.text ?? ""
-    sent.wantsTask = form == .anycast
+    sent.requiresTask = form == .anycast
     guard let settings = p["configuration"], case .object = settings else { return sent }
     sent.history = try count(settings, "historyLength")
     sent.waits = settings["returnImmediately"]?.truth != true

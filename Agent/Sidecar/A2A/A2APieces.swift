@@ -16,8 +16,8 @@ struct A2APieces {
 
   private var arriving: [String: Arriving] = [:]
   /// Artifacts that there is room for.
-  private(set) var kept: [AnycastArtifact] = []
-  private(set) var keptBytes = 0
+  private(set) var retained: [AnycastArtifact] = []
+  private(set) var retainedBytes = 0
 
   mutating func receive(_ piece: AnycastSubscribeTaskStreamResponse) -> A2AEvent? {
     switch piece.event {
@@ -61,26 +61,28 @@ struct A2APieces {
 
   /// Keeps an artifact whole or not at all: when a piece finds no room, what came before it goes, and the rest is passed over.
   private mutating func keep(_ artifact: AnycastArtifact, continues: Bool) {
-    var known = kept.firstIndex { $0.artifactID == artifact.artifactID }
+    var known = retained.firstIndex { $0.artifactID == artifact.artifactID }
     if continues, known == nil { return }
     if !continues, let old = known {
       drop(old)
       known = nil
     }
     let size = Self.size(artifact)
-    guard keptBytes + size <= Limits.a2aKeptBytes else {
+    guard retainedBytes + size <= Limits.a2aRetainedBytes else {
       if let known { drop(known) }
       return
     }
-    keptBytes += size
-    guard let known else { return kept.append(artifact) }
+    retainedBytes += size
+    guard let known else { return retained.append(artifact) }
     // Taken out while it grows: a copy for each piece would take longer and longer.
-    let old = kept[known].parts[0].content
-    kept[known].parts[0].content = nil
-    kept[known].parts[0].content = Self.joined(old, artifact.parts[0].content)
+    let old = retained[known].parts[0].content
+    retained[known].parts[0].content = nil
+    retained[known].parts[0].content = Self.joined(old, artifact.parts[0].content)
   }
 
-  private mutating func drop(_ index: Int) { keptBytes -= Self.size(kept.remove(at: index)) }
+  private mutating func drop(_ index: Int) {
+    retainedBytes -= Self.size(retained.remove(at: index))
+  }
 
   private static func size(_ artifact: AnycastArtifact) -> Int {
     switch artifact.parts[0].content {
@@ -107,8 +109,8 @@ struct A2APieces {
   }
 
   mutating func forget() {
-    kept = []
-    keptBytes = 0
+    retained = []
+    retainedBytes = 0
   }
 
   /// Bytes at the end that are the beginning of a letter in UTF-8.

@@ -164,7 +164,7 @@ struct A2ARemote: Equatable {
     let error = json?.given("error")
     if (200..<300).contains(status), error == nil {
       guard let json else {
-        do throws(JsonTrouble) {
+        do throws(JsonSyntaxError) {
           _ = try JsonReader.read(answer.body, within: JsonValue.a2aBounds)
         } catch {
           return .glitch("the agent's server answers invalid JSON: \("\(error)".prefix(200))")

@@ -28,7 +28,7 @@ struct A2AService {
     fileprivate var isKeeper = false
   }
 
-  private struct Room {
+  private struct RequestBudget {
     var tasks = 0
     var bytes = 0
   }
@@ -37,7 +37,7 @@ struct A2AService {
   /// Each change with its task, the oldest first; those that a later one has replaced are passed over.
   private var changes: [(number: UInt64, taskID: String)] = []
   private var lastChange: UInt64 = 0
-  private var keptBytes = 0
+  private var retainedBytes = 0
   /// Ended tasks, and tasks that have kept pieces of artifacts, in the order in which they give way. `keepers` may name tasks
   /// that are forgotten.
   private var ended: ArraySlice<String> = []
@@ -48,7 +48,7 @@ struct A2AService {
   private var open: [String: Int] = [:]
   private var openBytes = 0
   /// Taken by messages that the task engine is about to take.
-  private var asked = Room()
+  private var asked = RequestBudget()
   /// Webhooks may be set.
   let hasHooks: Bool
 
@@ -74,10 +74,10 @@ struct A2AService {
       throw .parameter("message.contextId", "the task belongs to another context")
     }
     if entry.status.isTerminal {
-      throw A2AFault(.unsupported, "the task has ended; it takes no more messages")
+      throw A2AFault(.unsupported, "the task has ended; it accepts no more messages")
     }
     if !entry.status.awaitsSender {
-      throw A2AFault(.unsupported, "the agent works on the task; it takes messages when it asks")
+      throw A2AFault(.unsupported, "the agent works on the task; it accepts messages when it asks")
     }
     message.contextID = entry.contextID
     return message
@@ -113,7 +113,7 @@ struct A2AService {
     if !entry.status.isTerminal { shown.task.artifacts = [] }
     if entry.status != task.status { shown.task.artifacts = Self.carried(shown.task.artifacts) }
     let known = Set(shown.task.artifacts.map(\.artifactID))
-    shown.task.artifacts += entry.pieces.kept.filter { !known.contains($0.artifactID) }
+    shown.task.artifacts += entry.pieces.retained.filter { !known.contains($0.artifactID) }
     // The word of the present status stands there, not in the history.
     if let note = entry.note, let last = shown.task.messages.last, last.parts == note.parts {
       shown.task.messages.removeLast()
@@ -270,7 +270,7 @@ struct A2AService {
         if artifact.artifactID.isEmpty { artifact.artifactID = "artifact-\(index + 1)" }
         events.append(.artifact(artifact, continues: false, isLast: true))
       }
-      if entry.isNew, update.status == .completed, events.isEmpty, entry.pieces.kept.isEmpty {
+      if entry.isNew, update.status == .completed, events.isEmpty, entry.pieces.retained.isEmpty {
         entry.reply = word
       }
     }
@@ -316,14 +316,14 @@ struct A2AService {
   ) -> [A2AEvent] {
     guard var entry = entries.removeValue(forKey: taskID) else { return [] }
     entry.isNew = false
-    keptBytes -= entry.pieces.keptBytes
+    retainedBytes -= entry.pieces.retainedBytes
     let event = entry.pieces.receive(piece)
-    keptBytes += entry.pieces.keptBytes
+    retainedBytes += entry.pieces.retainedBytes
     if let event { entry.line.append(event) }
     if !entry.isKeeper { keepers.append(taskID) }
     entry.isKeeper = true
     entries[taskID] = entry
-    trimKept(but: taskID)
+    trimRetained(but: taskID)
     return event.map { [$0] } ?? []
   }
 
@@ -366,20 +366,20 @@ struct A2AService {
         continue
       }
       setLastMessage(nil, of: taskID)
-      keptBytes -= entries.removeValue(forKey: taskID)?.pieces.keptBytes ?? 0
+      retainedBytes -= entries.removeValue(forKey: taskID)?.pieces.retainedBytes ?? 0
     }
     if keepers.count > 2 * entries.count { keepers = keepers.filter { entries[$0] != nil }[...] }
   }
 
-  private mutating func trimKept(but newest: String) {
+  private mutating func trimRetained(but newest: String) {
     var left = keepers.count
-    while keptBytes > Limits.a2aKeptTotalBytes, left > 0, let taskID = keepers.popFirst() {
+    while retainedBytes > Limits.a2aRetainedTotalBytes, left > 0, let taskID = keepers.popFirst() {
       left -= 1
       if taskID == newest {
         keepers.append(taskID)
         continue
       }
-      keptBytes -= entries[taskID]?.pieces.keptBytes ?? 0
+      retainedBytes -= entries[taskID]?.pieces.retainedBytes ?? 0
       entries[taskID]?.pieces.forget()
       entries[taskID]?.isKeeper = false
     }

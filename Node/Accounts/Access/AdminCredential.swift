@@ -165,9 +165,9 @@ extension AdminTokens {
   /// The rule of `isOperator`, in words for people.
   package var operatorRule: String {
     node.settings.trustsLoopback
-      ? "operators' calls want the admin socket, an admin credential (posthouse admin token), or none from "
+      ? "operators' calls require the admin socket, an admin credential (posthouse admin token), or none from "
         + "loopback; a wrong one is refused"
-      : "operators' calls want the admin socket or an admin credential (posthouse admin token)"
+      : "operators' calls require the admin socket or an admin credential (posthouse admin token)"
   }
 
   /// A caller of the token API was refused.

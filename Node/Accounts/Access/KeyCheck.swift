@@ -37,16 +37,16 @@ final class KeyCheck: @unchecked Sendable {
 
   private func ask() {
     guard shard.sessions.find(stream) != nil else { return }
-    let authority = gate.authority
-    cross(to: authority.loop) { [self] in
-      let admission = authority.cluster?.admission
+    let tokenHost = gate.tokenHost
+    cross(to: tokenHost.loop) { [self] in
+      let admission = tokenHost.cluster?.admission
       // Posted, so that it follows the revocations that loop 0 has sent to the shard.
       if admission?.admitsEarly(claims) == true { shard.loop.post { [self] in admitEarly() } }
       let request = TokenRequest(.admin(actor: "stream"), .checkPrincipal(claims.principal))
-      authority.submit(request) { [self] result in
+      tokenHost.submit(request) { [self] result in
         let fault = result.fault
         admission?.receiveVerdict(on: claims, refusal: fault?.code)
-        let isCovered = authority.logsCover(claims)
+        let isCovered = tokenHost.logsCover(claims)
         cross(to: shard.loop) { [self] in receive(fault, isCovered: isCovered) }
       }
     }
@@ -54,7 +54,7 @@ final class KeyCheck: @unchecked Sendable {
 
   /// Runs `work` on the other one of the stream's loop and loop 0.
   private func cross(to loop: EventLoop, _ work: @escaping @Sendable () -> Void) {
-    if shard.loop === gate.authority.loop { work() } else { loop.post(work) }
+    if shard.loop === gate.tokenHost.loop { work() } else { loop.post(work) }
   }
 
   private func admitEarly() {
@@ -71,7 +71,7 @@ final class KeyCheck: @unchecked Sendable {
       case .unavailable:
         guard
           before != .waiting
-            || gate.authority.acceptsUnconfirmed(claims, isCovered: isCovered, on: shard)
+            || gate.tokenHost.acceptsUnconfirmed(claims, isCovered: isCovered, on: shard)
         else { return gate.refuse(session, fault) }
         if before != .waiting || isCovered {
           shard.loop.schedule(after: Self.retryPause) { [self] in ask() }

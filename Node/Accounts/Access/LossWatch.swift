@@ -10,9 +10,9 @@ import Token
 /// Applies one rule: when a slot with accounts goes on after a possible loss, the operator is warned, and the nodes are asked
 /// what was revoked. The evidence is the slot's `SlotLossRow`, which is replicated and moves with the slot. On loop 0.
 package final class LossWatch: @unchecked Sendable {
-  private unowned let authority: Authority
-  private var node: NodeContext { authority.node }
-  private var loop: EventLoop { authority.loop }
+  private unowned let tokenHost: TokenHost
+  private var node: NodeContext { tokenHost.node }
+  private var loop: EventLoop { tokenHost.loop }
   private let doubt = Guarded(RevocationDoubt())
   /// The bases of the losses that this node has just recorded: those slots' accounts may not be loaded yet.
   private var newBases: [UInt16: UInt64] = [:]
@@ -22,7 +22,7 @@ package final class LossWatch: @unchecked Sendable {
   /// The time within which a new owner loads a slot's accounts.
   private static let loading = Interval.seconds(60)
 
-  init(_ authority: Authority) { self.authority = authority }
+  init(_ tokenHost: TokenHost) { self.tokenHost = tokenHost }
 
   /// Before the first loss is passed.
   func load() throws(Fault) { doubt.value = try RevocationDoubt(in: node.store) }
@@ -39,15 +39,15 @@ package final class LossWatch: @unchecked Sendable {
   package func recall() throws(Fault) {
     let rows = SlotLossRows(store: node.store)
     var losses: [UInt16: SlotLossRow] = [:]
-    for slot in loop.call({ [self] in authority.accounts.slots }) ?? [] {
+    for slot in loop.call({ [self] in tokenHost.accounts.slots }) ?? [] {
       losses[slot] = try rows.loss(of: slot)
     }
     // A single node's loss is that of all slots, and no other node has its admin tokens.
-    let own = authority.cluster == nil ? try rows.loss(of: 0) : nil
+    let own = tokenHost.cluster == nil ? try rows.loss(of: 0) : nil
     _ = loop.call { [self, losses] in
       receive(losses)
       guard let own, doubt.value.isOpen(own, at: loop.now.wall),
-        let first = authority.adminTokens.shown(at: loop.now.wall).first(where: {
+        let first = tokenHost.adminTokens.shown(at: loop.now.wall).first(where: {
           $0.revokedUnixNs == 0
         }),
         first.createdUnixNs < own.wall.nanoseconds
@@ -70,7 +70,7 @@ package final class LossWatch: @unchecked Sendable {
   func receive(_ losses: [UInt16: SlotLossRow]) {
     let known = doubt.value
     let wall = loop.now.wall
-    let changes = authority.accounts.lastChanges { slot in
+    let changes = tokenHost.accounts.lastChanges { slot in
       guard let loss = losses[slot] else { return nil }
       // These accounts are older than the loss, whatever the clock of their last owner said.
       if newBases[slot] == loss.base { return .distantFuture }
@@ -82,7 +82,7 @@ package final class LossWatch: @unchecked Sendable {
       found.append((loss, since))
       guard newBases[slot] == loss.base || !known.reviewed.covers(loss) else { continue }
       begun.raise(base: loss.base, wall: loss.wall)
-      authority.cluster?.review.begin(slot)
+      tokenHost.cluster?.review.begin(slot)
     }
     warn(found)
   }
@@ -91,7 +91,7 @@ package final class LossWatch: @unchecked Sendable {
     let before = doubt.value
     let wall = loop.now.wall
     // A single node's backup has all changes up to its time, whereas a replica may have lagged.
-    let floor = authority.cluster == nil ? node.restoration.value?.taken ?? .zero : .zero
+    let floor = tokenHost.cluster == nil ? node.restoration.value?.taken ?? .zero : .zero
     for (loss, since) in found {
       doubt.change { $0.warn(of: loss, since: max(since, floor), at: wall) }
     }
@@ -136,7 +136,7 @@ package final class LossWatch: @unchecked Sendable {
     _ reply: @escaping @Sendable (Result<AdminConfirmRevocationsResponse, Fault>) -> Void
   ) {
     loop.post { [self] in
-      let peers = authority.cluster?.witnesses ?? []
+      let peers = tokenHost.cluster?.witnesses ?? []
       let missing = Guarded<[AdminMissingNode]>([])
       let failure = Guarded<Fault?>(nil)
       let left = CountDown(peers.count + 1) { [node] in
@@ -151,7 +151,7 @@ package final class LossWatch: @unchecked Sendable {
         failure.value = fault
         left.step()
       }
-      guard let host = authority.host else { return }
+      guard let host = tokenHost.host else { return }
       for peer in peers {
         host.calls.call(
           peer, ClusterService.confirmRevocations, ClusterEmpty(), timeout: .seconds(2), on: loop

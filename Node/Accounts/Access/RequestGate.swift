@@ -34,16 +34,16 @@ package struct RequestGate: Sendable {
   /// How long a JWT waits for its tenant's node before its signature suffices.
   private static let confirmationTimeout = Interval.seconds(1)
 
-  let authority: Authority
+  let tokenHost: TokenHost
   /// That of loop 0, for its signing keys and revocations.
   package let shard: Shard
 
-  package init(authority: Authority, shard: Shard) {
-    self.authority = authority
+  package init(tokenHost: TokenHost, shard: Shard) {
+    self.tokenHost = tokenHost
     self.shard = shard
   }
 
-  private var node: NodeContext { authority.node }
+  private var node: NodeContext { tokenHost.node }
   private var isOpen: Bool { node.settings.auth == .open }
 
   package func identify(_ caller: Presented, _ reply: @escaping Reply) {
@@ -68,7 +68,7 @@ package struct RequestGate: Sendable {
     let timer = shard.loop.schedule(after: Self.confirmationTimeout) {
       if let claims, suffices(claims) { finish(.failure(Fault(.unavailable))) }
     }
-    authority.submit(request) { answer in
+    tokenHost.submit(request) { answer in
       shard.loop.cancel(timer)
       finish(answer)
     }
@@ -77,7 +77,7 @@ package struct RequestGate: Sendable {
   /// Logs a refusal, whether by `identify` or by the rules of the service.
   package func noteRefusal(of caller: Presented, _ fault: Fault) {
     if caller.credential.isEmpty { return }
-    authority.adminTokens.noteRefusal(.bearer(caller.credential, peer: caller.peer), fault)
+    tokenHost.adminTokens.noteRefusal(.bearer(caller.credential, peer: caller.peer), fault)
   }
 
   private func decide(_ answer: Result<TokenReply, Fault>, _ claims: TokenClaims?) throws(Fault)
@@ -99,6 +99,6 @@ package struct RequestGate: Sendable {
   }
 
   private func suffices(_ claims: TokenClaims) -> Bool {
-    authority.acceptsUnconfirmed(claims, isCovered: authority.logsCover(claims), on: shard)
+    tokenHost.acceptsUnconfirmed(claims, isCovered: tokenHost.logsCover(claims), on: shard)
   }
 }

@@ -10,8 +10,8 @@ import TrustMessages
 package struct StreamGate {
   package unowned let node: NodeContext
   /// A hot restart opens streams before the store is open, and so before there are accounts.
-  package let findAuthority: @Sendable () -> Authority
-  package var authority: Authority { findAuthority() }
+  package let findTokenHost: @Sendable () -> TokenHost
+  package var tokenHost: TokenHost { findTokenHost() }
   /// True on the admin socket: whoever can open it is the operator.
   package let trusted: Bool
 
@@ -96,7 +96,7 @@ package struct StreamGate {
   /// Operators: the admin socket, or what `AdminTokens.identifyOperator` says.
   package func identifyOperator(_ call: GrpcCall) -> Operator? {
     if trusted { return Operator() }
-    return authority.adminTokens.identifyOperator(
+    return tokenHost.adminTokens.identifyOperator(
       call.metadata("authorization"), call.peer, at: call.loop.now)
   }
 
@@ -104,7 +104,7 @@ package struct StreamGate {
   private func actor(of call: GrpcCall) -> String? {
     if trusted { return Operator().actor }
     let text = call.metadata("authorization").flatMap { bearer($0) }
-    return text.flatMap { authority.adminTokens.accept($0, at: call.loop.now.wall) }?.actor
+    return text.flatMap { tokenHost.adminTokens.accept($0, at: call.loop.now.wall) }?.actor
   }
 
   private func note(_ call: GrpcCall, org: String = "", _ fault: Fault) {
@@ -118,7 +118,7 @@ package struct StreamGate {
     _ call: GrpcCall, needing needed: Scopes = .channels,
     _ make: (SessionID, Shard, Principal) -> S
   ) -> (any GrpcHandler)? {
-    let shard = authority.plane.shards[call.loop.index]
+    let shard = tokenHost.plane.shards[call.loop.index]
     if node.readiness.isMoving {
       // The call crossed our GOAWAY: the client makes it again, on a new connection.
       call.refuseUnprocessed()
@@ -163,7 +163,7 @@ package struct StreamGate {
     session.pause(by: Session.checkPause)
     let id = session.id
     let peer = TokenApi.host(session.call.peer.text)
-    authority.submit(
+    tokenHost.submit(
       TokenRequest(.bearer(text, peer: peer), .prove(polling: false)), from: shard.loop
     ) { result in
       guard let session = shard.sessions.find(id) else { return }
@@ -202,7 +202,7 @@ package struct StreamGate {
     let back = LoopBound(done, on: call.loop)
     let loop = call.loop
     let peer = TokenApi.host(call.peer.text)
-    authority.submit(TokenRequest(.bearer(text, peer: peer), .authenticate), from: loop) {
+    tokenHost.submit(TokenRequest(.bearer(text, peer: peer), .authenticate), from: loop) {
       [self] result in
       guard case .failure(let fault) = result else { return back.value(nil) }
       // While the tenant's node is down its signature must do.
@@ -222,10 +222,10 @@ package struct StreamGate {
     .forbidden,
     "reflection answers operators, and agents that show a valid token or API key")
 
-  package init(node: NodeContext, findAuthority: @escaping @Sendable () -> Authority, trusted: Bool)
+  package init(node: NodeContext, findTokenHost: @escaping @Sendable () -> TokenHost, trusted: Bool)
   {
     self.node = node
-    self.findAuthority = findAuthority
+    self.findTokenHost = findTokenHost
     self.trusted = trusted
   }
 }

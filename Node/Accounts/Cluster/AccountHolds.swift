@@ -37,7 +37,7 @@ final class AccountHolds: AccountsPart, SlotAccounts, @unchecked Sendable {
     _ slot: UInt16, _ serial: UInt64, _ done: @escaping @Sendable () -> Void
   ) {
     guard held[slot]?.serial == serial else { return }
-    if !authority.isChanging(slot), !tokens.usage.isCountingUsage { return done() }
+    if !tokenHost.isChanging(slot), !tokens.usage.isCountingUsage { return done() }
     loop.schedule(after: .milliseconds(1)) { [weak self] in
       self?.waitForQuiet(slot, serial, done)
     }
@@ -56,18 +56,18 @@ final class AccountHolds: AccountsPart, SlotAccounts, @unchecked Sendable {
   /// The accounts are another node's, and `over` says whose.
   func partAccounts(_ slot: UInt16, _ over: SlotOverride, areAny: Bool) {
     tokens.links.home.routes.set(over, of: slot)
-    if areAny { authority.receiveDeparted([slot]) }
+    if areAny { tokenHost.receiveDeparted([slot]) }
     releaseAccounts(slot)
   }
 
   /// Forgets rows of an unfinished copy that were read at the start: nobody is to see them.
-  func dropAccounts(_ slot: UInt16) { authority.receiveDeparted([slot]) }
+  func dropAccounts(_ slot: UInt16) { tokenHost.receiveDeparted([slot]) }
 
   /// The slot came, with these rows.
   func takeAccounts(_ slot: UInt16, _ rows: [Row], after loss: SlotLossRow?) {
     if rows.isEmpty { return }
-    authority.receiveDeparted([slot])
-    authority.receiveArrived(slot, rows, after: loss)
+    tokenHost.receiveDeparted([slot])
+    tokenHost.receiveArrived(slot, rows, after: loss)
   }
 
   func setAwaitingElection(_ slots: Set<UInt16>) { tokens.review.setAwaitingElection(slots) }
@@ -76,11 +76,11 @@ final class AccountHolds: AccountsPart, SlotAccounts, @unchecked Sendable {
   func keepAccounts(owning: (UInt16) -> Bool) {
     var departed: Set<UInt16> = []
     // Slots without accounts have nothing to part with.
-    _ = authority.notices { tenant in
+    _ = tokenHost.revocationEntries { tenant in
       if !owning(tenant.slot) { departed.insert(tenant.slot) }
       return false
     }
-    if !departed.isEmpty { authority.receiveDeparted(departed) }
+    if !departed.isEmpty { tokenHost.receiveDeparted(departed) }
   }
 
   func withdrawFenced(_ slots: Set<UInt16>) { tokens.revocations.withdrawFenced(slots) }

@@ -7,7 +7,7 @@ package class AccountsPart: @unchecked Sendable {
   unowned let tokens: ClusterTokens
   init(_ tokens: ClusterTokens) { self.tokens = tokens }
 
-  final var authority: Authority { tokens.authority }
+  final var tokenHost: TokenHost { tokens.tokenHost }
   final var node: NodeContext { tokens.node }
   final var plane: DataPlaneHost { tokens.plane }
   final var host: ClusterHost { tokens.host }

@@ -13,8 +13,8 @@ import TrustMessages
 /// own tenant's node and no further: another tenant's node gets the facts on the caller that it
 /// needs (`ProvenCaller`) in its place. Everything on loop 0.
 package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
-  typealias Reply = Authority.Reply
-  unowned let authority: Authority
+  typealias Reply = TokenHost.Reply
+  unowned let tokenHost: TokenHost
   let node: NodeContext
   let plane: DataPlaneHost
   let host: ClusterHost
@@ -34,12 +34,12 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
   package private(set) var signing: SigningKeyHost!
   private(set) lazy var review = LossReviewHost(self)
 
-  init(_ authority: Authority, _ host: ClusterHost) {
-    self.authority = authority
-    node = authority.node
-    plane = authority.plane
+  init(_ tokenHost: TokenHost, _ host: ClusterHost) {
+    self.tokenHost = tokenHost
+    node = tokenHost.node
+    plane = tokenHost.plane
     self.host = host
-    loop = authority.loop
+    loop = tokenHost.loop
     revocations = RevocationLogHost(self)
     admission = AdmissionHost(self)
     grantRows = GrantReplicas(self)
@@ -58,7 +58,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     try history.recallRevoked()
     serve(.ended) { $0.history.serve($2, from: $1, $3) }
     serve(BinaryCall(ClusterService.confirmRevocations)) { tokens, _, _, reply in
-      tokens.authority.losses.confirmHere { reply($0.map { .failure($0) } ?? .success([])) }
+      tokens.tokenHost.losses.confirmHere { reply($0.map { .failure($0) } ?? .success([])) }
     }
     serve(.token) { $0.serveToken($2, $3) }
     for wire in RevocationWire.allCases {
@@ -175,7 +175,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     loop.assertCurrent()
     let wait = TokenWait(from: loop.now.monotonic)
     switch request.subject {
-    case .local: authority.submitHere(request, reply)
+    case .local: tokenHost.submitHere(request, reply)
     case .everyNode: askAll(request, wait, reply)
     case .tenant(let tenant):
       if case .grant(let channel, let org) = request.action,
@@ -452,9 +452,9 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
   /// Decides here. When the reply comes, the other nodes have read the notices that follow from it,
   /// or could not be reached.
   private func decide(_ request: TokenRequest, _ reply: @escaping Reply) {
-    guard request.action.isLogged else { return authority.submitHere(request, reply) }
+    guard request.action.isLogged else { return tokenHost.submitHere(request, reply) }
     let before = revocations.board.own.last
-    authority.submitHere(request) { [self] result in
+    tokenHost.submitHere(request) { [self] result in
       if case .success = result, revocations.board.own.last > before {
         revocations.whenAcknowledged { reply(result) }
       } else {

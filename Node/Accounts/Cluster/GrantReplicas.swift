@@ -43,7 +43,7 @@ final class GrantReplicas: AccountsPart, @unchecked Sendable {
       guard grants.remove(key) != nil else { return }
       set.delete(.state, key: row)
       // Loaded channels hear of the end at once, even if the disk is slow.
-      authority.changeGrant(key.channel, key.tenant, granted: false)
+      tokenHost.changeGrant(key.channel, key.tenant, granted: false)
     }
     grantWrites.append([])
     // A disk below `disk.min_free` must not keep a grant alive.
@@ -52,7 +52,7 @@ final class GrantReplicas: AccountsPart, @unchecked Sendable {
         if case .failure(let fault) = result {
           node.log.error("cannot persist a grant of another node's channel", ["why": .of(fault)])
         }
-        authority.changeGrant(key.channel, key.tenant, granted: granted)
+        tokenHost.changeGrant(key.channel, key.tenant, granted: granted)
         for waiting in grantWrites.removeFirst() { waiting() }
       }
     }
@@ -98,11 +98,11 @@ final class GrantReplicas: AccountsPart, @unchecked Sendable {
   }
 
   /// Deletes the rows of grants that a node remembers as withdrawn. A row returns if a log lists its grant later.
-  func dropWithdrawn(_ lines: [NoticeLine]) {
+  func dropWithdrawn(_ lines: [RevocationLine]) {
     for line in lines where !line.stands {
-      guard case .granted(let channel, let tenant, _) = line.notice else { continue }
+      guard case .granted(let channel, let tenant, _) = line.revocation else { continue }
       let key = GrantKey(channel: channel, tenant: tenant)
-      let isOwn = authority.accounts.grantor(of: channel, to: tenant).map {
+      let isOwn = tokenHost.accounts.grantor(of: channel, to: tenant).map {
         host.byMap($0.slot) == host.own && !tokens.review.blocks($0.slot)
       }
       if isOwn != true, !isListed(key) { keep(key, "", granted: false) }

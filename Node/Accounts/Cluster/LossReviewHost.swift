@@ -17,7 +17,7 @@ final class LossReviewHost: AccountsPart, @unchecked Sendable {
   /// Requests about blocked slots, oldest first.
   private var waiting: [(slot: UInt16, deadline: Instant, ask: TokenAsk)] = []
   /// What was decided here since the loss: a late answer about it is out of date.
-  private var decided: Set<Notice.Subject> = []
+  private var decided: Set<RevocationEntry.Subject> = []
   private var isPolling = false
 
   private static let recovering = Fault(.unavailable, "the tenant's slot is recovering")
@@ -34,7 +34,7 @@ final class LossReviewHost: AccountsPart, @unchecked Sendable {
 
   func setAwaitingElection(_ slots: Set<UInt16>) {
     if !slots.isSubset(of: unelected) {
-      unlisted.formUnion(authority.accounts.slots.intersection(slots))
+      unlisted.formUnion(tokenHost.accounts.slots.intersection(slots))
     }
     announced = slots
     advance()
@@ -65,11 +65,11 @@ final class LossReviewHost: AccountsPart, @unchecked Sendable {
   }
 
   /// Notes a change of the accounts here that gives a right back.
-  func receiveDecided(_ line: NoticeLine) {
+  func receiveDecided(_ line: RevocationLine) {
     if reviews.isEmpty { return }
-    switch line.notice {
+    switch line.revocation {
     case .granted where line.stands, .tenant(_, .active, _), .keyEnded(_, _, ""):
-      decided.insert(line.notice.subject)
+      decided.insert(line.revocation.subject)
     default: break
     }
   }
@@ -93,7 +93,7 @@ final class LossReviewHost: AccountsPart, @unchecked Sendable {
     }
     if reviews.isEmpty {
       decided = []
-      authority.losses.receiveReviewed()
+      tokenHost.losses.receiveReviewed()
     }
     release()
     if !waiting.isEmpty || reviews.blocked.contains(where: { host.byMap($0) == host.own }) {
@@ -126,12 +126,12 @@ final class LossReviewHost: AccountsPart, @unchecked Sendable {
     }
   }
 
-  private func reapply(_ lines: [NoticeLine], _ question: LossReviews.Question) {
+  private func reapply(_ lines: [RevocationLine], _ question: LossReviews.Question) {
     let asked = reviews.slots(of: question)
     let slots = asked.filter(isWritable)
-    let current = lines.filter { !decided.contains($0.notice.subject) }
-    let requests = authority.accounts.endings(current, wall: loop.now.wall)
-      .map { TokenRequest(.admin(actor: Authority.restorer), $0) }
+    let current = lines.filter { !decided.contains($0.revocation.subject) }
+    let requests = tokenHost.accounts.endings(current, wall: loop.now.wall)
+      .map { TokenRequest(.admin(actor: TokenHost.restorer), $0) }
       .filter {
         if case .tenant(let tenant) = $0.subject { slots.contains(tenant.slot) } else { false }
       }
@@ -139,7 +139,7 @@ final class LossReviewHost: AccountsPart, @unchecked Sendable {
       node.log.warn("reapplying revocations after a possible loss", ["count": .of(requests.count)])
     }
     gather(requests) { (request, end: @escaping @Sendable (Fault?) -> Void) in
-      authority.submitHere(request) { end($0.fault) }
+      tokenHost.submitHere(request) { end($0.fault) }
     } then: { [self] (faults: [Fault?]) in
       let failures = faults.compactMap(\.self).filter { $0.code != .notFound }
       if let fault = failures.first {

@@ -102,7 +102,7 @@ extension RevocationHistory {
       {
         answer.lines.append(line)
       }
-      if answer.lines.count == NoticeBook.pageLines { answer.next = unsafe [UInt8](key) }
+      if answer.lines.count == RevocationLog.pageLines { answer.next = unsafe [UInt8](key) }
       return answer.next == nil
     }
   }
@@ -112,7 +112,7 @@ extension RevocationHistory {
 ///
 ///     question   u8 version, 1 · i64 since · u64 highest base known · u32 length, key of the last row that came
 ///     answer     u8 version, 1 · i64 since when something may be missing, 0: nothing is · u64 highest base known ·
-///                u8 there is more · u32 length, key of the last row · u32 length, signing keys · u32 length, a `NoticePage`
+///                u8 there is more · u32 length, key of the last row · u32 length, signing keys · u32 length, a `RevocationPage`
 struct RevokedQuestion: Equatable, Sendable {
   var since: Instant
   var highest: UInt64
@@ -137,10 +137,10 @@ struct RevokedAnswer: Sendable {
   /// The place to ask on from; nil: this was the last page.
   var next: [UInt8]?
   var signingKeys: [UInt8] = []
-  var lines: [NoticeLine] = []
+  var lines: [RevocationLine] = []
 
   var encoded: [UInt8] {
-    let page = NoticePage(epoch: 0, from: 0, to: 1, lines: lines, more: false).encoded
+    let page = RevocationPage(epoch: 0, from: 0, to: 1, lines: lines, more: false).encoded
     return [1] + bigEndianBytes(lacksSince?.nanoseconds ?? 0) + bigEndianBytes(highest)
       + [next == nil ? 0 : 1] + counted(next ?? []) + counted(signingKeys) + counted(page)
   }
@@ -154,7 +154,7 @@ extension RevokedAnswer {
       let (more, next) = try (r.get(Bool.self), counted(in: &r))
       return try Self(
         lacksSince: lacks == .zero ? nil : lacks, highest: highest, next: more ? next : nil,
-        signingKeys: counted(in: &r), lines: NoticePage(decoding: counted(in: &r)).lines)
+        signingKeys: counted(in: &r), lines: RevocationPage(decoding: counted(in: &r)).lines)
     }
   }
 }

@@ -7,12 +7,12 @@ import Token
 final class RevocationHistory: AccountsPart, @unchecked Sendable {
   /// Tenants whose end is kept here.
   private var revokedTenants: Set<TenantID> = []
-  private var toRemember: [NoticeLine] = []
+  private var toRemember: [RevocationLine] = []
   private var isRemembering = false
 
   /// Keeps the last word on something that may end. On loop 0.
-  func remember(_ line: NoticeLine) {
-    switch line.notice {
+  func remember(_ line: RevocationLine) {
+    switch line.revocation {
     // A revoked key never comes back: a node that no longer gives the notice has forgotten it.
     case .keyEnded: if !line.stands { return }
     case .tenant(let tenant, _, _):
@@ -30,13 +30,15 @@ final class RevocationHistory: AccountsPart, @unchecked Sendable {
 
   /// No log lists the notice any more. That withdraws no grant, as its owner may have failed. A tenant was either resumed while
   /// this node was out of reach, or its suspension is lost and its next owner is about to ask.
-  func receiveUnlisted(_ notice: Notice) {
-    guard case .tenant(let tenant, _, _) = notice, revokedTenants.contains(tenant) else { return }
+  func receiveUnlisted(_ revocation: RevocationEntry) {
+    guard case .tenant(let tenant, _, _) = revocation, revokedTenants.contains(tenant) else {
+      return
+    }
     loop.schedule(after: .seconds(60)) { [weak self] in
-      guard let self, !plane.isSealed, !tokens.revocations.board.stands(notice.subject) else {
+      guard let self, !plane.isSealed, !tokens.revocations.board.stands(revocation.subject) else {
         return
       }
-      remember(NoticeLine(notice, stands: false))
+      remember(RevocationLine(revocation, stands: false))
     }
   }
 
@@ -65,7 +67,7 @@ final class RevocationHistory: AccountsPart, @unchecked Sendable {
   /// was down.
   func compareRevoked() {
     for tenant in revokedTenants where !tokens.revocations.board.stands(.tenant(tenant)) {
-      remember(NoticeLine(.tenant(tenant, .active, created: .zero), stands: false))
+      remember(RevocationLine(.tenant(tenant, .active, created: .zero), stands: false))
     }
   }
 
@@ -131,7 +133,7 @@ struct RevokedRows {
   static let prefix = Array("ce".utf8)
   static let droppedKey = Array("cd".utf8)
 
-  static func key(_ subject: Notice.Subject) -> [UInt8]? {
+  static func key(_ subject: RevocationEntry.Subject) -> [UInt8]? {
     switch subject {
     case .key(let key, let tenant):
       prefix + [1] + bigEndianBytes(tenant.value) + bigEndianBytes(key.value)
@@ -143,22 +145,22 @@ struct RevokedRows {
   }
 
   /// nil: by the last word the subject has not ended.
-  static func value(_ line: NoticeLine, at wall: Instant) -> [UInt8]? {
-    switch line.notice {
+  static func value(_ line: RevocationLine, at wall: Instant) -> [UInt8]? {
+    switch line.revocation {
     case .granted: if line.stands { return nil }
     case .keyEnded, .tenant: if !line.stands { return nil }
     case .slow: return nil
     }
-    let page = NoticePage(epoch: 0, from: 0, to: 1, lines: [line], more: false)
+    let page = RevocationPage(epoch: 0, from: 0, to: 1, lines: [line], more: false)
     return bigEndianBytes(wall.nanoseconds) + page.encoded
   }
 
   /// The rows to change for those of the lines that are news: logs are read anew with every start.
   /// Blocks on the disk.
-  static func changes(_ lines: [NoticeLine], at wall: Instant, in store: Store) -> WriteSet {
-    var last: [[UInt8]: NoticeLine] = [:]
+  static func changes(_ lines: [RevocationLine], at wall: Instant, in store: Store) -> WriteSet {
+    var last: [[UInt8]: RevocationLine] = [:]
     for line in lines {
-      if let key = key(line.notice.subject) { last[key] = line }
+      if let key = key(line.revocation.subject) { last[key] = line }
     }
     var set = WriteSet()
     for (key, line) in last {
@@ -176,7 +178,7 @@ struct RevokedRows {
     Instant(nanoseconds: Int64(bigEndianBytes: value.prefix(8)))
   }
 
-  static func line(_ value: [UInt8]) -> NoticeLine? {
-    (try? NoticePage(decoding: Array(value.dropFirst(8))))?.lines.first
+  static func line(_ value: [UInt8]) -> RevocationLine? {
+    (try? RevocationPage(decoding: Array(value.dropFirst(8))))?.lines.first
   }
 }

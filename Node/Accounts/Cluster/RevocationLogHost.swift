@@ -13,7 +13,7 @@ import Token
 /// grant that the new owner has withdrawn.
 final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   /// The notices about each other's tenants that the nodes must know.
-  private(set) var board = NoticeBoard(epoch: Random.uint64())
+  private(set) var board = RevocationLogs(epoch: Random.uint64())
   /// The number of the last line of this node's log that each other node has read.
   private var linesRead: [NodeID: UInt64] = [:]
   private var pushes: [NodeID: Push] = [:]
@@ -49,22 +49,22 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   // MARK: sending
 
   /// Logs a change of the accounts here.
-  func append(_ notice: Notice, stands: Bool = true) {
-    let line = NoticeLine(notice, stands: stands)
+  func append(_ revocation: RevocationEntry, stands: Bool = true) {
+    let line = RevocationLine(revocation, stands: stands)
     tokens.review.receiveDecided(line)
     if !stands { tokens.history.remember(line) }
-    write(notice, stands: stands)
+    write(revocation, stands: stands)
   }
 
   /// Writes a notice into the log, and sends it to all nodes at the end of this turn.
-  private func write(_ notice: Notice, stands: Bool = true) {
+  private func write(_ revocation: RevocationEntry, stands: Bool = true) {
     loop.assertCurrent()
-    if case .granted(let channel, let tenant, _) = notice {
+    if case .granted(let channel, let tenant, _) = revocation {
       // The accounts have written the row themselves.
       tokens.grantRows.note(GrantKey(channel: channel, tenant: tenant), granted: stands)
     }
-    guard board.say(notice, stands: stands) else { return }
-    if stands { tokens.history.remember(NoticeLine(notice, stands: true)) }
+    guard board.say(revocation, stands: stands) else { return }
+    if stands { tokens.history.remember(RevocationLine(revocation, stands: true)) }
     schedulePush()
   }
 
@@ -84,13 +84,15 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
     // A tenant or key that is missing on an empty or old disk has not ended.
     if node.readiness.isHeld { return }
     let isKnown = map.version > 0
-    func notices(blocked: Bool) -> [Notice] {
-      authority.notices {
+    func revocationEntries(blocked: Bool) -> [RevocationEntry] {
+      tokenHost.revocationEntries {
         (!isKnown || host.byMap($0.slot) == host.own) && tokens.review.blocks($0.slot) == blocked
       }
     }
-    let ended = notices(blocked: true).filter { if case .granted = $0 { false } else { true } }
-    board.own.replace(notices(blocked: false) + ended)
+    let ended = revocationEntries(blocked: true).filter {
+      if case .granted = $0 { false } else { true }
+    }
+    board.own.replace(revocationEntries(blocked: false) + ended)
     isLogOpen = true
     schedulePush()
   }
@@ -216,7 +218,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
     }
     let now = board.place(peer)
     tokens.grantRows.afterGrantWrites {
-      reply(.success(wire.encode(NoticeQuery(epoch: now.epoch, after: now.last))))
+      reply(.success(wire.encode(RevocationQuery(epoch: now.epoch, after: now.last))))
     }
   }
 
@@ -233,12 +235,12 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   func readLog(of peer: NodeID) {
     guard !fenced.contains(peer), asking.insert(peer).inserted else { return }
     let place = board.place(peer)
-    let query = NoticeQuery(epoch: place.epoch, after: place.last)
+    let query = RevocationQuery(epoch: place.epoch, after: place.last)
     // The query confirms the lines before it, as the answer to `TellBook` does.
     tokens.grantRows.afterGrantWrites { [self] in ask(peer, for: query) }
   }
 
-  private func ask(_ peer: NodeID, for query: NoticeQuery) {
+  private func ask(_ peer: NodeID, for query: RevocationQuery) {
     let asked = loop.now.monotonic
     call(peer, { ($0.readMethod, $0.encode(query)) }, timeout: .seconds(2)) { [self] bytes, wire in
       asking.remove(peer)
@@ -258,7 +260,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
     }
   }
 
-  private func take(_ page: NoticePage, from peer: NodeID) {
+  private func take(_ page: RevocationPage, from peer: NodeID) {
     if fenced.contains(peer) { return }
     logReadAt[peer] = loop.now.monotonic
     var page = page
@@ -270,36 +272,36 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
     }
     guard let lines = board.receive(page, from: peer) else { return }
     // A log that is read from its beginning may have decisions that a later owner has reversed.
-    let ended = Set(lines.filter { !$0.stands }.map(\.notice.subject))
+    let ended = Set(lines.filter { !$0.stands }.map(\.revocation.subject))
     for line in page.lines where line.isReversal {
-      if page.from != 0 || ended.contains(line.notice.subject) { tokens.history.remember(line) }
+      if page.from != 0 || ended.contains(line.revocation.subject) { tokens.history.remember(line) }
     }
     carry(out: lines)
   }
 
-  private func carry(out lines: [NoticeLine]) {
+  private func carry(out lines: [RevocationLine]) {
     for line in lines { carry(out: line) }
   }
 
-  private func carry(out line: NoticeLine) {
+  private func carry(out line: RevocationLine) {
     if line.stands {
       tokens.history.remember(line)
     } else {
-      tokens.history.receiveUnlisted(line.notice)
+      tokens.history.receiveUnlisted(line.revocation)
     }
-    switch line.notice {
+    switch line.revocation {
     case .keyEnded(_, let key, _):
       // A key never comes back.
-      if line.stands { authority.end(key) }
+      if line.stands { tokenHost.end(key) }
     case .tenant(let tenant, let state, let created):
       if line.stands, state != .active {
-        authority.end(tenant, isDeleted: state == .deleted)
+        tokenHost.end(tenant, isDeleted: state == .deleted)
       } else {
-        authority.letBack(tenant)
+        tokenHost.letBack(tenant)
       }
       guard line.stands else { return }
       if state == .active { plane.eachShard { $0.ended.recreated[tenant] = created } }
-      authority.submitHere(
+      tokenHost.submitHere(
         TokenRequest(
           .admin(actor: "cluster"),
           .dropGrantee(tenant, before: state == .deleted ? nil : created))
@@ -312,7 +314,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
       tokens.grantRows.keep(GrantKey(channel: channel, tenant: tenant), org, granted: line.stands)
     case .slow(let tenant):
       if line.stands { slowElsewhere.insert(tenant) } else { slowElsewhere.remove(tenant) }
-      if line.stands { authority.slowDown(tenant) }
+      if line.stands { tokenHost.slowDown(tenant) }
     }
   }
 
@@ -320,8 +322,8 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
 
   /// The accounts of tenants of these slots came here.
   func logArrived(_ slots: Set<UInt16>) {
-    let notices = authority.notices { slots.contains($0.slot) }
-    let standing = Set(notices.map(\.subject))
+    let revocationEntries = tokenHost.revocationEntries { slots.contains($0.slot) }
+    let standing = Set(revocationEntries.map(\.subject))
     for slot in slots {
       // The slot was here a moment ago: notices that no longer stand ended elsewhere meanwhile.
       for old in partings.removeValue(forKey: slot)?.said ?? []
@@ -329,22 +331,22 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
         takeBack(old)
       }
     }
-    for notice in notices {
+    for revocation in revocationEntries {
       // The last owner may have fallen silent before this node read its notice.
-      switch notice {
-      case .granted, .tenant: carry(out: NoticeLine(notice, stands: true))
-      case .keyEnded where !board.stands(notice.subject):
-        carry(out: NoticeLine(notice, stands: true))
+      switch revocation {
+      case .granted, .tenant: carry(out: RevocationLine(revocation, stands: true))
+      case .keyEnded where !board.stands(revocation.subject):
+        carry(out: RevocationLine(revocation, stands: true))
       case .keyEnded, .slow: break
       }
-      write(notice)
+      write(revocation)
     }
   }
 
   /// The accounts of the slot are another node's, which gives from now on the notices that this one
   /// `said`. Until the other nodes have read its log, this one gives them too: no notice must seem
   /// taken back on the way. A notice that the new node does take back stands so much longer.
-  func logDeparted(_ slot: UInt16, _ said: [Notice]) {
+  func logDeparted(_ slot: UInt16, _ said: [RevocationEntry]) {
     let said = said.filter { board.own.stands($0.subject) }
     if said.isEmpty { return }
     lastParting += 1
@@ -356,9 +358,9 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
     }
   }
 
-  private func takeBack(_ notice: Notice) {
-    if board.say(notice, stands: false) { schedulePush() }
-    if !board.stands(notice.subject) { carry(out: NoticeLine(notice, stands: false)) }
+  private func takeBack(_ revocation: RevocationEntry) {
+    if board.say(revocation, stands: false) { schedulePush() }
+    if !board.stands(revocation.subject) { carry(out: RevocationLine(revocation, stands: false)) }
   }
 
   /// Drops the notices of the nodes from which a map has taken slots, once the new owners have had time to give theirs: the whole
@@ -385,16 +387,17 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
 
   /// Withdraws this node's entries on the tenants of slots that it has lost. They hold here until the new owners' logs are read.
   func withdrawFenced(_ slots: Set<UInt16>) {
-    let said = authority.notices { slots.contains($0.slot) }
+    let said = tokenHost.revocationEntries { slots.contains($0.slot) }
     if said.isEmpty { return }
-    for notice in said where board.say(notice, stands: false) { schedulePush() }
+    for revocation in said where board.say(revocation, stands: false) { schedulePush() }
     loop.schedule(after: Self.parting) { [self] in
-      carry(out: said.filter { !board.stands($0.subject) }.map { NoticeLine($0, stands: false) })
+      carry(
+        out: said.filter { !board.stands($0.subject) }.map { RevocationLine($0, stands: false) })
     }
   }
 
   /// Drops a node's log; returns the entries that no longer stand.
-  func forget(_ node: NodeID) -> [NoticeLine] { board.forget(node) }
+  func forget(_ node: NodeID) -> [RevocationLine] { board.forget(node) }
 
   func closeLog() {
     isLogOpen = false
@@ -420,7 +423,7 @@ struct Push {
 struct Parting {
   /// Tells this parting from the next one of the same slot.
   var serial: UInt64
-  var said: [Notice]
+  var said: [RevocationEntry]
 }
 
 /// A reply that waits until these nodes have read the log up to line `number`.

@@ -111,7 +111,7 @@ package final class RevocationRecovery: AccountsPart, @unchecked Sendable {
     tokens.history.fetch(from: peer, since: early) { [self] result in
       guard case .success(let answer) = result else { return receiveMissed(peer, since) }
       take(answer)
-      authority.adminTokens.read(from: peer) { [self] fault in
+      tokenHost.adminTokens.read(from: peer) { [self] fault in
         // Version 0.1.0 has no list of admin tokens.
         if fault == nil || fault?.code == .unimplemented {
           heard(peer)

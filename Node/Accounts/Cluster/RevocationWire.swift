@@ -10,15 +10,19 @@ enum RevocationWire: CaseIterable {
   /// The calls of the first release, for a node that lacks the others.
   case released
 
-  var readMethod: BinaryCall { self == .messages ? BinaryCall(ClusterService.readBook) : .notices }
-  var pushMethod: BinaryCall { self == .messages ? BinaryCall(ClusterService.tellBook) : .told }
+  var readMethod: BinaryCall {
+    self == .messages ? BinaryCall(ClusterService.readBook) : .readRevocations
+  }
+  var pushMethod: BinaryCall {
+    self == .messages ? BinaryCall(ClusterService.tellBook) : .pushRevocations
+  }
 
-  func encode(_ query: NoticeQuery) -> [UInt8] {
+  func encode(_ query: RevocationQuery) -> [UInt8] {
     if self == .released { return query.encoded }
     return ClusterBookPlace(epoch: query.epoch, after: query.after).encoded()
   }
 
-  func encode(_ page: NoticePage) -> [UInt8] {
+  func encode(_ page: RevocationPage) -> [UInt8] {
     if self == .released {
       var page = page
       page.lines = page.lines.withoutGuests
@@ -31,31 +35,31 @@ enum RevocationWire: CaseIterable {
   }
 
   /// nil: the bytes are malformed.
-  func query(_ bytes: [UInt8]) -> NoticeQuery? {
-    if self == .released { return try? NoticeQuery(decoding: bytes) }
+  func query(_ bytes: [UInt8]) -> RevocationQuery? {
+    if self == .released { return try? RevocationQuery(decoding: bytes) }
     return (try? ClusterBookPlace(decoding: bytes)).map {
-      NoticeQuery(epoch: $0.epoch, after: $0.after)
+      RevocationQuery(epoch: $0.epoch, after: $0.after)
     }
   }
 
   /// nil: the bytes are malformed.
-  func page(_ bytes: [UInt8]) -> NoticePage? {
-    if self == .released { return try? NoticePage(decoding: bytes) }
+  func page(_ bytes: [UInt8]) -> RevocationPage? {
+    if self == .released { return try? RevocationPage(decoding: bytes) }
     guard let read = try? ClusterBookPage(decoding: bytes) else { return nil }
-    let page = NoticePage(
+    let page = RevocationPage(
       epoch: read.epoch, from: read.after, to: read.through, lines: read.notices.compactMap(\.line),
       more: read.more)
     return page.isWellFormed ? page : nil
   }
 }
 
-extension [NoticeLine] {
+extension [RevocationLine] {
   /// The lines for a released node, which would refuse a whole page for one guest's name.
-  var withoutGuests: [NoticeLine] {
+  var withoutGuests: [RevocationLine] {
     compactMap { line in
-      switch line.notice {
+      switch line.revocation {
       case .keyEnded(let tenant, let key, _):
-        NoticeLine(.keyEnded(tenant, key), stands: line.stands)
+        RevocationLine(.keyEnded(tenant, key), stands: line.stands)
       case .granted(_, _, let org) where QualifiedName(org) != nil: nil
       default: line
       }
@@ -64,9 +68,9 @@ extension [NoticeLine] {
 }
 
 extension ClusterNotice {
-  fileprivate init(line: NoticeLine) {
+  fileprivate init(line: RevocationLine) {
     self.init(withdrawn: !line.stands)
-    switch line.notice {
+    switch line.revocation {
     case .keyEnded(let id, let ended, let name):
       kind = .keyEnded
       tenant = id.value
@@ -93,10 +97,10 @@ extension ClusterNotice {
   }
 
   /// nil: the kind is of a later version.
-  fileprivate var line: NoticeLine? {
+  fileprivate var line: RevocationLine? {
     let id = TenantID(tenant)
     let created = Instant(nanoseconds: createdUnixNs)
-    let notice: Notice? =
+    let revocation: RevocationEntry? =
       switch kind {
       case .keyEnded: .keyEnded(id, RecordID(key), guest: guest)
       case .tenantActive: .tenant(id, .active, created: created)
@@ -106,6 +110,6 @@ extension ClusterNotice {
       case .slow: .slow(id)
       default: nil
       }
-    return notice.map { NoticeLine($0, stands: !withdrawn) }
+    return revocation.map { RevocationLine($0, stands: !withdrawn) }
   }
 }

@@ -34,13 +34,14 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
     guard keyHost == host.own else {
       announcedAt = .zero
       answer(
-        .failure(Fault(.unavailable, "the coordinator has changed; the next one ends the rotation"))
+        .failure(
+          Fault(.unavailable, "the coordinator has changed; the next one completes the rotation"))
       )
       return fetchKeys(isRoutine: true)
     }
     if keys.next == nil { fetchKeys(isRoutine: true) }
     if keys.edition == 0 {
-      adopt(keys.founding())
+      adopt(keys.bootstrapped())
       return
     }
     hasKeys.value = true
@@ -89,7 +90,7 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
     }
     node.signing.value = keys
     host.news.noteChange(of: .signingKeys)
-    authority.rotateSigningKey(keys.set)
+    tokenHost.rotateSigningKey(keys.set)
     hasKeys.value = true
     return true
   }
@@ -106,8 +107,8 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
   // MARK: a new key
 
   /// Has the cluster sign with a new key; `reply` gets its kid once it signs. `sparing`: as in
-  /// `Authority.rotateSigningKey`.
-  func rotate(sparing: Bool, _ reply: @escaping Authority.RotationReply) {
+  /// `TokenHost.rotateSigningKey`.
+  func rotate(sparing: Bool, _ reply: @escaping TokenHost.RotationReply) {
     let keyHost = keyHost
     guard keyHost == host.own else {
       if keyHost == .none {
@@ -132,15 +133,15 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
       return
     }
     takeKeysBack(from: backend.keyHolders(among: others)) { [self] _ in
-      authority.spareTokens(sparing) { [self] fault in
+      tokenHost.spareTokens(sparing) { [self] fault in
         if let fault { reply(.failure(fault)) } else { announce(reply) }
       }
     }
   }
 
-  private func announce(_ reply: @escaping Authority.RotationReply) {
+  private func announce(_ reply: @escaping TokenHost.RotationReply) {
     let keys = node.signing.value
-    let announced = keys.founding().announcing(.make(now: loop.now.wall))
+    let announced = keys.bootstrapped().announcing(.make(now: loop.now.wall))
     if announced.edition != keys.edition, !adopt(announced) {
       return reply(.failure(Fault(.internal, "the key file cannot be written")))
     }

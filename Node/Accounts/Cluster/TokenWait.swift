@@ -44,7 +44,7 @@ final class ForwardedWaits {
     var tenant: TenantID
     var peer: NodeID
     var empty: TokenReply
-    var reply: Authority.Reply
+    var reply: TokenHost.Reply
   }
   private var calls: [UInt64: Call] = [:]
   /// Calls under way to each node, those that were answered here too.
@@ -56,8 +56,8 @@ final class ForwardedWaits {
   /// closure to call once at the peer's answer. That returns `reply`, or nil if the caller has its answer already.
   func track(
     _ request: TokenRequest, of tenant: TenantID, at peer: NodeID,
-    _ reply: @escaping Authority.Reply
-  ) -> (TokenRequest, () -> Authority.Reply?) {
+    _ reply: @escaping TokenHost.Reply
+  ) -> (TokenRequest, () -> TokenHost.Reply?) {
     guard request.action.waitSeconds > 0, let empty = request.action.emptyReply, !isClosed,
       countByPeer[peer, default: 0] < JoinLimits.parkedPerPeer
     else { return (TokenRequest(request.caller, request.action.withoutWait), { reply }) }
@@ -65,7 +65,7 @@ final class ForwardedWaits {
     let id = lastID
     calls[id] = Call(tenant: tenant, peer: peer, empty: empty, reply: reply)
     countByPeer[peer, default: 0] += 1
-    func finish() -> Authority.Reply? {
+    func finish() -> TokenHost.Reply? {
       countByPeer[peer] = countByPeer[peer].flatMap { $0 > 1 ? $0 - 1 : nil }
       return calls.removeValue(forKey: id)?.reply
     }

@@ -83,7 +83,7 @@ final class UsageReporter: AccountsPart, @unchecked Sendable {
       return reply(.failure(Fault(.unavailable, "a tenant is not this node's")))
     }
     usageQueue.append(
-      UsageCall(reports: list.filter { !authority.accounts.isDeleted($0.tenant) }, reply: reply))
+      UsageCall(reports: list.filter { !tokenHost.accounts.isDeleted($0.tenant) }, reply: reply))
     if !isCountingUsage { countNext() }
   }
 
@@ -137,10 +137,10 @@ final class UsageReporter: AccountsPart, @unchecked Sendable {
             return countNext()
           }
           for rise in rises {
-            authority.receiveUsage(
+            tokenHost.receiveUsage(
               rise.tenant, day: rise.day, messages: rise.messages, bytes: rise.bytes)
           }
-          authority.spreadQuotas()
+          tokenHost.spreadQuotas()
           reply(.success([]))
           countNext()
         }

@@ -20,8 +20,8 @@ final class ChannelEraser: Sendable {
     var written: Instant
   }
 
-  private let authority: Authority
-  private var node: NodeContext { authority.node }
+  private let tokenHost: TokenHost
+  private var node: NodeContext { tokenHost.node }
   private let request: ClusterEraseRequest
   private let tenant: TenantID
   private let page = Guarded(ClusterEraseResponse())
@@ -31,34 +31,34 @@ final class ChannelEraser: Sendable {
   private let done: @Sendable (Result<ClusterEraseResponse, Fault>) -> Void
 
   init(
-    _ authority: Authority, _ request: ClusterEraseRequest,
+    _ tokenHost: TokenHost, _ request: ClusterEraseRequest,
     _ done: @escaping @Sendable (Result<ClusterEraseResponse, Fault>) -> Void
   ) {
-    self.authority = authority
+    self.tokenHost = tokenHost
     self.request = request
     self.done = done
     tenant = TenantID(org: request.tenant)
   }
 
   /// Before the node listens for others.
-  static func serve(for authority: Authority, on host: ClusterHost) {
-    host.calls.serve(ClusterService.erase) { [unowned authority] request, from, reply in
+  static func serve(for tokenHost: TokenHost, on host: ClusterHost) {
+    host.calls.serve(ClusterService.erase) { [unowned tokenHost] request, from, reply in
       guard isOrgName(request.tenant)
       else { return reply(.failure(Fault(.badRequest, "an erasure requires a tenant's name"))) }
-      guard authority.cluster?.owner(TenantID(org: request.tenant)) == from else {
+      guard tokenHost.cluster?.owner(TenantID(org: request.tenant)) == from else {
         return reply(.failure(Fault(.unavailable, "the caller does not own the tenant's slot")))
       }
-      ChannelEraser(authority, request, reply).begin()
+      ChannelEraser(tokenHost, request, reply).begin()
     }
   }
 
   func begin() {
     // An empty or old disk may lack channels that come back.
     if let why = node.readiness.withheld { return done(.failure(Fault(.unavailable, why))) }
-    guard authority.plane.awaitingElection.value.isEmpty else {
+    guard tokenHost.plane.awaitingElection.value.isEmpty else {
       return done(.failure(Fault(.unavailable, "slots of the node await their election")))
     }
-    guard authority.plane.shards[0].ended.tenants.contains(tenant) else {
+    guard tokenHost.plane.shards[0].ended.tenants.contains(tenant) else {
       return done(.failure(Fault(.unavailable, "the deletion has not reached the node")))
     }
     page.value = ClusterEraseResponse(
@@ -68,7 +68,7 @@ final class ChannelEraser: Sendable {
         let channels = try read(from: store)
         let left = CountDown(channels.count + 1) { [self] in finish() }
         for channel in channels {
-          let shard = authority.plane.shard(of: channel.id)
+          let shard = tokenHost.plane.shard(of: channel.id)
           shard.loop.post { [self] in erase(channel, at: shard, left) }
         }
         left.step()
@@ -79,7 +79,7 @@ final class ChannelEraser: Sendable {
     }
   }
 
-  private var revision: UInt64 { authority.host?.map.value.revision ?? 0 }
+  private var revision: UInt64 { tokenHost.host?.map.value.revision ?? 0 }
 
   /// Blocks on the disk.
   private func read(from store: Store) throws(Fault) -> [Stored] {
@@ -110,7 +110,7 @@ final class ChannelEraser: Sendable {
     if let routes = shard.far?.routes, routes.route(of: stored.id.slot, for: .sessions) != .here {
       // During a hand-over or a failover, no node may count the channel as its own.
       let slot = stored.id.slot
-      let map = authority.host?.map.value
+      let map = tokenHost.host?.map.value
       if routes.owns(slot) || map?.owner(of: slot) == routes.own || map?.move(of: slot) != nil {
         failure.value = Fault(.unavailable, "a channel moves to another node")
       }
@@ -142,7 +142,7 @@ final class ChannelEraser: Sendable {
     let left = CountDown(node.shardCount) { [self] in
       node.loops[0].post { [self] in deleteUsage() }
     }
-    authority.plane.eachShard { [tenant] shard in
+    tokenHost.plane.eachShard { [tenant] shard in
       shard.engine.forgetUsage(of: tenant)
       shard.usageMeter.reset(tenant)
       left.step()
@@ -150,7 +150,7 @@ final class ChannelEraser: Sendable {
   }
 
   private func deleteUsage() {
-    authority.cluster?.usage.forget(tenant)
+    tokenHost.cluster?.usage.forget(tenant)
     var set = WriteSet()
     TokenRows.deleteUsage(of: tenant, into: &set)
     // The sync covers the channels' deletions too: a power cut must not bring them back once the name is free.

@@ -15,8 +15,8 @@ package final class LimitKeeper: @unchecked Sendable {
   private static let pageEntries = 16_384
   private static let pageBytes = 1 << 20
 
-  private unowned let authority: Authority
-  private var node: NodeContext { authority.node }
+  private unowned let tokenHost: TokenHost
+  private var node: NodeContext { tokenHost.node }
   private let loop: EventLoop
   private let own: NodeID
   private let scanner: StorageScanner
@@ -28,13 +28,13 @@ package final class LimitKeeper: @unchecked Sendable {
   private var retaining: [OrgHash: TenantLimits] = [:]
 
   /// Before the node listens for others.
-  package init(_ authority: Authority) {
-    self.authority = authority
-    loop = authority.loop
-    own = authority.host?.own ?? .none
-    scanner = StorageScanner(authority)
+  package init(_ tokenHost: TokenHost) {
+    self.tokenHost = tokenHost
+    loop = tokenHost.loop
+    own = tokenHost.host?.own ?? .none
+    scanner = StorageScanner(tokenHost)
     board = LimitBoard(own: own, run: Random.uint64())
-    authority.host?.calls.serve(ClusterService.limits) { [unowned self] request, _, reply in
+    tokenHost.host?.calls.serve(ClusterService.limits) { [unowned self] request, _, reply in
       reply(.success(page(request)))
     }
   }
@@ -46,11 +46,11 @@ package final class LimitKeeper: @unchecked Sendable {
     board.limits(componentHash(org), at: owner(TenantID(org: org)))
   }
 
-  private func owner(_ tenant: TenantID) -> NodeID { authority.cluster?.owner(tenant) ?? own }
+  private func owner(_ tenant: TenantID) -> NodeID { tokenHost.cluster?.owner(tenant) ?? own }
 
   /// Once a second.
   func tick() {
-    if let cluster = authority.host {
+    if let cluster = tokenHost.host {
       let owners = cluster.owners
       let map = cluster.map.value
       let slots = Dictionary(uniqueKeysWithValues: owners.map { ($0, map.load(of: $0).owned) })
@@ -63,10 +63,10 @@ package final class LimitKeeper: @unchecked Sendable {
 
   /// Decides by the latest figures of this node. Also between ticks: under heavy traffic, and after a change of limits.
   func review() {
-    let revision = authority.accounts.limitsRevision
+    let revision = tokenHost.accounts.limitsRevision
     if revision != limitsRevision {
       limitsRevision = revision
-      let tenants = authority.accounts.limitedTenants
+      let tenants = tokenHost.accounts.limitedTenants
       reportPaused(tenants.filter(\.limits.isRetentionPaused).map(\.org))
       let limited = tenants.map { org, limits in
         (componentHash(org), LimitBoard.Limited(TenantID(org: org), limits))
@@ -74,16 +74,16 @@ package final class LimitKeeper: @unchecked Sendable {
       board.setOwn(limits: Dictionary(limited) { first, _ in first })
     }
     board.setOwn(stored: node.storage.value.stored)
-    authority.host?.news.publish(place(in: own).encoded(), of: .limits)
+    tokenHost.host?.news.publish(place(in: own).encoded(), of: .limits)
     let next = board.decide(at: loop.now.monotonic, owner: owner)
     if next.full != full {
       full = next.full
-      authority.plane.eachShard { [full] in $0.engine.receiveFull(full) }
+      tokenHost.plane.eachShard { [full] in $0.engine.receiveFull(full) }
     }
     if next.retaining != retaining {
       retaining = next.retaining
       let rules = retaining.mapValues { OrgRetention($0) }
-      authority.plane.eachShard { $0.engine.receiveRetention(rules) }
+      tokenHost.plane.eachShard { $0.engine.receiveRetention(rules) }
       scanner.receive(rules)
     }
   }
@@ -119,7 +119,7 @@ package final class LimitKeeper: @unchecked Sendable {
   }
 
   private func read(_ peer: NodeID) {
-    guard let cluster = authority.host, !reading.contains(peer) else { return }
+    guard let cluster = tokenHost.host, !reading.contains(peer) else { return }
     let request = place(in: peer)
     guard let poll = cluster.news.poll(.limits, of: peer, request: request.encoded()) else {
       // The heartbeat stands for an empty page, which keeps the node's rules of retention alive.
@@ -132,7 +132,7 @@ package final class LimitKeeper: @unchecked Sendable {
       // The next tick asks again. An older node has no limits, and its bytes are not counted.
       guard let page = try? result.get(),
         board.tables(of: peer).run == request.run,
-        board.tables(of: peer).stored.revision == request.storedAfter, !authority.plane.isSealed
+        board.tables(of: peer).stored.revision == request.storedAfter, !tokenHost.plane.isSealed
       else { return }
       take(page, from: peer)
       if page.run == request.run, page.limits.isEmpty, page.stored.isEmpty {
@@ -150,7 +150,7 @@ package final class LimitKeeper: @unchecked Sendable {
           key: $0.orgHash, revision: $0.revision, value: .init(TenantID($0.tenant), limits))
       },
       stored: page.stored.map { .init(key: $0.orgHash, revision: $0.revision, value: $0.bytes) },
-      run: page.run, from: peer, slots: authority.host?.map.value.load(of: peer).owned ?? 0,
+      run: page.run, from: peer, slots: tokenHost.host?.map.value.load(of: peer).owned ?? 0,
       at: loop.now.monotonic)
   }
 

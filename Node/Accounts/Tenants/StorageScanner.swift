@@ -25,8 +25,8 @@ final class StorageScanner: @unchecked Sendable {
     var queues: [(id: ChannelID, name: QueueName)] = []
   }
 
-  private unowned let authority: Authority
-  private var node: NodeContext { authority.node }
+  private unowned let tokenHost: TokenHost
+  private var node: NodeContext { tokenHost.node }
   private let loop: EventLoop
   private let nodeRetention: Retention
   private var rules: [OrgHash: OrgRetention] = [:]
@@ -44,10 +44,10 @@ final class StorageScanner: @unchecked Sendable {
   /// The name row up to which retention has been offered channels.
   private var cursor: [UInt8] = []
 
-  init(_ authority: Authority) {
-    self.authority = authority
-    loop = authority.loop
-    nodeRetention = authority.node.settings.engineSettings.retention
+  init(_ tokenHost: TokenHost) {
+    self.tokenHost = tokenHost
+    loop = tokenHost.loop
+    nodeRetention = tokenHost.node.settings.engineSettings.retention
   }
 
   func receive(_ rules: [OrgHash: OrgRetention]) {
@@ -57,7 +57,7 @@ final class StorageScanner: @unchecked Sendable {
 
   func tick() {
     planPoll()
-    let routes = authority.plane.links?.routes
+    let routes = tokenHost.plane.links?.routes
     // Not by the map's revision: a slot that fails over is opened some time after the map.
     let owned = (0..<UInt16(routes?.map?.slotCount ?? 0)).filter { routes!.owns($0) }
     let isUrgent = scanned != owned
@@ -94,18 +94,18 @@ final class StorageScanner: @unchecked Sendable {
     pollsLeft -= 1
     loop.schedule(after: Self.startPoll) { [self] in
       isPollPlanned = false
-      if !authority.plane.isSealed { tick() }
+      if !tokenHost.plane.isSealed { tick() }
     }
   }
 
   /// Requires that the queues of the `scanned` slots have been given to the shards.
   private func endStartIfCovered() {
     guard isStarting, let scanned else { return }
-    if let cluster = authority.host, scanned.count < cluster.map.value.load(of: cluster.own).owned {
+    if let cluster = tokenHost.host, scanned.count < cluster.map.value.load(of: cluster.own).owned {
       return
     }
     isStarting = false
-    authority.plane.eachShard { $0.queues.reportWhenLoaded() }
+    tokenHost.plane.eachShard { $0.queues.reportWhenLoaded() }
   }
 
   /// Blocks on the disk.
@@ -118,8 +118,8 @@ final class StorageScanner: @unchecked Sendable {
       let (key, value) = unsafe ([UInt8](key), [UInt8](value))
       guard key.count == 17, let head = try? HeadRow(decoding: value) else { return true }
       let id = SlotRows.channel(key)
-      if head.bytesKept > 0, routes?.owns(id.slot) != false {
-        sizes[id] = (head.bytesKept, head.last + 1 - head.oldest)
+      if head.bytesStored > 0, routes?.owns(id.slot) != false {
+        sizes[id] = (head.bytesStored, head.last + 1 - head.oldest)
       }
       return true
     }
@@ -135,8 +135,9 @@ final class StorageScanner: @unchecked Sendable {
         found.queues.append((id, queue))
         return true
       }
-      let kept = rules[org]?.of(name, within: nodeRetention) ?? nodeRetention
-      if found.due.count < Self.loads, kept.mayDrop(bytes: size.bytes, messages: size.messages),
+      let retention = rules[org]?.of(name, within: nodeRetention) ?? nodeRetention
+      if found.due.count < Self.loads,
+        retention.mayDrop(bytes: size.bytes, messages: size.messages),
         cursor.lexicographicallyPrecedes(StateKind.prefix(StateKind.name, id))
       {
         found.due.append((id, name))
@@ -149,7 +150,7 @@ final class StorageScanner: @unchecked Sendable {
   private func finish(_ result: Result<Scan, Fault>, _ duration: Interval) {
     isScanning = false
     last = (loop.now.monotonic, duration)
-    if authority.plane.isSealed { return }
+    if tokenHost.plane.isSealed { return }
     switch result {
     case .failure(let fault):
       node.log.warn("cannot measure the bytes that tenants store", ["why": .of(fault)])
@@ -159,14 +160,14 @@ final class StorageScanner: @unchecked Sendable {
       failures = 0
       let isCut = scan.due.count == Self.loads
       cursor = isCut ? StateKind.prefix(StateKind.name, scan.due[Self.loads - 1].id) : []
-      authority.limitKeeper?.review()
+      tokenHost.limitKeeper?.review()
       for (id, name) in scan.queues {
-        let shard = authority.plane.shard(of: id)
+        let shard = tokenHost.plane.shard(of: id)
         shard.loop.post { shard.queues.load(name) }
       }
       endStartIfCovered()
       for (id, name) in scan.due {
-        let shard = authority.plane.shard(of: id)
+        let shard = tokenHost.plane.shard(of: id)
         shard.loop.post { shard.applyRetention(to: name, id) }
       }
     }

@@ -35,16 +35,16 @@ package final class TenantEraser: @unchecked Sendable {
     var revision: UInt64 = 0
   }
 
-  private unowned let authority: Authority
-  private var node: NodeContext { authority.node }
+  private unowned let tokenHost: TokenHost
+  private var node: NodeContext { tokenHost.node }
   private let loop: EventLoop
   /// Each has exactly one call or timer outstanding.
   private var runs: [TenantID: Run] = [:]
   private var stalls: [TenantID: Fault] = [:]
 
-  package init(_ authority: Authority) {
-    self.authority = authority
-    loop = authority.loop
+  package init(_ tokenHost: TokenHost) {
+    self.tokenHost = tokenHost
+    loop = tokenHost.loop
   }
 
   /// A tenant was deleted just now. `done` gets its view once the erasure has ended, or after `ErasureLimits.answer`.
@@ -57,7 +57,7 @@ package final class TenantEraser: @unchecked Sendable {
   private func wait(_ view: TenantView, until end: Instant, _ back: LoopBound<(TenantView) -> Void>)
   {
     loop.schedule(after: .milliseconds(20)) { [self] in
-      let latest = authority.accounts.deleted(view.id, at: loop.now) ?? view
+      let latest = tokenHost.accounts.deleted(view.id, at: loop.now) ?? view
       guard case .pending = latest.erasure, loop.now.monotonic < end else {
         return back.value(latest)
       }
@@ -67,7 +67,7 @@ package final class TenantEraser: @unchecked Sendable {
 
   /// Once a second: starts what is pending, and reports what is stalled to `posthouse check`.
   func tick() {
-    for tenant in authority.accounts.pendingErasures
+    for tenant in tokenHost.accounts.pendingErasures
     where runs[tenant] == nil && runs.count < ErasureLimits.tenants {
       beginPass(tenant)
     }
@@ -82,9 +82,9 @@ package final class TenantEraser: @unchecked Sendable {
 
   /// The tenant's erasure, if it is this node's to run. Otherwise the run is forgotten.
   private func pending(_ tenant: TenantID) -> (org: String, cutoff: Instant)? {
-    if !authority.plane.isSealed, node.readiness.withheld == nil,
-      authority.cluster?.owns(tenant) != false,
-      let found = authority.accounts.pendingErasure(of: tenant)
+    if !tokenHost.plane.isSealed, node.readiness.withheld == nil,
+      tokenHost.cluster?.owns(tenant) != false,
+      let found = tokenHost.accounts.pendingErasure(of: tenant)
     {
       return found
     }
@@ -97,15 +97,15 @@ package final class TenantEraser: @unchecked Sendable {
 
   private func beginPass(_ tenant: TenantID) {
     guard let (org, cutoff) = pending(tenant) else { return }
-    let map = authority.host?.map.value
-    let own = authority.host?.own ?? .none
+    let map = tokenHost.host?.map.value
+    let own = tokenHost.host?.own ?? .none
     let others = map?.nodes.filter { $0.state != .gone && $0.id != own }.map(\.id) ?? []
     runs[tenant] = Run(
       org: org, pass: ErasurePass(cutoff: cutoff), nodes: others + [own],
       revision: map?.revision ?? 0)
     // A failover undoes a deletion that has no quorum, and the tenant would come back without its channels.
-    guard let copies = node.awaitedCopies else { return ask(tenant, after: "") }
-    copies.confirm([tenant.slot], at: authority.lastWrite) { [self] fault in
+    guard let quorum = node.awaitedQuorum else { return ask(tenant, after: "") }
+    quorum.confirm([tenant.slot], at: tokenHost.lastWrite) { [self] fault in
       loop.post { [self] in
         if let fault { fail(tenant, fault) } else { ask(tenant, after: "") }
       }
@@ -117,8 +117,8 @@ package final class TenantEraser: @unchecked Sendable {
     guard let peer = run.nodes.last else { return endPass(tenant, run) }
     let request = ClusterEraseRequest(
       tenant: run.org, cutoffUnixNs: run.pass.cutoff.nanoseconds, after: after)
-    guard let cluster = authority.host, peer != cluster.own else {
-      return ChannelEraser(authority, request) { [self] in receive($0, from: peer, tenant) }.begin()
+    guard let cluster = tokenHost.host, peer != cluster.own else {
+      return ChannelEraser(tokenHost, request) { [self] in receive($0, from: peer, tenant) }.begin()
     }
     cluster.calls.call(
       peer, ClusterService.erase, request, timeout: ErasureLimits.page, on: loop
@@ -131,11 +131,11 @@ package final class TenantEraser: @unchecked Sendable {
     _ result: Result<ClusterEraseResponse, Fault>, from peer: NodeID, _ tenant: TenantID
   ) {
     guard var run = runs[tenant] else { invariantFailure("a page without an erasure") }
-    let name = authority.host?.map.value.node(peer)?.name ?? node.settings.nodeName
+    let name = tokenHost.host?.map.value.node(peer)?.name ?? node.settings.nodeName
     var next = ""
     switch result {
     case .success(let page):
-      authority.receiveErased(channels: Int(clamping: page.erased), of: tenant)
+      tokenHost.receiveErased(channels: Int(clamping: page.erased), of: tenant)
       run.pass.add(page, revision: run.revision)
       next = page.next
       if run.pass.cutoff - Instant(nanoseconds: max(0, page.wallUnixNs)) > ErasureLimits.clockLag {
@@ -143,7 +143,7 @@ package final class TenantEraser: @unchecked Sendable {
       }
     case .failure(let fault):
       // A node without slots has only replicas, which follow their owners when it is back.
-      guard authority.host?.owners.contains(peer) == false else {
+      guard tokenHost.host?.owners.contains(peer) == false else {
         let why = fault.code == .unimplemented ? "it runs an older version" : "\(fault)"
         return fail(tenant, Fault(fault.code, "\(name): \(why)"))
       }
@@ -155,7 +155,7 @@ package final class TenantEraser: @unchecked Sendable {
 
   private func endPass(_ tenant: TenantID, _ run: Run) {
     stalls[tenant] = nil
-    authority.receive(run.pass, of: tenant)
+    tokenHost.receive(run.pass, of: tenant)
     loop.schedule(after: ErasureLimits.pause) { [self] in beginPass(tenant) }
   }
 

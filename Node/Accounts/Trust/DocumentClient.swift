@@ -15,7 +15,7 @@ final class DocumentClient: Sendable {
 
   /// `read` runs on the client's thread, `done` on the home loop. A refusal of the bearer is `forbidden`.
   func get<Value: Sendable>(
-    _ url: String, trusting authorities: [[UInt8]], bearer: String? = nil,
+    _ url: String, trusting caCertificates: [[UInt8]], bearer: String? = nil,
     most: Int = TrustLimits.documentBytes,
     reading read: @escaping @Sendable ([UInt8]) throws(Fault) -> Value,
     _ done: @escaping @Sendable (Result<Value, Fault>) -> Void
@@ -28,7 +28,7 @@ final class DocumentClient: Sendable {
       "GET", address, headers: credential + [("user-agent", "posthouse/\(PosthouseVersion.text)")],
       timeout: Self.timeout,
       answerBytes: most)
-    request.authorities = authorities
+    request.caCertificates = caCertificates
     client.call(request) { [home] result in
       let value = Result { () throws(Fault) in
         let answer = try result.mapError { Fault(.unavailable, "\(url): \($0)") }.get()
@@ -47,10 +47,10 @@ final class DocumentClient: Sendable {
 
   /// Both closures run on the home loop; `fail` also gets what `use` throws.
   func get(
-    _ url: String, trusting authorities: [[UInt8]], or fail: @escaping @Sendable (Fault) -> Void,
+    _ url: String, trusting caCertificates: [[UInt8]], or fail: @escaping @Sendable (Fault) -> Void,
     _ use: @escaping @Sendable ([UInt8]) throws(Fault) -> Void
   ) {
-    get(url, trusting: authorities, reading: { $0 }) { body in
+    get(url, trusting: caCertificates, reading: { $0 }) { body in
       do throws(Fault) { try use(body.get()) } catch { fail(error) }
     }
   }

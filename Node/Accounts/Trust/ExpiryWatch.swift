@@ -22,7 +22,7 @@ struct ExpiryWatch: Sendable {
       return
     }
     let request = TokenRequest(.admin(actor: "stream"), .trust(.checkRenewal(token)))
-    gate.authority.submit(request, from: shard.loop) { result in
+    gate.tokenHost.submit(request, from: shard.loop) { result in
       if case .success(.trust(.expiresUnix(let later))) = result, later > expiry {
         return watch(until: later)
       }

@@ -23,7 +23,7 @@ package final class KeyFetcher: @unchecked Sendable {
     var urlIndex = 0
   }
 
-  private unowned let authority: Authority
+  private unowned let tokenHost: TokenHost
   private let loop: EventLoop
   private let web: DocumentClient
   private let allowed: AllowedUrls
@@ -31,12 +31,12 @@ package final class KeyFetcher: @unchecked Sendable {
   private var states: [RecordAddress: State] = [:]
 
   /// Before the catalogue starts.
-  package init(_ authority: Authority, catalogue: CatalogueHost) {
-    self.authority = authority
-    loop = authority.loop
+  package init(_ tokenHost: TokenHost, catalogue: CatalogueHost) {
+    self.tokenHost = tokenHost
+    loop = tokenHost.loop
     web = DocumentClient(answeringOn: loop)
-    allowed = AllowedUrls(authority.node.settings.allowedIssuers)
-    importer = SkillImporter(authority, web: web, catalogue: catalogue)
+    allowed = AllowedUrls(tokenHost.node.settings.allowedIssuers)
+    importer = SkillImporter(tokenHost, web: web, catalogue: catalogue)
   }
 
   package func stop() { web.close() }
@@ -45,13 +45,13 @@ package final class KeyFetcher: @unchecked Sendable {
   func tick() {
     states = states.filter { !$0.value.schedule.isSpent(at: loop.now.monotonic) }
     importer.publish()
-    for origin in authority.accounts.peerOrigins { fetch(origin) }
+    for origin in tokenHost.accounts.peerOrigins { fetch(origin) }
   }
 
   /// Holds a request whose keys have to be fetched first, and calls `resume` once. False: it can be decided at once.
   func holds(_ request: TokenRequest, _ resume: @escaping () -> Void) -> Bool {
     loop.assertCurrent()
-    guard let (origin, hasKey) = authority.accounts.origin(for: request, at: loop.now) else {
+    guard let (origin, hasKey) = tokenHost.accounts.origin(for: request, at: loop.now) else {
       return false
     }
     let address = origin.address
@@ -72,7 +72,7 @@ package final class KeyFetcher: @unchecked Sendable {
   }
 
   private func release(_ address: RecordAddress, _ result: Result<[TrustExport], Fault>) {
-    authority.receive(result, from: address)
+    tokenHost.receive(result, from: address)
     loop.cancel(states[address]!.timer)
     for resume in exchange(&states[address]!.waiting, with: []) { resume() }
   }
@@ -98,10 +98,10 @@ package final class KeyFetcher: @unchecked Sendable {
   ) {
     let hadFailed = states[address]!.schedule.hasFailed
     if let fault = result.fault, !hadFailed {
-      authority.node.log.warn(
+      tokenHost.node.log.warn(
         "cannot fetch from an issuer or peer", ["name": .of(name), "why": .of(fault)])
     } else if hadFailed, result.fault == nil {
-      authority.node.log.info("an issuer or peer answers again", ["name": .of(name)])
+      tokenHost.node.log.info("an issuer or peer answers again", ["name": .of(name)])
     }
     states[address]!.schedule.end(hasFailed: result.fault != nil, at: loop.now.monotonic)
     release(address, result)
@@ -139,7 +139,7 @@ package final class KeyFetcher: @unchecked Sendable {
 
   /// Writes one line for each key, and counts those beyond `mostLogged`.
   func log(_ skipped: [TrustSkippedKey], of issuer: String) {
-    let log = authority.node.log
+    let log = tokenHost.node.log
     if skipped.count > Self.mostLogged {
       log.warn(
         "many keys of an issuer are skipped: `posthouse issuer ls` lists all",
@@ -157,7 +157,7 @@ package final class KeyFetcher: @unchecked Sendable {
   private func store(
     _ request: TrustRequest.Kind, or done: @escaping Done, then next: @escaping () -> Void
   ) {
-    authority.submit(TokenRequest(.admin(actor: "node"), .trust(request))) {
+    tokenHost.submit(TokenRequest(.admin(actor: "node"), .trust(request))) {
       if let fault = $0.fault { done(.failure(fault)) } else { next() }
     }
   }
@@ -181,7 +181,7 @@ package final class KeyFetcher: @unchecked Sendable {
       let text = JsonValue(parsing: body)?["card"]?.text ?? ""
       let shown = try TrustCard(text: text)
       let renewed = try card.renewed(by: shown)
-      authority.receiveClock(of: shown, asked: asked)
+      tokenHost.receiveClock(of: shown, asked: asked)
       if renewed == card {
         return importer.poll(address, at: url, next)
       }

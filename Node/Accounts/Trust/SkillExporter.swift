@@ -10,7 +10,7 @@ import TrustMessages
 package final class SkillExporter: @unchecked Sendable {
   private typealias Done = @Sendable (Result<TrustCatalogPage, Fault>) -> Void
 
-  private unowned let authority: Authority
+  private unowned let tokenHost: TokenHost
   private let catalogue: CatalogueHost
   /// By peer, on the catalogue's loop.
   @LoopBound private var feeds: [String: ExportFeed]
@@ -19,8 +19,8 @@ package final class SkillExporter: @unchecked Sendable {
   private var polls = PeerRequests(limit: PeerCatalogLimits.polls)
   private var schemaFetches = PeerRequests(limit: PeerCatalogLimits.schemaFetches)
 
-  package init(_ authority: Authority, catalogue: CatalogueHost) {
-    self.authority = authority
+  package init(_ tokenHost: TokenHost, catalogue: CatalogueHost) {
+    self.tokenHost = tokenHost
     self.catalogue = catalogue
     _feeds = LoopBound([:], on: catalogue.loop)
   }
@@ -28,14 +28,14 @@ package final class SkillExporter: @unchecked Sendable {
   /// Drops the feeds of peers that were removed, or whose accounts have moved. Once a second.
   func tick() {
     if readers.isEmpty { return }
-    for peer in readers.subtracting(authority.accounts.peerOrigins.compactMap(\.card?.name)) {
+    for peer in readers.subtracting(tokenHost.accounts.peerOrigins.compactMap(\.card?.name)) {
       readers.remove(peer)
       catalogue.loop.post { [self] in feeds[peer] = nil }
     }
   }
 
   /// Wraps the reply to a poll.
-  func completing(_ query: TrustCatalogQuery, _ reply: @escaping Authority.Reply) -> Authority.Reply
+  func completing(_ query: TrustCatalogQuery, _ reply: @escaping TokenHost.Reply) -> TokenHost.Reply
   {
     { [self] result in
       guard case .success(.trust(.catalog(let page))) = result else { return reply(result) }
@@ -50,7 +50,7 @@ package final class SkillExporter: @unchecked Sendable {
         return reply(.failure(error))
       }
       readers.insert(page.peer)
-      let home = authority.loop
+      let home = tokenHost.loop
       let back = LoopBound(Optional(reply), on: home)
       let done: Done = { [self] result in
         home.post { [self] in

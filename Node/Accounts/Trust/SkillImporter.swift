@@ -20,7 +20,7 @@ final class SkillImporter: @unchecked Sendable {
     var warnedAt: Instant?
   }
 
-  private unowned let authority: Authority
+  private unowned let tokenHost: TokenHost
   private let loop: EventLoop
   private let web: DocumentClient
   private let catalogue: CatalogueHost
@@ -32,11 +32,11 @@ final class SkillImporter: @unchecked Sendable {
   private var isPublishing = false
   private var isStale = false
 
-  init(_ authority: Authority, web: DocumentClient, catalogue: CatalogueHost) {
-    self.authority = authority
+  init(_ tokenHost: TokenHost, web: DocumentClient, catalogue: CatalogueHost) {
+    self.tokenHost = tokenHost
     self.web = web
     self.catalogue = catalogue
-    loop = authority.loop
+    loop = tokenHost.loop
     catalogue.fetchPeerSchemas = { [weak self, home = catalogue.loop] item, done in
       guard let self else { return done(.failure(Fault(.draining))) }
       let back = LoopBound(Optional(done), on: home)
@@ -56,7 +56,7 @@ final class SkillImporter: @unchecked Sendable {
     // A release waits too, or the rest of the round would claim items after it.
     isStale = isPublishing
     if isStale { return }
-    guard authority.cluster?.serves(.federation) ?? true else {
+    guard tokenHost.cluster?.serves(.federation) ?? true else {
       if exchange(&isImporting, with: false) {
         catalogue.loop.post { [catalogue] in catalogue.releaseImports() }
       }
@@ -90,7 +90,7 @@ final class SkillImporter: @unchecked Sendable {
   private func followAccounts() {
     loop.assertCurrent()
     let known = exchange(&sources, with: [:])
-    for origin in authority.accounts.peerOrigins {
+    for origin in tokenHost.accounts.peerOrigins {
       guard let card = origin.card else { continue }
       var source =
         known[origin.address]
@@ -143,7 +143,7 @@ final class SkillImporter: @unchecked Sendable {
     guard let first = invalid.first, let source = sources[peer] else { return }
     if let last = source.warnedAt, loop.now.monotonic - last < .minutes(1) { return }
     sources[peer]!.warnedAt = loop.now.monotonic
-    authority.node.log.warn(
+    tokenHost.node.log.warn(
       "cannot import a peer's skills: their records are invalid",
       [
         "peer": .of(source.card.name), "skills": .of(invalid.count), "first": .of(first.skill),
@@ -175,7 +175,7 @@ final class SkillImporter: @unchecked Sendable {
     do throws(Fault) {
       web.get(
         "\(url)/v1/catalog?\(query)", trusting: card.authorities,
-        bearer: try authority.accounts.catalogToken(for: card.name, at: loop.now), most: most,
+        bearer: try tokenHost.accounts.catalogToken(for: card.name, at: loop.now), most: most,
         reading: { body throws(Fault) in try TrustCatalogPage(json: body, of: card.name) }, done)
     } catch {
       done(.failure(error))

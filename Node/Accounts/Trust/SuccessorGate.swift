@@ -15,20 +15,20 @@ final class SuccessorGate: @unchecked Sendable {
     var waiting: [(Bool) -> Void]
   }
 
-  private unowned let authority: Authority
+  private unowned let tokenHost: TokenHost
   /// By peer. Each has one at a time, as a withdrawal holds up the changes of all tenants.
   private var rounds: [String: Round] = [:]
   /// When the pause of each peer ends, monotonic.
   private var pauses: [String: Instant] = [:]
 
-  init(_ authority: Authority) { self.authority = authority }
+  init(_ tokenHost: TokenHost) { self.tokenHost = tokenHost }
 
   /// Wraps the reply to an exchange, so that it gets a token or a refusal.
-  func guarding(_ request: TokenRequest, _ reply: @escaping Authority.Reply) -> Authority.Reply {
+  func guarding(_ request: TokenRequest, _ reply: @escaping TokenHost.Reply) -> TokenHost.Reply {
     { [self] result in
       guard case .success(.trust(.successor(let successor))) = result else { return reply(result) }
       admit(successor) { [self] isAdmitted in
-        if isAdmitted { return authority.submit(request, reply) }
+        if isAdmitted { return tokenHost.submit(request, reply) }
         let why = "the grants of an earlier tenant \(successor.tenant) are still being withdrawn"
         reply(.failure(Fault(.unavailable, why)))
       }
@@ -36,9 +36,9 @@ final class SuccessorGate: @unchecked Sendable {
   }
 
   private func admit(_ successor: TrustSuccessor, _ done: @escaping (Bool) -> Void) {
-    authority.loop.assertCurrent()
+    tokenHost.loop.assertCurrent()
     // A late answer must not start another withdrawal: the tenant may have joined channels since.
-    guard authority.accounts.isWaiting(successor) else { return done(true) }
+    guard tokenHost.accounts.isWaiting(successor) else { return done(true) }
     let peer = accountName(of: successor.tenant)
     if let round = rounds[peer] {
       guard round.successor == successor, round.waiting.count < Self.mostWaiting else {
@@ -47,9 +47,9 @@ final class SuccessorGate: @unchecked Sendable {
       return rounds[peer]!.waiting.append(done)
     }
     rounds[peer] = Round(successor: successor, waiting: [done])
-    let now = authority.loop.now.monotonic
+    let now = tokenHost.loop.now.monotonic
     pauses = pauses.filter { $0.value > now }
-    authority.loop.schedule(after: (pauses[peer] ?? now) - now) { [self] in
+    tokenHost.loop.schedule(after: (pauses[peer] ?? now) - now) { [self] in
       withdraw(successor, of: peer)
     }
   }
@@ -61,15 +61,15 @@ final class SuccessorGate: @unchecked Sendable {
     }
   }
 
-  private func ask(_ request: TrustRequest.Kind, _ reply: @escaping Authority.Reply) {
-    authority.submit(TokenRequest(.admin(actor: "node"), .trust(request)), reply)
+  private func ask(_ request: TrustRequest.Kind, _ reply: @escaping TokenHost.Reply) {
+    tokenHost.submit(TokenRequest(.admin(actor: "node"), .trust(request)), reply)
   }
 
   private func finish(_ peer: String, _ fault: Fault?) {
     guard let round = rounds.removeValue(forKey: peer) else { return }
-    pauses[peer] = authority.loop.now.monotonic + Self.pause
+    pauses[peer] = tokenHost.loop.now.monotonic + Self.pause
     if let fault {
-      authority.node.log.warn(
+      tokenHost.node.log.warn(
         "cannot withdraw the grants of a peer's deleted tenant: every node must be up and upgraded",
         ["tenant": .of(round.successor.tenant), "why": .of(fault)])
     }

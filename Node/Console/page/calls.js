@@ -165,6 +165,6 @@ export class CallView {
         ` · ${plural(call.attempts, "attempt")}, waited ${duration(call.waited_ms)}, ran ${duration(call.ran_ms)}`),
       timeline(call)));
     const absent = "No call with this id was found. The history is bounded, and a node that restarts loses it.";
-    return card("call", "Timeline", "UTC", this.#lookup.notice(body?.missing), ...calls, body && !calls.length ? note(absent) : "");
+    return card("call", "Timeline", "UTC", this.#lookup.statusNote(body?.missing), ...calls, body && !calls.length ? note(absent) : "");
   }
 }

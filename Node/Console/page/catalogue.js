@@ -147,7 +147,7 @@ export class CatalogueView {
       html("button", { "data-action": label.toLowerCase(), "aria-disabled": `${!isPossible}` }, label);
     const range = rows.length && isCurrent ? `${count(this.#offset + 1)}–${count(this.#offset + rows.length)}` : "";
     const pager = html("p", { class: "pager" }, range, turn("Previous", this.#trail.length), turn("Next", body?.next_page_token));
-    return card("catalogue", "Catalogue", isSearch ? "best matches first" : "by name", this.#results.notice(),
+    return card("catalogue", "Catalogue", isSearch ? "best matches first" : "by name", this.#results.statusNote(),
       rows.length ? wholeTable(HEADINGS, rows) : note(body ? empty : ""),
       this.#trail.length || body?.next_page_token ? pager : "");
   }

@@ -28,8 +28,8 @@ export function trend(values, label) {
 }
 
 /**
- * Draws one arc for each node, as long as its share of the slots, and inside it the share of whole copies.
- * @param {{name: string, share: number, tone: string, whole: number | null}[]} parts
+ * Draws one arc for each node, as long as its share of the slots, and inside it the share of replicas in sync.
+ * @param {{name: string, share: number, tone: string, inSync: number | null}[]} parts
  * @param {string} figure @param {string} caption
  */
 export function ring(parts, figure, caption) {
@@ -41,13 +41,13 @@ export function ring(parts, figure, caption) {
     }, svg("title", {}, title));
   const shapes = [];
   let from = 0;
-  for (const { name, share, tone, whole } of parts) {
+  for (const { name, share, tone, inSync } of parts) {
     const length = share - Math.min(0.006, share / 5);
     shapes.push(arc(88, 22, from, length, tone, name));
-    if (whole !== null) {
-      const title = `${name}: ${Math.floor(100 * whole)}% of copies are whole`;
-      if (whole < 1) shapes.push(arc(70, 5, from, length, "warning", title));
-      shapes.push(arc(70, 5, from, length * whole, "ok", title));
+    if (inSync !== null) {
+      const title = `${name}: ${Math.floor(100 * inSync)}% of replicas are in sync`;
+      if (inSync < 1) shapes.push(arc(70, 5, from, length, "warning", title));
+      shapes.push(arc(70, 5, from, length * inSync, "ok", title));
     }
     if (share > 0.06) {
       const angle = 2 * Math.PI * (from + share / 2);

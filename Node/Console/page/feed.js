@@ -69,7 +69,7 @@ export class Feed {
    * Says why the data is absent, outdated or incomplete.
    * @param {Missing[]} missing the nodes that have given no answer
    */
-  notice(missing = []) {
+  statusNote(missing = []) {
     const lines = missing.map(({ node, why }) => `The data of ${node} is missing: ${why}.`);
     if (this.error) lines.unshift(this.body ? `${this.error}. The data shown is outdated.` : `${this.error}.`);
     if (lines.length) return html("p", { role: "status", class: "warning" }, lines.join(" "));

@@ -140,9 +140,9 @@ function receive(next) {
   const extended = (values, value) => (value === null ? values : [...values, value].slice(-TREND_SAMPLES));
   memory.rates = extended(memory.rates, total(next, (report) => report.messages_per_second));
   memory.agreeing = extended(memory.agreeing, total(next, (report) => report.gossip && Number(report.gossip.agrees)));
-  const troubles = next.checks.filter((line) => line.result !== "ok");
-  if (troubles.some((line) => line.result === "bad")) showVerdict("bad", plural(troubles.length, "trouble"));
-  else if (troubles.length) showVerdict("warning", plural(troubles.length, "warning"));
+  const problems = next.checks.filter((line) => line.result !== "ok");
+  if (problems.some((line) => line.result === "bad")) showVerdict("bad", plural(problems.length, "problem"));
+  else if (problems.length) showVerdict("warning", plural(problems.length, "warning"));
   else showVerdict("ok", "Healthy");
   say("source", [next.cluster, next.node, `${timeOfDay(next.time_ms)} UTC`].filter(Boolean).join(" · "));
   say("alert", "");

@@ -116,7 +116,7 @@ function about(feed) {
   const record = feed.body;
   if (!record) {
     const unlisted = note("The catalogue has no record of this skill: it is unlisted, or no worker has served it.");
-    return card("about", "About", "", feed.status === 404 ? unlisted : feed.notice());
+    return card("about", "About", "", feed.status === 404 ? unlisted : feed.statusNote());
   }
   /** @param {string} title @param {string[]} texts */
   const folded = (title, ...texts) => (texts.some(Boolean)
@@ -124,7 +124,7 @@ function about(feed) {
     : "");
   const callers = record.callers.includes("*") ? "all tenants" : record.callers.join(", ");
   const facts = [record.version && `version ${record.version}`, callers && `open to ${callers}`];
-  return card("about", "About", facts.filter(Boolean).join(" · "), feed.notice(),
+  return card("about", "About", facts.filter(Boolean).join(" · "), feed.statusNote(),
     record.description ? multiline("p", { class: "prose", dir: "auto" }, record.description) : note("The skill has no description."),
     html("p", { class: "tags" }, ...record.tags.map((tag) => badge("muted", tag))),
     folded("Input schema", record.input_schema), folded("Output schema", record.output_schema),
@@ -185,7 +185,7 @@ export class SkillView {
     const [tone] = condition(body && !error && body.missing.length === 0 ? body.queue : null);
     const content = status === 404
       ? [finding("no such skill", "it has no queue, and no caller has recently asked for it")]
-      : [this.#skill.notice(body?.missing), ...(body ? findings(body.queue) : [])];
+      : [this.#skill.statusNote(body?.missing), ...(body ? findings(body.queue) : [])];
     return html("section", { id: "diagnosis", class: `card ${tone}`, "aria-label": "Diagnosis" }, ...content);
   }
 }

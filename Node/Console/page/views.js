@@ -85,9 +85,9 @@ function health({ checks }) {
   const rows = (result) => checks.filter((line) => line.result === result).map((line) =>
     html("li", {}, badge(result, result), html("strong", {}, line.check),
       html("div", {}, line.found, html("p", { class: "advice" }, ...advice(line.do)))));
-  const [troubles, passed] = [[...rows("bad"), ...rows("warning")], rows("ok")];
-  return card("health", "Health", troubles.length ? "troubles and their remedies" : "no troubles",
-    html("ul", {}, ...troubles),
+  const [problems, passed] = [[...rows("bad"), ...rows("warning")], rows("ok")];
+  return card("health", "Health", problems.length ? "problems and their remedies" : "no problems",
+    html("ul", {}, ...problems),
     html("details", {}, html("summary", {}, `${plural(passed.length, "check")} passed`), html("ul", {}, ...passed)));
 }
 
@@ -97,12 +97,12 @@ function ring({ ring, nodes }) {
   const zones = [...zoneTones(nodes)];
   const parts = zones.flatMap(([zone, tone]) => nodes.filter((node) => place(node) === zone).map((node) => ({
     name: node.name, share: node.slots / ring.slots, tone: isUp(node) ? tone : "bad",
-    whole: node.copies_wanted && isUp(node) ? node.copies_whole / node.copies_wanted : null,
+    inSync: node.copies_wanted && isUp(node) ? node.copies_whole / node.copies_wanted : null,
   })));
   return card("ring", "Ring", `version ${ring.version}, ${plural(ring.replicas, "replica")}`,
     charts.ring(parts, count(ring.slots), "slots"),
-    charts.legend([...zones.map(([zone, tone]) => [tone, zone]), ["bad", "away"]]),
-    charts.legend([["ok", "copies whole"], ["warning", "copies missing"]]));
+    charts.legend([...zones.map(([zone, tone]) => [tone, zone]), ["bad", "down"]]),
+    charts.legend([["ok", "replicas in sync"], ["warning", "out of sync"]]));
 }
 
 /** @param {Member} node */

@@ -13,7 +13,7 @@ package final class Bootstrap: ClusterPart, @unchecked Sendable {
   private(set) var isLearning = false
 
   /// The node has bootstrapped a cluster, or knows whom to ask for one. May be called again.
-  var onSettled: () -> Void = {}
+  var onResolved: () -> Void = {}
 
   private unowned let metadata: MetadataState
   private unowned let roster: Roster
@@ -35,7 +35,7 @@ package final class Bootstrap: ClusterPart, @unchecked Sendable {
 
   /// Waits for a word of others before it bootstraps a cluster.
   func waitToBootstrap() {
-    if roster.host != .none { return onSettled() }
+    if roster.host != .none { return onResolved() }
     if settings.foundAfter.nanoseconds > 0 {
       node.log.info(
         "no map and no seeds: waiting for nodes that know this one before bootstrapping a cluster",
@@ -49,7 +49,7 @@ package final class Bootstrap: ClusterPart, @unchecked Sendable {
       if isLearning { return waitToBootstrap() }
       found { [self] fault in
         if let fault { node.log.error("cannot bootstrap the cluster", ["why": .of(fault)]) }
-        onSettled()
+        onResolved()
       }
     }
   }
@@ -105,7 +105,7 @@ package final class Bootstrap: ClusterPart, @unchecked Sendable {
     }
     if metadata.keeper != nil {
       let why =
-        "node \(name) founded a cluster while it is one of another: start it anew, and it joins that"
+        "node \(name) bootstrapped a cluster while it is one of another: start it anew, and it joins that"
       node.readiness.setHeld(
         Readiness.Held(why: why, forCallers: why, advice: "systemctl restart posthoused"))
       gate.withhold(why: why)
@@ -118,7 +118,7 @@ package final class Bootstrap: ClusterPart, @unchecked Sendable {
       return
     }
     join(state)
-    onSettled()
+    onResolved()
   }
 
   /// Another node hosts the metadata; from it the rest comes.
@@ -165,7 +165,7 @@ package final class Bootstrap: ClusterPart, @unchecked Sendable {
       }
       return
     }
-    keepers.takeUpMetadata(state) { [self] in onSettled() }
+    keepers.takeUpMetadata(state) { [self] in onResolved() }
   }
 
   /// Whether others have a newer map than the disk of the metadata's host; `done` with all they have.

@@ -15,7 +15,7 @@ package final class ClusterHost: @unchecked Sendable {
   private let seeds: Seeds
   package let members: MembershipHost
   package let maps: MapReceiver
-  private let exile: Exile
+  private let removal: Removal
   private let inquiry: SlotInquiry
   package let admission: Admission
   private let keepers: KeeperHost
@@ -38,11 +38,11 @@ package final class ClusterHost: @unchecked Sendable {
     seeds = Seeds(local, roster: roster)
     members = MembershipHost(local, metadata: metadata, roster: roster)
     maps = MapReceiver(local, metadata: metadata, roster: roster, members: members)
-    exile = Exile(local, metadata: metadata, members: members, maps: maps)
+    removal = Removal(local, metadata: metadata, members: members, maps: maps)
     inquiry = SlotInquiry(local, roster: roster)
     admission = Admission(local, metadata: metadata, roster: roster, maps: maps, inquiry: inquiry)
     keepers = KeeperHost(
-      local, metadata: metadata, roster: roster, members: members, maps: maps, exile: exile,
+      local, metadata: metadata, roster: roster, members: members, maps: maps, removal: removal,
       admission: admission)
     proof = DirectoryProver(
       local, metadata: metadata, roster: roster, seeds: seeds, members: members, maps: maps)
@@ -55,7 +55,7 @@ package final class ClusterHost: @unchecked Sendable {
       local, metadata: metadata, roster: roster, members: members, maps: maps, keepers: keepers,
       proof: proof)
     syncer = SyncHost(
-      local, metadata: metadata, roster: roster, seeds: seeds, maps: maps, exile: exile,
+      local, metadata: metadata, roster: roster, seeds: seeds, maps: maps, removal: removal,
       admission: admission, bootstrap: bootstrap)
     poll = BootstrapPoll(
       local, roster: roster, seeds: seeds, maps: maps, bootstrap: bootstrap, syncer: syncer)
@@ -77,13 +77,13 @@ package final class ClusterHost: @unchecked Sendable {
       etcd.apply()
       members.refreshStanding()
     }
-    members.onForgotten = { [unowned exile] in exile.receiveForgotten() }
+    members.onForgotten = { [unowned removal] in removal.receiveForgotten() }
     maps.onAnnounced = { [unowned proof] in proof.receiveMap() }
-    maps.onPersisted = { [unowned exile] in exile.comeBack() }
+    maps.onPersisted = { [unowned removal] in removal.comeBack() }
     maps.onRecord = { [unowned etcd] in etcd.apply() }
     maps.onBehind = { [unowned syncer] in syncer.askForNews() }
     proof.onProved = { [unowned etcd] in etcd.apply() }
-    bootstrap.onSettled = { [unowned self] in beginSeconds() }
+    bootstrap.onResolved = { [unowned self] in beginSeconds() }
     etcd.onCoordinator = { [unowned syncer] in syncer.receiveNewHost() }
     syncer.onWatchBehind = { [unowned etcd] in etcd.refresh() }
     TenantBinder.cancelAbandoned(in: maps, metadata: metadata)
@@ -120,8 +120,8 @@ package final class ClusterHost: @unchecked Sendable {
     gate.suspend()
     // Requests for other nodes' slots need not wait for the proof.
     if maps.newest.version > 0 {
-      let kept = maps.newest
-      node.loops[0].post { [links] in links.receive(map: kept) }
+      let stored = maps.newest
+      node.loops[0].post { [links] in links.receive(map: stored) }
     }
     proof.askForProof(last: last) { [self] answers in
       if isSealed { return }
@@ -144,8 +144,8 @@ package final class ClusterHost: @unchecked Sendable {
   private func comeIn(_ answers: [ProofAnswer]) {
     status.open()
     if status.isForgotten {
-      exile.reportForgotten("by an earlier run of it")
-      gate.withhold(why: exile.forgottenText)
+      removal.reportForgotten("by an earlier run of it")
+      gate.withhold(why: removal.forgottenText)
     }
     if maps.newest.version > 0 {
       node.log.info(
@@ -178,7 +178,7 @@ package final class ClusterHost: @unchecked Sendable {
       let now = standing.value
       if let fault = now.fault { throw fault }
       if now.isIn { return }
-      if !goOn() { throw Fault(.draining, "told to end before it was in the cluster") }
+      if !goOn() { throw Fault(.draining, "asked to stop before it was in the cluster") }
       pauseThread(.milliseconds(10))
     }
   }

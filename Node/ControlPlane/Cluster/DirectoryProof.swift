@@ -115,12 +115,12 @@ extension DirectoryDoubt {
   }
 
   func advice(node: String, ownsSlots: Bool) -> String {
-    if self == .copy { return "end the one that is not to go on, and start the other anew" }
+    if self == .copy { return "stop the one that is not to go on, and start the other anew" }
     guard ownsSlots else {
       return "bring its disk; or refill it from the replicas: posthouse node replace \(node) --yes"
     }
     return
-      "bring its disk; to go on without, from the copies on other nodes: posthouse node replace \(node) "
+      "bring its disk; to go on without, from the replicas on other nodes: posthouse node replace \(node) "
       + "--allow-loss (a backup is older than those, and for slots without any)"
   }
 }
@@ -136,12 +136,12 @@ extension DirectoryHold {
     }
     if isKnownThere {
       return
-        "\(node) founded a cluster of its own, which has tenants or messages, while it is a node of the cluster of "
+        "\(node) bootstrapped a cluster of its own, which has tenants or messages, while it is a node of the cluster of "
         + "\(by); \(advice)"
     }
     if isApart {
       return
-        "\(node) founded a cluster of its own, which has tenants or messages, and its seeds are of another cluster, that "
+        "\(node) bootstrapped a cluster of its own, which has tenants or messages, and its seeds are of another cluster, that "
         + "of \(by); \(advice)"
     }
     let known =
@@ -157,7 +157,7 @@ extension DirectoryHold {
   func advice(node: String, ownsSlots: Bool = true) -> String {
     if !twin.isEmpty {
       return
-        "end one of the two; another machine wants its own certificate (posthouse tls issue) and an empty directory"
+        "stop one of the two; another machine requires its own certificate (posthouse tls issue) and an empty directory"
     }
     if isKnownThere { return "start it on an empty data directory, with the other nodes as seeds" }
     if isApart {

@@ -270,7 +270,7 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
       maps.newest.owner(of: $0) == own
     }
     node.log.warn(
-      "this data directory takes the place of the one that is lost",
+      "this data directory replaces the one that is lost",
       ["slots": .of(slots.count), "loss": .of(Int(clamping: losses))])
     do throws(Fault) {
       try local.slots?.receiveReplacedDisk(in: maps.newest)

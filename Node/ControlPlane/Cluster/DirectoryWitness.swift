@@ -141,7 +141,7 @@ package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
     doubted[own] = Doubted(doubt: .copy, address: address, at: now)
     guard local.silence.isNews("twin \(address)", at: now) else { return }
     node.log.error(
-      "another node has this node's identity: it runs on a copy of the data directory or of the certificate. End it",
+      "another node has this node's identity: it runs on a copy of the data directory or of the certificate. Stop it",
       ["id": .of(own), "address": .of(address)])
   }
 
@@ -158,7 +158,7 @@ package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
     if let ended = doubted[id]?.ended, !ended.isEmpty {
       if members.membership?.member(id)?.state == .alive { return nil }
       return (
-        "\(relay.name) was started on \(ended), and ended",
+        "\(relay.name) was started on \(ended), and stopped",
         "start it on its own data directory; is the right disk mounted?"
       )
     }
@@ -168,7 +168,7 @@ package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
       if found.address != place, members.membership?.member(id)?.state == .alive || id == own {
         return (
           "another node with the identity of \(relay.name) runs at \(found.address)",
-          "end that one; another machine wants its own certificate (posthouse tls issue) and an empty directory"
+          "stop that one; another machine requires its own certificate (posthouse tls issue) and an empty directory"
         )
       }
       return (
@@ -265,7 +265,7 @@ package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
     else { return false }
     let load = map.load(of: id)
     // The last disk's votes may be needed for the slots of a node that is down.
-    return load.owned == 0 && load.copies > 0
+    return load.owned == 0 && load.replicaCount > 0
       && map.nodes.allSatisfy { $0.id == id || servesWell($0.id) }
   }
 }

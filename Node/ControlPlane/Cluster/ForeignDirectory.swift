@@ -15,11 +15,12 @@ struct ForeignDirectory {
   let settings: NodeSettings.Cluster
 
   func tell(index: Int) {
-    guard let kept = try? rows.identity(), kept.node != identity.node,
-      kept.cluster == identity.cluster, let loop = try? EventLoop.start(index: index, name: "word")
+    guard let stored = try? rows.identity(), stored.node != identity.node,
+      stored.cluster == identity.cluster,
+      let loop = try? EventLoop.start(index: index, name: "word")
     else { return }
     let relays = (try? rows.state())?.relays ?? []
-    let owner = relays.first { $0.nodeID == kept.node.value }?.name ?? "\(kept.node)"
+    let owner = relays.first { $0.nodeID == stored.node.value }?.name ?? "\(stored.node)"
     let others = relays.filter { $0.nodeID != identity.node.value && !$0.forgotten }
     let places = Set(settings.seeds + others.compactMap { HostPort($0.address) })
     let calls = ClusterCalls(own: identity.node, tls: tls, loop: loop)

@@ -82,7 +82,7 @@ final class LocalNode: @unchecked Sendable {
       try rows.dropCluster()
     }
     if let stored = try rows.map() { map.value = stored }
-    if try rows.isForgotten() { status.exile.begin() }
+    if try rows.isForgotten() { status.removal.begin() }
     links = LinkHost(plane: plane, own: own, incarnation: incarnation, tls: tls, news: news)
     plane.links = links
   }

@@ -180,7 +180,8 @@ package final class MapReceiver: ClusterPart, @unchecked Sendable {
     if let address = HostPort(relay.address) { calls.setAddress(peer, address) }
     catchUp(peer) { [name] _ in
       reply(
-        .failure(Fault(.unavailable, "\(name) was put back from a backup, and takes the newer map"))
+        .failure(
+          Fault(.unavailable, "\(name) was put back from a backup, and is adopting the newer map"))
       )
     }
   }

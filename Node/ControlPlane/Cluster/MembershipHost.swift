@@ -37,7 +37,7 @@ package final class MembershipHost: ClusterPart, @unchecked Sendable {
     membership = MembershipEngine(
       me: Member(
         id: own, address: roster.advertised.description,
-        incarnation: max(local.incarnation, status.exile.incarnation)),
+        incarnation: max(local.incarnation, status.removal.incarnation)),
       profile: profile, seeds: addresses, random: Random.uint64(), at: loop.now.monotonic,
       into: &effects)
     carry(out: effects)
@@ -135,14 +135,14 @@ package final class MembershipHost: ClusterPart, @unchecked Sendable {
       ?? membership?.members.first { $0.address == address }?.id
     // A node that is not in the list yet gets word by others.
     guard let id, roster.linked[id] != nil else { return }
-    let times = status.exile.timesTaken
+    let times = status.removal.timesTaken
     let asked = loop.now.monotonic
     calls.ask(id, .packet, packet.encoded, timeout: .seconds(2)) { [self] result in
       if case .success(let bytes) = result { noteClock(bytes, of: id, asked: asked) }
       guard case .failure(let fault) = result, fault.code == .forbidden, !isSealed else { return }
       // The list of the node that refuses may be behind: the host of the metadata is asked, and
       // only without its answer the refusal counts.
-      status.exile.receiveWord("\(roster.name(of: id)): \(fault)", sentAfter: times)
+      status.removal.receiveWord("\(roster.name(of: id)): \(fault)", sentAfter: times)
     }
   }
 

@@ -31,12 +31,12 @@ package final class NodeStatus: @unchecked Sendable {
   private(set) var isFirstNode = false
   /// A keeper has accepted this run, and the node has not been forgotten since.
   package private(set) var hasJoined = false
-  var exile = ExileState()
+  var removal = RemovalState()
 
   init(on directory: ClusterDataDirectory) { dataDirectory = directory }
 
   package var isSealed: Bool { stage == .sealed }
-  package var isForgotten: Bool { exile.isOn }
+  package var isForgotten: Bool { removal.isOn }
   /// The node runs on a directory that the cluster knows, and belongs to the cluster.
   package var mayServe: Bool { phase == .proved && !isForgotten }
 
@@ -47,7 +47,7 @@ package final class NodeStatus: @unchecked Sendable {
   func noteJoined() { hasJoined = true }
 
   func noteForgotten() {
-    exile.begin()
+    removal.begin()
     hasJoined = false
   }
 

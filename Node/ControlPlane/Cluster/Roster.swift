@@ -132,9 +132,9 @@ package final class Roster: ClusterPart, @unchecked Sendable {
   package func prepareDetours(index: Int) throws(SocketError) {
     calls.serve(ClusterService.ping) { _, _, reply in reply(.success(ClusterEmpty())) }
     guard settings.detours else { return }
-    let patience = Interval.milliseconds(
+    let timeout = Interval.milliseconds(
       settings.profile == .wan ? Limits.detourWanMilliseconds : Limits.detourMilliseconds)
-    detours = try Detours(tls: local.tls, news: local.news, patience: patience, index: index) {
+    detours = try Detours(tls: local.tls, news: local.news, probeTimeout: timeout, index: index) {
       [unowned self] change in
       loop.post { [self] in apply(change) }
     }
@@ -196,7 +196,7 @@ package final class Roster: ClusterPart, @unchecked Sendable {
     out.incarnation = local.incarnation
     out.commit = PosthouseVersion.commit
     out.load = load
-    out.answersAlone = !settings.majority
+    out.answersAlone = !settings.waitsForQuorum
     out.losses = max(status.dataDirectory.losses, accepted)
     if let hold = status.hold {
       out.held = hold.doubt.word

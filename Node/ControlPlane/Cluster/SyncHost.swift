@@ -31,19 +31,19 @@ final class SyncHost: ClusterPart, @unchecked Sendable {
   private unowned let roster: Roster
   private unowned let seeds: Seeds
   private unowned let maps: MapReceiver
-  private unowned let exile: Exile
+  private unowned let removal: Removal
   private unowned let admission: Admission
   private unowned let bootstrap: Bootstrap
 
   init(
     _ local: LocalNode, metadata: MetadataState, roster: Roster, seeds: Seeds, maps: MapReceiver,
-    exile: Exile, admission: Admission, bootstrap: Bootstrap
+    removal: Removal, admission: Admission, bootstrap: Bootstrap
   ) {
     self.metadata = metadata
     self.roster = roster
     self.seeds = seeds
     self.maps = maps
-    self.exile = exile
+    self.removal = removal
     self.admission = admission
     self.bootstrap = bootstrap
     super.init(local)
@@ -95,9 +95,9 @@ final class SyncHost: ClusterPart, @unchecked Sendable {
       host: hasHost ? roster.host : nil, isSilent: unanswered > 0, peerInTurn: roster.peerInTurn)
     request.withLoads =
       asked == roster.host
-      && (status.seconds % 5 == 1 || backend.wantsFreshLoads(nodeCount: roster.relays.count))
+      && (status.seconds % 5 == 1 || backend.needsFreshLoads(nodeCount: roster.relays.count))
     isSyncing = true
-    exile.noteAsked()
+    removal.noteAsked()
     // All nodes may have other addresses than the last time: then a seed says where the host is.
     let isLost = unanswered >= 2 && status.seconds % 2 == 0 && !seeds.isEmpty
     if let asked, !isLost {
@@ -181,7 +181,7 @@ final class SyncHost: ClusterPart, @unchecked Sendable {
       }
       receiveNews(state, from: sender)
       status.noteJoined()
-      exile.receiveAccepted()
+      removal.receiveAccepted()
       calls.leaveStrangers()
       local.silence.forget("sync")
       node.readiness.setWaiting(nil)
@@ -189,7 +189,7 @@ final class SyncHost: ClusterPart, @unchecked Sendable {
     case .failure(let refusal): fault = refusal
     }
     if !backend.deliversChanges { standing.change { $0.syncFailures += 1 } }
-    if fault.code != .forbidden { exile.receiveUnanswered() }
+    if fault.code != .forbidden { removal.receiveUnanswered() }
     reportWaiting(fault, seed)
     // A seed knows the node that hosts the metadata by now.
     if maps.newest.version == 0 { roster.setHost(.none) }
@@ -227,7 +227,7 @@ final class SyncHost: ClusterPart, @unchecked Sendable {
   private func reportWaiting(_ fault: Fault, _ seed: HostPort?) {
     let asked = seed?.description ?? roster.relays[roster.host]?.name ?? "\(roster.host)"
     if fault.code == .forbidden, maps.newest.version > 0 {
-      exile.withdraw("\(asked): \(fault)")
+      removal.withdraw("\(asked): \(fault)")
     } else if maps.newest.version == 0 {
       node.readiness.setWaiting("not in the cluster yet: \(asked): \(fault)", after: fault)
       guard local.silence.isNews("join \(asked)", at: loop.now.monotonic) else { return }
@@ -276,8 +276,8 @@ final class SyncHost: ClusterPart, @unchecked Sendable {
     let isBehind =
       metadata.keeper?.now.relays[from]?.forgotten == true
       && request.directory > metadata.keeper?.directory ?? 0
-    let ownExile = status.isForgotten ? exile.forgottenText : nil
-    if let refusal = backend.syncRefusal(by: name, isBehind: isBehind, exile: ownExile) {
+    let ownRemoval = status.isForgotten ? removal.forgottenText : nil
+    if let refusal = backend.syncRefusal(by: name, isBehind: isBehind, removal: ownRemoval) {
       return reply(.failure(refusal))
     }
     let isForCoordinator =
@@ -285,7 +285,7 @@ final class SyncHost: ClusterPart, @unchecked Sendable {
       && backend.refersJoin(reachesHost: roster.linked[roster.host] != nil)
     guard let keeper = metadata.keeper, !isForCoordinator else {
       if let known = roster.relays[from], known.forgotten {
-        return reply(.failure(Exile.forgotten(known)))
+        return reply(.failure(Removal.forgotten(known)))
       }
       guard roster.host != .none, roster.host != own, var known = roster.relays[roster.host] else {
         return reply(
@@ -305,7 +305,7 @@ final class SyncHost: ClusterPart, @unchecked Sendable {
     bare.losses = max(relay.losses, keeper.now.relays[from]?.losses ?? 0)
     if let known = keeper.now.relays[from], !request.joins || known.forgotten {
       if known.forgotten {
-        return reply(.failure(Exile.forgotten(known)))
+        return reply(.failure(Removal.forgotten(known)))
       }
       roster.receiveLoad(of: relay)
       if known.encoded() == bare.encoded() { return answer(request, reply) }

@@ -44,7 +44,7 @@ final class CoordinatorLease {
       guard isCandidate else { return done(NodeID.none) }
       guard let entry = entries.first else { return take(done) }
       store.ask(.keepAlive(lease: entry.lease)) { [own] answer in
-        guard case .kept(_, let seconds, _) = answer else { return done(nil) }
+        guard case .renewed(_, let seconds, _) = answer else { return done(nil) }
         done(seconds > 0 ? own : NodeID.none)
       }
     }

@@ -29,11 +29,11 @@ struct EmbeddedBackend: MetadataBackend {
     host
   }
 
-  func wantsFreshLoads(nodeCount: Int) -> Bool { false }
+  func needsFreshLoads(nodeCount: Int) -> Bool { false }
 
   func acceptsPush(_ state: ClusterState, isFromHost: Bool) -> Bool { isFromHost }
 
-  func syncRefusal(by name: String, isBehind: Bool, exile: String?) -> Fault? { nil }
+  func syncRefusal(by name: String, isBehind: Bool, removal: String?) -> Fault? { nil }
 
   func refersJoin(reachesHost: Bool) -> Bool { false }
 

@@ -32,14 +32,14 @@ struct EtcdBackend: MetadataBackend {
   }
 
   /// Each node shows the ring itself, with the loads: in a small cluster they are cheap to keep fresh.
-  func wantsFreshLoads(nodeCount: Int) -> Bool { nodeCount <= 16 }
+  func needsFreshLoads(nodeCount: Int) -> Bool { nodeCount <= 16 }
 
   func acceptsPush(_ state: ClusterState, isFromHost: Bool) -> Bool { state.etcd?.id == id }
 
-  func syncRefusal(by name: String, isBehind: Bool, exile: String?) -> Fault? {
+  func syncRefusal(by name: String, isBehind: Bool, removal: String?) -> Fault? {
     if isBehind { return Fault(.unavailable, "\(name) has an older list of nodes than the caller") }
     // The caller must not take this node's exile for its own.
-    return exile.map { Fault(.unavailable, $0) }
+    return removal.map { Fault(.unavailable, $0) }
   }
 
   /// New nodes go to the coordinator, so that each join is planned after the one before.

@@ -57,9 +57,9 @@ final class EtcdFolder: Sendable {
     return (try? FileManager.default.contentsOfDirectory(atPath: log))?.isEmpty ?? isMissing(log)
   }
 
-  /// Removes the data of members up to this generation, except `kept`.
-  func removeData(through generation: UInt64, except kept: String? = nil) {
-    for name in listDirectory(path) where name != kept {
+  /// Removes the data of members up to this generation, except `retained`.
+  func removeData(through generation: UInt64, except retained: String? = nil) {
+    for name in listDirectory(path) where name != retained {
       let parts = name.split(separator: "-")
       if parts.count == 3, let number = UInt64(parts[0]), number <= generation { remove(name) }
     }

@@ -12,9 +12,9 @@ extension EtcdHost {
     guard roster.host == local.own, isFit, outage == nil, !isTending, !local.status.isSealed,
       let record, !record.external, let access, let keeper = metadata.keeper
     else { return }
-    if keeper.head >= compactedAt + 2 * Limits.etcdKeptRevisions {
+    if keeper.head >= compactedAt + 2 * Limits.etcdRetainedRevisions {
       compactedAt = keeper.head
-      access.store.ask(.compact(keeper.head - Limits.etcdKeptRevisions)) { _ in }
+      access.store.ask(.compact(keeper.head - Limits.etcdRetainedRevisions)) { _ in }
     }
     isTending = true
     // MemberList is not linearizable; the read brings the member that answers it up to date.

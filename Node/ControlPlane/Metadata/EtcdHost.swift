@@ -82,12 +82,12 @@ package final class EtcdHost: @unchecked Sendable {
   package static func tls(_ settings: NodeSettings.MetadataStorage) throws(Fault)
     -> TlsClientContext?
   {
-    guard settings.mode == .external, !settings.authority.isEmpty else { return nil }
+    guard settings.mode == .external, !settings.caFile.isEmpty else { return nil }
     let identity =
       settings.key.isEmpty ? nil : TlsFiles(certificate: settings.certificate, key: settings.key)
     do {
       return try TlsClientContext(
-        TlsTrust(authority: settings.authority, identity: identity), protocols: [.h2])
+        TlsTrust(caFile: settings.caFile, identity: identity), protocols: [.h2])
     } catch {
       throw Fault(.badCertificate, "cluster.etcd_ca, etcd_cert or etcd_key: \(error)")
     }

@@ -11,18 +11,18 @@ final class KeeperHost: ClusterPart, @unchecked Sendable {
   private unowned let roster: Roster
   private unowned let members: MembershipHost
   private unowned let maps: MapReceiver
-  private unowned let exile: Exile
+  private unowned let removal: Removal
   private unowned let admission: Admission
 
   init(
     _ local: LocalNode, metadata: MetadataState, roster: Roster, members: MembershipHost,
-    maps: MapReceiver, exile: Exile, admission: Admission
+    maps: MapReceiver, removal: Removal, admission: Admission
   ) {
     self.metadata = metadata
     self.roster = roster
     self.members = members
     self.maps = maps
-    self.exile = exile
+    self.removal = removal
     self.admission = admission
     super.init(local)
   }
@@ -79,7 +79,7 @@ final class KeeperHost: ClusterPart, @unchecked Sendable {
     }
     keeper?.refusal = { [unowned self] in
       if status.isAside { return Fault(.unavailable, "another node has the identity of this one") }
-      return status.isForgotten ? Fault(.unavailable, exile.forgottenText) : nil
+      return status.isForgotten ? Fault(.unavailable, removal.forgottenText) : nil
     }
     store.client = keeper
     keeper?.use(store, id: id)
@@ -110,7 +110,7 @@ final class KeeperHost: ClusterPart, @unchecked Sendable {
     guard keeper.isShared else { return }
     for (id, relay) in keeper.now.relays where relay.forgotten {
       if id == own {
-        exile.withdraw("the metadata")
+        removal.withdraw("the metadata")
       } else if let member = members.membership?.member(id), member.state != .forgotten {
         members.forgetMember(id)
       }

@@ -34,12 +34,12 @@ package protocol MetadataBackend: Sendable {
   /// The node to send the next `Sync` to; nil: a seed.
   func syncTarget(host: NodeID?, isSilent: Bool, peerInTurn: @autoclosure () -> NodeID?) -> NodeID?
   /// Whether every `Sync` asks for the nodes' loads.
-  func wantsFreshLoads(nodeCount: Int) -> Bool
+  func needsFreshLoads(nodeCount: Int) -> Bool
   /// Whether the sender of a pushed state may change the metadata.
   func acceptsPush(_ state: ClusterState, isFromHost: Bool) -> Bool
   /// The reason why this node leaves a `Sync` to others. `isBehind`: it lists the caller as forgotten, by an older list than
-  /// the caller's. `exile`: the text that says that it is forgotten itself.
-  func syncRefusal(by name: String, isBehind: Bool, exile: String?) -> Fault?
+  /// the caller's. `removal`: the text that says that it is forgotten itself.
+  func syncRefusal(by name: String, isBehind: Bool, removal: String?) -> Fault?
   /// Whether a node with a keeper sends a new node on to the host.
   func refersJoin(reachesHost: Bool) -> Bool
 

@@ -176,7 +176,7 @@ final class MetadataMove: @unchecked Sendable {
   private func write(_ state: RingKeeper.Draft, _ written: @escaping (Fault?) -> Void) {
     var state = state
     state.etcd = target
-    state.wantsEtcd = false
+    state.needsEtcd = false
     var batches = RingRows.batches(state)[...]
     func next() {
       guard let batch = batches.popFirst(), let access else { return written(nil) }
@@ -208,7 +208,7 @@ extension EtcdHost {
       return
     }
     if record == nil {
-      guard keeper.now.wantsEtcd || settings.mode == .external else { return }
+      guard keeper.now.needsEtcd || settings.mode == .external else { return }
     } else {
       // Of the nodes that could repair, the one with the smallest id does.
       guard outage != nil, etcdRoster.isBeyondRepair, canRunMember,

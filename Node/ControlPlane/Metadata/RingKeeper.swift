@@ -21,7 +21,7 @@ package final class RingKeeper: MetadataClient, @unchecked Sendable {
     /// The etcd that holds the metadata. A store that names another etcd than itself takes no more changes.
     var etcd: ClusterEtcd?
     /// A third node has joined: the metadata moves to etcd as soon as it can.
-    var wantsEtcd = false
+    var needsEtcd = false
   }
   package typealias Work = (inout Draft) throws(Fault) -> Void
   package typealias Done = (Result<Draft, Fault>) -> Void

@@ -25,7 +25,7 @@ enum RingRows {
 
   static let all = MetadataRange.prefix(Array("r".utf8))
   static let etcd = Array("ring/etcd".utf8)
-  static let wantsEtcd = Array("ring/wants-etcd".utf8)
+  static let needsEtcd = Array("ring/wants-etcd".utf8)
   static let head = Array("ring/head".utf8)
   static let map = Array("ring/map".utf8)
   static let regions = Array("ring/regions".utf8)
@@ -39,7 +39,7 @@ enum RingRows {
 
   /// True for the keys that make up a `Draft`.
   static func isOurs(_ key: [UInt8]) -> Bool {
-    [map, regions, annex, staged, founding, etcd, wantsEtcd].contains(key) || key.starts(with: past)
+    [map, regions, annex, staged, founding, etcd, needsEtcd].contains(key) || key.starts(with: past)
       || key.starts(with: relay)
   }
 
@@ -61,7 +61,7 @@ enum RingRows {
       out[founding] = bigEndianBytes(draft.founding) + bigEndianBytes(draft.base)
     }
     out[etcd] = draft.etcd?.encoded()
-    if draft.wantsEtcd { out[wantsEtcd] = [] }
+    if draft.needsEtcd { out[needsEtcd] = [] }
     for old in ledger.history {
       let key = past + Text.hex(bigEndianBytes(old.version)).utf8
       out[key] = stored[key]?.value ?? old.with(RingRegions()).encoded
@@ -98,7 +98,7 @@ enum RingRows {
     var current = RingMap(slotBits: slotBits)
     var bound = RingRegions()
     var nodes: [RingNode]?
-    var copies = 0
+    var replicaCount = 0
     var reverting = UInt64(0)
     var history: [RingMap] = []
     do {
@@ -110,7 +110,7 @@ enum RingRows {
         } else if key == regions {
           bound = try RingRegions(decoding: entry.value)
         } else if key == staged, entry.value.count > 9 {
-          copies = Int(entry.value[0])
+          replicaCount = Int(entry.value[0])
           reverting = UInt64(bigEndianBytes: entry.value[1..<9])
           nodes = try RingNode.decode(Array(entry.value.dropFirst(9)))
         } else if key == founding, entry.value.count >= 16 {
@@ -118,8 +118,8 @@ enum RingRows {
           draft.base = UInt64(bigEndianBytes: entry.value[8..<16])
         } else if key == etcd {
           draft.etcd = try ClusterEtcd(decoding: entry.value)
-        } else if key == wantsEtcd {
-          draft.wantsEtcd = true
+        } else if key == needsEtcd {
+          draft.needsEtcd = true
         } else if key.starts(with: relay) {
           let shown = try ClusterRelay(decoding: entry.value)
           draft.relays[NodeID(shown.nodeID)] = shown
@@ -130,7 +130,8 @@ enum RingRows {
       throw Fault(.damaged, "a row of the cluster's metadata cannot be read (\(error))")
     }
     draft.ledger = RingLedger(
-      current: current.with(bound), staged: nodes, stagedReplicas: copies > 0 ? copies : nil,
+      current: current.with(bound), staged: nodes,
+      stagedReplicas: replicaCount > 0 ? replicaCount : nil,
       history: history.sorted { $0.version < $1.version },
       reverting: reverting > 0 ? reverting : nil)
     draft.ledger.lowestVersion = draft.relays.lowestVersion

@@ -103,7 +103,7 @@ package struct ChannelInventory {
       out.firstSequence = head.oldest
       out.lastSequence = head.last
       out.generation = UInt64(head.generation)
-      out.bytes = head.bytesKept
+      out.bytes = head.bytesStored
       out.losses = try losses(id, last: head.last)
       let commits = StateKind.prefix(StateKind.commit, id) + bigEndianBytes(head.generation)
       if let last = try store.lastRow(

@@ -36,7 +36,7 @@ final class ChannelSurvey: Sendable {
   static func serve(on local: LocalNode, maps: MapReceiver) {
     local.calls.serve(ClusterService.survey) { [unowned local, unowned maps] request, _, reply in
       guard isOrgName(request.tenant)
-      else { return reply(.failure(Fault(.badRequest, "a survey wants the name of a tenant"))) }
+      else { return reply(.failure(Fault(.badRequest, "a survey requires the name of a tenant"))) }
       local.loop.post {
         guard local.status.phase == .proved, !local.status.isSealed else {
           return reply(.failure(Fault(.unavailable, "it does not serve by its data directory")))

@@ -8,7 +8,7 @@ extension AdminRegionBinding {
     self.init(
       tenant: standing.binding.org, region: standing.binding.region,
       state: standing.state.rawValue, slots: standing.binding.channels.slots.map(UInt32.init),
-      nodes: standing.nodes, trouble: standing.trouble?.description ?? "")
+      nodes: standing.nodes, trouble: standing.problem?.description ?? "")
   }
 }
 
@@ -32,13 +32,14 @@ extension Fault {
         : "the regions are \(known.joined(separator: ", "))"
       self.init(.notFound, "no node is in region \(region.prefix(Limits.nodeLabelBytes)); \(hint)")
     case .noTakers(let region):
-      self.init(.conflict, "no node of region \(region) takes slots: they drain, or have weight 0")
+      self.init(
+        .conflict, "no node of region \(region) accepts slots: they drain, or have weight 0")
     case .contested(let slot, let channel, let other, let region):
       let what = channel.map { $0.isEmpty ? "channels" : "channel \($0)" } ?? "the keys"
       let cure = channel?.isEmpty == false ? "delete that channel, " : ""
       self.init(
         .conflict,
-        "slot \(slot) holds \(what) of \(tenant), and is kept in \(region) for \(other): "
+        "slot \(slot) holds \(what) of \(tenant), and is bound to \(region) for \(other): "
           + "\(cure)unbind \(other), or bind both to one region")
     case .tooManyChannels:
       self.init(

@@ -49,7 +49,7 @@ package final class Admission: ClusterPart, @unchecked Sendable {
         let isNew = draft.relays[NodeID(relay.nodeID)] == nil
         try Self.admit(relay, stillVacant(vacant, since: asked), &draft)
         let count = draft.relays.values.filter { !$0.forgotten }.count
-        if movesToEtcd, isNew, count == Limits.etcdMembers { draft.wantsEtcd = true }
+        if movesToEtcd, isNew, count == Limits.etcdMembers { draft.needsEtcd = true }
       }) { [self] result in
         isJoining = false
         switch result {
@@ -96,13 +96,13 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     where other != id && shown.name == relay.name && !shown.forgotten {
       throw Fault(
         .conflict,
-        "the name \(relay.name) is that of node \(other): to take its place the certificate wants its id (posthouse tls "
+        "the name \(relay.name) is that of node \(other): to take its place the certificate requires its id (posthouse tls "
           + "issue --node-id \(other)), else another name")
     }
     draft.relays[id] = relay
     draft.relays[id]?.losses = max(relay.losses, known?.losses ?? 0)
     guard let node = wanted(relay, in: draft.ledger) else { return }
-    if let trouble = node.trouble { throw Fault(.badRequest, trouble) }
+    if let problem = node.problem { throw Fault(.badRequest, problem) }
     draft.ledger.lowestVersion = draft.relays.lowestVersion
     let isFree = draft.ledger.staged == nil
     try asFault { () throws(RingError) in

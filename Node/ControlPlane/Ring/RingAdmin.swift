@@ -89,7 +89,7 @@ package struct RingAdmin: Sendable {
           out.metadataHost = standing.backend.shownPlace(
             host: standing.nodes[standing.host]?.name ?? "")
           out.shownBy = local.name
-          addCopies(standing.nodes, to: &out)
+          addReplication(standing.nodes, to: &out)
           return out
         })
     }
@@ -252,7 +252,7 @@ package struct RingAdmin: Sendable {
       let emptied = Set(abandoned).subtracting(successors.slots).count
       let others = emptied == 0 ? "" : "; \(emptied) more have no replica and lose all their data"
       throw Fault(
-        .notConfirmed, "\(count) slots go on from copies, \(effect)\(others): say --allow-loss")
+        .notConfirmed, "\(count) slots go on from replicas, \(effect)\(others): say --allow-loss")
     }
     successors.ballot.replaceGoneOwners(in: &ledger)
   }
@@ -408,12 +408,12 @@ package struct RingAdmin: Sendable {
     out.needsRegionPlan = request.name.isEmpty && keeper.now.ledger.needsRegionPlan
     out.metadataHost = metadata.backend.shownPlace(host: local.name)
     out.shownBy = local.name
-    RingAdmin.addCopies(roster.relays, to: &out)
+    RingAdmin.addReplication(roster.relays, to: &out)
     return out
   }
 
   /// Adds what nodes said last of the copies of their slots.
-  private static func addCopies(_ relays: [NodeID: ClusterRelay], to out: inout AdminRing) {
+  private static func addReplication(_ relays: [NodeID: ClusterRelay], to out: inout AdminRing) {
     let loads = Dictionary(uniqueKeysWithValues: relays.map { ($0.key.description, $0.value.load) })
     for at in out.nodes.indices {
       guard let load = loads[out.nodes[at].nodeID] ?? nil else { continue }
@@ -483,7 +483,7 @@ package struct RingAdmin: Sendable {
       let load = map.load(of: node.id)
       row.incoming = UInt32(targets.count { $0 == node.id })
       row.owned = UInt32(load.owned)
-      row.copies = UInt32(load.copies)
+      row.copies = UInt32(load.replicaCount)
       return row
     }.sorted { $0.name < $1.name }
   }
@@ -522,9 +522,9 @@ package struct RingAdmin: Sendable {
       let now = map.load(of: node.id)
       let then = plan.load(of: node.id)
       row.owned = UInt32(now.owned)
-      row.copies = UInt32(now.copies)
+      row.copies = UInt32(now.replicaCount)
       row.ownedAfter = UInt32(then.owned)
-      row.copiesAfter = UInt32(then.copies)
+      row.copiesAfter = UInt32(then.replicaCount)
       return row
     }.sorted { $0.name < $1.name }
     if withMoves {

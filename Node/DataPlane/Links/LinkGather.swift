@@ -41,10 +41,10 @@ struct LinkGather {
     }
     var left = sessions[...]
     while at < count, channels[place][at].delivery.sequence == sequence {
-      let room = Limits.linkDeliverSessions - channels[place][at].sessions.count
-      if room > 0, channels[place][at].isLike(delivery) {
-        channels[place][at].sessions += left.prefix(room)
-        left = left.dropFirst(room)
+      let space = Limits.linkDeliverSessions - channels[place][at].sessions.count
+      if space > 0, channels[place][at].isLike(delivery) {
+        channels[place][at].sessions += left.prefix(space)
+        left = left.dropFirst(space)
         last = (channel.id, place, at)
         if left.isEmpty { return }
       }

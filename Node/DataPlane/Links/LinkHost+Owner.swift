@@ -105,10 +105,10 @@ extension LinkHost {
     hasInput = true
   }
 
-  /// Gives the shards their credit back, as `Session.settle` does.
+  /// Gives the shards their credit back, as `Session.returnCredit` does.
   private func credit(_ id: SessionID, _ bytes: Int, on link: NodeLink) {
     guard let proxy = link.near.proxy(of: id, of: link.peer) else { return stray(link) }
-    link.settle(bytes, proxy) { shard, paid in
+    link.returnCredit(bytes, proxy) { shard, paid in
       inbox[shard].append(.credit(proxy, bytes: paid))
     }
     hasInput = true
@@ -177,7 +177,7 @@ extension LinkHost {
     guard case .answer(let channel, let token, let mls, .accepted(let sequence, false)) = answer,
       mls != .commit, link.version >= 2
     else { return false }
-    if link.answers?.takes(session, channel, token: token, sequence: sequence) != true {
+    if link.answers?.accepts(session, channel, token: token, sequence: sequence) != true {
       flushAnswers(link)
       link.answers = AnswerRun(
         session: session, channel: channel, token: token, sequence: sequence,

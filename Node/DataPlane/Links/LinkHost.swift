@@ -416,7 +416,7 @@ package final class LinkHost: @unchecked Sendable {
     link.stream = nil
     if link.refusal != why, !isOver {
       link.refusal = why
-      node.log.warn("link connection ended", ["peer": .of(link.name), "why": .of(why)])
+      node.log.warn("link connection closed", ["peer": .of(link.name), "why": .of(why)])
     }
     fail(link, heard: lastWord(on: stream))
   }
@@ -557,10 +557,10 @@ package final class LinkHost: @unchecked Sendable {
       isTicking = false
       let silence = Interval.milliseconds(Limits.linkSilenceMilliseconds)
       // After a standstill of this loop, mail that others sent meanwhile is still to be read.
-      let stoodStill = now - watchedAt > .milliseconds(Limits.linkSilenceMilliseconds / 4)
+      let wasStalled = now - watchedAt > .milliseconds(Limits.linkSilenceMilliseconds / 4)
       for link in links {
         guard let stream = link.stream, stream.isOpen, link.session?.isUp == true else { continue }
-        if stoodStill { stream.excuseSilence() }
+        if wasStalled { stream.excuseSilence() }
         // A far peer that answers this node's heartbeats hears these instead.
         let pause = Limits.linkSilenceMilliseconds / (news.answeredAt(link.peer) == nil ? 8 : 2)
         if now - stream.lastHeard > silence {

@@ -41,7 +41,7 @@ final class LinkSlim: @unchecked Sendable {
     /// The peer has heard of all names, or `unacknowledged` holds what is left.
     var isLogged = false
     /// Names it must still hear of, each once.
-    var unacknowledged = UntoldNames()
+    var unacknowledged = UnannouncedNames()
     /// Its answers are asked for when it has heard all.
     var syncsDue: [UInt64] = []
     /// Bytes the link has taken from each loop while it was crowded.
@@ -92,8 +92,8 @@ final class LinkSlim: @unchecked Sendable {
       peer.isUp = true
       if !peer.isLogged {
         peer.isLogged = true
-        peer.unacknowledged = UntoldNames()
-        for one in hub.router.toldNames() { peer.unacknowledged.add(one) }
+        peer.unacknowledged = UnannouncedNames()
+        for one in hub.router.announcedNames() { peer.unacknowledged.add(one) }
       }
       tellOn(peer)
     case .down:
@@ -113,7 +113,7 @@ final class LinkSlim: @unchecked Sendable {
   /// when it is there.
   private func forget(_ peer: Peer) {
     peer.isLogged = false
-    peer.unacknowledged = UntoldNames()
+    peer.unacknowledged = UnannouncedNames()
     peer.asked = [:]
     waitNoMore(for: peer)
     release(peer)
@@ -416,7 +416,7 @@ final class LinkSlim: @unchecked Sendable {
 }
 
 /// Names in the order in which they were noted, each once.
-private struct UntoldNames {
+private struct UnannouncedNames {
   struct Name: Hashable {
     var family: Family
     var name: SlimName

@@ -66,7 +66,7 @@ final class LinkStream: GrpcHandler, GrpcClientHandler {
 
   private func put(_ sequence: UInt64, _ mail: LinkMail) {
     guard link.version >= 2 else { return send(.mail(sequence: sequence, mail)) }
-    if !batch.hasRoom(for: sequence, bytes: mail.cost) { flush() }
+    if !batch.hasFreeSpace(for: sequence, bytes: mail.cost) { flush() }
     batch.append(sequence: sequence, mail)
   }
 

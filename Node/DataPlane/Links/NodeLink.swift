@@ -100,7 +100,7 @@ package final class NodeLink {
 
   /// Pays back what the session has put on its socket. `pay`: the part of it that each shard gets
   /// back.
-  func settle(_ bytes: Int, _ id: SessionID, _ pay: (_ shard: Int, _ bytes: Int) -> Void) {
+  func returnCredit(_ bytes: Int, _ id: SessionID, _ pay: (_ shard: Int, _ bytes: Int) -> Void) {
     reach(id)
     var left = bytes
     for shard in 0..<shards where left > 0 {
@@ -134,7 +134,7 @@ struct AnswerRun {
   var count: UInt32 = 1
 
   /// Adds an answer if it is the next of the run; false: it is not.
-  mutating func takes(
+  mutating func accepts(
     _ session: SessionID, _ channel: UInt32, token: UInt64, sequence: UInt64
   ) -> Bool {
     guard session == self.session, channel == self.channel,

@@ -272,7 +272,7 @@ package final class ShardFar: @unchecked Sendable {
     for (id, one) in waiting {
       if let asked = one.askedAt {
         if now - asked > .seconds(1) { waiting[id] = nil }
-      } else if now - one.since >= links.settings.patience {
+      } else if now - one.since >= links.settings.timeout {
         waiting[id] = nil
         sessions.receiveUnowned(one.ref, into: &effects)
       } else if routes.revision >= one.after, now >= one.nextTry {

@@ -42,7 +42,7 @@ struct SlotSealing {
   /// The number of loops that have not said yet that they hold requests.
   var missing: Int
   /// The slot's new owner, if that node has taken the slot without a hand-over.
-  var heir: SlotOverride?
+  var newOwner: SlotOverride?
   var done: @Sendable () -> Void
 }
 
@@ -116,20 +116,20 @@ package struct SlotGate: Sendable {
   package func seal(_ slot: UInt16, serial: UInt64, _ both: @escaping @Sendable () -> Void) {
     let left = CountDown(2, both)
     holdAccounts(slot, serial: serial) { left.step() }
-    holdChannels(slot, serial: serial, heir: nil) { left.step() }
+    holdChannels(slot, serial: serial, newOwner: nil) { left.step() }
   }
 
   /// Lets go of a slot that another node has taken. Publishes that no quorum has confirmed are dropped, and their streams at
   /// this node end; cursors and later requests go on at the heir. `both` is called when nothing of the slot is written any more.
-  package func depose(
-    _ slot: UInt16, _ heir: SlotOverride, serial: UInt64, _ both: @escaping @Sendable () -> Void
+  package func fenceSlot(
+    _ slot: UInt16, _ newOwner: SlotOverride, serial: UInt64, _ both: @escaping @Sendable () -> Void
   ) {
     let left = CountDown(2, both)
     holdAccounts(slot, serial: serial) {
-      plane.slotAccounts?.partAccounts(slot, heir, areAny: true)
+      plane.slotAccounts?.partAccounts(slot, newOwner, areAny: true)
       left.step()
     }
-    holdChannels(slot, serial: serial, heir: heir) { left.step() }
+    holdChannels(slot, serial: serial, newOwner: newOwner) { left.step() }
   }
 
   /// Takes back this node's notices about the tenants of slots that another node has taken.
@@ -147,21 +147,21 @@ package struct SlotGate: Sendable {
   }
 
   private func holdChannels(
-    _ slot: UInt16, serial: UInt64, heir: SlotOverride?, _ done: @escaping @Sendable () -> Void
+    _ slot: UInt16, serial: UInt64, newOwner: SlotOverride?, _ done: @escaping @Sendable () -> Void
   ) {
     let home = shard(of: slot)
     // A map that names the new owner is on its way to the loops: no publish may follow it past earlier ones that wait here.
-    if heir != nil {
+    if newOwner != nil {
       for shard in plane.shards { shard.loop.post { shard.far?.hold(slot, serial: serial) } }
     }
     home.loop.post {
       home.sealing[slot] = SlotSealing(
-        serial: serial, missing: node.shardCount + 1, heir: heir, done: done)
+        serial: serial, missing: node.shardCount + 1, newOwner: newOwner, done: done)
       let heard: @Sendable (Shard) -> Void = { $0.receiveHeld(slot, serial: serial) }
       links.loop.post { links.hold(slot, serial: serial, telling: home.index, heard) }
       for shard in plane.shards {
         shard.loop.post {
-          if heir == nil { shard.far?.hold(slot, serial: serial) }
+          if newOwner == nil { shard.far?.hold(slot, serial: serial) }
           // Behind what it sent before.
           shard.post(.run(heard), to: home.index)
         }
@@ -311,13 +311,13 @@ extension Shard {
 
   private func waitForQuiet(_ slot: UInt16, _ serial: UInt64) {
     guard let state = sealing[slot], state.serial == serial else { return }
-    if state.heir != nil {
-      engine.deposeSlot(slot, at: loop.now)
+    if state.newOwner != nil {
+      engine.fenceSlot(slot, at: loop.now)
       runEffects()
     }
     if engine.slotIsQuiet(slot) {
       sealing[slot] = nil
-      if let heir = state.heir { handOver(slot, heir) }
+      if let newOwner = state.newOwner { handOver(slot, newOwner) }
       return state.done()
     }
     loop.schedule(after: .milliseconds(1)) { [weak self] in self?.waitForQuiet(slot, serial) }

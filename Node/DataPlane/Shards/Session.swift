@@ -152,7 +152,7 @@ package class Session {
 
   /// Bytes left for the socket: gives the shards their credit back. The wire form of a delivery and
   /// its cost differ a little, so an empty queue settles everything.
-  final func settle(_ bytes: Int) {
+  final func returnCredit(_ bytes: Int) {
     var left = call.queuedBytes == 0 ? Int.max : bytes
     for index in owed.indices where owed[index] > 0 && left > 0 {
       let paid = min(left, owed[index])

@@ -13,14 +13,14 @@ extension Shard {
       loop.expectSoon()
     }
     // A lone unsynced write mostly ends before its watermark comes, which wakes the loop for both.
-    let isLone = !synced && writesUnderWay == 1 && node.awaitedCopies != nil
+    let isLone = !synced && writesUnderWay == 1 && node.awaitedQuorum != nil
     let lazily = isLone ? loop.lazyPost(for: .milliseconds(1)) : nil
     let finishesWork = engine.finishesWork(ticket)
     node.store.submit(set, synced: synced, finishesWork: finishesWork, chain: chain) {
       [self] result in
       let finish: @Sendable () -> Void = { [self] in
         writesUnderWay -= 1
-        if writesUnderWay == 0 { chain.mend() }
+        if writesUnderWay == 0 { chain.repair() }
         switch result {
         case .success(let position): receiveWritten(ticket, at: position)
         case .failure(let fault):
@@ -34,7 +34,7 @@ extension Shard {
   }
 
   private func receiveWritten(_ ticket: UInt64, at position: UInt64) {
-    guard node.awaitedCopies != nil else {
+    guard node.awaitedQuorum != nil else {
       return engine.receiveWritten(ticket: ticket, at: loop.now)
     }
     engine.receiveWrittenLocally(ticket: ticket, position: position, at: loop.now)
@@ -42,9 +42,9 @@ extension Shard {
 
   /// Loads a channel once a quorum has its slot: the disk may hold messages of an earlier run that no other node got.
   func load(_ channel: ChannelRef) {
-    guard channel.archived, !engine.isSealed(channel.id.slot), let copies = node.awaitedCopies
+    guard channel.archived, !engine.isSealed(channel.id.slot), let quorum = node.awaitedQuorum
     else { return load(channel, unless: nil) }
-    copies.confirm([channel.id.slot], at: 0) { [self] fault in load(channel, unless: fault) }
+    quorum.confirm([channel.id.slot], at: 0) { [self] fault in load(channel, unless: fault) }
   }
 
   private func load(_ channel: ChannelRef, unless fault: Fault?) {

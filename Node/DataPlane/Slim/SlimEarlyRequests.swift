@@ -22,9 +22,9 @@ struct SlimEarlyRequests<Request> {
   mutating func take(at now: Instant, where isOwn: (Request) -> Bool) -> [Request] {
     dropExpired(at: now)
     var due: [Request] = []
-    requests.removeAll { kept in
-      guard isOwn(kept.request) else { return false }
-      due.append(kept.request)
+    requests.removeAll { early in
+      guard isOwn(early.request) else { return false }
+      due.append(early.request)
       return true
     }
     return due

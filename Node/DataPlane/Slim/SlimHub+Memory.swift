@@ -6,13 +6,13 @@ extension SlimHub {
 
   /// Makes room when the queues of this loop hold much in all. A stream that reads nothing must not
   /// keep its messages for ever: the others would have to do with the little that is left.
-  func makeRoom() {
+  func makeSpace() {
     let now = shard.loop.now.monotonic
     guard now >= lookAt else { return }
     lookAt = now + .seconds(1)
     // Also when nothing else happens on this loop: after a while there is room again.
     shard.loop.schedule(after: .seconds(1)) { [self] in
-      if isCrowded { makeRoom() }
+      if isCrowded { makeSpace() }
     }
     let most = queueLimit
     var ending: [Session] = []

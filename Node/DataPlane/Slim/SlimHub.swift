@@ -419,11 +419,11 @@ package final class SlimHub {
     let isCrowded = attached.count > Limits.slimFollowed
     sweepAt = now + .seconds(1)
     let idle = Interval.seconds(isCrowded ? 1 : Int64(Limits.slimIdleSeconds))
-    for (id, known) in attached where now - known.used > idle && isSettled(id) { detach(id) }
+    for (id, known) in attached where now - known.used > idle && isQuiescent(id) { detach(id) }
   }
 
   /// True when no message is on its way into the channel that would have to be handed on.
-  private func isSettled(_ id: ChannelID) -> Bool {
+  private func isQuiescent(_ id: ChannelID) -> Bool {
     guard let state = shard.engine.channelState(id) else { return false }
     return state.pending == 0 && state.held == 0
   }
@@ -541,7 +541,7 @@ package final class SlimHub {
     for stream in unmetered { meter(stream) }
     unmetered.removeAll(keepingCapacity: true)
     if !attached.isEmpty { sweep() }
-    if isCrowded { makeRoom() }
+    if isCrowded { makeSpace() }
     let interest = router.takeInterest()
     let others = shard.node.shardCount - 1
     if !interest.isEmpty {

@@ -62,10 +62,11 @@ package final class PublishSession: Session, GrpcHandler {
       return
     }
     if bound != nil, unsafe !isAuthorized(request, bytes, channel, token: token) { return }
-    let room = Limits.messageBytes - 4096
-    guard request.payload.count <= room else {
+    let space = Limits.messageBytes - 4096
+    guard request.payload.count <= space else {
       let fault = Fault(
-        .tooLarge, "a payload of \(request.payload.count) bytes is over the limit of \(room) bytes")
+        .tooLarge, "a payload of \(request.payload.count) bytes is over the limit of \(space) bytes"
+      )
       call.noteTooLarge(fault)
       refuse(token, fault)
       return
@@ -141,7 +142,7 @@ package final class PublishSession: Session, GrpcHandler {
   package var owesAnswer: Bool { !waiting.isEmpty }
 
   private func refuse(_ token: UInt64, _ fault: Fault) {
-    settle(token, .refused(fault, winner: 0))
+    resolve(token, .refused(fault, winner: 0))
   }
 
   override func answer(
@@ -152,7 +153,7 @@ package final class PublishSession: Session, GrpcHandler {
         fault, of: waiting[index].producer, waiting[index].producerSequence, in: channel.id,
         at: shard.loop.now.monotonic)
     }
-    settle(token, outcome)
+    resolve(token, outcome)
   }
 
   override func refusesOvertaking(_ publication: Publication, _ channel: ChannelRef) -> Bool {
@@ -169,7 +170,7 @@ package final class PublishSession: Session, GrpcHandler {
       ? Int(token - firstToken) : nil
   }
 
-  private func settle(_ token: UInt64, _ outcome: PublishOutcome) {
+  private func resolve(_ token: UInt64, _ outcome: PublishOutcome) {
     guard let index = place(of: token) else { return }
     var response = PublishResponse()
     response.producerSequence = waiting[index].producerSequence
@@ -292,7 +293,7 @@ package final class ReadSession: Session, GrpcHandler {
       }
     } else if let parts = SkytaleFrame.payload(of: delivery.frame) {
       response.payload = delivery.frame.array(parts.payload)
-      if let commit = VoidNotice.commit(type: delivery.type, payload: response.payload) {
+      if let commit = VoidMarker.commit(type: delivery.type, payload: response.payload) {
         response.voidCommit = commit
         response.payload = []
       }
@@ -338,5 +339,5 @@ package final class ReadSession: Session, GrpcHandler {
     if !started { end(Fault(.badRequest, "no ReadRequest")) }
   }
   package func receiveClosed(on call: GrpcCall) { shard.closed(self) }
-  package func receiveDrained(_ bytes: Int, on call: GrpcCall) { settle(bytes) }
+  package func receiveDrained(_ bytes: Int, on call: GrpcCall) { returnCredit(bytes) }
 }

@@ -143,9 +143,9 @@ package final class DataPlaneSession: Session, GrpcHandler {
 
   /// Why a publish of so many bytes cannot go on: its subscribers get a few more than came, and no more than it may have.
   private static func unforwardable(_ count: Int) -> Fault {
-    let room = Limits.messageBytes - Limits.forwardBytes
-    return count > room
-      ? Fault(.tooLarge, "a publish of \(count) bytes is over the limit of \(room) bytes")
+    let space = Limits.messageBytes - Limits.forwardBytes
+    return count > space
+      ? Fault(.tooLarge, "a publish of \(count) bytes is over the limit of \(space) bytes")
       : Fault(.badRequest, "a publish this node cannot forward")
   }
 
@@ -199,7 +199,7 @@ package final class DataPlaneSession: Session, GrpcHandler {
   package func receiveDrained(_ bytes: Int, on call: GrpcCall) {
     if let stream = slim { stream.noteQueue() }
     repliesLeft(bytes)
-    settle(bytes)
+    returnCredit(bytes)
   }
 
   /// SLIM apps raise an error when they publish while they have no connection.

@@ -131,7 +131,7 @@ final class ActivitySurvey: @unchecked Sendable {
     after: String, _ ranking: Ranking<AdminTenant>, _ activity: AdminActivity
   ) {
     let page = TokenAction.listTenants(after: after, limit: Limits.listRows)
-    node.authority.submitHere(TokenRequest(.admin(actor: "operator"), page)) { [self] result in
+    node.tokenHost.submitHere(TokenRequest(.admin(actor: "operator"), page)) { [self] result in
       guard case .success(.tenants(let views, let next)) = result else { return finish(activity) }
       tenantsDue = tenantsDue + ConsoleLimits.reuse
       var ranking = ranking

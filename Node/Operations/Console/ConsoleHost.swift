@@ -83,7 +83,7 @@ package final class ConsoleHost: @unchecked Sendable {
     awaited.subtract(unanswered)
     if awaited.isEmpty { return endRound() }
     unanswered.formUnion(awaited)
-    deadline = loop.schedule(after: ConsoleLimits.patience) { [unowned self] in endRound() }
+    deadline = loop.schedule(after: ConsoleLimits.timeout) { [unowned self] in endRound() }
     for question in awaited { ask(question) }
   }
 

@@ -26,7 +26,7 @@ package final class WorkMetrics: Sendable {
     // Each loop runs the survey after the work above.
     WorkSurvey.take(of: node) { [self] found in
       survey.value = found
-      peers.value = node.authority.peers?.peers ?? []
+      peers.value = node.tokenHost.peers?.peers ?? []
       skills.change { $0.receive(queues, growth.value, at: node.loops[0].now.monotonic) }
       done()
     }

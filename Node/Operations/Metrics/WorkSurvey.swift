@@ -37,7 +37,7 @@ struct WorkSurvey: Sendable {
   }
 
   /// Only warnings, as a tenant can cause each of them on a sound cluster.
-  var troubles: [AdminTrouble] {
+  var adminProblems: [AdminTrouble] {
     WorkProblem.summaries(of: problems).map {
       AdminTrouble(check: $0.kind.rawValue, warning: true, found: $0.text, cure: $0.advice)
     }

@@ -27,7 +27,7 @@ final class Worker {
   }
   fileprivate var wasConfigured = false
   /// It is neither draining nor stalled.
-  private(set) var takesCalls = true
+  private(set) var acceptsCalls = true
   private(set) var isDraining = false
   /// The worker was healthy when the pool last counted.
   fileprivate var wasHealthy = false
@@ -44,15 +44,15 @@ final class Worker {
   }
 
   /// Calls with its affinity keys wait for it, also while it is between two streams.
-  var keepsRoutes: Bool { takesCalls && ticksLeft > 0 }
+  var keepsRoutes: Bool { acceptsCalls && ticksLeft > 0 }
 
-  func isHealthy(at now: Instant) -> Bool { isConfigured && takesCalls && now < silentAt }
+  func isHealthy(at now: Instant) -> Bool { isConfigured && acceptsCalls && now < silentAt }
 
   /// Of a worker with a stream.
   func state(at now: Instant) -> WorkerState {
     if now >= silentAt { return .silent }
     if !isConfigured { return .joining }
-    return takesCalls ? .healthy : isDraining ? .draining : .sick
+    return acceptsCalls ? .healthy : isDraining ? .draining : .sick
   }
 
   func hasFreeSlot(beside leases: [UInt64: Call], at now: Instant) -> Bool {
@@ -78,9 +78,9 @@ final class Worker {
     slots = min(Int(request.slots), Limits.queueSlots)
     lingering = Int(request.lingering)
     busyElsewhere = min(Int(request.busyElsewhere), Limits.queueSlots)
-    takesCalls = slots + lingering + busyElsewhere > 0
+    acceptsCalls = slots + lingering + busyElsewhere > 0
     profile.renew(slots: slots + lingering + busyElsewhere, at: now)
-    isDraining = !takesCalls && !request.paused
+    isDraining = !acceptsCalls && !request.paused
     let silence = min(Int64(leaseMilliseconds) / 2, Limits.queueSilenceMilliseconds)
     silentAt = now + .milliseconds(silence)
     ticksLeft = silence / Limits.queueTickMilliseconds + 1

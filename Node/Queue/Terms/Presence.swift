@@ -21,7 +21,7 @@ struct Presence {
 
   private(set) var hasStream = true
   private var isDraining = false
-  private var takesCalls = true
+  private var acceptsCalls = true
   /// Since its last renewal, or since it has stopped.
   private var silentTicks: Int64 = 0
   private var returnTicksLeft: Int64
@@ -31,7 +31,7 @@ struct Presence {
   var state: State {
     if isDraining, !hasStream { return silentTicks < Self.stopTicks ? .stopped : .absent }
     if silentTicks >= Self.absenceTicks { return .absent }
-    return hasStream && takesCalls && silentTicks < Self.silenceTicks && returnTicksLeft == 0
+    return hasStream && acceptsCalls && silentTicks < Self.silenceTicks && returnTicksLeft == 0
       ? .steady : .unsteady
   }
 
@@ -42,7 +42,7 @@ struct Presence {
     silentTicks = 0
     hasStream = true
     isDraining = worker.isDraining
-    takesCalls = worker.takesCalls
+    acceptsCalls = worker.acceptsCalls
   }
 
   mutating func detach() {

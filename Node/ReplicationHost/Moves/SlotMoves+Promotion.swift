@@ -9,7 +9,7 @@ import SlotStore
 // majority until the seal, and opens its copy when the map names it (`ReplicaOpener`).
 extension SlotMoves {
   func canPromote(_ id: SlotMoveID) -> Bool {
-    cluster.settings.copies && map.placement(of: id.slot).followers.contains(id.target)
+    cluster.settings.replicates && map.placement(of: id.slot).followers.contains(id.target)
   }
 
   /// Carries out a message that the machine of a promotion sends to its target.

@@ -148,7 +148,7 @@ extension SlotMoves {
     leaving.isResumed = true
     // A promotion sends no log, and ends without the target's word: the target may be gone. The rows stay as a copy.
     leaving.isPromotion =
-      cluster.settings.copies && intent.sealedAt == 0 && !map.followerSlice(of: slot).isEmpty
+      cluster.settings.replicates && intent.sealedAt == 0 && !map.followerSlice(of: slot).isEmpty
     sources[slot] = leaving
     for effect in effects { carry(effect, leaving) }
     tick()
@@ -212,9 +212,9 @@ extension SlotMoves {
         return loop.post { [self] in askMap(slot, attempt: nil) }
       }
       node.store.read { [self] store in
-        let isKept = (try? SlotRows.hasGroups(slot, in: store)) ?? true
+        let isRetained = (try? SlotRows.hasGroups(slot, in: store)) ?? true
         self.loop.post {
-          if isKept { self.noteOld(target) } else { self.askMap(slot, attempt: nil) }
+          if isRetained { self.noteOld(target) } else { self.askMap(slot, attempt: nil) }
         }
       }
     }
@@ -344,7 +344,7 @@ extension SlotMoves {
     noteEpoch(nil, of: leaving.slot)
     waiting.noteProgress(to: leaving.id.target, at: now)
     if leaving.isUsed { waiting.pace.rest(at: now) }
-    // `depose` has the loops let go of the slot.
+    // `fenceSlots` has the loops let go of the slot.
     if leaving.wasTaken { return }
     guard leaving.isQuiet else {
       leaving.wasTaken = true
@@ -373,9 +373,10 @@ extension SlotMoves {
     var set = WriteSet(meta: SlotMoveRow.intentKey(slot), value: nil)
     let isOwn = map.owner(of: slot) == own
     // Until the new owner's followers have caught up, these rows may be the only second replica.
-    let isKept =
-      !leaving.wasTaken && !isOwn && cluster.settings.copies && !map.followerSlice(of: slot).isEmpty
-    if isKept {
+    let isRetained =
+      !leaving.wasTaken && !isOwn && cluster.settings.replicates
+      && !map.followerSlice(of: slot).isEmpty
+    if isRetained {
       let isAlone = cluster.roster.relays[leaving.id.target]?.answersAlone != false
       let replica = Replica(
         handedTo: leaving.id.target, in: leaving.id.epoch, layout: isAlone ? 0 : leaving.layout,
@@ -383,7 +384,7 @@ extension SlotMoves {
       ReplicaRows.put(replica, of: slot, into: &set)
       host.follower.set([slot: replica])
     }
-    erase(leaving.wasTaken || isKept || isOwn ? [] : SlotRows.all(slot), set) { [self] result in
+    erase(leaving.wasTaken || isRetained || isOwn ? [] : SlotRows.all(slot), set) { [self] result in
       if case .failure(let fault) = result {
         node.log.warn(
           "cannot delete the rows of a slot that has moved",

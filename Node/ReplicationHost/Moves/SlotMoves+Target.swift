@@ -134,7 +134,7 @@ extension SlotMoves {
       return
     }
     // An empty slot needs no room to come, and would refuse every message here.
-    if node.store.writeTrouble()?.code == .diskFull { return }
+    if node.store.writeProblem()?.code == .diskFull { return }
     states.begin(.changing, slot)
     let copy = SlotMoveRow.Copy(id: id, run: run, have: 0, complete: nil)
     var set = WriteSet(meta: SlotMoveRow.copyKey(slot), value: SlotMoveRow.value(copy))

@@ -54,7 +54,7 @@ struct SlotsWaiting {
   var pace = EmptySlotPace()
   private var usedPace = UsedSlotPace()
   /// The time at which a target was last known to be away, or only just back.
-  private var awayAt: [NodeID: Instant] = [:]
+  private var downAt: [NodeID: Instant] = [:]
   /// Slots with a place that are not sources yet, and where they go.
   var beginning: [UInt16: NodeID] = [:]
   /// When something went to a target last, or began to when nothing was on its way there.
@@ -90,7 +90,7 @@ struct SlotsWaiting {
   }
 
   /// Keeps empty slots from a target that is down: at its return they would all go together with the slots in use.
-  mutating func noteAway(_ target: NodeID, at now: Instant) { awayAt[target] = now }
+  mutating func noteDown(_ target: NodeID, at now: Instant) { downAt[target] = now }
 
   private func allows(_ size: Size, to target: NodeID, taken: [NodeID: Places], at now: Instant)
     -> Bool
@@ -98,7 +98,7 @@ struct SlotsWaiting {
     guard size == .empty else { return usedPace.allowsOne(at: now) }
     // Slots in use are offered once more within the first of these periods, and have gone after the second.
     let timeout = Interval.milliseconds(2 * Limits.moveRetryMilliseconds)
-    if let away = awayAt[target], now - away < timeout { return false }
+    if let unreachable = downAt[target], now - unreachable < timeout { return false }
     return pace.allowsOne(at: now) && !isSmallUnderWay(taken, at: now)
   }
 
@@ -213,10 +213,10 @@ extension SlotMoves {
       let followers = host.leader.facts.value.followers
       for target in waiting.targets {
         // Only promotions wait for a steady target; pages also go to a slow one.
-        if followers[target]?.isAway == true,
+        if followers[target]?.isUnreachable == true,
           waiting.nextEmpty(to: target).flatMap(wanted).map(canPromote) == true
         {
-          waiting.noteAway(target, at: now)
+          waiting.noteDown(target, at: now)
         }
         while let slot = waiting.next(to: target, taken: taken, at: now) {
           guard let id = wanted(slot) else { continue }

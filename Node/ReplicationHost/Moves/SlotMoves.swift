@@ -85,12 +85,12 @@ package final class SlotMoves: @unchecked Sendable {
 
   /// Reads the hand-overs that an earlier run left. Before the cluster opens. Throws when rows are
   /// damaged: nobody may guess about ownership.
-  package func recall(_ kept: RingMap) throws(Fault) {
+  package func recall(_ stored: RingMap) throws(Fault) {
     let found = try SlotMoveRow.all(in: node.store)
     _ = loop.call { [self] in
-      map = kept
+      map = stored
       for intent in found.intents { resume(intent) }
-      for copy in found.copies { resume(copy) }
+      for copy in found.incoming { resume(copy) }
     }
   }
 
@@ -107,7 +107,7 @@ package final class SlotMoves: @unchecked Sendable {
   }
 
   /// Has the loops let go of slots that `next` takes from this node without a hand-over. Before they hear of that map.
-  func depose(_ slots: [UInt16], by next: RingMap) {
+  func fenceSlots(_ slots: [UInt16], by next: RingMap) {
     if slots.isEmpty { return }
     if !host.election.isPlanned(own) {
       node.log.warn("other nodes have taken slots of this one", ["slots": .of(slots.count)])
@@ -119,7 +119,7 @@ package final class SlotMoves: @unchecked Sendable {
       noteEpoch(nil, of: slot)
       sources[slot]?.wasTaken = true
       let over = SlotOverride(owner: next.owner(of: slot), until: next.revision)
-      gate.depose(slot, over, serial: nextSerial()) { [self] in
+      gate.fenceSlot(slot, over, serial: nextSerial()) { [self] in
         loop.post { [self] in
           states.release(fenced: slot)
           if map.owner(of: slot) == own {

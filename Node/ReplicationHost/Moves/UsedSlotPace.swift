@@ -9,7 +9,7 @@ struct UsedSlotPace {
 
   static let calm = Interval.milliseconds(Limits.moveCalmMilliseconds)
   /// Vouches leave with the next tick of the copies.
-  static let least = Interval.milliseconds(Limits.copyTickMilliseconds + 100)
+  static let least = Interval.milliseconds(Limits.replicationTickMilliseconds + 100)
   static let most = Interval.seconds(Limits.moveCalmWaitSeconds)
 
   func allowsOne(at now: Instant) -> Bool {

@@ -37,8 +37,8 @@ package final class RecoveryHost: @unchecked Sendable {
     cluster = host.cluster
     loop = host.cluster.loop
     recovery = OwnerRecovery(
-      own: cluster.own, disk: row.disk, waitsForQuorum: cluster.settings.majority,
-      replicates: cluster.settings.copies)
+      own: cluster.own, disk: row.disk, waitsForQuorum: cluster.settings.waitsForQuorum,
+      replicates: cluster.settings.replicates)
     recovery.awaitsWitness = node.restoration.value?.revocations == .unasked
     withholdAccounts()
     cluster.observers.append { [self] _ in advance() }
@@ -149,7 +149,7 @@ package final class RecoveryHost: @unchecked Sendable {
       slots: SlotList.write(slots), reviews: isRestored, recovers: true)
     // Version 0.2.0 reads all heads and accounts for a restored owner.
     let isSlow = isRestored && map.clusterVersion < .elections
-    let timeout = isSlow ? .milliseconds(Limits.copyCallMilliseconds) : Self.callTimeout
+    let timeout = isSlow ? .milliseconds(Limits.replicationCallMilliseconds) : Self.callTimeout
     cluster.calls.ask(voter, ClusterService.copies, request, timeout: timeout) { [self] result in
       loop.schedule(after: Self.pause) { [self] in asking.remove(voter) }
       // A version without replication has no replicas.
@@ -233,7 +233,7 @@ package final class RecoveryHost: @unchecked Sendable {
       node.log.warn(
         "cannot recover slots after the start", ["slots": .of(slots.count), "why": .of(fault)])
     }
-    loop.schedule(after: .milliseconds(Limits.copyRetryMilliseconds)) { [self] in
+    loop.schedule(after: .milliseconds(Limits.replicationRetryMilliseconds)) { [self] in
       deciding.subtract(slots)
     }
   }

@@ -50,7 +50,7 @@ package struct RecoveryRow {
       // Version 0.2.0 leaves no evidence. After its crash it doubts its own slots, and lets its replicas vote.
       let isUpgrade = last.boot == 0 && trust == .unproven
       for slot in owned { disk.lowerTrust(in: slot, to: trust) }
-      let arrived = try SlotMoveRow.all(in: store).copies.filter { $0.complete != nil }
+      let arrived = try SlotMoveRow.all(in: store).incoming.filter { $0.complete != nil }
       disk.start(
         as: own, in: map, trust: isUpgrade ? .synced : trust, replicas: { replicas[$0] },
         lastRun: (try cluster.incarnationOfLastRun(of: own), store.recoveredSequence),

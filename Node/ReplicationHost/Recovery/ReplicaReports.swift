@@ -36,7 +36,7 @@ struct ReplicaReports {
     guard !isOwner || cluster.status.phase == .proved else {
       throw Fault(.unavailable, "\(cluster.name) does not serve yet")
     }
-    let later = Set(slots.filter { isOwner && !isSettled($0, for: asker, request, in: view) })
+    let later = Set(slots.filter { isOwner && !isQuiescent($0, for: asker, request, in: view) })
     let allowsFailover = cluster.settings.failoverAfter.nanoseconds > 0
     let known = host.follower.read { follower in
       slots.map { ($0, follower.testimony(on: $0, allowsFailover: allowsFailover, in: view)) }
@@ -60,7 +60,7 @@ struct ReplicaReports {
   }
 
   /// Rows of the slot's last owner become a replica once this node has the map, and has ended its hand-over.
-  private func isSettled(
+  private func isQuiescent(
     _ slot: UInt16, for owner: NodeID, _ request: ClusterCopiesRequest,
     in view: ReplicaFollower.View
   ) -> Bool {

@@ -64,11 +64,14 @@ struct FileRepair {
         }
       }
     }
-    let told = peers.map { "\(cluster.shownName(of: $0)) \(reasons[$0] ?? "does not answer")" }
+    let peerReasons = peers.map {
+      "\(cluster.shownName(of: $0)) \(reasons[$0] ?? "does not answer")"
+    }
     throw Fault(
       reasons.count == peers.count && !mayCatchUp ? .damaged : .unavailable,
-      "file \(file) is damaged, and no good copy of \(describe(run)) was found ("
-        + (told.isEmpty ? "the slot has no other copy" : told.joined(separator: ", ")) + ")")
+      "file \(file) is damaged, and no intact replica of \(describe(run)) was found ("
+        + (peerReasons.isEmpty
+          ? "the slot has no other replica" : peerReasons.joined(separator: ", ")) + ")")
   }
 
   /// Returns a node's rows if the run's checksum or the channels' chains prove them.

@@ -68,7 +68,7 @@ package final class RepairHost: @unchecked Sendable {
   }
 
   static func underRepair(_ file: String) -> Fault {
-    Fault(.unavailable, "file \(file) is damaged, and is being repaired from copies")
+    Fault(.unavailable, "file \(file) is damaged, and is being repaired from replicas")
   }
 
   private func release(_ ticket: UInt64, _ fault: Fault?) {

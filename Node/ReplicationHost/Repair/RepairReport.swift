@@ -22,15 +22,17 @@ package final class RepairReport: @unchecked Sendable {
     self.node = node
     let metrics = node.metrics
     let state = state
-    metrics.counter("posthouse_repair_runs_total", "Damaged runs replaced from other nodes' copies")
-    {
+    metrics.counter(
+      "posthouse_repair_runs_total", "Damaged runs replaced from other nodes' replicas"
+    ) {
       Double(state.value.repairedRuns)
     }
     metrics.gauge("posthouse_repair_damaged_files", "Damaged files that could not be repaired") {
       Double(state.value.unrepaired + state.value.tables.count)
     }
-    metrics.gauge("posthouse_scrub_different_chains", "Channels whose copy on another node differs")
-    {
+    metrics.gauge(
+      "posthouse_scrub_different_chains", "Channels whose replica on another node differs"
+    ) {
       Double(state.value.differentChains)
     }
     metrics.counter("posthouse_scrub_bytes_total", "Bytes of files that the scrub has checked") {
@@ -93,10 +95,10 @@ package final class RepairReport: @unchecked Sendable {
     if now - known.lastRepair > RepairLimits.remembered { node.problems.end("repaired") }
     show(
       "damage", unrepaired.map(\.detail),
-      cure: "keep all data directories; start nodes that are away, or copy the file from a backup")
+      cure: "keep all data directories; start nodes that are down, or copy the file from a backup")
     show(
       "database", state.value.tables.sorted().map { "file \($0) is damaged" },
-      cure: "if all copies are whole (posthouse ring show), end the node, "
+      cure: "if all replicas are in sync (posthouse ring show), stop the node, "
         + RepairReport.startEmpty(node.settings.data) + "; else restore a backup")
   }
 
@@ -107,7 +109,7 @@ package final class RepairReport: @unchecked Sendable {
     state.change { $0.differentChains = lines.count }
     show(
       "chains", lines,
-      cure: "end the node that differs from all others, "
+      cure: "stop the node that differs from all others, "
         + RepairReport.startEmpty("its data directory"))
   }
 }

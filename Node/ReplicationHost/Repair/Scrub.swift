@@ -83,7 +83,7 @@ final class Scrub: @unchecked Sendable {
     }
     let lines = differences.confirmed.map { channel, peers in
       let names = peers.map(cluster.shownName).sorted().joined(separator: " and ")
-      return "\(store.name(of: channel)) differs from the copy on \(names)"
+      return "\(store.name(of: channel)) differs from the replica on \(names)"
     }
     report.show(differentChains: lines.sorted())
   }

@@ -27,7 +27,7 @@ final class CommitFeed: Sendable {
   func receive(_ entry: CommittedEntry) {
     let wakes = state.withLock { state in
       for set in entry.sets { state.bytes += set.bytes.count }
-      if state.bytes > Limits.copyFeedBytes {
+      if state.bytes > Limits.replicationFeedBytes {
         state.batch = Batch(droppedThrough: entry.position)
         state.bytes = 0
       } else {

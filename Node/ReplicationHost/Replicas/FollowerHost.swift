@@ -142,7 +142,7 @@ package final class FollowerHost: @unchecked Sendable {
       case .outOfOrder, .wait:
         reply(.failure(Fault(.unavailable, "a replication request is out of order")))
       case .accepted:
-        if !shared.follower.isBusy(with: owner) { inbox.chain.mend() }
+        if !shared.follower.isBusy(with: owner) { inbox.chain.repair() }
         let write = shared.follower.plan(request, from: owner, in: view)
         let call = Call(write: write, inbox: inbox, reply: reply, isPlain: request.isPlain)
         if let batch = ReplicaBatch(withoutBlocking: write, in: store) {
@@ -166,7 +166,7 @@ package final class FollowerHost: @unchecked Sendable {
     store.read { [self] store in
       do throws(Fault) {
         let batch = try ReplicaBatch(call.write, in: store)
-        if batch.wantsFlush { loop.post { [self] in host.moves.flushSoon() } }
+        if batch.needsFlush { loop.post { [self] in host.moves.flushSoon() } }
         shared.withLock { submit(batch, call, &$0, isInline: false) }
       } catch {
         fail(call, error)

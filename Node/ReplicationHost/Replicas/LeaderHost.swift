@@ -16,7 +16,7 @@ package struct ReplicationFacts: Sendable, Equatable {
     var inSync = 0
     var waitingBytes = 0
     /// The node does not answer, or has only just come back.
-    var isAway = false
+    var isUnreachable = false
   }
   var followers: [NodeID: Follower] = [:]
   package var bytesSent = 0
@@ -81,10 +81,10 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     calls = ClusterCalls(
       own: cluster.own, tls: cluster.tls, loop: loop, serverName: ClusterCalls.replicationName)
     reader = ReplicaReader(node: cluster.node, loop: loop, calls: cluster.calls)
-    isAwaited = Guarded(cluster.settings.majority || mayHold)
+    isAwaited = Guarded(cluster.settings.waitsForQuorum || mayHold)
     leader = ReplicaLeader(
       run: Random.uint64() | 1, incarnation: cluster.incarnation,
-      waitsForQuorum: cluster.settings.majority)
+      waitsForQuorum: cluster.settings.waitsForQuorum)
     turnEnd = TurnEnd(on: loop) { [unowned self] in advance() }
     feed = CommitFeed { [unowned self] in loop.post { [self] in turnEnd.request() } }
     node.store.observe { [feed] entry in feed!.receive(entry) }
@@ -94,7 +94,7 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
   private var now: Instant { loop.now.monotonic }
 
   /// Whether an acknowledgement requires a follower.
-  var needsQuorum: Bool { cluster.settings.majority && mostFollowers.value > 1 }
+  var needsQuorum: Bool { cluster.settings.waitsForQuorum && mostFollowers.value > 1 }
 
   /// Takes a plan, before anything is written that follows from its map. Once a slot has needed a quorum, writes wait for good: a
   /// failover may take just that slot, and its last writes must not be acknowledged.
@@ -128,7 +128,7 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
       let waiter = lastWaiter
       let timer = loop.schedule(after: .seconds(Int64(Limits.publishHoldSeconds))) { [self] in
         self.leader.cancel(waiter: waiter)
-        waiters.removeValue(forKey: waiter)?.done(NodeEngine.noMajority)
+        waiters.removeValue(forKey: waiter)?.done(NodeEngine.noQuorum)
       }
       waiters[waiter] = (timer, done)
       leader.confirm(slots, at: position, waiter: waiter)
@@ -147,7 +147,7 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
   package var isCaughtUp: Bool {
     loop.call { [self] in
       drain()
-      return leader.followers.allSatisfy { !$0.health.trouble.isEmpty || $0.isCaughtUp }
+      return leader.followers.allSatisfy { !$0.health.problem.isEmpty || $0.isCaughtUp }
     } ?? true
   }
 
@@ -176,7 +176,7 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     if let end = batch.droppedThrough { leader.receiveGap(through: end) }
     for entry in batch.entries {
       leader.receivePosition(entry.position)
-      for (set, isSynced) in zip(entry.sets, entry.wantsSync) { pass(set, isSynced: isSynced) }
+      for (set, isSynced) in zip(entry.sets, entry.requiresSync) { pass(set, isSynced: isSynced) }
     }
   }
 
@@ -239,7 +239,7 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     let sent = request.steps.isEmpty ? nil : now
     calls.ask(
       call.follower, BinaryCall(ClusterService.copy), bytes,
-      timeout: .milliseconds(Limits.copyCallMilliseconds)
+      timeout: .milliseconds(Limits.replicationCallMilliseconds)
     ) { [self, count = bytes.count] result in
       do throws(Fault) {
         let bytes = try result.get()
@@ -290,6 +290,6 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     report.value = meter.measure(
       leader, needsQuorum: needsQuorum, names: cluster.map.value, at: now)
     facts.value = ReplicationMeter.facts(of: leader, bytesSent: bytesSent, at: now)
-    loop.schedule(after: .milliseconds(Limits.copyTickMilliseconds)) { [self] in tick() }
+    loop.schedule(after: .milliseconds(Limits.replicationTickMilliseconds)) { [self] in tick() }
   }
 }

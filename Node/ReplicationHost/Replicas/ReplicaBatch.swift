@@ -9,7 +9,7 @@ struct ReplicaBatch: Sendable {
   var set = WriteSet()
   private(set) var outcome = ReplicaWrite.Outcome()
   /// A large range is deleted.
-  private(set) var wantsFlush = false
+  private(set) var needsFlush = false
   private let store: Store
   /// False on a loop: the batch is then given up at the first row that only the disk has.
   private let mayBlock: Bool
@@ -33,7 +33,7 @@ struct ReplicaBatch: Sendable {
       guard case .changes(let rows, _, _) = job else { return nil }
       bytes += rows.count
     }
-    guard bytes <= Limits.copyInlineBytes, (try? add(write.jobs)) != nil, !isGivenUp else {
+    guard bytes <= Limits.replicationInlineBytes, (try? add(write.jobs)) != nil, !isGivenUp else {
       return nil
     }
   }
@@ -56,7 +56,7 @@ struct ReplicaBatch: Sendable {
         }
         outcome.holdings.append(holding)
       case .log(let slot, let rows, let anew):
-        if anew, store.delete(SlotRows.copied(slot), into: &set) { wantsFlush = true }
+        if anew, store.delete(SlotRows.copied(slot), into: &set) { needsFlush = true }
         try add(rows, [slot: ()], position: nil)
       case .state(let slot, let rows, let isFirst):
         var given = WriteSet()
@@ -69,7 +69,7 @@ struct ReplicaBatch: Sendable {
               table: table, row: unsafe Row(key: [UInt8](key), value: [UInt8](value))))
         }
         if try SlotRows.put(slot, list, isFirst: isFirst, in: store, into: &set) {
-          wantsFlush = true
+          needsFlush = true
         }
       case .changes(let rows, let position, let followed):
         try add(rows, followed, position: position)
@@ -119,7 +119,7 @@ struct ReplicaBatch: Sendable {
   /// Mostly such a range has few rows or none, and the deletion of a whole range slows down reads near it.
   private mutating func delete(_ range: SlotRange) {
     guard mayBlock else { return isGivenUp = true }
-    if store.delete([range], into: &set) { wantsFlush = true }
+    if store.delete([range], into: &set) { needsFlush = true }
   }
 
   /// The larger of two usage counts by one author is the newer.

@@ -113,8 +113,8 @@ package final class ReplicaOpener: @unchecked Sendable {
       }
       guard used.contains(slot) else { continue }
       if replica.state == .partial {
-        let kept = SlotRows.loss(slot)
-        store.delete(SlotRows.copied(slot).filter { $0 != kept }, into: &set)
+        let lossKey = SlotRows.loss(slot)
+        store.delete(SlotRows.copied(slot).filter { $0 != lossKey }, into: &set)
         erased.insert(slot)
       } else if replica.state == .ahead {
         try SlotRows.cutToHeads(slot, in: store, into: &set)

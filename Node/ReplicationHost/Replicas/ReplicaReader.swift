@@ -36,7 +36,7 @@ final class ReplicaReader: @unchecked Sendable {
         loop.post { [self, result] in
           if late.isEmpty { return pace(result, done) }
           let request = ClusterSetAsideRequest(slots: SlotList.write(late))
-          let timeout = Interval.milliseconds(Limits.copyCallMilliseconds)
+          let timeout = Interval.milliseconds(Limits.replicationCallMilliseconds)
           calls.call(follower, ClusterService.setAside, request, timeout: timeout, on: loop) {
             done($0.fault == nil || $0.fault?.code == .unimplemented ? result : .failed)
           }
@@ -72,7 +72,7 @@ final class ReplicaReader: @unchecked Sendable {
     let wait = max(paidUntil, now) - now
     paidUntil =
       now + wait
-      + Interval(nanoseconds: Int64(result.bytes * 1_000_000_000 / Limits.copyBytesPerSecond))
+      + Interval(nanoseconds: Int64(result.bytes * 1_000_000_000 / Limits.catchUpBytesPerSecond))
     if wait < .milliseconds(1) { return done(result) }
     loop.schedule(after: wait) { done(result) }
   }
@@ -84,13 +84,15 @@ final class ReplicaReader: @unchecked Sendable {
     case .compare(let holdings, _):
       return .starts(try compare(holdings, of: follower, in: store), of: holdings)
     case .readLog(let slot, let after, _):
-      let page = try SlotRows.log(slot, after: after, limitBytes: Limits.copyPageBytes, in: store)
+      let page = try SlotRows.log(
+        slot, after: after, limitBytes: Limits.replicationPageBytes, in: store)
       return .log(page.rows, through: page.through, isNear: page.isNear)
     case .readState(let slot, let after, let isFresh, _):
       let rest = try SlotRows.log(slot, after: after, limitBytes: .max, in: store)
       let log = try SlotRows.floor(slot, in: store) + rest.rows
       return .state(
-        try SlotRows.state(slot, isFresh: isFresh, pieceBytes: Limits.copyPageBytes, in: store),
+        try SlotRows.state(
+          slot, isFresh: isFresh, pieceBytes: Limits.replicationPageBytes, in: store),
         log: log)
     }
   }

@@ -47,7 +47,7 @@ final class ReplicaSweeper: @unchecked Sendable {
     guard Int(slot) < map.slotCount, map.owner(of: slot) == host.cluster.own, !host.isPinned(slot)
     else { return false }
     // A replica that is sent no changes is worth less each day.
-    if !host.cluster.settings.copies { return true }
+    if !host.cluster.settings.replicates { return true }
     let followers = map.followerSlice(of: slot)
     return !followers.contains(holder)
       && (followers.isEmpty || host.leader.facts.value.isReplicated[slot] == true)

@@ -48,7 +48,7 @@ struct ReplicationMeter {
     report.idleNs = pace.since.map { (now - $0).nanoseconds } ?? 0
     report.hasProgressed = pace.hasProgressed
     report.stalled = one.isStalled(at: now)
-    report.trouble = one.health.trouble
+    report.trouble = one.health.problem
     report.newer = UInt32(one.sender.newerCount)
     report.tooOld = one.isOld
     return report
@@ -62,7 +62,7 @@ struct ReplicationMeter {
       let isBehind = one.health.isBehind(at: now)
       facts.followers[one.id] = ReplicationFacts.Follower(
         wanted: one.sender.wantedCount, inSync: isBehind ? 0 : one.sender.inSyncCount,
-        waitingBytes: one.sender.waitingBytes, isAway: one.isAway(at: now))
+        waitingBytes: one.sender.waitingBytes, isUnreachable: one.isUnreachable(at: now))
       for slot in one.sender.wantedSlots {
         facts.isReplicated[slot] =
           facts.isReplicated[slot] != false && !isBehind && one.sender.isInSync(slot)

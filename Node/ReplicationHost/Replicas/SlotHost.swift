@@ -44,12 +44,12 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
     var loop = cluster.node.loops[0]
     do {
       if cluster.node.shardCount >= Self.loopsForSpreading {
-        loop = try EventLoop.start(index: index, name: "copies")
+        loop = try EventLoop.start(index: index, name: "replication")
       }
     } catch {
       throw Fault(.unavailable, "\(error)")
     }
-    let mayHold = cluster.settings.copies && !row.disk.ranks.isEmpty
+    let mayHold = cluster.settings.replicates && !row.disk.ranks.isEmpty
     leader = LeaderHost(cluster: cluster, loop: loop, mayHold: mayHold)
     cluster.node.quorum = leader
     election = ElectionHost(host: self)
@@ -87,7 +87,7 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
   private func demote(by map: RingMap, since before: RingMap, into set: inout WriteSet) -> [UInt16:
     Replica]
   {
-    guard cluster.settings.copies, map.node(cluster.own)?.state ?? .gone != .gone else {
+    guard cluster.settings.replicates, map.node(cluster.own)?.state ?? .gone != .gone else {
       return [:]
     }
     let isTrusted = !cluster.status.dataDirectory.isNew && cluster.status.hold == nil
@@ -107,7 +107,7 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
     follower.fence(map)
     updateReplicationTargets()
     opener.takeOver(map)
-    moves.depose(takenSlots(by: map, since: before), by: map)
+    moves.fenceSlots(takenSlots(by: map, since: before), by: map)
     let left = (0..<UInt16(clamping: map.slotCount)).filter {
       before.owner(of: $0) == cluster.own && map.owner(of: $0) != cluster.own
         && !moves.states.fenced.contains($0)
@@ -137,12 +137,13 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
   func updateReplicationTargets(again: Bool) {
     cluster.loop.assertCurrent()
     let map = cluster.map.value
-    let serves = cluster.settings.copies && isFit && !cluster.status.isAside
+    let serves = cluster.settings.replicates && isFit && !cluster.status.isAside
     guard !cluster.isSealed, again || (map.revision, serves) != planned else { return }
     planned = (map.revision, serves)
     guard serves else { return leader.receive(ReplicaLeader.Plan()) }
     leader.receive(
-      ReplicaLeader.Plan(map, own: cluster.own, waitsForQuorum: cluster.settings.majority) { slot in
+      ReplicaLeader.Plan(map, own: cluster.own, waitsForQuorum: cluster.settings.waitsForQuorum) {
+        slot in
         if isPinned(slot) { return .held }
         return moves.sources[slot].flatMap { $0.isResumed ? .sealed(on: $0.id.target) : nil }
       })
@@ -163,7 +164,7 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
     secondsInTouch =
       isFit && (cluster.status.hasJoined || cluster.hostsMetadata) ? secondsInTouch + 1 : 0
     if secondsInTouch == Limits.recoverySeconds { recovery.forgetOthers() }
-    if count % Int(Limits.copyLookSeconds) == 0 { sweeper.sweep() }
+    if count % Int(Limits.replicaSweepSeconds) == 0 { sweeper.sweep() }
   }
 
   package func updateCalls(_ change: @escaping @Sendable (ClusterCalls) -> Void) {
@@ -197,7 +198,7 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
 
   package func lag(of id: NodeID) -> Int {
     guard let follower = leader.facts.value.followers[id] else { return 0 }
-    return follower.wanted - (follower.isAway ? 0 : follower.inSync)
+    return follower.wanted - (follower.isUnreachable ? 0 : follower.inSync)
   }
 
   package func stop() {

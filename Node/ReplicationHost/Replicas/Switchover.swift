@@ -59,7 +59,7 @@ package final class Switchover: @unchecked Sendable {
   package func receiveDisk(free: UInt64, isRefusing: Bool) {
     pressure.observe(free: free, isRefusing: isRefusing, at: now)
     // An embedded store on a disk without any space could neither commit the promises nor end them.
-    let canCommit = !cluster.hostsMetadata || free > Limits.copyPageBytes
+    let canCommit = !cluster.hostsMetadata || free > Limits.replicationPageBytes
     if pressure.isFull, canCommit, run == nil, !isStopping { begin() }
   }
 

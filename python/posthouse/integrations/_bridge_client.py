@@ -323,7 +323,7 @@ class Errand:
             envelope.is_final = True
         elif home.missed_at and not home.open_calls and time.monotonic() - home.missed_at >= SEARCH_SECONDS:
             raise ReplicaLost(self.link.skill)
-        await self._back_off("the replica with its state takes no calls")
+        await self._back_off("the worker with its state accepts no calls")
 
     async def _back_off(self, reason: str) -> None:
         pause = self._pause * random.uniform(0.5, 1)

@@ -77,4 +77,4 @@ class ReplicaLost(CallError):
     """The replica with a request's state has stopped, is draining, or cannot be found."""
 
     def __init__(self, skill: str) -> None:
-        super().__init__(f"the replica of {skill} that served this client has stopped or is unreachable", "call_lost")
+        super().__init__(f"the worker of {skill} that served this client has stopped or is unreachable", "call_lost")

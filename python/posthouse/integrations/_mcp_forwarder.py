@@ -215,7 +215,7 @@ def _changes(before: Json, agreement: Json) -> list[Json]:
     """What a client gets in place of a second acknowledgement."""
     wanted = _filter_of(agreement)
     if wanted != _filter_of(before):
-        raise CallError("the subscription's replica has stopped, and the next offers other notifications", "call_lost")
+        raise CallError("the subscription's worker has stopped, and the next offers other notifications", "call_lost")
     lists = [name for name in messages.LISTS if f"{name}ListChanged" in wanted]
     meta = messages.member(agreement, "params", "_meta")
     return messages.change_notifications(lists, wanted.get("resourceSubscriptions", []), _meta=meta)

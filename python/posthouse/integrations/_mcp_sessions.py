@@ -107,7 +107,7 @@ class Sessions:
             async for part in Errand(self._link, None).ask({**place.members, "request": request}, place.replica):
                 if "error" in part:
                     logger.warning("the MCP server %s refuses a repeated %s", self._link.skill, request["method"])
-        logger.warning("the MCP session with %s has lost its replica, and was initialized again", self._link.skill)
+        logger.warning("the MCP session with %s has lost its worker, and was initialized again", self._link.skill)
 
     async def _announce_changes(self, place: Place) -> None:
         capabilities = messages.member(self.welcome, "result", "capabilities")

@@ -214,7 +214,7 @@ class SkytaleA2AAdapter:
         found = self._manager.discover(skill, timeout=timeout)
         agents = [agent for agent in found if agent.contact and agent.peer_id != self._manager.peer_id]
         if not agents:
-            error = _nobody(f"no agent with the skill {skill!r} takes tasks in channels")
+            error = _nobody(f"no agent with the skill {skill!r} accepts tasks in channels")
             raise error
         queues = TaskQueues(self._manager._core, self._find_tenant(_arguments.remaining(end)))
         queued, older = run_blocking(queues.survey(agents, end))

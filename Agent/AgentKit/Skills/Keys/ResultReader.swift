@@ -36,7 +36,7 @@ struct ResultReader {
     }
     throw AgentError(
       .auth, "credential_outdated",
-      "the result of the call cannot be decrypted: a replica with another generation of the credential has made the call, "
+      "the result of the call cannot be decrypted: a process with another generation of the credential has made the call, "
         + "or the result is damaged",
       remedy: "ask again with a credential that has that generation")
   }

@@ -75,7 +75,7 @@ final class SkillSecrets: Sendable {
         guard settings.credential == nil else {
           throw AgentError(
             .runtime, "not_found", "an agent with a credential has no skill secret",
-            remedy: "give its replicas the same credential")
+            remedy: "give its workers the same credential")
         }
         let made = "phs_" + Text.hex(Random.bytes(32))
         try store.set("/skill secret", to: made)
@@ -150,8 +150,8 @@ final class SkillSecrets: Sendable {
     }
     guard let identity else { return }
     warn(
-      "this replica has taken the secret of \(queue) from a worker that it cannot verify: check that the skill's "
-        + "fingerprint is \(Fingerprint.of(identity)), or give all replicas one credential")
+      "this worker has received the secret of \(queue) from a worker that it cannot verify: check that the skill's "
+        + "fingerprint is \(Fingerprint.of(identity)), or give all workers one credential")
   }
 
   func noteServing(_ queue: QueueName, with source: Source) {
@@ -231,7 +231,7 @@ final class SkillSecrets: Sendable {
     warn(
       once: topic,
       "this agent has just generated a skill secret in \(settings.directory). "
-        + "A replica or a new container without it \(consequence). "
+        + "Another worker or a new container without it \(consequence). "
         + "Give all of them one credential (`posthouse credential create --import-secret-file`), or one POSTHOUSE_SKILL_SECRET"
     )
   }
