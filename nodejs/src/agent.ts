@@ -17,33 +17,45 @@ import { onSigterm } from "./sigterm";
 import { Handler, Health, SkillOptions } from "./skill";
 import { Limits, request } from "./waiting";
 
+/** The options of `Agent.serve`. */
 export interface ServeOptions {
+  /** Stops serving at once, without a grace period. */
   signal?: AbortSignal;
-  /** Time that running handlers get after SIGTERM; 10 s. */
+  /** Time that running handlers get after SIGTERM. Default: 10 s. */
   graceMs?: number;
 }
 
+/** The options of `Agent.discover`. */
 export interface DiscoverOptions extends WaitOptions {
+  /** Tags that the skill must have. */
   tags?: Readonly<Record<string, string>>;
-  /** 100. */
+  /** The largest number of results. Default: 100. */
   limit?: number;
 }
 
 /** An agent in the registry. A skill's tag `posthouse.queue` is the name to call. */
 export interface FoundAgent {
+  /** The agent's id in the registry. */
   peerId: string;
+  /** The agent's name. */
   name: string;
+  /** The description that the agent has registered. */
   description: string;
+  /** The skills that the agent has registered. */
   skills: { id: string; description: string; tags: Record<string, string> }[];
+  /** The relay at which the agent has registered. */
   relay: string;
 }
 
 /** An agent is `idle` until it needs the relay. It keeps trying while `disconnected` or `refused`. */
 export interface ConnectionState {
+  /** The state of the connection to the relay. */
   state: "idle" | "connecting" | "connected" | "disconnected" | "refused";
+  /** The relay's address. */
   address: string;
-  /** The last cause of a failure and its code; empty if there was none. */
+  /** The cause of the last failure, or empty. */
   error: string;
+  /** The error code of the last failure, or empty. */
   code: string;
 }
 
@@ -69,7 +81,7 @@ const REGISTRY_MS = 2_000;
  * own tenant. A request or a result is bytes, text or a value of JSON; a generator or an async iterable is sent in parts.
  */
 export class Agent {
-  /** Identifies this replica's key to others. */
+  /** Identifies this process's key to other agents. */
   readonly fingerprint: string;
   /** The fingerprints of the skills that are served, by their full names. */
   readonly fingerprints: Map<string, string>;
@@ -85,6 +97,7 @@ export class Agent {
   private closing?: Promise<void>;
 
   private constructor(
+    /** The agent's name: the one that it was given, else its credential's. */
     readonly name: string,
     opened: Opened,
   ) {
@@ -99,19 +112,26 @@ export class Agent {
     this.fingerprints = this.server.fingerprints;
   }
 
-  /** Agents of one name are replicas. Without a name, the agent has that of its credential. */
+  /**
+   * Finds the relay and opens the agent. Call `close` when you are done with the agent.
+   *
+   * @param name The agent's name, which all its worker processes share. Default: the credential's.
+   * @throws `PosthouseError` if the credential is invalid (`bad_credential`) or has expired (`credential_expired`), the token
+   *   API cannot be used, or the directory cannot be opened.
+   */
   static async open(name?: string, options: AgentOptions = NONE): Promise<Agent> {
     const opened = await openAgent(name === undefined ? name : check(name, "word", "an agent's name").trim(), options);
     return new Agent(opened.name, opened);
   }
 
-  /** What a replica on another machine needs besides its API key. Throws if the agent has a credential in its place. */
+  /** What a worker on another machine requires besides its API key. Throws if the agent has a credential in its place. */
   get skillSecret(): string {
     if (this.#opened.skillSecret) return this.#opened.skillSecret;
     const remedy = "give its workers the credential";
     throw new PosthouseError(`runtime error: an agent with a credential has no skill secret (${remedy})`, "bad_request", remedy);
   }
 
+  /** The state of each skill, and the reason if one is not being served. */
   get health(): Health {
     const skills = this.server.health();
     const unserved = Object.entries(skills).filter(([, { state }]) => state !== "serving");
@@ -119,25 +139,44 @@ export class Agent {
     return { isHealthy: reasons.length === 0, reason: reasons.join("; "), skills };
   }
 
-  /** For a probe. `health` says why not. */
+  /** Whether all skills are being served, for a readiness probe. `health` says why not. */
   get isHealthy(): boolean {
     return this.health.isHealthy;
   }
 
   /**
-   * Resolves to the result; that of a handler that yields is the array of its parts. Nothing checks that it is a `Result`.
-   * Inside a handler, a call without a key inherits the deadline and the cancellation of the handler's call.
+   * Calls a skill, and waits for its result. Inside a handler, a call without a key inherits the deadline and the
+   * cancellation of the handler's call.
+   *
+   * @param skill `tenant/skill`, `skill` in the agent's own tenant, or a result of `search`.
+   * @param input Bytes, text or a value of JSON. A generator or an async iterable is sent in parts.
+   * @returns The result, or the array of its parts if the handler yields. Nothing checks that it is a `Result`.
+   * @throws `PosthouseError` if the handler has thrown (`call_failed`), the attempts are used up (`dead_letter`), the request
+   *   does not fit the schema (`invalid_request`), or the deadline or the wait has passed (`timeout`).
    */
   async call<Result = unknown>(skill: SkillTarget, input?: unknown, options: CallOptions = NONE): Promise<Result> {
     return (await this.calls.call(Mode.Collect, nameOf(skill), input, options)).whole();
   }
 
-  /** The parts of the result as they come. The call begins with the loop, and leaving the loop cancels it. */
+  /**
+   * Calls a skill, and reads its result part by part. The call begins with the loop, and leaving the loop cancels it.
+   *
+   * @param skill `tenant/skill`, `skill` in the agent's own tenant, or a result of `search`.
+   * @param input Bytes, text or a value of JSON. A generator or an async iterable is sent in parts.
+   * @throws `PosthouseError` as for `call`, or if a later attempt has yielded other parts (`stream_diverged`).
+   */
   async *stream<Part = unknown>(skill: SkillTarget, input?: unknown, options: CallOptions = NONE): AsyncIterableIterator<Part> {
     yield* (await this.calls.call(Mode.Stream, nameOf(skill), input, options)).parts<Part>();
   }
 
-  /** Resolves once the relay has stored the call, which goes on without this program. */
+  /**
+   * Stores a call at the relay, where it goes on without this program.
+   *
+   * @param skill `tenant/skill`, `skill` in the agent's own tenant, or a result of `search`.
+   * @param input Bytes, text or a value of JSON. A generator or an async iterable is sent in parts.
+   * @returns The call's handle, once the relay has stored the request.
+   * @throws `PosthouseError` if the wait has passed (`timeout`). The call may be stored, so repeat it with the error's `key`.
+   */
   async submit<Result = unknown>(
     skill: SkillTarget,
     input?: unknown,
@@ -250,17 +289,18 @@ export class Agent {
     await this.request("trust_skill", { skill: await limits.wait(this.names.resolve(skill)), fingerprint });
   }
 
+  /** Resolves to the state of the agent's connection to the relay. */
   async connectionState(): Promise<ConnectionState> {
     return (await this.request("connection", {})).fields;
   }
 
-  /** Opens a channel of this agent's own, or goes on with it. `replace` starts its group over, which cuts off the members. */
+  /** Creates a channel, or reopens it. `replace` starts the channel's group over, which cuts off the members. */
   async createChannel(name: string, options: WaitOptions & { replace?: boolean } = NONE): Promise<Channel> {
     const { replace } = checkOptions(options, { ...WAIT, replace: "flag" });
     return this.enter("create", name, { replace }, options);
   }
 
-  /** Goes on with a channel that this agent is in; else rejects with the code `not_found`. */
+  /** Reopens a channel that this agent is a member of. For any other channel, it rejects with the code `not_found`. */
   async openChannel(name: string, options: WaitOptions = NONE): Promise<Channel> {
     return this.enter("open", name, {}, checkOptions(options, WAIT));
   }
@@ -275,11 +315,12 @@ export class Agent {
     return this.enter("join", name, { token, secret, timeout: seconds(timeoutMs) }, { signal, timeoutMs: timeoutMs + 1000 });
   }
 
-  /** For another agent's `Channel.addMember`. */
+  /** Makes an MLS key package, which another agent passes to `Channel.addMember`. */
   async keyPackage(): Promise<Uint8Array> {
     return (await this.request("key_package", {})).data;
   }
 
+  /** Joins a channel with the Welcome that `Channel.addMember` has returned to another agent. */
   async joinWithWelcome(name: string, welcome: Uint8Array, options: WaitOptions = NONE): Promise<Channel> {
     return this.enter("welcome", name, {}, checkOptions(options, WAIT), toBytes(welcome, "welcome"));
   }

@@ -5,6 +5,7 @@ import { WaitOptions } from "./input";
 /** A JSON Schema as a value. */
 export type JsonSchema = boolean | { readonly [keyword: string]: unknown };
 
+/** The options of `Agent.search`. */
 export interface SearchOptions extends WaitOptions {
   /** A name in which `*` is any text. Without a slash it matches the name within the tenant. */
   pattern?: string;
@@ -12,7 +13,7 @@ export interface SearchOptions extends WaitOptions {
   tags?: Readonly<Record<string, string>>;
   /** `tenant`, or `tenant@cluster` for that of a peer. */
   tenant?: string;
-  /** The size of a page; 20. */
+  /** The size of a page. Default: 20. */
   limit?: number;
   /** The `nextPageToken` of the page before. */
   pageToken?: string;
@@ -26,14 +27,19 @@ export interface FoundSkill {
   name: string;
   /** `tenant`, or `tenant@cluster`. */
   tenant: string;
+  /** The skill's name within its tenant. */
   skill: string;
+  /** What the skill does, as its worker has described it. */
   description: string;
+  /** The tags that the worker has published. */
   tags: Record<string, string>;
+  /** The skill's version, in any form. */
   version: string;
   /** Example requests, as text or as JSON text. */
   examples: string[];
-  /** Only `Agent.describe` fetches the schemas. */
+  /** The JSON Schema of requests. Only `Agent.describe` fetches it. */
   inputSchema?: JsonSchema;
+  /** The JSON Schema of results. Only `Agent.describe` fetches it. */
   outputSchema?: JsonSchema;
   /** Whether `Agent.describe` would return a schema. */
   hasSchema: boolean;
@@ -51,13 +57,15 @@ export interface FoundSkill {
   score: number;
   /** An `agent` is an entry of the AgentAnycast registry. It has a `peerId`, and cannot be called. */
   kind: "skill" | "agent";
+  /** The id of a registry entry. It is empty for a skill. */
   peerId: string;
 }
 
 /** One page of a search. Refused records are left out, so a short or empty page need not be the last. */
 export interface SkillPage {
+  /** The results on this page. */
   skills: FoundSkill[];
-  /** Undefined on the last page. */
+  /** The `pageToken` for the next page. It is undefined on the last page. */
   nextPageToken?: string;
 }
 

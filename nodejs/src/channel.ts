@@ -8,28 +8,31 @@ import { Outbox } from "./outbox";
 import { writeSequence } from "./sequence";
 import { Limits, nextTurn, request } from "./waiting";
 
+/** The options of `Channel.send` and `Channel.post`. */
 export interface SendOptions extends WaitOptions {
   /** `synced`: the relay answers once the message is on its disk. The default is `written`. */
   durability?: "written" | "synced";
 }
 
+/** The limits of an invitation. */
 export interface InviteOptions extends WaitOptions {
-  /** 1. */
+  /** How many agents may join with the invitation. Default: 1. */
   maxUses?: number;
-  /** An hour. */
+  /** Time until the invitation expires. Default: an hour. */
   ttlMs?: number;
 }
 
 /** Who a new member is. */
 export interface MemberOptions extends WaitOptions {
-  /** The default is the channel's own. */
+  /** The member's tenant. Default: the channel's own. */
   tenant?: string;
-  /** The default is `admin` for the channel's own tenant, and `member` for others. */
+  /** The member's role. Default: `admin` for the channel's own tenant, and `member` for others. */
   role?: Role;
 }
 
+/** The options of `Channel.addMember`. */
 export interface AddOptions extends MemberOptions {
-  /** With it the member is verified, and another key is refused. */
+  /** The fingerprint of the member's key. With it the member is verified, and another key is refused. */
   fingerprint?: string;
 }
 
@@ -48,6 +51,7 @@ function inviteFields({ maxUses = 1, ttlMs = 3_600_000 }: InviteOptions): object
 
 /** An encrypted channel. `for await (const message of channel)` reads it until it is closed. */
 export class Channel implements AsyncIterable<Message> {
+  /** The channel's full name. */
   readonly name: string;
   /** @internal Its number in the library. */
   readonly id: number;
@@ -68,6 +72,7 @@ export class Channel implements AsyncIterable<Message> {
     this.outbox = new Outbox((error) => log({ level: "warning", agent: agentName, text: `a post to ${name} has failed`, error }));
   }
 
+  /** Whether this program has closed the channel. */
   get isClosed(): boolean {
     return this.closing !== undefined;
   }
@@ -170,6 +175,7 @@ export class Channel implements AsyncIterable<Message> {
     }
   }
 
+  /** Resolves to whether the channel enforces roles and requires verified members. */
   async protection(): Promise<Protection> {
     const { fields } = await this.request("protection", {});
     const { enforces_roles: enforcesRoles, requires_verified: requiresVerified, older_members: olderMembers } = fields;
@@ -181,6 +187,7 @@ export class Channel implements AsyncIterable<Message> {
     await this.change("require_verified", {}, options);
   }
 
+  /** Changes the role of the member with this label. Only an admin may do so. */
   async setRole(label: string, role: Role, options: WaitOptions = NONE): Promise<void> {
     await this.change("set_role", { member: check(label, "word", "label"), role: check(role, ROLES, "role") }, options);
   }
@@ -191,7 +198,7 @@ export class Channel implements AsyncIterable<Message> {
     await this.change("verify", { member: check(label, "word", "label"), fingerprint }, options);
   }
 
-  /** The member reads nothing that is sent from then on. */
+  /** Removes the member with this label, which can read nothing that is sent from then on. */
   async removeMember(label: string, options: WaitOptions = NONE): Promise<void> {
     await this.change("remove", { member: check(label, "word", "label") }, options);
   }

@@ -5,22 +5,26 @@ import { request } from "./waiting";
 
 export interface TrustOptions {
   /**
-   * A credential's line; else `POSTHOUSE_CREDENTIAL`. It supplies the name, the URL, the CAs and the key, unless an option or a
-   * variable does. Without an address, a key and a credential, the agent uses the credential of `posthouse dev`.
+   * A credential's line. Default: `POSTHOUSE_CREDENTIAL`. It supplies the name, the URL, the CAs and the key, unless an option
+   * or a variable does. Without an address, a key and a credential, the agent uses the credential of `posthouse dev`.
    */
   credential?: string;
-  /** A file with that line; else `POSTHOUSE_CREDENTIAL_FILE`. */
+  /** A file with that line. Default: `POSTHOUSE_CREDENTIAL_FILE`. */
   credentialFile?: string;
   /** The fingerprints of other tenants' roots, by `tenant` or `tenant@cluster`. They add to `POSTHOUSE_TRUSTED_ROOTS`. */
   trustedRoots?: Readonly<Record<string, string>>;
   /** Fingerprints that verify nobody. They add to `POSTHOUSE_DISTRUSTED`. */
   distrusted?: readonly string[];
-  /** Time after its deadline in which a call may still start; else `POSTHOUSE_CALL_REPLAY_WINDOW`, else the maximum of 7 days. */
+  /**
+   * Time after its deadline in which a call may still start. Default: `POSTHOUSE_CALL_REPLAY_WINDOW`, else the maximum of 7
+   * days.
+   */
   replayWindowMs?: number;
 }
 
 /** The public facts of a credential. */
 export interface CredentialInfo {
+  /** The tenant that the credential belongs to. */
   tenant: string;
   /** The agent's name, or a prefix and `*`. */
   agent: string;
@@ -30,7 +34,9 @@ export interface CredentialInfo {
   fingerprint: string;
   /** What other tenants pass to `trustTenant`. */
   rootFingerprint: string;
+  /** The generation of the credential's secrets, which each rotation raises. */
   generation: number;
+  /** When the credential expires. */
   expires: Date;
 }
 

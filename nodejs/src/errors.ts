@@ -36,6 +36,7 @@ export class Retry extends Error {
   readonly counts: boolean;
 
   constructor(
+    /** Time before the next attempt. With 0 the skill's backoff applies. */
     readonly afterMs: number = 0,
     options: { counts?: boolean } = NONE,
   ) {

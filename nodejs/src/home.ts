@@ -11,32 +11,34 @@ import { forwardEvents, log } from "./log";
 import { configuredSecret, exists, readSecret, SecretOptions, storedSecret } from "./secret";
 import { request } from "./waiting";
 
+/** The options of `Agent.open`. An option overrides its environment variable. */
 export interface AgentOptions extends CredentialOptions, SecretOptions, TrustOptions, WaitOptions {
-  /** The token API, or several with commas; else `POSTHOUSE_URL`, else `http://127.0.0.1:8080`. */
+  /** The token API, or several with commas. Default: `POSTHOUSE_URL`, else `http://127.0.0.1:8080`. */
   url?: string;
   /**
-   * Else `POSTHOUSE_DATA_DIR`, else under `~/.local/state/posthouse/agents`. Further processes take `replicas/N` in it. If that
-   * default does not exist, an agent that is given a credential has its state in memory, and refuses channels.
+   * The directory for the agent's keys and channels. Further processes use `replicas/N` in it. Default: `POSTHOUSE_DATA_DIR`,
+   * else one under `~/.local/state/posthouse/agents`. If that does not exist, an agent that is given a credential has its
+   * state in memory, and refuses channels.
    */
   dataDir?: string;
-  /** A file with the CA certificates to trust; else `POSTHOUSE_AUTHORITY`. */
+  /** A file with the CA certificates to trust. Default: `POSTHOUSE_AUTHORITY`. */
   authority?: string;
-  /** The relay's gRPC address; else `POSTHOUSE_RELAY`, else the one that the token API names. */
+  /** The relay's gRPC address. Default: `POSTHOUSE_RELAY`, else the one that the token API names. */
   relay?: string;
-  /** The registry's address; else `POSTHOUSE_REGISTRY`, else the one that the token API names. */
+  /** The registry's address. Default: `POSTHOUSE_REGISTRY`, else the one that the token API names. */
   registry?: string;
   /**
-   * Who finds the skills in the registry; else `POSTHOUSE_REGISTRATION`. By default `private` with an `http://` URL, and nobody
+   * Who finds the skills in the registry. Default: `POSTHOUSE_REGISTRATION`, else `private` with an `http://` URL, and nobody
    * with `https://`.
    */
   registration?: "open" | "tenant" | "private";
-  /** false: the agent stays at `relay`, as behind a proxy, and dials no other node; else `POSTHOUSE_NEAREST`. */
+  /** false: the agent stays at `relay`, as behind a proxy, and dials no other node. Default: `POSTHOUSE_NEAREST`. */
   nearest?: boolean;
-  /** Whether the agent tries QUIC; else `POSTHOUSE_AGENT_QUIC`, else true. */
+  /** Whether the agent tries QUIC. Default: `POSTHOUSE_AGENT_QUIC`, else true. */
   quic?: boolean;
-  /** Whether the agent's channels require verified members; true. */
+  /** Whether the agent's channels require verified members. Default: true. */
   requiresVerified?: boolean;
-  /** Time after which the agent updates its keys in a channel; a day. `Infinity`: never. */
+  /** Time after which the agent updates its keys in a channel. Default: a day. `Infinity`: never. */
   keyUpdateMs?: number;
 }
 

@@ -4,6 +4,7 @@ import { homedir } from "node:os";
 
 /** Limits a wait. */
 export interface WaitOptions {
+  /** Aborts the wait. The promise then rejects with the signal's reason. */
   signal?: AbortSignal;
   /** Rejects with the code `timeout` after this time; `Infinity`: never. */
   timeoutMs?: number;

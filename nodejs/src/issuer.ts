@@ -8,17 +8,18 @@ import { Feed } from "./feed";
 import { check, pathSetting, setting } from "./input";
 import { request } from "./waiting";
 
+/** Returns a fresh token of an issuer, such as an OIDC provider. */
 export type TokenSource = () => string | Promise<string>;
 
 /** An agent signs in with one of `apiKey`, `tokenFile` and `token`. */
 export interface CredentialOptions {
-  /** Else `POSTHOUSE_API_KEY`. */
+  /** The tenant's API key. Default: `POSTHOUSE_API_KEY`. */
   apiKey?: string;
   /** A file with an issuer's token, which is read for each renewal; else, without an API key, `POSTHOUSE_TOKEN_FILE`. */
   tokenFile?: string;
   /** Returns an issuer's token for each renewal. In the main thread only. */
   token?: TokenSource;
-  /** The tenant that trusts the issuer; else `POSTHOUSE_TENANT`, else the credential's. */
+  /** The tenant that trusts the issuer. Default: `POSTHOUSE_TENANT`, else the credential's. */
   tenant?: string;
 }
 

@@ -3,8 +3,11 @@ import { check } from "./input";
 
 /** A connect, a loss, a retry, or the failure of a handler. */
 export interface LogEvent {
+  /** The severity. The default logger writes only warnings. */
   level: "debug" | "info" | "warning";
+  /** The name of the agent that the event concerns. */
   agent: string;
+  /** The log line. */
   text: string;
   /** What a handler has thrown. */
   error?: unknown;

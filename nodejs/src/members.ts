@@ -3,13 +3,17 @@
 /** Admins add, remove, invite and close. Members send, update their own keys and leave. */
 export type Role = "admin" | "member";
 
+/** A member of a channel. */
 export interface Member {
-  /** null when an older SDK added the member. */
+  /** The member's tenant. It is null if an older SDK added the member. */
   readonly tenant: string | null;
+  /** The member's agent name. */
   readonly name: string;
   /** What `Message.sender` shows, and what methods take as a member's name. */
   readonly label: string;
+  /** The fingerprint of the member's key. */
   readonly fingerprint: string;
+  /** What the member may do in the channel. */
   readonly role: Role;
   /** The key is known to be this member's without the relay's word. */
   readonly isVerified: boolean;
@@ -21,40 +25,54 @@ export interface Member {
 export interface MemberEvent {
   /** Grows with each event. */
   number: number;
+  /** What has happened. */
   kind:
     | "joined" | "left" | "removed" | "role_changed" | "key_changed" | "verified" | "refused" | "forbidden_commit"
     | "protection_changed";
+  /** The member that the event concerns, if any. */
   member: Member | null;
+  /** The event in words. */
   detail: string;
 }
 
-/** Roles are not enforced while a channel has `olderMembers`. */
+/** The rules that a channel enforces. */
 export interface Protection {
+  /** Whether roles are enforced. They are not while the channel has `olderMembers`. */
   enforcesRoles: boolean;
+  /** Whether only verified members can be in the channel. */
   requiresVerified: boolean;
+  /** The labels of the members on an older SDK. */
   olderMembers: string[];
 }
 
-/** The `secret` must reach the joiner by a way that the relay cannot read. */
+/** What an agent passes to `Agent.joinChannel` to join as a verified member. */
 export interface Invitation {
+  /** The part that the joiner shows to the relay. */
   token: string;
+  /** The part that must reach the joiner by a way that the relay cannot read. */
   secret: string;
 }
 
-/** Members that have read past a message, those that tell how far they have read, and all but this agent. */
+/** How many members have read a message. */
 export interface Readers {
+  /** The number of members that have read past the message. */
   read: number;
+  /** The number of members that report how far they have read. */
   telling: number;
+  /** The number of all members but this agent. */
   others: number;
 }
 
+/** A decrypted message of a channel. */
 export class Message {
   constructor(
     /** Its place in the channel. From 2^53 on, which takes the restore of an old backup, the value is a bigint. */
     readonly sequence: number,
+    /** The sender's label. */
     readonly sender: string,
-    /** null when an older version has stored the message. */
+    /** The sender as a member. It is null if an older version has stored the message. */
     readonly member: Member | null,
+    /** The payload. */
     readonly data: Uint8Array,
   ) {}
 

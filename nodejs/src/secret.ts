@@ -7,9 +7,12 @@ import { pathSetting, setting } from "./input";
 import { request } from "./waiting";
 
 export interface SecretOptions {
-  /** What replicas without a credential share; else `POSTHOUSE_SKILL_SECRET`, else the file `skill-secret` in the directory. */
+  /**
+   * The secret that workers without a credential share. Default: `POSTHOUSE_SKILL_SECRET`, else the file `skill-secret` in
+   * the directory.
+   */
   skillSecret?: string;
-  /** A file with that secret; else `POSTHOUSE_SKILL_SECRET_FILE`. */
+  /** A file with that secret. Default: `POSTHOUSE_SKILL_SECRET_FILE`. */
   skillSecretFile?: string;
 }
 

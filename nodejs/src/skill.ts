@@ -1,9 +1,12 @@
 // The types of a skill's handler.
 
-/** Who has made a call. It has signed `name` with the key of this `fingerprint`; `tenant` is the relay's word. */
+/** The agent that has made a call. */
 export interface Caller {
+  /** The name that the caller has signed with its key. */
   name: string;
+  /** The caller's tenant, as the relay reports it. */
   tenant: string;
+  /** The fingerprint of the caller's key. */
   fingerprint: string;
   /** A trusted root verifies the caller, or `Agent.trust` was given all three. */
   isVerified: boolean;
@@ -15,21 +18,25 @@ export interface Call<Input = unknown> {
   input: Input;
   /** With `streamInput`: the request, part by part. */
   parts(): AsyncIterable<Input>;
+  /** The skill's full name. */
   skill: string;
-  /** The same in every attempt. */
+  /** The call's id, which is the same in every attempt. */
   id: string;
   /** Counts every start of a handler, from 1. An earlier attempt may have had effects. */
   attempt: number;
+  /** The agent that has made the call. */
   caller: Caller;
-  /** The caller's options of these names. */
+  /** The call's affinity key, if it has one. */
   affinity?: string;
+  /** The call's group, if it has one. */
   group?: string;
-  /** By `Date.now()`. */
+  /** The call's deadline, by `Date.now()`. */
   deadline: number;
   /** Aborted when nobody waits for this attempt any more. Nothing else stops a handler. */
   signal: AbortSignal;
   /** The caller's W3C trace context; empty without one. */
   traceparent: string;
+  /** The vendors' part of the W3C trace context, or empty. */
   tracestate: string;
   /** Sets what `CallHandle.status` shows: bytes, text or a value of JSON, of at most 4 KiB. The relay cannot read it. */
   reportProgress(value: unknown): void;
@@ -45,33 +52,37 @@ export type Handler<Input = unknown, Output = unknown> = (call: Call<Input>) => 
 export interface RetryPolicy {
   /** Classes of errors, or a predicate; by default refused, reset and broken connections. */
   on?: readonly (abstract new (...args: never[]) => unknown)[] | ((error: any) => boolean);
-  /** The pause before the first retry; 250 ms. Each pause has jitter. */
+  /** The pause before the first retry. Default: 250 ms. Each pause has jitter. */
   initialMs?: number;
-  /** Each pause is so many times the one before; 2. */
+  /** Each pause is so many times the one before. Default: 2. */
   factor?: number;
-  /** The longest pause; 30 s. */
+  /** The longest pause. Default: 30 s. */
   maximumMs?: number;
 }
 
 /** A worker goes on trying while it is `disconnected` or `refused`. Once `stopped`, it needs another `Agent.start`. */
 export interface SkillHealth {
+  /** The state of the skill's worker. */
   state: "serving" | "starting" | "disconnected" | "refused" | "stalled" | "draining" | "stopped";
   /** Why the skill is not served; else empty. */
   reason: string;
 }
 
+/** The state of an agent's skills, from `Agent.health`. */
 export interface Health {
   /** The agent is open, and every skill can get calls. */
   isHealthy: boolean;
   /** Why the agent is not healthy; else empty. */
   reason: string;
-  /** By the names that `Agent.skill` was given. */
+  /** The state of each skill, by the name that `Agent.skill` was given. */
   skills: Record<string, SkillHealth>;
 }
 
+/** The options of `Agent.skill`. */
 export interface SkillOptions {
   /** What the skill does. The relay reads it, as it does the tags, the version, the examples and the schemas. */
   description?: string;
+  /** Tags by which `Agent.search` and `Agent.discover` can find the skill. */
   tags?: Readonly<Record<string, string>>;
   /** The skill's version, in any form. */
   version?: string;
@@ -87,21 +98,21 @@ export interface SkillOptions {
   callers?: readonly string[];
   /** Only callers that a trusted root or `Agent.trust` verifies. That is the default with a credential. */
   requiresVerified?: boolean;
-  /** Handlers at a time, with those that have lost their calls and still run; 16. */
+  /** Handlers at a time, with those that have lost their calls and still run. Default: 16. */
   concurrency?: number;
-  /** Attempts before a call is a dead letter; 5. */
+  /** Attempts before a call is a dead letter. Default: 5. */
   attempts?: number;
-  /** Time until a silent worker loses its calls; 10 s. */
+  /** Time until a silent worker loses its calls. Default: 10 s. */
   leaseMs?: number;
-  /** Time for which the result of a call with a key is stored; a day. */
+  /** Time for which the result of a call with a key is stored. Default: a day. */
   keepMs?: number;
   /** The handler reads `Call.parts`. `inputSchema` then applies to each part. */
   streamInput?: boolean;
-  /** Bytes of a request in memory; 64 MiB. */
+  /** Bytes of a request in memory. Default: 64 MiB. */
   maxInput?: number;
   /** Without a policy, only `Retry` leads to another attempt. */
   retry?: RetryPolicy;
-  /** Time after which `Call.signal` aborts and the call is attempted again; no limit. */
+  /** Time after which `Call.signal` aborts and the call is attempted again. Default: no limit. */
   attemptTimeoutMs?: number;
   /** Awaited before the skill takes calls; its error fails the start. The signal aborts if the worker is stopped meanwhile. */
   onStart?: (signal: AbortSignal) => unknown;

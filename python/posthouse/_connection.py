@@ -26,9 +26,15 @@ _REGISTRY_METHODS = {"register", "unregister", "discover"}
 
 @dataclass(frozen=True)
 class ConnectionState:
-    """``error`` is the last cause of a failure, with its ``code`` and ``kind``; all are empty when there was none.
+    """The state of an agent's connection to the relay.
 
-    An agent is ``idle`` until it needs the relay. It keeps retrying while ``disconnected`` or ``refused``."""
+    Attributes:
+        state: An agent is ``idle`` until it needs the relay. It keeps retrying while ``disconnected`` or ``refused``.
+        address: The relay's address.
+        error: The cause of the last failure, or empty.
+        code: The error code of the last failure, or empty.
+        kind: The library's kind of that error, or empty.
+    """
 
     state: Literal["idle", "connecting", "connected", "disconnected", "refused"]
     address: str

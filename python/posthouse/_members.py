@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal
 
 Role = Literal["admin", "member"]
+"""Admins add, remove, invite and close. Members send, update their own keys and leave."""
 EventKind = Literal[
     "joined", "left", "removed", "role_changed", "key_changed", "verified", "refused", "forbidden_commit",
     "protection_changed",
@@ -15,10 +16,18 @@ EventKind = Literal[
 
 @dataclass(frozen=True)
 class Member:
-    """A tenant, a name and a key. ``label`` is what ``members`` and ``sender`` show, and what calls take as its name.
+    """A member of a channel.
 
-    ``tenant`` is None when an older SDK added the member. ``is_verified``: the key is known to be this member's without
-    the relay's word. ``enforces_roles`` is False for a member on an older SDK."""
+    Attributes:
+        tenant: The member's tenant. It is None if an older SDK added the member.
+        name: The member's agent name.
+        label: What ``members`` and ``sender`` show, and what a channel's methods accept as the member's name.
+        key: The member's public signing key.
+        fingerprint: The fingerprint of that key.
+        role: What the member may do in the channel.
+        is_verified: Whether the key is known to be this member's without trusting the relay.
+        enforces_roles: False for a member on an older SDK.
+    """
 
     tenant: str | None
     name: str
@@ -32,7 +41,14 @@ class Member:
 
 @dataclass(frozen=True)
 class MemberEvent:
-    """A change of a channel's members, or an attempt at one. ``number`` grows with each; ``detail`` is for people."""
+    """A change of a channel's members, or an attempt at one.
+
+    Attributes:
+        number: A number that grows with each event.
+        kind: What has happened.
+        member: The member that the event concerns, or None.
+        detail: The event in words.
+    """
 
     number: int
     kind: EventKind
@@ -42,7 +58,13 @@ class MemberEvent:
 
 @dataclass(frozen=True)
 class Protection:
-    """What holds in a channel. Roles are not enforced while it has ``older_members``, which are given by label."""
+    """The rules that a channel enforces.
+
+    Attributes:
+        enforces_roles: Whether roles are enforced. They are not while the channel has ``older_members``.
+        requires_verified: Whether only verified members can be in the channel.
+        older_members: The labels of the members on an older SDK.
+    """
 
     enforces_roles: bool
     requires_verified: bool
@@ -51,7 +73,12 @@ class Protection:
 
 @dataclass(frozen=True)
 class Invitation:
-    """The ``token`` is for the relay. The ``secret`` must reach the joiner by a way that the relay cannot read."""
+    """What an agent passes to ``join_channel`` to join as a verified member.
+
+    Attributes:
+        token: The part that the joiner shows to the relay.
+        secret: The part that must reach the joiner by a way that the relay cannot read.
+    """
 
     token: str = field(repr=False)
     secret: str = field(repr=False)

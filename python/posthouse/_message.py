@@ -21,7 +21,13 @@ _HEAD = struct.Struct("<QII")
 
 
 class Message(bytes):
-    """A message with its place in the channel and its sender's name."""
+    """A decrypted message of a channel, as bytes.
+
+    Attributes:
+        sequence: The message's position in the channel.
+        sender: The sender's label.
+        member: The sender as a member. It is None if an older version has stored the message.
+    """
 
     # Where programs and pickles find it.
     __module__ = "posthouse.client"
@@ -32,7 +38,13 @@ class Message(bytes):
 
 
 class TextMessage(str):
-    """A message as text, with its place in the channel and its sender's name."""
+    """A decrypted message of a channel, as text.
+
+    Attributes:
+        sequence: The message's position in the channel.
+        sender: The sender's label.
+        member: The sender as a member. It is None if an older version has stored the message.
+    """
 
     sequence: int
     sender: str
@@ -40,7 +52,13 @@ class TextMessage(str):
 
 
 class JsonMessage(dict[str, Any]):
-    """A message as a JSON object, with its place in the channel and its sender's name."""
+    """A decrypted message of a channel, as a JSON object.
+
+    Attributes:
+        sequence: The message's position in the channel.
+        sender: The sender's label.
+        member: The sender as a member. It is None if an older version has stored the message.
+    """
 
     sequence: int
     sender: str

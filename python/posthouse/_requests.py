@@ -69,7 +69,13 @@ class SendRequest(Request[int]):
 
 @dataclass(frozen=True)
 class Skill:
-    """Something that an agent can do for others. ``id`` is what they look for."""
+    """A skill in an agent's registry entry.
+
+    Attributes:
+        id: The name that ``discover`` looks for.
+        description: What the skill does.
+        tags: Tags by which ``discover`` can filter.
+    """
 
     id: str
     description: str = ""
@@ -78,9 +84,16 @@ class Skill:
 
 @dataclass(frozen=True)
 class FoundAgent:
-    """An agent as a registry knows it, with all its skills.
+    """An agent in the registry, as ``discover`` returns it.
 
-    ``name`` is its name in channels; with a ``contact`` it can be asked into one."""
+    Attributes:
+        peer_id: The agent's id in the registry.
+        name: The agent's name in channels.
+        description: The description that the agent has registered.
+        skills: All skills that the agent has registered.
+        relay: The relay at which the agent has registered.
+        contact: What another agent uses to invite this one into a channel, or empty.
+    """
 
     peer_id: str
     name: str
@@ -92,7 +105,13 @@ class FoundAgent:
 
 @dataclass(frozen=True)
 class Readers:
-    """Members that have read past a message, those that tell how far they have read, and all but this agent."""
+    """How many members have read a message.
+
+    Attributes:
+        read: The number of members that have read past the message.
+        telling: The number of members that report how far they have read.
+        others: The number of all members but this agent.
+    """
 
     read: int
     telling: int

@@ -38,7 +38,11 @@ class Agent(AgentBase):
     or any value of JSON. ``timeout`` is the call's deadline in seconds: it waits so long for a worker, and for the
     relay. Cancelling a task cancels its call, unless that has an idempotency ``key``.
 
-    The skills, channels and tenants of a peer cluster end in ``@cluster``."""
+    The skills, channels and tenants of a peer cluster end in ``@cluster``.
+
+    Attributes:
+        fingerprints: The fingerprints of the skills that are being served, by their full names.
+    """
 
     async def open(self) -> Self:
         """Finds the relay and opens the agent's directory. A ``with`` statement does this itself.
@@ -74,8 +78,8 @@ class Agent(AgentBase):
             timeout: Seconds until the call's deadline. None is the maximum, 7 days.
             key: An idempotency key. Calls with one key are one call, which goes on without its caller.
             wait: Seconds that this program waits. None waits until the deadline.
-            affinity: Calls with one affinity key go to the same replica while that is healthy.
-            group: Calls of one group go to the same replica, and run one at a time, in order.
+            affinity: Calls with one affinity key go to the same worker while that is healthy.
+            group: Calls of one group go to the same worker, and run one at a time, in order.
             strict_key: Whether it is an error if the key was used for another request.
             result_type: The type that the result is checked against and converted to, such as a dataclass.
 
@@ -113,8 +117,8 @@ class Agent(AgentBase):
             timeout: Seconds until the call's deadline. None is the maximum, 7 days.
             key: An idempotency key. Calls with one key are one call, which goes on without its caller.
             wait: Seconds that this program waits. None waits until the deadline.
-            affinity: Calls with one affinity key go to the same replica while that is healthy.
-            group: Calls of one group go to the same replica, and run one at a time, in order.
+            affinity: Calls with one affinity key go to the same worker while that is healthy.
+            group: Calls of one group go to the same worker, and run one at a time, in order.
             strict_key: Whether it is an error if the key was used for another request.
             result_type: The type that each part is checked against and converted to, such as a dataclass.
 
@@ -151,8 +155,8 @@ class Agent(AgentBase):
             timeout: Seconds from the end of the delay until the call's deadline. Both together are at most 7 days.
             wait: Seconds to wait for the relay to store the request, or the next piece of a large one.
             delay: Seconds before the call may run.
-            affinity: Calls with one affinity key go to the same replica while that is healthy.
-            group: Calls of one group go to the same replica, and run one at a time, in order.
+            affinity: Calls with one affinity key go to the same worker while that is healthy.
+            group: Calls of one group go to the same worker, and run one at a time, in order.
             strict_key: Whether it is an error if the key was used for another request.
 
         Returns:

@@ -59,10 +59,10 @@ class AgentBase:
         nearest: bool | None = None,
         quic: bool | None = None,
     ) -> None:
-        """Reads the settings. The agent connects when it is opened.
+        """The constructor only reads the settings. The agent connects when it is opened.
 
         Args:
-            name: The agent's name. Agents of one name are replicas of each other. Default: the credential's.
+            name: The agent's name, which all its worker processes share. Default: the credential's.
             url: The token API's address, or several with commas. Default: ``POSTHOUSE_URL``, else
                 ``http://127.0.0.1:8080``.
             api_key: An API key or an issuer's token. Default: ``POSTHOUSE_API_KEY``, else ``POSTHOUSE_TOKEN_FILE`` with
@@ -78,7 +78,7 @@ class AgentBase:
             data_dir: The directory for the agent's keys and channels. Default: ``POSTHOUSE_DATA_DIR``, else one under
                 ``~/.local/state/posthouse/agents``. If that does not exist, an agent that is given a credential has
                 its state in memory, and refuses channels.
-            skill_secret: Without a credential, the secret that all replicas of a skill share, or a ``pathlib.Path`` of
+            skill_secret: Without a credential, the secret that all workers of a skill share, or a ``pathlib.Path`` of
                 its file. Default: ``POSTHOUSE_SKILL_SECRET`` or ``POSTHOUSE_SKILL_SECRET_FILE``, else the file
                 ``skill-secret`` in the directory.
             authority: A file with the CA certificates to trust. Default: ``POSTHOUSE_AUTHORITY``, else the system's.
@@ -151,7 +151,7 @@ class AgentBase:
 
     @property
     def skill_secret(self) -> str:
-        """What a replica on another machine needs besides the API key. The relay never sees it.
+        """What a worker on another machine requires besides the API key. The relay never sees it.
 
         Raises:
             PosthouseError: The agent has a credential in its place.
@@ -168,7 +168,7 @@ class AgentBase:
 
     @property
     def fingerprint(self) -> str:
-        """Identifies this replica's key to others."""
+        """Identifies this process's key to other agents."""
         return self._core.fingerprint
 
     @property
@@ -229,7 +229,7 @@ class AgentBase:
             callers: Other tenants that may call, or ``"*"`` for all.
             requires_verified: Whether only callers that a trusted root or ``trust`` verifies are served. None means
                 yes with a credential, unless that has imported a skill secret and is not yet verified-only.
-            concurrency: How many handlers this replica runs at a time.
+            concurrency: How many handlers this worker runs at a time.
             attempts: How many attempts may fail before a call becomes a dead letter.
             lease: Seconds without a renewal before a call is redelivered.
             keep: Seconds for which the result of a call with a key is stored.

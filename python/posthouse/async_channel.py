@@ -17,7 +17,11 @@ from .channel import Channel as BlockingChannel
 
 
 class Channel:
-    """An encrypted channel: ``async for message in channel``."""
+    """An encrypted channel: ``async for message in channel``.
+
+    Attributes:
+        name: The channel's full name.
+    """
 
     __module__ = "posthouse.aio"
 
@@ -287,7 +291,7 @@ class Channel:
         await self._requests.set_role(name, role).run_async(timeout)
 
     async def verify_member(self, name: str, fingerprint: str, timeout: float | None = None) -> None:
-        """ReadMarks a member as verified if its key has this fingerprint.
+        """Marks a member as verified if its key has this fingerprint.
 
         Args:
             name: The member's label, as ``members`` shows it.

@@ -23,7 +23,13 @@ from .handle import BlockingCallHandle, CallHandle
 
 
 class BlockingAgent(AgentBase):
-    """``with BlockingAgent("reader") as agent``. It requires real threads, so it refuses to run under gevent."""
+    """An agent for programs without asyncio: ``with BlockingAgent("reader") as agent``.
+
+    It requires real threads, so it refuses to run under gevent.
+
+    Attributes:
+        fingerprints: The fingerprints of the skills that are being served, by their full names.
+    """
 
     def open(self) -> Self:
         """Finds the relay and opens the agent's directory. A ``with`` statement does this itself.
@@ -59,8 +65,8 @@ class BlockingAgent(AgentBase):
             timeout: Seconds until the call's deadline. None is the maximum, 7 days.
             key: An idempotency key. Calls with one key are one call, which goes on without its caller.
             wait: Seconds that this program waits. None waits until the deadline.
-            affinity: Calls with one affinity key go to the same replica while that is healthy.
-            group: Calls of one group go to the same replica, and run one at a time, in order.
+            affinity: Calls with one affinity key go to the same worker while that is healthy.
+            group: Calls of one group go to the same worker, and run one at a time, in order.
             strict_key: Whether it is an error if the key was used for another request.
             result_type: The type that the result is checked against and converted to, such as a dataclass.
 
@@ -98,8 +104,8 @@ class BlockingAgent(AgentBase):
             timeout: Seconds until the call's deadline. None is the maximum, 7 days.
             key: An idempotency key. Calls with one key are one call, which goes on without its caller.
             wait: Seconds that this program waits. None waits until the deadline.
-            affinity: Calls with one affinity key go to the same replica while that is healthy.
-            group: Calls of one group go to the same replica, and run one at a time, in order.
+            affinity: Calls with one affinity key go to the same worker while that is healthy.
+            group: Calls of one group go to the same worker, and run one at a time, in order.
             strict_key: Whether it is an error if the key was used for another request.
             result_type: The type that each part is checked against and converted to, such as a dataclass.
 
@@ -136,8 +142,8 @@ class BlockingAgent(AgentBase):
             timeout: Seconds from the end of the delay until the call's deadline. Both together are at most 7 days.
             wait: Seconds to wait for the relay to store the request, or the next piece of a large one.
             delay: Seconds before the call may run.
-            affinity: Calls with one affinity key go to the same replica while that is healthy.
-            group: Calls of one group go to the same replica, and run one at a time, in order.
+            affinity: Calls with one affinity key go to the same worker while that is healthy.
+            group: Calls of one group go to the same worker, and run one at a time, in order.
             strict_key: Whether it is an error if the key was used for another request.
 
         Returns:

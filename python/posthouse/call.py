@@ -26,7 +26,7 @@ class Caller(NamedTuple):
         name: The name that the caller has signed with its key.
         tenant: The caller's tenant, as the relay reports it.
         fingerprint: The fingerprint of the caller's key.
-        is_verified: Whether ``Agent.trust`` was given all three.
+        is_verified: Whether a trusted root verifies the caller, or ``Agent.trust`` was given all three.
     """
 
     name: str

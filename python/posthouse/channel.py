@@ -42,7 +42,11 @@ class MessageIterator(Iterator[Message]):
 
 
 class Channel:
-    """An encrypted channel. ``send`` and the iterator may run in different threads."""
+    """An encrypted channel. ``send`` and the iterator may run in different threads.
+
+    Attributes:
+        name: The channel's full name.
+    """
 
     __module__ = "posthouse.client"
 
@@ -332,7 +336,7 @@ class Channel:
         self._requests.set_role(name, role).run(timeout)
 
     def verify_member(self, name: str, fingerprint: str, timeout: float | None = None) -> None:
-        """ReadMarks a member as verified if its key has this fingerprint.
+        """Marks a member as verified if its key has this fingerprint.
 
         Args:
             name: The member's label, as ``members`` shows it.

@@ -11,7 +11,7 @@ from ._members import Member
 
 
 class Protocol(str, Enum):  # noqa: UP042
-    """The protocol of an envelope's payload."""
+    """The protocol of an envelope's payload: ``RAW``, ``A2A``, ``ACP``, ``ANP``, ``MCP`` or ``SLIM``."""
 
     RAW = "raw"
     A2A = "a2a"
@@ -23,7 +23,17 @@ class Protocol(str, Enum):  # noqa: UP042
 
 @dataclass(frozen=True)
 class Envelope:
-    """A received envelope has ``sender``, ``member`` and ``sequence``: from the channel, not from the header."""
+    """A payload with a header that names its protocol.
+
+    Attributes:
+        protocol: The payload's protocol.
+        content_type: The payload's media type.
+        payload: The content.
+        metadata: Further fields of the header, or None.
+        sender: The sender's label. A received envelope has it from the channel, not from the header.
+        sequence: The position of a received envelope in the channel.
+        member: The sender of a received envelope as a member, or None.
+    """
 
     protocol: Protocol
     content_type: str

@@ -33,8 +33,8 @@ class PosthouseError(RuntimeError):
         return self
 
 
-# The name that the base class has in skytale_sdk.
 SkytaleError = PosthouseError
+"""The name that the base class has in ``skytale_sdk``."""
 
 
 class AuthError(PosthouseError):
@@ -46,7 +46,10 @@ class TransportError(PosthouseError):
 
 
 class ChannelError(PosthouseError):
-    """A channel's name is wrong, the relay refuses a request about it, or messages of it were lost."""
+    """A channel's name is wrong, the relay refuses a request about it, or messages of it were lost.
+
+    The codes ``not_found``, ``bad_request`` and ``conflict`` from the relay have this class for skills and calls too.
+    """
 
 
 class UnknownChannelError(ChannelError, KeyError):
@@ -58,7 +61,7 @@ class UnknownChannelError(ChannelError, KeyError):
 
 
 class QuotaExceededError(PosthouseError):
-    """The tenant's messages of this month are used up."""
+    """The tenant has used up its quota for the day (UTC), or has reached its limit of stored bytes."""
 
 
 class MlsError(PosthouseError):

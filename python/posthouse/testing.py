@@ -50,7 +50,17 @@ def _environment() -> dict[str, str]:
 
 
 class Relay:
-    """A relay for the time of a ``with`` block."""
+    """A real node with one tenant, on free loopback ports, for the time of a ``with`` block.
+
+    Attributes:
+        tenant: The tenant's name.
+        api_key: The tenant's API key.
+        api_url: The token API's address, for an agent's ``url``.
+        endpoint: The relay's gRPC address.
+        registry: The registry's address.
+        directory: The temporary directory with the node's data and log.
+        pid: The node's process id.
+    """
 
     def __init__(
         self,
@@ -222,7 +232,7 @@ class Relay:
         return self.agent(name)
 
     def stop(self) -> None:
-        """Ends the relay and removes its directory."""
+        """Stops the relay and removes its directory."""
         process = self._process
         self._process = None
         if process is not None:

@@ -114,7 +114,10 @@ def _streaming(method: str) -> Any:  # noqa: ANN401
 
 
 class SkillTransport(ClientTransport):  # type: ignore[misc]
-    """``timeout`` is that of a request whose context has none."""
+    """The A2A SDK's ``ClientTransport`` over a skill, with all methods of that interface.
+
+    ``timeout`` applies to a request whose context has none.
+    """
 
     def __init__(self, agent: Agent, skill: str, timeout: float | None = 300.0) -> None:
         """Wraps an open agent.

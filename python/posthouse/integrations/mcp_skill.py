@@ -1,6 +1,6 @@
 """MCP over a skill: a transport for ``mcp.Client`` or ``ClientSession``, and a handler for an MCP server.
 
-A client's session, questions and tasks return to the replica that has them. After a lost attempt, only reads and
+A client's session, questions and tasks return to the worker that has them. After a lost attempt, only reads and
 idempotent tools run again."""
 
 from __future__ import annotations

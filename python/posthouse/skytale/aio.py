@@ -17,7 +17,13 @@ from .client import Offer, SkytaleClient
 
 
 class Client:
-    """An agent: ``Client(SkytaleClient(...))``."""
+    """An agent: ``Client(SkytaleClient(...))``.
+
+    Attributes:
+        peer_id: The agent's id in the registry.
+        fingerprint: The fingerprint of the agent's key.
+        open: Another name of ``open_channel``.
+    """
 
     __module__ = "posthouse.aio"
 

@@ -21,7 +21,11 @@ from ..errors import PosthouseError
 
 
 class Offer:
-    """Another agent, ``sender``, wants this one in its ``channel``. ``peer_id`` is proved, the name is as it says."""
+    """Another agent, ``sender``, wants this one in its ``channel``. ``peer_id`` is proved, the name is as it says.
+
+    Attributes:
+        number: The offer's number in the library.
+    """
 
     __module__ = "posthouse.client"
 
@@ -66,7 +70,14 @@ class Offer:
 class SkytaleClient:
     """An agent at a relay. Its keys and channels are in ``data_dir``; after a restart it goes on where it was.
 
-    Of two variables that are both set, ``SKYTALE_*`` goes before ``POSTHOUSE_*`` here."""
+    Of two variables that are both set, ``SKYTALE_*`` goes before ``POSTHOUSE_*`` here.
+
+    Attributes:
+        peer_id: The agent's id in the registry.
+        fingerprint: The fingerprint of the agent's key.
+        requires_verified: Whether the agent's channels require verified members.
+        open: Another name of ``open_channel``.
+    """
 
     __module__ = "posthouse.client"
 
@@ -118,7 +129,7 @@ class SkytaleClient:
             registration: How the registry lists the agent: ``open``, ``tenant`` (the entry belongs to the tenant) or
                 ``private`` (other tenants do not see it). The last two send a token to the registry, whose port has no
                 TLS. Default: ``POSTHOUSE_REGISTRATION``.
-            skill_secret: The secret that all replicas of a skill share, or a ``pathlib.Path`` of its file.
+            skill_secret: The secret that all workers of a skill share, or a ``pathlib.Path`` of its file.
             credential: A credential's line, or a ``pathlib.Path`` of its file. It supplies the name, the URL, the CAs
                 and the key, unless an argument or a variable does. Default: ``POSTHOUSE_CREDENTIAL`` or
                 ``POSTHOUSE_CREDENTIAL_FILE``; without an address and a key, the credential of ``posthouse dev``.

@@ -35,7 +35,13 @@ class SkytaleChannelManager(MembershipByName):
     """An agent whose channels are used by name.
 
     A channel that the agent stores is opened when its name is first used. Any other name raises
-    ``UnknownChannelError``, which is a ``KeyError``."""
+    ``UnknownChannelError``, which is a ``KeyError``.
+
+    Attributes:
+        peer_id: The agent's id in the registry.
+        fingerprint: The fingerprint of the agent's key.
+        is_closed: Whether the manager was closed.
+    """
 
     __module__ = "posthouse.channels"
 
