@@ -152,7 +152,7 @@ class MembershipByName:
         self._channel(channel_name).set_role(name, role, timeout)
 
     def verify_member(self, channel_name: str, name: str, fingerprint: str, timeout: float | None = None) -> None:
-        """ReadMarks a member as verified if its key has this fingerprint.
+        """Marks a member as verified if its key has this fingerprint.
 
         Args:
             channel_name: The channel's name, ``tenant/namespace/service``.
