@@ -1,6 +1,6 @@
 # Two commands matter: `make demo` shows Posthouse at work, `make test` checks it.
 .DEFAULT_GOAL := help
-.PHONY: help setup build python node deb install uninstall demo quick test test-all proof bench check sanitize fuzz clean
+.PHONY: help setup build python node deb install uninstall demo docs quick test test-all proof bench check sanitize fuzz clean
 
 # BIN names a folder of built programs to package or install instead of the release build.
 programs = $(or $(BIN),$(or $(POSTHOUSE_SCRATCH),.build)$(if $(POSTHOUSE_UNOPTIMISED),/unoptimised)/release)
@@ -30,6 +30,10 @@ uninstall: ## Remove the files of make install; keeps configuration and data
 	@ops/package/install --uninstall
 demo: ## Three nodes form a cluster; agents call a skill and talk from node to node
 	@ops/dev/demo $(if $(KEEP),--keep)
+docs: ## The manual as a site with search: build/docs/; SERVE=1 serves it
+	@ops/dev/setup docs
+	@ops/dev/docs --check
+	@ops/dev/docs $(if $(SERVE),--serve)
 quick: ## Lint of changed files, tests of changed targets and their dependants; takes BASE=commit
 	@ops/dev/quick $(if $(BASE),--base '$(BASE)')
 test: ## Suites, released data, linters, simulators, the main end-to-end tests: up to 25 minutes

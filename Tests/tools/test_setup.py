@@ -57,6 +57,11 @@ class Tiers(unittest.TestCase):
                 self.assertIn("librocksdb-dev", packages)
                 self.assertEqual(packages & HEAVY, heavy)
 
+    def test_the_manual_requires_no_library_of_the_build(self):
+        packages = dry_run("docs").stdout.split()
+        self.assertIn("node-typescript", packages)
+        self.assertNotIn("librocksdb-dev", packages)
+
     def test_the_makefile_names_tiers_that_exist(self):
         tiers = set(re.findall(r"ops/dev/setup (?:--quiet )?([a-z]+)", (ROOT / "Makefile").read_text()))
         self.assertGreater(len(tiers), 4)

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Checks the documents: every link resolves (file and heading), every room has its card, every row of
-the error catalogue is described, every decision is listed, llms.txt has every page for users, and the generated pages
-are fresh."""
+"""Checks the documents: every link resolves (file and heading), every top folder has a README, every row of
+the error catalogue is described, every decision is listed, llms.txt has every page for users, those pages leave other
+projects to docs/compatibility, and the pages of errors and settings are fresh."""
 
 import json
 import pathlib
@@ -12,6 +12,10 @@ import sys
 LINK = re.compile(r"(?<!!)\[[^\]]*\]\(([^)\s]+)\)|!\[[^\]]*\]\(([^)\s]+)\)")
 CARD_LINES = 40
 CARDS = ["Base", "Proto", "Transport", "Registry", "Federation", "Node", "Agent", "Admin", "Tests"]
+# Also the daemon and the packages, such as agentanycastd and skytale_sdk.
+OTHER_PROJECTS = re.compile(r"(?i:skytale|agentanycast|slim[-_]bindings)|\bSLIM")
+CONTRIBUTORS_PAGES = ("docs/contributing/", "docs/internals/", "docs/decisions/", "docs/benchmarks.md")
+USERS_READMES = ("README.md", "python/README.md", "nodejs/README.md")
 
 
 def anchors(text: str) -> set[str]:
@@ -63,8 +67,7 @@ def check_errors() -> list[str]:
     ]
     for name in ("errors", "settings"):
         script, page = f"ops/dev/gen_{name[:-1]}_docs.py", f"docs/reference/{name}.md"
-        fresh = subprocess.run([sys.executable, script, "--print"], check=True, capture_output=True,
-                               text=True).stdout
+        fresh = subprocess.run([sys.executable, script, "--print"], check=True, capture_output=True, text=True).stdout
         if fresh != pathlib.Path(page).read_text():
             found.append(f"{page}: not fresh, run {script}")
     return found
@@ -75,7 +78,26 @@ def check_decisions() -> list[str]:
     index = (folder / "README.md").read_text()
     return [
         f"{page}: not listed in docs/decisions/README.md"
-        for page in sorted(folder.glob("[0-9]*.md")) if page.name not in index
+        for page in sorted(folder.glob("[0-9]*.md"))
+        if page.name not in index
+    ]
+
+
+def is_for_users(page: pathlib.Path) -> bool:
+    return str(page) in USERS_READMES or (page.parts[0] == "docs" and not str(page).startswith(CONTRIBUTORS_PAGES))
+
+
+def check_other_projects(page: pathlib.Path, text: str) -> list[str]:
+    """A page for users names another project only in a link to docs/compatibility, or in a released name."""
+    is_generated = "Do not edit. -->" in text
+    if not is_for_users(page) or page.is_relative_to("docs/compatibility") or is_generated:
+        return []
+    allowed = r"\[[^\]]*\]\([^)]*compatibility/[^)]*\)|\]\([^)]*\)|<!--.*?-->|\b[A-Z]+(_[A-Z]+)+\b"
+    visible = re.sub(allowed, lambda match: "\n" * match[0].count("\n"), text)
+    return [
+        f"{page}:{number}: {match[0]} belongs in docs/compatibility"
+        for number, line in enumerate(visible.splitlines(), 1)
+        if (match := OTHER_PROJECTS.search(line))
     ]
 
 
@@ -84,18 +106,19 @@ def check_guide(guide: pathlib.Path) -> list[str]:
     text = guide.read_text()
     found = [] if re.match(r"# .+\n\n> .+\n", text) else [f"{guide}: begins without title and summary"]
     listed = {match.group(1) for match in LINK.finditer(text)}
-    folders = ("docs", "docs/operating", "docs/reference")
-    pages = [page for folder in folders for page in pathlib.Path(folder).glob("*.md")]
+    pages = filter(is_for_users, pathlib.Path("docs").rglob("*.md"))
     return found + [f"{page}: not listed in {guide}" for page in sorted(pages) if str(page) not in listed]
 
 
 def main() -> int:
     listed = subprocess.run(
-        ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "*.md"],
-        check=True, capture_output=True).stdout.decode()
+        ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "*.md"], check=True, capture_output=True
+    ).stdout.decode()
     pages = [pathlib.Path(name) for name in listed.split("\0") if name and pathlib.Path(name).exists()]
     guide = pathlib.Path("llms.txt")
     found = check_links([*pages, guide]) + check_cards() + check_errors() + check_decisions() + check_guide(guide)
+    for page in pages:
+        found += check_other_projects(page, page.read_text())
     for line in found:
         print(line)
     print(f"{len(pages)} pages, {len(found)} problems")

@@ -1,0 +1,208 @@
+# The manual's site: `make docs`. docs/contributing/README.md says how to add a page.
+site_name: Posthouse
+site_description: Durable, encrypted calls and channels for AI agents
+site_dir: build/docs
+# Links name files, so the pages can be read without a web server.
+use_directory_urls: false
+
+theme:
+  name: material
+  font: false
+  palette:
+    - {media: "(prefers-color-scheme: light)", scheme: default}
+    - {media: "(prefers-color-scheme: dark)", scheme: slate}
+  features: [navigation.tabs, navigation.sections, navigation.footer, content.code.copy, search.highlight, toc.follow]
+
+plugins:
+  - search:
+      # Also at dots and brackets, so that "submit" finds Agent.submit.
+      separator: '[\s\-.,:=()\[\]"/]+'
+hooks: [ops/dev/docs_hooks.py]
+
+markdown_extensions:
+  - toc:
+      permalink: true
+      toc_depth: 3
+      # The anchors that GitHub makes.
+      slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}
+  - pymdownx.highlight
+  - pymdownx.superfences:
+      custom_fences:
+        - name: mermaid
+          class: mermaid
+          format: !!python/name:pymdownx.superfences.fence_code_format
+
+# ops/dev/docs builds with --strict, so each warning fails the build.
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+# source/PATH is a file outside docs/ that some page links to: see ops/dev/docs_hooks.py.
+nav:
+  - Tutorials:
+      - tutorials/first-call.md
+      - Examples: source/examples/README.md
+  - Building agents:
+      - Calls:
+          - agents/calls.md
+          - agents/types.md
+          - agents/schemas.md
+          - agents/jobs.md
+          - agents/retries.md
+          - agents/scheduling.md
+          - agents/catalogue.md
+      - Deploying and testing:
+          - agents/workers.md
+          - agents/credentials.md
+          - agents/networks.md
+      - Channels:
+          - agents/delivery.md
+      - Frameworks and assistants:
+          - agents/frameworks.md
+          - agents/assistants.md
+          - agents/mcp-servers.md
+          - agents/mcp.md
+          - agents/a2a.md
+      - Languages:
+          - agents/libraries.md
+          - agents/nodejs.md
+          - agents/swift.md
+          - agents/shell.md
+  - Operating:
+      - Overview: operating/README.md
+      - One node:
+          - operating/install.md
+          - operating/platforms.md
+          - operating/service.md
+          - Sample configurations: source/ops/config/README.md
+      - Clusters and regions:
+          - operating/cluster.md
+          - operating/replication.md
+          - operating/metadata.md
+          - operating/regions.md
+          - operating/bindings.md
+      - Access and trust:
+          - operating/tenants.md
+          - operating/access.md
+          - operating/tls.md
+          - operating/issuers.md
+          - operating/peers.md
+      - Network:
+          - operating/proxies.md
+          - operating/quic.md
+          - operating/registry.md
+          - operating/libp2p.md
+      - Kubernetes:
+          - operating/kubernetes.md
+          - operating/kubernetes-workers.md
+          - operating/kubernetes-backups.md
+          - operating/kubernetes-regions.md
+      - Monitoring and maintenance:
+          - operating/monitoring.md
+          - operating/metrics.md
+          - operating/console.md
+          - operating/backup.md
+          - operating/upgrades.md
+      - Runbooks:
+          - operating/slow-calls.md
+          - operating/failures.md
+          - operating/disk.md
+  - Explanation:
+      - explanation/channels.md
+      - explanation/security.md
+      - explanation/limits.md
+  - Reference:
+      - Libraries:
+          - reference/python.md
+          - reference/python-channels.md
+          - reference/python-blocking.md
+          - reference/python-integrations.md
+          - reference/python-compatibility.md
+          - reference/nodejs.md
+          - reference/c.md
+      - Nodes and commands:
+          - reference/commands.md
+          - reference/api.md
+          - reference/settings.md
+          - reference/metrics.md
+      - General:
+          - reference/variables.md
+          - reference/errors.md
+          - reference/glossary.md
+          - source/CHANGELOG.md
+  - Compatibility:
+      - Overview: compatibility/README.md
+      - compatibility/sidecar.md
+      - compatibility/sidecar-access.md
+      - compatibility/a2a.md
+  - Contributing:
+      - Overview: contributing/README.md
+      - contributing/building.md
+      - internals/architecture.md
+      - Tests and benchmarks:
+          - source/Tests/README.md
+          - contributing/proofs.md
+          - internals/simulator.md
+          - benchmarks.md
+      - Internals:
+          - Calls:
+              - internals/queues.md
+              - internals/queue-terms.md
+              - internals/queue-loading.md
+              - internals/queue-faults.md
+              - internals/lanes.md
+              - internals/call-history.md
+              - internals/catalogue.md
+              - internals/search.md
+          - Agents:
+              - internals/agents.md
+              - internals/mls.md
+              - internals/members.md
+              - internals/credentials.md
+              - internals/bridges.md
+              - internals/mcp.md
+          - Node:
+              - internals/tenants.md
+              - internals/recovery.md
+              - internals/repair.md
+              - internals/takeover.md
+          - Cluster:
+              - internals/cluster-host.md
+              - internals/bootstrap.md
+              - internals/ring-and-membership.md
+              - internals/etcd.md
+              - internals/links.md
+              - internals/detours.md
+              - internals/slot-moves.md
+              - internals/copies.md
+              - internals/failover.md
+              - internals/switchover.md
+              - internals/regions.md
+              - internals/tokens-in-a-cluster.md
+              - internals/idle-traffic.md
+          - Other protocols:
+              - internals/registry-and-gossip.md
+              - internals/slim.md
+              - internals/sidecar.md
+              - internals/p2p.md
+          - Decisions:
+              - Overview: decisions/README.md
+              - decisions/0001-the-node-is-a-value.md
+              - decisions/0002-dependencies.md
+              - decisions/0003-archive-format.md
+              - decisions/0004-tokens-and-ids.md
+              - decisions/0006-what-a-crash-leaves.md
+              - decisions/0007-one-log-and-files-of-runs.md
+              - decisions/0008-paths-user-and-units.md
+              - decisions/0009-regions.md
+              - decisions/0010-failover-by-promises.md
+              - decisions/0011-the-roster-travels-in-commits.md
+              - decisions/0012-outbound-http.md
+              - decisions/0014-issuers-and-peers.md
+              - decisions/0015-bundled-libraries.md
+              - decisions/0016-agents-verify-credentials.md
+              - decisions/0017-the-queue-owns-a-skills-record.md
+              - decisions/0018-lanes.md
+              - decisions/0019-one-election.md
