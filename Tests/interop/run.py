@@ -288,7 +288,7 @@ HEAVY = {"catalogue-nodes", "skill-lanes",
          "catalogue-storm", "shell-cluster", "region-layout", "region-versions", "lane-loss", "lane-versions",
          "assistant-peer", "assistant-nodes", "peer-catalogue", "peer-versions", "restored-calls", "revocations"}
 
-# The tests of --http3. docs/operating/quic.md says why others are not among them.
+# The tests of --http3. docs/internals/quic.md says why others are not among them.
 OVER_HTTP3 = {"health", "skytale", "python", "python-calls", "agent-failover", "mls-talk", "mls-steps", "mls-race",
               "agents-directory", "authz", "killloop", "powercut", "bitflips", "repair", "fsyncgate", "slow-subscriber",
               "join-million", "markers", "fulldisk", "drain", "slim", "slim-auth", "doors", "slim-tail", "slim-absent",
