@@ -29,6 +29,17 @@ extension MembershipEngine {
     }
   }
 
+  /// Weakens a death in a full exchange to a suspicion if the member is alive here. When a partition heals, each side reports
+  /// all members of the other side as dead, and they need time to refute that.
+  func credible(_ update: MemberUpdate, in message: MemberMessage) -> MemberUpdate {
+    guard case .sync = message, update.member.state == .dead,
+      let known = peers[update.member.id], known.member.state <= .suspect
+    else { return update }
+    var member = update.member
+    member.state = .suspect
+    return MemberUpdate(member, by: update.by)
+  }
+
   private mutating func takeOfMe(_ said: Member, _ effects: inout [MembershipEffect]) {
     if phase == .leaving || said.incarnation < me.incarnation { return }
     switch said.state {

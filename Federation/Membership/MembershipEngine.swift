@@ -154,7 +154,9 @@ public struct MembershipEngine: Sendable {
     forgive(at: now)
     let believed = peers[packet.sender.id]?.member
     take(MemberUpdate(packet.sender, by: packet.sender.id), at: now, &effects)
-    for update in packet.updates where phase != .ended { take(update, at: now, &effects) }
+    for update in packet.updates where phase != .ended {
+      take(credible(update, in: packet.message), at: now, &effects)
+    }
     if phase == .ended { return }
     answer(packet, at: now, &effects)
     // A member that does not know what is believed of it hears it from those it sends to. Most answers carry the news; gossip

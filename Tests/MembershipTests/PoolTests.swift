@@ -111,6 +111,10 @@ struct PoolTests {
     let from = pool.now
     pool.run(milliseconds: 90_000) { $0.allSee(alive: Array(0..<10)) }
     #expect(pool.allSee(alive: Array(0..<10)), "after \(pool.now - from) ms")
+    for half in [0..<5, 5..<10] {
+      let dead = half.flatMap { pool.nodes[$0].deaths.keys }
+      #expect(!dead.contains(where: half.map(Pool.id).contains), "a neighbour was declared dead")
+    }
   }
 
   @Test(
