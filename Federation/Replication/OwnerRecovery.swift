@@ -21,6 +21,9 @@ public struct OwnerRecovery: Sendable {
   public enum Verdict: Hashable, Sendable {
     /// This node has won cleanly.
     case serve
+    /// This node has won cleanly with a disk that is known to be old. Its map may name the wrong followers, so the metadata
+    /// must confirm that map first.
+    case serveIfMapIsCurrent
     /// This node has won uncleanly with a disk of this trust: the slot needs a new base first.
     /// `isRecorded`: the map names that base.
     case rebase(ReplicaTrust, isRollback: Bool, isRecorded: Bool)
@@ -224,7 +227,8 @@ public struct OwnerRecovery: Sendable {
     switch election.outcome {
     case .wait: return nil
     case .needsOperator: return .needsOperator
-    case .clean([own]): return isPromised ? .reopen : .serve
+    case .clean([own]) where isPromised: return .reopen
+    case .clean([own]): return disk.trust(in: slot) <= .replaced ? .serveIfMapIsCurrent : .serve
     case .unclean
     where election.hasQuorum && !election.isOverdue && election.order == nil
       && election.followers.contains(where: { mayLackMap($0, on: slot, in: map) }):

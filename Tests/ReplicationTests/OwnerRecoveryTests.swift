@@ -66,7 +66,7 @@ import Testing
     #expect(verdict(after: 1_000) == nil)
     hear(b, 10)
     hear(c, 99, run: 6)
-    #expect(verdict() == .serve)
+    #expect(verdict() == (trust <= .replaced ? .serveIfMapIsCurrent : .serve))
     hear(c, 11)
     #expect(verdict() == .yield(to: c, isClean: true))
   }

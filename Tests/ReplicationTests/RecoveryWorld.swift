@@ -194,7 +194,7 @@ struct RecoveryWorld {
       if !isRecorded { raiseAlarm(owner: owner) }
       nodes[owner].raiseBase(isRecorded: isRecorded)
       fallthrough
-    case .serve:
+    case .serve, .serveIfMapIsCurrent:
       nodes[owner].recovery.forget([0])
       oracle.mayHaveForgotten[owner] = false
     }

@@ -126,8 +126,9 @@ package final class RecoveryHost: @unchecked Sendable {
     undecided = verdicts[.needsOperator] ?? []
     for (verdict, decided) in verdicts.sorted(by: { $0.value[0] < $1.value[0] }) {
       // A slot that is being opened would not see its new base.
+      let isCleanWin = verdict == .serve || verdict == .serveIfMapIsCurrent
       let slots = decided.filter {
-        !deciding.contains($0) && (verdict == .serve || host.moves.states.isIdle($0))
+        !deciding.contains($0) && (isCleanWin || host.moves.states.isIdle($0))
       }
       if !slots.isEmpty { carry(verdict, slots, by: map) }
     }
@@ -173,7 +174,8 @@ package final class RecoveryHost: @unchecked Sendable {
     do throws(Fault) {
       switch verdict {
       case .needsOperator: break
-      case .serve: serve(slots, by: map)
+      case .serve: release(slots)
+      case .serveIfMapIsCurrent: release(slots, ifCurrent: map)
       case .rebase(let trust, let isRollback, let isRecorded):
         let reason = isRollback ? .rolledBack : SlotLossReason(trust)
         try NewBase.raise(for: slots, reason, by: map, isRecorded: isRecorded, in: cluster.plane)
@@ -188,18 +190,14 @@ package final class RecoveryHost: @unchecked Sendable {
     } catch { retry(slots, after: error) }
   }
 
-  /// A disk that is known to be old may have an old map with the wrong followers, so the metadata must confirm that map.
-  private func serve(_ slots: [UInt16], by map: RingMap) {
-    let old = slots.filter { disk.trust(in: $0) <= .replaced }
-    if old.count < slots.count { release(slots.filter { disk.trust(in: $0) > .replaced }) }
-    if old.isEmpty { return }
-    let won = old.map {
+  private func release(_ slots: [UInt16], ifCurrent map: RingMap) {
+    let won = slots.map {
       ClusterYieldedSlot(slot: UInt32($0), epoch: map.epoch(of: $0), heir: cluster.own.value)
     }
     checkMetadata(won, by: map) { [self] in
       let present = cluster.map.value
-      let isCurrent = old.allSatisfy { present.epoch(of: $0) == map.epoch(of: $0) }
-      if isCurrent, !cluster.isSealed { release(old) } else { retry(old, after: nil) }
+      let isCurrent = slots.allSatisfy { present.epoch(of: $0) == map.epoch(of: $0) }
+      if isCurrent, !cluster.isSealed { release(slots) } else { retry(slots, after: nil) }
     }
   }
 
