@@ -211,8 +211,9 @@ package struct SlotLook: Sendable {
 
 /// Rows of hand-overs that a node keeps in table `meta`:
 ///
-///     co, slot u16    the intent of a source: move, u64 sealed at, seal
-///     ct, slot u16    the copy of a target: move, u64 run, u64 have, u8 complete, u64 at, seal
+///     co, slot u16       the intent of a source: move, u64 sealed at, seal
+///     co, slot u16, v    the map's version at that intent: u64 attempt, u64 version. Version 0.2.0 ignores this row.
+///     ct, slot u16       the copy of a target: move, u64 run, u64 have, u8 complete, u64 at, seal
 ///
 /// move: u16 slot, u64 attempt, u64 epoch, u64 source, u64 target. seal: u64 run, u32 count. All big-endian.
 package enum SlotMoveRow {
@@ -252,6 +253,27 @@ package enum SlotMoveRow {
 
   package static func intentKey(_ slot: UInt16) -> [UInt8] { intents + bigEndianBytes(slot) }
   package static func copyKey(_ slot: UInt16) -> [UInt8] { incoming + bigEndianBytes(slot) }
+
+  private static func versionKey(_ slot: UInt16) -> [UInt8] { intentKey(slot) + "v".utf8 }
+
+  package static func put(_ intent: SlotIntent, mapVersion: UInt64, into set: inout WriteSet) {
+    let move = intent.move
+    set.put(.meta, key: intentKey(move.slot), value: value(intent))
+    set.put(.meta, key: versionKey(move.slot), value: wireBytes(move.attempt, mapVersion))
+  }
+
+  package static func deleteIntent(of slot: UInt16, into set: inout WriteSet) {
+    set.delete(.meta, key: intentKey(slot))
+    set.delete(.meta, key: versionKey(slot))
+  }
+
+  /// Reads the map's version at the intent of a move; 0: version 0.2.0 wrote the intent. Blocks on the disk.
+  package static func mapVersion(of move: SlotMoveID, in store: Store) throws(Fault) -> UInt64 {
+    guard let value = try store.get(.meta, key: versionKey(move.slot)), value.count == 16,
+      UInt64(bigEndianBytes: value[..<8]) == move.attempt
+    else { return 0 }
+    return UInt64(bigEndianBytes: value[8...])
+  }
 
   /// Reads all rows of hand-overs. Blocks on the disk.
   package static func all(in store: Store) throws(Fault) -> (

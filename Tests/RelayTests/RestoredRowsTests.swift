@@ -43,14 +43,20 @@ import Testing
       let move = SlotMoveID(
         slot: slot, attempt: 1, epoch: 3 - UInt64(slot), source: own, target: other)
       let intent = SlotIntent(move: move, sealedAt: 0, seal: SlotSeal(run: 1, count: 1))
-      set.put(.meta, key: SlotMoveRow.intentKey(slot), value: SlotMoveRow.value(intent))
+      SlotMoveRow.put(intent, mapVersion: 5, into: &set)
     }
     let coming = SlotMoveID(slot: 2, attempt: 1, epoch: 3, source: other, target: own)
     let arrival = SlotMoveRow.Copy(id: coming, run: 1, have: 5, complete: nil)
     set.put(.meta, key: SlotMoveRow.copyKey(2), value: SlotMoveRow.value(arrival))
     try store.write(set, synced: false)
+    func mapVersion(attempt: UInt64) throws -> UInt64 {
+      let move = SlotMoveID(slot: 0, attempt: attempt, epoch: 3, source: own, target: other)
+      return try SlotMoveRow.mapVersion(of: move, in: store)
+    }
+    #expect(try [1, 2].map(mapVersion) == [5, 0])
 
     try DiskStart.noteRestore(BackupMark(taken: Timestamp.now()), in: store)
+    #expect(try mapVersion(attempt: 1) == 0)
     let left = try SlotMoveRow.all(in: store)
     #expect(left.intents.isEmpty && left.incoming.isEmpty)
     #expect(try ReplicaRows.all(in: store).mapValues(\.state) == [1: .consistent, 2: .partial])

@@ -130,14 +130,13 @@ extension SlotMoves {
   }
 
   /// An intent of an earlier run: the slot stays sealed until a map says how that ended.
-  func resume(_ intent: SlotIntent) {
+  func resume(_ intent: SlotIntent, mapVersion: UInt64) {
     let slot = intent.move.slot
     gate.set(own, of: slot) {}
     gate.seal(slot, serial: nextSerial()) {}
     var effects: [SlotSourceEffect] = []
-    // After the hand-over the followers may have changed, and the intent names no version. A mark that is dated back
-    // counts only if the slot has had the same followers in the last three versions.
-    let layout = map.epoch(of: slot) == intent.move.epoch ? map.version : max(map.version, 3) - 2
+    // After the hand-over the followers may have changed, so the in-sync mark has the intent's version.
+    let layout = map.epoch(of: slot) == intent.move.epoch ? map.version : mapVersion
     let leaving = SlotLeaving(
       intent.move, layout: layout,
       SlotSource(
@@ -186,7 +185,9 @@ extension SlotMoves {
       gate.open(slot, serial: nextSerial())
     case .writeIntent(let intent): write(intent, leaving)
     case .clearIntent:
-      write(WriteSet(meta: SlotMoveRow.intentKey(slot), value: nil), synced: true) { _ in }
+      var set = WriteSet()
+      SlotMoveRow.deleteIntent(of: slot, into: &set)
+      write(set, synced: true) { _ in }
     case .forwardHeld: handOver(leaving)
     case .finish: finish(leaving)
     case .cancelled:
@@ -328,7 +329,8 @@ extension SlotMoves {
   }
 
   private func write(_ intent: SlotIntent, _ leaving: SlotLeaving) {
-    let set = WriteSet(meta: SlotMoveRow.intentKey(leaving.slot), value: SlotMoveRow.value(intent))
+    var set = WriteSet()
+    SlotMoveRow.put(intent, mapVersion: leaving.layout, into: &set)
     write(set, synced: true) { [self] result in
       guard !leaving.isEnded else { return }
       switch result {
@@ -370,7 +372,8 @@ extension SlotMoves {
   private func finish(_ leaving: SlotLeaving) {
     let slot = leaving.slot
     leaving.isEnded = true
-    var set = WriteSet(meta: SlotMoveRow.intentKey(slot), value: nil)
+    var set = WriteSet()
+    SlotMoveRow.deleteIntent(of: slot, into: &set)
     let isOwn = map.owner(of: slot) == own
     // Until the new owner's followers have caught up, these rows may be the only second replica.
     let isRetained =

@@ -87,9 +87,12 @@ package final class SlotMoves: @unchecked Sendable {
   /// damaged: nobody may guess about ownership.
   package func recall(_ stored: RingMap) throws(Fault) {
     let found = try SlotMoveRow.all(in: node.store)
+    let versions = try found.intents.map { intent throws(Fault) in
+      try SlotMoveRow.mapVersion(of: intent.move, in: node.store)
+    }
     _ = loop.call { [self] in
       map = stored
-      for intent in found.intents { resume(intent) }
+      for (intent, version) in zip(found.intents, versions) { resume(intent, mapVersion: version) }
       for copy in found.incoming { resume(copy) }
     }
   }

@@ -72,7 +72,7 @@ package enum DiskStart {
     }
     let (intents, arrivals) = try SlotMoveRow.all(in: store)
     for move in intents.map(\.move) {
-      set.delete(.meta, key: SlotMoveRow.intentKey(move.slot))
+      SlotMoveRow.deleteIntent(of: move.slot, into: &set)
       if map.owner(of: move.slot) != own { keep(move, as: .consistent) }
     }
     for arrival in arrivals {
