@@ -33,8 +33,6 @@ extension Limits {
   /// Seconds for which a restored slot waits for all nodes to compare their replicas; then it is served. Less than
   /// `publishHoldSeconds`, so that the publishes which have waited succeed.
   public static let restoreCompareSeconds: Int64 = 8
-  /// Slots in one such comparison: the other node reads all their heads and accounts within one call.
-  public static let restoreCompareSlots = 256
   /// Seconds between two looks for copies that nobody wants here any more.
   public static let replicaSweepSeconds: Int64 = 10
   /// Milliseconds for which a follower that was away must answer before slots are handed to it.
