@@ -24,6 +24,8 @@ final class SimulatedNode: @unchecked Sendable {
   /// A fault has the process, and no other may end or start it.
   var isStruck = false
   private(set) var hasLostDisk = false
+  /// No process has served on the present disk, which replaces a lost one.
+  private var isDiskNew = false
   /// Counts the times that the machine fell silent without closing its connections.
   private(set) var powerCuts = 0
   private(set) var starts = 0
@@ -106,6 +108,7 @@ final class SimulatedNode: @unchecked Sendable {
         // A process that is killed runs no destructors.
         _ = Unmanaged.passRetained(made)
         host = made
+        isDiskNew = false
         endSignal.wait()
         made.drain(handingOverWhile: { true })
         host = nil
@@ -171,9 +174,16 @@ final class SimulatedNode: @unchecked Sendable {
     world.expect("\(name) syncs its disk") { isSynced.value }
   }
 
+  /// Whether this node's disk replaces a lost one, and the slot has had no election since.
+  func awaitsElectionOnNewDisk(of slot: UInt16) -> Bool {
+    guard let disk = host?.slots?.recovery.disk else { return isDiskNew }
+    return disk.ranks[slot] != nil && disk.trust(in: slot) <= .replaced
+  }
+
   /// Only while no process runs.
   func loseDisk(for replacement: Replacement = .empty) {
     hasLostDisk = true
+    isDiskNew = true
     do {
       try FileManager.default.removeItem(atPath: data)
       if replacement == .empty { return }

@@ -244,9 +244,26 @@ final class World: @unchecked Sendable {
       let isHandOver = map.epoch(of: slot) == newestMap.epoch(of: slot) + 1
       if isHandOver { outcome.handOvers += 1 } else { outcome.failovers += 1 }
     }
+    noteUnmarkedFollowers(in: map)
     newestMap = map
     let owners = (0..<UInt16(map.slotCount)).map { "\(map.owner(of: $0).value)" }
     note("world", "revision \(map.revision) has the owners \(owners.joined())")
+  }
+
+  /// Allows the report of a loss, but no loss, if a slot gets other followers while its owner waits for an election on a new
+  /// disk. Those followers have no in-sync mark, so they can prove nothing (docs/internals/recovery.md, "Limits").
+  private func noteUnmarkedFollowers(in map: RingMap) {
+    for slot in 0..<UInt16(map.slotCount) {
+      let isHandOver = map.epoch(of: slot) == newestMap.epoch(of: slot) + 1
+      let hasOtherFollowers =
+        map.epoch(of: slot) == newestMap.epoch(of: slot)
+        && Set(map.followerSlice(of: slot)) != Set(newestMap.followerSlice(of: slot))
+      let owner = nodes.first { $0.id == map.owner(of: slot) }
+      guard isHandOver || hasOtherFollowers, owner?.awaitsElectionOnNewDisk(of: slot) == true
+      else { continue }
+      note("world", "slot \(slot) gets followers without a mark before its election")
+      mayReportLoss = true
+    }
   }
 
   /// The reason why the cluster is not at rest with all its copies; nil: it is.
