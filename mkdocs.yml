@@ -58,6 +58,7 @@ nav:
           - agents/credentials.md
           - agents/networks.md
       - Channels:
+          - agents/channels.md
           - agents/delivery.md
       - Frameworks and assistants:
           - agents/frameworks.md
@@ -106,12 +107,21 @@ nav:
           - operating/backup.md
           - operating/upgrades.md
       - Runbooks:
+          - By symptom: operating/runbooks/README.md
           - operating/slow-calls.md
+          - operating/runbooks/connections.md
+          - operating/runbooks/node-not-ready.md
           - operating/failures.md
+          - operating/runbooks/replicas.md
           - operating/disk.md
+          - operating/runbooks/stuck-channels.md
+          - operating/runbooks/registry.md
   - Explanation:
+      - explanation/calls.md
       - explanation/channels.md
+      - explanation/guarantees.md
       - explanation/security.md
+      - explanation/replication.md
       - explanation/limits.md
   - Reference:
       - Libraries:
@@ -134,16 +144,24 @@ nav:
           - source/CHANGELOG.md
   - Compatibility:
       - Overview: compatibility/README.md
+      - compatibility/skytale.md
+      - compatibility/skytale-classes.md
+      - compatibility/slim.md
+      - compatibility/agentanycast.md
       - compatibility/sidecar.md
       - compatibility/sidecar-access.md
       - compatibility/a2a.md
+      - compatibility/operating.md
+      - compatibility/older-versions.md
   - Contributing:
       - Overview: contributing/README.md
       - contributing/building.md
       - internals/architecture.md
+      - internals/glossary.md
       - Tests and benchmarks:
           - source/Tests/README.md
           - contributing/proofs.md
+          - contributing/security-tests.md
           - internals/simulator.md
           - benchmarks.md
       - Internals:
@@ -164,10 +182,12 @@ nav:
               - internals/bridges.md
               - internals/mcp.md
           - Node:
+              - internals/channel-service.md
               - internals/tenants.md
               - internals/recovery.md
               - internals/repair.md
               - internals/takeover.md
+              - internals/quic.md
           - Cluster:
               - internals/cluster-host.md
               - internals/bootstrap.md
