@@ -2,6 +2,7 @@ import Base
 import BaseCrypto
 import FoundationEssentials
 import Loop
+import Replication
 import Report
 import Settings
 import Store
