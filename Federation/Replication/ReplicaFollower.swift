@@ -77,8 +77,8 @@ public struct ReplicaFollower: Sendable {
   }
 
   public let own: NodeID
-  /// Names this process in answers.
-  private let run: UInt64
+  /// Names this process and its disk in answers. An owner that sees another run claims all its slots again.
+  private var run: UInt64
   /// No slot that this node serves has a replica.
   public private(set) var replicas = SlotTable<Replica>()
   private var streams: [NodeID: Stream] = [:]
@@ -317,6 +317,13 @@ public struct ReplicaFollower: Sendable {
         $0.fencedThrough = $0.planned
       }
     }
+  }
+
+  /// Has every owner bring its replicas in sync and mark them again. A disk that is accepted in place of a lost one has no vote
+  /// until then, even for the slots that this process has followed before.
+  public mutating func receiveReplacedDisk(run next: UInt64) {
+    invariant(next != 0 && next != run, "a replaced disk needs a new run")
+    run = next
   }
 
   /// Sets or, with nil, forgets the record of a replica. The host persists that.

@@ -283,6 +283,11 @@ final class World: @unchecked Sendable {
       }) {
         return "\(host.name) compares slots with their replicas"
       }
+      if let slot = host.slotHost.recovery.disk.doubts.keys.first(where: {
+        map.followerSlice(of: $0).contains(host.own)
+      }) {
+        return "\(host.name) does not trust its replica of slot \(slot)"
+      }
       if !host.moves!.sources.isEmpty || !host.moves!.targets.isEmpty {
         return "\(host.name) has moves under way"
       }

@@ -249,6 +249,10 @@ package final class FollowerHost: @unchecked Sendable {
 
   // MARK: records
 
+  func receiveReplacedDisk() {
+    shared.withLock { $0.follower.receiveReplacedDisk(run: Random.uint64() | 1) }
+  }
+
   /// Changes the engine, and syncs the records of the slots that `change` returns. `done` from any thread.
   func persist(
     _ change: (inout ReplicaFollower) -> [UInt16],

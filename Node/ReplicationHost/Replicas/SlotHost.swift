@@ -185,6 +185,7 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
 
   package func receiveReplacedDisk(in map: RingMap) throws(Fault) {
     try recovery.receiveReplacedDisk(in: map)
+    follower.receiveReplacedDisk()
   }
 
   package func receiveWitness() { recovery.receiveWitness() }
