@@ -87,7 +87,7 @@ TESTS = [
     ("skill-sick", ["skill_sick.py"], (420, 1500), "replicas freeze, crash and are redeployed: harmless calls get results"),
     ("skill-lane-workers", ["skill_lane_workers.py"], (480, 480), "replicas share their slots among three regions"),
     ("skill-rollout", ["skill_rollout.py"], (480, 480), "rights and records follow a deployment, a failover and a rollback"),
-    ("catalogue-manual", ["catalogue_manual.py"], (120, 120), "the code of docs/agents/catalogue.md"),
+    ("agents-manual", ["agents_manual.py"], (300, 300), "the walkthrough and the opening examples of docs/agents"),
     ("catalogue-storm", ["catalogue_storm.py"], (600, 1500), "skills, rights and exports change: found equals callable"),
     ("skill-fairness", ["skill_fairness.py"], (480, 1800), "a flood starves no other tenant; groups keep order in a failover"),
     # Its first run builds version 0.2.0.
