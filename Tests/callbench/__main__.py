@@ -1,0 +1,187 @@
+"""Calls from Python to Python, on one node and on three, beside JetStream. docs/benchmarks.md has the method."""
+
+import argparse
+import collections
+import contextlib
+import importlib.util
+import json
+import os
+import pathlib
+import shutil
+import signal
+import statistics
+import subprocess
+import sys
+import time
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "interop"))
+
+from kit.node import ROOT
+from rows import ROWS, applies, idle, repeat
+from systems import JetStream, Posthouse
+
+OURS = "Posthouse"
+# Seconds for new servers to come to rest before the row `idle`.
+REST_SECONDS = 8
+WARM_UP_SECONDS = 0.5
+
+
+def programs(text):
+    folder = pathlib.Path(text).resolve()
+    for name in ("posthoused", "posthouse", "libposthouse_agent.so"):
+        if not (folder / name).exists():
+            raise argparse.ArgumentTypeError(f"{folder / name} does not exist")
+    return folder
+
+
+def row_list(text):
+    names = text.split(",")
+    if not set(names) <= ROWS.keys():
+        raise argparse.ArgumentTypeError(f"the rows are {','.join(ROWS)}")
+    return [row for name, row in ROWS.items() if name in names]
+
+
+def parse_options():
+    parser = argparse.ArgumentParser(prog="ops/dev/bench calls", description=__doc__, allow_abbrev=False)
+    add = parser.add_argument
+    usual = ",".join(name for name in ROWS if name != "backlog")
+    add("--rows", type=row_list, default=usual, help=f"some of {','.join(ROWS)} (all but backlog)")
+    add("--nodes", type=int, choices=(1, 3), help="only one node, or only three (both)")
+    add("--quick", action="store_true", help="three rounds of one second, and a smaller backlog")
+    add("--secs", type=float, help="seconds of each measurement (3)")
+    add("--rounds", type=int, help="rounds behind each median (7)")
+    add(
+        "--bin", type=programs, default=str(ROOT / ".build/release"), metavar="DIR", help="the programs and the library"
+    )
+    add("--baseline", type=programs, metavar="DIR", help="also run this build; DIR/python may hold its Python package")
+    add("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of all nodes")
+    add("--baseline-set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the baseline's nodes")
+    add("--plain", action="store_true", help="agents use an API key and no TLS")
+    add("--nats", default=shutil.which("nats-server"), metavar="PATH", help="nats-server (on the PATH), or `off`")
+    add("--data", type=os.path.abspath, metavar="DIR", help="where data directories are made (the temporary directory)")
+    add("-o", "--output", choices=("table", "markdown", "json"), default="table")
+    options = parser.parse_args()
+    if options.secs is None:
+        options.secs = 1 if options.quick else 3
+    if options.rounds is None:
+        options.rounds = 3 if options.quick else 7
+    if not (0 < options.secs <= 600 and options.rounds > 0):
+        parser.error("--secs and --rounds must be positive, and --secs at most 600")
+    if options.nats == "off":
+        options.nats = None
+    elif not (options.nats and importlib.util.find_spec("nats")):
+        print("NOT RUN: JetStream requires nats-server and nats-py", file=sys.stderr)
+        options.nats = None
+    elif not shutil.which(options.nats):
+        parser.error(f"--nats: {options.nats} is not a program")
+    elif options.nodes != 1 and nats_version(options.nats) < (2, 11):
+        parser.error("--nats: placing the leaders on three nodes requires nats-server 2.11 or newer")
+    return options
+
+
+def nats_version(program):
+    version = subprocess.check_output([program, "--version"], text=True).partition(": v")[2]
+    return tuple(int(number) for number in version.split(".")[:2] if number)
+
+
+def start_servers(stack, options, nodes):
+    systems = {OURS: Posthouse(stack, options, nodes, options.bin, options.set)}
+    if options.baseline or options.baseline_set:
+        settings = options.set + options.baseline_set
+        systems["baseline"] = Posthouse(stack, options, nodes, options.baseline or options.bin, settings)
+    if options.nats:
+        systems["JetStream"] = JetStream(stack, options, nodes)
+    return systems
+
+
+def start_agents(systems):
+    for system in systems.values():
+        system.start_worker()
+    if "JetStream" in systems:
+        systems["JetStream, unstored"] = systems["JetStream"].with_unstored_results()
+    for name, system in systems.items():
+        system.start_caller()
+        repeat(system, "echo", 4, WARM_UP_SECONDS)
+        print(f"{name}: caller {system.caller.pid}, worker {system.worker.pid}, servers {system.pids}", file=sys.stderr)
+
+
+def measure(options, nodes):
+    """Returns the value of each round, by figure and system."""
+    figures = collections.defaultdict(lambda: collections.defaultdict(list))
+    with contextlib.ExitStack() as stack:
+        systems = start_servers(stack, options, nodes)
+        for row in options.rows:
+            if row is idle:
+                time.sleep(REST_SECONDS)
+            elif not systems[OURS].caller:
+                start_agents(systems)
+            print(f"nodes {nodes}, row {row.__name__}, load average {os.getloadavg()[0]:.1f}", file=sys.stderr)
+            order = collections.deque(name for name, system in systems.items() if applies(row, system))
+            for _ in range(options.rounds):
+                for name in order:
+                    for figure, value in row(systems[name], options).items():
+                        figures[figure][name].append(value)
+                order.rotate()
+    return figures
+
+
+def summarize(figure, rounds):
+    """A ratio is ours over the other system's, taken round by round so that drift cancels out."""
+    ratios = {
+        name: statistics.median(ours / theirs for ours, theirs in zip(rounds[OURS], values, strict=True))
+        for name, values in rounds.items()
+        if name != OURS and OURS in rounds and all(values)
+    }
+    medians = {name: statistics.median(values) for name, values in rounds.items()}
+    return {"figure": figure, "medians": medians, "ratios": ratios, "rounds": rounds}
+
+
+def show(value, digits):
+    return "-" if value is None else f"{value:,.{digits}f}".replace(",", " ")
+
+
+def print_table(nodes, results, form):
+    others = dict.fromkeys(name for result in results for name in result["medians"] if name != OURS)
+    lines = [["one node" if nodes == 1 else "three nodes", OURS]]
+    for name in others:
+        lines[0] += [name, "ours over it"]
+    for result in results:
+        medians = result["medians"]
+        digits = 1 if min(medians.values()) < 100 else 0
+        line = [result["figure"], show(medians.get(OURS), digits)]
+        for name in others:
+            line += [show(medians.get(name), digits), show(result["ratios"].get(name), 2)]
+        lines.append(line)
+    if form == "markdown":
+        lines.insert(1, ["---"] + ["--:"] * (len(lines[0]) - 1))
+        for line in lines:
+            print(f"| {' | '.join(line)} |")
+    else:
+        widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
+        for line in lines:
+            print(line[0].ljust(widths[0]), *map(str.rjust, line[1:], widths[1:]), sep="  ")
+    print(flush=True)
+
+
+def main():
+    options = parse_options()
+    # A variable must not point the benchmark's agents or commands at another cluster.
+    for name in [name for name in os.environ if name.startswith(("POSTHOUSE_", "SKYTALE_"))]:
+        del os.environ[name]
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, lambda number, _: sys.exit(128 + number))
+    report = []
+    for nodes in [options.nodes] if options.nodes else [1, 3]:
+        results = [summarize(figure, rounds) for figure, rounds in measure(options, nodes).items()]
+        report += [{"nodes": nodes} | result for result in results]
+        if options.output != "json":
+            print_table(nodes, results, options.output)
+    if options.output == "json":
+        print(json.dumps({"seconds": options.secs, "calls": report}))
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except (RuntimeError, OSError, subprocess.SubprocessError) as error:
+        sys.exit(f"bench calls: {error}")
