@@ -67,6 +67,7 @@ TESTS = [
     ("pydantic-ai", ["frameworks.py", "--framework", "pydantic_ai"], (600, 600), "the same for Pydantic AI"),
     ("crewai", ["frameworks.py", "--framework", "crewai"], (600, 600), "the same for CrewAI"),
     ("python-examples", ["python_examples.py"], (300, 300), "each example three times on the same directories"),
+    ("trip-planner", ["trip_planner.py"], (240, 240), "the example application: two clusters, search, a redeployment"),
     ("python-bounds", ["python_bounds.py"], (480, 480), "retention, a revoked key, backlogs, 100 agents, 200 channels"),
     ("skill-calls", ["skill_calls.py"], (240, 240), "Agent: calls, streams, keys, replicas, rights, dead letters, 200 MiB"),
     ("issuers", ["issuers.py"], (120, 120), "an OIDC issuer's tokens: refusals, rules, rotated keys, expiry and renewal"),
@@ -255,7 +256,7 @@ TESTS = [
 # the least time. They need only `ops/dev/setup test`.
 CORE = {"issuers", "peers", "nodejs", "skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peers",
         "python-delivery", "python-adapters", "python-input", "python-surface", "python-jobs",
-        "python-types", "python-catalogue", "python-skill-tools",
+        "python-types", "python-catalogue", "python-skill-tools", "trip-planner",
         "trust", "lying-relay", "skill-calls", "dev", "shell-manual",
         "killloop", "powercut", "fsyncgate", "fulldisk",
         "drain", "majority", "restored", "mls-steps", "scheduled", "agent-tls",
