@@ -56,6 +56,15 @@ let package = Package(name: "{name}", {rest})
 # Lines that each example prints.
 EXAMPLES = {
     "00_call_a_skill.py": ["the tourist hears: guten Morgen"],
+    "01_without_asyncio.py": ["words: 5"],
+    "02_retries.py": ["failed: UnknownProductError {'products': ['lamp']}"],
+    "03_long_job.py": ["state: succeeded"],
+    "04_two_workers.py": ["version 2 printed a poster in attempt 2"],
+    "05_channel.py": ["after a restart: b'Collect parcel 2'"],
+    "06_members.py": ["the guest gets an error"],
+    "07_swift": ["bob reads: Hello Bob from alice"],
+    "08_search.py": ["answer: Rain"],
+    "09_typed_skill.py": ["total: 750"],
     "compatibility/skytale_two_agents.py": ["bob reads: ['Hello Bob']"],
     "compatibility/skytale_restart.py": ["bob is back and reads: ['While you were away']"],
     "compatibility/skytale_members.py": [
@@ -67,8 +76,6 @@ EXAMPLES = {
     "compatibility/skytale_mcp_tools.py": ["skytale_send", "alice reads: ['Hello from a model']"],
     "compatibility/slim_beside.py": ["alice reads: ['21 degrees']"],
     "compatibility/skytale_by_skill.py": ["'Good morning' is 'guten Morgen' in German"],
-    "07_swift": ["bob reads: Hello Bob from alice"],
-    "09_typed_skill.py": ["total: 750"],
 }
 
 # Targets of packages that many depend on: SwiftPM takes each name once in a graph.

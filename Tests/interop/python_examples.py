@@ -13,6 +13,25 @@ from kit.package import Case, run_cases, use_package
 # The beginnings of all lines that an example prints.
 OUTPUT = {
     "00_call_a_skill.py": ["the tourist hears: guten Morgen"],
+    "01_without_asyncio.py": ["words: 5"],
+    "02_retries.py": [
+        "lamp: attempt 1",
+        "lamp: attempt 2",
+        "lamp: attempt 3",
+        "in stock: 12",
+        "piano: attempt 1",
+        "failed: UnknownProductError {'products': ['lamp']}",
+    ],
+    "03_long_job.py": ["the job is stored", "result: 5 frames", "state: succeeded"],
+    "04_two_workers.py": ["version 1 has the call", "version 2 printed a poster in attempt 2"],
+    "05_channel.py": ["the courier reads: b'Collect parcel 1'", "after a restart: b'Collect parcel 2'"],
+    "06_members.py": [
+        "members: ['chair', 'clerk', 'guest']",
+        "the clerk reads: b'The budget'",
+        "the guest gets an error",
+    ],
+    "08_search.py": ["found: forecast", "answer: Rain"],
+    "09_typed_skill.py": ["found: acme/quote", "fields: ['product', 'count']", "total: 750", "refused: count"],
     "compatibility/skytale_two_agents.py": ["bob reads: ['Hello Bob']"],
     "compatibility/skytale_restart.py": [
         "bob reads: ['Are you there?']",
@@ -30,7 +49,6 @@ OUTPUT = {
     "compatibility/skytale_mcp_tools.py": ["tools: ['skytale_create_channel'", "alice reads: ['Hello from a model']"],
     "compatibility/slim_beside.py": ["alice reads: ['21 degrees']"],
     "compatibility/skytale_by_skill.py": ["'Good morning' is 'guten Morgen' in German"],
-    "09_typed_skill.py": ["found: acme/quote", "fields: ['product', 'count']", "total: 750", "refused: count"],
 }
 # Its SLIM app prints, too.
 NOISY = "compatibility/slim_beside.py"

@@ -1,4 +1,4 @@
-"""The same with asyncio: an agent answers while others ask, in one thread of yours.
+"""A channel with asyncio: an agent answers while others ask, in one thread of yours.
 
 POSTHOUSE_API_KEY=sk_live_... python skytale_asyncio.py"""
 
