@@ -21,7 +21,7 @@ import tempfile
 
 from kit.node import ROOT, Report, _die_with_parent, arguments, poll
 
-PAGES = ["README.md", "docs/tutorials/first-call.md", "docs/compatibility/README.md"]
+PAGES = ["README.md", "docs/compatibility/README.md"]
 BLOCK = re.compile(r"(?:^<!-- (run|run: server|skip: [^\n]+?) -->\n)?^```bash\n(.*?)^```$", re.M | re.S)
 # The default port of the registry lies in the range from which the kernel takes ports for connections.
 REGISTRY_PORT = 50052

@@ -39,6 +39,8 @@ TESTS = [
     ("console-many", ["console_skills.py", "--skills", "10000"], (900, 900), "the console with 10,000 skills"),
     # It binds the ports of the documents; one of them lies where the kernel takes ports for connections.
     ("readme", ["readme_commands.py"], (300, 300), "every command of the README"),
+    ("tutorials", ["tutorials.py", "--only", "first-call,worker-crash"], (300, 300), "the first two tutorials, as shown"),
+    ("tutorials-later", ["tutorials.py", "--only", "private-channel,failover,regions"], (900, 900), "the other three"),
     ("dev", ["dev_node.py"], (180, 180), "posthouse dev: the README's program, restarts, taken ports, signals"),
     ("shell-manual", ["skill_shell.py", "--only", "manual"], (120, 120), "the lines of the page on posthouse skill"),
     ("shell-cluster", ["shell_cluster.py"], (420, 420), "posthouse skill over TLS: a frozen replica and a failover"),
@@ -257,7 +259,7 @@ TESTS = [
 CORE = {"issuers", "peers", "nodejs", "skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peers",
         "python-delivery", "python-adapters", "python-input", "python-surface", "python-jobs",
         "python-types", "python-catalogue", "python-skill-tools", "trip-planner",
-        "trust", "lying-relay", "skill-calls", "dev", "shell-manual",
+        "trust", "lying-relay", "skill-calls", "dev", "shell-manual", "tutorials",
         "killloop", "powercut", "fsyncgate", "fulldisk",
         "drain", "majority", "restored", "mls-steps", "scheduled", "agent-tls",
         "readme", "health", "ops", "environment", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
@@ -270,7 +272,7 @@ PROOF = {"a2a-tck",
 
 # They measure rates or delays, or bind the ports of the documents, or are about the milliseconds in which an app has no
 # connection (what 3.3.8 publishes then is lost in the app): nothing runs beside them.
-ALONE = {"region-calls", "region-outages", "region-upgrade",
+ALONE = {"tutorials-later", "region-calls", "region-outages", "region-upgrade",
          "readme", "python-calls", "slow-subscriber", "join-million", "badclients", "drain", "takeover", "slim",
          "slim-slow", "slim-drain", "slim-kill", "p2p-hostile", "proxy_path", "move-stall", "stop-stall"}
 
