@@ -5,6 +5,7 @@ A ```bash block is run when the line before it is an HTML comment that says so:
 
     <!-- run -->             run it; every line must succeed
     <!-- run: server -->     start it; it must print READY; it runs while the page's other blocks do
+    <!-- run: package -->    packages.py runs it, and `run: service` too
     <!-- skip: WHY -->       shown only; every other bash block is a mistake
 
 Commands use the default addresses and `.build/release` on PATH is given; HOME and the data directory are
@@ -21,8 +22,8 @@ import tempfile
 
 from kit.node import ROOT, Report, _die_with_parent, arguments, poll
 
-PAGES = ["README.md", "docs/compatibility/README.md"]
-BLOCK = re.compile(r"(?:^<!-- (run|run: server|skip: [^\n]+?) -->\n)?^```bash\n(.*?)^```$", re.M | re.S)
+PAGES = ["README.md", "docs/operating/install.md", "docs/compatibility/README.md"]
+BLOCK = re.compile(r"(?:^<!-- (run|run: (?:server|package|service)|skip: [^\n]+?) -->\n)?^```bash\n(.*?)^```$", re.M | re.S)
 # The default port of the registry lies in the range from which the kernel takes ports for connections.
 REGISTRY_PORT = 50052
 
@@ -53,7 +54,7 @@ def run_page(page: str, programs: str, report: Report) -> None:
         for mark, text, line in blocks(page):
             where = f"{page}:{line}"
             first = text.strip().splitlines()[0][:70]
-            if mark.startswith("skip"):
+            if mark.startswith("skip") or mark in ("run: package", "run: service"):
                 continue
             if not mark:
                 report.check(f"{where}: marked as run or skip", False, first)

@@ -38,7 +38,7 @@ TESTS = [
     ("console-skills", ["console_skills.py"], (420, 420), "a skill's page: five causes, hostile texts, 360 px"),
     ("console-many", ["console_skills.py", "--skills", "10000"], (900, 900), "the console with 10,000 skills"),
     # It binds the ports of the documents; one of them lies where the kernel takes ports for connections.
-    ("readme", ["readme_commands.py"], (300, 300), "every command of the README"),
+    ("readme", ["readme_commands.py"], (300, 300), "a node run by hand; no unmarked command in the README"),
     ("tutorials", ["tutorials.py", "--only", "first-call,worker-crash"], (300, 300), "the first two tutorials, as shown"),
     ("tutorials-later", ["tutorials.py", "--only", "private-channel,failover,regions"], (900, 900), "the other three"),
     ("dev", ["dev_node.py"], (180, 180), "posthouse dev: the README's program, restarts, taken ports, signals"),

@@ -28,6 +28,7 @@ SUITE_INPUTS = {
 TEST_INPUTS = {
     "ops": ("ops/config/", "ops/prometheus/", "ops/systemd/"),
     "nodejs": ("nodejs/", "include/", "examples/c/", "ops/dev/node", "ops/dev/library"),
+    "readme": ("docs/operating/install.md",),
     "tutorials": ("docs/tutorials/first-call.md", "docs/tutorials/worker-crash.md", "Tests/interop/kit/transcript.py"),
     **dict.fromkeys(PYTHON_TESTS, ("python/posthouse/", "Tests/interop/kit/")),
 }
