@@ -60,7 +60,7 @@ enum NodeView {
     }
     if unreachable.isEmpty { return }
     call.renderer.showMissing(
-      unreachable.map { ($0.name, "it does not answer") }, "as it was when last heard of,")
+      unreachable.map { ($0.name, "it does not answer") }, "showing the last known state of")
   }
 
   /// The role of the node with `hostsMetadata`.

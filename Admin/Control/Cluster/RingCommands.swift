@@ -82,7 +82,7 @@ enum RingShow: Command {
 /// Whom a channel's messages pass, and who decides for an org.
 enum RingOwner: Command {
   static let form = CommandForm(
-    "ring owner", "Show which node owns a channel or a tenant's account.",
+    "ring owner", "Show the owner of a channel, queue (TENANT//SKILL) or tenant.",
     arguments: [CommandArgument("NAME")],
     options: [
       CommandOption(
@@ -90,7 +90,7 @@ enum RingOwner: Command {
     ],
     examples: [
       "posthouse ring owner acme/team/general", "posthouse ring owner slim-a:acme/team/general",
-      "posthouse ring owner acme",
+      "posthouse ring owner acme//shout", "posthouse ring owner acme",
     ])
 
   static func run(_ call: Call) throws(Fault) {

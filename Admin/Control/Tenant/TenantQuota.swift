@@ -12,7 +12,8 @@ enum TenantQuota: Command {
       CommandOption("--bytes", value: "SIZE", "Bytes a day; 0: no limit."),
       CommandOption("--tokens", value: "N", "Tokens (JWTs) a day; 0: no limit."),
       CommandOption("--stored", value: "SIZE", "Bytes in all its channels; 0: no limit."),
-      CommandOption("--calls", value: "N", "Calls a second, of all its keys; 0: no limit."),
+      CommandOption(
+        "--calls", value: "N", "API requests (not skill calls) a second; 0: no limit."),
     ],
     examples: [
       "posthouse tenant quota acme --messages 1000000 --bytes 10GiB",
