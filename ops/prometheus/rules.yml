@@ -129,7 +129,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} and another node differ in time; posthouse check says whose clock is wrong"
       - alert: PosthouseMapsDiffer
-        expr: max(posthouse_ring_version) != min(posthouse_ring_version)
+        expr: max by (job, cluster) (posthouse_ring_version) != min by (job, cluster) (posthouse_ring_version)
         for: 5m
         annotations:
           summary: "nodes go by different maps of the ring; run posthouse ring show --here on each"

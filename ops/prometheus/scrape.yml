@@ -11,3 +11,5 @@ scrape_configs:
     scheme: https
     static_configs:
       - targets: ["n1.example.org:8443", "n2.example.org:8443", "n3.example.org:8443"]
+        # With several clusters, list each one apart under its own name: PosthouseMapsDiffer groups by this label.
+        # labels: {cluster: production}
