@@ -1,10 +1,10 @@
 """A retry policy repeats a call after a transient error. Any other error reaches the caller at once.
+The worker logs each retry and failure to standard error.
 
 Start `posthouse dev`, or set POSTHOUSE_API_KEY. Then:
 python 02_retries.py"""
 
 import asyncio
-import logging
 
 import posthouse
 
@@ -37,6 +37,4 @@ async def main() -> None:
             print("failed:", error.type, error.data)
 
 
-# The worker logs each retry and failure. The errors here are deliberate, so hide them.
-logging.getLogger("posthouse").addFilter(lambda record: "call id" not in record.getMessage())
 asyncio.run(main())

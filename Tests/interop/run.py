@@ -55,6 +55,7 @@ TESTS = [
     ("python-adapters", ["python_adapters.py"], (180, 180), "the same for bridges, the MCP transport, A2A and SLIM adapters"),
     ("python-input", ["python_input.py"], (180, 180), "paths, whitespace, wrong types and numbers; errors name their cause"),
     ("python-surface", ["python_surface.py"], (120, 120), "Agent is the core: names, docstrings, variables, greenlets"),
+    ("python-agent", ["python_agent.py"], (120, 120), "added agents, replaced channels, test credentials, tracebacks"),
     ("python-jobs", ["python_jobs.py"], (180, 180), "handles, progress, delays, retry policies, groups, nested calls"),
     ("call-reports", ["call_reports.py"], (120, 120), "the call's id in errors and logs; a replica's name; unsent calls"),
     ("large-sequences", ["large_sequences.py"], (240, 240), "sequences above 2^53 in Python, Node.js and the CLI"),
@@ -257,7 +258,7 @@ TESTS = [
 # The tests of `make test`: one for each published client and the main promises about lost data, then what shows the most in
 # the least time. They need only `ops/dev/setup test`.
 CORE = {"issuers", "peers", "nodejs", "skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peers",
-        "python-delivery", "python-adapters", "python-input", "python-surface", "python-jobs",
+        "python-delivery", "python-adapters", "python-input", "python-surface", "python-agent", "python-jobs",
         "python-types", "python-catalogue", "python-skill-tools", "trip-planner",
         "trust", "lying-relay", "skill-calls", "dev", "shell-manual", "tutorials",
         "killloop", "powercut", "fsyncgate", "fulldisk",

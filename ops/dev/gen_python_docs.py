@@ -39,8 +39,8 @@ PAGES = [
         "asyncio](python-blocking.md), [integrations and tests](python-integrations.md), and the [compatibility "
         "classes](python-compatibility.md).",
         "Agent Call Caller Retry RetryPolicy HandlerError CallHandle CallStatus FoundSkill SkillPage FoundAgent Skill "
-        "Health SkillHealth CredentialInfo IssuerToken PosthouseError CallError AuthError TransportError ChannelError "
-        "QuotaExceededError MlsError",
+        "Health SkillHealth ConnectionState CredentialInfo IssuerToken PosthouseError CallError AuthError "
+        "TransportError ChannelError QuotaExceededError MlsError",
     ),
     Page(
         "python-channels.md",
@@ -69,7 +69,7 @@ PAGES = [
         "Python: compatibility classes",
         "These names serve programs that were written for [other projects' SDKs](../compatibility/README.md). A new "
         "program uses [`Agent`](python.md#agent).",
-        "SkytaleChannelManager SkytaleClient aio.Client Offer ConnectionState Envelope Protocol SkytaleError "
+        "SkytaleChannelManager SkytaleClient aio.Client Offer Envelope Protocol SkytaleError "
         "UnknownChannelError skytale.SkytaleA2AAdapter skytale.SkytaleTransport bridge integrations.slim "
         "integrations.anycast",
     ),

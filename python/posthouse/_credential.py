@@ -71,6 +71,12 @@ class CredentialSource:
         )
 
 
+class PinnedCredential(str):
+    """A test relay's credential. No variable overrides its address or its key, so a test reaches no other relay."""
+
+    __slots__ = ()
+
+
 def find(given: _arguments.Path | None) -> CredentialSource | None:
     """The argument, else the variables."""
     if isinstance(given, os.PathLike):

@@ -34,7 +34,10 @@ def report(lease: Exchange, call: Call, raised: BaseException, policy: RetryPoli
     first = (final or errors)[0]
     text = "; ".join(map(_describe, final or errors))
     if final or call.is_last_attempt:
-        logger.error("a call of %s has failed (call id: %s)", call.skill, call.id, exc_info=raised)
+        trace = None if isinstance(raised, HandlerError) else raised.__traceback__
+        logger.error(
+            "a call of %s has failed (call id: %s)", call.skill, call.id, exc_info=(type(raised), raised, trace)
+        )
     else:
         line = "a call of %s is retried after attempt %d: %s (call id: %s)"
         logger.warning(line, call.skill, call.attempt, text, call.id)

@@ -68,6 +68,18 @@ class Settings:
             return self
         return dataclasses.replace(self, source=source, skill_secret=None)
 
+    def with_only(
+        self, url: str | None, key: str | _issuer.IssuerToken | None, relay: str | None, registry: str | None
+    ) -> Settings:
+        """Keeps the addresses and the key that these arguments give, and drops those from variables."""
+        return dataclasses.replace(
+            self,
+            url=_arguments.setting(url),
+            sign_in=key if isinstance(key, _issuer.IssuerToken) else _arguments.setting(key),
+            relay=_arguments.setting(relay),
+            registry=_arguments.setting(registry),
+        )
+
     def completed(self, directories: Directories, *, may_use_memory: bool) -> Settings:
         """Fills in what is not given. It loads the library only to read a credential."""
         if self.source is None:

@@ -10,6 +10,7 @@ from typing import Self, TypeVar
 from . import _arguments, _results, _search
 from ._calls import CallOptions
 from ._closing import FLUSH_SECONDS
+from ._connection import ConnectionState
 from ._members import Invitation
 from ._payload import Value
 from ._requests import ANSWER_SECONDS, FoundAgent
@@ -356,12 +357,13 @@ class Agent(AgentBase):
         """
         await self._trust_skill(skill, fingerprint)
 
-    async def create_channel(self, name: str, timeout: float | None = None) -> Channel:
+    async def create_channel(self, name: str, timeout: float | None = None, *, replace: bool = False) -> Channel:
         """Opens a channel of this agent's own, or goes on with it. ``invite_verified`` lets others in.
 
         Args:
             name: The channel's name, ``tenant/namespace/service``.
             timeout: Seconds to wait. None waits without a limit.
+            replace: Whether to start the group over, which closes the channel for its members.
 
         Returns:
             The open channel.
@@ -371,7 +373,7 @@ class Agent(AgentBase):
             AuthError: The relay refuses the agent's key.
             TransportError: The relay has not answered in time.
         """
-        return Channel(await self._core.channels.create(name, replace=False).run_async(timeout))
+        return Channel(await self._core.channels.create(name, replace).run_async(timeout))
 
     async def join_channel(self, name: str, invitation: Invitation | str, timeout: float = 60.0) -> Channel:
         """Joins a channel by invitation, or opens it if this agent is still a member.
@@ -406,6 +408,47 @@ class Agent(AgentBase):
             ChannelError: The agent is not a member (``not_found``).
         """
         return Channel(await self._core.channels.open(name).run_async(timeout))
+
+    async def offer_key_packages(self, public: bool = False, timeout: float | None = 30.0) -> None:
+        """Lets others add this agent to their channels while it is offline.
+
+        Args:
+            public: Whether agents of other tenants may add this one, too.
+            timeout: Seconds to wait. None waits without a limit.
+
+        Raises:
+            TransportError: The relay has not answered in time.
+        """
+        await self._core.requests.offer_packages(public).run_async(timeout)
+
+    async def join_added(self, name: str, timeout: float = 30.0) -> Channel:
+        """Joins a channel that another agent has added this one to by ``add_agent``.
+
+        Args:
+            name: The channel's name, ``tenant/namespace/service``.
+            timeout: Seconds to wait.
+
+        Returns:
+            The open channel.
+
+        Raises:
+            AuthError: This agent requires verified members, and cannot verify the admin. Give both a credential.
+            PosthouseError: No Welcome has come in time.
+        """
+        seconds = _arguments.seconds(timeout)
+        joining = self._core.channels.join("join_added", name, timeout=seconds)
+        return Channel(await joining.run_async(seconds + ANSWER_SECONDS))
+
+    async def connection_state(self) -> ConnectionState:
+        """Tells whether the agent is connected to its relay.
+
+        Returns:
+            The state, the relay's address and the cause of the last failure.
+
+        Raises:
+            PosthouseError: The agent was closed.
+        """
+        return await self._core.requests.connection_state().run_async()
 
     async def close(self, grace: float = GRACE_SECONDS) -> None:
         """Stops the skills, runs their stop hooks, and closes the channels. Calls without a key are cancelled.

@@ -123,6 +123,8 @@ class AgentBase:
             nearest=nearest,
             quic=quic,
         ).with_dev_credential()
+        if isinstance(credential, _credential.PinnedCredential):
+            self._given = self._given.with_only(url, api_key, relay, registry)
         # An agent that gets its relay as an argument opens without the network.
         self._must_locate = not (relay and self._given.relay) and not self._given.has_addresses
         self._opened: _Opened | None = None

@@ -145,7 +145,7 @@ class Channel:
         role: Role | None = None,
         fingerprint: str | None = None,
     ) -> None:
-        """Adds an agent that offers key packages, also while it is away; it comes in by ``join_added``.
+        """Adds an agent that offers key packages, also while it is offline; it comes in by ``join_added``.
 
         Args:
             name: The other agent's name.

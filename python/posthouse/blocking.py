@@ -10,6 +10,7 @@ from typing import Self
 from . import _arguments, _results, _search
 from ._calls import CallOptions
 from ._closing import FLUSH_SECONDS
+from ._connection import ConnectionState
 from ._members import Invitation
 from ._payload import Value
 from ._requests import ANSWER_SECONDS, FoundAgent
@@ -343,12 +344,13 @@ class BlockingAgent(AgentBase):
         """
         run_blocking(self._trust_skill(skill, fingerprint))
 
-    def create_channel(self, name: str, timeout: float | None = None) -> Channel:
+    def create_channel(self, name: str, timeout: float | None = None, *, replace: bool = False) -> Channel:
         """Creates a channel of this agent's own, or opens it again.
 
         Args:
             name: The channel's name, ``tenant/namespace/service``.
             timeout: Seconds to wait. None waits without a limit.
+            replace: Whether to start the group over, which closes the channel for its members.
 
         Returns:
             The open channel.
@@ -358,7 +360,7 @@ class BlockingAgent(AgentBase):
             AuthError: The relay refuses the agent's key.
             TransportError: The relay has not answered in time.
         """
-        return self._core.channels.create(name, replace=False).run(timeout)
+        return self._core.channels.create(name, replace).run(timeout)
 
     def join_channel(self, name: str, invitation: Invitation | str, timeout: float = 60.0) -> Channel:
         """Joins a channel by invitation, or opens it if this agent is still a member.
@@ -392,6 +394,46 @@ class BlockingAgent(AgentBase):
             ChannelError: The agent is not a member (``not_found``).
         """
         return self._core.channels.open(name).run(timeout)
+
+    def offer_key_packages(self, public: bool = False, timeout: float | None = 30.0) -> None:
+        """Lets others add this agent to their channels while it is offline.
+
+        Args:
+            public: Whether agents of other tenants may add this one, too.
+            timeout: Seconds to wait. None waits without a limit.
+
+        Raises:
+            TransportError: The relay has not answered in time.
+        """
+        self._core.requests.offer_packages(public).run(timeout)
+
+    def join_added(self, name: str, timeout: float = 30.0) -> Channel:
+        """Joins a channel that another agent has added this one to by ``add_agent``.
+
+        Args:
+            name: The channel's name, ``tenant/namespace/service``.
+            timeout: Seconds to wait.
+
+        Returns:
+            The open channel.
+
+        Raises:
+            AuthError: This agent requires verified members, and cannot verify the admin. Give both a credential.
+            PosthouseError: No Welcome has come in time.
+        """
+        seconds = _arguments.seconds(timeout)
+        return self._core.channels.join("join_added", name, timeout=seconds).run(seconds + ANSWER_SECONDS)
+
+    def connection_state(self) -> ConnectionState:
+        """Tells whether the agent is connected to its relay.
+
+        Returns:
+            The state, the relay's address and the cause of the last failure.
+
+        Raises:
+            PosthouseError: The agent was closed.
+        """
+        return self._core.requests.connection_state().run()
 
     def close(self, grace: float = GRACE_SECONDS) -> None:
         """Stops the skills, runs their stop hooks, and closes the channels. Calls without a key are cancelled.

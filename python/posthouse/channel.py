@@ -186,7 +186,7 @@ class Channel:
         role: Role | None = None,
         fingerprint: str | None = None,
     ) -> None:
-        """Adds an agent that offers key packages, also while it is away; it comes in by ``join_added``.
+        """Adds an agent that offers key packages, also while it is offline; it comes in by ``join_added``.
 
         With its ``fingerprint`` it is verified. Without, its key is the relay's word, and is pinned on first use.
 

@@ -15,6 +15,8 @@ import threading
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from ._credential import PinnedCredential
+
 PROGRAM = "POSTHOUSED"
 # Ends the relay when the pipe from this process closes, so also when this process is killed.
 KEEPER = '"$@" & relay=$!; echo "$relay" >pid; exec >&- 2>&-; cat >/dev/null; kill -9 "$relay"; wait "$relay"'
@@ -154,7 +156,8 @@ class Relay:
             options: Further words for ``posthouse credential create``, such as ``["--expires", "1h"]``.
 
         Returns:
-            The credential's line. All credentials of this relay are from one root.
+            The credential's line. All credentials of this relay are from one root. An ``Agent`` or a
+            ``BlockingAgent`` that gets this object as its ``credential`` takes no address or key from variables.
 
         Raises:
             RuntimeError: The relay does not run, or the command has refused an argument.
@@ -170,7 +173,7 @@ class Relay:
             words += ["--url", self.api_url]
         for skill in [serves] if isinstance(serves, str) else serves:
             words += ["--serve", skill]
-        return self._run(f"no credential for {name}", *words)
+        return PinnedCredential(self._run(f"no credential for {name}", *words))
 
     def _first_line(self, process: subprocess.Popen[str]) -> str:
         lines: list[str] = []

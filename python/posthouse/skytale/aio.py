@@ -146,7 +146,7 @@ class Client:
         await self._requests.trust(name, tenant, fingerprint).run_async()
 
     async def offer_key_packages(self, public: bool = False, timeout: float | None = 30.0) -> None:
-        """Lets others add this agent to their channels while it is away.
+        """Lets others add this agent to their channels while it is offline.
 
         Args:
             public: Whether agents of other tenants may add this one, too.
