@@ -47,6 +47,8 @@ final class World: @unchecked Sendable {
   var wasToldToRepeatRevocations = false
   /// The faults since the cluster was last at rest may keep the voters from proving that nothing is lost.
   var mayReportLoss = false
+  /// The slots for which that holds in any case: see `noteUnmarkedFollowers`.
+  private var unprovable: Set<UInt16> = []
   private(set) var keys: KeyOperator!
   /// The longest time that a publisher has waited for an answer.
   var longestAnswer = Interval(nanoseconds: 0)
@@ -172,7 +174,7 @@ final class World: @unchecked Sendable {
 
   /// Takes a node's log line about a new base, of which readers will hear.
   func receiveLossReport(_ line: String, from node: SimulatedNode) {
-    if !mayReportLoss { fail("\(node.name) raises a false alarm: \(line)") }
+    if !mayReportLoss, unprovable.isEmpty { fail("\(node.name) raises a false alarm: \(line)") }
     outcome.newBases += 1
   }
 
@@ -245,6 +247,7 @@ final class World: @unchecked Sendable {
       if isHandOver { outcome.handOvers += 1 } else { outcome.failovers += 1 }
     }
     noteUnmarkedFollowers(in: map)
+    checkElections(in: map)
     newestMap = map
     let owners = (0..<UInt16(map.slotCount)).map { "\(map.owner(of: $0).value)" }
     note("world", "revision \(map.revision) has the owners \(owners.joined())")
@@ -262,8 +265,23 @@ final class World: @unchecked Sendable {
       guard isHandOver || hasOtherFollowers, owner?.awaitsElectionOnNewDisk(of: slot) == true
       else { continue }
       note("world", "slot \(slot) gets followers without a mark before its election")
-      mayReportLoss = true
+      unprovable.insert(slot)
     }
+  }
+
+  private func checkElections(in map: RingMap) {
+    for slot in 0..<UInt16(map.slotCount) where !mayReportLoss && !unprovable.contains(slot) {
+      if map.succession(of: slot, since: newestMap.epoch(of: slot)) == .unclean {
+        fail("slot \(slot) has had an unclean election without a cause")
+      }
+    }
+  }
+
+  /// Whether the node's replica of the slot would count in a failover.
+  private func canVote(_ host: ClusterHost, on slot: UInt16) -> Bool {
+    let standing = host.slotHost.follower.read { $0.replicas[slot]?.standing }
+    return host.slotHost.recovery.disk.trust(in: slot) == .intact
+      && standing?.mayVote(directoryLosses: host.status.dataDirectory.losses) == true
   }
 
   /// The reason why the cluster is not at rest with all its copies; nil: it is.
@@ -283,10 +301,10 @@ final class World: @unchecked Sendable {
       }) {
         return "\(host.name) compares slots with their replicas"
       }
-      if let slot = host.slotHost.recovery.disk.doubts.keys.first(where: {
-        map.followerSlice(of: $0).contains(host.own)
-      }) {
-        return "\(host.name) does not trust its replica of slot \(slot)"
+      for slot in 0..<UInt16(map.slotCount) where map.followerSlice(of: slot).count > 1 {
+        if map.followerSlice(of: slot).contains(host.own), !canVote(host, on: slot) {
+          return "\(host.name) has no vote on slot \(slot)"
+        }
       }
       if !host.moves!.sources.isEmpty || !host.moves!.targets.isEmpty {
         return "\(host.name) has moves under way"
@@ -310,6 +328,7 @@ final class World: @unchecked Sendable {
     }
     if !isCalm { fail("the cluster does not come to rest: \(unrest ?? "")") }
     mayReportLoss = false
+    unprovable = []
   }
 
   /// Every follower has its owner's rows.
