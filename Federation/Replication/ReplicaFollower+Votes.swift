@@ -131,9 +131,11 @@ extension Replica {
   }
 
   /// The replica that the rows of a slot become which was handed over in `epoch`. They have all that was acknowledged, so the
-  /// slot can fail over before its new owner has said a word. `layout`: as in an in-sync mark.
-  public init(handedTo target: NodeID, in epoch: UInt64, layout: UInt64, losses: UInt64) {
+  /// slot can fail over before its new owner has said a word. `layout`: as in an in-sync mark; nil: the version is unknown, so
+  /// the replica votes without a mark.
+  public init(handedTo target: NodeID, in epoch: UInt64, layout: UInt64?, losses: UInt64) {
     self.init(owner: target, epoch: epoch + 1, state: .consistent)
-    standing.receiveMark(layout: layout, directoryLosses: losses)
+    standing = ReplicaStanding(losses: losses)
+    if let layout { standing.receiveMark(layout: layout, directoryLosses: losses) }
   }
 }

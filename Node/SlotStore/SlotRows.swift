@@ -267,11 +267,11 @@ package enum SlotMoveRow {
     set.delete(.meta, key: versionKey(slot))
   }
 
-  /// Reads the map's version at the intent of a move; 0: version 0.2.0 wrote the intent. Blocks on the disk.
-  package static func mapVersion(of move: SlotMoveID, in store: Store) throws(Fault) -> UInt64 {
+  /// Reads the map's version at the intent of a move; nil: version 0.2.0 wrote the intent. Blocks on the disk.
+  package static func mapVersion(of move: SlotMoveID, in store: Store) throws(Fault) -> UInt64? {
     guard let value = try store.get(.meta, key: versionKey(move.slot)), value.count == 16,
       UInt64(bigEndianBytes: value[..<8]) == move.attempt
-    else { return 0 }
+    else { return nil }
     return UInt64(bigEndianBytes: value[8...])
   }
 

@@ -49,14 +49,14 @@ import Testing
     let arrival = SlotMoveRow.Copy(id: coming, run: 1, have: 5, complete: nil)
     set.put(.meta, key: SlotMoveRow.copyKey(2), value: SlotMoveRow.value(arrival))
     try store.write(set, synced: false)
-    func mapVersion(attempt: UInt64) throws -> UInt64 {
+    func mapVersion(attempt: UInt64) throws -> UInt64? {
       let move = SlotMoveID(slot: 0, attempt: attempt, epoch: 3, source: own, target: other)
       return try SlotMoveRow.mapVersion(of: move, in: store)
     }
-    #expect(try [1, 2].map(mapVersion) == [5, 0])
+    #expect(try [1, 2].map(mapVersion) == [5, nil])
 
     try DiskStart.noteRestore(BackupMark(taken: Timestamp.now()), in: store)
-    #expect(try mapVersion(attempt: 1) == 0)
+    #expect(try mapVersion(attempt: 1) == nil)
     let left = try SlotMoveRow.all(in: store)
     #expect(left.intents.isEmpty && left.incoming.isEmpty)
     #expect(try ReplicaRows.all(in: store).mapValues(\.state) == [1: .consistent, 2: .partial])

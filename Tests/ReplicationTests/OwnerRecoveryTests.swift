@@ -118,6 +118,13 @@ import Testing
     #expect(!vote.voter.trust.isTrustworthy)
   }
 
+  @Test("The source of a hand-over keeps its vote, unless the new owner acknowledges alone")
+  func handedOver() {
+    let replicas = [5, nil, 0].map { Replica(handedTo: a, in: 1, layout: $0, losses: 2) }
+    #expect(replicas.map { $0.standing.mayVote(directoryLosses: 2) } == [true, true, false])
+    #expect(replicas.map { $0.isMarked(in: 2) } == [true, false, false])
+  }
+
   @Test("An intact disk needs one follower, and a newer one casts doubt on all its slots")
   mutating func intact() {
     start(.intact) { $0.ranks[1] = Self.rank(10) }

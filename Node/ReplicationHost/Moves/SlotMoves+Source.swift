@@ -46,9 +46,9 @@ final class SlotLeaving: @unchecked Sendable {
   var precopied: [ChannelID: UInt64] = [:]
 
   /// The map's version when the move began here.
-  let layout: UInt64
+  let layout: UInt64?
 
-  init(_ id: SlotMoveID, layout: UInt64, _ machine: SlotSource) {
+  init(_ id: SlotMoveID, layout: UInt64?, _ machine: SlotSource) {
     self.id = id
     self.layout = layout
     self.machine = machine
@@ -130,7 +130,7 @@ extension SlotMoves {
   }
 
   /// An intent of an earlier run: the slot stays sealed until a map says how that ended.
-  func resume(_ intent: SlotIntent, mapVersion: UInt64) {
+  func resume(_ intent: SlotIntent, mapVersion: UInt64?) {
     let slot = intent.move.slot
     gate.set(own, of: slot) {}
     gate.seal(slot, serial: nextSerial()) {}
@@ -330,7 +330,7 @@ extension SlotMoves {
 
   private func write(_ intent: SlotIntent, _ leaving: SlotLeaving) {
     var set = WriteSet()
-    SlotMoveRow.put(intent, mapVersion: leaving.layout, into: &set)
+    SlotMoveRow.put(intent, mapVersion: leaving.layout ?? map.version, into: &set)
     write(set, synced: true) { [self] result in
       guard !leaving.isEnded else { return }
       switch result {
