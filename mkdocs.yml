@@ -13,6 +13,8 @@ theme:
     - {media: "(prefers-color-scheme: dark)", scheme: slate}
   features: [navigation.tabs, navigation.sections, navigation.footer, content.code.copy, search.highlight, toc.follow]
 
+extra_css: [site.css]
+
 plugins:
   - search:
       # Also at dots and brackets, so that "submit" finds Agent.submit.
@@ -45,10 +47,12 @@ nav:
       - tutorials/first-call.md
       - Examples: source/examples/README.md
   - Building agents:
+      - Overview: agents/README.md
       - Calls:
           - agents/calls.md
           - agents/types.md
           - agents/schemas.md
+          - agents/streams.md
           - agents/jobs.md
           - agents/retries.md
           - agents/scheduling.md
@@ -57,6 +61,8 @@ nav:
           - agents/workers.md
           - agents/credentials.md
           - agents/networks.md
+          - agents/testing.md
+          - agents/debugging.md
       - Channels:
           - agents/channels.md
           - agents/delivery.md

@@ -80,3 +80,8 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
             )
             waiting |= repository.linked(path) - done
     return files
+
+
+def on_page_content(html: str, **_: object) -> str:
+    """GitHub requires a backslash before a pipe in a table's cell. Python-Markdown would show it in code."""
+    return re.sub(r"<td\b.*?</td>", lambda cell: cell[0].replace("\\|", "|"), html)
