@@ -43,9 +43,15 @@ validation:
 
 # source/PATH is a file outside docs/ that some page links to: see ops/dev/docs_hooks.py.
 nav:
+  - Home: README.md
   - Tutorials:
       - tutorials/first-call.md
+      - tutorials/worker-crash.md
+      - tutorials/private-channel.md
+      - tutorials/failover.md
+      - tutorials/regions.md
       - Examples: source/examples/README.md
+      - source/examples/trip_planner/README.md
   - Building agents:
       - Overview: agents/README.md
       - Calls:
