@@ -1,4 +1,5 @@
 import Base
+import ClusterMessages
 import Digest
 import FoundationEssentials
 import Glibc
