@@ -193,7 +193,7 @@ TESTS = [
     ("doors", ["doors.py"], (60, 60), "credentials with any blanks; what is too large hears code and limit on every wire"),
     ("proxy_path", ["proxy_path.py"], (150, 400), "posthouse path names the faults of real proxies, and its remedies mend them"),
     ("edge", ["edge.py"], (300, 500), "Agent with one URL: at the edge listener, and behind the manual's proxies"),
-    ("wrong-address", ["wrong_address.py"], (120, 120), "a wrong scheme or port is reported in seconds; a late relay is not one"),
+    ("wrong-address", ["wrong_address.py"], (120, 120), "a wrong scheme or port is reported in seconds"),
     ("proxies", ["proxies.py"], (90, 300), "HAProxy and nginx as docs/operating/proxies.md sets them up: every client gets through"),
     ("slim-tail", ["slim_tail.py"], (120, 120), "channel tail, ls and show of SLIM groups of both families"),
     ("slim-absent", ["slim_absent.py"], (120, 120), "a SLIM member away for 5 s gets what it missed"),
