@@ -188,6 +188,29 @@ def retries(case):
     case.check("a function can choose the exceptions", "attempt 2" in str(raised(worker.call, "choosy", "other")))
 
 
+def retry_log(case):
+    async def busy(call):
+        match call.attempt:
+            case 1:
+                try:
+                    raise KeyError("implicit")
+                except KeyError:
+                    raise Retry(0.01)  # noqa: B904
+            case 2:
+                raise ExceptionGroup("both", [ConnectionResetError("sibling"), Retry(0.01)])
+            case 3:
+                raise Retry(0.01, counts=False)
+        raise Retry() from OSError("explicit")
+
+    error = raised(serving(case, busy, attempts=3, retry=RetryPolicy()).call, case.name, timeout=SOON)
+    case.check("a dead letter has a remedy", error.code == "dead_letter" and "queue call" in error.remedy, error)
+    records = [one for one in case.log.records if error.call_id in one.getMessage()]
+    case.same("only the last retry warns", [one.levelname for one in records], ["INFO", "INFO", "DEBUG", "WARNING"])
+    for cause in ("KeyError: 'implicit'", "ConnectionResetError: sibling", "OSError: explicit"):
+        case.check(f"the log has the cause {cause}", any(cause in one.getMessage() for one in records))
+    case.check("the warning has a traceback", bool(records and records[-1].exc_info))
+
+
 @in_loop
 async def groups(case):
     steps = []
@@ -236,5 +259,5 @@ def nested(case):
 
 
 if __name__ == "__main__":
-    cases = [retries, silence, nested, handles, times, keys, bad_input, errors, groups]
+    cases = [retries, retry_log, silence, nested, handles, times, keys, bad_input, errors, groups]
     sys.exit(run_cases("python-jobs", ARGUMENTS, cases, lanes=3))

@@ -17,6 +17,8 @@ logger = logging.getLogger("posthouse")
 TEXT_BYTES = 8 << 10
 DATA_BYTES = 64 << 10
 
+_RETRIED = "a call of %s is retried after attempt %d: %s (call id: %s)"
+
 
 def report(lease: Exchange, call: Call, raised: BaseException, policy: RetryPolicy | None) -> None:
     """Retries or fails the call. An exception group is retried only if each of its members would be."""
@@ -29,6 +31,7 @@ def report(lease: Exchange, call: Call, raised: BaseException, policy: RetryPoli
     if retries and not final:
         after = _arguments.milliseconds(max(one.after for one in retries))
         counts = bool(errors) or any(one.counts for one in retries)
+        _log_retry(call, raised, counts)
         lease.end(_frames.COMMAND_RETRY, _frames.encode_retry(after_ms=after, is_uncounted=not counts))
         return
     first = (final or errors)[0]
@@ -39,8 +42,7 @@ def report(lease: Exchange, call: Call, raised: BaseException, policy: RetryPoli
             "a call of %s has failed (call id: %s)", call.skill, call.id, exc_info=(type(raised), raised, trace)
         )
     else:
-        line = "a call of %s is retried after attempt %d: %s (call id: %s)"
-        logger.warning(line, call.skill, call.attempt, text, call.id)
+        logger.warning(_RETRIED, call.skill, call.attempt, text, call.id)
     fields = _frames.encode_fail(
         code="too_large" if getattr(first, "code", "") == "too_large" else "",
         error_type=type(first).__name__,
@@ -56,6 +58,22 @@ def count_as_failed(call: Call) -> None:
     if not lease.is_error:
         lease.is_error = True
         logger.warning("a call of %s has failed: its server reports an error (call id: %s)", call.skill, call.id)
+
+
+def _log_retry(call: Call, raised: BaseException, counts: bool) -> None:
+    causes = [_cause(one) if isinstance(one, Retry) else one for one in _flatten(raised)]
+    text = "; ".join(_describe(one) for one in causes if one is not None) or "the handler raised Retry"
+    if counts and call.is_last_attempt:
+        line = "a call of %s becomes a dead letter after attempt %d: %s (call id: %s)"
+        logger.warning(line, call.skill, call.attempt, text, call.id, exc_info=raised)
+    else:
+        # Uncounted retries may repeat until the call's deadline.
+        logger.log(logging.INFO if counts else logging.DEBUG, _RETRIED, call.skill, call.attempt, text, call.id)
+
+
+def _cause(error: BaseException) -> BaseException | None:
+    """The exception that a traceback shows before this one."""
+    return error.__cause__ if error.__suppress_context__ else error.__context__
 
 
 def _refuse(lease: Exchange, call: Call, error: InvalidRequest) -> None:

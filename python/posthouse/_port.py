@@ -26,6 +26,7 @@ _LAST_EVENTS = {
 }
 _NO_GRACE = _frames.encode_end()
 _AS_ERROR = _frames.encode_add(is_error=True)
+_DEAD_LETTER_REMEDY = "find the cause with `posthouse queue call ID` and in the worker's log"
 
 PIECE_BYTES = 1 << 20
 # Bytes that a sender may be ahead of the relay, and what a piece counts besides its data.
@@ -59,6 +60,8 @@ def _parse(frames: bytes) -> Iterator[Event]:
 def _read_error(event: Event) -> PosthouseError:
     failed = _frames.FailedEvent(event.fields)
     error = make_error(failed.kind, failed.code, event.data.decode(errors="replace"), failed.remedy)
+    if error.code == "dead_letter" and not error.remedy:
+        error.remedy = _DEAD_LETTER_REMEDY
     if isinstance(error, CallError):
         error.type = failed.error_type
         # The data is a peer's text, or empty.
