@@ -19,7 +19,7 @@ _LARGEST_EXACT = 2**53
 
 
 def _number(value: Any, what: str) -> Any:  # noqa: ANN401 - whatever a program passes
-    if not isinstance(value, int | float | numbers.Real):
+    if not isinstance(value, (int, float, numbers.Real)):
         raise TypeError(f"{what} must be a number, not {type(value).__name__}")
     if value != value:
         raise ValueError(f"{what} must be a number, not NaN")

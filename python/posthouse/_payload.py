@@ -31,7 +31,7 @@ PLAIN_TYPES = frozenset({bytes, str, dict, list, int, float, bool, type(None)})
 
 
 def encode(value: Value) -> tuple[int, bytes]:
-    if isinstance(value, bytes | bytearray | memoryview):
+    if isinstance(value, (bytes, bytearray, memoryview)):
         return FORM_BYTES, bytes(value)
     if isinstance(value, str):
         return FORM_TEXT, value.encode()
