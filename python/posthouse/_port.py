@@ -10,7 +10,7 @@ import struct
 import time
 from collections import deque
 from collections.abc import Callable, Iterator
-from typing import NamedTuple
+from dataclasses import dataclass
 
 from . import _frames, _library
 from ._requests import AgentRequests
@@ -37,7 +37,8 @@ PIECE_COST = 256
 EARLY_FLUSHES = 256
 
 
-class Event(NamedTuple):
+@dataclass(slots=True)
+class Event:
     handle: int
     code: int
     form: int
