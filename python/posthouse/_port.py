@@ -114,8 +114,12 @@ class Exchange:
 
     def receive(self, event: Event) -> None:
         if event.code == _frames.EVENT_STORED:
+            was_full = self._unstored > WINDOW_BYTES
             for _ in range(min(_frames.StoredEvent(event.fields).pieces, len(self._costs))):
                 self._unstored -= self._costs.popleft()
+            # Only a sender with a full window waits for this event.
+            if not was_full:
+                return
         elif event.code == _frames.EVENT_FAILED:
             return self.fail(_read_error(event))
         else:
