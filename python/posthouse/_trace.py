@@ -7,6 +7,8 @@ import sys
 from collections.abc import Iterator
 from typing import Any
 
+_NO_SPAN = contextlib.nullcontext(("", ""))
+
 
 def _library() -> Any:  # noqa: ANN401 - an optional module
     """``opentelemetry.trace``; None if the program has not imported it."""
@@ -25,13 +27,14 @@ def _start(trace: Any, skill: str, kind: str, parent: object = None) -> Any:  # 
     return trace.get_tracer("posthouse").start_span(skill, parent, trace.SpanKind[kind], attributes)
 
 
-@contextlib.contextmanager
-def calling(skill: str) -> Iterator[tuple[str, str]]:
+def calling(skill: str) -> contextlib.AbstractContextManager[tuple[str, str]]:
     """A caller's span; yields its ``traceparent`` and ``tracestate``. It is not the current span: a stream's
     consumer runs meanwhile."""
-    if not (trace := _library()):
-        yield "", ""
-        return
+    return _client_span(trace, skill) if (trace := _library()) else _NO_SPAN
+
+
+@contextlib.contextmanager
+def _client_span(trace: Any, skill: str) -> Iterator[tuple[str, str]]:  # noqa: ANN401
     span = _start(trace, skill, "CLIENT")
     carrier: dict[str, str] = {}
     _propagator().inject(carrier, trace.set_span_in_context(span))
@@ -47,7 +50,7 @@ def calling(skill: str) -> Iterator[tuple[str, str]]:
 def answering(skill: str, traceparent: str, tracestate: str) -> contextlib.AbstractContextManager[object]:
     """A handler's span, which is the current one while it runs."""
     if not (trace := _library()):
-        return contextlib.nullcontext()
+        return _NO_SPAN
     parent = _propagator().extract({"traceparent": traceparent, "tracestate": tracestate})
     manager: contextlib.AbstractContextManager[object] = trace.use_span(_start(trace, skill, "SERVER", parent), True)
     return manager
