@@ -187,15 +187,19 @@ class Exchange:
 
     async def send(self, form: int, data: bytes, is_last: bool) -> None:
         """Sends a payload in pieces; waits while the relay is a window behind. Stops once the exchange is over."""
-        for start in range(0, len(data) or 1, PIECE_BYTES):
+        start = 0
+        is_end = False
+        while not is_end:
             while self._unstored > WINDOW_BYTES and not self.is_over:
                 await self._wait()
             if self.is_over:
                 return
             piece = data[start : start + PIECE_BYTES]
-            is_end = start + PIECE_BYTES >= len(data)
-            self._costs.append(len(piece) + PIECE_COST)
-            self._unstored += len(piece) + PIECE_COST
+            start += PIECE_BYTES
+            is_end = start >= len(data)
+            cost = len(piece) + PIECE_COST
+            self._costs.append(cost)
+            self._unstored += cost
             piece_form = form if is_end else form | _frames.FORM_CONTINUED
             fields = _AS_ERROR if self.is_error else b""
             self._port.send(self.handle, _frames.COMMAND_ADD, fields, piece_form, piece, is_last and is_end)
