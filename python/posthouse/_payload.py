@@ -82,7 +82,7 @@ class Reader:
 
     async def whole(self, joins: bool = False) -> Value:
         """The one payload, or the list of a stream's parts. ``joins``: parts of bytes, or of text, become one."""
-        while (part := await self.next(splits=False)) is not END:
+        while not self._has_all and (part := await self.next(splits=False)) is not END:
             self._parts.append(part)
         if self._parts and not self._is_streamed:
             return self._parts[0]
