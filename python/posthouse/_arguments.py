@@ -28,7 +28,9 @@ def _number(value: Any, what: str) -> Any:  # noqa: ANN401 - whatever a program 
 
 def seconds(timeout: float | None, what: str = "timeout") -> float:
     """A timeout as a finite number. A negative one has passed already; None and infinity never pass."""
-    return FOREVER if timeout is None else float(max(0, min(_number(timeout, what), FOREVER)))
+    if timeout is None or _number(timeout, what) > FOREVER:
+        return FOREVER
+    return float(timeout) if timeout > 0 else 0.0
 
 
 def milliseconds(timeout: float | None, what: str = "timeout") -> int:
