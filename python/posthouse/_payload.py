@@ -120,7 +120,9 @@ async def send_parts(
     else:
         try:
             async for part in parts:
-                if not await send(part):
+                kind, data = encode(part)
+                await exchange.send(kind | FORM_STREAMED, data, False)
+                if exchange.is_over:
                     break
                 # A producer that never waits must not hold its parts back, nor starve other calls.
                 await asyncio.sleep(0)
