@@ -6,8 +6,6 @@ import contextlib
 import dataclasses
 import os
 import pathlib
-import secrets
-import tempfile
 
 from . import _arguments, _library
 
@@ -52,6 +50,10 @@ def stored(directory: str, *, may_generate: bool) -> SkillSecret | None:
         return None
     if not path.exists():
         os.makedirs(directory, 0o700, exist_ok=True)
+        # Few agents come here, and these modules are slow to import.
+        import secrets
+        import tempfile
+
         with tempfile.NamedTemporaryFile("w", dir=directory) as draft, contextlib.suppress(FileExistsError):
             draft.write(f"phs_{secrets.token_hex(32)}\n")
             draft.flush()
