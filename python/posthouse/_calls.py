@@ -23,6 +23,9 @@ from .call import Handler
 from .catalogue import FoundSkill
 from .errors import PosthouseError
 
+# A request's form and data, or else its parts.
+_Payload = tuple[int, bytes, AsyncIterator[Value] | Iterator[Value] | None]
+
 
 @dataclass(slots=True)
 class CallOptions:
@@ -37,6 +40,12 @@ class CallOptions:
     delay: float = 0.0
     # If the main queue loses the call, as in a restore, it fails with `call_lost` and is not submitted again.
     reports_loss: bool = False
+
+    def lookup_limit(self) -> float | None:
+        """Seconds that the lookup of the tenant's name may take."""
+        if self.wait is None:
+            return self.timeout
+        return min(_arguments.seconds(self.timeout), _arguments.seconds(self.wait, "wait"))
 
     def fields(self, skill: str, mode: int, traceparent: str, tracestate: str) -> bytes:
         return _frames.encode_call(
@@ -111,26 +120,14 @@ class Calls:
     async def _begin(
         self, mode: int, skill: str | FoundSkill, request: Value, options: CallOptions
     ) -> AsyncIterator[Exchange]:
-        limit = options.timeout
-        if options.wait is not None:
-            limit = min(_arguments.seconds(limit), _arguments.seconds(options.wait, "wait"))
-        name = await self.full_name(skill, limit)
-        parts = None if type(request) in PLAIN_TYPES else _as_parts(request)
-        form, data = encode(request) if parts is None else (0, b"")
-        with _trace.calling(name) as trace:
-            exchange = self.port.begin(_frames.COMMAND_CALL, options.fields(name, mode, *trace))
-            try:
-                if options.reports_loss and parts is None:
-                    # The library submits only a request of one piece again.
-                    await exchange.send(form | _frames.FORM_CONTINUED, data[:1], False)
-                    data = data[1:]
-                await (exchange.send(form, data, True) if parts is None else _send_until_failure(exchange, parts))
-                yield exchange
-            except PosthouseError as error:
-                error._of_call(exchange.call_id)
-                raise
-            finally:
-                exchange.end()
+        name = await self.full_name(skill, options.lookup_limit())
+        payload = _prepare(request)
+        with (
+            _trace.calling(name) as trace,
+            self.port.begin(_frames.COMMAND_CALL, options.fields(name, mode, *trace)) as exchange,
+        ):
+            await _send_request(exchange, payload, options)
+            yield exchange
 
     def collecting(
         self, skill: str | FoundSkill, request: Value, options: CallOptions
@@ -148,7 +145,14 @@ class Calls:
         return (await self.deliver(skill, request, options)).value
 
     async def deliver(self, skill: str | FoundSkill, request: Value, options: CallOptions) -> Delivery:
-        async with self._begin(_frames.MODE_COLLECT, skill, request, options) as exchange:
+        # These are the steps of `_begin`, whose asynchronous generator is a large share of a plain call's cost.
+        name = await self.full_name(skill, options.lookup_limit())
+        payload = _prepare(request)
+        with (
+            _trace.calling(name) as trace,
+            self.port.begin(_frames.COMMAND_CALL, options.fields(name, _frames.MODE_COLLECT, *trace)) as exchange,
+        ):
+            await _send_request(exchange, payload, options)
             return Delivery(await Reader(exchange).whole(), exchange)
 
     async def stream(
@@ -202,6 +206,23 @@ class Calls:
 
     async def serve(self, skill: str, handler: Handler, options: SkillOptions) -> Worker:
         return Worker(self.port, await self.full_name(skill), handler, options)
+
+
+def _prepare(request: Value) -> _Payload:
+    parts = None if type(request) in PLAIN_TYPES else _as_parts(request)
+    form, data = encode(request) if parts is None else (0, b"")
+    return form, data, parts
+
+
+async def _send_request(exchange: Exchange, payload: _Payload, options: CallOptions) -> None:
+    form, data, parts = payload
+    if parts is not None:
+        return await _send_until_failure(exchange, parts)
+    if options.reports_loss:
+        # The library submits only a request of one piece again.
+        await exchange.send(form | _frames.FORM_CONTINUED, data[:1], False)
+        data = data[1:]
+    await exchange.send(form, data, True)
 
 
 async def _send_until_failure(exchange: Exchange, parts: AsyncIterator[Value] | Iterator[Value]) -> None:

@@ -107,6 +107,15 @@ class Exchange:
         self.on_failure: Callable[[], None] | None = None
         self.on_lease: Callable[[Exchange, _frames.LeaseEvent], None] | None = None
 
+    def __enter__(self) -> Exchange:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        """Ends the exchange. An error gets the call's id."""
+        self.end()
+        if isinstance(error, PosthouseError):
+            error._of_call(self.call_id)
+
     @property
     def call_id(self) -> str:
         """The id of a call whose result has begun, otherwise empty."""
