@@ -185,6 +185,7 @@ final class SimulatedNode: @unchecked Sendable {
   func loseDisk(for replacement: Replacement = .empty) {
     hasLostDisk = true
     isDiskNew = true
+    world.receiveLostDisk(of: self)
     do {
       try FileManager.default.removeItem(atPath: data)
       if replacement == .empty { return }

@@ -48,8 +48,7 @@ final class World: @unchecked Sendable {
   var wasToldToRepeatRevocations = false
   /// The faults since the cluster was last at rest may keep the voters from proving that nothing is lost.
   var mayReportLoss = false
-  /// The slots for which that holds in any case: see `noteUnmarkedFollowers`.
-  private var unprovable: Set<UInt16> = []
+  private var unmarked = UnmarkedSlots()
   private(set) var keys: KeyOperator!
   /// The longest time that a publisher has waited for an answer.
   var longestAnswer = Interval(nanoseconds: 0)
@@ -175,7 +174,9 @@ final class World: @unchecked Sendable {
 
   /// Takes a node's log line about a new base, of which readers will hear.
   func receiveLossReport(_ line: String, from node: SimulatedNode) {
-    if !mayReportLoss, unprovable.isEmpty { fail("\(node.name) raises a false alarm: \(line)") }
+    if !mayReportLoss, unmarked.unprovable.isEmpty {
+      fail("\(node.name) raises a false alarm: \(line)")
+    }
     outcome.newBases += 1
   }
 
@@ -247,31 +248,20 @@ final class World: @unchecked Sendable {
       let isHandOver = map.epoch(of: slot) == newestMap.epoch(of: slot) + 1
       if isHandOver { outcome.handOvers += 1 } else { outcome.failovers += 1 }
     }
-    noteUnmarkedFollowers(in: map)
+    unmarked.receive(map, after: newestMap, nodes: nodes)
     checkElections(in: map)
     newestMap = map
     let owners = (0..<UInt16(map.slotCount)).map { "\(map.owner(of: $0).value)" }
     note("world", "revision \(map.revision) has the owners \(owners.joined())")
   }
 
-  /// Allows the report of a loss, but no loss, if a slot gets other followers while its owner waits for an election on a new
-  /// disk. Those followers have no in-sync mark, so they can prove nothing (docs/internals/recovery.md, "Limits").
-  private func noteUnmarkedFollowers(in map: RingMap) {
-    for slot in 0..<UInt16(map.slotCount) {
-      let isHandOver = map.epoch(of: slot) == newestMap.epoch(of: slot) + 1
-      let hasOtherFollowers =
-        map.epoch(of: slot) == newestMap.epoch(of: slot)
-        && Set(map.followerSlice(of: slot)) != Set(newestMap.followerSlice(of: slot))
-      let owner = nodes.first { $0.id == map.owner(of: slot) }
-      guard isHandOver || hasOtherFollowers, owner?.awaitsElectionOnNewDisk(of: slot) == true
-      else { continue }
-      note("world", "slot \(slot) gets followers without a mark before its election")
-      unprovable.insert(slot)
-    }
+  func receiveLostDisk(of node: SimulatedNode) {
+    unmarked.receiveLostDisk(of: node.id, in: newestMap, nodes: nodes)
   }
 
   private func checkElections(in map: RingMap) {
-    for slot in 0..<UInt16(map.slotCount) where !mayReportLoss && !unprovable.contains(slot) {
+    for slot in 0..<UInt16(map.slotCount)
+    where !mayReportLoss && !unmarked.unprovable.contains(slot) {
       if map.succession(of: slot, since: newestMap.epoch(of: slot)) == .unclean {
         fail("slot \(slot) has had an unclean election without a cause")
       }
@@ -329,7 +319,7 @@ final class World: @unchecked Sendable {
     }
     if !isCalm { fail("the cluster does not come to rest: \(unrest ?? "")") }
     mayReportLoss = false
-    unprovable = []
+    unmarked = UnmarkedSlots()
   }
 
   /// Every follower has its owner's rows.
