@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the commands of docs/agents/credentials.md over TLS, and lets agents call with the credentials that they make."""
+"""Runs the commands of docs/agents/credentials.md over TLS, and lets agents call with the new credentials."""
 
 import json
 import os
