@@ -194,7 +194,7 @@ TESTS = [
     ("proxy_path", ["proxy_path.py"], (150, 400), "posthouse path names the faults of real proxies, and its remedies mend them"),
     ("edge", ["edge.py"], (300, 500), "Agent with one URL: at the edge listener, and behind the manual's proxies"),
     ("wrong-address", ["wrong_address.py"], (120, 120), "a wrong scheme or port is reported in seconds"),
-    ("proxies", ["proxies.py"], (90, 300), "HAProxy and nginx as docs/operating/proxies.md sets them up: every client gets through"),
+    ("proxies", ["proxies.py"], (90, 300), "HAProxy and nginx as the manual sets them up: every client gets through"),
     ("slim-tail", ["slim_tail.py"], (120, 120), "channel tail, ls and show of SLIM groups of both families"),
     ("slim-absent", ["slim_absent.py"], (120, 120), "a SLIM member away for 5 s gets what it missed"),
     ("slim-slow", ["slim_slow.py"], (600, 600), "a stalled SLIM subscriber slows nobody"),
