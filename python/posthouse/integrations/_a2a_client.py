@@ -60,6 +60,7 @@ class SkillClient:
             if not exchange.has_response and method not in wire.STREAMS:
                 raise self._invalid_result()
         except PosthouseError as error:
+            error._of_call(exchange.errand.call_id)
             data = {"code": error.code}
             if isinstance(error, OutcomeUnknown):
                 data["outcome"] = "unknown"
