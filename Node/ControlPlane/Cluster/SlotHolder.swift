@@ -22,6 +22,8 @@ package protocol SlotHolder: AnyObject, Sendable {
   func receiveReplacedDisk(in map: RingMap) throws(Fault)
   /// This restored node has the newest map and the highest base that another node knows.
   func receiveWitness()
+  /// This node is restored, and no other node has shown it the newest map yet.
+  var awaitsWitness: Bool { get }
   func describe(in load: inout ClusterLoad)
   /// The number of replicas of this node's slots on another node that could not take over now.
   func lag(of id: NodeID) -> Int

@@ -259,6 +259,10 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     guard let keeper = metadata.keeper, !isSealed, joins.isEmpty, !isJoining else { return }
     var me = roster.shown()
     me.load = nil
+    // A lost disk renews the moves to this node. On a restored map that would use up revisions which another node already has.
+    if metadata.isHostedHere, local.slots?.awaitsWitness == true {
+      me.losses = keeper.now.relays[own]?.losses ?? me.losses
+    }
     if keeper.now.relays[own]?.encoded() == me.encoded() { return }
     enqueue(
       PendingJoin(relay: me, request: nil) { [self] result in

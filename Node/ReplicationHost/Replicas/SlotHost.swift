@@ -190,6 +190,8 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
 
   package func receiveWitness() { recovery.receiveWitness() }
 
+  package var awaitsWitness: Bool { recovery.engine.awaitsWitness }
+
   package func describe(in load: inout ClusterLoad) {
     let facts = leader.facts.value
     load.copiesWanted = UInt64(facts.wanted)
