@@ -69,8 +69,9 @@ final class Restores {
       if world.isPair, victims.count == 2 { world.forgetMaps() }
     }
     for node in victims { node.loseDisk(for: .backup) }
+    if world.isPair, victims.count == 2, movesAt == 0 { startMetadataHostAlone() }
     together(
-      victims.map { node in
+      victims.filter { $0.host == nil }.map { node in
         { [self] in
           sleep(episodes.duration(upTo: world.random.pick([100, 2_000])))
           node.start()
@@ -174,6 +175,18 @@ final class Restores {
   }
 
   // MARK: steps
+
+  /// The other node's backup may have a newer map, so the restored host must use up no revision before that node answers.
+  private func startMetadataHostAlone() {
+    let first = world.nodes[0]
+    first.start()
+    world.expect("\(first.name) starts") { first.host != nil }
+    let revision = first.host?.cluster?.map.value.revision
+    sleep(.milliseconds(2_500))
+    if first.host?.cluster?.map.value.revision != revision {
+      world.fail("the restored \(first.name) has changed its map without a witness")
+    }
+  }
 
   private func drain(_ node: SimulatedNode) {
     episodes.stage(node, as: "draining")
