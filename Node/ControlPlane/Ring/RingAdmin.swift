@@ -132,6 +132,7 @@ package struct RingAdmin: Sendable {
     _ reply: @escaping ClusterCalls.Reply
   ) {
     do throws(Fault) {
+      try requireNewestMap(for: method, request)
       switch method {
       case AdminService.moveMetadata.path:
         etcd.serve(try .init(request: request)) { fault in
@@ -163,6 +164,24 @@ package struct RingAdmin: Sendable {
     } catch {
       reply(.failure(error))
     }
+  }
+
+  /// A restored host of the metadata refuses new maps until another node has answered: that node's map may be newer, and would
+  /// replace them. Commands that give up the other node remain possible.
+  private func requireNewestMap(for method: String, _ request: [UInt8]) throws(Fault) {
+    guard metadata.isHostedHere, local.slots?.awaitsWitness == true else { return }
+    let mustWait =
+      switch method {
+      case AdminService.stageRing.path: try AdminStageRingRequest(request: request).apply
+      case AdminService.applyRing.path: try !AdminApplyRingRequest(request: request).allowLoss
+      case AdminService.bindTenant.path, AdminService.moveMetadata.path: true
+      default: false
+      }
+    guard mustWait else { return }
+    throw Fault(
+      .unavailable,
+      "\(local.name) was restored from a backup, and another node may have a newer ring: start that node, "
+        + "or remove it with posthouse node forget")
   }
 
   private func stage(
