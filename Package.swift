@@ -433,7 +433,7 @@ let package = Package(
     program(
       "bench", "Tests/bench", ["TestKit"], cold: true,
       excluding: [
-        "agent_peer.js", "agent_peer.py", "agent_scale.py", "calls_peer.py", "mls_peer.py",
+        "agent_peer.js", "agent_peer.py", "agent_scale.py", "mls_peer.py",
         "regions.py", "search_peer.py",
       ]),
     program("searchbench", "Tests/searchbench", ["Report", "SkillSearch", "Stemmer"]),

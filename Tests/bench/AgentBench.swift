@@ -77,7 +77,7 @@ struct AgentBench {
   }
 
   /// Makes child processes import this checkout's Python package, with the library of this build.
-  func exportPackage() {
+  private func exportPackage() {
     let library = options.tools.appendingPathComponent("libposthouse_agent.so").path
     setenv("POSTHOUSE_AGENT_LIBRARY", library, 0)
     let sources = AgentBench.script.deletingLastPathComponent().deletingLastPathComponent()

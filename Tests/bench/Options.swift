@@ -19,8 +19,6 @@ struct Options {
   var sizes = [100, 1_024, 16_384]
   var archive = [false, true]
   var paced = true
-  /// `calls` also measures agents that have credentials.
-  var credentials = false
   var connections = 10_000
   /// Agents of `registry`.
   var agents = 1_000_000
@@ -68,7 +66,7 @@ struct Options {
       cluster   publisher, channel's owner and subscribers on three nodes, beside all on the owner
       mls       an agent's encryption, beside mls-rs and OpenMLS
       agent     agents that talk through one node, beside skytale-sdk and slim-bindings
-      calls     calls of a skill from Python to Python, beside a JetStream work queue with nats-py
+      calls     a program of its own, for calls from Python to Python: ops/dev/bench calls --help
       regions   nine nodes in three distant regions: calls, channels and idle traffic (needs root)
       p2p       libp2p over TCP and QUIC, beside go-libp2p (ops/dev/p2p_venv); tasks between two agents
       quic      HTTP/3: messages beside HTTP/2 with TLS, raw bytes beside ngtcp2's server
@@ -93,7 +91,6 @@ struct Options {
       --shapes 1x1,1x10     channels x subscribers of `relay`, `archive`, `cluster` and `slim`
       --sizes 100,1024      payload bytes of the same
       --archive on|off|both (both); `archive` always has the rows with the archive on
-      --credentials         `calls`: agents with credentials take turns with those that have an API key
       --no-pace             leave out the fixed-rate runs
       --connections N       subscribers of `idle` and `slim-idle` (10000)
       --agents N            agents of `registry` (1000000)
@@ -124,7 +121,7 @@ struct Options {
   private mutating func take(_ argument: String, _ rest: inout ArraySlice<String>) -> Bool {
     switch argument {
     case "relay", "archive", "durable", "kept", "idle", "search", "gossip", "cluster", "slim",
-      "slim-idle", "slim-soak", "mls", "agent", "calls", "p2p", "copies", "quic", "regions":
+      "slim-idle", "slim-soak", "mls", "agent", "p2p", "copies", "quic", "regions":
       commands.append(argument)
     case "registry": commands += ["registry", "search"]
     case "all": commands += ["relay", "durable", "idle"]
@@ -140,7 +137,6 @@ struct Options {
       soakSeconds = 5
       tries = 1
       quietWait = 2
-    case "--credentials": credentials = true
     case "--no-pace": paced = false
     default:
       guard let value = rest.popFirst() else { return false }

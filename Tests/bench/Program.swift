@@ -28,7 +28,6 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
     var mls: [MlsBench.Cell]?
     var agents: [AgentBench.Cell]?
     var agentScale: [AgentBench.Figure]?
-    var calls: [CallsBench.Row]?
     var p2p: [P2pBench.Cell]?
     var quic: [QuicBench.Cell]?
     var tasks: [TaskBench.Cell]?
@@ -141,10 +140,6 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
         let figures = try AgentBench(options: options).measureScale()
         report.agentScale = figures
         tables += [AgentBench.table(cells), AgentBench.table(figures)]
-      case "calls":
-        let rows = try CallsBench(options: options).run()
-        report.calls = rows
-        tables.append(CallsBench.table(rows))
       case "regions":
         let rows = try RegionsBench(options: options).run()
         report.regions = rows
@@ -198,7 +193,7 @@ nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
     let others = [
       "gossip": [], "mls": ["mlsbench"], "p2p": ["p2ppeer", "agentanycastd", "taskload"],
       "agent": ["agentbench", "libposthouse_agent.so"], "quic": ["httpload", "grpcpeer"],
-      "calls": ["libposthouse_agent.so"], "search": ["searchbench"],
+      "search": ["searchbench"],
       "regions": ["posthouse", "libposthouse_agent.so"],
     ]
     let needed = Set(options.commands.flatMap { others[$0] ?? loaders }).sorted()
