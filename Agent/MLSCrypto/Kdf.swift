@@ -25,11 +25,16 @@ extension CipherSuite {
   }
 
   public func mac(_ key: Secret, _ content: [UInt8]) -> [UInt8] {
+    mac(key, after: [], content[...])
+  }
+
+  /// The MAC of the content with `head` before it.
+  public func mac(_ key: Secret, after head: [UInt8], _ content: ArraySlice<UInt8>) -> [UInt8] {
     [UInt8](unsafeUninitializedCapacity: hashBytes) { out, filled in
       key.withUnsafeBytes { key in
-        content.withUnsafeBytes { content in
-          Hmac(parts, key).finish(content, into: UnsafeMutableRawBufferPointer(out))
-        }
+        let mac = Hmac(parts, key)
+        head.withUnsafeBytes { mac.update($0) }
+        content.withUnsafeBytes { mac.finish($0, into: UnsafeMutableRawBufferPointer(out)) }
       }
       filled = hashBytes
     }

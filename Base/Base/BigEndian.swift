@@ -1,5 +1,5 @@
 /// The bytes of a number, the most significant first: how numbers stand in rows, keys and packets.
-public func bigEndianBytes<T: FixedWidthInteger>(_ value: T) -> [UInt8] {
+@inlinable public func bigEndianBytes<T: FixedWidthInteger>(_ value: T) -> [UInt8] {
   unsafe withUnsafeBytes(of: value.bigEndian) { unsafe [UInt8]($0) }
 }
 

@@ -7,7 +7,12 @@ public enum Text {
     "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_".utf8)
 
   public static func hex(_ bytes: some Sequence<UInt8>) -> String {
+    hex(Array(bytes))
+  }
+
+  public static func hex(_ bytes: [UInt8]) -> String {
     var out: [UInt8] = []
+    out.reserveCapacity(2 * bytes.count)
     for b in bytes {
       out.append(hexDigits[Int(b >> 4)])
       out.append(hexDigits[Int(b & 15)])
