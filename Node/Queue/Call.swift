@@ -46,6 +46,10 @@ final class Call: Hashable, Comparable {
   /// For a route: a call has used it since `AffinityRoutes` last looked for one to forget.
   var wasUsed = false
   var isDirty = false
+  /// The worker has heard that the caller does not keep up with the result.
+  var isReaderBehind = false
+  /// For a small request of one piece: its entry, and that entry's place among the engine's effects.
+  var submissionEntry: (serial: Int, effect: Int)?
   /// `QueueHistory` writes it.
   var trace = CallTrace(at: .zero, readyAt: .zero)
 

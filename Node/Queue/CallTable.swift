@@ -7,6 +7,13 @@ struct CallTable {
   struct Usage {
     var calls = 0
     var bytes = 0
+
+    /// Returns the new number of calls.
+    fileprivate mutating func add(_ call: Call, _ sign: Int) -> Int {
+      calls += sign
+      bytes += sign * (call.inputBytes + call.outputBytes)
+      return calls
+    }
   }
 
   var log = QueueLog()
@@ -63,6 +70,14 @@ struct CallTable {
     return call
   }
 
+  /// Replaces the row in a waiting call's newest entry, which then has so many bytes.
+  mutating func amend(_ call: Call, to row: QueueCall, bytes: Int) {
+    index(call, -1)
+    call.row = row
+    log.resize(call.serial!, to: bytes)
+    index(call, 1)
+  }
+
   /// Whether the call has every piece that its newest entry counts.
   func isWhole(_ call: Call) -> Bool {
     let inputs = call.row.state.keepsInput ? call.row.inputs : 0
@@ -110,10 +125,8 @@ struct CallTable {
       if sign > 0 { set.insert(call) } else { set.remove(call) }
     }
     if row.parent != 0, row.state.isOpen { list(in: &nested) }
-    var share = usage[accountName(of: row.tenant)] ?? Usage()
-    share.calls += sign
-    share.bytes += sign * (call.inputBytes + call.outputBytes)
-    usage[accountName(of: row.tenant)] = share.calls == 0 ? nil : share
+    let account = accountName(of: row.tenant)
+    if usage[account, default: Usage()].add(call, sign) == 0 { usage[account] = nil }
     if row.state.keepsInput {
       let uses = (keyUses[row.keyID] ?? 0) + sign
       keyUses[row.keyID] = uses == 0 ? nil : uses

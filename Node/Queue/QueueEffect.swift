@@ -5,7 +5,8 @@ public import ChannelMessages
 public enum QueueEffect: Sendable {
   /// Append an entry to the log. Each is answered by `receiveCommit`, in order. After a failure the engine is discarded.
   case append([UInt8])
-  case send(QueueResponse, to: UInt64)
+  /// The large payloads are boxed, as effects are copied from list to list.
+  indirect case send(QueueResponse, to: UInt64)
   /// End a client's stream. The engine has forgotten the client.
   case close(UInt64, Fault)
   /// Read the log from this sequence on, about a piece's worth; then `receiveRead`.
@@ -15,7 +16,7 @@ public enum QueueEffect: Sendable {
   /// An operator's change of so many calls is durable.
   case changed(token: UInt64, count: Int)
   /// Tell the catalogue. The state is committed.
-  case report(SkillReport)
+  indirect case report(SkillReport)
 }
 
 /// A client, as the node of its stream has authenticated it.

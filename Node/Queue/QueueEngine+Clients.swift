@@ -108,9 +108,13 @@ extension QueueEngine {
   // MARK: answers
 
   /// Answers a request with a piece.
-  mutating func sendStored(_ count: UInt32, of request: QueueRequest, to id: UInt64, at now: Now) {
+  mutating func sendStored(
+    _ count: UInt32, of request: QueueRequest, to id: UInt64, isReaderBehind: Bool = false,
+    at now: Now
+  ) {
     let response = QueueResponse(
-      kind: .stored, tag: request.tag, count: count, fence: fence(for: id, at: now))
+      kind: .stored, tag: request.tag, count: count, fence: fence(for: id, at: now),
+      readerBehind: isReaderBehind)
     emit(.send(response, to: id), frees: request.piece?.cost ?? 0)
   }
 

@@ -150,7 +150,21 @@ extension QueueEngine {
         fail(call, error.code.rawValue, error.detail, at: now)
       }
     }
-    sendStored(row.outputs, of: request, to: id, at: now)
+    sendStored(row.outputs, of: request, to: id, isReaderBehind: call.isReaderBehind, at: now)
+  }
+
+  /// Tells a call's worker when the caller stops or resumes reading. A result with an idempotency key is stored regardless.
+  mutating func reviewReader(of call: Call) {
+    guard call.row.state == .leased, !call.row.keyed,
+      let reader = call.cursors.first(where: { $0.side == .output })
+    else { return }
+    let isBehind = reader.next < call.output.count
+    guard exchange(&call.isReaderBehind, with: isBehind) != isBehind,
+      let id = scheduler.workers[call.row.worker]?.client
+    else { return }
+    let response = QueueResponse(
+      kind: .stored, tag: call.row.lease, count: call.row.outputs, readerBehind: isBehind)
+    emit(.send(response, to: id))
   }
 
   // MARK: granting and ending leases
@@ -192,7 +206,8 @@ extension QueueEngine {
     row.unbegun = isLast && worker.revision > 0
     let isAlone = isLast && row.losses > 1
     if isAlone { worker.reserve(for: row.lease, at: now.monotonic) }
-    write(row, holding: now.monotonic + .milliseconds(Int64(row.leaseMs)), at: now)
+    let end = now.monotonic + .milliseconds(Int64(row.leaseMs))
+    writeLease(row, of: call, request: piece, holding: end, at: now)
     history.noteLease(of: call, to: worker, &totals, at: now)
     clients[id]!.credit -= piece.cost
     let lease = QueueResponse(

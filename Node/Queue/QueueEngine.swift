@@ -34,6 +34,9 @@ public struct QueueEngine {
     let frees: Int
   }
 
+  /// Encoding a larger request again would cost more than a second entry.
+  private static let amendableBytes = 16 << 10
+
   public let name: QueueName
   let isLane: Bool
   public var effects: [QueueEffect] = []
@@ -72,6 +75,8 @@ public struct QueueEngine {
   /// The entry that is being read.
   private var reading: Int?
   private var held = Fifo<Held>()
+  /// The host may have taken the entries before this serial. Later ones are still in `effects`.
+  private var firstUntaken = 0
   private var compactAt = Instant.zero
   private var isCompacting = false
 
@@ -224,16 +229,44 @@ public struct QueueEngine {
     at now: Now
   ) -> Call {
     let call = write(QueueEntry(call: row, input: input, output: output), at: now)!
+    if let input, input.index == 0, input.last, input.data.count <= Self.amendableBytes {
+      call.submissionEntry = (table.log.next - 1, effects.count - 1)
+    }
+    noteChange(of: call, holding: holding, at: now)
+    return call
+  }
+
+  /// Leases a call. If the entry of its request has not left the engine, the lease becomes a part of that entry.
+  ///
+  /// A lease with an affinity keeps its own place in the log, behind its route and the end of its group's previous call.
+  mutating func writeLease(
+    _ row: QueueCall, of call: Call, request: QueuePiece, holding: Instant, at now: Now
+  ) {
+    guard let (serial, effect) = call.submissionEntry.take(), serial >= firstUntaken,
+      serial == call.serial, row.affinity == 0
+    else {
+      write(row, holding: holding, at: now)
+      return
+    }
+    let bytes = QueueEntry(call: row, input: request).encoded()
+    effects[effect] = .append(bytes)
+    table.amend(call, to: row, bytes: bytes.count)
+    noteChange(of: call, holding: holding, at: now)
+  }
+
+  private mutating func noteChange(of call: Call, holding: Instant?, at now: Now) {
     call.holdsUntil = holding
     call.sharesAt = nil
     call.clockOffset = call.clockOffset ?? now.clockOffset
-    if row.state != .leased { call.progress = [] }
+    if call.row.state != .leased {
+      call.progress = []
+      call.isReaderBehind = false
+    }
     callerLeases.update(call)
     let successor = scheduler.groups.update(call)
     reschedule(call, at: now)
     if let successor { reschedule(successor, at: now) }
     markDirty(call)
-    return call
   }
 
   /// Gives an effect to the host once all entries so far are committed. `frees`: uncommitted bytes of the receiver.
@@ -314,9 +347,11 @@ public struct QueueEngine {
     while let call = dirty.pop() {
       call.isDirty = false
       pump(call)
+      reviewReader(of: call)
     }
     if isCompacting { compact(at: now) }
     table.log.evict(at: now.monotonic)
+    firstUntaken = table.log.next
   }
 
   mutating func markDirty(_ call: Call) {

@@ -6,7 +6,7 @@ import Base
 struct QueueLog {
   struct Entry {
     var sequence: UInt64 = 0
-    let bytes: Int
+    var bytes: Int
     /// One as the newest entry on its call or on the configuration, and one for a piece that is needed.
     var uses = 0
     /// Set while `uses` is above zero; nil: the entry is the configuration's.
@@ -32,6 +32,13 @@ struct QueueLog {
     entries.append(Entry(bytes: count))
     bytes += count
     return next - 1
+  }
+
+  mutating func resize(_ serial: Int, to count: Int) {
+    invariant(serial >= committed && self[serial].uses > 0, "entry \(serial) cannot change")
+    let growth = count - exchange(&entries[serial - first].bytes, with: count)
+    bytes += growth
+    usedBytes += growth
   }
 
   mutating func commit(at sequence: UInt64) {

@@ -47,8 +47,9 @@ package typealias QueueView = (name: QueueName, facts: QueueFacts, config: Queue
 
 /// Mail between the loop of a client's stream and the loop of its queue. The number names the client.
 package enum QueueMail: Sendable {
-  case attach(UInt64, QueueName, QueueClient, QueueRequest)
-  case request(UInt64, QueueRequest)
+  // Requests are boxed, as they would make all mail of a shard several times as large.
+  indirect case attach(UInt64, QueueName, QueueClient, QueueRequest)
+  indirect case request(UInt64, QueueRequest)
   case detach(UInt64)
   case response(UInt64, Bytes)
   case end(UInt64, Fault)

@@ -285,6 +285,8 @@ public struct CallHead: ProtoMessage {
   public var agreement: [UInt8] = []
   /// `lane`, field 16. The region of the lane that the request is for; empty: the main queue.
   public var lane: String = ""
+  /// `reads_bundles`, field 17. The worker may seal several small pieces of the result as one.
+  public var readsBundles: Bool = false
 
   public static var fullName: String { "posthouse.v1.CallHead" }
 
@@ -305,7 +307,8 @@ public struct CallHead: ProtoMessage {
     replayLimitUnix: Int64 = 0,
     proof: [UInt8] = [],
     agreement: [UInt8] = [],
-    lane: String = ""
+    lane: String = "",
+    readsBundles: Bool = false
   ) {
     self.agent = agent
     self.publicKey = publicKey
@@ -323,6 +326,7 @@ public struct CallHead: ProtoMessage {
     self.proof = proof
     self.agreement = agreement
     self.lane = lane
+    self.readsBundles = readsBundles
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -344,6 +348,7 @@ public struct CallHead: ProtoMessage {
       case 114: proof = try r.bytes()
       case 122: agreement = try r.bytes()
       case 130: lane = try r.string()
+      case 136: readsBundles = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -367,6 +372,7 @@ public struct CallHead: ProtoMessage {
     if !proof.isEmpty { n &+= 1 &+ WireSize.bytes(proof) }
     if !agreement.isEmpty { n &+= 1 &+ WireSize.bytes(agreement) }
     if !lane.isEmpty { n &+= 2 &+ WireSize.string(lane) }
+    if readsBundles { n &+= 2 &+ WireSize.bool(readsBundles) }
     return n
   }
 
@@ -434,6 +440,10 @@ public struct CallHead: ProtoMessage {
     if !lane.isEmpty {
       w.tag(130)
       w.string(lane)
+    }
+    if readsBundles {
+      w.tag(136)
+      w.bool(readsBundles)
     }
   }
 }
@@ -1129,6 +1139,9 @@ public struct QueueResponse: ProtoMessage {
   /// `unrenewed`, field 29. A lane's RENEWED, to a worker: the leases that this answer does not
   /// extend.
   public var unrenewed: [UInt64] = []
+  /// `reader_behind`, field 30. STORED, to a worker: the caller has a full window of unread pieces,
+  /// so the handler should wait. Another STORED ends that.
+  public var readerBehind: Bool = false
 
   public static var fullName: String { "posthouse.v1.QueueResponse" }
 
@@ -1162,7 +1175,8 @@ public struct QueueResponse: ProtoMessage {
     lanes: [String] = [],
     lanesClosed: Bool = false,
     fence: QueueFence? = nil,
-    unrenewed: [UInt64] = []
+    unrenewed: [UInt64] = [],
+    readerBehind: Bool = false
   ) {
     self.kind = kind
     self.tag = tag
@@ -1193,6 +1207,7 @@ public struct QueueResponse: ProtoMessage {
     self.lanesClosed = lanesClosed
     self.fence = fence
     self.unrenewed = unrenewed
+    self.readerBehind = readerBehind
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1240,6 +1255,7 @@ public struct QueueResponse: ProtoMessage {
         var values: [UInt64] = []
         try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
         unrenewed += values
+      case 240: readerBehind = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -1278,6 +1294,7 @@ public struct QueueResponse: ProtoMessage {
     if !unrenewed.isEmpty {
       n &+= 2 &+ WireSize.delimited(WireSize.packed(unrenewed) { WireSize.fixed64($0) })
     }
+    if readerBehind { n &+= 2 &+ WireSize.bool(readerBehind) }
     return n
   }
 
@@ -1398,6 +1415,10 @@ public struct QueueResponse: ProtoMessage {
       w.tag(234)
       w.length(WireSize.packed(unrenewed) { WireSize.fixed64($0) })
       for value in unrenewed { w.fixed64(value) }
+    }
+    if readerBehind {
+      w.tag(240)
+      w.bool(readerBehind)
     }
   }
 }
