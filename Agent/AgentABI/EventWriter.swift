@@ -4,13 +4,20 @@ internal import AgentKit
 struct EventWriter {
   private let version: Int
   private var frames: [UInt8] = []
+  private var isAnnounced = false
 
   /// `version`: of the interface that the program knows. Newer fields are left out.
   init(version: Int) { self.version = version }
 
   var isEmpty: Bool { frames.isEmpty }
 
-  mutating func take() -> [UInt8] { exchange(&frames, with: []) }
+  mutating func take() -> [UInt8] {
+    isAnnounced = false
+    return exchange(&frames, with: [])
+  }
+
+  /// Returns whether the program has to be woken: frames wait, and it has not heard of them.
+  mutating func announce() -> Bool { !isEmpty && !exchange(&isAnnounced, with: true) }
 
   mutating func add(_ event: SkillEvent, for handle: Int64) {
     switch event {
@@ -64,10 +71,13 @@ struct EventWriter {
     _ event: PortEvent, _ handle: Int64, fields: [UInt8] = [], piece: Piece? = nil
   ) {
     let data = piece?.data ?? []
+    if frames.isEmpty { frames.reserveCapacity(512) }
     append(handle)
     append(UInt32(fields.count))
     append(UInt32(data.count))
-    frames += [event.rawValue, piece?.form ?? 0, piece?.isLast == true ? 1 : 0]
+    frames.append(event.rawValue)
+    frames.append(piece?.form ?? 0)
+    frames.append(piece?.isLast == true ? 1 : 0)
     frames += fields
     frames += data
   }

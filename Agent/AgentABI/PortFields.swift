@@ -45,6 +45,8 @@ struct FieldWriter {
   /// A peer's text may have a NUL, which would shift the later fields: it is left out.
   mutating func append(_ text: String) {
     if !exchange(&isFirst, with: false) { bytes.append(0) }
+    if text.isEmpty { return }
+    if bytes.isEmpty { bytes.reserveCapacity(256) }
     let start = bytes.count
     bytes += text.utf8
     if bytes[start...].contains(0) { bytes[start...].removeAll { $0 == 0 } }

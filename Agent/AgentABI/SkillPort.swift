@@ -29,7 +29,11 @@ final class SkillPort: Sendable {
       throw AgentError(.runtime, "internal", "no file descriptor is left")
     }
     let port = SkillPort(descriptor: descriptor, version: version)
-    let hub = await agent.makeHub { [weak port] in port?.add($1, for: $0) }
+    let hub = await agent.makeHub { [weak port] handle, event in
+      port?.events.withLock { $0.add(event, for: handle) }
+    } endBatch: { [weak port] in
+      port?.wakeProgram()
+    }
     port.hub.withLock { $0 = hub }
     let number = ports.withLock { ports in
       ports.last += 1
@@ -78,13 +82,8 @@ final class SkillPort: Sendable {
     return writer.take()
   }
 
-  private func add(_ event: SkillEvent, for handle: Int64) {
-    let isFirst = events.withLock { writer in
-      let isFirst = writer.isEmpty
-      writer.add(event, for: handle)
-      return isFirst
-    }
-    guard isFirst else { return }
+  private func wakeProgram() {
+    guard events.withLock({ $0.announce() }) else { return }
     var one: UInt64 = 1
     _ = write(descriptor, &one, 8)
     callback.withLock { $0?.run() }

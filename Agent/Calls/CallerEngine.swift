@@ -16,7 +16,7 @@ package struct CallerEngine {
     case piece(UInt64, QueuePiece)
     case failed(UInt64, code: String, reason: String)
     /// The answers to `inquire`.
-    case status(UInt64, QueueResponse)
+    indirect case status(UInt64, QueueResponse)
     case cancelled(UInt64, wasFound: Bool)
 
     var tag: UInt64 {
@@ -342,7 +342,9 @@ package struct CallerEngine {
     pieceAt = now
     call.movedAt = now
     events.append(.piece(tag, piece))
-    if piece.last { finish(tag) }
+    guard piece.last else { return }
+    // Until FINISH the relay keeps the result, which matters only for a large one.
+    finish(tag, mayWait: piece.index == 0 && piece.data.count <= Limits.queueSlackBytes)
   }
 
   private mutating func receiveEnded(_ response: QueueResponse) {
@@ -371,6 +373,7 @@ package struct CallerEngine {
 
   /// Fails the calls whose time has run out. The relay is asked first, as it knows how far they have come.
   package mutating func receiveTick(at now: Instant) {
+    channel.sendDeferred()
     events += inquiries.receiveTick(at: now)
     var hasPinged = false
     let late = calls.filter { $0.value.overdueAt != nil || $0.value.isOverdue(at: now) }
@@ -432,10 +435,10 @@ package struct CallerEngine {
     events.append(.failed(tag, code: code, reason: reason))
   }
 
-  private mutating func finish(_ tag: UInt64) {
-    if let call = remove(tag) {
-      channel.send(QueueRequest(kind: .finish, id: call.plan.id, tag: tag))
-    }
+  private mutating func finish(_ tag: UInt64, mayWait: Bool = false) {
+    guard let call = remove(tag) else { return }
+    let request = QueueRequest(kind: .finish, id: call.plan.id, tag: tag)
+    if mayWait { channel.sendLater(request) } else { channel.send(request) }
   }
 
   private mutating func remove(_ tag: UInt64) -> Call? {

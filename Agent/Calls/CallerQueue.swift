@@ -65,7 +65,8 @@ final class CallerQueue: CustomStringConvertible {
 
   /// Whether a cancellation, or the end of a call, may not have reached the queue.
   func mayHaveUnconfirmed(at now: Instant) -> Bool {
-    !engine.isIdle || !engine.channel.outbox.isEmpty || now - sentAt < CallerLimits.recent
+    !engine.isIdle || !engine.channel.outbox.isEmpty || !engine.channel.deferred.isEmpty
+      || now - sentAt < CallerLimits.recent
   }
 
   /// Whether this is a lane that does not answer, and in which no worker can hold a call of the caller.

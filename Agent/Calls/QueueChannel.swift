@@ -5,16 +5,20 @@ package import ChannelMessages
 /// stream is opened again, and gives credit for those that come.
 package struct QueueChannel {
   /// The pieces of one request or result that the relay has not stored, oldest first.
-  private struct Upload {
+  private final class Upload {
     var head: QueueRequest
     var pieces = Fifo<QueuePiece>()
     /// The first so many of `pieces` are sent on this stream.
     var sent = 0
     var count: UInt32 = 0
+
+    init(head: QueueRequest) { self.head = head }
   }
 
   /// The requests to send, in order. Empty while there is no stream.
   package var outbox: [QueueRequest] = []
+  /// Requests that leave with the next other one.
+  private(set) var deferred: [QueueRequest] = []
   package private(set) var isOpen = false
   private var uploads: [UInt64: Upload] = [:]
   /// A tag for each piece that is not sent, in the order of sending. May name uploads that have ended.
@@ -41,9 +45,20 @@ package struct QueueChannel {
   mutating func close() {
     isOpen = false
     outbox = []
+    deferred = []
   }
 
-  mutating func send(_ request: QueueRequest) { if isOpen { outbox.append(request) } }
+  mutating func send(_ request: QueueRequest) {
+    sendDeferred()
+    if isOpen { outbox.append(request) }
+  }
+
+  /// Keeps a request that is not worth a packet and a commit of its own until the next one, or until `sendDeferred`.
+  mutating func sendLater(_ request: QueueRequest) { if isOpen { deferred.append(request) } }
+
+  mutating func sendDeferred() {
+    if !deferred.isEmpty { outbox += exchange(&deferred, with: []) }
+  }
 
   // MARK: pieces that leave
 
@@ -55,32 +70,33 @@ package struct QueueChannel {
   }
 
   mutating func add(_ data: [UInt8], isLast: Bool, to tag: UInt64) {
-    guard let index = uploads[tag]?.count else { return }
-    uploads[tag]!.count += 1
-    uploads[tag]!.pieces.append(QueuePiece(index: index, data: data, last: isLast))
+    guard let upload = uploads[tag] else { return }
+    upload.pieces.append(QueuePiece(index: upload.count, data: data, last: isLast))
+    upload.count += 1
     line.append(tag)
   }
 
   /// Sends the pieces that the window allows. `finish` completes each request.
   mutating func flush(_ finish: (inout QueueRequest) -> Void = { _ in }) {
     while isOpen, unstoredBytes < Limits.queueStreamWindow, let tag = line.pop() {
-      guard let sent = uploads[tag]?.sent, sent < uploads[tag]!.pieces.count else { continue }
-      var request = uploads[tag]!.head
-      request.piece = uploads[tag]!.pieces[sent]
-      uploads[tag]!.sent += 1
+      guard let upload = uploads[tag], upload.sent < upload.pieces.count else { continue }
+      var request = upload.head
+      request.piece = upload.pieces[upload.sent]
+      upload.sent += 1
       unstoredBytes += request.piece!.cost
       finish(&request)
-      outbox.append(request)
+      send(request)
     }
   }
 
   /// Forgets the pieces before `count`. Returns how many there were, and whether the last piece was among them.
   mutating func receiveStored(_ count: UInt32, of tag: UInt64) -> (pieces: Int, isLast: Bool) {
     var stored = (pieces: 0, isLast: false)
-    while let piece = uploads[tag]?.pieces.first, piece.index < count {
-      uploads[tag]!.pieces.pop()
-      if uploads[tag]!.sent > 0 {
-        uploads[tag]!.sent -= 1
+    guard let upload = uploads[tag] else { return stored }
+    while let piece = upload.pieces.first, piece.index < count {
+      upload.pieces.pop()
+      if upload.sent > 0 {
+        upload.sent -= 1
         unstoredBytes -= piece.cost
       }
       stored = (stored.pieces + 1, piece.last)

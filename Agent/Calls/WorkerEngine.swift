@@ -54,6 +54,7 @@ package struct WorkerEngine {
     var parting: QueueRequest?
     var progress: [UInt8]?
     var isProgressSent = false
+    var backpressure: Backpressure
 
     init(_ grant: QueueResponse, until: Instant, at now: Instant) {
       self.grant = grant
@@ -61,6 +62,8 @@ package struct WorkerEngine {
       since = now
       group = grant.group
       hasAllInput = grant.piece?.last ?? false
+      let halfTime = Interval.milliseconds(Int64(min(grant.milliseconds, 1 << 40)) / 2)
+      backpressure = Backpressure(endsAt: now + halfTime)
     }
   }
 
@@ -191,6 +194,9 @@ package struct WorkerEngine {
     lose(tag, lease, code: code, reason: reason, at: now)
   }
 
+  /// Lets the handler run ahead of a slow reader from the next tick on.
+  package mutating func endBackpressure(of tag: UInt64) { leases[tag]?.backpressure.endsAt = .zero }
+
   /// The handler of a lost lease has ended.
   package mutating func endHandler(_ tag: UInt64) { lingering[tag] = nil }
 
@@ -226,6 +232,8 @@ package struct WorkerEngine {
     channel.open(with: renewal(open, at: now), tags: leases.keys.sorted())
     for (tag, lease) in sortedLeases {
       lease.isProgressSent = false
+      // The news that the reader has caught up may be lost.
+      lease.backpressure.isReaderBehind = false
       if let parting = lease.parting {
         channel.send(parting)
       } else if [.waiting, .held, .asking].contains(lease.phase) {
@@ -285,8 +293,9 @@ package struct WorkerEngine {
       let stored = channel.receiveStored(response.count, of: tag)
       if stored.isLast {
         remove(tag)
-      } else if stored.pieces > 0 {
-        events.append(.stored(tag, pieces: stored.pieces))
+      } else if let lease = leases[tag] {
+        lease.backpressure.isReaderBehind = response.readerBehind
+        report(stored: stored.pieces, of: tag, lease, at: now)
       }
     case .renewed:
       confirmed = response.stamp
@@ -304,8 +313,15 @@ package struct WorkerEngine {
     }
   }
 
+  private mutating func report(stored: Int, of tag: UInt64, _ lease: Lease, at now: Instant) {
+    if isDraining { lease.backpressure.endsAt = .zero }
+    let pieces = lease.backpressure.pass(stored, at: now)
+    if pieces > 0 { events.append(.stored(tag, pieces: pieces)) }
+  }
+
   package mutating func receiveTick(at now: Instant) {
     for (tag, lease) in sortedLeases where lease.phase != .finished {
+      report(stored: 0, of: tag, lease, at: now)
       if lease.until <= now {
         let reason = "the worker could not renew its lease"
         abort(tag, .retry(reason: reason), code: "lease_lost", reason: reason, at: now)

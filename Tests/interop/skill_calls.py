@@ -323,6 +323,35 @@ def tasks(case):
     server.join(SOON)
 
 
+@in_loop
+async def slow_readers(case):
+    async with Agent(**settings(case, "worker")) as worker, Agent(**settings(case, "caller")) as caller:
+        produced = [0, 0, 0]
+
+        @worker.skill("flood")
+        async def flood(call):
+            for _ in range(32):
+                produced[call.input] += 1
+                yield bytes(MIB)
+
+        @worker.skill("burst")
+        async def burst(call):
+            for number in range(call.input):
+                yield number
+            await asyncio.Event().wait()
+
+        await worker.start()
+        unread = [caller.stream("flood", number, timeout=600) for number in range(2)]
+        for stream in unread:
+            await anext(stream)
+        case.same("unread streams hold up no other call", len(await caller.call("flood", 2)), 32)
+        case.check("their handlers wait", max(produced[:2]) <= 16, produced)
+        case.same("and go on for a reader", [len([1 async for _ in stream]) for stream in unread], [31, 31])
+        async with contextlib.aclosing(caller.stream("burst", 50_002)) as numbers:
+            read = [await anext(numbers) for _ in range(50_002)]
+        case.check("a burst of small parts arrives whole before its handler ends", read == list(range(50_002)))
+
+
 def addresses(case):
     wrong, right = case.relay.api_url, case.relay.endpoint
     mixed = serving(case, echo, agent_changes={"relay": f"{wrong},{right}", "registry": case.relay.registry})
@@ -337,4 +366,4 @@ def addresses(case):
 
 if __name__ == "__main__":
     cases = [large, stored, values, streams, away, replicas, identity, tenants, letters, traces, channels, tasks]
-    sys.exit(run_cases("skill-calls", ARGUMENTS, [*cases, addresses], lanes=3))
+    sys.exit(run_cases("skill-calls", ARGUMENTS, [*cases, addresses, slow_readers], lanes=3))

@@ -128,8 +128,11 @@ extension Agent {
   }
 
   /// A hub for another language. `sink` is called on the agent's loop.
-  package func makeHub(_ sink: @escaping @Sendable (Int64, SkillEvent) -> Void) -> SkillHub {
-    hubs.append(SkillHub(skills, sink: sink))
+  package func makeHub(
+    _ sink: @escaping @Sendable (Int64, SkillEvent) -> Void,
+    endBatch: @escaping @Sendable () -> Void = {}
+  ) -> SkillHub {
+    hubs.append(SkillHub(skills, sink: sink, endBatch: endBatch))
     return hubs[hubs.count - 1]
   }
 

@@ -90,9 +90,12 @@ final class OutgoingCall {
   func seal(_ piece: Piece, replayWindow: Duration, at now: Now) -> [UInt8]? {
     guard let session = request?.session else { return nil }
     let head = request?.chain.count == 0 ? head(in: session, replayWindow, at: now) : nil
-    guard let sealed = try? request?.chain.seal(piece, head: head) else { return nil }
+    let prefix = head == nil ? [] : session.encapsulated
+    guard let sealed = try? request?.chain.seal(piece, head: head, after: prefix) else {
+      return nil
+    }
     digest?.add(piece)
-    return head == nil ? sealed : session.encapsulated + sealed
+    return sealed
   }
 
   private func head(in session: CallSession, _ replayWindow: Duration, at now: Now) -> CallHead {
@@ -105,6 +108,8 @@ final class OutgoingCall {
     head.affinity = options.group ?? options.affinity ?? ""
     head.grouped = options.group != nil
     head.lane = request?.lane ?? ""
+    // A process of an older version may read a result that is stored under a key.
+    head.readsBundles = options.idempotencyKey == nil
     head.submission = submission
     head.submittedUnix = now.wallSeconds
     head.deadlineUnix = head.submittedUnix + (deadline - now.monotonic).wholeSeconds + 1

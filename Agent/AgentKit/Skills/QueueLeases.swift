@@ -52,6 +52,7 @@ final class QueueLeases {
         piece, outcome: piece.isFailure || isError && piece.isLast ? .error : .unspecified,
         to: lease)
       if !piece.isLast { return }
+    case .releaseBundle: return releaseBundle(of: lease)
     case .take: return queue.engine.take(from: lease.tag)
     case .progress(let piece): return report(progress: piece, of: lease)
     case .fail(let piece, _) where lease.claim.withdraw():
@@ -80,6 +81,16 @@ final class QueueLeases {
   }
 
   private func add(_ piece: Piece, outcome: QueueOutcome, to lease: WorkerLease) {
+    let wasHolding = lease.bundler.isHolding
+    for ready in lease.bundler.add(piece, at: now) { send(ready, outcome: outcome, of: lease) }
+    if lease.bundler.isHolding, !wasHolding { hub.releaseSoon(lease) }
+  }
+
+  private func releaseBundle(of lease: WorkerLease) {
+    for bundle in lease.bundler.release(at: now) { send(bundle, outcome: .unspecified, of: lease) }
+  }
+
+  private func send(_ piece: Piece, outcome: QueueOutcome, of lease: WorkerLease) {
     guard let sealed = try? lease.result.seal(piece) else {
       let reason = "the worker cannot encrypt the result"
       return queue.engine.abort(
@@ -148,7 +159,9 @@ final class QueueLeases {
   func timeOutAttempts(after timeout: Duration) {
     let present = ContinuousClock.now
     for lease in leases.values where lease.lostAt == nil {
-      guard let begunAt = lease.claim.begunAt, present - begunAt >= timeout else { continue }
+      guard let begunAt = lease.claim.begunAt, present - begunAt >= timeout / 2 else { continue }
+      queue.engine.endBackpressure(of: lease.tag)
+      guard present - begunAt >= timeout else { continue }
       let reason = "the attempt has exceeded its timeout of \(timeout)"
       hub.context.link.monitor.warn(
         "a handler of \(skill) is cancelled: \(reason) (call id: \(lease.callID))")
@@ -199,7 +212,8 @@ final class QueueLeases {
       }
       hub.emit(lease.handle, .piece(piece))
     case .stored(let tag, let pieces):
-      if let lease = leases[tag] { hub.emit(lease.handle, .stored(pieces: pieces)) }
+      guard let lease = leases[tag] else { return }
+      hub.emit(lease.handle, .stored(pieces: lease.bundler.receiveStored(pieces)))
     case .lost(let tag, let code, let reason):
       guard let lease = leases[tag] else { return queue.engine.endHandler(tag) }
       lose(lease, AgentError(.runtime, code, reason))

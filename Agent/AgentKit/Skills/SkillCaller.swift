@@ -72,7 +72,9 @@ final class SkillCaller: HubMember {
     if mayMove { call.unsealed.append(piece) } else { call.unsealed = [] }
   }
 
-  func take(from tag: UInt64) { dispatcher.take(from: tag, at: now) }
+  func take(from tag: UInt64) {
+    if calls[tag]?.result?.take() == true { dispatcher.take(from: tag, at: now) }
+  }
 
   /// `error` nil: the program has given the call up.
   func abandon(_ tag: UInt64, _ error: AgentError?) {
@@ -294,15 +296,15 @@ final class SkillCaller: HubMember {
     case .piece(let tag, let sealed):
       guard let call = calls[tag] else { return }
       do throws(AgentError) {
-        let (restarts, piece) = try call.result.open(sealed)
+        let (restarts, pieces) = try call.result.open(sealed)
         if restarts { hub.emit(call.handle, .restart) }
-        guard let piece else { return take(from: tag) }
-        if piece.isFailure {
-          throw AgentError(failure: piece.data, of: skill)
+        if pieces.isEmpty { return dispatcher.take(from: tag, at: now) }
+        for piece in pieces {
+          if piece.isFailure { throw AgentError(failure: piece.data, of: skill) }
+          let newID = exchange(&call.hasDelivered, with: true) ? nil : id(of: call)
+          hub.emit(call.handle, .piece(piece, callID: newID.map { Text.hex($0) }))
         }
-        let newID = exchange(&call.hasDelivered, with: true) ? nil : id(of: call)
-        hub.emit(call.handle, .piece(piece, callID: newID.map { Text.hex($0) }))
-        if piece.isLast { abandon(tag, nil) }
+        if sealed.last { abandon(tag, nil) }
       } catch {
         abandon(tag, error)
       }

@@ -43,10 +43,11 @@ package struct CallFacts: Sendable {
 
 /// An order of the program for a handle. It numbers its calls, probes and workers from 1; leases have negative numbers.
 package enum SkillCommand: Sendable {
-  case call(String, CallOrder)
+  // The large payloads are boxed, so that the frequent commands stay small.
+  indirect case call(String, CallOrder)
   /// Answered by `queue`. With a key it cancels that call first.
   case probe(String, cancelling: String?, timeout: Duration)
-  case serve(String, ServeOptions)
+  indirect case serve(String, ServeOptions)
   /// The next piece of a call's request, or of a lease's result.
   /// `isError`: the result reports a failure in a protocol of its own, so the relay counts the call as failed.
   case add(Piece, isError: Bool = false)
@@ -59,6 +60,8 @@ package enum SkillCommand: Sendable {
   /// Ends a lease with a failure's piece, or with a retry if that is allowed and an attempt is left.
   case fail(Piece, isRetryable: Bool)
   case progress(Piece)
+  /// The hub's own command: sends the pieces that a lease's `ResultBundler` holds.
+  case releaseBundle
 }
 
 /// A word to the program about a handle. The last one is `failed`, `accepted`, `queue`, `status`, `cancelled`, `stopped`,
@@ -71,13 +74,13 @@ package enum SkillEvent: Sendable {
   /// The result begins again.
   case restart
   case accepted
-  case failed(AgentError)
+  indirect case failed(AgentError)
   case queue(exists: Bool, workers: Int)
   case serving(fingerprint: String)
   /// A worker has a new lease, with this handle. Its first piece follows.
-  case call(Int64, CallFacts)
+  indirect case call(Int64, CallFacts)
   case stopped
-  case status(CallStatus)
+  indirect case status(CallStatus)
   case cancelled(wasFound: Bool)
   /// For handle 0. The program answers with `SkillHub.noteProgramRuns`.
   case heartbeat

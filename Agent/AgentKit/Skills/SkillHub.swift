@@ -21,6 +21,8 @@ package final class SkillHub: @unchecked Sendable {
 
   let context: SkillContext
   private let sink: @Sendable (Int64, SkillEvent) -> Void
+  /// Follows each batch of events, so that a program on another thread is woken once for it.
+  private let endBatch: @Sendable () -> Void
   private var targets: [Int64: Target] = [:]
   private var callers: [SkillAddress: SkillCaller] = [:]
   private var workers: [Int64: SkillWorker] = [:]
@@ -30,12 +32,21 @@ package final class SkillHub: @unchecked Sendable {
   private let heartbeat = Lock((sentAt: Instant.zero, isTaken: true))
   var log: SkillLog
   private var marked: [ObjectIdentifier: any HubMember] = [:]
-  private var isRunning = false
+  /// The name in the last call. Checking a name for each call would be wasteful.
+  private var lastCalled: (name: String, address: SkillAddress)?
+  /// The handles of the leases that hold pieces for a bundle. A timer runs unless it is empty.
+  private var bundling: [Int64] = []
+  /// `flush` runs or is posted.
+  private var willFlush = false
   private var isTicking = false
   private var closing: Race<Void>?
   var now: Now { context.link.loop.events.now }
 
-  init(_ context: SkillContext, sink: @escaping @Sendable (Int64, SkillEvent) -> Void) {
+  init(
+    _ context: SkillContext, sink: @escaping @Sendable (Int64, SkillEvent) -> Void,
+    endBatch: @escaping @Sendable () -> Void = {}
+  ) {
+    self.endBatch = endBatch
     self.context = context
     self.sink = sink
     log = SkillLog(context)
@@ -46,7 +57,7 @@ package final class SkillHub: @unchecked Sendable {
   /// From any thread.
   package func send(_ commands: [(handle: Int64, command: SkillCommand)]) {
     context.link.loop.post { [self] in
-      isRunning = true
+      willFlush = true
       for (handle, command) in commands { run(command, for: handle) }
       flush()
     }
@@ -97,9 +108,13 @@ package final class SkillHub: @unchecked Sendable {
 
   private func caller(of name: String) throws(AgentError) -> SkillCaller {
     if closing != nil { throw .agentClosed }
-    let queue = try SkillAddress(checking: name)
-    let caller = callers[queue] ?? SkillCaller(queue, in: self)
-    callers[queue] = caller
+    if lastCalled?.name.utf8.elementsEqual(name.utf8) != true {
+      lastCalled = (name, try SkillAddress(checking: name))
+    }
+    let queue = lastCalled!.address
+    let known = callers[queue]
+    let caller = known ?? SkillCaller(queue, in: self)
+    if known == nil { callers[queue] = caller }
     scheduleTick()
     mark(caller)
     return caller
@@ -137,7 +152,7 @@ package final class SkillHub: @unchecked Sendable {
     guard last.isTaken else { return now - last.sentAt }
     if now - last.sentAt >= AgentLimits.programHeartbeat {
       heartbeat.withLock { $0 = (sentAt: now, isTaken: false) }
-      sink(0, .heartbeat)
+      emit(0, .heartbeat)
     }
     return .seconds(0)
   }
@@ -146,6 +161,15 @@ package final class SkillHub: @unchecked Sendable {
 
   func emit(_ handle: Int64, _ event: SkillEvent) {
     if handle < 0, let listener = listeners[handle] { listener(event) } else { sink(handle, event) }
+    flushSoon()
+  }
+
+  func releaseSoon(_ lease: WorkerLease) {
+    bundling.append(lease.handle)
+    guard bundling.count == 1 else { return }
+    context.link.loop.events.schedule(after: ResultBundler.pause) { [self] in
+      send(exchange(&bundling, with: []).map { ($0, .releaseBundle) })
+    }
   }
 
   /// Forgets a handle, with a last event.
@@ -190,21 +214,26 @@ package final class SkillHub: @unchecked Sendable {
 
   /// Has the end flushed once the input at hand is dealt with.
   func mark(_ end: any HubMember) {
-    if marked.isEmpty, !isRunning { context.link.loop.post { [self] in flush() } }
+    flushSoon()
     marked[ObjectIdentifier(end)] = end
   }
 
+  private func flushSoon() {
+    if !exchange(&willFlush, with: true) { context.link.loop.post { [self] in flush() } }
+  }
+
   private func flush() {
-    isRunning = true
+    willFlush = true
     while let (_, end) = marked.popFirst() { end.flush() }
-    isRunning = false
+    willFlush = false
+    endBatch()
   }
 
   private func scheduleTick() {
     if exchange(&isTicking, with: true) { return }
     context.link.loop.events.schedule(after: .milliseconds(Limits.queueTickMilliseconds)) {
       [self] in
-      isRunning = true
+      willFlush = true
       for caller in callers.values { caller.tick() }
       for worker in workers.values { worker.tick() }
       flush()
@@ -238,6 +267,7 @@ package final class SkillHub: @unchecked Sendable {
     context.link.loop.post { [self] in
       for caller in callers.values { caller.close(.agentClosed) }
       sink(0, .stopped)
+      endBatch()
       closing?.end(.success(()))
     }
   }

@@ -12,6 +12,7 @@ final class WorkerLease {
   let isLastAttempt: Bool
   var request: PieceChain
   var result: PieceChain
+  var bundler: ResultBundler
   /// When the lease ended under its handler, which still holds the slot.
   var lostAt: Instant?
 
@@ -25,6 +26,7 @@ final class WorkerLease {
     countedAttempts = max(Int(grant.attempt) - Int(grant.uncounted), 1)
     isLastAttempt = countedAttempts >= attempts
     request = opened.chain
+    bundler = ResultBundler(isEnabled: opened.head.readsBundles)
     result = PieceChain(key: Secret(opened.head.resultKey), id: grant.id)
   }
 }

@@ -37,28 +37,52 @@ struct PieceChain {
   }
 
   private func associated(_ isLast: Bool) -> [UInt8] {
-    id + bigEndianBytes(count) + [isLast ? 1 : 0] + previous
+    var bytes: [UInt8] = []
+    appendAssociated(isLast, to: &bytes)
+    return bytes
   }
 
-  /// `head`: of a request's first piece.
-  mutating func seal(_ piece: Piece, head: CallHead? = nil) throws(CryptoFault) -> [UInt8] {
-    var plain = [piece.form]
-    if let head = head?.encoded() { plain += bigEndianBytes(UInt32(head.count)) + head }
-    plain += piece.data
-    let nonce = authenticator(of: plain, isLast: piece.isLast) ?? Random.bytes(suite.nonceBytes)
-    let sealed = try suite.seal(key, nonce: nonce, associated: associated(piece.isLast), plain)
+  private func appendAssociated(_ isLast: Bool, to bytes: inout [UInt8]) {
+    bytes.reserveCapacity(64)
+    bytes += id
+    bytes += bigEndianBytes(count)
+    bytes.append(isLast ? 1 : 0)
+    bytes += previous
+  }
+
+  /// Returns `prefix`, the nonce and the ciphertext, for which the data is copied once. `head`: of a request's first piece.
+  mutating func seal(_ piece: Piece, head: CallHead? = nil, after prefix: [UInt8] = [])
+    throws(CryptoFault) -> [UInt8]
+  {
+    let head = head?.encoded()
+    let start = prefix.count + suite.nonceBytes
+    var bytes: [UInt8] = []
+    bytes.reserveCapacity(start + 5 + (head?.count ?? 0) + piece.data.count + Self.tagBytes)
+    bytes += prefix
+    bytes += repeatElement(0, count: suite.nonceBytes)
+    bytes.append(piece.form)
+    if let head {
+      bytes += bigEndianBytes(UInt32(head.count))
+      bytes += head
+    }
+    bytes += piece.data
+    let nonce =
+      authenticator(of: piece.form, bytes[(start + 1)...], isLast: piece.isLast)
+      ?? Random.bytes(suite.nonceBytes)
+    bytes.replaceSubrange(prefix.count..<start, with: nonce)
+    try suite.seal(key, nonce: nonce, associated: associated(piece.isLast), &bytes, from: start)
     count += 1
-    previous = Self.tag(of: sealed[...])
-    return nonce + sealed
+    previous = Self.tag(of: bytes[...])
+    return bytes
   }
 
   mutating func open(_ bytes: ArraySlice<UInt8>, isLast: Bool) throws(CryptoFault) -> Piece {
     guard bytes.count > suite.nonceBytes + Self.tagBytes else { throw .notAuthentic }
-    let plain = try suite.open(
+    var plain = try suite.openPayload(
       key, nonce: Array(bytes.prefix(suite.nonceBytes)), associated: associated(isLast),
-      Array(bytes.dropFirst(suite.nonceBytes)))
-    let piece = Piece(
-      form: plain.readable(0..<1)[0], data: plain.readable(1..<plain.count), isLast: isLast)
+      bytes.dropFirst(suite.nonceBytes))
+    let form = plain.removeFirst()
+    let piece = Piece(form: form, data: plain, isLast: isLast)
     try authenticate(piece, sealed: bytes)
     count += 1
     previous = Self.tag(of: bytes)
@@ -76,7 +100,7 @@ struct PieceChain {
   }
 
   private func authenticate(_ piece: Piece, sealed: ArraySlice<UInt8>) throws(CryptoFault) {
-    guard let expected = authenticator(of: [piece.form], piece.data, isLast: piece.isLast) else {
+    guard let expected = authenticator(of: piece.form, piece.data[...], isLast: piece.isLast) else {
       return
     }
     guard constantTimeEqual(expected, Array(sealed.prefix(suite.nonceBytes))) else {
@@ -84,13 +108,12 @@ struct PieceChain {
     }
   }
 
-  private func authenticator(of plain: [UInt8], _ rest: [UInt8] = [], isLast: Bool) -> [UInt8]? {
+  private func authenticator(of form: UInt8, _ data: ArraySlice<UInt8>, isLast: Bool) -> [UInt8]? {
     guard let authentication else { return nil }
-    var content = bigEndianBytes(UInt64(id.count)) + associated(isLast)
-    content.reserveCapacity(content.count + plain.count + rest.count)
-    content += plain
-    content += rest
-    return Array(suite.mac(authentication, content).prefix(suite.nonceBytes))
+    var head = bigEndianBytes(UInt64(id.count))
+    appendAssociated(isLast, to: &head)
+    head.append(form)
+    return Array(suite.mac(authentication, after: head, data).prefix(suite.nonceBytes))
   }
 
   /// A report of progress stands outside the chain. Its associated data has a length that no piece's has.

@@ -1,3 +1,4 @@
+internal import Base
 internal import BaseCrypto
 internal import ChannelMessages
 internal import MLSCrypto
@@ -10,9 +11,11 @@ struct ResultReader {
   private let candidates: [PieceChain]
   private let mayBeOfOtherGeneration: Bool
   private let mayRestart: Bool
-  /// The pieces that the program has, and a hash of them; the same hash of the present attempt.
-  private var shown: (count: UInt32, hash: [UInt8]) = (0, [])
-  private var hash: [UInt8] = []
+  /// The pieces of the present attempt, and those that the program has from earlier ones.
+  private var present = Transcript()
+  private var earlier = Transcript()
+  /// For each sealed piece that the program has not finished: the number of its pieces that are not taken.
+  private var untaken = Fifo<Int>()
 
   init(_ keys: CallKeys, mayRestart: Bool) {
     candidates = keys.resultKeys.map { PieceChain(key: Secret($0), id: keys.id) }
@@ -41,27 +44,62 @@ struct ResultReader {
       remedy: "ask again with a credential that has that generation")
   }
 
-  /// `piece` nil: the program has it already.
-  mutating func open(_ sealed: QueuePiece) throws(AgentError) -> (restarts: Bool, piece: Piece?) {
+  /// Returns the pieces that are new to the program. If there are any, each is answered by `take`.
+  mutating func open(_ sealed: QueuePiece) throws(AgentError) -> (restarts: Bool, pieces: [Piece]) {
     let restarts = sealed.index == 0 && chain.count > 0
-    if restarts { hash = [] }
-    let piece = try decrypt(sealed)
-    if mayRestart || piece.isFailure {
-      return (restarts && mayRestart, piece)
+    if restarts {
+      if present.count > earlier.count { earlier = present }
+      present = Transcript()
     }
-    if !piece.isLast {
-      hash = ChannelEngine.suite.hash(hash + [piece.form] + ChannelEngine.suite.hash(piece.data))
+    guard var pieces = PieceBundle.unpack(try decrypt(sealed)) else {
+      throw AgentError(.mls, "damaged", "the result of the call has a malformed bundle of parts")
     }
-    if chain.count > shown.count {
-      shown = (chain.count, hash)
-      return (false, piece)
+    if !mayRestart, !pieces[0].isFailure { pieces.removeFirst(try countRepeated(in: pieces)) }
+    if !pieces.isEmpty, !sealed.last { untaken.append(pieces.count) }
+    return (restarts && mayRestart, pieces)
+  }
+
+  /// The program has taken a piece. Returns whether that has finished a sealed one.
+  mutating func take() -> Bool {
+    if untaken.isEmpty { return false }
+    untaken[0] -= 1
+    return untaken[0] == 0 && untaken.pop() != nil
+  }
+
+  /// Returns how many of the first pieces the program has from an earlier attempt, which may have bundled them differently.
+  private mutating func countRepeated(in pieces: [Piece]) throws(AgentError) -> Int {
+    var repeated = 0
+    for piece in pieces {
+      let isRepeated = present.count < earlier.count
+      if !piece.isLast { present.add(piece) }
+      guard isRepeated else { continue }
+      guard !piece.isLast, present.count < earlier.count || present == earlier else {
+        throw AgentError(
+          .runtime, "stream_diverged",
+          "another worker has taken the call over, and its result begins differently",
+          remedy: "discard the parts so far, and call again")
+      }
+      repeated += 1
     }
-    guard !piece.isLast, chain.count < shown.count || hash == shown.hash else {
-      throw AgentError(
-        .runtime, "stream_diverged",
-        "another worker has taken the call over, and its result begins differently",
-        remedy: "discard the parts so far, and call again")
-    }
-    return (false, nil)
+    return repeated
+  }
+}
+
+/// Stands for a sequence of pieces in a few kilobytes. Small pieces are hashed many at a time.
+private struct Transcript: Equatable {
+  private static let blockBytes = 2 << 10
+  private(set) var count = 0
+  private var hash: [UInt8] = []
+  private var unhashed: [UInt8] = []
+
+  mutating func add(_ piece: Piece) {
+    let suite = ChannelEngine.suite
+    let length = UInt8(clamping: piece.data.count)
+    count += 1
+    unhashed.append(piece.form)
+    unhashed.append(length)
+    unhashed += length < .max ? piece.data : suite.hash(piece.data)
+    guard unhashed.count >= Self.blockBytes else { return }
+    hash = suite.hash(hash + suite.hash(exchange(&unhashed, with: [])))
   }
 }

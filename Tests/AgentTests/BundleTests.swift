@@ -1,0 +1,77 @@
+import Base
+import BaseCrypto
+import ChannelMessages
+import Testing
+
+@testable import AgentKit
+
+@Suite("Bundles of a streamed result", .timeLimit(.minutes(1)))
+struct BundleTests {
+  private let start = Instant.zero + .seconds(1)
+  private let keys = CallKeys(
+    id: [1], resultKeys: [Random.bytes(16)], digestKey: [], hasGenerations: false)
+
+  private func part(_ number: Int, bytes: Int = 100) -> Piece {
+    Piece(
+      form: 1 | Piece.streamed, data: .init(repeating: UInt8(number), count: bytes), isLast: false)
+  }
+
+  /// Reads one attempt whose handler yields these parts at once, and returns those that the program gets.
+  private func read(_ numbers: [Int], bundled: Bool, by reader: inout ResultReader) throws -> [Int]
+  {
+    var bundler = ResultBundler(isEnabled: bundled)
+    var chain = PieceChain(key: Secret(keys.resultKeys[0]), id: keys.id)
+    var pieces = numbers.flatMap { bundler.add(part($0), at: start) }
+    pieces += bundler.release(at: start)
+    return try pieces.enumerated().flatMap { index, piece in
+      let sealed = QueuePiece(index: UInt32(index), data: try chain.seal(piece))
+      return try reader.open(sealed).pieces.map { Int($0.data[0]) }
+    }
+  }
+
+  @Test("Only a small part that closely follows another waits, and the order stays")
+  func waiting() {
+    var bundler = ResultBundler(isEnabled: true)
+    let later = start + ResultBundler.pause
+    let sent = [
+      bundler.add(part(0), at: start), bundler.add(part(1), at: later),
+      bundler.add(part(2), at: later), bundler.add(part(3), at: later),
+      bundler.add(part(4, bytes: 2_000), at: later),
+    ]
+    #expect(sent.map(\.count) == [1, 1, 0, 0, 2])
+    #expect(
+      sent.joined().flatMap { PieceBundle.unpack($0) ?? [] }.map { $0.data[0] } == [0, 1, 2, 3, 4])
+    let stored = [bundler.receiveStored(2), bundler.receiveStored(1), bundler.receiveStored(1)]
+    #expect(stored == [2, 2, 1])
+  }
+
+  @Test("A second attempt continues a stream, however it is bundled", arguments: [false, true])
+  func secondAttempt(bundled: Bool) throws {
+    var reader = ResultReader(keys, mayRestart: false)
+    #expect(try read(Array(0..<50), bundled: bundled, by: &reader) == Array(0..<50))
+    #expect(try read(Array(0..<9), bundled: true, by: &reader).isEmpty)
+    #expect(try read(Array(0..<70), bundled: !bundled, by: &reader) == Array(50..<70))
+    let failure = #expect(throws: AgentError.self) {
+      try read([9] + Array(1..<80), bundled: true, by: &reader)
+    }
+    #expect(failure?.code == "stream_diverged")
+  }
+
+  @Test("The relay gets credit for a bundle when its last part is taken")
+  func credit() throws {
+    var reader = ResultReader(keys, mayRestart: true)
+    let finished = try read([0, 1, 2, 3], bundled: true, by: &reader).map { _ in reader.take() }
+    #expect(finished == [true, false, false, true])
+  }
+
+  @Test("A malformed bundle is refused")
+  func malformed() {
+    let tooMany = [[UInt8]](repeating: [0x41, 0, 0], count: PieceBundle.mostPieces + 1)
+    let wrong: [[UInt8]] = [
+      [], [0x41, 0], [0x41, 0, 2, 7], [0x44, 0, 0], Array(tooMany.joined()),
+    ]
+    for data in wrong {
+      #expect(PieceBundle.unpack(Piece(form: PieceBundle.form, data: data, isLast: true)) == nil)
+    }
+  }
+}
