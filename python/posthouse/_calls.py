@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from . import _arguments, _frames, _trace
 from ._arguments import limit_milliseconds, milliseconds
 from ._connection import logging_silence
-from ._payload import END, PLAIN_TYPES, Reader, Value, encode, send_parts
+from ._payload import END, PENDING, PLAIN_TYPES, Reader, Value, encode, send_parts
 from ._port import PIECE_BYTES, Event, Exchange, Port
 from ._requests import AgentRequests
 from ._search import name_to_call
@@ -48,6 +48,9 @@ class CallOptions:
         return min(_arguments.seconds(self.timeout), _arguments.seconds(self.wait, "wait"))
 
     def fields(self, skill: str, mode: int, traceparent: str, tracestate: str) -> bytes:
+        is_plain = self.key is self.wait is self.affinity is self.group is None and not (self.delay or self.strict_key)
+        if is_plain and type(self.timeout) in (int, float) and not (traceparent or tracestate):
+            return _plain_fields(skill, mode, self.timeout, current_lease.get())
         return _frames.encode_call(
             queue=skill,
             mode=mode,
@@ -62,6 +65,11 @@ class CallOptions:
             is_strict=self.strict_key,
             parent=current_lease.get(),
         )
+
+
+@functools.lru_cache(256)
+def _plain_fields(skill: str, mode: int, timeout: float, parent: int) -> bytes:
+    return _frames.encode_call(queue=skill, mode=mode, timeout_ms=milliseconds(timeout), parent=parent)
 
 
 @dataclass(slots=True)
@@ -160,8 +168,11 @@ class Calls:
     ) -> AsyncGenerator[Result, None]:
         async with self.streaming(skill, request, options) as exchange:
             reader = Reader(exchange)
-            while (part := await reader.next()) is not END:
-                yield load(part)
+            while (part := reader.poll()) is not END:
+                if part is PENDING:
+                    await exchange.change()
+                else:
+                    yield load(part)
 
     async def submit(self, skill: str | FoundSkill, request: Value, options: CallOptions) -> str:
         """Returns the call's key, which is random unless the options have one."""
@@ -222,7 +233,8 @@ async def _send_request(exchange: Exchange, payload: _Payload, options: CallOpti
         # The library submits only a request of one piece again.
         await exchange.send(form | _frames.FORM_CONTINUED, data[:1], False)
         data = data[1:]
-    await exchange.send(form, data, True)
+    if not exchange.try_send(form, data, True):
+        await exchange.send(form, data, True)
 
 
 async def _send_until_failure(exchange: Exchange, parts: AsyncIterator[Value] | Iterator[Value]) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import json
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from typing import Any
 
@@ -19,18 +20,25 @@ from ._frames import (
     FORM_TEXT,
 )
 from ._json_values import to_json
-from ._port import WINDOW_BYTES, Exchange
+from ._port import PIECE_COST, WINDOW_BYTES, Exchange
 from ._threads import in_thread
 from .errors import PosthouseError
 
 # Bytes, text, or what JSON can hold.
 Value = Any
 END = object()
+# The rest of a part has not arrived.
+PENDING = object()
 # Values of these types are no streams. Looking a type up here is much cheaper than asking the abstract classes.
 PLAIN_TYPES = frozenset({bytes, str, dict, list, int, float, bool, type(None)})
+# A producer that has made so many small parts in a row, each within this time, keeps the loop for that time.
+_BURST_PARTS = 8
+_TURN_SECONDS = 0.0002
 
 
 def encode(value: Value) -> tuple[int, bytes]:
+    if type(value) is bytes:
+        return FORM_BYTES, value
     if isinstance(value, (bytes, bytearray, memoryview)):
         return FORM_BYTES, bytes(value)
     if isinstance(value, str):
@@ -53,37 +61,55 @@ class Reader:
         self.held = 0
         self._parts: list[Value] = []
         self._is_streamed = False
+        # The beginning of the next part, and its bytes.
+        self._pieces: list[bytes] = []
+        self._size = 0
 
-    async def next(self, splits: bool = True) -> Value:
-        """The next part, or ``END``. ``splits``: more than 4 MiB of bytes come as several parts."""
-        pieces: list[bytes] = []
-        size = 0
+    def poll(self, splits: bool = True) -> Value:
+        """The next part, ``END`` or ``PENDING``. ``splits``: more than 4 MiB of bytes come as several parts."""
         while not self._has_all:
-            event = await self.exchange.next()
-            if event.code == EVENT_RESTART:
-                pieces = []
-                size = 0
-                self.held = 0
-                self._parts = []
+            if not (event := self.exchange.poll()):
+                return PENDING
             if event.code != EVENT_PIECE:
+                if event.code == EVENT_RESTART:
+                    self._pieces = []
+                    self._parts = []
+                    self._size = self.held = 0
                 continue
             self._has_all = event.is_last
-            self._is_streamed = bool(event.form & FORM_STREAMED)
+            self._is_streamed = event.form & FORM_STREAMED != 0
             if not (kind := event.form & FORM_KIND):
                 continue
-            pieces.append(event.data)
-            size += len(event.data)
+            data = event.data
+            size = self._size + len(data)
             if self.held + size > self._most:
                 raise PosthouseError(f"the request has more than {self._most} bytes", "too_large")
-            if not event.form & FORM_CONTINUED or (splits and kind == FORM_BYTES and size >= WINDOW_BYTES):
-                self.held += 0 if splits else size + 64
-                return decode(kind, b"".join(pieces))
+            if event.form & FORM_CONTINUED and not (splits and kind == FORM_BYTES and size >= WINDOW_BYTES):
+                self._pieces.append(data)
+                self._size = size
+                continue
+            if self._pieces:
+                data = b"".join([*self._pieces, data])
+                self._pieces = []
+                self._size = 0
+            if not splits:
+                self.held += size + 64
+            return decode(kind, data)
         return END
+
+    async def next(self) -> Value:
+        """The next part, or ``END``."""
+        while (part := self.poll()) is PENDING:
+            await self.exchange.change()
+        return part
 
     async def whole(self, joins: bool = False) -> Value:
         """The one payload, or the list of a stream's parts. ``joins``: parts of bytes, or of text, become one."""
-        while not self._has_all and (part := await self.next(splits=False)) is not END:
-            self._parts.append(part)
+        while not self._has_all and (part := self.poll(False)) is not END:
+            if part is PENDING:
+                await self.exchange.change()
+            else:
+                self._parts.append(part)
         if self._parts and not self._is_streamed:
             return self._parts[0]
         for kind in (bytes, str) if joins else ():
@@ -119,14 +145,26 @@ async def send_parts(
         await run_in_thread(lambda: drain(parts))
     else:
         try:
-            async for part in parts:
-                kind, data = encode(part)
-                await exchange.send(kind | FORM_STREAMED, data, False)
-                if exchange.is_over:
-                    break
-                # A producer that never waits must not hold its parts back, nor starve other calls.
-                await asyncio.sleep(0)
+            await _send_async_parts(exchange, parts)
         finally:
             if inspect.isasyncgen(parts):
                 await parts.aclose()
     await exchange.send(FORM_STREAMED, b"", True)
+
+
+async def _send_async_parts(exchange: Exchange, parts: AsyncIterator[Value]) -> None:
+    quick_parts = 0
+    asked_at = turn_began = time.monotonic()
+    async for part in parts:
+        kind, data = encode(part)
+        if not exchange.try_send(kind | FORM_STREAMED, data, False):
+            await exchange.send(kind | FORM_STREAMED, data, False)
+        if exchange.is_over:
+            break
+        now = time.monotonic()
+        quick_parts = quick_parts + 1 if now - asked_at < _TURN_SECONDS and len(data) < PIECE_COST else 0
+        asked_at = now
+        # A producer that never waits must not hold its parts back, nor starve other calls.
+        if quick_parts < _BURST_PARTS or now - turn_began >= _TURN_SECONDS:
+            await asyncio.sleep(0)
+            asked_at = turn_began = time.monotonic()

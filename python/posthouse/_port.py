@@ -9,7 +9,7 @@ import json
 import struct
 import time
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from . import _frames, _library
@@ -35,6 +35,10 @@ PIECE_COST = 256
 # Waiting results leave before the next handler begins, as that may block the loop. This happens at most so many times a
 # second, so that a busy worker still sends in batches.
 EARLY_FLUSHES = 256
+# A reader with further pieces at hand reports those that it has taken after so many bytes.
+_UNREPORTED_BYTES = 16 << 10
+# A lease and its request are two events.
+_EVENTS_OF_ONE_CALL = 2
 
 
 @dataclass(slots=True)
@@ -48,14 +52,16 @@ class Event:
     data: bytes
 
 
-def _parse(frames: bytes) -> Iterator[Event]:
+def _parse(frames: bytes) -> list[Event]:
+    events = []
     end = 0
     while end < len(frames):
         handle, field_bytes, data_bytes, code, form, is_last = _HEAD.unpack_from(frames, end)
         fields = end + _HEAD.size
         data = fields + field_bytes
         end = data + data_bytes
-        yield Event(handle, code, form, is_last, frames[fields:data], frames[data:end])
+        events.append(Event(handle, code, form, is_last, frames[fields:data], frames[data:end]))
+    return events
 
 
 def _read_error(event: Event) -> PosthouseError:
@@ -79,6 +85,8 @@ class Exchange:
         "_events",
         "_piece_fields",
         "_port",
+        "_taken",
+        "_taken_bytes",
         "_unstored",
         "_waiter",
         "error",
@@ -95,8 +103,11 @@ class Exchange:
         self._events: deque[Event] = deque()
         self._waiter: asyncio.Future[None] | None = None
         # Of the pieces that the relay has not stored.
-        self._costs: deque[int] = deque()
+        self._costs: list[int] = []
         self._unstored = 0
+        # The pieces that were taken since the last TAKE, and their cost.
+        self._taken = 0
+        self._taken_bytes = 0
         # Those of a result's first piece. They are parsed only for an error.
         self._piece_fields = b""
         # The relay is to count this lease's result as a failure.
@@ -112,7 +123,8 @@ class Exchange:
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         """Ends the exchange. An error gets the call's id."""
-        self.end()
+        if not self.is_over:
+            self.end()
         if isinstance(error, PosthouseError):
             error._of_call(self.call_id)
 
@@ -122,10 +134,17 @@ class Exchange:
         return _frames.PieceEvent(self._piece_fields).call_id
 
     def receive(self, event: Event) -> None:
-        if event.code == _frames.EVENT_STORED:
+        if event.code == _frames.EVENT_PIECE:
+            self._events.append(event)
+            if event.fields:
+                self._piece_fields = event.fields
+            if event.is_last and self.handle > 0:
+                self._forget()
+        elif event.code == _frames.EVENT_STORED:
             was_full = self._unstored > WINDOW_BYTES
-            for _ in range(min(_frames.StoredEvent(event.fields).pieces, len(self._costs))):
-                self._unstored -= self._costs.popleft()
+            pieces = _frames.StoredEvent(event.fields).pieces
+            self._unstored -= sum(self._costs[:pieces])
+            del self._costs[:pieces]
             # Only a sender with a full window waits for this event.
             if not was_full:
                 return
@@ -133,11 +152,10 @@ class Exchange:
             return self.fail(_read_error(event))
         else:
             self._events.append(event)
-            if event.fields and event.code == _frames.EVENT_PIECE:
-                self._piece_fields = event.fields
-            if event.code in _LAST_EVENTS or (event.is_last and self.handle > 0):
+            if event.code in _LAST_EVENTS:
                 self._forget()
-        self._wake()
+        if self._waiter:
+            self._wake()
 
     def fail(self, error: PosthouseError) -> None:
         self.error = error
@@ -153,20 +171,38 @@ class Exchange:
     def _wake(self) -> None:
         if self._waiter and not self._waiter.done():
             self._waiter.set_result(None)
+        self._waiter = None
 
-    async def _wait(self) -> None:
+    def change(self) -> asyncio.Future[None]:
+        """Returns a future that the next event ends. Raises the exchange's failure."""
         if self.error:
             raise self.error
-        self._waiter = self._port.loop.create_future()
-        await self._waiter
+        self._waiter = waiter = self._port.loop.create_future()
+        return waiter
+
+    def poll(self) -> Event | None:
+        """The next event, if it has arrived."""
+        if not self._events:
+            if self._taken:
+                self._report_taken()
+            return None
+        event = self._events.popleft()
+        if event.code == _frames.EVENT_PIECE and not event.is_last:
+            self._taken += 1
+            self._taken_bytes += len(event.data) + PIECE_COST
+            if not self._events or self._taken_bytes >= _UNREPORTED_BYTES:
+                self._report_taken()
+        return event
+
+    def _report_taken(self) -> None:
+        if not self.is_over:
+            self._port.repeat(self.handle, _frames.COMMAND_TAKE, self._taken)
+        self._taken = self._taken_bytes = 0
 
     async def next(self) -> Event:
         """The next event; raises the failure behind the last one."""
-        while not self._events:
-            await self._wait()
-        event = self._events.popleft()
-        if event.code == _frames.EVENT_PIECE and not event.is_last:
-            self.command(_frames.COMMAND_TAKE)
+        while not (event := self.poll()):
+            await self.change()
         return event
 
     def command(self, code: int, fields: bytes = b"") -> None:
@@ -194,26 +230,31 @@ class Exchange:
             head = _HEAD.pack(self.handle, 0, len(data), _frames.COMMAND_PROGRESS, form, False)
             _library.send_frames(self._port.number, head + data)
 
-    async def send(self, form: int, data: bytes, is_last: bool) -> None:
-        """Sends a payload in pieces; waits while the relay is a window behind. Stops once the exchange is over."""
-        start = 0
-        is_end = False
-        while not is_end:
-            while self._unstored > WINDOW_BYTES and not self.is_over:
-                await self._wait()
-            if self.is_over:
-                return
-            piece = data[start : start + PIECE_BYTES]
-            start += PIECE_BYTES
-            is_end = start >= len(data)
-            cost = len(piece) + PIECE_COST
+    def try_send(self, form: int, data: bytes, is_last: bool) -> bool:
+        """Sends a payload if it is one piece and need not wait, which is much cheaper than ``send``."""
+        if self.is_over or self._unstored > WINDOW_BYTES or len(data) > PIECE_BYTES:
+            return False
+        self._port.send(self.handle, _frames.COMMAND_ADD, _AS_ERROR if self.is_error else b"", form, data, is_last)
+        if not is_last:
+            cost = len(data) + PIECE_COST
             self._costs.append(cost)
             self._unstored += cost
-            piece_form = form if is_end else form | _frames.FORM_CONTINUED
-            fields = _AS_ERROR if self.is_error else b""
-            self._port.send(self.handle, _frames.COMMAND_ADD, fields, piece_form, piece, is_last and is_end)
-        if is_last and self.handle < 0:
+            return True
+        if self.handle < 0:
             self._forget()
+        if self._port.is_quiet:
+            self._port.flush()
+        return True
+
+    async def send(self, form: int, data: bytes, is_last: bool) -> None:
+        """Sends a payload in pieces; waits while the relay is a window behind. Stops once the exchange is over."""
+        for start in range(0, len(data) or 1, PIECE_BYTES):
+            piece = data[start : start + PIECE_BYTES]
+            is_end = start + PIECE_BYTES >= len(data)
+            while not self.try_send(form if is_end else form | _frames.FORM_CONTINUED, piece, is_last and is_end):
+                if self.is_over:
+                    return
+                await self.change()
 
 
 class Port:
@@ -223,6 +264,9 @@ class Port:
         self.loop = asyncio.get_running_loop()
         self.exchanges: dict[int, Exchange] = {}
         self.is_closed = False
+        # The last events were those of a single call, and nothing has left since. No batch is likely to form, so the
+        # next whole request or result leaves without waiting for the end of the turn.
+        self.is_quiet = True
         self.number = number
         self._descriptor = descriptor
         self._handles = itertools.count(1)
@@ -257,10 +301,15 @@ class Port:
             self.loop.call_soon(self.flush)
         self._output += (_HEAD.pack(handle, len(fields), len(data), code, form, is_last), fields, data)
 
+    def repeat(self, handle: int, code: int, count: int) -> None:
+        """Sends a command without fields one or more times."""
+        self.send(handle, code, b"")
+        self._output.append(_HEAD.pack(handle, 0, 0, code, 0, False) * (count - 1))
+
     def flush(self) -> None:
-        frames = self._output
-        self._output = []
-        if frames:
+        if frames := self._output:
+            self._output = []
+            self.is_quiet = False
             _library.send_frames(self.number, b"".join(frames))
 
     def flush_early(self) -> None:
@@ -279,7 +328,9 @@ class Port:
         return {event.handle: _frames.HealthEvent(event.fields) for event in _parse(_library.health(self.number))}
 
     def _read(self) -> None:
-        for event in _parse(_library.take_frames(self.number)):
+        events = _parse(_library.take_frames(self.number))
+        self.is_quiet = len(events) <= _EVENTS_OF_ONE_CALL
+        for event in events:
             exchange = self.exchanges.get(event.handle)
             if event.code == _frames.EVENT_LEASE:
                 self._lease(exchange, _frames.LeaseEvent(event.fields))

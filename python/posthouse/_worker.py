@@ -172,15 +172,16 @@ class Worker:
 class Attempt:
     """One run of a handler. It holds its slot until its task and its thread have both ended."""
 
-    __slots__ = ("_call", "_has_thread", "_lease", "_task", "_worker")
+    __slots__ = ("_call", "_has_task", "_has_thread", "_lease", "_task", "_worker")
 
     def __init__(self, worker: Worker, lease: Exchange, fields: _frames.LeaseEvent) -> None:
         self._worker = worker
         self._lease = lease
         self._call = Call(worker.skill, fields, Reader(lease, worker.options.max_input), worker.options.check)
         self._has_thread = False
+        self._has_task = True
         self._task = worker.port.loop.create_task(self._answer())
-        self._task.add_done_callback(self._release)
+        self._task.add_done_callback(self._end_task)
         lease.on_failure = self._cancel
 
     def _cancel(self) -> None:
@@ -204,6 +205,9 @@ class Attempt:
             call._service = options.service
             with _trace.answering(call.skill, call.traceparent, call.tracestate):
                 await self._run()
+            # As a callback this would cost another turn of the loop.
+            self._task.remove_done_callback(self._end_task)
+            self._end_task()
         except (SystemExit, KeyboardInterrupt, GeneratorExit):
             raise
         except BaseException as error:
@@ -225,7 +229,9 @@ class Attempt:
         if type(result) not in PLAIN_TYPES and isinstance(result, AsyncIterator | Iterator):
             await send_parts(self._lease, result, self._in_thread)
         else:
-            await self._lease.send(*encode(result), True)
+            form, data = encode(result)
+            if not self._lease.try_send(form, data, True):
+                await self._lease.send(form, data, True)
 
     def _in_thread(self, work: Callable[[], Value]) -> asyncio.Future[Value]:
         outcome = in_thread(work, self._end_thread)
@@ -236,8 +242,12 @@ class Attempt:
         self._has_thread = False
         self._release()
 
-    def _release(self, _: object = None) -> None:
-        if self._has_thread or not self._task.done():
+    def _end_task(self, _: object = None) -> None:
+        self._has_task = False
+        self._release()
+
+    def _release(self) -> None:
+        if self._has_thread or self._has_task:
             return
         lease = self._lease
         lease.on_failure = None
