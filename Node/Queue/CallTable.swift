@@ -146,4 +146,7 @@ struct CallTable {
 extension QueuePiece {
   /// The bytes that the piece counts in limits and windows.
   var cost: Int { data.count + Limits.queuePieceCost }
+
+  /// The piece is a whole request or result of at most 16 KiB.
+  var isSmallPayload: Bool { index == 0 && last && data.count <= 16 << 10 }
 }

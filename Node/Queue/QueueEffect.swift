@@ -7,6 +7,8 @@ public enum QueueEffect: Sendable {
   case append([UInt8])
   /// The large payloads are boxed, as effects are copied from list to list.
   indirect case send(QueueResponse, to: UInt64)
+  /// The same for a response that may wait a few milliseconds for the client's next one.
+  indirect case sendSoon(QueueResponse, to: UInt64)
   /// End a client's stream. The engine has forgotten the client.
   case close(UInt64, Fault)
   /// Read the log from this sequence on, about a piece's worth; then `receiveRead`.

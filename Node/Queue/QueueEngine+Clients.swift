@@ -115,7 +115,11 @@ extension QueueEngine {
     let response = QueueResponse(
       kind: .stored, tag: request.tag, count: count, fence: fence(for: id, at: now),
       readerBehind: isReaderBehind)
-    emit(.send(response, to: id), frees: request.piece?.cost ?? 0)
+    // A program waits for the confirmation of a job, and for room in its window.
+    let mayWait = !request.keyed && request.piece?.isSmallPayload == true
+    emit(
+      mayWait ? .sendSoon(response, to: id) : .send(response, to: id),
+      frees: request.piece?.cost ?? 0)
   }
 
   mutating func sendEnded(

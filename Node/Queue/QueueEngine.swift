@@ -34,9 +34,6 @@ public struct QueueEngine {
     let frees: Int
   }
 
-  /// Encoding a larger request again would cost more than a second entry.
-  private static let amendableBytes = 16 << 10
-
   public let name: QueueName
   let isLane: Bool
   public var effects: [QueueEffect] = []
@@ -186,8 +183,7 @@ public struct QueueEngine {
     table.log.commit(at: sequence)
     while let first = held.first, first.serial <= table.log.committed {
       held.pop()
-      if case .send(_, let client) = first.effect { clients[client]?.uncommitted -= first.frees }
-      effects.append(first.effect)
+      release(first.effect, frees: first.frees)
     }
   }
 
@@ -229,7 +225,8 @@ public struct QueueEngine {
     at now: Now
   ) -> Call {
     let call = write(QueueEntry(call: row, input: input, output: output), at: now)!
-    if let input, input.index == 0, input.last, input.data.count <= Self.amendableBytes {
+    // Encoding a larger request again would cost more than a second entry.
+    if input?.isSmallPayload == true {
       call.submissionEntry = (table.log.next - 1, effects.count - 1)
     }
     noteChange(of: call, holding: holding, at: now)
@@ -274,7 +271,14 @@ public struct QueueEngine {
     if table.log.committed < table.log.next, fault != .answerBeforeCommit {
       return held.append(Held(serial: table.log.next, effect: effect, frees: frees))
     }
-    if case .send(_, let client) = effect { clients[client]?.uncommitted -= frees }
+    release(effect, frees: frees)
+  }
+
+  private mutating func release(_ effect: QueueEffect, frees: Int) {
+    switch effect {
+    case .send(_, let client), .sendSoon(_, let client): clients[client]?.uncommitted -= frees
+    default: break
+    }
     effects.append(effect)
   }
 

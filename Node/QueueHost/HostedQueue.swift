@@ -30,6 +30,7 @@ final class HostedQueue: @unchecked Sendable {
     unsafeMutableAddress { unsafe boundEngine.address }
   }
   private let boundEngine: LoopBound<QueueEngine>
+  private let responses: ResponseSender
   var clients: Set<UInt64> = []
   /// `QueueHost` will call `advance` at the end of the turn.
   var isMarked = false
@@ -66,6 +67,7 @@ final class HostedQueue: @unchecked Sendable {
     self.channel = channel
     self.session = session
     isLane = name.lane != nil
+    responses = ResponseSender(on: shard)
     boundEngine = LoopBound(
       QueueEngine(name, firstLease: Random.uint64(), at: shard.loop.now), on: shard.loop)
     busyAt = shard.loop.now.monotonic
@@ -314,9 +316,11 @@ final class HostedQueue: @unchecked Sendable {
       shard.engine.receivePublish(
         session, kind: .router, principal: .anyone, channel: channel, entry, at: now)
       shard.runEffects()
-    case .send(let response, let id):
-      shard.queueStreams.send(.response(id, response.framed()), to: QueueStreams.loop(of: id))
-    case .close(let id, let fault): host.end(id, fault)
+    case .send(let response, let id): responses.send(response.framed(), to: id)
+    case .sendSoon(let response, let id): responses.sendSoon(response.framed(), to: id)
+    case .close(let id, let fault):
+      responses.flush(id)
+      host.end(id, fault)
     case .read(let start):
       read(.from(start)) { [self] entries throws(Fault) in
         try engine.receiveRead(entries, at: now)
@@ -338,6 +342,7 @@ final class HostedQueue: @unchecked Sendable {
   /// Called by `QueueHost.drop`.
   func close(_ fault: Fault) {
     phase = .dropped
+    responses.flushAll()
     follower.take()?.close()
     shard.engine.receiveClose(session, at: now)
     for token in changes.keys.sorted() { changes.removeValue(forKey: token)?(.failure(fault)) }

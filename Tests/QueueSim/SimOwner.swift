@@ -108,7 +108,8 @@ final class SimOwner {
       case .append(let bytes):
         uncommitted.append(bytes)
         audit?.receive(bytes, at: now)
-      case .send(let response, let id): streams.first { $0.id == id }?.responses.append(response)
+      case .send(let response, let id), .sendSoon(let response, let id):
+        streams.first { $0.id == id }?.responses.append(response)
       case .close(let id, let fault):
         if fault.code != .unavailable { return "a stream is refused: \(fault)" }
         streams.first { $0.id == id }?.isBroken = true

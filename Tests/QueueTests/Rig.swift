@@ -136,7 +136,7 @@ struct Rig {
     let effects = exchange(&engine.effects, with: [])
     for effect in effects {
       switch effect {
-      case .send(let response, let id):
+      case .send(let response, let id), .sendSoon(let response, let id):
         sent[id, default: []].append(response)
         if response.kind == .lease { leases.append((id, response.id[0], response)) }
       case .close(let id, let fault): closed[id] = fault.code
