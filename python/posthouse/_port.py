@@ -37,6 +37,8 @@ PIECE_COST = 256
 EARLY_FLUSHES = 256
 # A reader with further pieces at hand reports those that it has taken after so many bytes.
 _UNREPORTED_BYTES = 16 << 10
+# Without a limit all open calls travel as one batch, and caller, relay and worker take turns instead of working at once.
+_BATCH_PAYLOADS = 24
 # A lease and its request are two events.
 _EVENTS_OF_ONE_CALL = 2
 
@@ -242,8 +244,7 @@ class Exchange:
             return True
         if self.handle < 0:
             self._forget()
-        if self._port.is_quiet:
-            self._port.flush()
+        self._port.end_payload()
         return True
 
     async def send(self, form: int, data: bytes, is_last: bool) -> None:
@@ -264,9 +265,8 @@ class Port:
         self.loop = asyncio.get_running_loop()
         self.exchanges: dict[int, Exchange] = {}
         self.is_closed = False
-        # The last events were those of a single call, and nothing has left since. No batch is likely to form, so the
-        # next whole request or result leaves without waiting for the end of the turn.
-        self.is_quiet = True
+        # Whole requests or results after which the commands leave, without waiting for the end of the turn.
+        self._payloads_left = 1
         self.number = number
         self._descriptor = descriptor
         self._handles = itertools.count(1)
@@ -306,10 +306,15 @@ class Port:
         self.send(handle, code, b"")
         self._output.append(_HEAD.pack(handle, 0, 0, code, 0, False) * (count - 1))
 
+    def end_payload(self) -> None:
+        self._payloads_left -= 1
+        if not self._payloads_left:
+            self.flush()
+
     def flush(self) -> None:
         if frames := self._output:
             self._output = []
-            self.is_quiet = False
+            self._payloads_left = _BATCH_PAYLOADS
             _library.send_frames(self.number, b"".join(frames))
 
     def flush_early(self) -> None:
@@ -329,7 +334,9 @@ class Port:
 
     def _read(self) -> None:
         events = _parse(_library.take_frames(self.number))
-        self.is_quiet = len(events) <= _EVENTS_OF_ONE_CALL
+        if len(events) <= _EVENTS_OF_ONE_CALL:
+            # No batch is likely to form.
+            self._payloads_left = 1
         for event in events:
             exchange = self.exchanges.get(event.handle)
             if event.code == _frames.EVENT_LEASE:
