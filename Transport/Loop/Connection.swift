@@ -259,7 +259,8 @@ public final class Connection: EventSource, @unchecked Sendable {
     }
     if answerFollows {
       answerFollows = false
-    } else if isTcp {
+    } else if isTcp, peerNode == nil {
+      // Only a peer with Nagle's algorithm waits for acknowledgements, and nodes turn it off.
       hasAnswered = false
       if !willAcknowledge { loop.addAcknowledgement(self) }
       willAcknowledge = true
