@@ -84,7 +84,14 @@ package final class ClusterCalls: @unchecked Sendable {
         }
         let answer = LoopBound(Optional(reply), on: call.loop)
         let loop = call.loop
-        handler(from, request) { result in loop.post { answer.value.take()?(result) } }
+        handler(from, request) { result in
+          // An answer within this turn shares a packet with its headers.
+          if loop.isCurrent {
+            answer.value.take()?(result)
+          } else {
+            loop.post { answer.value.take()?(result) }
+          }
+        }
       }
       server.registerUnary(ClusterCalls.prefix + method, limits: limits, serve)
       guard method == ClusterCalls.streamed else { continue }
