@@ -4,6 +4,7 @@ import Etcd
 import Metadata
 package import NodeCore
 import PeerRpc
+import Pipes
 import SlotStore
 package import Tls
 
@@ -17,7 +18,7 @@ package final class EtcdHost: @unchecked Sendable {
     let store: EtcdStore
   }
 
-  /// The pause between the coordinator's looks at members that need no change, in a cluster of several regions.
+  /// The pause between the coordinator's looks at members that need no change.
   private static let restingTendSeconds = 10
 
   unowned let local: LocalNode
@@ -43,6 +44,8 @@ package final class EtcdHost: @unchecked Sendable {
   private(set) var hasLostMember = false
   /// After a member has failed here, the node takes no new one before this time.
   private var restsUntil = Instant.zero
+  /// Where the etcd program was found last.
+  private var programPath: String?
   private var isProbing = false
   private var isGlancing = false
   /// The alarms that an external etcd reported last.
@@ -99,8 +102,13 @@ package final class EtcdHost: @unchecked Sendable {
   }
 
   var canRunMember: Bool {
-    settings.mode == .auto && isFit && loop.now.monotonic >= restsUntil
-      && EtcdProcess.program(settings) != nil
+    settings.mode == .auto && isFit && loop.now.monotonic >= restsUntil && findProgram()
+  }
+
+  /// Returns whether etcd is installed. Searches `PATH` only if the program is not where it was found last.
+  private func findProgram() -> Bool {
+    programPath = programPath.flatMap { ChildProgram.path(of: $0) } ?? EtcdProcess.program(settings)
+    return programPath != nil
   }
 
   // MARK: the record
@@ -260,9 +268,10 @@ package final class EtcdHost: @unchecked Sendable {
 
   private func probe() {
     noteCoordinator()
-    // Each linearizable read costs a round of etcd's leader to all regions.
-    let isLocal = local.news.hasFarPeers && outage == nil && record?.external == false
-    lease?.tick(isCandidate: isFit && outage == nil, readsLocally: isLocal)
+    // Each linearizable read costs a round of etcd's leader to all members.
+    let isLocal = outage == nil && record?.external == false
+    lease?.tick(
+      isCandidate: isFit && outage == nil, readsLocally: isLocal && local.news.hasFarPeers)
     if isLocal { glance() } else { refresh() }
     let isResting = isLocal && !isMemberDue && etcdRoster.next == nil
     if !isResting || local.status.seconds % Self.restingTendSeconds == 0 { tend() }
