@@ -58,7 +58,8 @@ public struct DetourChoice: Sendable {
 
   public mutating func receiveAnswer(over other: Way, at now: Instant) {
     if other == way {
-      heardAt = now
+      // The answer to a heartbeat may be reported after that to a later ping.
+      heardAt = max(heardAt, now)
       streaks = streaks.filter { $0.key == .direct }
       return
     }

@@ -1,13 +1,15 @@
 public import Base
 
-/// Decides which periodic polls of far nodes can be skipped.
+/// Decides which periodic polls of other nodes can be skipped.
 ///
 /// A node counts the changes of each topic that others poll, and its answers to replication heartbeats carry the counters. A poll
 /// is skipped while it would repeat a completed one: the same request, the same counter, and heartbeats without a gap since.
 /// Whenever that is not known, as with an older or a silent node, the poll is made.
 public struct PeerNews: Sendable {
-  /// The time for which an answer speaks for its node: one and a half of the longest heartbeat interval.
+  /// The time for which an answer speaks for a far node: one and a half of the longest heartbeat interval.
   public static let life = Interval.seconds(2)
+  /// The same for a near node: its heartbeat interval and a fifth, so that polls and pings resume with the first late answer.
+  private static let nearLife = Interval.milliseconds(Limits.replicationProbeMilliseconds * 6 / 5)
 
   /// A poll, with what was known before it began.
   public struct Poll: Sendable {
@@ -43,16 +45,19 @@ public struct PeerNews: Sendable {
   /// This node's changes, by topic.
   public private(set) var counters: [UInt32]
   private var states: [Int: [UInt8]] = [:]
-  private var far: [NodeID: Peer] = [:]
+  private var peers: [NodeID: Peer] = [:]
+  private var far: Set<NodeID> = []
   private var lastStreak: UInt64 = 0
 
   public init(topics: Int) { counters = Array(repeating: 0, count: topics) }
 
   public var hasFarPeers: Bool { !far.isEmpty }
-  public func isFar(_ peer: NodeID) -> Bool { far[peer] != nil }
+  public func isFar(_ peer: NodeID) -> Bool { far.contains(peer) }
 
-  public mutating func receive(far peers: Set<NodeID>) {
-    far = Dictionary(uniqueKeysWithValues: peers.map { ($0, far[$0] ?? Peer()) })
+  /// Takes the other nodes. `far`: those among them whose heartbeats have the slower pace between regions.
+  public mutating func receive(peers all: Set<NodeID>, far: Set<NodeID>) {
+    peers = Dictionary(uniqueKeysWithValues: all.map { ($0, peers[$0] ?? Peer()) })
+    self.far = far
   }
 
   // MARK: this node's changes
@@ -67,32 +72,36 @@ public struct PeerNews: Sendable {
   // MARK: heartbeats
 
   public mutating func receiveRequest(from peer: NodeID, at now: Instant) {
-    far[peer]?.heardAt = now
+    peers[peer]?.heardAt = now
   }
 
-  /// `run` names the peer's process. An older version sends no counters.
+  /// `run` names the peer's process. An older version sends no counters, and a near node sends them only for heartbeats.
   public mutating func receiveAnswer(
     from peer: NodeID, run: UInt64, counters: [UInt32], at now: Instant
   ) {
     if counters.isEmpty { return receiveFailure(of: peer) }
     lastStreak += 1
     let streak = freshAnswer(of: peer, at: now).flatMap { $0.run == run ? $0.streak : nil }
-    far[peer]?.answer = Answer(streak: streak ?? lastStreak, run: run, counters: counters, at: now)
-    far[peer]?.heardAt = now
+    peers[peer]?.answer = Answer(
+      streak: streak ?? lastStreak, run: run, counters: counters, at: now)
+    peers[peer]?.heardAt = now
   }
 
-  public mutating func receiveFailure(of peer: NodeID) { far[peer]?.answer = nil }
+  public mutating func receiveFailure(of peer: NodeID) { peers[peer]?.answer = nil }
 
   /// The time of the peer's last answer; nil: none speaks for it any more.
   public func answeredAt(_ peer: NodeID, at now: Instant) -> Instant? {
     freshAnswer(of: peer, at: now)?.at
   }
 
-  /// The time of the peer's last request or answer; zero without one.
-  public func heardAt(_ peer: NodeID) -> Instant { far[peer]?.heardAt ?? .zero }
+  /// The time of a far peer's last request or answer; zero without one, and for a near peer.
+  public func heardAt(_ peer: NodeID) -> Instant {
+    isFar(peer) ? peers[peer]?.heardAt ?? .zero : .zero
+  }
 
   private func freshAnswer(of peer: NodeID, at now: Instant) -> Answer? {
-    far[peer]?.answer.flatMap { now - $0.at <= Self.life ? $0 : nil }
+    let life = isFar(peer) ? Self.life : Self.nearLife
+    return peers[peer]?.answer.flatMap { now - $0.at <= life ? $0 : nil }
   }
 
   // MARK: polls
@@ -105,12 +114,12 @@ public struct PeerNews: Sendable {
       return Poll(peer: peer, topic: topic, version: nil, began: now)
     }
     let version = Version(streak: answer.streak, counter: answer.counters[topic], request: request)
-    if let last = far[peer]?.polls[topic], last.version == version, now - last.began < refresh {
+    if let last = peers[peer]?.polls[topic], last.version == version, now - last.began < refresh {
       return nil
     }
     return Poll(peer: peer, topic: topic, version: version, began: now)
   }
 
   /// Notes that a poll has succeeded, and has left nothing to fetch.
-  public mutating func complete(_ poll: Poll) { far[poll.peer]?.polls[poll.topic] = poll }
+  public mutating func complete(_ poll: Poll) { peers[poll.peer]?.polls[poll.topic] = poll }
 }

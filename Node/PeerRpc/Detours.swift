@@ -126,8 +126,8 @@ package final class Detours: @unchecked Sendable {
     var spared: Set<NodeID> = []
     for (id, peer) in peers where peer.choice.way == .direct {
       guard let answered = news.answeredAt(id), now - answered < probeTimeout else { continue }
-      // Dated to this tick, so that a late heartbeat leads to a ping before it leads to a search.
-      peer.choice.receiveAnswer(over: .direct, at: now)
+      // A far peer's answer is dated to this tick, so that a late heartbeat leads to a ping before it leads to a search.
+      peer.choice.receiveAnswer(over: .direct, at: news.isFar(id) ? now : answered)
       spared.insert(id)
     }
     return spared

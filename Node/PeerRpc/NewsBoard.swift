@@ -15,29 +15,29 @@ package final class NewsBoard: Sendable {
   package static let refresh = Interval.minutes(5)
 
   private let news = Lock(PeerNews(topics: Topic.allCases.count))
-  /// False: no peer counts as far, and replication takes no lock here.
-  package let isEnabled: Bool
+  /// Whether `cluster.profile` is `wan`. Otherwise no peer counts as far.
+  package let isWan: Bool
 
-  package init(isEnabled: Bool) { self.isEnabled = isEnabled }
+  package init(isWan: Bool) { self.isWan = isWan }
 
   package var hasFarPeers: Bool { news.withLock { $0.hasFarPeers } }
   package var counters: [UInt32] { news.withLock { $0.counters } }
 
-  package func receive(far: Set<NodeID>) {
-    if isEnabled { news.withLock { $0.receive(far: far) } }
+  package func isFar(_ peer: NodeID) -> Bool { news.withLock { $0.isFar(peer) } }
+
+  package func receive(peers: Set<NodeID>, inOtherRegions: Set<NodeID>) {
+    news.withLock { $0.receive(peers: peers, far: isWan ? inOtherRegions : []) }
   }
 
   package func noteChange(of topic: Topic) { news.withLock { $0.noteChange(of: topic.rawValue) } }
 
-  package func publish(_ state: @autoclosure () -> [UInt8], of topic: Topic) {
-    guard isEnabled else { return }
-    let state = state()
+  package func publish(_ state: [UInt8], of topic: Topic) {
     news.withLock { $0.publish(state, of: topic.rawValue) }
   }
 
   /// Returns whether the peer is far.
   package func receiveRequest(from peer: NodeID) -> Bool {
-    guard isEnabled else { return false }
+    guard isWan else { return false }
     return news.withLock {
       $0.receiveRequest(from: peer, at: Timestamp.monotonic())
       return $0.isFar(peer)
@@ -45,7 +45,6 @@ package final class NewsBoard: Sendable {
   }
 
   package func receiveAnswer(from peer: NodeID, run: UInt64, counters: [UInt32]) {
-    guard isEnabled else { return }
     news.withLock {
       $0.receiveAnswer(from: peer, run: run, counters: counters, at: Timestamp.monotonic())
     }
@@ -61,11 +60,10 @@ package final class NewsBoard: Sendable {
 
   /// Returns the poll to make; nil: it is skipped.
   package func poll(
-    _ topic: Topic, of peer: NodeID, request: @autoclosure () -> [UInt8],
+    _ topic: Topic, of peer: NodeID, request: [UInt8],
     refresh: Interval = NewsBoard.refresh
   ) -> Poll? {
-    let request = isEnabled ? request() : []
-    return news.withLock {
+    news.withLock {
       $0.poll(
         topic.rawValue, of: peer, request: request, refresh: refresh, at: Timestamp.monotonic())
     }

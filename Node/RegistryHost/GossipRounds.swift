@@ -3,7 +3,7 @@ import NodeCore
 import PeerRpc
 import Registry
 
-/// Begins the rounds of one registry's gossip, and leaves out the far nodes that are known to have the same records.
+/// Begins the rounds of one registry's gossip, and leaves out the nodes that are known to have the same records.
 struct GossipRounds {
   private let topic: NewsBoard.Topic
   /// The last exchange with each node, by the number of the peer.
@@ -16,7 +16,7 @@ struct GossipRounds {
     _ gossip: inout Gossip, _ registry: inout Registry, news: NewsBoard?, at now: Now,
     node: (Int) -> NodeID?
   ) -> [GossipCall] {
-    guard let news, news.hasFarPeers else { return gossip.receiveTick(&registry, at: now) }
+    guard let news else { return gossip.receiveTick(&registry, at: now) }
     let state = bigEndianBytes(registry.changes)
     news.publish(state, of: topic)
     // Exchanges also tell that the origins of records are alive.

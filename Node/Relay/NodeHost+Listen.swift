@@ -282,7 +282,7 @@ extension NodeHost {
   /// Listens for other nodes: owners replicate to any loop, and all else comes to loop 0.
   private func listenCluster(_ host: ClusterHost) throws {
     // Parked calls of the token API hold their streams, and must leave room for the other calls.
-    var http: Http2Settings = host.news.isEnabled ? .betweenRegions : .betweenNodes
+    var http: Http2Settings = host.news.isWan ? .betweenRegions : .betweenNodes
     http.maximumStreams = Limits.clusterCalls
     let server = GrpcServer(loops: [loops[0]], settings: http, onRejected: context.onRejected)
     let spread = loops.count < SlotHost.loopsForSpreading ? loops[...0] : loops[1...]

@@ -31,6 +31,13 @@ import Testing
     #expect(world.pings == [.direct: 50] && world.choice.canHelp(at: world.now))
   }
 
+  @Test("An earlier answer that is reported late does not lengthen the silence") func lateReport() {
+    var world = World()
+    world.run(1_000, open: [.direct])
+    world.choice.receiveAnswer(over: .direct, at: .zero)
+    #expect(world.choice.canHelp(at: world.now))
+  }
+
   @Test("A cut leads to the first helper that reaches the peer") func cut() {
     var world = World()
     #expect(world.run(1_000, open: [Self.b, Self.c]) == Self.b)

@@ -2,7 +2,7 @@ import Base
 import Membership
 import Testing
 
-@Suite("Polls of far nodes")
+@Suite("Polls of other nodes")
 struct PeerNewsTests {
   /// A node that has completed a poll of topic 0 at its one far peer.
   final class Poller {
@@ -15,7 +15,7 @@ struct PeerNewsTests {
     }
 
     init() throws {
-      news.receive(far: [peer])
+      news.receive(peers: [peer], far: [peer])
       beat()
       try complete()
     }
@@ -57,7 +57,7 @@ struct PeerNewsTests {
     #expect(node.due == nil)
   }
 
-  enum Stranger: CaseIterable { case silent, older, near }
+  enum Stranger: CaseIterable { case silent, older, removed }
 
   @Test("A node without fresh counters is always polled", arguments: Stranger.allCases)
   func always(_ kind: Stranger) throws {
@@ -67,11 +67,23 @@ struct PeerNewsTests {
       node.now = node.now + .seconds(3)
       node.news.receiveRequest(from: node.peer, at: node.now)
     case .older: node.beat([])
-    case .near:
-      node.news.receive(far: [])
+    case .removed:
+      node.news.receive(peers: [], far: [])
       node.beat()
     }
     try node.complete()
+    #expect(node.due != nil)
+    #expect(node.news.answeredAt(node.peer, at: node.now) == nil)
+  }
+
+  @Test("A near node is polled as soon as one heartbeat is late") func near() throws {
+    let node = try Poller()
+    node.news.receive(peers: [node.peer], far: [])
+    node.now = node.now + .milliseconds(260)
+    node.beat(after: 0)
+    #expect(node.due == nil)
+    #expect(node.news.heardAt(node.peer) == .zero, "a near link goes by its own traffic")
+    node.now = node.now + .milliseconds(310)
     #expect(node.due != nil)
     #expect(node.news.answeredAt(node.peer, at: node.now) == nil)
   }

@@ -201,7 +201,7 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
   }
 
   /// Fetches the host's keys. With etcd, a node without another coordinator asks any node.
-  /// `isRoutine`: outside a rotation, a far node whose keys have not changed is not asked.
+  /// `isRoutine`: outside a rotation, a node whose keys have not changed is not asked.
   func fetchKeys(announcedBy sender: NodeID? = nil, isRoutine: Bool = false) {
     let isAlone = keyHost == .none || keyHost == host.own || !hasKeys.value
     let from = backend.keySource(

@@ -264,7 +264,9 @@ package final class Roster: ClusterPart, @unchecked Sendable {
     linked = wanted
     if haveMoved { onMoves() }
     updateDetours()
-    local.news.receive(far: Set(linked.keys.filter { relays[$0]?.region != settings.region }))
+    let peers = Set(linked.keys)
+    local.news.receive(
+      peers: peers, inOtherRegions: peers.filter { relays[$0]?.region != settings.region })
     traffic.receive(regions: relays.mapValues(\.region), for: node.metrics)
   }
 

@@ -62,7 +62,8 @@ final class SyncHost: ClusterPart, @unchecked Sendable {
   /// With etcd the map comes by a watch, so a far coordinator is asked only when a node or its load has changed.
   func everySecond() {
     local.news.publish(roster.host == own ? state(of: roster.sorted) : [], of: .loads)
-    guard backend.deliversChanges, status.hasJoined, unanswered == 0 else { return sync() }
+    guard backend.deliversChanges, status.hasJoined, unanswered == 0, local.news.isFar(roster.host)
+    else { return sync() }
     let poll = local.news.poll(
       .loads, of: roster.host, request: state(of: [roster.shown()]), refresh: Self.loadRefresh)
     if let poll { sync(poll) }

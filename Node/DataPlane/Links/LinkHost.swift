@@ -73,7 +73,7 @@ package final class LinkHost: @unchecked Sendable {
   /// any earlier process of this node.
   package init(
     plane: DataPlaneHost, own: NodeID, incarnation: UInt64, tls: ClusterTlsContext,
-    news: NewsBoard = NewsBoard(isEnabled: false),
+    news: NewsBoard = NewsBoard(isWan: false),
     settings: LinkSession<LinkMail>.Settings = LinkHost.linkSettings
   ) {
     self.plane = plane
@@ -356,7 +356,7 @@ package final class LinkHost: @unchecked Sendable {
     let peer = link.peer
     var http = Http2Settings.betweenNodes
     // Later than the words of a link that rests.
-    if news.isEnabled { http.keepalive = .milliseconds(Limits.linkSilenceMilliseconds * 3 / 4) }
+    if news.isWan { http.keepalive = .milliseconds(Limits.linkSilenceMilliseconds * 3 / 4) }
     let client =
       link.client
       ?? GrpcClient(
@@ -562,7 +562,8 @@ package final class LinkHost: @unchecked Sendable {
         guard let stream = link.stream, stream.isOpen, link.session?.isUp == true else { continue }
         if wasStalled { stream.excuseSilence() }
         // A far peer that answers this node's heartbeats hears these instead.
-        let pause = Limits.linkSilenceMilliseconds / (news.answeredAt(link.peer) == nil ? 8 : 2)
+        let hearsHeartbeats = news.isFar(link.peer) && news.answeredAt(link.peer) != nil
+        let pause = Limits.linkSilenceMilliseconds / (hearsHeartbeats ? 2 : 8)
         if now - stream.lastHeard > silence {
           drop(stream, "nothing was heard for \(Limits.linkSilenceMilliseconds) ms")
         } else if now - stream.lastSaid >= .milliseconds(pause) {

@@ -57,7 +57,9 @@ package final class FollowerHost: @unchecked Sendable {
       guard let request = (try? ClusterCopyRequest(decoding: bytes)).map(ReplicaRequest.init) else {
         return reply(.failure(Fault(.badRequest, "a replication request that cannot be read")))
       }
-      let reply = news.receiveRequest(from: owner) ? addingNews(to: reply) : reply
+      let isFar = news.receiveRequest(from: owner)
+      // A near owner gets news only for heartbeats, so that its writes do not pay for them.
+      let reply = isFar || request.steps.isEmpty ? addingNews(to: reply, isFar: isFar) : reply
       shared.withLock { shared in
         let inbox = shared.inbox(of: owner)
         inbox.heardAt = Timestamp.monotonic()
@@ -70,11 +72,12 @@ package final class FollowerHost: @unchecked Sendable {
     }
   }
 
-  /// Appends the fields for an owner of another region when the answer leaves, so that a repeated answer has fresh ones too.
-  private func addingNews(to reply: @escaping ClusterCalls.Reply) -> ClusterCalls.Reply {
+  /// Appends the counters of changes when the answer leaves, so that a repeated answer has fresh ones too.
+  private func addingNews(to reply: @escaping ClusterCalls.Reply, isFar: Bool) -> ClusterCalls.Reply
+  {
     { [self] result in
       let fields = ClusterCopyResponse(
-        heartbeatMs: farHeartbeatMilliseconds, changes: news.counters)
+        heartbeatMs: isFar ? farHeartbeatMilliseconds : 0, changes: news.counters)
       reply(result.map { $0 + fields.encoded() })
     }
   }
