@@ -11,7 +11,8 @@ public struct Gossip: Sendable {
   public static let protocolVersion: UInt32 = 1
   public let settings: GossipSettings
   public internal(set) var peers: [GossipPeer]
-  private var nextRound = Instant.zero
+  /// The time from which `receiveTick` begins a round.
+  public private(set) var nextRound = Instant.zero
   private var dice: UInt64
   public internal(set) var served = 0
   public internal(set) var rejected = 0
@@ -50,7 +51,7 @@ public struct Gossip: Sendable {
 
   // MARK: rounds
 
-  /// Begins a round when it is due, or at once when `now` is forced. Often enough: ten times an interval.
+  /// Begins a round when it is due, or at once when `now` is forced. The host calls it at `nextRound`.
   /// `skipping` tells by its number whether a peer is left out of the round.
   public mutating func receiveTick(
     _ registry: inout Registry, forced: Bool = false, at now: Now,

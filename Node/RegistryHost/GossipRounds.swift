@@ -8,8 +8,17 @@ struct GossipRounds {
   private let topic: NewsBoard.Topic
   /// The last exchange with each node, by the number of the peer.
   private var polls: [Int: NewsBoard.Poll] = [:]
+  /// The registry's count of changes at the last `announce`.
+  private var announced: UInt64 = 0
 
   init(_ topic: NewsBoard.Topic) { self.topic = topic }
+
+  /// Has the heartbeats tell other nodes when the registry has changed. At the end of each turn.
+  mutating func announce(changes: UInt64, on news: NewsBoard?) {
+    guard changes != announced, let news else { return }
+    announced = changes
+    news.noteChange(of: topic)
+  }
 
   /// `node` gives the cluster's node for the number of a peer.
   mutating func receiveTick(
@@ -18,7 +27,6 @@ struct GossipRounds {
   ) -> [GossipCall] {
     guard let news else { return gossip.receiveTick(&registry, at: now) }
     let state = bigEndianBytes(registry.changes)
-    news.publish(state, of: topic)
     // Exchanges also tell that the origins of records are alive.
     let hasOrigins = registry.origins.count > 1 || registry.localCount > 0
     let beat = Interval(nanoseconds: registry.settings.originTimeout.nanoseconds / 4)

@@ -168,9 +168,8 @@ package final class RegistryHost: @unchecked Sendable {
     let due = rounds.receiveTick(&gossip, &registry, news: news, at: loop.now) { clusterNodes[$0] }
     for call in due { make(call) }
     tenants.round()
-    // Ten looks in an interval, at least one in 100 ms.
-    let wait = max(10_000_000, min(settings.interval.nanoseconds / 10, 100_000_000))
-    loop.schedule(after: Interval(nanoseconds: wait)) { [unowned self] in everyRound() }
+    let wait = min(gossip.nextRound, tenants.nextRound) - loop.now.monotonic
+    loop.schedule(after: max(wait, .milliseconds(10))) { [unowned self] in everyRound() }
   }
 
   /// Calls every peer now. Returns how many.
@@ -210,6 +209,8 @@ package final class RegistryHost: @unchecked Sendable {
 
   private func endTurn() {
     tenants.engine.reclaim(in: &registry, at: loop.now)
+    rounds.announce(changes: registry.changes, on: news)
+    tenants.announceChanges()
     guard registry.hasWrites || tenants.hasWrites || !waiting.isEmpty else { return }
     let answers = waiting
     waiting = []

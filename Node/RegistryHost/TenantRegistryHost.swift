@@ -88,6 +88,10 @@ final class TenantRegistryHost: @unchecked Sendable {
     for (at, id) in nodes.enumerated() { gossip.setPeer(at, isGone: peers[id] == nil) }
   }
 
+  var nextRound: Instant { gossip.nextRound }
+
+  func announceChanges() { rounds.announce(changes: engine.registry.changes, on: host.news) }
+
   func round(forced: Bool = false) {
     let now = host.loop.now
     let due =
