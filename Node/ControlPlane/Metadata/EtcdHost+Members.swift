@@ -7,12 +7,17 @@ import NodeCore
 // The coordinator tends an etcd that the nodes run. etcd's own member list is the truth and the record its published copy, so a
 // coordinator can die between any two steps.
 extension EtcdHost {
+  /// Whether etcd may hold twice the revisions that a compaction retains.
+  var isCompactionDue: Bool {
+    (metadata.keeper?.head ?? 0) >= compactedAt + 2 * Limits.etcdRetainedRevisions
+  }
+
   /// Compacts, then publishes the member list or takes the roster's next step.
   func tend() {
     guard roster.host == local.own, isFit, outage == nil, !isTending, !local.status.isSealed,
       let record, !record.external, let access, let keeper = metadata.keeper
     else { return }
-    if keeper.head >= compactedAt + 2 * Limits.etcdRetainedRevisions {
+    if isCompactionDue {
       compactedAt = keeper.head
       access.store.ask(.compact(keeper.head - Limits.etcdRetainedRevisions)) { _ in }
     }
