@@ -198,8 +198,8 @@ package struct WorkerQueues {
     guard all.count <= 2 * WorkerLimits.lanes, !all.contains(where: { $0.name == name }) else {
       return
     }
-    // A Weyl sequence: the ids of two workers stay apart.
-    lastID &+= 0x9e37_79b9_7f4a_7c15
+    // The low 48 bits stay the same: by them, `queue workers` recognises one worker in all of its queues.
+    lastID &+= 1 << 48
     let lane = ServedQueue(
       name, id: max(lastID, 1), leaseMilliseconds: leaseMilliseconds, slots: slots.count,
       label: label)

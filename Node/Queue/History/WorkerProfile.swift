@@ -22,7 +22,11 @@ final class WorkerProfile {
 
   init(id: UInt64) { self.id = id }
 
-  var hexID: String { Text.hex((0..<8).map { UInt8(truncatingIfNeeded: id >> (56 - 8 * $0)) }) }
+  /// The low 48 bits, which a worker's ids in the main queue and in the lanes have in common.
+  var hexID: String {
+    let common = id & (1 << 48 - 1)
+    return Text.hex((0..<8).map { UInt8(truncatingIfNeeded: common >> (56 - 8 * $0)) })
+  }
   var label: String { name.isEmpty ? hexID : name }
 
   func attach(_ client: QueueClient, _ open: QueueRequest, at now: Instant) {
