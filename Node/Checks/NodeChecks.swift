@@ -1,4 +1,5 @@
 internal import AdminMessages
+internal import Base
 
 // Checks of what each node says of itself alone.
 extension Check {
@@ -41,10 +42,17 @@ extension Check {
 
   static let disk = each("disk") { s in
     let free = "\(Readable.size(s.diskFreeBytes)) free, \(Readable.size(s.diskUsedBytes)) used"
-    if s.diskFreeBytes >= 2 << 30 { return Finding(check: "disk", grade: .ok, text: free) }
-    return Finding(
-      check: "disk", grade: .warning, text: free,
-      advice: "free disk space, or lower retention; below disk.min_free messages are refused")
+    if s.diskFreeBytes < 2 << 30 {
+      return Finding(
+        check: "disk", grade: .warning, text: free,
+        advice: "free disk space, or lower retention; below disk.min_free messages are refused")
+    }
+    if s.notReadyCauses.contains(UnreadyCause.disk.rawValue) {
+      return Finding(
+        check: "disk", grade: .warning, text: "\(free), but the node cannot store messages",
+        advice: "free disk space or lower disk.min_free; repair a read-only or stalled disk")
+    }
+    return Finding(check: "disk", grade: .ok, text: free)
   }
 
   static let auth = each("auth") { s in

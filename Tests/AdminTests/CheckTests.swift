@@ -61,6 +61,13 @@ struct CheckTests {
     #expect(line(.auth, health)?.text == "open: streams need no token")
   }
 
+  @Test("A disk below a large disk.min_free is not ok")
+  func belowLargeMinimum() {
+    var health = three()
+    health.reports[0].status?.notReadyCauses = ["disk"]
+    #expect(line(.disk, health)?.grade == .warning)
+  }
+
   @Test("What a node finds wrong with itself is told under its own word, with its cure")
   func told() {
     var health = three()
