@@ -106,7 +106,9 @@ private struct Evidence {
   var failingHandler: Finding? {
     let failures = recent.errors &+ recent.retries
     let attempts = recent.finished &- recent.unanswered &+ recent.retries
-    guard failures > 0, failures &* Self.failingOneIn >= attempts else { return nil }
+    // A few retries are normal, as long as no call has failed.
+    guard recent.errors > 0 || failures >= Self.warningFailures else { return nil }
+    guard failures &* Self.failingOneIn >= attempts else { return nil }
     return Finding(
       cause: .failingHandler,
       text: "\(failures) of \(count(attempts, "attempt")) failed in the last 5 minutes",

@@ -67,7 +67,11 @@ extension Rig {
     var rig = Rig()
     rig.submit(1)
     rig.answer(.retry) { $0.uncounted = !counts }
-    #expect(rig.diagnose() == (counts ? ["failing handler"] : []))
+    #expect(rig.diagnose() == [])
+    let recent = rig.engine.figures(at: rig.now).recent ?? AdminQueuePoint()
+    let thrice = AdminQueueFigures(recent: recent.adding(recent).adding(recent))
+    let verdict = SkillDiagnosis(AdminQueue(workers: 1, figures: thrice)).verdict
+    #expect(verdict == (counts ? "failing_handler" : "ok"))
   }
 
   @Test(arguments: [true, false]) func manyQuickCallsAreABacklog(grouped: Bool) {
