@@ -39,6 +39,15 @@ private struct EchoLink: TenantLink {
     }
   }
 
+  @Test("No percentile exceeds the longest call") func percentiles() {
+    let figures = AdminQueueFigures(
+      ran: AdminDurations(counts: [0, 2], sumUs: 4_600),
+      recent: AdminQueuePoint(runs: 2, runMaxUs: 2_400))
+    let shell = answering(AdminQueue(name: "acme/x", node: "n1", workers: 1, figures: figures))
+    #expect(shell.run("queue show acme/x --admin-socket /s") == .done)
+    #expect(shell.terminal.output.contains("p99 2.4 ms"))
+  }
+
   @Test(
     "An older or a silent node is not taken for a healthy one",
     arguments: [

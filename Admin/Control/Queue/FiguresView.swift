@@ -47,11 +47,10 @@ struct FiguresView {
     }
     let shown = outcomes.prefix(2) + outcomes.dropFirst(2).filter { $0.count > 0 }
     let counts = shown.map { "\($0.count) \($0.name)" } + ["\(queue.retries) retries"]
-    let recent = figures.recent ?? AdminQueuePoint()
     return [
       Field("Since loading", counts.joined(separator: ", ")),
-      Field("Time waiting", Self.text(figures.waited)),
-      Field("Time running", Self.text(figures.ran)),
+      Field("Time waiting", Self.text(waited)),
+      Field("Time running", Self.text(ran)),
       Field(
         "Last 5 minutes",
         "\(recent.submitted) submitted, \(recent.finished) finished, \(recent.errors) errors, "
@@ -81,18 +80,39 @@ struct FiguresView {
     return notes + [Note("Next: \(again("posthouse queue \(command)"))")]
   }
 
-  private static func text(_ durations: AdminDurations?) -> String {
-    let parts = summary(durations).compactMap { name, time in
+  private static func text(_ summary: Summary) -> String {
+    let parts = summary.compactMap { name, time in
       time.map { "\(name) \(Shown.duration($0))" }
     }
     return Shown.orDash(parts.joined(separator: ", "))
   }
 
+  // MARK: durations
+
   /// The mean and the percentiles in nanoseconds; nil without samples.
-  private static func summary(_ durations: AdminDurations?) -> [(String, Int64?)] {
+  private typealias Summary = [(String, Int64?)]
+
+  private var recent: AdminQueuePoint { queue.figures?.recent ?? AdminQueuePoint() }
+
+  private var waited: Summary {
+    Self.summary(queue.figures?.waited, recentCount: recent.waits, recentMaxUs: recent.waitMaxUs)
+  }
+
+  private var ran: Summary {
+    Self.summary(queue.figures?.ran, recentCount: recent.runs, recentMaxUs: recent.runMaxUs)
+  }
+
+  private static func summary(
+    _ durations: AdminDurations?, recentCount: UInt64, recentMaxUs: UInt64
+  ) -> Summary {
     let all = durations ?? AdminDurations()
     let mean = all.count == 0 ? nil : Int64(clamping: all.sumUs / all.count) &* 1_000
-    return [("mean", mean)] + percentiles.map { ("p\($0)", all.quantileNs(Double($0) / 100)) }
+    // An estimate may lie above every sample in its bucket. The longest sample is known only if all are recent.
+    let ceiling = Int64(clamping: recentCount == all.count ? recentMaxUs : all.sumUs) &* 1_000
+    let estimates: Summary = percentiles.map { percent in
+      ("p\(percent)", all.quantileNs(Double(percent) / 100).map { min($0, ceiling) })
+    }
+    return [("mean", mean)] + estimates
   }
 
   // MARK: JSON
@@ -112,8 +132,8 @@ struct FiguresView {
       ("succeeded", .unsigned(figures.outcomes?.succeeded ?? 0)),
       ("errored", .unsigned(figures.outcomes?.errored ?? 0)),
       ("outcomes", .object(outcomes.map { ($0.name, .unsigned($0.count)) })),
-      ("waited", Self.json(figures.waited)), ("ran", Self.json(figures.ran)),
-      ("recent", Self.json(figures.recent ?? AdminQueuePoint())),
+      ("waited", Self.json(waited)), ("ran", Self.json(ran)),
+      ("recent", Self.json(recent)),
       ("longest_running_ms", Shown.millisecondsJson(figures.longestRunNs)),
       ("silent_workers", .count(figures.silentWorkers)),
       ("sick_workers", .count(figures.sickWorkers)), ("unserved", .bool(figures.unserved)),
@@ -122,8 +142,8 @@ struct FiguresView {
     return verdict + details
   }
 
-  private static func json(_ durations: AdminDurations?) -> JsonValue {
-    .object(summary(durations).map { ("\($0)_ms", $1.map(Shown.millisecondsJson) ?? .null) })
+  private static func json(_ summary: Summary) -> JsonValue {
+    .object(summary.map { ("\($0)_ms", $1.map(Shown.millisecondsJson) ?? .null) })
   }
 
   private static func json(_ period: AdminQueuePoint) -> JsonValue {
