@@ -16,7 +16,7 @@ import time
 import urllib.request
 
 from kit.node import poll
-from kit.package import SOON, code_of, run_cases, use_package
+from kit.package import SOON, code_of, raised, run_cases, use_package
 
 ARGUMENTS = use_package(__doc__)
 
@@ -186,6 +186,8 @@ def tenants(case):
     guest.skill("acme/tenants")(echo)
     codes = [code_of(stranger.call, "acme/tenants"), code_of(stranger.call, "acme/none"), code_of(guest.start)]
     case.same("no other may, and no guest may serve", codes, ["forbidden"] * 3)
+    remedy = raised(stranger.call, "acme/tenants").remedy
+    case.same("the remedy names callers, not the key", ["`callers`" in remedy, "api_key" in remedy], [True, False])
     case.same("a stranger finds nothing", stranger.discover(case.name), [])
     bound = cli(case, "key", "create", "acme", "--agent", "bob", "--publish", "acme/skills/tenants")
     bob, liar = agent(case, "bob", api_key=bound["api_key"]), agent(case, "alice", api_key=bound["api_key"])

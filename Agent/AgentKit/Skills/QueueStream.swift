@@ -190,6 +190,8 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
         judge(false)
         return fail(error, isFinal: httpPorts.count >= link.namedCount ?? 1)
       }
+    } else if error.code == "forbidden" {
+      error.remedy = AgentError.skillAccessRemedy
     } else if error.kind == .transport, code != nil, isOwnerDown {
       // The node paces such attempts, and ends the stream when the queue has another owner.
       pause = Self.pauses.lowerBound
