@@ -20,6 +20,7 @@ from typing import Any
 
 from kit.browser import CHROMIUM, Tab, ask, chromium, schema
 from kit.cluster import EMBEDDED, NO_FAILOVER, Cluster, skills
+from kit.lazy_package import posthouse
 from kit.node import ROOT, Node, Publisher, Report, SkytaleStream, arguments, mls_application, poll
 from playwright.sync_api import Browser
 
@@ -93,17 +94,13 @@ def signing_in(report: Report, tab: Tab, token: str) -> None:
     report.check("the theme follows the system", tab.page.evaluate(background) != light)
 
 
-def queues(report: Report, a: argparse.Namespace, c: Cluster, tab: Tab, key: str) -> None:
-    os.environ.setdefault("POSTHOUSE_AGENT_LIBRARY", os.path.abspath(f"{a.bin}/libposthouse_agent.so"))
-    sys.path.insert(0, str(ROOT / "python"))
-    from posthouse import BlockingAgent
-
+def queues(report: Report, c: Cluster, tab: Tab, key: str) -> None:
     settings = {"url": f"http://{c.nodes['n1']['http']}", "api_key": key, "data_dir": f"{c.home}/agent"}
-    with BlockingAgent("worker", **settings) as worker:
+    with posthouse.BlockingAgent("worker", **settings) as worker:
         for skill in ("review", "translate"):
             worker.skill(skill)(lambda call: None)
         worker.start()
-    with BlockingAgent("worker", **settings) as caller:
+    with posthouse.BlockingAgent("worker", **settings) as caller:
         caller.submit("translate", key="one")
     tab.open("Queues")
     report.check("a call without a worker", tab.shows("#queues", "2 skills", "acme/translate", "none 0 1"))
@@ -143,7 +140,7 @@ def under_load(report: Report, a: argparse.Namespace, c: Cluster, tab: Tab, key:
         tab.open("Network")
         report.check("links with round trips", tab.shows("#links", "6 links", "n2 n3 up", " ms"))
         report.check("gossip has spread an agent", tab.shows("#gossip", *(f"n{n} converged – 1 0" for n in (1, 2, 3))))
-        queues(report, a, c, tab, key)
+        queues(report, c, tab, key)
         if a.counts == "proof":
             tab.open("Traffic")
             busiest = "#channels td:last-child"
@@ -391,6 +388,7 @@ def many_channels(report: Report, a: argparse.Namespace, browser: Browser) -> No
 def main() -> int:
     a = arguments(__doc__, screenshots="")
     report = Report("console")
+    os.environ.setdefault("POSTHOUSE_AGENT_LIBRARY", os.path.abspath(f"{a.bin}/libposthouse_agent.so"))
     if not os.path.exists(CHROMIUM):
         return report.absent("chromium")
     with chromium() as browser:
