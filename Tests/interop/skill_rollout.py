@@ -7,6 +7,7 @@ records   the catalogue follows a deployment, a rollback, sick workers, a restar
 from __future__ import annotations
 
 import asyncio
+import json
 import signal
 import sys
 import time
@@ -14,7 +15,7 @@ import time
 from kit.cluster import NODES, whole
 from kit.deployment import Deployment, Peer, deployed, until
 from kit.lazy_package import posthouse
-from kit.node import Report, arguments
+from kit.node import Report, arguments, poll
 
 REGIONS = ["eu", "us", "asia"]
 
@@ -30,6 +31,16 @@ async def start_nodes(deployment: Deployment, *nodes: str) -> None:
     await asyncio.gather(*(asyncio.to_thread(deployment.cluster.run, "start", node) for node in nodes))
     if not await until(lambda: whole(deployment.cluster)):
         raise RuntimeError(f"nodes do not come back: {nodes}")
+
+
+def show_queue(deployment: Deployment) -> dict[str, object] | None:
+    """The first answer that includes the main queue. A dead region's lane is missing, so the exit status may be 5."""
+    for node in NODES:
+        done = deployment.cluster.posthouse(node, "queue", "show", "acme/work", "-o", "json")
+        queue = json.loads(done.stdout or "{}")
+        if queue.get("node"):
+            return queue
+    return None
 
 
 async def test_rights(report: Report, deployment: Deployment) -> None:
@@ -48,7 +59,7 @@ async def test_rights(report: Report, deployment: Deployment) -> None:
         return tenants
 
     def queue(field: str) -> object:
-        return deployment.ask("queue", "show", "acme/work")[field]
+        return poll(60, lambda: show_queue(deployment), 0.3)[field]
 
     first = await deployment.serve(skills=["work"], callers=["old"])
     new = await deployment.serve(skills=["work"], callers=["new"])
