@@ -155,10 +155,12 @@ def revocations(report, acme, room, orders):
         report.check("a guest reads at each node", not any(stream.end_within(0.4) for stream in streams))
         began = time.time()
         acme.nodes[1].posthouse("federation", *words)
+        answered = time.time() - began
         errors = [stream.end_within(5) for stream in streams]
         seconds = max(stream.ended_at for stream in streams) - began
         is_closed = all(errors) and "token has expired" not in str(errors)
-        report.check(f"{words[0]} closes all within 5 s", is_closed and seconds < 5, f"{seconds:.2f} s")
+        detail = f"{seconds:.2f} s; the command took {answered:.2f} s; {errors}"
+        report.check(f"{words[0]} closes all within 5 s", is_closed and seconds < 5, detail)
 
 
 def scenario(hub):
@@ -205,6 +207,8 @@ def scenario(hub):
     strangers(report, acme, globex, initech, third)
     for agent in (guest, third):
         agent.close()
+    # Requests wait while slots move back after the faults, which would count as the time of a revocation.
+    report.check("acme's ring has settled", poll(120, acme.is_whole, 1))
     revocations(
         report,
         acme,
