@@ -125,9 +125,12 @@ package final class Detours: @unchecked Sendable {
   private func takeHeartbeats(at now: Instant) -> Set<NodeID> {
     var spared: Set<NodeID> = []
     for (id, peer) in peers where peer.choice.way == .direct {
-      guard let answered = news.answeredAt(id), now - answered < probeTimeout else { continue }
-      // A far peer's answer is dated to this tick, so that a late heartbeat leads to a ping before it leads to a search.
-      peer.choice.receiveAnswer(over: .direct, at: news.isFar(id) ? now : answered)
+      // A late heartbeat must lead to a ping before it leads to a search. So a far peer's answer is dated to this tick, and a
+      // near peer's counts only if the next tick comes before its timeout.
+      let isFar = news.isFar(id)
+      let life = isFar ? probeTimeout : Interval(nanoseconds: probeTimeout.nanoseconds / 2)
+      guard let answered = news.answeredAt(id), now - answered < life else { continue }
+      peer.choice.receiveAnswer(over: .direct, at: isFar ? now : answered)
       spared.insert(id)
     }
     return spared
