@@ -32,8 +32,23 @@ final class ScheduleAudit {
   /// The worker of each lease that the call has had.
   func holders(of call: SimCall) -> [SimWorker] { holders[call.id] ?? [] }
 
-  func receive(_ entry: [UInt8], at now: Now) {
-    guard let row = (try? QueueEntry(decoding: entry))?.call else { return }
+  /// Takes the entries of one turn. Its leases were granted at its end and in the order of their numbers, also those that stand
+  /// in the entry of their request.
+  func receive(_ entries: [[UInt8]], at now: Now) {
+    var grants: [QueueCall] = []
+    for var row in entries.compactMap({ (try? QueueEntry(decoding: $0))?.call }) {
+      if row.state == .leased, row.lease != open[row.id]?.row.lease {
+        grants.append(row)
+        if open[row.id] != nil { continue }
+        row.state = .waiting
+        row.lease = 0
+      }
+      receive(row, at: now)
+    }
+    for row in grants.sorted(by: { $0.lease < $1.lease }) { receive(row, at: now) }
+  }
+
+  private func receive(_ row: QueueCall, at now: Now) {
     guard [.uploading, .waiting, .leased].contains(row.state) else { return open[row.id] = nil }
     lastNumber += 1
     let call = open[row.id] ?? OpenCall(number: lastNumber)

@@ -103,11 +103,13 @@ final class SimOwner {
     }
     if ticks { engine.receiveTick(at: now) }
     engine.advance(at: now)
+    var written: [[UInt8]] = []
+    defer { audit?.receive(written, at: now) }
     for effect in exchange(&engine.effects, with: []) {
       switch effect {
       case .append(let bytes):
         uncommitted.append(bytes)
-        audit?.receive(bytes, at: now)
+        written.append(bytes)
       case .send(let response, let id), .sendSoon(let response, let id):
         streams.first { $0.id == id }?.responses.append(response)
       case .close(let id, let fault):
