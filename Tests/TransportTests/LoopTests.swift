@@ -40,6 +40,28 @@ import Testing
     Issue.record("the post did not run")
   }
 
+  @Test("a new thread continues a loop whose own is blocked after a turn") func replaced() throws {
+    let loop = try EventLoop.start(index: 0)
+    defer { loop.stop() }
+    let state = LoopBound(0, on: loop)
+    let isOnLoop = Lock(true)
+    let blocked = Signal()
+    let release = Signal()
+    defer { release.raise() }
+    loop.post {
+      state.value = 1
+      loop.runAfterTurn {
+        isOnLoop.withLock { $0 = loop.isCurrent }
+        blocked.raise()
+        release.wait()
+      }
+    }
+    blocked.wait()
+    loop.replaceBlockedThread()
+    #expect(loop.call { state.value } == 1)
+    #expect(isOnLoop.withLock { $0 } == false)
+  }
+
   @Test("timers fire in order of their time, cancelled ones never") func timers() throws {
     let loop = try EventLoop.start(index: 0)
     defer { loop.stop() }

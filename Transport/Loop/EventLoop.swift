@@ -33,9 +33,11 @@ open class EventSource: @unchecked Sendable {
 /// One thread, one epoll set. Everything registered here runs only on that thread; `post`, `stop` and
 /// `isCurrent` may be called from any.
 ///
-/// A turn: posts, events, due timers; then `onTurnEnd`; then one flush of every dirty source.
+/// A turn: posts, events, due timers; then `onTurnEnd`; then one flush of every dirty source. Between two turns a new
+/// thread may take the loop over: see `runAfterTurn`.
 public final class EventLoop: @unchecked Sendable {
   public let index: Int
+  private let threadName: String
   /// Both clocks, read once per turn.
   public private(set) var now: Now
   /// Called after everything of a turn is handled and before sources are flushed, and again when a flush
@@ -70,6 +72,9 @@ public final class EventLoop: @unchecked Sendable {
   private var graveyard: [EventSource] = []
   private var stopping = false
   private let threadID = Atomic<UInt64>(0)
+  private var afterTurn: [@Sendable () -> Void] = []
+  /// The thread that has left the loop to run `afterTurn`, or 0. The thread that resets it to 0 runs the next turn.
+  private let absentThreadID = Atomic<UInt64>(0)
   private let worked = Atomic<Int64>(0)
   private let finished = Handoff<Void>()
   /// Tells the loop that an answer is about to come. With nothing else going on, the loop looks for events a little before it
@@ -83,8 +88,9 @@ public final class EventLoop: @unchecked Sendable {
   let readBuffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 64)
   var spareOutput = OutputBuffer()
 
-  private init(index: Int) throws(SocketError) {
+  private init(index: Int, name: String) throws(SocketError) {
     self.index = index
+    threadName = "\(name)-\(index)"
     epoll = sys_epoll_create()
     wakeup = sys_eventfd()
     now = EventLoop.readClocks()
@@ -101,18 +107,22 @@ public final class EventLoop: @unchecked Sendable {
 
   /// Makes a loop and runs it on a thread of its own.
   public static func start(index: Int, name: String = "loop") throws(SocketError) -> EventLoop {
-    let loop = try EventLoop(index: index)
-    let held = Unmanaged.passRetained(loop)
-    let e = sys_thread_start(
-      { argument in
-        Unmanaged<EventLoop>.fromOpaque(argument!).takeRetainedValue().run()
-        return nil
-      }, held.toOpaque(), "\(name)-\(index)")
+    let loop = try EventLoop(index: index, name: name)
+    try loop.startThread { argument in
+      Unmanaged<EventLoop>.fromOpaque(argument!).takeRetainedValue().run()
+      return nil
+    }
+    return loop
+  }
+
+  /// The argument of `main` is this loop, retained.
+  private func startThread(_ main: sys_thread_main) throws(SocketError) {
+    let held = Unmanaged.passRetained(self)
+    let e = sys_thread_start(main, held.toOpaque(), threadName)
     if e != 0 {
       held.release()
       throw SocketError("starting a loop thread", -e)
     }
-    return loop
   }
 
   private static func readClocks() -> Now {
@@ -162,6 +172,36 @@ public final class EventLoop: @unchecked Sendable {
   }
 
   public func cancel(_ id: TimerID) { timers.cancel(id) }
+
+  // MARK: work that may block
+
+  /// Lends the loop's thread to `work` once this turn's output has left, which saves the hand-off to another thread and back.
+  /// `work` is off the loop, and must `post` to reach it. If it can block, another thread must watch it and call
+  /// `replaceBlockedThread`. On the loop; dropped once the last turn is over.
+  public func runAfterTurn(_ work: @escaping @Sendable () -> Void) { afterTurn.append(work) }
+
+  /// Continues the loop on a new thread if its own is in the work of `runAfterTurn`; the old thread exits after that work. Go's
+  /// scheduler treats a slow system call the same way. Does nothing if no thread can be started. From any thread.
+  public func replaceBlockedThread() {
+    if absentThreadID.load(ordering: .relaxed) == 0 { return }
+    try? startThread { argument in
+      let loop = Unmanaged<EventLoop>.fromOpaque(argument!).takeRetainedValue()
+      if loop.absentThreadID.exchange(0, ordering: .acquiring) != 0 { loop.run() }
+      return nil
+    }
+  }
+
+  /// Runs `afterTurn`. Returns false if another thread has taken the loop over meanwhile.
+  private func lendThread() -> Bool {
+    let jobs = exchange(&afterTurn, with: [])
+    let own = threadID.exchange(0, ordering: .relaxed)
+    absentThreadID.store(own, ordering: .releasing)
+    for job in jobs { job() }
+    let (isBack, _) = absentThreadID.compareExchange(
+      expected: own, desired: 0, ordering: .acquiring)
+    if isBack { threadID.store(own, ordering: .relaxed) }
+    return isBack
+  }
 
   // MARK: sources
 
@@ -237,6 +277,7 @@ public final class EventLoop: @unchecked Sendable {
       }
       runTimers()
       endTurn()
+      guard afterTurn.isEmpty || lendThread() else { return }
       let spent = sys_monotonic_ns() &- now.monotonic.nanoseconds
       worked.store(worked.load(ordering: .relaxed) &+ spent, ordering: .relaxed)
     }
@@ -349,6 +390,7 @@ public final class EventLoop: @unchecked Sendable {
     }
     for work in rest { work() }
     onTurnEnd = nil
+    afterTurn.removeAll()
     timers.removeAll()
     sources.removeAll()
     routeWatcher = nil
