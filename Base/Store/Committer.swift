@@ -5,45 +5,55 @@ internal import Glibc
 internal import NodeLog
 internal import Report
 
-struct Submission: Sendable {
-  var set: WriteSet
-  var synced: Bool
-  var reclaims: Bool
-  var usesReserve = false
-  var finishesWork = false
-  var isObserved = true
-  var chain: WriteChain?
-  var done: @Sendable (CommitResult) -> Void
-
-  var freesSpace: Bool { reclaims || set.deletesMessages }
-}
-
-/// Writes that must not overtake a failed one: after a failure those behind it are refused untried,
-/// until their author has heard of all and calls `repair`.
-public final class WriteChain: Sendable {
-  private let broken = Lock(false)
-  public init() {}
-  var isBroken: Bool { broken.withLock { $0 } }
-  func fail() { broken.withLock { $0 = true } }
-  /// Lets the chain take writes again. Only while none of its writes is under way.
-  public func repair() { broken.withLock { $0 = false } }
-}
-
 /// The commit thread, and the one beside it that syncs unsynced writes.
 ///
 /// Order of a commit: one entry to the log (synced when any set in it asked), head mark to the page cache, answers. So the mark
 /// covers every write that was answered.
+///
+/// While the commit thread has no work, another thread may commit in its place (`commitInline`). The commit thread then is the
+/// watchdog of that commit.
 final class Committer: @unchecked Sendable {
   private struct Queue {
     var waiting: [Submission] = []
     /// Calls that want all that waits now to be settled.
     var seals: [() -> Void] = []
-    /// The thread sleeps and must be woken.
+    /// The commit thread sleeps and must be woken.
     var idle = false
     var stopping = false
     /// Counts the commits that have ended.
     var turn: UInt64 = 0
+    /// The inline commit that is under way. No other commit begins before its end.
+    var inline: InlineCommit?
+    /// An inline commit has begun since the commit thread last went to rest.
+    var hadInline = false
+    /// The commit thread looks at the queue again within `watchMilliseconds` of falling asleep.
+    var isWatching = false
+    /// The commit thread is committing, or makes the trial writes of an outage.
+    var isThreadWriting = false
+
+    var hasWork: Bool { !waiting.isEmpty || !seals.isEmpty || stopping }
+
+    /// Returns whether the caller must wake the commit thread. An inline commit does so at its end.
+    mutating func takeWakeUp() -> Bool { inline == nil && hasWork && exchange(&idle, with: false) }
   }
+
+  private struct InlineCommit {
+    let onStall: @Sendable () -> Void
+  }
+
+  /// What the commit thread does next.
+  private enum Step {
+    case commit(seals: [() -> Void])
+    /// Waits for the end of the inline commit with this number.
+    case watch(turn: UInt64)
+    case rest(isWatching: Bool)
+    case retryOutage
+    case end
+  }
+
+  /// An inline commit that lasts one or two such periods has stalled. Far above the microseconds of a write to the page cache,
+  /// and far below any timeout between nodes.
+  private static let watchMilliseconds = 10
 
   /// Counters, for metrics.
   struct Figures: Sendable {
@@ -68,7 +78,7 @@ final class Committer: @unchecked Sendable {
   let mark: HeadMark
   let headFile: MarkFile
   private let syncFile: MarkFile
-  /// Read and written by the commit thread only, and by a thread that has joined it.
+  /// Read and written only by the thread that commits, and by one that has joined the commit thread.
   var outage: Outage?
   var lastOutage: Outage?
   /// Free bytes of the volume, and the millisecond in which it was asked.
@@ -85,7 +95,7 @@ final class Committer: @unchecked Sendable {
   private let syncStop = Lock(false)
   private let threads = Lock<[WorkerThread]>([])
   let figures: Lock<Figures>
-  /// Gets the write sets of each entry once it is in the log. On the commit thread.
+  /// Gets the write sets of each entry once it is in the log. On the thread that commits.
   let observer = Lock<WriteObserver?>(nil)
   let observesBeforeSync = Lock(false)
 
@@ -115,12 +125,11 @@ final class Committer: @unchecked Sendable {
     }
   }
 
-  func submit(_ submission: Submission) {
+  func submit(_ submission: Submission, isDeferred: Bool) {
     let (taken, sleeping) = queue.withLock { queue in
       guard !queue.stopping else { return (false, false) }
       queue.waiting.append(submission)
-      defer { queue.idle = false }
-      return (true, queue.idle)
+      return (true, !isDeferred && queue.takeWakeUp())
     }
     if !taken {
       submission.done(.failure(Fault(.draining, "the store is closed")))
@@ -129,50 +138,91 @@ final class Committer: @unchecked Sendable {
     }
   }
 
-  var turnUnderWay: UInt64? { queue.withLock { $0.idle ? nil : $0.turn } }
+  var turnUnderWay: UInt64? { queue.withLock { $0.idle && $0.inline == nil ? nil : $0.turn } }
+
+  // MARK: inline commits
+
+  func commitInline(onStall: @escaping @Sendable () -> Void) {
+    var group: [Submission] = []
+    var bytes = 0
+    let wakes = queue.withLock { queue in
+      guard let size = inlineBytes(of: queue) else { return queue.takeWakeUp() }
+      bytes = size
+      swap(&group, &queue.waiting)
+      queue.inline = InlineCommit(onStall: onStall)
+      queue.hadInline = true
+      return !exchange(&queue.isWatching, with: true)
+    }
+    if wakes { wake.raise() }
+    if group.isEmpty { return }
+    commit(group[...], bytes)
+    let hasMore = queue.withLock { queue in
+      queue.inline = nil
+      queue.turn += 1
+      return queue.takeWakeUp()
+    }
+    if hasMore { wake.raise() }
+  }
+
+  /// The bytes that wait, if the log is free and they make one entry that requires neither a sync nor a new segment.
+  private func inlineBytes(of queue: borrowing Queue) -> Int? {
+    guard queue.idle, !queue.isThreadWriting, queue.inline == nil, outage == nil,
+      (1...Limits.commitBatchSets).contains(queue.waiting.count),
+      !queue.waiting.contains(where: \.synced)
+    else { return nil }
+    let bytes = queue.waiting.reduce(0) { $0 + $1.set.bytes.count }
+    return bytes <= Limits.commitBatchBytes && log.hasFreeSpace(for: bytes) ? bytes : nil
+  }
 
   // MARK: commit thread
 
   private func runCommits() {
     var group: [Submission] = []
     while true {
-      group.removeAll(keepingCapacity: true)
-      var seals: [() -> Void] = []
-      let ended = queue.withLock { queue -> Bool in
-        swap(&seals, &queue.seals)
-        if queue.waiting.isEmpty, seals.isEmpty {
-          queue.idle = true
-          return queue.stopping
-        }
-        swap(&group, &queue.waiting)
-        return false
-      }
-      if ended { return }
-      defer { for seal in seals { seal() } }
-      if !seals.isEmpty {
+      switch queue.withLock({ nextStep(&$0, taking: &group) }) {
+      case .commit(let seals):
         commitAll(group)
-      } else if group.isEmpty {
-        if outage == nil {
-          rest()
-        } else if !wake.wait(milliseconds: Limits.spaceProbeMilliseconds) {
-          // Tried without a write, too: no client may come as long as the node says that it takes nothing.
-          _ = endOutage()
-        }
-      } else {
-        commitAll(group)
+        group.removeAll(keepingCapacity: true)
+        for seal in seals { seal() }
+      case .watch(let turn):
+        if wake.wait(milliseconds: Self.watchMilliseconds) { continue }
+        queue.withLock { $0.turn == turn ? $0.inline : nil }?.onStall()
+      case .rest(let isWatching):
+        rest(isWatching: isWatching)
+      case .retryOutage:
+        // Tried without a write, too: no client may come as long as the node says that it takes nothing.
+        if !wake.wait(milliseconds: Limits.spaceProbeMilliseconds) { _ = endOutage() }
+      case .end:
+        return
       }
     }
   }
 
+  private func nextStep(_ queue: inout Queue, taking group: inout [Submission]) -> Step {
+    queue.idle = true
+    if queue.inline != nil { return .watch(turn: queue.turn) }
+    queue.isThreadWriting = true
+    if !queue.waiting.isEmpty || !queue.seals.isEmpty {
+      queue.idle = false
+      swap(&group, &queue.waiting)
+      return .commit(seals: exchange(&queue.seals, with: []))
+    }
+    if queue.stopping { return .end }
+    if outage != nil { return .retryOutage }
+    queue.isThreadWriting = false
+    queue.isWatching = exchange(&queue.hadInline, with: false)
+    return .rest(isWatching: queue.isWatching)
+  }
+
   /// Sleeps until there is work. Sleeping and waking take longer than an author who waits for each write needs for the next
   /// one, most of all on virtual machines.
-  private func rest() {
-    if isAlone, nextComesSoon.isDue() {
+  private func rest(isWatching: Bool) {
+    if isAlone, !isWatching, nextComesSoon.isDue() {
       let isFound = wake.look(microseconds: Limits.shortWaitMicroseconds)
       nextComesSoon.note(isRight: isFound)
       if isFound { return }
     }
-    wake.wait()
+    if isWatching { _ = wake.wait(milliseconds: Self.watchMilliseconds) } else { wake.wait() }
   }
 
   /// Cuts the waiting write sets into entries within the bounds.
@@ -500,26 +550,6 @@ final class Committer: @unchecked Sendable {
     case .success(let number): return number
     case .failure(let fault): throw fault
     }
-  }
-}
-
-extension WriteSet {
-  /// Whether the set changes no table but `meta`. A node needs these few rows to start, and to follow the ring.
-  var isOnlyMeta: Bool {
-    var isOnly = true
-    forEach { _, table, _, _ in if table != .meta { isOnly = false } }
-    return isOnly
-  }
-
-  /// Whether it deletes messages and adds none: what gives room back is taken when there is little.
-  var deletesMessages: Bool {
-    var deletes = false
-    var adds = false
-    forEach { op, table, _, _ in
-      guard table == .records else { return }
-      if op == 1 { adds = true } else { deletes = true }
-    }
-    return deletes && !adds
   }
 }
 

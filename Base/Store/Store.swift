@@ -83,24 +83,34 @@ public final class Store: Sendable {
 
   /// Queues a write set; everything waiting is written as one entry of the log. `synced`: on disk before `done`. `reclaims`:
   /// it frees space, so the check of free space does not refuse it; nor does that refuse a set that deletes messages, or one
-  /// for table `meta` alone. `done` runs on the commit thread, in the order of submission, and must not block. `chain`: writes
-  /// that must not overtake a failed one.
+  /// for table `meta` alone. `done` runs on the thread that commits, in the order of submission, and must not block. `chain`:
+  /// writes that must not overtake a failed one.
   /// `usesReserve`: taken down to half of `disk.min_free` and no further, in any table, so that on equal disks owners refuse
   /// before their followers do. `finishesWork`: the set adds no new work, and may lead to deletions, as the result of a stored
-  /// call does; it is taken down to an eighth of `disk.min_free`.
+  /// call does; it is taken down to an eighth of `disk.min_free`. `isDeferred`: the commit thread is not woken, as the caller is
+  /// about to call `commitInline`.
   public func submit(
     _ set: WriteSet, synced: Bool, reclaims: Bool = false, usesReserve: Bool = false,
     finishesWork: Bool = false, isObserved: Bool = true, chain: WriteChain? = nil,
-    on done: @escaping @Sendable (CommitResult) -> Void
+    isDeferred: Bool = false, on done: @escaping @Sendable (CommitResult) -> Void
   ) {
     committer.submit(
       Submission(
         set: set, synced: synced, reclaims: reclaims, usesReserve: usesReserve,
-        finishesWork: finishesWork, isObserved: isObserved, chain: chain, done: done))
+        finishesWork: finishesWork, isObserved: isObserved, chain: chain, done: done),
+      isDeferred: isDeferred)
+  }
+
+  /// Commits the waiting write sets on the calling thread, which must hold no lock that their `done` takes. They go to the commit
+  /// thread instead if another commit is under way, or if they require a sync or a new segment.
+  ///
+  /// Even an unsynced write can block. `onStall` is then called on the commit thread, every 10 ms until the write returns.
+  public func commitInline(onStall: @escaping @Sendable () -> Void) {
+    committer.commitInline(onStall: onStall)
   }
 
   /// Has `observer` called with the write sets of each entry of the log, in order, but for those submitted with `isObserved`
-  /// false. The call comes before the entry is seen by reads, or answered. On the commit thread: it must not block.
+  /// false. The call comes before the entry is seen by reads, or answered. On the thread that commits: it must not block.
   public func observe(_ observer: (@Sendable (CommittedEntry) -> Void)?) {
     committer.observer.withLock { $0 = observer.map(WriteObserver.init) }
   }

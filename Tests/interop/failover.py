@@ -51,7 +51,8 @@ class Reachable(Relay):
         return [*words, "--insecure"]
 
     def begin(self) -> None:
-        self.environment |= hung_disk.environment(pathlib.Path(self.home), pathlib.Path(self.home, "hang"))
+        home = pathlib.Path(self.home)
+        self.environment |= hung_disk.environment(home, home / "hang", writes=self.place != 1)
         super().begin()
 
     def readiness(self) -> str:

@@ -183,6 +183,7 @@ TESTS = [
     ("markers", ["markers.py"], (180, 180), "no secret and no plaintext anywhere"),
     ("badclients", ["badclients.py"], (240, 400), "hostile and broken clients"),
     ("file-limit", ["file_limit.py"], (180, 180), "more clients than open files: the surplus is refused, the node goes on"),
+    ("hung-write", ["hung_write.py"], (120, 120), "an unsynced write hangs: the node says so, and serves reads"),
     ("fulldisk", ["fulldisk.py"], (120, 120), "full disk: refuse, read on, recover"),
     ("room-back", ["room_back.py"], (60, 60), "no room, no quota: refuse, read on, write on in the same process"),
     ("saved-files", ["saved_files.py"], (60, 60), "full disks lose no key; certificates as people have them, renewed"),

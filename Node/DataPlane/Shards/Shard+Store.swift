@@ -2,7 +2,7 @@ import Engine
 import NodeCore
 import SlotStore
 
-// The engine's reads and writes of the store. The store answers on a thread of its own; the loop
+// The engine's reads and writes of the store. The store answers off the loop; the loop
 // goes on with the answer.
 extension Shard {
   func write(_ ticket: UInt64, _ set: WriteSet, synced: Bool) {
@@ -16,8 +16,10 @@ extension Shard {
     let isLone = !synced && writesUnderWay == 1 && node.awaitedQuorum != nil
     let lazily = isLone ? loop.lazyPost(for: .milliseconds(1)) : nil
     let finishesWork = engine.finishesWork(ticket)
-    node.store.submit(set, synced: synced, finishesWork: finishesWork, chain: chain) {
-      [self] result in
+    let isDeferred = node.store.scheduleInlineCommit(of: set, synced: synced, on: loop)
+    node.store.submit(
+      set, synced: synced, finishesWork: finishesWork, chain: chain, isDeferred: isDeferred
+    ) { [self] result in
       let finish: @Sendable () -> Void = { [self] in
         writesUnderWay -= 1
         if writesUnderWay == 0 { chain.repair() }

@@ -7,7 +7,7 @@ package import Replication
 
 /// Hosts the `ReplicaFollower`: queues owners' requests, and writes what the engine allows.
 ///
-/// The engine is behind a lock, so that plain changes go from the loop that has read them straight to the commit thread, and
+/// The engine is behind a lock, so that plain changes go from the loop that has read them straight to the store, and
 /// their answer straight back. All else happens on the cluster's loop. A record is submitted under the lock that it was read
 /// under, so the disk gets records in the order of their changes.
 package final class FollowerHost: @unchecked Sendable {
@@ -37,6 +37,8 @@ package final class FollowerHost: @unchecked Sendable {
   private unowned let host: SlotHost
   private let store: Store
   private let loop: EventLoop
+  /// The loops that read requests.
+  private let readingLoops: [EventLoop]
   private let news: NewsBoard
   /// The pause between heartbeats that owners of other regions are asked for.
   private let farHeartbeatMilliseconds: UInt32
@@ -48,6 +50,7 @@ package final class FollowerHost: @unchecked Sendable {
     self.host = host
     store = cluster.node.store
     loop = cluster.loop
+    readingLoops = cluster.node.loops
     news = cluster.news
     let timeout = cluster.settings.failoverAfter.nanoseconds / 1_000_000
     farHeartbeatMilliseconds = UInt32(
@@ -192,10 +195,12 @@ package final class FollowerHost: @unchecked Sendable {
       if !isInline { loop.post { [self] in resume(call.write.owner) } }
       return
     }
+    let isDeferred = store.scheduleInlineCommit(
+      of: set, synced: call.write.isSynced, on: readingLoops.first(where: \.isCurrent))
     // The leader of this node needs only those writes that may come after a map has made it the slots' owner.
     store.submit(
       set, synced: call.write.isSynced, usesReserve: true, isObserved: !isInline,
-      chain: call.inbox.chain
+      chain: call.inbox.chain, isDeferred: isDeferred
     ) { [self, answer] result in
       if case .failure(let fault) = result { return fail(call, fault) }
       if call.isPlain { return receiveWritten(call, outcome, answer) }
