@@ -19,6 +19,8 @@ struct ArchiveBench {
     /// Our node with its archive off.
     var isRelayed: Bool { self == .relayed || self == .slimRelayed }
 
+    var runsAtHalfRate: Bool { !isRelayed && self != .redis }
+
     /// The row that this one is measured against.
     var ours: Place { [.slimKept, .slimBaseline, .slimRelayed].contains(self) ? .slimKept : .kept }
   }
@@ -27,7 +29,7 @@ struct ArchiveBench {
     let shape: Shape
     let size: Int
     var runs: [Place: [LoadResult]] = [:]
-    /// Our node with its archive on, at half the rate that it had just reached.
+    /// A second run on the same server, at half the rate that this server had just reached.
     var halfRate: [Place: [LoadResult]] = [:]
 
     func median(_ place: Place, _ figure: (LoadResult) -> Double?) -> Double? {
@@ -87,7 +89,7 @@ struct ArchiveBench {
       ]
     let result = try loader.run(
       "fanout", on: server, load + ["--window", "\(cell.shape.window(size: cell.size))"])
-    if options.paced, place == place.ours, let top = result.msgsPerS {
+    if options.paced, place.runsAtHalfRate, let top = result.msgsPerS {
       cell.halfRate[place, default: []].append(
         try loader.run("fanout", on: server, load + ["--rate", "\(Int(top / 2))"]))
     }
