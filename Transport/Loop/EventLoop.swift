@@ -177,7 +177,7 @@ public final class EventLoop: @unchecked Sendable {
 
   /// Lends the loop's thread to `work` once this turn's output has left, which saves the hand-off to another thread and back.
   /// `work` is off the loop, and must `post` to reach it. If it can block, another thread must watch it and call
-  /// `replaceBlockedThread`. On the loop; dropped once the last turn is over.
+  /// `replaceBlockedThread`. On the loop.
   public func runAfterTurn(_ work: @escaping @Sendable () -> Void) { afterTurn.append(work) }
 
   /// Continues the loop on a new thread if its own is in the work of `runAfterTurn`; the old thread exits after that work. Go's
@@ -390,7 +390,7 @@ public final class EventLoop: @unchecked Sendable {
     }
     for work in rest { work() }
     onTurnEnd = nil
-    afterTurn.removeAll()
+    for work in exchange(&afterTurn, with: []) { work() }
     timers.removeAll()
     sources.removeAll()
     routeWatcher = nil
