@@ -48,8 +48,9 @@ class CallOptions:
         return min(_arguments.seconds(self.timeout), _arguments.seconds(self.wait, "wait"))
 
     def fields(self, skill: str, mode: int, traceparent: str, tracestate: str) -> bytes:
-        is_plain = self.key is self.wait is self.affinity is self.group is None and not (self.delay or self.strict_key)
-        if is_plain and type(self.timeout) in (int, float) and not (traceparent or tracestate):
+        is_plain = self.key is None and self.wait is None and self.affinity is None and self.group is None
+        has_extras = self.delay or self.strict_key or traceparent or tracestate
+        if is_plain and not has_extras and type(self.timeout) in (int, float):
             return _plain_fields(skill, mode, self.timeout, current_lease.get())
         return _frames.encode_call(
             queue=skill,

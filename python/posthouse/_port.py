@@ -37,7 +37,7 @@ PIECE_COST = 256
 EARLY_FLUSHES = 256
 # A reader with further pieces at hand reports those that it has taken after so many bytes.
 _UNREPORTED_BYTES = 16 << 10
-# Without a limit all open calls travel as one batch, and caller, relay and worker take turns instead of working at once.
+# Without a limit all open calls travel as one batch, so caller, relay and worker would only take turns.
 _BATCH_PAYLOADS = 24
 # A lease and its request are two events.
 _EVENTS_OF_ONE_CALL = 2
