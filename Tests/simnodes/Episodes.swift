@@ -41,6 +41,7 @@ final class Episodes {
     case 0...1 where !world.isPair: world.random.oneIn(4) ? rebootedFollower() : singleFault()
     case 2 where !world.isPair: world.random.oneIn(3) ? lostTarget() : lostDisk()
     case 3...4 where world.isSynced: blackout()
+    case 5 where !world.isPair: deposedOwner()
     case 9 where !world.isPair: PlannedStops(world: world).runOne()
     case 10...11: Restores(self, in: world).runOne()
     case 13...14 where !world.isPair: Snapshots(episodes: self, world: world).runOne()
@@ -105,6 +106,30 @@ final class Episodes {
       { self.strike(.kill, pair[1], for: .seconds(4)) },
       { self.expectAnswer(in: channel, at: owner, after: "the reboot of \(pair[0].name)") },
     ])
+  }
+
+  /// A voter has not heard the outcome of an election when the old owner reaches it again. Only its promise keeps the two from
+  /// forming a quorum.
+  private func deposedOwner() {
+    world.awaitCalm()
+    let channel = world.random.pick(world.channels)
+    let owner = world.owner(of: channel.slot)
+    let voter = world.followers(of: channel.slot)[1]
+    let rest = world.nodes.filter { $0 !== owner && $0 !== voter }.map(\.number)
+    func links(_ node: SimulatedNode, _ machines: [Int32]) -> [(Int32, Int32)] {
+      machines.flatMap { [(node.number, $0), ($0, node.number)] }
+    }
+    let lasting = links(owner, rest + [etcdMachine]) + links(voter, [etcdMachine])
+    announce("isolate \(owner.name), which reaches only \(voter.name) after the election")
+    cut(lasting + links(owner, [voter.number]), true)
+    poll(Self.failoverLimit, every: Interval(nanoseconds: 200_000)) {
+      world.newestMap.owner(of: channel.slot) != owner.id
+    }
+    cut(links(voter, rest), true)
+    cut(links(owner, [voter.number]), false)
+    _ = Publisher(channel, in: world).publishOnce(at: owner, within: .seconds(3))
+    cut(lasting + links(voter, rest), false)
+    world.awaitCalm()
   }
 
   /// Times the first answer after a fault that strikes at this moment.
