@@ -250,10 +250,20 @@ def credentials(report: Report) -> None:
     report.check("a pasted credential is not repeated", pasted.returncode and line[:40].encode() not in pasted.stderr)
 
 
+def exiting(report):
+    """The agent's thread may outlive `main`, and crashes if libcrypto is torn down under it."""
+    probe = b"""#include <openssl/crypto.h>
+    __attribute__((destructor)) static void probe(void) { fprintf(stderr, "usable=%d", OPENSSL_init_crypto(0, 0)); }"""
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", "probe.so", "-xc", "-", "-lcrypto"], input=probe, check=True)
+    done = shell("LD_PRELOAD=./probe.so posthouse skill submit absent hello --wait 1s")
+    report.check("libcrypto stays usable during exit", b"usable=1" in done.stderr, done.stderr)
+
+
 def main() -> int:
     a = use_package(__doc__)
     report = Report("posthouse skill")
-    parts = {one.__name__: one for one in (manual, catalogue, payloads, failures, cancellation, draining, credentials)}
+    steps = (manual, catalogue, payloads, failures, cancellation, draining, credentials, exiting)
+    parts = {one.__name__: one for one in steps}
     for name in list(os.environ):
         if name.startswith(("POSTHOUSE_", "XDG_")) and name != "POSTHOUSE_AGENT_LIBRARY":
             del os.environ[name]
