@@ -14,13 +14,27 @@ struct ReplicaReports {
   static func serve(on host: SlotHost) {
     let reports = ReplicaReports(host: host)
     host.cluster.serve(ClusterService.copies) { request, asker, reply throws(Fault) in
-      try reports.vote(request, of: asker, reply)
+      try reports.voteAfterWrites(request, of: asker, reply)
     }
     host.cluster.serve(ClusterService.reviewed) { request, owner, reply throws(Fault) in
       try reports.accept(request, from: owner, reply)
     }
     host.cluster.serve(ClusterService.yield) { request, owner, reply throws(Fault) in
       try reports.commit(request, of: owner, reply)
+    }
+  }
+
+  /// The last changes of an owner's former run may still be on their way to this disk. The owner keeps an answer, so one without
+  /// them would have them set aside if the other follower is lost before the election ends.
+  private func voteAfterWrites(
+    _ request: ClusterCopiesRequest, of asker: NodeID,
+    _ reply: @escaping ClusterCalls.Answer<ClusterCopiesResponse>
+  ) throws(Fault) {
+    guard request.recovers, host.follower.read({ $0.isBusy(with: asker) }) else {
+      return try vote(request, of: asker, reply)
+    }
+    host.follower.whenIdle(with: asker) {
+      do throws(Fault) { try vote(request, of: asker, reply) } catch { reply(.failure(error)) }
     }
   }
 
