@@ -12,6 +12,12 @@ extension EtcdHost {
     (metadata.keeper?.head ?? 0) >= compactedAt + 2 * Limits.etcdRetainedRevisions
   }
 
+  /// Votes move to other regions only once every node is upgraded. Nodes of 0.2.0 make linearizable reads all the time, and for each
+  /// one etcd's leader sends a new learner its first megabyte again. A far learner then needs minutes to catch up.
+  var nextStep: EtcdRoster.Step? {
+    maps.newest.clusterVersion >= .lanes ? etcdRoster.next : etcdRoster.nextRepair
+  }
+
   /// Compacts, then publishes the member list or takes the roster's next step.
   func tend() {
     guard roster.host == local.own, isFit, outage == nil, !isTending, !local.status.isSealed,
@@ -30,13 +36,13 @@ extension EtcdHost {
         let members = listed.values.sorted { $0.nonce < $1.nonce }
         if members != record.members { return publish(members, after: record, keeper) }
         let hasLearner = members.contains { !$0.votes }
-        if etcdRoster.next == nil, !hasLearner { return endRound() }
+        if nextStep == nil, !hasLearner { return endRound() }
         // Steps are taken on fresh reports only.
         let asked = roster.linked.keys.filter { id in
           members.contains { $0.node == id.value } || (!hasLearner && reports[id] != nil)
         }
         ask(asked) { [self] in
-          guard self.record == record, roster.host == local.own, let step = etcdRoster.next
+          guard self.record == record, roster.host == local.own, let step = nextStep
           else {
             return endRound(again: hasLearner)
           }

@@ -273,7 +273,7 @@ package final class EtcdHost: @unchecked Sendable {
     lease?.tick(
       isCandidate: isFit && outage == nil, readsLocally: isLocal && local.news.hasFarPeers)
     if isLocal { glance() } else { refresh() }
-    let isResting = isLocal && !isMemberDue && !isCompactionDue && etcdRoster.next == nil
+    let isResting = isLocal && !isMemberDue && !isCompactionDue && nextStep == nil
     if !isResting || local.status.seconds % Self.restingTendSeconds == 0 { tend() }
   }
 
