@@ -12,8 +12,8 @@ extension EtcdHost {
     (metadata.keeper?.head ?? 0) >= compactedAt + 2 * Limits.etcdRetainedRevisions
   }
 
-  /// Votes move to other regions only once every node is upgraded. Nodes of 0.2.0 make linearizable reads all the time, and for each
-  /// one etcd's leader sends a new learner its first megabyte again. A far learner then needs minutes to catch up.
+  /// Votes move to other regions only once every node is upgraded. Nodes of 0.2.0 make linearizable reads all the time, and for
+  /// each one etcd's leader sends a new learner its first megabyte again. A far learner then needs minutes to catch up.
   var nextStep: EtcdRoster.Step? {
     maps.newest.clusterVersion >= .lanes ? etcdRoster.next : etcdRoster.nextRepair
   }
