@@ -41,7 +41,7 @@ final class Committer: @unchecked Sendable {
     let onStall: @Sendable () -> Void
   }
 
-  /// What the commit thread does next.
+  /// The next step of the commit thread.
   private enum Step {
     case commit(seals: [() -> Void])
     /// Waits for the end of the inline commit with this number.
