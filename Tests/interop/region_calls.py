@@ -42,6 +42,20 @@ async def check_locality(r, lab, keys):
         r.check(f"95 % of the calls from {region} stay there", chosen[region] >= 0.95 * chosen.total(), dict(chosen))
 
 
+async def knows_distance(node, region):
+    """Whether the node has pinged the region, and no ping was faster than the network allows."""
+    peers = [peer for peer in await node.ask("node", "ls") if peer["region"] == region and peer["rtt_least_ns"]]
+    return min((peer["rtt_least_ns"] for peer in peers), default=0) >= round_trip_ms(node.region, region) * 1e6
+
+
+async def check_distances(r, lab):
+    deadline = now() + 180
+    unknown = list(itertools.product(lab.nodes_in("eu"), ("us", "ap")))
+    while (unknown := [pair for pair in unknown if not await knows_distance(*pair)]) and now() < deadline:
+        await asyncio.sleep(1)
+    r.check("the nodes of eu know how far each region is", not unknown, [(node.name, to) for node, to in unknown])
+
+
 async def check_spill_over(r, lab):
     key = await lab.tenant("spill")
     (lab.home / "victim").mkdir()
@@ -73,6 +87,7 @@ async def check_all(r, lab):
         await asyncio.gather(*(site.run(timing.serve, key, names(region, f"stream-{region}", "any")) for key in keys))
     await check_round_trips(r, lab, keys)
     await check_locality(r, lab, keys)
+    await check_distances(r, lab)
     await check_spill_over(r, lab)
 
 
@@ -80,7 +95,7 @@ def main():
     a, r = arguments(__doc__), Report("region-calls")
     if reason := region_lab.obstacle():
         return r.skip(f"NOT RUN: {reason}")
-    region_lab.run(functools.partial(check_all, r), a.bin)
+    region_lab.run(functools.partial(check_all, r), a.bin, delays_from_start=True)
     return r.finish()
 
 
