@@ -280,7 +280,7 @@ ALONE = {"tutorials-later", "region-calls", "region-outages", "region-upgrade",
 
 # Several nodes under load: one of these at a time.
 HEAVY = {"catalogue-nodes", "skill-lanes",
-         "skill-lane-workers", "successors", "cluster-version",
+         "skill-lane-workers",
          "mcp-cluster", "call-causes", "call-causes-cluster",
          "skill-rollout", "skill-storm", "queue-failover", "queue-restart", "helm-chart", "helm-starts", "helm-changes",
          "helm-values", "helm-backups", "helm-worker", "helm-regions",
@@ -289,9 +289,9 @@ HEAVY = {"catalogue-nodes", "skill-lanes",
          "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions",
          "console-skills", "console-many",
          "agent-regions",
-         "failover", "python-bounds", "tenant-flood", "switchover", "cluster-restore", "peer-clusters",
+         "failover", "python-bounds", "tenant-flood", "switchover", "peer-clusters",
          "catalogue-storm", "shell-cluster", "region-layout", "region-versions", "lane-loss", "lane-versions",
-         "assistant-peer", "assistant-nodes", "peer-catalogue", "peer-versions", "restored-calls", "revocations"}
+         "assistant-peer", "assistant-nodes"}
 
 # The tests of --http3. docs/internals/quic.md says why others are not among them.
 OVER_HTTP3 = {"health", "skytale", "python", "python-calls", "agent-failover", "mls-talk", "mls-steps", "mls-race",
