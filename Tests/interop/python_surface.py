@@ -4,6 +4,7 @@
 import ast
 import importlib
 import inspect
+import json
 import os
 import pathlib
 import pydoc
@@ -19,7 +20,7 @@ from kit.package import SOON, code_of, raised, run_cases, use_package
 ARGUMENTS = use_package(__doc__)
 
 import posthouse  # noqa: E402
-from kit.serving import refusing_url  # noqa: E402
+from kit.serving import echo, refusing_url, serving  # noqa: E402
 from posthouse import Agent, BlockingAgent, SkytaleClient  # noqa: E402
 
 LAYERS = {"SkytaleChannelManager", "SkytaleClient", "Offer"}
@@ -161,6 +162,48 @@ def greenlets(case):
     case.check("an agent says why it cannot run under gevent", all("gevent" in str(one) for one in errors), errors)
 
 
+# A thread's import of the module argv[1] pauses once it has defined argv[2]. The main thread then makes a call.
+HALF_IMPORTED = """
+import importlib, json, sys, threading, time
+from posthouse import BlockingAgent
+
+name, paused = sys.argv[1], threading.Event()
+assert name not in sys.modules
+
+def pause(frame, event, argument):
+    if frame.f_globals.get("__name__") != name or frame.f_code.co_name != "<module>":
+        return None
+    if sys.argv[2] in frame.f_globals and not paused.is_set():
+        paused.set()
+        time.sleep(1)
+    return pause
+
+def load():
+    sys.settrace(pause)
+    importlib.import_module(name)
+
+if parent := name.rpartition(".")[0]:
+    importlib.import_module(parent)
+threading.Thread(target=load).start()
+assert paused.wait(30)
+with BlockingAgent(**json.loads(sys.argv[3])) as agent:
+    print(agent.call(sys.argv[4], "answered"))
+"""
+
+
+def concurrent_imports(case):
+    serving(case, echo)
+    for module, defined in [
+        ("opentelemetry.trace", "get_current_span"),
+        ("opentelemetry.trace.propagation.tracecontext", "__name__"),
+        ("multiprocessing", "__name__"),
+    ]:
+        settings = json.dumps(case.relay.settings("importer"), default=str)
+        words = [sys.executable, "-c", HALF_IMPORTED, module, defined, settings, case.name]
+        done = subprocess.run(words, capture_output=True, text=True, timeout=60)
+        case.check(f"a call works while a thread imports {module}", done.stdout == "answered\n", done.stderr[-300:])
+
+
 if __name__ == "__main__":
-    cases = [documented_names, imports, error_texts, docstrings, variables, greenlets]
+    cases = [documented_names, imports, error_texts, docstrings, variables, greenlets, concurrent_imports]
     sys.exit(run_cases("python-surface", ARGUMENTS, cases))

@@ -14,6 +14,7 @@ from types import FrameType
 
 from . import _arguments, _async_wait, _consumers, _library
 from ._inbox import Inbox
+from ._optional import imported
 from ._outbox import Outbox
 from ._requests import ChannelRequests, Request
 from .errors import PosthouseError
@@ -179,7 +180,7 @@ def watch_worker_exit() -> None:
     """A worker of ``multiprocessing`` catches its target's exception, and after a fork may run no ``atexit`` handler.
     Its finalizers run in either case; in Python 3.11, while that exception is still under way."""
     global _finalized_process, _worker_frame
-    multiprocessing = sys.modules.get("multiprocessing")
+    multiprocessing = imported("multiprocessing")
     if multiprocessing is None or multiprocessing.parent_process() is None or _finalized_process == os.getpid():
         return
     from multiprocessing.util import Finalize

@@ -7,13 +7,13 @@ import functools
 import json
 import os
 import pathlib
-import sys
 import threading
 import time
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from ._frames import VERSION
+from ._optional import imported
 from .errors import PosthouseError, make_error
 
 # Seconds of one wait in the library: for the main thread, which runs signal handlers between turns, and for others.
@@ -112,8 +112,8 @@ def check_fork() -> None:
 
 def check_threads() -> None:
     """Raises if threads are greenlets: the first wait in the library would then stop the whole program."""
-    gevent = sys.modules.get("gevent.monkey")
-    eventlet = sys.modules.get("eventlet.patcher")
+    gevent = imported("gevent.monkey")
+    eventlet = imported("eventlet.patcher")
     if gevent and gevent.is_module_patched("threading"):
         patcher = "gevent"
     elif eventlet and eventlet.is_monkey_patched("thread"):

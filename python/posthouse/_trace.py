@@ -3,23 +3,23 @@
 from __future__ import annotations
 
 import contextlib
-import sys
+import importlib
 from collections.abc import Iterator
 from typing import Any
+
+from ._optional import imported
 
 _NO_SPAN = contextlib.nullcontext(("", ""))
 
 
 def _library() -> Any:  # noqa: ANN401 - an optional module
     """``opentelemetry.trace``; None if the program has not imported it."""
-    trace = sys.modules.get("opentelemetry.trace")
+    trace = imported("opentelemetry.trace")
     return trace if hasattr(trace, "get_current_span") else None
 
 
 def _propagator() -> Any:  # noqa: ANN401
-    name = "opentelemetry.trace.propagation.tracecontext"
-    module = sys.modules.get(name) or __import__(name, fromlist=["_"])
-    return module.TraceContextTextMapPropagator()
+    return importlib.import_module("opentelemetry.trace.propagation.tracecontext").TraceContextTextMapPropagator()
 
 
 def _start(trace: Any, skill: str, kind: str, parent: object = None) -> Any:  # noqa: ANN401
