@@ -54,7 +54,11 @@ async def strike(r, lab, kind, region):
 
 async def check_outage(r, lab, kind, region):
     fault = f"{kind} {region}"
+    earlier = len(lab.etcd_log.elections())
     began, ended = await strike(r, lab, kind, region)
+    # No slot fails over while etcd has no leader, so these lines may explain a long pause.
+    for line in lab.etcd_log.elections()[earlier:]:
+        print(f"     {fault}: etcd: {line}")
     stuck = await workload.stuck_probes(lab, 90)
     r.check(f"{fault}: everything works after the region's return", not stuck, stuck or f"{now() - ended:.0f} s")
     await lab.settle(240)
