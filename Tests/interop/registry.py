@@ -18,7 +18,7 @@ from kit.registry_client import C, Client, certificates, failure, fed, fed_grpc,
 
 
 def one_relay(a, report: Report) -> None:
-    extra = ["--registry", "127.0.0.1:0", "--set", "registry.ttl=3s", "--set", "registry.capacity=1300"]
+    extra = ["--registry", "127.0.0.1:0", "--set", "registry.ttl=3s"]
     with Node(a.bin, keep=a.keep, extra=extra) as node:
         me = Client(node.registry)
         for what, call, code, text in [
@@ -70,6 +70,12 @@ def one_relay(a, report: Report) -> None:
         report.check("heartbeats keep an agent", me.peers("echo") == {"12D3KooW-b"})
         gone = poll(5, lambda: not me.agents("echo"))
         report.check("no heartbeat: gone after the TTL", gone)
+
+
+def many_agents(a, report: Report) -> None:
+    extra = ["--registry", "127.0.0.1:0", "--set", "registry.ttl=120s", "--set", "registry.capacity=1300"]
+    with Node(a.bin, keep=a.keep, extra=extra) as node:
+        me = Client(node.registry)
         for i in range(1200):
             me.register(f"n{i}", "many")
         report.check("limits are upstream's", [len(me.agents("many", n)) for n in (0, -1, 7, 5000)]
@@ -458,7 +464,7 @@ def hanging_peer(a, report: Report) -> None:
 def main() -> int:
     a = arguments(__doc__, only="")
     report = Report("registry")
-    for part in (one_relay, restarts, proofs, two_relays, three_relays, upstream_relay, hanging_peer):
+    for part in (one_relay, many_agents, restarts, proofs, two_relays, three_relays, upstream_relay, hanging_peer):
         if not a.only or part.__name__ in a.only.split(","):
             part(a, report)
     return report.finish()
