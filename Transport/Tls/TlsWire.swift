@@ -1,5 +1,6 @@
 internal import Base
 internal import CLibssl
+internal import Glibc
 internal import Loop
 
 /// TLS over one socket. OpenSSL reads and writes the descriptor itself; its buffers are released when
@@ -75,7 +76,23 @@ class TlsWire: Wire {
     return bytes.contains(0) ? nil : String(validating: bytes, as: UTF8.self)
   }
 
+  /// True on a server whose client has hung up before the server's first byte. Such a handshake cannot complete.
+  private var isAbandoned: Bool {
+    guard SSL_is_server(ssl) == 1, BIO_number_written(SSL_get_wbio(ssl)) == 0 else { return false }
+    // POLLRDHUP, which Swift does not import. Resets and errors are reported unasked (poll(2)).
+    let peerHasClosed: Int16 = 0x2000
+    var socket = pollfd(fd: SSL_get_fd(ssl), events: peerHasClosed, revents: 0)
+    return poll(&socket, 1, 0) > 0
+  }
+
   override func handshake() -> Step {
+    // The clients of a slow server time out and connect again. Signing for the connections that they have left would slow the
+    // server further, until it does nothing else.
+    if isAbandoned {
+      failed = true
+      cause = .tlsFailed
+      return .failed(explain(nil, inHandshake: true))
+    }
     ERR_clear_error()
     let result = SSL_do_handshake(ssl)
     cause = result == 1 ? nil : .tlsFailed

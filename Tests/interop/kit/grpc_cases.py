@@ -1,6 +1,7 @@
 """The cases that grpc_interop.py runs over HTTP/2 and grpc_http3.py over HTTP/3, and the peer that they call."""
 
 import os
+import select
 import socket
 import ssl
 import struct
@@ -561,6 +562,8 @@ def garbage_on_every_listener(w):
             with socket.create_connection(("127.0.0.1", port), timeout=15) as s:
                 try:
                     s.sendall(data)
+                    # A TLS listener does not read the bytes of a client that has already hung up.
+                    select.select([s], [], [], 0.2)
                     s.shutdown(socket.SHUT_WR)
                     while s.recv(65536):
                         pass
