@@ -174,6 +174,11 @@ extension QueueEngine {
     while let (call, worker) = scheduler.next(
       in: table, at: now, hasCredit: { [clients] in clients[$0]!.credit > 0 })
     {
+      // Timers fire only with a tick, and a worker can reach a queue that has just been loaded before its first one.
+      if call.row.untilUnixMs <= call.time(now) {
+        expire(call, at: now)
+        continue
+      }
       if let caller = unfencedCaller(of: call, lease: worker.leaseMilliseconds, at: now) {
         park(call, of: caller, at: now)
         continue

@@ -328,7 +328,7 @@ public struct QueueEngine {
     history.expire(at: now)
   }
 
-  private mutating func expire(_ call: Call, at now: Now) {
+  mutating func expire(_ call: Call, at now: Now) {
     if call.row.untilUnixMs <= call.time(now) {
       if call.row.state.isOpen {
         return fail(call, "deadline_exceeded", status(of: call, at: now).reason, at: now)

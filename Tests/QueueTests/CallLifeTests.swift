@@ -58,6 +58,20 @@ struct CallLifeTests {
     #expect(rig.status(1).reason.hasPrefix("attempt 1 has ended"))
   }
 
+  @Test(
+    "is not leased past its deadline to a worker that comes before the next tick",
+    arguments: [false, true])
+  func overdue(isReloaded: Bool) throws {
+    var rig = Rig(slots: 0)
+    rig.submit(1, seconds: 2)
+    rig.submit(2)
+    rig.now = Now(monotonic: rig.now.monotonic + .seconds(2), wall: rig.now.wall + .seconds(2))
+    if isReloaded { try rig.failOver() }
+    rig.addWorker(3)
+    #expect(rig.order == [2])
+    #expect(rig.status(1).code == "deadline_exceeded")
+  }
+
   @Test("keeps its deadline when the wall clock steps", arguments: [Int64(60), -60])
   func clockStep(minutes: Int64) throws {
     var rig = Rig(slots: 0)
