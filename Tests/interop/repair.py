@@ -39,6 +39,7 @@ class Trial:
         self.said = {name: [self.dice.randbytes(2_000) for _ in range(MESSAGES)] for name in self.channels.values()}
         self.wrong: list[str] = []
         self.refused: list[str] = []
+        self.last_reads: dict[str, str] = {}
         self.flips = 0
 
     def data(self, node: str = VICTIM) -> pathlib.Path:
@@ -66,7 +67,14 @@ class Trial:
     def expect(self, what: str, condition: Callable[[], object]) -> None:
         met = poll(PATIENCE, condition, 0.2)
         if not self.r.check(what, met, "" if met else f"{self.refused[-1:]} {self.check_text()}"):
+            self.explain()
             raise TimeoutError(what)
+
+    def explain(self) -> None:
+        for channel, outcome in self.last_reads.items():
+            print(f"     the last read of {channel}: {outcome}; {self.c.json('n1', 'ring', 'owner', channel)}")
+        for node in NODES:
+            print(*(self.data(node).parent / "log").read_text().splitlines()[-20:], sep="\n")
 
     def is_read(self, channel: str) -> bool:
         got: list[bytes] = []
@@ -74,7 +82,9 @@ class Trial:
         try:
             for message in read_channel(self.c.nodes[VICTIM]["grpc"], None, channel, timeout=30):
                 got.append(message.payload)
+            self.last_reads[channel] = f"{len(got)} messages"
         except grpc.RpcError as error:
+            self.last_reads[channel] = f"{len(got)} messages, then {error.code().name}: {error.details()}"
             expected = expected[: len(got)]
             if error.code() == grpc.StatusCode.DATA_LOSS:
                 self.refused.append(error.details())
