@@ -106,9 +106,14 @@ class Fleet:
         ]
 
     def name_of(self, owner: str, prefix: str) -> str:
-        """Draws a channel or tenant that belongs to a node."""
+        """Draws a channel or tenant that belongs to a node, and is not on its way to another one."""
+
+        def stays(name: str) -> bool:
+            slot = self.json(owner, "ring", "owner", name)
+            return slot["owner"] == owner and not slot["moving_to"]
+
         names = (prefix + uuid.uuid4().hex[:8] for _ in range(200))
-        return next(name for name in names if self.json(owner, "ring", "owner", name)["owner"] == owner)
+        return next(filter(stays, names))
 
     def expect(self, claim: str, condition: Callable[[], object], seconds: float = 60) -> None:
         """Polls for a condition; later steps depend on it, so a failure ends the test."""
@@ -128,10 +133,15 @@ class Fleet:
         )
 
     def form(self) -> None:
-        """Starts n1 to n3, and waits for their etcd."""
+        """Starts n1 to n3, and waits for their etcd and for the moves of slots."""
         for name in ("n1", "n2", "n3"):
             self.add(name)
         self.expect("the third node's join gives etcd three voters", lambda: self.votes("n1", "n2", "n3"))
+        self.expect("the joins have moved all slots", self.is_balanced, 120)
+
+    def is_balanced(self) -> bool:
+        rings = (self.json(name, "ring", "show", "--here") for name in self.running())
+        return all(ring and ring["moving"] == 0 for ring in rings)
 
     def leader(self) -> str:
         def leads(name: str) -> bool:
