@@ -33,15 +33,11 @@ class Trial:
     def agent(self, name: str) -> Agent:
         return Agent(name, f"http://{self.node.http}", self.key, data_dir=f"{self.home}/{name}")
 
-    def ballast_mib(self) -> int:
-        """Returns the size of a file that would bring the volume below its minimum of free space."""
-        return int(free_mib(self.mount)) - (MIN_FREE_MIB - 16)
-
-    async def fill(self, mib: int) -> None:
+    async def leave_free(self, mib: int) -> None:
         """Takes the volume's space with another file."""
         ballast = pathlib.Path(self.mount, "ballast")
         with ballast.open("ab") as file:
-            os.posix_fallocate(file.fileno(), ballast.stat().st_size, max(mib << 20, 1))
+            os.posix_fallocate(file.fileno(), ballast.stat().st_size, max(int(free_mib(self.mount)) - mib << 20, 1))
         # The node looks at its volume once a second.
         await asyncio.sleep(1.5)
 
@@ -83,7 +79,7 @@ class Trial:
 
         keys, code = await self.submit("backlog", 400)
         check("a backlog fills the volume until a call is refused", code == "disk_full", (len(keys), code))
-        await self.fill(self.ballast_mib())
+        await self.leave_free(MIN_FREE_MIB - 16)
         status, answer = self.node.call("POST", "/v1/tokens", {}, self.key)
         check("an agent can sign in on the full volume", status == 200, (status, answer.get("code")))
         self.node.kill9()
@@ -95,17 +91,15 @@ class Trial:
         await self.expect_space("its space comes back")
 
         await self.submit("purged", 100)
-        await self.fill(self.ballast_mib())
+        await self.leave_free(MIN_FREE_MIB - 16)
         purge = self.node.posthouse("queue", "purge", "acme/digest", "--waiting", "--yes", check=False)
         check("a backlog is purged on the full volume", purge.returncode == 0, purge.stderr)
         await self.expect_space("the space of purged calls comes back")
 
         keys, _ = await self.submit("finished", 100)
-        # Measured while the calls are stored: if the node frees their space early, the ballast must not take it.
-        ballast = self.ballast_mib()
         await self.work(keys)
         await asyncio.sleep(3)
-        await self.fill(ballast)
+        await self.leave_free(MIN_FREE_MIB - 16)
         await self.expect_space("the space of calls that finished before the volume was full comes back")
 
 
