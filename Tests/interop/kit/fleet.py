@@ -16,6 +16,7 @@ import uuid
 from collections.abc import Callable
 from typing import Any
 
+from kit.cluster import settled
 from kit.node import ROOT, Node, Publisher, Report, poll, read_channel
 
 THREE = ("n1", "n2", "n3")
@@ -137,11 +138,7 @@ class Fleet:
         for name in ("n1", "n2", "n3"):
             self.add(name)
         self.expect("the third node's join gives etcd three voters", lambda: self.votes("n1", "n2", "n3"))
-        self.expect("the joins have moved all slots", self.is_balanced, 120)
-
-    def is_balanced(self) -> bool:
-        rings = (self.json(name, "ring", "show", "--here") for name in self.running())
-        return all(ring and ring["moving"] == 0 for ring in rings)
+        self.expect("the joins have moved all slots", lambda: settled(self, THREE), 120)
 
     def leader(self) -> str:
         def leads(name: str) -> bool:
