@@ -174,7 +174,7 @@ extension QueueEngine {
     while let (call, worker) = scheduler.next(
       in: table, at: now, hasCredit: { [clients] in clients[$0]!.credit > 0 })
     {
-      // Timers fire only with a tick, and a worker can reach a queue that has just been loaded before its first one.
+      // Timers fire only with a tick, and a worker can attach between the loading of a queue and the queue's first tick.
       if call.row.untilUnixMs <= call.time(now) {
         expire(call, at: now)
         continue
