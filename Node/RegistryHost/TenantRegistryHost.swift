@@ -6,6 +6,7 @@ import PeerRpc
 import Registry
 import RegistryMessages
 import Token
+import TrustMessages
 
 /// The host of tenants' registrations: who calls, their rows, and their gossip with the cluster's nodes and nobody else. On the
 /// registry's loop.
@@ -34,7 +35,7 @@ final class TenantRegistryHost: @unchecked Sendable {
   ) {
     guard let token else { return done(.success(nil)) }
     // Heartbeats count as polls: many agents may share a key.
-    let request = TokenRequest(.bearer(token, peer: source), .prove(polling: true))
+    let request = TokenRequest(.bearer(token, peer: source), .trust(.proveTerms(true)))
     let back = LoopBound(done, on: host.loop)
     let isOpen = host.node.settings.auth == .open
     host.tokenHost.submit(request, from: host.loop) { result in
@@ -43,7 +44,10 @@ final class TenantRegistryHost: @unchecked Sendable {
         back.value(
           .failure(Fault(.forbidden, "an agent of another cluster uses the registry of its own")))
       case .success(.proven(let caller)) where caller.scopes.contains(.channels):
-        back.value(.success(Registrant(org: caller.principal.org, agent: caller.binding?.agent)))
+        let registrant = Registrant(
+          org: caller.principal.org, agent: caller.binding?.agent,
+          recreated: caller.terms?.recreated)
+        back.value(.success(registrant))
       case .success: back.value(.failure(Fault(.forbidden, "the token lacks the scope `channels`")))
       case .failure(let fault):
         back.value(isOpen && fault.code == .unauthorized ? .success(nil) : .failure(fault))

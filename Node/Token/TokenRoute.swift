@@ -166,14 +166,14 @@ public struct ProvenCaller: Hashable, Sendable {
   public var isOverQuota: Bool
   /// nil: its key is not bound to an agent.
   public var binding: KeyBinding?
-  /// Only where the action's `proof` asks for them; nil also when an older node has proved the caller.
+  /// Only in the answer to `proveTerms`; nil also when an older node has proved the caller.
   public var terms: CallerTerms?
 }
 
-/// The limits of what a caller's credential creates in the accounts of peers.
+/// The limits of what a caller's credential creates in the accounts of peers, and owns in the registry.
 public struct CallerTerms: Hashable, Sendable {
   /// When the presented key or token expires.
   var expires: Instant?
   /// When its tenant was created, if an earlier one had the name.
-  var recreated: Instant?
+  public var recreated: Instant?
 }

@@ -10,6 +10,8 @@ public struct Discovery: Equatable, Sendable {
   public var limit: Int
   /// Agents of other relays, too, behind the local ones.
   public var includesOthers: Bool
+  /// Records with an earlier `registeredAt` do not match; nil: the time does not matter.
+  var registeredSince: Int64?
 
   public init(skill: String, tags: [Skill.Tag] = [], limit: Int = 0, includesOthers: Bool = true) {
     self.skill = skill
@@ -89,13 +91,13 @@ extension Registry {
     var other = Int(lists[list].otherCursor)
     var scanned = 0
     Self.turn(lists[list].local, &local, wanted.bound, &found, &scanned) { number in
-      !isExpired(number, now) && (isExact || matches(number, wanted))
+      !isExpired(number, now) && isRecent(number, wanted) && (isExact || matches(number, wanted))
     }
     if wanted.includesOthers, found.count < wanted.bound, !lists[list].others.isEmpty {
       let shown = lists[list].others.filter { isShown($0.number) }.map(\.members)
       Self.turn(shown, &other, wanted.bound, &found, &scanned) { number in
         // Entries whose home is this relay are adopted ones here, and may have expired.
-        (entries[number].home > 0 || !isExpired(number, now))
+        (entries[number].home > 0 || !isExpired(number, now)) && isRecent(number, wanted)
           && (isExact || matches(number, wanted))
       }
     }
@@ -120,6 +122,11 @@ extension Registry {
       }
     }
     return best
+  }
+
+  @inline(__always) private func isRecent(_ number: UInt32, _ wanted: Discovery) -> Bool {
+    guard let since = wanted.registeredSince else { return true }
+    return entries[number].registeredAt >= since
   }
 
   private func matches(_ number: UInt32, _ wanted: Discovery) -> Bool {

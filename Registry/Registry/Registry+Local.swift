@@ -4,8 +4,10 @@ public import Base
 extension Registry {
   /// Replaces everything known of an agent by its new registration. `proved`: with a signature under its key. Returns until
   /// when (wall clock) it is kept. `address`: the client's, without port.
+  /// `registeredAt`: the time of a new record; nil: the present.
   public mutating func receiveRegister(
-    _ registration: Registration, proved: Bool = false, from address: String = "", at now: Now
+    _ registration: Registration, proved: Bool = false, from address: String = "",
+    registeredAt: Int64? = nil, at now: Now
   ) throws(Fault) -> Instant {
     try registration.check()
     let existing = find(registration.peerID)
@@ -23,8 +25,8 @@ extension Registry {
       let client = Footprint.client(address)
       try requireSpace(for: registration, over: existing, client: client)
       issue(
-        body, nextStamp(over: existing, at: now), over: existing, isProved: proved, client: client,
-        at: now)
+        body, nextStamp(over: existing, at: now), over: existing, isProved: proved,
+        registeredAt: registeredAt, client: client, at: now)
     }
     counts.registered += 1
     return now.wall + settings.ttl
@@ -47,9 +49,11 @@ extension Registry {
     return now.wall + settings.ttl
   }
 
-  /// Takes skills away, all of them when none is named. A missing skill or agent is no error.
+  /// Takes skills away, all of them when none is named. A missing skill or agent is no error. `registeredAt`: the time of the
+  /// record with the remaining skills; nil: the present.
   public mutating func receiveUnregister(
-    _ peerID: String, skills: [String], proved: Bool = false, at now: Now
+    _ peerID: String, skills: [String], proved: Bool = false, registeredAt: Int64? = nil,
+    at now: Now
   ) throws(Fault) {
     if peerID.isEmpty { throw Fault(.badRequest, "peer_id is required") }
     guard let number = find(peerID), !entries[number].isTombstone else { return }
@@ -72,7 +76,8 @@ extension Registry {
       let wasLocal = isOwnLive(number)
       issue(
         registration.encoded(), nextStamp(over: number, at: now), over: number,
-        isProved: entries[number].flags.contains(.proved), source: entries[number].source, at: now)
+        isProved: entries[number].flags.contains(.proved), source: entries[number].source,
+        registeredAt: registeredAt, at: now)
       // Taking a skill away is no sign of life.
       if wasLocal {
         alive.remove(number, &entries)

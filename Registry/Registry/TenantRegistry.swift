@@ -6,11 +6,17 @@ public struct Registrant: Sendable {
   public var org: String
   /// The only `agent_name` that it may speak for; nil: any.
   public var agent: String?
+  /// When the tenant was created (wall clock), if a deleted tenant had the same name.
+  public var recreated: Instant?
 
-  public init(org: String, agent: String? = nil) {
+  public init(org: String, agent: String? = nil, recreated: Instant? = nil) {
     self.org = org
     self.agent = agent
+    self.recreated = recreated
   }
+
+  /// The earliest `registeredAt` of the tenant's own records. Older records under its name are the deleted tenant's.
+  fileprivate var ownsSince: Int64 { recreated?.nanoseconds ?? .min }
 }
 
 /// The registrations that belong to tenants, and the guard in front of the open registry.
@@ -30,6 +36,7 @@ public struct TenantRegistry: Sendable {
     var org: String
     var isPrivate: Bool
     var isProved: Bool
+    var registeredAt: Int64
     var registration: Registration
   }
 
@@ -47,6 +54,7 @@ public struct TenantRegistry: Sendable {
     from address: String, open: inout Registry, at now: Now
   ) throws(Fault) -> Instant {
     let peerID = registration.peerID
+    try endIfOrphaned(peerID, for: caller, proved: proved, open: &open, at: now)
     let before = try claim(peerID, usableBy: caller, proved: proved, at: now)
     guard let caller else {
       if isPrivate {
@@ -63,7 +71,10 @@ public struct TenantRegistry: Sendable {
     }
     try open.guardProof(open.find(peerID), peerID, proved)
     let owned = Self.tagged(registration, owner: caller.org + (isPrivate ? "" : Self.publicSuffix))
-    let until = try registry.receiveRegister(owned, proved: proved, from: address, at: now)
+    // This node's clock may be behind the clock of the node that has created the tenant.
+    let registeredAt = max(now.wall.nanoseconds, caller.ownsSince)
+    let until = try registry.receiveRegister(
+      owned, proved: proved, from: address, registeredAt: registeredAt, at: now)
     do throws(Fault) {
       if isPrivate {
         try open.receiveUnregister(peerID, skills: [], proved: proved, at: now)
@@ -82,6 +93,7 @@ public struct TenantRegistry: Sendable {
   public mutating func receiveHeartbeat(
     _ peerID: String, by caller: Registrant?, proved: Bool, open: inout Registry, at now: Now
   ) throws(Fault) -> Instant {
+    try endIfOrphaned(peerID, for: caller, proved: proved, open: &open, at: now)
     if let claim = try claim(peerID, usableBy: caller, proved: proved, at: now), owns(caller, claim)
     {
       let until = try registry.receiveHeartbeat(peerID, proved: proved, at: now)
@@ -95,7 +107,9 @@ public struct TenantRegistry: Sendable {
     at now: Now
   ) throws(Fault) {
     if let claim = try claim(peerID, usableBy: caller, proved: proved, at: now) {
-      try registry.receiveUnregister(peerID, skills: skills, proved: proved, at: now)
+      // The remaining skills keep their time, because the time says which tenant of this name owns them.
+      try registry.receiveUnregister(
+        peerID, skills: skills, proved: proved, registeredAt: claim.registeredAt, at: now)
       if claim.isPrivate { return }
     }
     try open.receiveUnregister(peerID, skills: skills, proved: proved, at: now)
@@ -107,6 +121,7 @@ public struct TenantRegistry: Sendable {
   ) -> Bytes {
     var own = wanted
     own.tags = Skill.canonical(wanted.tags + [Skill.Tag(Self.ownerTag, caller.org)])
+    own.registeredSince = caller.recreated?.nanoseconds
     var (mine, others): ([UInt32], [UInt32]) = ([], [])
     registry.find(own, at: now, into: &mine)
     let first = registry.frame(of: mine, at: now)
@@ -144,15 +159,36 @@ public struct TenantRegistry: Sendable {
   }
 
   private func claim(_ peerID: String, at now: Now) -> Claim? {
-    guard let listing = registry.listing(of: peerID, at: now), listing.isShown,
-      let registration = try? listing.record.registration(),
+    guard let listing = registry.listing(of: peerID, at: now), listing.isShown else { return nil }
+    return Self.claim(in: listing.record)
+  }
+
+  private static func claim(in record: Record) -> Claim? {
+    guard !record.isTombstone, let registration = try? record.registration(),
       let owner = registration.skills.first?.value(of: Self.ownerTag)
     else { return nil }
     let isPrivate = !owner.hasSuffix(Self.publicSuffix)
     return Claim(
       org: isPrivate ? owner : String(owner.dropLast(Self.publicSuffix.count)),
       isPrivate: isPrivate,
-      isProved: listing.record.isProved, registration: registration)
+      isProved: record.isProved, registeredAt: record.registeredAt,
+      registration: registration)
+  }
+
+  /// Ends a registration that a deleted tenant of the caller's name has left. The caller can then use the peer id, but cannot
+  /// keep the old registration alive.
+  private mutating func endIfOrphaned(
+    _ peerID: String, for caller: Registrant?, proved: Bool, open: inout Registry, at now: Now
+  ) throws(Fault) {
+    guard let caller, caller.recreated != nil, let listing = registry.listing(of: peerID, at: now),
+      listing.record.registeredAt < caller.ownsSince,
+      let claim = Self.claim(in: listing.record), claim.org == caller.org
+    else { return }
+    try registry.receiveUnregister(peerID, skills: [], proved: proved, at: now)
+    // Once the claim has expired, the open record may be somebody else's.
+    if listing.isShown, !claim.isPrivate {
+      try open.receiveUnregister(peerID, skills: [], proved: proved, at: now)
+    }
   }
 
   /// A peer's claim, if the caller may change it: as its owner, or with the signature that the owner lacked, so that no tenant

@@ -77,6 +77,84 @@ import Testing
     #expect(!finds(other))
   }
 
+  /// Returns a tenant that takes the name of the deleted `acme`, at a node whose clock is so many seconds ahead.
+  private mutating func recreateAcme(clockAhead: Int64 = 0) -> Registrant {
+    rig.pass(1)
+    return Registrant(org: "acme", recreated: rig.now.wall + .seconds(clockAhead))
+  }
+
+  private mutating func heartbeat(by caller: Registrant) -> FaultCode? {
+    do {
+      _ = try tenants.receiveHeartbeat(
+        "peer-1", by: caller, proved: false, open: &rig.registry, at: rig.now)
+      return nil
+    } catch {
+      return error.code
+    }
+  }
+
+  private mutating func registerTwoPrivateSkills(by caller: Registrant) throws {
+    let registration = Registration(
+      peerID: "peer-1", skills: [Skill(id: "echo"), Skill(id: "spare")], name: "bob")
+    _ = try tenants.receiveRegister(
+      registration, by: caller, isPrivate: true, proved: false, from: "", open: &rig.registry,
+      at: rig.now)
+  }
+
+  private mutating func removeSpareSkill(by caller: Registrant) throws {
+    try tenants.receiveUnregister(
+      "peer-1", skills: ["spare"], by: caller, proved: false, open: &rig.registry, at: rig.now)
+  }
+
+  @Test("A later tenant of the same name does not find a private one, even after changing it")
+  mutating func notInherited() throws {
+    try registerTwoPrivateSkills(by: acme)
+    let later = recreateAcme()
+    #expect(!finds(later))
+    try removeSpareSkill(by: later)
+    #expect(!finds(later))
+  }
+
+  @Test("A later tenant of the same name cannot keep it alive", arguments: [false, true])
+  mutating func notRefreshed(isPrivate: Bool) {
+    #expect(register(by: acme, isPrivate: isPrivate) == nil)
+    let later = recreateAcme()
+    #expect(heartbeat(by: later) == .notFound)
+  }
+
+  @Test(
+    "A later tenant owns what it registers again, also at a node whose clock is behind",
+    arguments: [0, 5])
+  mutating func registeredAgain(clockAhead: Int64) throws {
+    try registerTwoPrivateSkills(by: acme)
+    let later = recreateAcme(clockAhead: clockAhead)
+    try registerTwoPrivateSkills(by: later)
+    try removeSpareSkill(by: later)
+    #expect(heartbeat(by: later) == nil)
+    #expect(finds(later))
+  }
+
+  @Test("A later tenant owns what it registers over an expired one that no tick has removed")
+  mutating func registeredOverExpired() {
+    #expect(register(by: acme, isPrivate: true) == nil)
+    rig.pass(30)
+    let later = recreateAcme()
+    #expect(register(by: later, isPrivate: true) == nil)
+    #expect(finds(later))
+  }
+
+  @Test(
+    "A later tenant's agent of another name can use the peer id, unless it is signed",
+    arguments: [false, true])
+  mutating func takenByBoundKey(isSigned: Bool) {
+    #expect(register(by: acme, proved: isSigned) == nil)
+    var later = recreateAcme()
+    let stranger = Registrant(org: "other", recreated: later.recreated)
+    #expect(register(by: stranger) == .forbidden)
+    later.agent = "eve"
+    #expect(register(by: later, name: "eve") == (isSigned ? .forbidden : nil))
+  }
+
   @Test("A tenant cannot keep a peer from the id of its own key")
   mutating func proved() {
     #expect(register(by: other, isPrivate: true) == nil)

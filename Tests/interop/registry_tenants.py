@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Registrations made with a tenant's token, at three nodes: nobody else changes them, private ones are shown to their
-tenant only and to no other relay, and both hold over a restart."""
+tenant only and to no other relay, and both hold over a restart. A tenant inherits none from a deleted namesake."""
 
 import shutil
 import sys
@@ -105,6 +105,25 @@ def check(r: Report, c: Cluster) -> None:
     )
 
 
+def check_reused_name(r: Report, c: Cluster) -> None:
+    node = Member(c, "n1")
+    first = node.token(node.json("tenant", "create", "reused")["api_key"])
+    call(c, "n1", "RegisterPrivateSkills", entry("orphan"), first)
+
+    def shown_at(token: str) -> list[str]:
+        return [name for name in EVERYONE if "orphan" in found(c, name, token)]
+
+    r.check("every node shows a tenant its private entry", poll(10, lambda: shown_at(first) == list(EVERYONE)))
+    node.posthouse("tenant", "delete", "reused", "--yes")
+    later = node.token(node.json("tenant", "create", "reused")["api_key"])
+    seen = [found(c, name, later) for name in EVERYONE]
+    r.check("a later tenant of the same name finds only the public entries", seen == [["free", "owned"]] * 3, seen)
+    answer = call(c, "n1", "Heartbeat", data(1, b"orphan"), later)
+    r.check("the later tenant cannot keep the entry alive", answer == grpc.StatusCode.NOT_FOUND, answer)
+    call(c, "n1", "RegisterPrivateSkills", entry("orphan"), later)
+    r.check("the later tenant can use the peer id", poll(10, lambda: shown_at(later) == list(EVERYONE)))
+
+
 def main() -> int:
     a = arguments(__doc__)
     r = Report("registry-tenants")
@@ -113,6 +132,7 @@ def main() -> int:
     try:
         if r.check("three nodes serve and agree", c.ready.wait(90) and poll(20, lambda: agree(c, EVERYONE)), c.lines):
             check(r, c)
+            check_reused_name(r, c)
     finally:
         c.process.terminate()
         c.process.wait(60)

@@ -31,7 +31,7 @@ extension TokenAction {
   /// at most counts twice.
   var followsFailover: Bool {
     switch self {
-    case .issueToken, .authenticate, .prove, .trust(.exchange): true
+    case .issueToken, .authenticate, .prove, .trust(.proveTerms), .trust(.exchange): true
     default: isStreamCheck
     }
   }

@@ -152,9 +152,8 @@ extension TokenAction {
   /// Whether an agent of another cluster may ask this: it joins channels, and as their admin lets others in.
   var isOpenToPeers: Bool {
     switch self {
-    case .authenticate, .prove, .getChannel, .join, .getWelcome, .awaitWelcome, .pending,
-      .awaitPending, .putWelcome,
-      .putWelcomes, .refuseJoin:
+    case .authenticate, .prove, .trust(.proveTerms), .getChannel, .join, .getWelcome, .awaitWelcome,
+      .pending, .awaitPending, .putWelcome, .putWelcomes, .refuseJoin:
       true
     default: false
     }
