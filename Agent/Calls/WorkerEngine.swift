@@ -437,7 +437,9 @@ package struct WorkerEngine {
       return giveBack(tag, .unbegun)
     }
     let waited = UInt64(clamping: (now - lease.since).nanoseconds / 1_000_000)
-    grant.milliseconds -= min(waited, grant.milliseconds)
+    // The queue fails a call whose deadline has passed, but that news may still be on its way.
+    guard waited < grant.milliseconds else { return giveBack(tag, .unbegun) }
+    grant.milliseconds -= waited
     lease.phase = .running
     events.append(.lease(grant))
     for piece in exchange(&lease.pieces, with: []) { events.append(.piece(tag, piece)) }

@@ -15,7 +15,7 @@ struct WorkerEngineTests {
   private mutating func grant(_ tag: UInt64, group: UInt64 = 0, asksFirst: Bool = false) {
     let lease = QueueResponse(
       kind: .lease, tag: tag, piece: QueuePiece(last: true), stamp: UInt64(start.nanoseconds),
-      group: group, asksFirst: asksFirst)
+      milliseconds: 3_000, group: group, asksFirst: asksFirst)
     engine.receive(lease, at: start)
   }
 
@@ -57,6 +57,15 @@ struct WorkerEngineTests {
     engine.endHandler(1)
     engine.flush(at: start)
     #expect(started == [1, 2] && engine.channel.outbox.last?.slots == 2)
+  }
+
+  @Test("gives back a call whose deadline passes while the call waits", arguments: [2_999, 3_000])
+  mutating func overdue(waited: Int64) {
+    grant(1, asksFirst: true)
+    engine.receive(QueueResponse(kind: .begun, tag: 1), at: start + .milliseconds(waited))
+    let isOverdue = waited >= 3_000
+    #expect(started == (isOverdue ? [] : [1]))
+    #expect(engine.channel.outbox.contains { $0.kind == .release && !$0.begun } == isOverdue)
   }
 
   @Test("starts a last attempt only on the relay's word, and never releases the only attempt")

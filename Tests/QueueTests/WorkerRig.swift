@@ -164,7 +164,7 @@ final class WorkerRig {
       model.leases.insert(model.lastTag)
       let lease = QueueResponse(
         kind: .lease, tag: model.lastTag, piece: QueuePiece(last: true), stamp: model.renewal.stamp,
-        alone: model.isAlone)
+        milliseconds: 3_600_000, alone: model.isAlone)
       send(lease, from: model)
     }
   }
