@@ -166,7 +166,7 @@ def test_issuer(p: Project) -> None:
 
 def test_jemalloc(p: Project) -> None:
     p.variables["LD_PRELOAD"] = "libjemalloc.so.2"
-    p.run("jemalloc is installed (ops/dev/setup everything)", "grep", "-q", "jemalloc", "/proc/self/maps")
+    p.run("jemalloc is installed (ops/dev/setup build)", "grep", "-q", "jemalloc", "/proc/self/maps")
     test_suite(p)
 
 

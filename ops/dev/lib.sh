@@ -21,13 +21,18 @@ fi
 
 # swift_build ARGUMENT ...: the one release build that programs and tests share (docs/contributing/building.md).
 swift_build() {
-  local commit='' flags=()
+  local commit='' flags=() allocator=()
   [ -n "${POSTHOUSE_DEBUG_INFO:-}" ] || flags+=(-debug-info-format none)
   [ -z "${POSTHOUSE_UNOPTIMISED:-}" ] || flags+=(-Xswiftc -Onone)
   if [ -e .git ] && commit=$(git rev-parse --short=7 HEAD 2>/dev/null); then
     git diff --quiet HEAD || commit+=+
   fi
-  POSTHOUSE_COMMIT=$commit swift build -c release --scratch-path "$scratch" "${flags[@]}" "$@"
+  # The compiler is faster with jemalloc. The dynamic loader prints an error if the library is not installed.
+  if [ -z "${LD_PRELOAD+set}" ] && [ -z "$(env LD_PRELOAD=libjemalloc.so.2 true 2>&1)" ]; then
+    allocator=(LD_PRELOAD=libjemalloc.so.2)
+    if [ -e /sys/kernel/mm/transparent_hugepage/enabled ]; then allocator+=('MALLOC_CONF=thp:always,metadata_thp:always'); fi
+  fi
+  env "${allocator[@]}" POSTHOUSE_COMMIT="$commit" swift build -c release --scratch-path "$scratch" "${flags[@]}" "$@"
 }
 
 # run_step NAME COMMAND...: runs it with its output in a log; prints one line, and the log's end when
