@@ -8,6 +8,7 @@ tried that are there, with --counts proof all."""
 
 import argparse
 import contextlib
+import importlib.util
 import json
 import os
 import pathlib
@@ -194,7 +195,9 @@ def commands(scene: Scene) -> None:
 def framework_python(scene: Scene, name: str) -> str:
     """The Python that has the framework; empty: it is not here, and --counts ci installs none."""
     if name == "langgraph":
-        return sys.executable
+        is_installed = importlib.util.find_spec(name) is not None
+        scene.check("LangGraph is installed", is_installed, "run ops/dev/setup everything")
+        return sys.executable if is_installed else ""
     if scene.a.counts == "proof":
         done = subprocess.run([ROOT / "ops/dev/anycast_venv", name], capture_output=True, text=True)
         scene.check(f"{name} can be installed", done.returncode == 0, done.stderr)
