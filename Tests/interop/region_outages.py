@@ -32,6 +32,7 @@ def longest_pause(steps, began, ended):
 async def strike(r, lab, kind, region):
     """Returns the start and the end of the outage."""
     inside = lab.nodes_in(region)
+    lost_earlier = len(lab.etcd_log.lost_streams())
     began = now()
     if kind == "cut":
         lab.wan.cut(region)
@@ -41,6 +42,10 @@ async def strike(r, lab, kind, region):
     await asyncio.sleep(RECOVERY + 7)
     checking = asyncio.create_task(lab.nodes_in(workload.next_region(region))[0].ask("check"))
     if kind == "cut":
+        # The region's member has a stream to and from each of the two others. A stream that stays open withholds votes
+        # after the heal.
+        lost = set(lab.etcd_log.lost_streams()[lost_earlier:])
+        r.check(f"cut {region}: etcd's members give up all streams across the cut", len(lost) >= 4, lost)
         errors = await lab.site[region].run(workload.call_spare_skills)
         r.check(f"cut {region}: new streams open inside", not errors, errors[:2])
     lines = [line for line in await checking if line["result"] != "ok" and line["check"] == "regions"]

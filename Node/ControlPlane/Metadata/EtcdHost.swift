@@ -209,7 +209,8 @@ package final class EtcdHost: @unchecked Sendable {
         if id == local.own {
           offered.sockets[socket] = folder.socket(socket)
         } else if let address {
-          wanted[socket] = EtcdTunnel.Target(node: id, address: address)
+          wanted[socket] = EtcdTunnel.Target(
+            node: id, address: address, carriesRaft: socket == member.peerSocket)
         }
       }
     }

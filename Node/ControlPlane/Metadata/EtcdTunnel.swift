@@ -13,9 +13,23 @@ package final class EtcdTunnel: @unchecked Sendable {
   /// A stream that is not accepted in this time has its TCP connection made anew.
   private static let timeout = Interval.seconds(3)
 
+  /// The settings of connections that carry Raft. A member waits on its Raft streams without a timeout, so the tunnel must find
+  /// a dead connection. Otherwise votes wait for TCP's backoff, long after a partition has healed.
+  private static var raftSettings: HttpSettings {
+    var settings = HttpSettings()
+    settings.keepalive = .seconds(3)
+    settings.keepaliveTimeout = .seconds(5)
+    settings.stallTimeout = settings.keepaliveTimeout
+    settings.writesDeferTimeout = false
+    return settings
+  }
+
+  /// The far end of one TCP connection.
   struct Target: Hashable, Sendable {
     var node: NodeID
     var address: HostPort
+    /// False for the connection of etcd's clients, which is often idle, and whose requests have deadlines.
+    var carriesRaft: Bool
   }
 
   /// The sockets of this node's member, and the nodes that may not use them.
@@ -62,7 +76,8 @@ package final class EtcdTunnel: @unchecked Sendable {
       clients[target]
       ?? GrpcClient(
         loop: loop, endpoint: .tcp(host: target.address.host, port: target.address.port),
-        tls: { [tls] _ in tls.makeClientWire(expecting: target.node) })
+        tls: { [tls] _ in tls.makeClientWire(expecting: target.node) },
+        settings: target.carriesRaft ? Self.raftSettings : HttpSettings())
     clients[target] = client
     let end = TunnelEnd(mostBytes: Limits.etcdTunnelBytes)
     let call = client.call(Self.method, metadata: [(Self.socketField, socket)], end)
