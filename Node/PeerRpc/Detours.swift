@@ -261,7 +261,7 @@ extension Limits {
   static let detourCarrierTicks = 3
   /// The time without a detour after which that connection is closed too. Longer than the pause between two searches.
   static let detourCarrierIdleSeconds: Int64 = 15
-  /// Connections over one detour. A node needs five; further ones are closed.
+  /// Connections over one detour. A node needs six; further ones are closed.
   static let detourConnections = 32
   /// Bytes that wait at an end of a detour, in each direction, before their sender is paused.
   static let detourBytes = 1 << 20
