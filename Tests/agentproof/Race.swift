@@ -1,9 +1,11 @@
-import AgentKit
 import Base
 import ChannelMessages
 import Foundation
 import Grpc
+import MLS
 import Report
+
+@testable import AgentKit
 
 /// Many agents commit at once, round after round: new keys, members that come and go. At the end of a round all are in the same
 /// epoch, and have each other's messages.
@@ -132,15 +134,20 @@ struct Race {
   }
 
   /// One commit for each epoch, in one generation. Nodes may be killed meanwhile: another one is asked then.
+  ///
+  /// The epochs end in order. An eviction ends its epoch too, and the bare copy of its commit may follow later epochs.
   private func checkLog(_ epoch: UInt64) async throws {
     var epochs: [UInt64] = []
+    var ended: [UInt64] = []
     var node = 0
     try await until("the log is read at one node") {
       epochs = []
+      ended = []
       node += 1
       do {
         try Log(options, node: node).read(channel) { entry in
           if entry.mlsKind == .commit { epochs.append(entry.mlsEpoch) }
+          if let last = Self.epoch(endedBy: entry), !ended.contains(last) { ended.append(last) }
           guard entry.generation == 0 else { throw Trouble("a second group in \(channel)") }
         }
         return true
@@ -148,9 +155,17 @@ struct Race {
         return false
       }
     }
-    guard epochs == Array(0..<epoch) else {
-      throw Trouble("\(epochs.count) commits in the log for \(epoch) epochs")
+    guard epochs.sorted() == Array(0..<epoch) else {
+      throw Trouble("the log of \(epoch) epochs has the commits of \(epochs)")
     }
+    guard ended == Array(0..<epoch) else { throw Trouble("the epochs end out of order: \(ended)") }
+  }
+
+  /// Returns the epoch of an entry's commit, bare or in an eviction; nil: the entry has no commit.
+  private static func epoch(endedBy entry: ReadResponse) -> UInt64? {
+    if entry.mlsKind == .commit { return entry.mlsEpoch }
+    guard let eviction = Eviction(entry.payload) else { return nil }
+    return (try? MLSMessage(decoding: eviction.commit))?.place?.epoch
   }
 }
 
