@@ -46,13 +46,15 @@ class Calls:
             await self.may_finish.wait()
         return call.attempt
 
+    async def current_addresses(self) -> set[str]:
+        urls = [await agent._core.requests.current_relay().run_async() for agent in (self.caller, self.worker)]
+        return {url.removeprefix("http://") for url in urls}
+
     async def call_steadily(self) -> None:
         while True:
             await self.caller.call(self.skill, "short", timeout=90)
             self.answers.append(time.monotonic())
-            for agent in (self.caller, self.worker):
-                address = await agent._core.requests.current_relay().run_async()
-                self.addresses.add(address.removeprefix("http://"))
+            self.addresses |= await self.current_addresses()
             await asyncio.sleep(0.1)
 
     async def go_on(self) -> None:
@@ -82,7 +84,10 @@ async def one_round(r: Report, nodes: Fleet, key: str, fault: str) -> None:
         await calls.go_on()
         wait = calls.longest_wait(began)
         if fault == "cut-entry":
-            r.check(f"{fault}: the agents move", nodes.nodes[SPARE].grpc in calls.addresses, f"{wait:.1f} s")
+            # The agents also learn of `OWNER`, from the list of relays, and take the faster of the two.
+            healthy = {nodes.nodes[name].grpc for name in (SPARE, OWNER)}
+            current = await calls.current_addresses()
+            r.check(f"{fault}: both agents move", current <= healthy, f"to {current} in {wait:.1f} s")
         else:
             is_open = await asyncio.to_thread(go_on, producers)
             channels = max(producer.longest_wait(began) for producer in producers)
