@@ -16,7 +16,7 @@ final class ReadMarks {
   /// Negative until there is something to write.
   private var file: Int32
   private var records: [[UInt8]] = []
-  private var places: [String: Int] = [:]
+  private var places: [ExactText: Int] = [:]
 
   init(_ path: String) throws(Fault) {
     self.path = path
@@ -31,10 +31,10 @@ final class ReadMarks {
   deinit { if file >= 0 { close(file) } }
 
   private func place(_ name: String) -> Int? {
-    if let known = places[name] { return known }
+    if let known = places[ExactText(name)] { return known }
     let key = CipherSuite.x25519Aes128Ed25519.hash(Array(name.utf8)).prefix(ReadMarks.keyBytes)
     let found = records.firstIndex { $0.prefix(ReadMarks.keyBytes) == key }
-    places[name] = found
+    places[ExactText(name)] = found
     return found
   }
 
@@ -47,13 +47,13 @@ final class ReadMarks {
     let known = place(name)
     guard let value else {
       if let known { try write(ReadMarks.none, at: known) }
-      places[name] = nil
+      places[ExactText(name)] = nil
       return
     }
     let key = known.map { records[$0] } ?? CipherSuite.x25519Aes128Ed25519.hash(Array(name.utf8))
     let at = known ?? records.firstIndex(of: ReadMarks.none) ?? records.count
     try write(key.prefix(ReadMarks.keyBytes) + value, at: at)
-    places[name] = at
+    places[ExactText(name)] = at
   }
 
   private func write(_ record: [UInt8], at place: Int) throws(Fault) {

@@ -1,3 +1,4 @@
+internal import Base
 internal import Json
 internal import Patterns
 
@@ -18,9 +19,9 @@ struct Budget {
     return isMatch
   }
 
-  mutating func find(_ name: MemberName, in value: JsonValue) throws(LimitReached) -> Bool {
+  mutating func find(_ name: ExactText, in value: JsonValue) throws(LimitReached) -> Bool {
     let members = value.members
-    let index = members.firstIndex { MemberName($0.name) == name }
+    let index = members.firstIndex { ExactText($0.name) == name }
     try spend(bytes: (index ?? members.count) * 2 + name.text.utf8.count)
     return index != nil
   }
@@ -45,7 +46,7 @@ indirect enum Assertion {
   case size(JsonType, ClosedRange<Int>, reason: String)
   case pattern(Pattern, reason: String)
   case uniqueItems
-  case required([MemberName], with: MemberName?, reason: String)
+  case required([ExactText], with: ExactText?, reason: String)
 
   func check(_ value: JsonValue, _ budget: inout Budget) throws(LimitReached) -> Mismatch? {
     if case .digits(let text) = value { try budget.spend(bytes: text.utf8.count) }

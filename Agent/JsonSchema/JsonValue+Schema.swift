@@ -13,17 +13,6 @@ enum JsonType: String {
   }
 }
 
-/// A member's name, compared by code points. `String` would take a composed and a decomposed letter as equal.
-struct MemberName: Hashable {
-  let text: String
-
-  init(_ text: String) { self.text = text }
-
-  static func == (a: Self, b: Self) -> Bool {
-    a.text.utf8.count == b.text.utf8.count && a.text.utf8.elementsEqual(b.text.utf8)
-  }
-}
-
 extension JsonValue {
   /// The narrowest type: `1.0` is an integer.
   var type: JsonType {

@@ -1,3 +1,4 @@
+internal import Base
 internal import Json
 
 /// Turns a schema's document into a `SchemaGraph`: it reads all subschemas, and then resolves their references.
@@ -174,9 +175,9 @@ struct SchemaCompiler {
     var members = MemberSchemas(additional: add("additionalProperties", of: part, scope))
     for (name, property) in try part["properties"]?.members() ?? [] {
       let id = add(property, scope)
-      members.named[MemberName(name)] = id
+      members.named[ExactText(name)] = id
       let isTag = property.value["const"] != nil || property.value["enum"]?.items.count == 1
-      if isTag { tags.named[MemberName(name)] = id }
+      if isTag { tags.named[ExactText(name)] = id }
     }
     for (source, property) in try part["patternProperties"]?.members() ?? [] {
       members.patterned.append((try property.pattern(source), add(property, scope)))
@@ -222,7 +223,7 @@ struct SchemaCompiler {
     }
     var dependents = try part["dependentSchemas"]?.members() ?? []
     dependents += try part["dependencies"]?.members().filter { $0.part.value.type != .array } ?? []
-    return rules + dependents.map { .dependentSchema(MemberName($0.name), add($0.part, scope)) }
+    return rules + dependents.map { .dependentSchema(ExactText($0.name), add($0.part, scope)) }
   }
 
   private mutating func branches(_ list: SchemaPart, _ scope: Scope) throws(SchemaError)

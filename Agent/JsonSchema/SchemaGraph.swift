@@ -1,3 +1,4 @@
+internal import Base
 internal import Patterns
 
 /// An index into `SchemaGraph.subschemas`. The root is 0.
@@ -47,7 +48,7 @@ enum Rule {
   case oneOf([SchemaID])
   case not(SchemaID)
   case condition(SchemaID, then: SchemaID?, else: SchemaID?)
-  case dependentSchema(MemberName, SchemaID)
+  case dependentSchema(ExactText, SchemaID)
   case unevaluated(JsonType, SchemaID)
 
   /// The subschemas that are known to get the value itself, and not a part of it.
@@ -63,7 +64,7 @@ enum Rule {
 
 /// `properties`, `patternProperties` and `additionalProperties`.
 struct MemberSchemas {
-  var named: [MemberName: SchemaID] = [:]
+  var named: [ExactText: SchemaID] = [:]
   var patterned: [(pattern: Pattern, schema: SchemaID)] = []
   var additional: SchemaID?
 }

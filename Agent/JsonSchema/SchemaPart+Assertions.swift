@@ -1,3 +1,4 @@
+internal import Base
 internal import Json
 internal import Patterns
 
@@ -38,7 +39,7 @@ extension SchemaPart {
     lists += try self["dependencies"]?.members().filter { $0.part.value.type == .array } ?? []
     for (name, part) in lists {
       let reason = "is required together with \(JsonValue.string(name).excerpt)"
-      all.append(.required(try part.names(), with: MemberName(name), reason: reason))
+      all.append(.required(try part.names(), with: ExactText(name), reason: reason))
     }
     return all
   }

@@ -1,3 +1,4 @@
+internal import Base
 internal import Json
 internal import Patterns
 
@@ -58,8 +59,8 @@ struct SchemaPart {
     return members.map { ($0.name, child($0.name, $0.value)) }
   }
 
-  func names() throws(SchemaError) -> [MemberName] {
-    try items().map { item throws(SchemaError) in MemberName(try item.text()) }
+  func names() throws(SchemaError) -> [ExactText] {
+    try items().map { item throws(SchemaError) in ExactText(try item.text()) }
   }
 
   func pattern(_ source: String) throws(SchemaError) -> Pattern {

@@ -1,3 +1,4 @@
+internal import Base
 internal import Json
 
 /// One check of a value against a schema (JSON Schema Core 2020-12, sections 10 and 11). It stops at the first mismatch.
@@ -162,7 +163,7 @@ struct Validator {
     throws(LimitReached) -> [SchemaID]
   {
     try budget.spend(bytes: name.utf8.count)
-    var ids = schemas.named[MemberName(name)].map { [$0] } ?? []
+    var ids = schemas.named[ExactText(name)].map { [$0] } ?? []
     for (pattern, id) in schemas.patterned where try budget.match(pattern, name) { ids.append(id) }
     if ids.isEmpty, let additional = schemas.additional { return [additional] }
     return ids

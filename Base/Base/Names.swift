@@ -45,6 +45,14 @@ public struct ChannelName: Hashable, Sendable, CustomStringConvertible {
 
   /// The canonical form, which is hashed, stored and shown.
   public var description: String { "\(org)/\(namespace)/\(service)" }
+
+  /// Two names are one channel only if they have the same bytes.
+  public static func == (a: Self, b: Self) -> Bool {
+    isSameText(a.service, b.service) && isSameText(a.namespace, b.namespace)
+      && isSameText(a.org, b.org)
+  }
+
+  public func hash(into hasher: inout Hasher) { hasher.combine(ExactText(description)) }
 }
 
 /// The name of a skill's queue, `tenant/skill`. A skill has 1 to 128 letters, digits and `. _ - :` of ASCII.

@@ -23,9 +23,9 @@ extension ChannelRef {
 public struct OrgRetention: Sendable, Equatable {
   public var all: Retention
   /// By canonical name. A bound that is set here replaces that of `all`.
-  public var channels: [String: Retention]
+  public var channels: [ExactText: Retention]
 
-  public init(all: Retention = Retention(), channels: [String: Retention] = [:]) {
+  public init(all: Retention = Retention(), channels: [ExactText: Retention] = [:]) {
     self.all = all
     self.channels = channels
   }
@@ -33,7 +33,7 @@ public struct OrgRetention: Sendable, Equatable {
   /// A channel's retention. It never exceeds the node's: a node that has not read the tenant's rules yet
   /// must not drop what they keep.
   public func of(_ channel: String, within node: Retention) -> Retention {
-    let own = channels[channel] ?? Retention()
+    let own = channels[ExactText(channel)] ?? Retention()
     func bound<T: BinaryInteger>(_ own: T, _ tenant: T, _ node: T) -> T {
       let chosen = own > 0 ? own : tenant
       return chosen > 0 && node > 0 ? min(chosen, node) : max(chosen, node)

@@ -65,7 +65,8 @@ extension AdminTenantLimits {
       storedBytes: limits.storedBytes, callsPerSecond: limits.callsPerSecond,
       retention: rules.sorted { $0.key < $1.key }.map { name, rule in
         AdminRetentionRule(
-          channel: name, ageSeconds: rule.ageSeconds, bytes: rule.bytes, messages: rule.messages)
+          channel: name.text, ageSeconds: rule.ageSeconds, bytes: rule.bytes,
+          messages: rule.messages)
       }, retentionPaused: limits.isRetentionPaused)
   }
 }

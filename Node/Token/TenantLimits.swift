@@ -23,7 +23,7 @@ public struct TenantLimits: Hashable, Sendable {
   public var callsPerSecond: UInt64 = 0
   public var retention = RetentionRule()
   /// By canonical name; no rule is empty.
-  public var channels: [String: RetentionRule] = [:]
+  public var channels: [ExactText: RetentionRule] = [:]
   /// The rules are from a restored backup, and may have been relaxed since: none applies. Only with `hasRetention`.
   public var isRetentionPaused = false
 
@@ -37,14 +37,15 @@ public struct TenantLimits: Hashable, Sendable {
     var next = self
     next.storedBytes = change.storedBytes ?? storedBytes
     next.callsPerSecond = change.callsPerSecond ?? callsPerSecond
-    var rule = change.channel.isEmpty ? retention : channels[change.channel] ?? RetentionRule()
+    let channel = ExactText(change.channel)
+    var rule = change.channel.isEmpty ? retention : channels[channel] ?? RetentionRule()
     rule.ageSeconds = change.ageSeconds ?? rule.ageSeconds
     rule.bytes = change.bytes ?? rule.bytes
     rule.messages = change.messages ?? rule.messages
     if change.channel.isEmpty {
       next.retention = rule
     } else {
-      next.channels[change.channel] = rule == RetentionRule() ? nil : rule
+      next.channels[channel] = rule == RetentionRule() ? nil : rule
     }
     if change.resumesRetention || !next.hasRetention { next.isRetentionPaused = false }
     if let why = next.objection { throw Fault(.badRequest, why) }
@@ -59,7 +60,7 @@ public struct TenantLimits: Hashable, Sendable {
     if channels.count > Self.mostChannels {
       return "at most \(Self.mostChannels) channels of a tenant have a retention of their own"
     }
-    if channels.keys.contains(where: { $0.utf8.count > Limits.channelNameBytes }) {
+    if channels.keys.contains(where: { $0.text.utf8.count > Limits.channelNameBytes }) {
       return "a channel's name has at most \(Limits.channelNameBytes) bytes"
     }
     let rules = Array(channels.values) + [retention]
@@ -99,7 +100,7 @@ extension TenantLimits: WireValue {
   public func put(into w: inout ByteWriter) {
     w.put(storedBytes, callsPerSecond, isRetentionPaused, retention)
     w.append(varint: UInt64(channels.count))
-    for (name, rule) in channels.sorted(by: { $0.key < $1.key }) { w.put(name, rule) }
+    for (name, rule) in channels.sorted(by: { $0.key < $1.key }) { w.put(name.text, rule) }
   }
 
   public static func get(from r: inout ByteReader) throws(ReadError) -> Self {
@@ -108,7 +109,7 @@ extension TenantLimits: WireValue {
     (limits.isRetentionPaused, limits.retention) = try (r.get(), r.get())
     for _ in 0..<(try r.varint(atMost: mostChannels)) {
       let name: String = try r.get()
-      limits.channels[name] = try r.get(RetentionRule.self)
+      limits.channels[ExactText(name)] = try r.get(RetentionRule.self)
     }
     if limits.objection != nil { throw .malformed }
     return limits

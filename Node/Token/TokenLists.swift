@@ -53,7 +53,7 @@ public enum TokenLists {
     let end = ends.min(by: precedes)
     var rows: [Row] = []
     for row in pages.flatMap(\.0).sorted(by: { precedes(name($0), name($1)) }) {
-      if let last = rows.last, name(last) == name(row) { continue }
+      if let last = rows.last, isSameText(name(last), name(row)) { continue }
       if let end, precedes(end, name(row)) { break }
       rows.append(row)
     }

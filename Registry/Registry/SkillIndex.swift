@@ -123,13 +123,3 @@ struct SkillIndex: Sendable {
     free.append(UInt32(list))
   }
 }
-
-/// Whether two texts are the same bytes; `==` would take two encodings of the same accented letter for equal.
-@inline(__always) func isSameText(_ a: String, _ b: String) -> Bool {
-  let isSame = unsafe a.utf8.withContiguousStorageIfAvailable { x in
-    unsafe b.utf8.withContiguousStorageIfAvailable { y in
-      unsafe sameBytes(UnsafeRawBufferPointer(x), UnsafeRawBufferPointer(y))
-    }
-  }
-  return (isSame ?? nil) ?? a.utf8.elementsEqual(b.utf8)
-}

@@ -24,6 +24,17 @@ struct AgentStoreTests {
     #expect(try store.value(.identity, "a") == nil)
   }
 
+  @Test("Two spellings of a channel's name have a read mark each")
+  func spellings() throws {
+    let folder = try Folder()
+    let store = try AgentStore(directory: folder.path)
+    let mark = [UInt8](repeating: 1, count: 16)
+    try store.mark("acme/a/\u{e9}", mark)
+    #expect(store.mark("acme/a/e\u{301}") == nil)
+    try store.mark("acme/a/e\u{301}", [UInt8](repeating: 2, count: 16))
+    #expect(store.mark("acme/a/\u{e9}") == mark)
+  }
+
   @Test("A second agent is refused by name, until the first one has gone")
   func lock() throws {
     let folder = try Folder()

@@ -57,8 +57,15 @@ struct OrgLimitTests {
     ] as [[UInt64]])
   func precedence(row: [UInt64]) {
     let rules = OrgRetention(
-      all: Retention(messages: row[1]), channels: [ref.name: Retention(messages: row[0])])
-    #expect(rules.of(ref.name, within: Retention(messages: row[2])).messages == row[3])
+      all: Retention(messages: row[1]), channels: ["acme/a/b": Retention(messages: row[0])])
+    #expect(rules.of("acme/a/b", within: Retention(messages: row[2])).messages == row[3])
+  }
+
+  @Test("A channel's retention does not apply to another spelling of its name")
+  func spellings() {
+    let rules = OrgRetention(channels: ["acme/a/\u{e9}": Retention(messages: 5)])
+    #expect(rules.of("acme/a/\u{e9}", within: Retention()).messages == 5)
+    #expect(rules.of("acme/a/e\u{301}", within: Retention()).messages == 0)
   }
 
   @Test("A scan replaces the ledger's totals, and keeps the growth that it has not seen")

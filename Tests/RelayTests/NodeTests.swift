@@ -83,6 +83,27 @@ struct NodeTests {
     #expect(read == Array(1...60))
   }
 
+  @Test("A composed and a decomposed letter name two channels, also on one stream")
+  func spellings() throws {
+    let folder = try TestFolder()
+    let node = try Running(folder.path)
+    defer { node.host.drain() }
+    let client = try node.link()
+    let call = client.bidi(ChannelService.publish.path)
+    var sequences: [UInt64?] = []
+    for service in ["\u{e9}", "e\u{301}", "e\u{301}", "\u{e9}"] {
+      var request = PublishRequest()
+      request.channel = "acme/t/" + service
+      request.payload = [1]
+      call.send(request)
+      sequences.append(try call.next(PublishResponse.self, timeout: .seconds(20))?.sequence)
+    }
+    call.halfClose()
+    #expect(sequences == [1, 1, 2, 2])
+    #expect(ChannelName("acme/t/\u{e9}") != ChannelName("acme/t/e\u{301}"))
+    #expect(ChannelName("acme/\u{e9}/t") != ChannelName("acme/e\u{301}/t"))
+  }
+
   @Test("One directory, one node")
   func oneProcess() throws {
     let folder = try TestFolder()

@@ -75,6 +75,20 @@ import Testing
     else { throw TokenBench.Unexpected() }
   }
 
+  @Test("A merged list keeps both spellings of a channel's name")
+  func spellings() throws {
+    var bench = TokenBench()
+    let acme = try bench.tenant("acme")
+    for name in ["acme/a/\u{e9}", "acme/a/e\u{301}"] {
+      _ = try bench.ask(acme, .registerChannel(name: name))
+    }
+    let page = try bench.admin(.listChannels(prefix: "", after: "", limit: 0))
+    guard case .channels(let rows, _)? = TokenLists.merge([page, page], limit: 0) else {
+      throw TokenBench.Unexpected()
+    }
+    #expect(rows.count == 2)
+  }
+
   @Test("Invites that do not fit are refused, and spend nothing")
   func badInvites() throws {
     var bench = TokenBench()

@@ -59,6 +59,21 @@ import Testing
     #expect(rows.count == 1 && later == .unlimited)
   }
 
+  @Test("Two spellings of a channel's name have a retention each")
+  mutating func spellings() throws {
+    _ = try bench.tenant("acme")
+    for (channel, messages) in [("acme/a/\u{e9}", UInt64(5)), ("acme/a/e\u{301}", 7)] {
+      _ = try bench.admin(
+        Self.change {
+          $0.channel = channel
+          $0.messages = messages
+        })
+    }
+    bench.restart()
+    let rules = try limits().channels
+    #expect(rules["acme/a/\u{e9}"]?.messages == 5 && rules["acme/a/e\u{301}"]?.messages == 7)
+  }
+
   @Test("A restore pauses retention until it is resumed by name")
   mutating func paused() throws {
     _ = try bench.tenant("acme")
@@ -87,7 +102,9 @@ import Testing
       #expect(try bench.fault(TokenBench.admin, action) == .badRequest)
     }
     var full = TenantLimits()
-    for number in 0..<TenantLimits.mostChannels { full.channels["\(number)"] = RetentionRule() }
+    for number in 0..<TenantLimits.mostChannels {
+      full.channels[ExactText("\(number)")] = RetentionRule()
+    }
     var more = LimitsChange()
     more.channel = "acme/a/b"
     more.bytes = 1

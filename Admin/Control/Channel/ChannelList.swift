@@ -28,7 +28,7 @@ enum ChannelList: Command {
         timeout: timeout)
       missing.add(page.missing)
       rows += page.channels.map(ChannelView.row)
-      if page.next.isEmpty || page.next == after || page.channels.isEmpty { break }
+      if page.next.isEmpty || isSameText(page.next, after) || page.channels.isEmpty { break }
       after = page.next
       if UInt64(rows.count) >= limit { more = "There are more: --after \(after)" }
     }

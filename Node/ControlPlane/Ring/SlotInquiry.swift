@@ -60,7 +60,7 @@ final class SlotInquiry: ClusterPart, @unchecked Sendable {
     } then: { (answers: [(NodeID, ClusterNamesResponse?)]) in
       let found = answers.compactMap(\.1)
       let names = ClusterNamesResponse(
-        channels: Set(found.flatMap(\.channels)).sorted(),
+        channels: Set(found.flatMap(\.channels).map { ExactText($0) }).sorted().map(\.text),
         tenants: Set(found.flatMap(\.tenants)).sorted())
       done(names, answers.filter { $1 == nil }.map(\.0))
     }
@@ -125,7 +125,7 @@ final class SlotInquiry: ClusterPart, @unchecked Sendable {
 /// Names in some slots, from several threads.
 private final class FoundNames: Sendable {
   private struct Names {
-    var channels: Set<String> = []
+    var channels: Set<ExactText> = []
     var orgs: Set<String> = []
   }
   private let slots: Set<UInt16>
@@ -139,7 +139,9 @@ private final class FoundNames: Sendable {
   func add(channel name: String) {
     guard let (id, name, _) = ChannelInventory.identity(name, by: regions) else { return }
     if slots.contains(id.slot), QueueName(log: name)?.lane == nil {
-      names.change { if $0.channels.count < Limits.lostNames { $0.channels.insert(name) } }
+      names.change {
+        if $0.channels.count < Limits.lostNames { $0.channels.insert(ExactText(name)) }
+      }
     }
     // A SLIM name is kept as hashes: whose it is nobody can say.
     if let org = ChannelName(stored: name)?.org { add(org: org) }
@@ -165,6 +167,7 @@ private final class FoundNames: Sendable {
 
   var response: ClusterNamesResponse {
     let found = names.value
-    return ClusterNamesResponse(channels: found.channels.sorted(), tenants: found.orgs.sorted())
+    return ClusterNamesResponse(
+      channels: found.channels.sorted().map(\.text), tenants: found.orgs.sorted())
   }
 }

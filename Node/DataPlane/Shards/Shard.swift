@@ -54,7 +54,7 @@ package final class Shard: @unchecked Sendable {
   var writesUnderWay = 0
   private var wakeAt = Instant.distantFuture
   /// Channels by name, so that a stream's name turns into an id once.
-  @LoopBound private var channels: [String: ChannelRef]
+  @LoopBound private var channels: [ExactText: ChannelRef]
   /// The bindings of tenants to regions, by this loop's map.
   package internal(set) var regions: RingRegions
   /// Keys and tenants that may not open streams: revoked, suspended, deleted.
@@ -155,7 +155,7 @@ package final class Shard: @unchecked Sendable {
 
   /// The channel of a name, made once.
   package func channel(_ name: ChannelName) -> ChannelRef {
-    let text = name.description
+    let text = ExactText(name.description)
     if let known = channels[text] { return known }
     if channels.count >= NodeLimits.channelRefs { channels.removeAll(keepingCapacity: true) }
     let made = node.makeChannel(name, by: regions)
@@ -435,7 +435,7 @@ package final class Shard: @unchecked Sendable {
       seek(ticket, key: key, prefix: prefix)
     case .deleted(let channel, let token, let fault):
       deletions.removeValue(forKey: token)?(fault)
-      if fault == nil { channels.removeValue(forKey: channel.name) }
+      if fault == nil { channels.removeValue(forKey: ExactText(channel.name)) }
     case .wake(let at):
       wake(at)
     case .note(let note):

@@ -49,7 +49,7 @@ package final class PublishSession: Session, GrpcHandler {
         Fault(.quotaExceeded, "the tenant is over its quota: messages over \(most) KiB are refused")
       )
     }
-    if !request.channel.isEmpty, request.channel != channel?.name {
+    if !request.channel.isEmpty, !isSameText(request.channel, channel?.name ?? "") {
       guard let name = ChannelName(request.channel) else {
         refuse(token, Fault(.badChannelName, "\(request.channel.prefix(80))"))
         return
