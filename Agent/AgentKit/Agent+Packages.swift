@@ -159,7 +159,7 @@ extension AgentChannel {
     try await link.bounded(timeout, "adding \(other)") { () async throws(AgentError) in
       let bytes = try await self.link.api.take(from: other, tenant: wanted.tenant)
       guard let package = (try? MLSMessage(decoding: bytes))?.keyPackage,
-        ChannelGroup.name(package.leaf.credential) == other
+        isSameText(ChannelGroup.name(package.leaf.credential), other)
       else { throw AgentError(.mls, "mls", "the token API gave no key package of \(other)") }
       let joiner = Joiner(package, tenant: tenant, role: role, home: home)
       _ = try await self.add(joiner, fingerprint: fingerprint, isFromDirectory: true)

@@ -276,6 +276,6 @@ extension QueueClient {
   /// its secret.
   fileprivate func owns(_ row: QueueCall) -> Bool {
     row.tenant == tenant
-      && (row.agent == agent || row.keyed && (row.agent.isEmpty || agent.isEmpty))
+      && (isSameText(row.agent, agent) || row.keyed && (row.agent.isEmpty || agent.isEmpty))
   }
 }

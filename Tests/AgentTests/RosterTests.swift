@@ -94,6 +94,14 @@ final class RosterTests {
     #expect(events(gina) == ["key_changed bob"])
   }
 
+  @Test("When another spelling of its name replaces a guest, the grants of both are updated")
+  func spellings() throws {
+    let names = ["caf\u{e9}", "cafe\u{301}"]
+    for name in names { try admit(name, "initech", by: alice) }
+    let due = view(alice).grantsDue.filter { $0.tenant == "initech" }
+    #expect(Set(due.map { Array($0.name.utf8) }) == Set(names.map { Array($0.utf8) }))
+  }
+
   // MARK: roles
 
   @Test("A forbidden commit changes nothing, and the channel goes on", arguments: Offence.allCases)

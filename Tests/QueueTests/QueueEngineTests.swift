@@ -80,6 +80,16 @@ struct QueueEngineTests {
     #expect(rig.engine.facts(at: rig.now).waiting == 2)
   }
 
+  @Test("takes two spellings of an agent's name for two callers")
+  func spellings() {
+    var rig = Rig(slots: 0)
+    rig.attach(3, "acme", agent: "caf\u{e9}")
+    rig.attach(4, "acme", agent: "cafe\u{301}")
+    rig.submit(1, from: 3)
+    rig.send(4, QueueRequest(kind: .cancel, id: [UInt8](repeating: 1, count: 16)))
+    #expect(rig.engine.facts(at: rig.now).waiting == 1)
+  }
+
   @Test("refuses new calls of a full tenant, and finishes the open ones")
   func full() throws {
     var rig = Rig()

@@ -36,7 +36,8 @@ struct Admissions {
     if added.count > Admissions.requestsKnown { added = [:] }
     if reported.count > Admissions.requestsKnown { reported = [] }
     var invitations = group.membership.roster.invitations
-    var names: Set<MemberName> = []
+    // A roster allows one Unicode spelling of a name in each tenant, so this set compares strings, not bytes.
+    var names: Set<[String]> = []
     var chosen: [(request: JoinRequest, joiner: Joiner)] = []
     for request in requests where isDue(request, group, at: now.monotonic) {
       guard let joiner = judge(request, group, invitations, at: now) else { continue }
@@ -44,7 +45,7 @@ struct Admissions {
         refuse(request, "it would replace an admin, and is invited as a member", isFinal: true)
       } else if group.isReplaced(by: joiner) {
         refuse(request, "it has this agent's own name", isFinal: false)
-      } else if names.insert(joiner.name).inserted {
+      } else if names.insert([joiner.name.tenant, joiner.name.name]).inserted {
         chosen.append((request, joiner))
         Admissions.spend(joiner, &invitations)
       }

@@ -184,6 +184,6 @@ extension AgentChannel {
 
   private func role(of guest: MemberName) -> Role? {
     engine.group.membership.members.values
-      .first { $0.tenant == guest.tenant && $0.name == guest.name }?.role
+      .first { $0.tenant == guest.tenant && isSameText($0.name, guest.name) }?.role
   }
 }

@@ -1,10 +1,12 @@
 internal import Base
 internal import BaseCrypto
 
-/// A tenant and a name.
+/// A tenant and a name. The name is compared by its bytes, as in pins and in the relay's grants.
 struct MemberName: Hashable, Sendable {
   var tenant: String
   var name: String
+
+  static func == (a: Self, b: Self) -> Bool { a.tenant == b.tenant && isSameText(a.name, b.name) }
 }
 
 /// One agent's knowledge of a channel's members: the shared roster, and which keys this agent has reason to believe.

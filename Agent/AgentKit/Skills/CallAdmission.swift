@@ -43,7 +43,7 @@ final class CallAdmission {
       // Only a replica gets the secret: an agent that is trusted as a caller may have any name.
       let isReplica =
         caller.isVerified && request.head.proof.isEmpty && caller.tenant == queue.tenant
-        && caller.name == hub.context.settings.identity
+        && isSameText(caller.name, hub.context.settings.identity)
       return isReplica && !hasCredential
         ? nil : "the worker does not trust the key of \(caller.name) as another worker of the skill"
     }
