@@ -23,6 +23,8 @@ struct SharedSlots {
     fileprivate var lowered: (limit: Int, at: Instant)?
     /// The turns that the queue is owed for leases that went back.
     fileprivate var owed = 0
+    /// How long the queue's leases wait for a slot.
+    fileprivate var slotWait = WorkerLimits.slotWait
     fileprivate var lastTurn: UInt64 = 0
     fileprivate var reservation = Reservation()
   }
@@ -51,7 +53,7 @@ struct SharedSlots {
     if hasMoved { movedAt = now }
     for queue in queues {
       if hasMoved { raiseLimit(of: queue, free: free, at: now) }
-      let overdue = queue.engine.countWaiting(for: WorkerLimits.slotWait, at: now)
+      let overdue = queue.engine.countWaiting(for: queue.account.slotWait, at: now)
       // A worker that stays full says so in its next renewals, or a call would try all such workers in turn.
       if overdue > 0 || now - movedAt >= WorkerLimits.slotWait {
         queue.account.lowered = (queue.claimedSlots + queue.engine.waitingCount - overdue, now)
@@ -70,7 +72,7 @@ struct SharedSlots {
     for queue in queues {
       while queue.account.reservation.slots > 0, queue.engine.waitingCount > 0, !isIsolating {
         queue.account.reservation.slots -= 1
-        queue.engine.assignSlot()
+        queue.assignSlot()
         turn += 1
       }
       expireClaims(of: queue, at: now)
@@ -86,7 +88,7 @@ struct SharedSlots {
       next.account.lastTurn = turn
       next.account.owed = max(next.account.owed - 1, 0)
       if next.engine.waitingCount > 0 {
-        next.engine.assignSlot()
+        next.assignSlot()
       } else {
         next.account.reservation = Reservation(
           slots: next.account.reservation.slots + 1, until: now + WorkerLimits.reservation)
@@ -101,6 +103,7 @@ struct SharedSlots {
     guard reservation.slots > 0 else { return }
     let hasNoCall =
       reservation.renewalsLeft == 0 && queue.engine.confirmed >= reservation.awaitedStamp
+    if hasNoCall { queue.noteMissedTurn(at: now) }
     if hasNoCall || now >= reservation.until || !queue.engine.channel.isOpen {
       queue.account.reservation = Reservation()
       queue.account.owed = 0
@@ -142,4 +145,16 @@ struct SharedSlots {
 
 extension ServedQueue {
   fileprivate var claimedSlots: Int { engine.usedSlots + account.reservation.slots }
+
+  fileprivate func assignSlot() {
+    account.slotWait = WorkerLimits.slotWait
+    engine.assignSlot()
+  }
+
+  /// The queue had no call in its turn, so another worker may be holding the call that went back. With a constant wait, that call
+  /// can circle among full workers in step with their handlers, and miss every turn. Jitter breaks the cycle.
+  fileprivate func noteMissedTurn(at now: Instant) {
+    let jitter = splitMix(id ^ UInt64(truncatingIfNeeded: now.nanoseconds))
+    account.slotWait = jitter.isMultiple(of: 2) ? .seconds(0) : WorkerLimits.longSlotWait
+  }
 }

@@ -15,6 +15,8 @@ enum WorkerLimits {
   static let unreachable = Interval.seconds(1)
   /// How long a lease waits for a slot before it goes back: about what its return to a far queue costs.
   static let slotWait = Interval.milliseconds(200)
+  /// After a queue has missed its turn, its leases wait for this long or not at all.
+  static let longSlotWait = Interval.milliseconds(400)
   /// How long a slot stays free for a queue that stops answering.
   static let reservation = Interval.seconds(2)
   /// How long an offer stays lowered while slots keep becoming free.

@@ -1,6 +1,7 @@
 import Base
 import Calls
 import ChannelMessages
+import Seeded
 import Testing
 
 @Suite("A worker in several queues", .timeLimit(.minutes(1)))
@@ -62,6 +63,36 @@ struct WorkerQueuesTests {
     rig.far.backlog = 0
     rig.pass(900)
     #expect(rig.near.starts.count == 2)
+  }
+
+  @Test(
+    "starts a call that goes from one full worker to the next",
+    arguments: [(2, 500, 0), (3, 700, 0), (4, 1_000, 0), (4, 700, 50)])
+  func missedTurns(workers: Int, handlerTime: Int, oneWay: Int) {
+    var random = SimRandom(seed: 1)
+    for _ in 0..<100 {
+      let rigs = (0..<workers).map { _ in
+        // Each worker has its ticks and its free slots at other times.
+        let rig = WorkerRig.started(slots: 1)
+        rig.main.oneWay = oneWay
+        rig.pass(Int.random(in: 200..<2_000, using: &random))
+        rig.near.submit(1_000, taking: handlerTime)
+        rig.pass(Int.random(in: 10...handlerTime, using: &random))
+        return rig
+      }
+      // The main queue has one call, and offers it to each worker in turn.
+      var backlog = 1
+      var waited = 0
+      while waited < 30_000, rigs.allSatisfy(\.main.starts.isEmpty) {
+        for rig in rigs {
+          rig.main.backlog = backlog
+          rig.pass(10)
+          backlog = rig.main.backlog
+        }
+        waited += 10
+      }
+      #expect(waited <= 10 * handlerTime)
+    }
   }
 
   @Test("tells idle queues that it stays full, and whether its slots will return")

@@ -6,7 +6,7 @@ import Testing
 /// A worker in the region `near`, and models of its queues. Times are milliseconds. All queues use the same lease tags.
 final class WorkerRig {
   final class Model {
-    let oneWay: Int
+    var oneWay: Int
     var isCut = false
     /// The calls that wait, and the time that each one's handler takes.
     var backlog = 0
