@@ -3,8 +3,15 @@
 repo=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 cd "$repo"
 scratch=${POSTHOUSE_SCRATCH:-$repo/.build}
-[ -z "${POSTHOUSE_UNOPTIMISED:-}" ] || scratch=$scratch/unoptimised
-bin=$scratch/release
+configuration=release
+if [ -n "${POSTHOUSE_INCREMENTAL:-}" ]; then
+  # SwiftPM's debug configuration compiles file by file. The release configuration always compiles whole targets.
+  scratch=$scratch/incremental
+  configuration=debug
+elif [ -n "${POSTHOUSE_UNOPTIMISED:-}" ]; then
+  scratch=$scratch/unoptimised
+fi
+bin=$scratch/$configuration
 python=$repo/.venv/bin/python
 [ -x "$python" ] || python=${POSTHOUSE_PYTHON:-$python}
 # Also when setup has yet to put it there: a test that misses it then fails instead of being skipped.
@@ -24,7 +31,10 @@ swift_build() {
   local commit='' flags=() allocator=()
   [ -n "${POSTHOUSE_DEBUG_INFO:-}" ] || flags+=(-debug-info-format none)
   [ -z "${POSTHOUSE_UNOPTIMISED:-}" ] || flags+=(-Xswiftc -Onone)
-  if [ -e .git ] && commit=$(git rev-parse --short=7 HEAD 2>/dev/null); then
+  if [ $configuration = debug ]; then
+    # These programs report no commit, because a new commit makes SwiftPM plan the whole build again.
+    flags+=(--disable-index-store -Xswiftc -use-ld=lld)
+  elif [ -e .git ] && commit=$(git rev-parse --short=7 HEAD 2>/dev/null); then
     git diff --quiet HEAD || commit+=+
   fi
   # The compiler is faster with jemalloc. The dynamic loader prints an error if the library is not installed.
@@ -32,7 +42,7 @@ swift_build() {
     allocator=(LD_PRELOAD=libjemalloc.so.2)
     if [ -e /sys/kernel/mm/transparent_hugepage/enabled ]; then allocator+=('MALLOC_CONF=thp:always,metadata_thp:always'); fi
   fi
-  env "${allocator[@]}" POSTHOUSE_COMMIT="$commit" swift build -c release --scratch-path "$scratch" "${flags[@]}" "$@"
+  env "${allocator[@]}" POSTHOUSE_COMMIT="$commit" swift build -c $configuration --scratch-path "$scratch" "${flags[@]}" "$@"
 }
 
 # run_step NAME COMMAND...: runs it with its output in a log; prints one line, and the log's end when
