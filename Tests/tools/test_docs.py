@@ -75,6 +75,7 @@ class References(Checkout):
             shutil.copytree(ROOT / folder, self.root / folder)
         for name, text in [
             ("python/posthouse/testing.py", "def planted() -> None: ...\n"),
+            ("python/posthouse/blocking.py", "    def start(self, planted: int) -> None: ...\n"),
             ("nodejs/src/log.ts", "export function planted(): void {}\n"),
             ("nodejs/src/index.ts", 'export { planted } from "./log";\n'),
             ("include/posthouse.h", "\n/// Planted.\nvoid posthouse_planted(void);\n"),
@@ -86,6 +87,7 @@ class References(Checkout):
         for page in ("python-integrations", "nodejs", "c"):
             self.assertIn(f"docs/reference/{page}.md: not fresh", done.stderr)
         self.assertIn("planted has no docstring", done.stderr)
+        self.assertIn("BlockingAgent.start differs from Agent.start", done.stderr)
         self.assertIn("planted is not documented", done.stderr)
 
 

@@ -4,6 +4,7 @@ It requires the Python of .venv. Griffe reads the source, so neither the agent l
 
 import ast
 import dataclasses
+import itertools
 import re
 import sys
 import textwrap
@@ -19,6 +20,24 @@ LIST_TITLES = {"parameters": "Arguments", "attributes": "Attributes", "raises": 
 INTERNAL = {"Channel.orders", "ConnectionState.of", "Offer.orders", "SkytaleClient.orders"}
 # The attributes of these classes are the methods of another package's interface.
 FOREIGN_INTERFACES = {"SkillTransport"}
+# Each blocking class is documented by the entries of its asyncio class.
+ASYNC_TWINS = {"BlockingAgent": "Agent", "BlockingCallHandle": "CallHandle"}
+BLOCKING_DIFFERENCES = {
+    "BlockingAgent": """\
+It has the constructor, methods and attributes of [`Agent`](#agent), with the same arguments and errors. Any thread may
+use it. These are the differences:
+
+| | `Agent` | `BlockingAgent` |
+|---|---|---|
+| opening and closing | `async with` | `with` |
+| a method shown as `async def` | is awaited | blocks |
+| `stream` returns | an asynchronous generator | an iterator |
+| `submit` and `handle` return | [`CallHandle`](#callhandle) | [`BlockingCallHandle`](#blockingcallhandle) |
+| a channel is | [`aio.Channel`](python-channels.md#channel) | [`Channel`](python-blocking.md#channel) |
+| to interrupt a call or `serve` | cancel the task | press Ctrl-C |""",
+    "BlockingCallHandle": "It has the methods and attributes of [`CallHandle`](#callhandle). Its methods block, and "
+    "`stream` returns an iterator.",
+}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -34,13 +53,13 @@ PAGES = [
     Page(
         "python.md",
         "Python reference",
-        "This page describes `Agent` and the classes that calls use. [Serving and calling](../agents/calls.md) teaches "
-        "them by example. Times are seconds. Further pages cover [channels](python-channels.md), [programs without "
-        "asyncio](python-blocking.md), [integrations and tests](python-integrations.md), and the [compatibility "
-        "classes](python-compatibility.md).",
-        "Agent Call Caller Retry RetryPolicy HandlerError CallHandle CallStatus FoundSkill SkillPage FoundAgent Skill "
-        "Health SkillHealth ConnectionState CredentialInfo IssuerToken PosthouseError CallError AuthError "
-        "TransportError ChannelError QuotaExceededError MlsError",
+        "This page describes `Agent`, its counterpart [`BlockingAgent`](#blockingagent) for programs without asyncio, "
+        "and the classes that calls use. [Serving and calling](../agents/calls.md) teaches them by example. Times are "
+        "seconds. Further pages cover [channels](python-channels.md), [channels without asyncio](python-blocking.md), "
+        "[integrations and tests](python-integrations.md), and the [compatibility classes](python-compatibility.md).",
+        "Agent BlockingAgent Call Caller Retry RetryPolicy HandlerError CallHandle BlockingCallHandle CallStatus "
+        "FoundSkill SkillPage FoundAgent Skill Health SkillHealth ConnectionState CredentialInfo IssuerToken "
+        "PosthouseError CallError AuthError TransportError ChannelError QuotaExceededError MlsError",
     ),
     Page(
         "python-channels.md",
@@ -52,9 +71,9 @@ PAGES = [
     ),
     Page(
         "python-blocking.md",
-        "Python: without asyncio",
-        "These classes do what [`Agent`](python.md#agent), its handles and its channels do, but their methods block.",
-        "BlockingAgent BlockingCallHandle Channel MessageIterator",
+        "Python: channels without asyncio",
+        "A [`BlockingAgent`](python.md#blockingagent) returns the channel of this page, whose methods block.",
+        "Channel MessageIterator",
     ),
     Page(
         "python-integrations.md",
@@ -93,6 +112,19 @@ def one_line(text: str) -> str:
 
 def is_field(member: griffe.Object) -> bool:
     return member.is_attribute and "property" not in member.labels
+
+
+def members_of(cls: griffe.Class) -> dict[str, griffe.Object]:
+    return {name: resolve(one) for base in [*reversed(cls.mro()), cls] for name, one in base.members.items()}
+
+
+def public_parameters(cls: griffe.Class) -> dict[str, list[str]]:
+    """Returns the parameters of each public member. An attribute has none."""
+    return {
+        name: [str(parameter) for parameter in member.parameters] if isinstance(member, griffe.Function) else []
+        for name, member in members_of(cls).items()
+        if not name.startswith("_")
+    }
 
 
 class Reference:
@@ -204,7 +236,7 @@ class Reference:
                 self.problems.add(f"{member.path} has a docstring section of the unsupported kind {kind}")
 
     def render_class(self, cls: griffe.Class, path: str, level: int) -> Iterator[str]:
-        members = {name: resolve(one) for base in [*reversed(cls.mro()), cls] for name, one in base.members.items()}
+        members = members_of(cls)
         constructor = members.get("__init__")
         own_text = cls.docstring.value if cls.docstring else ""
         # A class whose constructor is not documented is made by the package alone.
@@ -228,6 +260,18 @@ class Reference:
             elif cls.name not in FOREIGN_INTERFACES and not re.search(rf"^ +{name}:|``{name}``", texts, re.M):
                 self.problems.add(f"{cls.path} does not document its attribute {name}")
 
+    def render_blocking_class(self, cls: griffe.Class, path: str) -> Iterator[str]:
+        """Gives only the differences from the asyncio class, and checks that members and parameters are the same."""
+        twin = self.package[ASYNC_TWINS[cls.name]].final_target
+        ours = public_parameters(cls)
+        theirs = public_parameters(twin)
+        for name in ours | theirs:
+            if ours.get(name) != theirs.get(name):
+                self.problems.add(f"{cls.name}.{name} differs from {twin.name}.{name}, whose entry documents it")
+        yield fence("python", f"class {path}")
+        yield from itertools.takewhile(lambda block: block != "**Attributes:**", self.docstring(cls))
+        yield BLOCKING_DIFFERENCES[cls.name]
+
     def render_module(self, module: griffe.Module, level: int) -> Iterator[str]:
         yield f"The module `{module.path}`."
         yield from self.docstring(module)
@@ -240,6 +284,8 @@ class Reference:
         yield f"{'#' * level} {title}"
         if isinstance(member, griffe.Module):
             yield from self.render_module(member, level)
+        elif isinstance(member, griffe.Class) and member.name in ASYNC_TWINS:
+            yield from self.render_blocking_class(member, path)
         elif isinstance(member, griffe.Class):
             yield from self.render_class(member, path, level)
         elif isinstance(member, griffe.Function):
