@@ -176,6 +176,7 @@ nav:
           - contributing/security-tests.md
           - internals/simulator.md
           - benchmarks.md
+          - contributing/benchmarking.md
       - Internals:
           - Calls:
               - internals/queues.md

@@ -1,4 +1,4 @@
-"""Calls from Python to Python, on one node and on three, beside JetStream. docs/benchmarks.md has the method."""
+"""Calls from Python to Python, on one node and on three, beside JetStream. See docs/contributing/benchmarking.md."""
 
 import argparse
 import collections

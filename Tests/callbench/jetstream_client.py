@@ -1,4 +1,4 @@
-"""The caller and the worker on JetStream. docs/benchmarks.md gives the reasons for this design.
+"""The caller and the worker on JetStream. docs/contributing/benchmarking.md gives the reasons for this design.
 
 A request starts with its reply subject, a space and its number. Each part of a result starts with that number."""
 
