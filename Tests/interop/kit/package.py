@@ -31,15 +31,19 @@ REPORTING = threading.Lock()
 def use_package(description: str | None, **options: str) -> argparse.Namespace:
     """Parses the command line; this process and its children then import the package with the build's library."""
     a = arguments(description or "", only="", package=str(ROOT / "python"), **options)
-    programs = pathlib.Path(a.bin).resolve()
+    use_programs(pathlib.Path(a.bin).resolve(), a.package)
+    return a
+
+
+def use_programs(programs: pathlib.Path, package: str) -> None:
+    """Makes this process and its children use the package in this folder, with these programs and their library."""
     for name in [name for name in os.environ if name.startswith("SKYTALE_")]:
         del os.environ[name]
     for name in VARIABLES.split():
         os.environ.pop(f"POSTHOUSE_{name}", None)
     os.environ.setdefault("POSTHOUSE_AGENT_LIBRARY", str(programs / "libposthouse_agent.so"))
-    os.environ.update(POSTHOUSED=str(programs / "posthoused"), PYTHONPATH=a.package)
-    sys.path.insert(0, a.package)
-    return a
+    os.environ.update(POSTHOUSED=str(programs / "posthoused"), PYTHONPATH=package)
+    sys.path.insert(0, package)
 
 
 def package_variables() -> dict[str, str]:
@@ -59,25 +63,19 @@ class Log(logging.Handler):
         return any(words in record.getMessage() and record.levelno >= level for record in self.records)
 
 
-class Case(contextlib.ExitStack):
-    """One case of a test. Its agents and channels have names of their own, and are closed at its end."""
+class Sandbox(contextlib.ExitStack):
+    """One test's share of a relay. Its agents and channels have names of their own, and are closed at its end."""
 
-    def __init__(self, name: str, report: Report, relay: Any) -> None:  # noqa: ANN401 - posthouse.testing.Relay
+    def __init__(self, name: str, relay: Any) -> None:  # noqa: ANN401 - posthouse.testing.Relay
         super().__init__()
-        self.name, self.report, self.relay = name, report, relay
+        self.name = name
+        self.relay = relay
         self.room = f"acme/{name}/room"
         self.log = Log()
         logger = logging.getLogger("posthouse")
         logger.setLevel(logging.DEBUG)
         logger.addHandler(self.log)
         self.callback(logger.removeHandler, self.log)
-
-    def check(self, what: str, condition: object, detail: object = "") -> None:
-        with REPORTING:
-            self.report.check(what, condition, "" if condition else str(detail)[:1500])
-
-    def same(self, what: str, found: object, wanted: object) -> None:
-        self.check(what, found == wanted, f"{found!r:.700}, not {wanted!r:.700}")
 
     def settings(self, name: str, **changes: object) -> dict[str, Any]:
         return {**self.relay.agent(f"{self.name}-{name}"), "identity": name, **changes}
@@ -141,6 +139,21 @@ class Case(contextlib.ExitStack):
             yield
         finally:
             os.kill(self.relay.pid, signal.SIGCONT)
+
+
+class Case(Sandbox):
+    """One case of a script, with the script's report."""
+
+    def __init__(self, name: str, report: Report, relay: Any) -> None:  # noqa: ANN401 - posthouse.testing.Relay
+        super().__init__(name, relay)
+        self.report = report
+
+    def check(self, what: str, condition: object, detail: object = "") -> None:
+        with REPORTING:
+            self.report.check(what, condition, "" if condition else str(detail)[:1500])
+
+    def same(self, what: str, found: object, wanted: object) -> None:
+        self.check(what, found == wanted, f"{found!r:.700}, not {wanted!r:.700}")
 
 
 def until(channel: Any, last: bytes) -> list[bytes]:  # noqa: ANN401

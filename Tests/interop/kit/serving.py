@@ -1,4 +1,4 @@
-"""What the tests of calls share: agents and workers of a case, and the CLI. Import it after `use_package`."""
+"""What the tests of calls share: agents and workers of a case, and the CLI."""
 
 import asyncio
 import functools
@@ -8,14 +8,14 @@ import pathlib
 import socket
 import subprocess
 
-from posthouse import BlockingAgent
-
 
 def settings(case, name, home=None, **changes):
     return {**case.relay.settings(f"{case.name}-{home or name}"), "name": name, **changes}
 
 
 def agent(case, name, home=None, **changes):
+    from posthouse import BlockingAgent
+
     return case.enter_context(BlockingAgent(**settings(case, name, home, **changes)))
 
 

@@ -1,0 +1,112 @@
+"""Fixtures of the Python SDK's tests: a real node, and agents that are closed when their test ends.
+
+    .venv/bin/python -m pytest python/tests [--bin DIR] [-k NAME] [-m "not slow"] [-n 4]
+
+Tests share one node, so each names its skills after the fixture `skill`, or has the marker `own_relay`.
+A test may be `async def`. `kit` is in Tests/interop: it has `poll`, `SOON`, `raised`, `code_of` and `echo`.
+"""
+
+import functools
+import itertools
+import pathlib
+
+import kit.serving
+import pytest
+from kit.node import ROOT
+from kit.package import Sandbox, use_programs
+
+BUILT_FILES = ["posthoused", "posthouse", "libposthouse_agent.so"]
+TEST_NUMBERS = itertools.count(1)
+
+
+def pytest_addoption(parser):
+    parser.addoption("--bin", default=str(ROOT / ".build/release"), help=f"the folder with {', '.join(BUILT_FILES)}")
+
+
+def pytest_configure(config):
+    # The package looks for its library when it is imported, so this precedes the collection.
+    use_programs(pathlib.Path(config.getoption("bin")).resolve(), str(ROOT / "python"))
+
+
+@pytest.fixture(scope="session")
+def programs(pytestconfig):
+    """The folder of `--bin`. A test that requires it fails if nothing is built."""
+    folder = pathlib.Path(pytestconfig.getoption("bin")).resolve()
+    if missing := [name for name in BUILT_FILES if not (folder / name).exists()]:
+        pytest.fail(f"{folder} lacks {', '.join(missing)}: run `make build`, or pass --bin DIR", pytrace=False)
+    return folder
+
+
+@pytest.fixture(scope="session")
+def shared_relay(programs):
+    from posthouse.testing import Relay
+
+    with Relay() as relay:
+        yield relay
+
+
+@pytest.fixture
+def relay(request, programs):
+    """A `posthouse.testing.Relay` with the tenant acme: the session's, unless the test has the marker `own_relay`."""
+    from posthouse.testing import Relay
+
+    if marker := request.node.get_closest_marker("own_relay"):
+        with Relay(settings=dict(*marker.args)) as own:
+            yield own
+    else:
+        yield request.getfixturevalue("shared_relay")
+
+
+@pytest.fixture
+def sandbox(relay):
+    """An `ExitStack` for the test, which also makes tenants and the clients of channels."""
+    with Sandbox(f"test{next(TEST_NUMBERS):04}", relay) as sandbox:
+        yield sandbox
+
+
+@pytest.fixture
+def skill(sandbox):
+    """A skill's name that no other test has."""
+    return sandbox.name
+
+
+@pytest.fixture
+def log(sandbox):
+    """What the package logs during the test: `log.has(words, level=WARNING)` and `log.records`."""
+    return sandbox.log
+
+
+@pytest.fixture
+def settings(sandbox):
+    """`settings(name, home=name, **changes)` returns the arguments of an `Agent`. Replicas have one `home`."""
+    return functools.partial(kit.serving.settings, sandbox)
+
+
+@pytest.fixture
+def new_agent(sandbox):
+    """`new_agent(name, home=name, **changes)` returns an open `BlockingAgent`."""
+    return functools.partial(kit.serving.agent, sandbox)
+
+
+@pytest.fixture
+def serving(sandbox):
+    """`serving(handler, **options)` returns a started `BlockingAgent` that serves `skill`. Another is its replica."""
+    return functools.partial(kit.serving.serving, sandbox)
+
+
+@pytest.fixture
+def cli(sandbox):
+    """`cli(*words)` runs `posthouse` at the relay, and returns its JSON output, or the exit status of a failure."""
+    return functools.partial(kit.serving.cli, sandbox)
+
+
+@pytest.fixture
+def show_queue(sandbox):
+    """`show_queue()` returns what `posthouse queue show` says about `skill`."""
+    return functools.partial(kit.serving.shown, sandbox)
+
+
+@pytest.fixture
+def refusing_url(sandbox):
+    """The URL of a loopback port that refuses connections."""
+    return kit.serving.refusing_url(sandbox)
