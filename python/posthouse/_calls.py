@@ -15,6 +15,7 @@ from ._arguments import limit_milliseconds, milliseconds
 from ._connection import logging_silence
 from ._payload import END, PENDING, PLAIN_TYPES, Reader, Value, encode, send_parts
 from ._port import PIECE_BYTES, Event, Exchange, Port
+from ._read_back import REQUEST
 from ._requests import AgentRequests
 from ._search import name_to_call
 from ._type_variables import Result
@@ -222,7 +223,7 @@ class Calls:
 
 def _prepare(request: Value) -> _Payload:
     parts = None if type(request) in PLAIN_TYPES else _as_parts(request)
-    form, data = encode(request) if parts is None else (0, b"")
+    form, data = encode(request, REQUEST) if parts is None else (0, b"")
     return form, data, parts
 
 
@@ -243,7 +244,7 @@ async def _send_until_failure(exchange: Exchange, parts: AsyncIterator[Value] | 
     try:
         async with asyncio.timeout(None) as scope:
             exchange.on_failure = lambda: scope.reschedule(0)
-            await send_parts(exchange, parts)
+            await send_parts(exchange, parts, encoder=REQUEST)
     except TimeoutError:
         if not scope.expired():
             raise

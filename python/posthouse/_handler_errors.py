@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
 from collections.abc import Iterator
 
 from . import _arguments, _frames
-from ._json_values import UNICODE, to_json
+from ._json_values import to_json
 from ._port import Exchange
+from ._read_back import ERROR_DATA
 from ._request_check import InvalidRequest
 from .call import Call, HandlerError, Retry, RetryPolicy
 
@@ -43,10 +45,17 @@ def report(lease: Exchange, call: Call, raised: BaseException, policy: RetryPoli
         )
     else:
         logger.warning(_RETRIED, call.skill, call.attempt, text, call.id)
+    data = ""
+    try:
+        data = _encode_data(first)
+    except (TypeError, ValueError, RecursionError) as problem:
+        # Data that cannot be sent must not cost the caller the error itself.
+        logger.error("the data of a %s is not sent to the caller: %s", type(first).__name__, problem)
+        text += f" (the error's data cannot be sent: {problem})"
     fields = _frames.encode_fail(
         code="too_large" if getattr(first, "code", "") == "too_large" else "",
         error_type=type(first).__name__,
-        error_data=_encode_data(first),
+        error_data=data,
         is_retryable=not final,
     )
     lease.end(_frames.COMMAND_FAIL, fields, text.encode(errors="replace")[:TEXT_BYTES])
@@ -79,7 +88,11 @@ def _cause(error: BaseException) -> BaseException | None:
 def _refuse(lease: Exchange, call: Call, error: InvalidRequest) -> None:
     # The text is not logged, because a validator of the program may quote the request in it.
     logger.info("a request for %s does not fit its input schema (call id: %s)", call.skill, call.id)
-    fields = _frames.encode_fail(code=error.code, error_type=type(error).__name__, error_data=_encode_data(error))
+    data = ""
+    # The path into a deep request can be too long.
+    with contextlib.suppress(ValueError):
+        data = _encode_data(error)
+    fields = _frames.encode_fail(code=error.code, error_type=type(error).__name__, error_data=data)
     lease.end(_frames.COMMAND_FAIL, fields, str(error).encode(errors="replace")[:TEXT_BYTES])
 
 
@@ -111,14 +124,10 @@ def _describe(error: BaseException) -> str:
 
 
 def _encode_data(error: BaseException) -> str:
-    """The error's data as JSON. Data that cannot be sent must not cost the caller the error itself."""
     if not isinstance(error, HandlerError | InvalidRequest) or error.data is None:
         return ""
-    try:
-        text = to_json(error.data, UNICODE)
-        if len(text.encode()) > DATA_BYTES:
-            raise ValueError(f"it has more than {DATA_BYTES} bytes")
-    except (TypeError, ValueError, RecursionError) as problem:
-        logger.error("the data of a %s is not sent to the caller: %s", type(error).__name__, problem)
-        return ""
-    return text
+    # A lone surrogate becomes its escape in JSON.
+    data = to_json(error.data, ERROR_DATA).encode(errors="backslashreplace")
+    if len(data) > DATA_BYTES:
+        raise ValueError(f"it has more than {DATA_BYTES} bytes")
+    return data.decode()

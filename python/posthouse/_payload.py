@@ -21,6 +21,7 @@ from ._frames import (
 )
 from ._json_values import to_json
 from ._port import PIECE_COST, WINDOW_BYTES, Exchange
+from ._read_back import RESULT
 from ._threads import in_thread
 from .errors import PosthouseError
 
@@ -36,14 +37,14 @@ _BURST_PARTS = 8
 _TURN_SECONDS = 0.0002
 
 
-def encode(value: Value) -> tuple[int, bytes]:
+def encode(value: Value, encoder: json.JSONEncoder = RESULT) -> tuple[int, bytes]:
     if type(value) is bytes:
         return FORM_BYTES, value
     if isinstance(value, (bytes, bytearray, memoryview)):
         return FORM_BYTES, bytes(value)
     if isinstance(value, str):
         return FORM_TEXT, value.encode()
-    return FORM_JSON, to_json(value).encode()
+    return FORM_JSON, to_json(value, encoder).encode()
 
 
 def decode(kind: int, data: bytes) -> Value:
@@ -122,12 +123,13 @@ async def send_parts(
     exchange: Exchange,
     parts: AsyncIterator[Value] | Iterator[Value],
     run_in_thread: Callable[[Callable[[], None]], Awaitable[None]] = in_thread,
+    encoder: json.JSONEncoder = RESULT,
 ) -> None:
     """Sends a stream of parts, and its end. An iterator that may block runs in a thread."""
     loop = asyncio.get_running_loop()
 
     async def send(part: Value) -> bool:
-        kind, data = encode(part)
+        kind, data = encode(part, encoder)
         await exchange.send(kind | FORM_STREAMED, data, False)
         return not exchange.is_over
 
@@ -145,18 +147,18 @@ async def send_parts(
         await run_in_thread(lambda: drain(parts))
     else:
         try:
-            await _send_async_parts(exchange, parts)
+            await _send_async_parts(exchange, parts, encoder)
         finally:
             if inspect.isasyncgen(parts):
                 await parts.aclose()
     await exchange.send(FORM_STREAMED, b"", True)
 
 
-async def _send_async_parts(exchange: Exchange, parts: AsyncIterator[Value]) -> None:
+async def _send_async_parts(exchange: Exchange, parts: AsyncIterator[Value], encoder: json.JSONEncoder) -> None:
     quick_parts = 0
     asked_at = turn_began = time.monotonic()
     async for part in parts:
-        kind, data = encode(part)
+        kind, data = encode(part, encoder)
         if not exchange.try_send(kind | FORM_STREAMED, data, False):
             await exchange.send(kind | FORM_STREAMED, data, False)
         if exchange.is_over:

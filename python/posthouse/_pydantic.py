@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import importlib
 import itertools
 import json
 from typing import Any, Literal, get_args, get_origin
 
+from ._aliases import Aliases
+from ._parts import find
 from ._shapes import Definitions, Memo, Mismatch, Schema, Shape, Value
+
+# What pydantic writes in place of a secret.
+_MASK = "**********"
 
 
 def owns(cls: object) -> bool:
@@ -35,7 +41,31 @@ _cached_adapter = functools.lru_cache(256)(_make_adapter)
 
 
 def dump(value: Value) -> object:
-    return _cached_adapter(value.__class__).dump_python(value, mode="json", by_alias=True)
+    """Raises ``Mismatch``."""
+    try:
+        return _cached_adapter(value.__class__).dump_python(value, mode="json", by_alias=True)
+    except ValueError as error:
+        steps = None
+        # The value may contain itself.
+        with contextlib.suppress(RecursionError):
+            steps = find(value, _has_no_json)
+        raise Mismatch(str(error), steps or ()) from error
+
+
+def _has_no_json(value: Value) -> bool:
+    try:
+        importlib.import_module("pydantic_core").to_json(value)
+    except ValueError:
+        return True
+    return False
+
+
+def _is_broken_text(value: Value) -> bool:
+    return isinstance(value, str) and _has_no_json(value)
+
+
+def _is_masked(value: Value) -> bool:
+    return hasattr(value, "get_secret_value") and value.get_secret_value() in (_MASK, _MASK.encode())
 
 
 class Model(Shape):
@@ -49,7 +79,9 @@ class Model(Shape):
         self._error_class = importlib.import_module("pydantic").ValidationError
         self._mode = "serialization" if is_result else "validation"
         fields = getattr(annotation, "model_fields", {})
-        self._keys = {field.alias or name for name, field in fields.items()}
+        self.core_schema = dict(self._adapter.core_schema)
+        self.aliases = Aliases(self.core_schema, is_result)
+        self._keys = self.aliases.known_keys()
         self._tags = {
             field.alias or name: get_args(field.annotation)
             for name, field in fields.items()
@@ -63,16 +95,28 @@ class Model(Shape):
         return len(value.keys() - self._keys) + (len(value) if has_wrong_tag else 0)
 
     def load(self, value: Value, memo: Memo) -> Value:
+        return self.validate(value, refuses_masks=True)
+
+    def validate(self, value: Value, refuses_masks: bool = False) -> Value:
+        """Raises ``Mismatch``."""
+        value = self.aliases.apply(value)
         try:
             text = json.dumps(value)
         except TypeError:
             raise Mismatch("expected JSON, not bytes") from None
         try:
             # A strict model accepts the text of a time or a UUID only from JSON.
-            return self._adapter.validate_json(text)
+            loaded = self._adapter.validate_json(text)
         except self._error_class as error:
             first = error.errors()[0]
-            raise Mismatch(first["msg"], _path_in(value, first["loc"], first["type"] == "missing")) from None
+            steps = _path_in(value, first["loc"], first["type"] == "missing")
+            if first["type"] == "json_invalid" and not steps:
+                # pydantic does not locate a lone surrogate.
+                steps = find(value, _is_broken_text) or ()
+            raise Mismatch(first["msg"], steps) from None
+        if refuses_masks and _MASK in text and (masked := find(loaded, _is_masked)) is not None:
+            raise Mismatch("the secret was sent as asterisks; a field_serializer can send its value", masked)
+        return loaded
 
     def schema(self, definitions: Definitions) -> Schema:
         # Two modules may each have a class of one name.

@@ -19,6 +19,7 @@ from . import _pydantic, _shapes
 from ._annotations import Scopes, origin_of
 from ._json_values import to_json
 from ._shapes import Field, Formatted, Shape, Value
+from ._unions import Union
 
 
 def _parse_datetime(text: str) -> datetime.datetime:
@@ -110,6 +111,33 @@ class _Flags(_shapes.Scalar):
             raise _shapes.Mismatch(f"expected a combination of the flags of {self._flags.__name__}") from None
 
 
+def _written_keys(cls: Value) -> set[str]:
+    if dataclasses.is_dataclass(cls):
+        return {field.name for field in dataclasses.fields(cls)}
+    return {field.serialization_alias or name for name, field in cls.model_fields.items()}
+
+
+class _Exact(_shapes.Described):
+    """A class in a field. It refuses the JSON of a subclass, whose further fields it would drop."""
+
+    def __init__(self, inner: Shape, cls: type) -> None:
+        super().__init__(inner)
+        self._class = cls
+        self._field_count = len(_written_keys(cls))
+
+    def load(self, value: Value, memo: _shapes.Memo) -> Value:
+        if isinstance(value, dict) and len(value) > self._field_count:
+            self._refuse_subclasses(self._class, value)
+        return self.inner.load(value, memo)
+
+    def _refuse_subclasses(self, base: type, value: dict[str, Value]) -> None:
+        subclasses: list[Value] = base.__subclasses__()
+        for cls in subclasses:
+            if value.keys() == _written_keys(cls):
+                raise _shapes.Mismatch(f"expected {self._class.__name__}, not its subclass {cls.__name__}")
+            self._refuse_subclasses(cls, value)
+
+
 class ShapeBuilder:
     """Builds one type. A result also has the fields that its class computes, which a request cannot set."""
 
@@ -141,11 +169,12 @@ class ShapeBuilder:
         if origin is typing.Literal:
             return _choice(arguments)
         if origin is typing.Union or origin is types.UnionType:
-            return _shapes.Union([self.build(one) for one in arguments])
+            return Union([self.build(one) for one in arguments])
         if type(origin).__name__ == "TypeAliasType":
             return self._define(annotation, lambda: self.build(_substitute(origin.__value__, _bindings(annotation))))
         if isinstance(origin, type) and (shape := self._of_class(annotation, origin, arguments)):
-            return shape
+            has_fields = dataclasses.is_dataclass(origin) or hasattr(origin, "model_fields")
+            return _Exact(shape, origin) if self._field_depth and has_fields else shape
         raise TypeError(f"{annotation!r} is not a type that a request or a result can have")
 
     def _of_class(self, annotation: Value, cls: Value, arguments: tuple[Any, ...]) -> Shape | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import abc
 import contextlib
+import decimal
 import json
 import math
 import re
@@ -163,7 +164,11 @@ class Scalar(Shape):
             return int(value) if self._class is int else value
         with contextlib.suppress(OverflowError):
             if math.isfinite(value):
-                return float(value)
+                number = float(value)
+                # JavaScript writes a large float as its shortest digits, padded with zeros.
+                if number != value and decimal.Decimal(repr(number)) != value:
+                    raise Mismatch("the integer has more digits than a float can hold")
+                return number
         raise Mismatch("the number is out of range")
 
     def schema(self, definitions: Definitions) -> Schema:
@@ -278,7 +283,10 @@ class Dictionary(Shape):
 
     def load(self, value: Value, memo: Memo) -> Value:
         self._check_kind(value)
-        return {self._key.load_at(key, key, memo): self._item.load_at(key, item, memo) for key, item in value.items()}
+        loaded = {self._key.load_at(key, key, memo): self._item.load_at(key, item, memo) for key, item in value.items()}
+        if len(loaded) < len(value):
+            raise Mismatch("two keys stand for the same value")
+        return loaded
 
     def schema(self, definitions: Definitions) -> Schema:
         schema: Schema = {"type": "object"}
@@ -334,42 +342,6 @@ class Record(Shape):
         properties = {field.name: field.shape.schema(definitions) | field.keywords for field in self._fields}
         required = [field.name for field in self._fields if field.is_required]
         return {"type": "object", "properties": properties, "required": required}
-
-
-class Union(Shape):
-    def __init__(self, members: Sequence[Shape]) -> None:
-        self._members = members
-        self.expected = " or ".join(dict.fromkeys(member.expected for member in members))
-
-    def _rank(self, value: Value) -> list[tuple[int, int]]:
-        """The distances and indexes of the members that may fit, the nearest first."""
-        distances = [member.distance(value) for member in self._members]
-        return sorted((distance, index) for index, distance in enumerate(distances) if distance is not None)
-
-    def distance(self, value: Value) -> int | None:
-        return next((distance for distance, _ in self._rank(value)), None)
-
-    def load(self, value: Value, memo: Memo) -> Value:
-        key = (id(self), id(value))
-        outcome = memo[key] if key in memo else self._try_members(value, memo)
-        if isinstance(value, dict | list):
-            memo[key] = outcome
-        if isinstance(outcome, Mismatch):
-            raise outcome
-        return outcome
-
-    def _try_members(self, value: Value, memo: Memo) -> Value:
-        """The loaded value, or the mismatch of the nearest member."""
-        nearest = None
-        for _, index in self._rank(value):
-            try:
-                return self._members[index].load(value, memo)
-            except Mismatch as mismatch:
-                nearest = nearest or mismatch
-        return nearest or Mismatch(f"expected {self.expected}")
-
-    def schema(self, definitions: Definitions) -> Schema:
-        return {"anyOf": [member.schema(definitions) for member in self._members]}
 
 
 class Described(Shape):

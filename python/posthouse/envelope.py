@@ -7,7 +7,10 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
+from ._json_values import to_json
 from ._members import Member
+
+_HEADER = json.JSONEncoder(separators=(",", ":"))
 
 
 class Protocol(str, Enum):  # noqa: UP042
@@ -52,7 +55,7 @@ class Envelope:
         header: dict[str, Any] = {"p": self.protocol.value, "ct": self.content_type}
         if self.metadata:
             header["md"] = self.metadata
-        text = json.dumps(header, separators=(",", ":")).encode()
+        text = to_json(header, _HEADER).encode()
         return len(text).to_bytes(4, "little") + text + self.payload
 
     @staticmethod
