@@ -2,6 +2,7 @@
 
 import { codeOf, describe, isHandlerError, isRetry, Retry } from "./errors";
 import { FailCommand } from "./frames";
+import { toJson } from "./json";
 import { InvalidRequest } from "./schema";
 import { RetryPolicy } from "./skill";
 
@@ -46,7 +47,7 @@ function matches(policy: RetryPolicy | undefined, error: unknown): boolean {
 function withData(failure: Failure, error: unknown): Failure {
   if (!isHandlerError(error)) return failure;
   try {
-    const errorData = JSON.stringify(error.data) ?? "";
+    const errorData = error.data === undefined ? "" : toJson(error.data);
     if (Buffer.byteLength(errorData) > DATA_BYTES) throw new RangeError(`the JSON has more than ${DATA_BYTES} bytes`);
     return { ...failure, errorData };
   } catch (cause) {

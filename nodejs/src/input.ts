@@ -102,8 +102,14 @@ export function asBytes(value: unknown): Uint8Array | undefined {
   return classOf(value) === "ArrayBuffer" ? new Uint8Array(value as ArrayBuffer) : undefined;
 }
 
+/** Whether the text has no lone surrogate, which UTF-8 would replace. */
+export function isUnicode(text: string): boolean {
+  return (text as { isWellFormed?(): boolean }).isWellFormed?.() ?? !/\p{Surrogate}/u.test(text);
+}
+
 /** Text becomes UTF-8. */
 export function toBytes(value: Uint8Array | string, name: string): Uint8Array {
+  if (typeof value === "string" && !isUnicode(value)) throw new TypeError(`${name} has half a surrogate pair`);
   const bytes = typeof value === "string" ? Buffer.from(value) : asBytes(value);
   if (!bytes) throw new TypeError(`${name} must be a Uint8Array or a string`);
   return bytes;

@@ -2,28 +2,26 @@
 
 import { PosthouseError } from "./errors";
 import { Event, Form } from "./frames";
-import { asBytes, classOf } from "./input";
+import { asBytes, isUnicode } from "./input";
+import { fromJson, toJson } from "./json";
 import { EMPTY } from "./native";
 import { Line, WINDOW_BYTES } from "./port";
 import { isTurnOver, nextTurn } from "./waiting";
 
 /** What a part in memory counts besides its data. */
 const PART_COST = 64;
-/** JSON.stringify would turn each of these into {}. */
-const OPAQUE = new Set(["Promise", "Map", "Set", "Blob", "File"]);
 
 export function encode(value: unknown): [Form, Uint8Array] {
-  if (typeof value === "string") return [Form.Text, Buffer.from(value)];
+  // UTF-8 cannot carry half a surrogate pair, and JSON can.
+  if (typeof value === "string" && isUnicode(value)) return [Form.Text, Buffer.from(value)];
   const bytes = asBytes(value);
   if (bytes) return [Form.Bytes, bytes];
-  const json = OPAQUE.has(classOf(value)) ? undefined : JSON.stringify(value ?? null);
-  if (!json) throw new TypeError(`a payload is bytes, text or a value of JSON, not ${classOf(value)}`);
-  return [Form.Json, Buffer.from(json)];
+  return [Form.Json, Buffer.from(toJson(value ?? null))];
 }
 
 export function decode(kind: Form, data: Buffer): unknown {
   if (kind === Form.Text) return data.toString();
-  return kind === Form.Json ? JSON.parse(data.toString()) : data;
+  return kind === Form.Json ? fromJson(data.toString()) : data;
 }
 
 /** An array is one value; a generator or a readable stream has parts. */

@@ -2,6 +2,7 @@
 
 import { closedError, PosthouseError } from "./errors";
 import { Command, Event, Form, HealthEvent, LeaseEvent, parseFailed, parseHealth, parseLease, parseStored } from "./frames";
+import { fromJson } from "./json";
 import { addon, begin, cancel, EMPTY, hold, listeners, release } from "./native";
 import { Condition, isTurnOver, nextTurn } from "./waiting";
 
@@ -49,7 +50,7 @@ function errorOf(frame: Frame): PosthouseError {
   if (callId) Object.assign(error, { callId, stack: `${error.stack}\n    call id: ${callId}` });
   if (errorType) Object.assign(error, { type: errorType });
   try {
-    if (errorData) Object.assign(error, { data: JSON.parse(errorData) });
+    if (errorData) Object.assign(error, { data: fromJson(errorData) });
   } catch {
     // The data comes from another program, and the error stands without it.
   }

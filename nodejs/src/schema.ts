@@ -3,6 +3,7 @@
 import { describe, PosthouseError } from "./errors";
 import { Form } from "./frames";
 import { classOf } from "./input";
+import { isInstance, toJson } from "./json";
 import { addon } from "./native";
 import { PayloadReader } from "./payload";
 import { Line } from "./port";
@@ -21,11 +22,11 @@ export class InvalidRequest extends PosthouseError {
 }
 
 /** A validator object, such as one of Zod, would otherwise become a schema of unknown keywords, which accepts everything. */
-function requirePlain(key: string, value: unknown): unknown {
+function requirePlain(key: string, value: unknown): void {
   const isObject = Object(value) === value && !Array.isArray(value);
-  const isInstance = isObject && Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) !== null;
-  if (isInstance) throw new TypeError(`${key || "it"} is not plain JSON; convert a validator first, as with z.toJSONSchema`);
-  return value;
+  if (isObject && isInstance(value)) {
+    throw new TypeError(`${key || "it"} is not plain JSON; convert a validator first, as with z.toJSONSchema`);
+  }
 }
 
 /** Returns the JSON text of a schema that a program has given, or an empty text for none. */
@@ -35,7 +36,7 @@ export function schemaText(schema: unknown, option: string): string {
     const value = typeof schema === "string" ? JSON.parse(schema.trim()) : schema;
     if (typeof value !== "boolean" && classOf(value) !== "Object") throw new TypeError(`its type is ${classOf(value)}`);
     // Text stays as it is, because parsing rounds large integers.
-    return typeof schema === "string" ? schema.trim() : JSON.stringify(value, requirePlain);
+    return typeof schema === "string" ? schema.trim() : toJson(value, requirePlain);
   } catch (cause) {
     throw new TypeError(`${option} must be a JSON Schema, as an object or as text (${describe(cause)})`, { cause });
   }
