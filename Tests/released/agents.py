@@ -3,7 +3,7 @@
 
   agents.py check BIN [COMMIT]   open each archive and compare each interface (or those of one release) with the
                                  programs in BIN and this checkout's Python package; exit status 0: all is there,
-                                 1: something differs, 77: no archives on this machine
+                                 1: something differs or an archive is missing
   agents.py make BIN COMMIT      write COMMIT.agents.txz and COMMIT.agents.json
 
 An archive holds a node's data, the directories of three agents in one channel (one has an unread message, one has
@@ -21,14 +21,12 @@ import pathlib
 import re
 import subprocess
 import sys
-import tarfile
 import tempfile
-import time
 from collections.abc import AsyncIterator, Iterator
 from typing import TYPE_CHECKING
 
-from archives import FOLDER, ROOT, originals, unpack
-from released import Comparison, end
+from archives import FOLDER, ROOT, Comparison, check_archives, originals, pack, run_unpacked
+from released import end
 
 sys.path[:0] = [str(ROOT / "python"), str(ROOT / "Tests/interop")]
 from kit.node import Node  # noqa: E402
@@ -208,17 +206,11 @@ def check_agents(node: Node, home: pathlib.Path, key: str, peer_id: str, seen: C
         seen.same("an agent that had offered key packages is added", added.receive(ANSWER_SECONDS), b"for carol")
 
 
-def check_archive(programs: str, archive: pathlib.Path) -> bool:
-    began, seen = time.monotonic(), Comparison()
-    with tempfile.TemporaryDirectory(prefix="ph-") as folder:  # short: a socket's path has 107 bytes
-        home = pathlib.Path(folder)
-        unpack(archive, home)
-        want = json.loads((home / "want.json").read_text())
-        with relay(programs, home) as node:
-            check_agents(node, home, want["key"], want["peer_id"], seen)
-        seen.same("sidecars' peer ids and a task", asyncio.run(one_task(programs, home)), want["task"])
-    print(f"{archive.name}: {seen.right} right, {seen.wrong} wrong in {time.monotonic() - began:.0f} s")
-    return seen.wrong == 0
+def check_unpacked(programs: str, home: pathlib.Path, seen: Comparison) -> None:
+    want = json.loads((home / "want.json").read_text())
+    with relay(programs, home) as node:
+        check_agents(node, home, want["key"], want["peer_id"], seen)
+    seen.same("sidecars' peer ids and a task", asyncio.run(one_task(programs, home)), want["task"])
 
 
 def check_interface(new: Interface, file: pathlib.Path) -> bool:
@@ -231,10 +223,10 @@ def check_interface(new: Interface, file: pathlib.Path) -> bool:
 
 
 def check(programs: str, only: str = "") -> int:
-    archives, files = originals("*.agents.txz", only), originals("*.agents.json", only)
+    archives, files = originals("agents.txz", only), originals("agents.json", only)
     use_build(programs)
     new = interface(programs)
-    results = [check_archive(programs, archive) for archive in archives]
+    results = check_archives(__file__, programs, archives)
     results += [check_interface(new, file) for file in files]
     return 0 if all(results) else 1
 
@@ -259,7 +251,7 @@ def make_agents(node: Node, home: pathlib.Path) -> dict[str, object]:
 
 def is_data(path: pathlib.PurePath) -> bool:
     """For a path in the archive. The node's *.log files are write-ahead logs; those of others are only text."""
-    return path.name != "LOCK" and (path.suffix != ".log" or path.parts[0] == "node")
+    return path.suffix != ".log" or path.parts[0] == "node"
 
 
 def make(programs: str, commit: str) -> int:
@@ -271,10 +263,7 @@ def make(programs: str, commit: str) -> int:
             want = make_agents(node, home)
         want["task"] = asyncio.run(one_task(programs, home))
         (home / "want.json").write_text(json.dumps(want))
-        with tarfile.open(archive, "w:xz") as packed:
-            for path in sorted(home.rglob("*")):
-                if path.is_file() and is_data(path.relative_to(home)):
-                    packed.add(path, path.relative_to(home))
+        pack(home, archive, is_data)
     # A line for each name.
     file.write_text(json.dumps(interface(programs), sort_keys=True).replace('], "', '],\n"') + "\n")
     print(archive, file, sep="\n")
@@ -285,6 +274,8 @@ def main() -> int:
     match sys.argv[1:]:
         case ["check", programs, *only] if len(only) < 2:
             return check(os.path.abspath(programs), *only)
+        case ["unpacked", programs, folder]:
+            return run_unpacked(check_unpacked, programs, folder)
         case ["make", programs, commit]:
             return make(os.path.abspath(programs), commit)
     print(__doc__, file=sys.stderr)

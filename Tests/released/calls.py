@@ -3,13 +3,12 @@
 
   calls.py check BIN [COMMIT]   open each archive and compare each interface (or those of one release) with the
                                 programs in BIN and this checkout's packages; exit status 0: all is there,
-                                1: something differs, 77: no archives on this machine
+                                1: something differs or an archive is missing
   calls.py make BIN COMMIT      write COMMIT.calls.txz and COMMIT.calls.json
 
 An archive holds two peer clusters with a stored result, a waiting call, a dead letter, a verified channel, an issuer's
-rule, a bound key, an export and a revoked guest. Stored calls expire, so the archive is opened under `faketime`, a
-minute after it was made. An interface lists `Agent` and `BlockingAgent`, the names in the C header, and the exports
-of the Node.js package."""
+rule, a bound key, an export and a revoked guest. An interface lists `Agent` and `BlockingAgent`, the names in the C
+header, and the exports of the Node.js package."""
 
 from __future__ import annotations
 
@@ -19,18 +18,14 @@ import os
 import pathlib
 import random
 import re
-import shutil
 import subprocess
 import sys
-import tarfile
 import tempfile
-import time
 from collections.abc import Awaitable
 from typing import Any
 
 from agents import ANSWER_SECONDS, CHANNEL, Interface, check_interface, offered, use_build
-from archives import FOLDER, ROOT, originals, unpack
-from released import Comparison
+from archives import FOLDER, ROOT, Comparison, check_archives, originals, pack, run_unpacked
 
 sys.path.insert(0, str(ROOT / "Tests/interop"))
 from kit.issuer import AUDIENCE, Issuer  # noqa: E402
@@ -42,9 +37,7 @@ EXPORTED_SKILL = "acme/shout@one.example"
 
 
 class Peer(Node):
-    """A cluster of one node in an archive's folder. Its ports are fixed, because the other cluster has stored them.
-
-    It waits for processes without a timeout: that would call time.sleep, which fails under faketime."""
+    """A cluster of one node in an archive's folder. Its ports are fixed, because peers and credentials name them."""
 
     def __init__(self, programs: str, folder: pathlib.Path, name: str, http_port: int, grpc_port: int) -> None:
         super().__init__(programs, data=str(folder / name), extra=["--node-name", name, "--registry", "127.0.0.1:0"])
@@ -124,38 +117,19 @@ async def check_stored(one: Peer, two: Peer, want: dict[str, Any], seen: Compari
         await check_access(one, two, want, seen)
 
 
-def check_unpacked(programs: str, home: pathlib.Path, name: str) -> int:
-    """Runs in the process that `check_archive` starts under faketime."""
-    seen = Comparison()
+def check_unpacked(programs: str, home: pathlib.Path, seen: Comparison) -> None:
     want = json.loads((home / "want.json").read_text())
     ports = want["ports"]
     with Peer(programs, home, "one", *ports[:2]) as one, Peer(programs, home, "two", *ports[2:]) as two:
         asyncio.run(check_stored(one, two, want, seen))
-    print(f"{name}: {seen.right} right, {seen.wrong} wrong")
-    return 1 if seen.wrong else 0
-
-
-def check_archive(programs: str, archive: pathlib.Path) -> bool:
-    with tempfile.TemporaryDirectory(prefix="ph-") as folder:
-        home = pathlib.Path(folder)
-        unpack(archive, home)
-        offset = json.loads((home / "want.json").read_text())["made"] + 60 - int(time.time())
-        # faketime forks, and `timeout` ends the whole process group.
-        command = ["timeout", "300", "faketime", "-m", "--exclude-monotonic", "-f", f"{offset:+d}"]
-        status = subprocess.call([*command, sys.executable, __file__, "unpacked", programs, folder, archive.name])
-    if status != 0:
-        print(f"WRONG {archive.name}: its check ended with status {status}")
-    return status == 0
 
 
 def check(programs: str, only: str = "") -> int:
-    archives = originals("*.calls.txz", only)
-    files = originals("*.calls.json", only)
-    if not shutil.which("faketime"):
-        sys.exit("faketime is missing: run ops/dev/setup test")
+    archives = originals("calls.txz", only)
+    files = originals("calls.json", only)
     use_build(programs)
     new = interface()
-    results = [check_archive(programs, archive) for archive in archives]
+    results = check_archives(__file__, programs, archives)
     results += [check_interface(new, file) for file in files]
     print(f"calls: {sum(results)} of {len(results)} archives and interfaces are right")
     return 0 if all(results) else 1
@@ -218,11 +192,8 @@ def make(programs: str, commit: str) -> int:
         with Peer(programs, home, "one", *ports[:2]) as one, Peer(programs, home, "two", *ports[2:]) as two:
             want = make_access(one, two)
             want["fingerprint"] = asyncio.run(make_calls(one, two, want))
-        (home / "want.json").write_text(json.dumps(want | {"ports": ports, "made": int(time.time())}))
-        with tarfile.open(archive, "w:xz") as packed:
-            for path in sorted(home.rglob("*")):
-                if path.is_file() and path.name != "LOCK":
-                    packed.add(path, path.relative_to(home))
+        (home / "want.json").write_text(json.dumps(want | {"ports": ports}))
+        pack(home, archive)
     # A line for each name.
     file.write_text(json.dumps(interface(), sort_keys=True).replace('], "', '],\n"') + "\n")
     print(archive, file, sep="\n")
@@ -233,8 +204,8 @@ def main() -> int:
     match sys.argv[1:]:
         case ["check", programs, *only] if len(only) < 2:
             return check(os.path.abspath(programs), *only)
-        case ["unpacked", programs, folder, name]:
-            return check_unpacked(programs, pathlib.Path(folder), name)
+        case ["unpacked", programs, folder]:
+            return run_unpacked(check_unpacked, programs, folder)
         case ["make", programs, commit]:
             return make(os.path.abspath(programs), commit)
     print(__doc__, file=sys.stderr)

@@ -2,7 +2,7 @@
 """Opens what users stored with a released version, and compares: everything must be there.
 
   released.py check BIN [COMMIT]   open each archive (or one) with the programs in BIN; exit status 0: all is whole,
-                                   1: something differs, 77: no archives on this machine
+                                   1: something differs or an archive is missing
   released.py make BIN COMMIT      store something of everything with the programs in BIN, as archive COMMIT.tar.xz
 
 An archive holds the data of a node alone (tenants, keys good and ended, channels, a grant, an invite, usage) and of a
@@ -16,19 +16,17 @@ import pathlib
 import random
 import subprocess
 import sys
-import tarfile
 import tempfile
 import time
 import zlib
 from collections.abc import Iterator
 from typing import Any
 
-from archives import FOLDER, ROOT, originals, unpack
+from archives import FOLDER, ROOT, Comparison, check_archives, originals, pack, run_unpacked
 
 sys.path.insert(0, str(ROOT / "Tests/interop"))
 from kit.node import Node, bearer, dial, poll  # noqa: E402
 
-HERE = pathlib.Path(__file__).resolve().parent
 CLUSTER = ("n1", "n2", "n3")
 SYNCED = 2
 ANSWER_SECONDS = 60
@@ -45,7 +43,7 @@ class Client:
         self.folder = tempfile.TemporaryDirectory(prefix="posthouse-released-")
         schema = "channel_56d3926.proto"
         out = self.folder.name
-        words = ["protoc", f"-I{HERE}", f"--python_out={out}", f"--grpc_python_out={out}", schema]
+        words = ["protoc", f"-I{FOLDER}", f"--python_out={out}", f"--grpc_python_out={out}", schema]
         if protoc.main(words) != 0:
             sys.exit(f"{schema} does not compile")
         sys.path.insert(0, out)
@@ -140,19 +138,6 @@ def settle(nodes: list[Node]) -> None:
 # --- check -----------------------------------------------------------------------------------------
 
 
-class Comparison:
-    def __init__(self) -> None:
-        self.right = 0
-        self.wrong = 0
-
-    def same(self, name: str, found: object, stored: object) -> None:
-        if found == stored:
-            self.right += 1
-            return
-        self.wrong += 1
-        print(f"WRONG {name}: found {str(found)[:90]}, stored was {str(stored)[:90]}")
-
-
 def good(node: Node, key: str) -> bool:
     return node.call("POST", "/v1/tokens", key=key)[0] // 100 == 2
 
@@ -188,18 +173,13 @@ def check_cluster(client: Client, nodes: list[Node], want: dict[str, Any], seen:
         seen.same(f"{name} of the cluster", client.digest(any_of(nodes, name), key, name), stored)
 
 
-def check(client: Client, programs: str, archive: pathlib.Path) -> bool:
-    began, seen = time.monotonic(), Comparison()
-    with tempfile.TemporaryDirectory(prefix="posthouse-released-") as folder:
-        home = pathlib.Path(folder)
-        unpack(archive, home)
-        want = json.loads((home / "want.json").read_text())
-        with alone(programs, home) as node:
-            check_alone(client, node, want, seen)
-        with cluster(programs, home / "cluster", want["cluster"]["addresses"]) as nodes:
-            check_cluster(client, nodes, want["cluster"], seen)
-    print(f"{archive.name}: {seen.right} right, {seen.wrong} wrong in {time.monotonic() - began:.0f} s")
-    return seen.wrong == 0
+def check_unpacked(programs: str, home: pathlib.Path, seen: Comparison) -> None:
+    want = json.loads((home / "want.json").read_text())
+    client = Client()
+    with alone(programs, home) as node:
+        check_alone(client, node, want, seen)
+    with cluster(programs, home / "cluster", want["cluster"]["addresses"]) as nodes:
+        check_cluster(client, nodes, want["cluster"], seen)
 
 
 # --- make ------------------------------------------------------------------------------------------
@@ -279,19 +259,16 @@ def make(client: Client, programs: str, commit: str) -> None:
             want["cluster"] = {"addresses": addresses, **make_cluster(client, nodes, random_)}
         (home / "want.json").write_text(json.dumps(want, indent=1))
         archive = FOLDER / f"{commit}.tar.xz"
-        with tarfile.open(archive, "w:xz", preset=9) as packed:
-            for path in sorted(home.rglob("*")):
-                if path.is_file() and path.name != "LOCK":
-                    packed.add(path, path.relative_to(home))
+        pack(home, archive)
     print(f"{archive}: {archive.stat().st_size} bytes")
 
 
 def main() -> int:
     match sys.argv[1:]:
         case ["check", programs, *only] if len(only) < 2:
-            archives = originals("*.tar.xz", *only)
-            client = Client()
-            return 0 if all([check(client, programs, archive) for archive in archives]) else 1
+            return 0 if all(check_archives(__file__, programs, originals("tar.xz", *only))) else 1
+        case ["unpacked", programs, folder]:
+            return run_unpacked(check_unpacked, programs, folder)
         case ["make", programs, commit]:
             make(Client(), programs, commit)
             return 0

@@ -2,7 +2,7 @@
 """Finds out whether something is gone that programs and scripts of a released version use.
 
   surface.py check BIN [COMMIT]   compare the programs in BIN and this checkout's schemas with each released surface (or
-                                  one); exit status 0: all is there, 1: something is gone, 77: no originals here
+                                  one); exit status 0: all is there, 1: something is gone or a file is missing
   surface.py dump BIN COMMIT      write the surface of this checkout as COMMIT.surface.json
 
 The surface: commands, flags, settings, HTTP routes with parameters and fields, gRPC services, messages and enums, and
@@ -148,7 +148,7 @@ def dump(programs: str, commit: str) -> int:
 def main() -> int:
     match sys.argv[1:]:
         case ["check", programs, *only] if len(only) < 2:
-            return check(programs, originals("*.surface.json", *only))
+            return check(programs, originals("surface.json", *only))
         case ["dump", programs, commit]:
             return dump(programs, commit)
     print(__doc__, file=sys.stderr)

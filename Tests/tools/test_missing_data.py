@@ -1,7 +1,5 @@
-"""Tests that need ../shared are excused where there is no such folder, and nowhere else."""
+"""A test that needs ../shared is excused only where there is no such folder. A missing archive is never excused."""
 
-import contextlib
-import io
 import pathlib
 import sys
 import tempfile
@@ -18,15 +16,6 @@ class MissingData(unittest.TestCase):
     def setUp(self) -> None:
         self.shared = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / "shared"
 
-    def status_without_archives(self, named: str | None = None) -> object:
-        with (
-            mock.patch.multiple(archives, SHARED=self.shared, NAMED=named, FOLDER=self.shared / "released"),
-            contextlib.redirect_stdout(io.StringIO()),
-            self.assertRaises(SystemExit) as ended,
-        ):
-            archives.originals("*.tar.xz")
-        return ended.exception.code
-
     def test_a_suite_is_excused_only_without_the_folder(self) -> None:
         line = 'Suite "Vectors" skipped: "SKIPPED: needs ../shared, or POSTHOUSE_MLS_VECTORS"'
         self.assertTrue(ran.is_excused(line, self.shared))
@@ -37,8 +26,13 @@ class MissingData(unittest.TestCase):
         self.assertTrue(ran.is_excused("SKIPPED: needs root to mount a small file system", self.shared))
         self.assertFalse(ran.is_excused("SKIPPED: there is no program openssl", self.shared))
 
-    def test_released_archives_are_excused_only_without_the_folder(self) -> None:
-        self.assertEqual(self.status_without_archives(), archives.SKIPPED)
-        self.assertIn("holds no", self.status_without_archives(named="elsewhere"))
-        self.shared.mkdir()
-        self.assertIn("holds no", self.status_without_archives())
+    def test_one_missing_archive_fails_its_check(self) -> None:
+        folder = self.shared.parent
+        for commit in archives.RELEASES[1:]:
+            (folder / f"{commit}.tar.xz").touch()
+        with mock.patch.object(archives, "FOLDER", folder), self.assertRaisesRegex(SystemExit, ": 56d3926.tar.xz$"):
+            archives.originals("tar.xz")
+
+    def test_every_archive_is_checked(self) -> None:
+        checked = {file for kind in archives.FIRST_RELEASE for file in archives.originals(kind)}
+        self.assertEqual(checked, {*archives.FOLDER.glob("*xz"), *archives.FOLDER.glob("*.json")})
