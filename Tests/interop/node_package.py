@@ -1,15 +1,17 @@
 #!/usr/bin/env python3
 """The Node.js package and the C header, outside this checkout. Each part is a word of --parts:
 
-tarball    npm installs the tarball of `make node` offline; without this part the package is built in place
+tarball    npm installs the tarball of `make node` offline
+bundled    the package is built in place, with the library as it is shipped; without either, it uses that of --bin
 python     skills and a channel between Node.js, Python and C
-header     posthouse.h has the library's functions and methods
-suite      the tests of Tests/nodejs
+header     posthouse.h has the shipped library's functions and methods
+suite      the files that Tests/nodejs/all.mjs lists, or --files, each at a relay of its own
 issuer     those for signing in with an issuer's token
 jemalloc   the suite with that allocator preloaded
 examples   tsc --strict accepts examples/nodejs and the manual's code; the examples run twice"""
 
 import argparse
+import concurrent.futures
 import json
 import logging
 import os
@@ -25,6 +27,8 @@ from kit.node import ROOT, Report, arguments
 from kit.package import SOON, raised
 from kit.secure_node import SecureNode
 
+# The suite mostly waits.
+FILES_AT_A_TIME = 4
 EXAMPLES = {
     "skill": "the tourist hears: guten\nthe tourist hears: Morgen\nthe tourist gets: call_failed\n",
     "channel": "bob reads: Hello Bob from alice\nbob reads: Goodbye from alice\n",
@@ -43,6 +47,7 @@ class Project:
             "HOME": str(folder),
             "POSTHOUSE_URL": self.url,
             "POSTHOUSE_API_KEY": self.key,
+            "TEST_IS_BUNDLED": "" if (self.library / "libposthouse_agent.so").is_symlink() else "1",
             "TEST_RELAY_PID": str(node.pid),
             "TEST_POSTHOUSE": str(node.programs / "posthouse"),
             "TEST_ADMIN_SOCKET": node.admin,
@@ -62,12 +67,14 @@ class Project:
         return done.stdout
 
 
-def install(report: Report, a: argparse.Namespace, home: pathlib.Path, packs: bool) -> None:
+def install(report: Report, a: argparse.Namespace, home: pathlib.Path, parts: list[str]) -> None:
     scratch = str(pathlib.Path(a.bin).resolve().parent)
     build = os.environ | {"POSTHOUSE_BUILT": "1", "POSTHOUSE_SCRATCH": scratch, "POSTHOUSE_UNOPTIMISED": ""}
-    if not packs:
+    if "tarball" not in parts:
         (home / "node_modules").mkdir()
-        subprocess.run([ROOT / "ops/dev/node", "--folder", home / "node_modules/posthouse"], env=build, check=True)
+        built = [] if "bundled" in parts else [pathlib.Path(a.bin).resolve()]
+        words = [ROOT / "ops/dev/node", "--folder", home / "node_modules/posthouse", *built]
+        subprocess.run(words, env=build, check=True)
         return
     subprocess.run([ROOT / "ops/dev/node"], env=build, check=True)
     (tarball,) = (ROOT / "build/node").glob("*.tgz")
@@ -146,7 +153,7 @@ def test_header(p: Project) -> None:
 
 
 def test_suite(p: Project, entry: str = "all.mjs") -> None:
-    said = p.run("the suite ends by itself", "node", "--test-reporter=tap", entry)
+    said = p.run(f"{entry} ends by itself", "node", "--test-reporter=tap", entry)
     results = re.findall(r"^(ok|not ok) \d+ - (.*)\n((?: .*\n)*)", said, re.M)
     for verdict, title, detail in results:
         p.report.check(title, verdict == "ok", "" if verdict == "ok" else detail[:1500])
@@ -195,17 +202,27 @@ PARTS = {
 
 
 def main() -> int:
-    a = arguments(__doc__, parts=",".join(["tarball", *PARTS]))
+    known = ["tarball", "bundled", *PARTS]
+    files = re.findall(r'^import "./(.*)"', (ROOT / "Tests/nodejs/all.mjs").read_text(), re.M)
+    a = arguments(__doc__, parts=",".join(known), files=",".join(files))
     chosen = a.parts.split(",")
-    if unknown := set(chosen) - {"tarball", *PARTS}:
-        sys.exit(f"no such part: {', '.join(sorted(unknown))}; there are tarball, {', '.join(PARTS)}")
+    if unknown := set(chosen) - set(known):
+        sys.exit(f"no such part: {', '.join(sorted(unknown))}; there are {', '.join(known)}")
     report = Report("Node.js")
+
+    def run(part: str, *entry: str) -> None:
+        folder = shutil.copytree(ROOT / "Tests/nodejs", pathlib.Path(home, "-".join([part, *entry])))
+        with SecureNode(a, folder) as node:
+            PARTS[part](Project(report, folder, node), *entry)
+
     with tempfile.TemporaryDirectory(prefix="posthouse-nodejs-") as home:
-        install(report, a, pathlib.Path(home), "tarball" in chosen)
+        install(report, a, pathlib.Path(home), chosen)
         for part in [part for part in PARTS if part in chosen]:
-            folder = shutil.copytree(ROOT / "Tests/nodejs", pathlib.Path(home, part))
-            with SecureNode(a, folder) as node:
-                PARTS[part](Project(report, folder, node))
+            if part == "suite":
+                with concurrent.futures.ThreadPoolExecutor(FILES_AT_A_TIME) as pool:
+                    list(pool.map(lambda file: run("suite", file), a.files.split(",")))
+            else:
+                run(part)
     return report.finish()
 
 

@@ -1,4 +1,7 @@
-// One process runs all tests in turn: some stop the relay.
+// The suite, with the longest files first. Tests that share a relay run in turn, because some stop it.
+import "./workers.mjs";
+import "./sigterm.mjs";
+import "./options.mjs";
 import "./calls.mjs";
 import "./catalogue.mjs";
 import "./channels.mjs";
@@ -6,6 +9,6 @@ import "./credentials.mjs";
 import "./handles.mjs";
 import "./retries.mjs";
 import "./routing.mjs";
-import "./workers.mjs";
+import "./values.mjs";
 import "./process.mjs";
 import "./settings.mjs";

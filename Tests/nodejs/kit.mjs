@@ -1,4 +1,4 @@
-// What the tests share. Tests/interop/node_package.py starts the relay, and runs all.mjs where the package is installed.
+// What the tests share. Tests/interop/node_package.py starts the relay, and runs the tests where the package is installed.
 import { execFile, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { readdirSync, readFileSync } from "node:fs";

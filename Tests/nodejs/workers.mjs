@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
-import { gate, open, own, posthouse, replica, served, stalled, test, until } from "./kit.mjs";
+import { gate, open, own, posthouse, replica, served, test, until } from "./kit.mjs";
 
 /** Stores calls while the test's skill has no worker.
  * @param {unknown[]} inputs */
@@ -122,45 +122,6 @@ test("serve drains on SIGTERM, and the program ends by itself", async () => {
   console.log(process.listenerCount("SIGTERM"));`);
   assert.equal(await ended, "0 stopped\n0");
   assert.equal(await handle.result(), "draining");
-});
-
-test("SIGTERM also ends a program with other work or a blocked event loop, unless the program listens", async () => {
-  /** @param {string} before @param {string} after */
-  const run = (before, after) => replica(`agent.skill(skill, () => 1).serve({ graceMs: 0 });
-    await agent.start();
-    ${before};
-    process.kill(process.pid, "SIGTERM");
-    ${after};`).ended;
-  const block = "Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5000); process.exit(7)";
-  const listen = `process.on("SIGTERM", () => {})`;
-  const [busy, blocked, listening] = await Promise.all([run("", "await sleep(1e6)"), run("", block), run(listen, block)]);
-  assert.equal(busy, "143");
-  assert.match(blocked, /^143 .*blocked after SIGTERM/s);
-  assert.match(listening, /^7/);
-});
-
-test("serve leaves SIGTERM to a program that listens for it", async () => {
-  const worker = replica(`process.once("SIGTERM", () => console.log("mine"));
-    await agent.skill(skill, () => agent.isHealthy).serve();`);
-  const caller = await open("caller");
-  await caller.call(own("skill"));
-  worker.child.kill();
-  await worker.prints(/mine/);
-  assert.equal(await caller.call(own("skill")), true);
-  worker.child.kill();
-  assert.equal(await worker.ended, "SIGTERM mine");
-});
-
-test("SIGTERM ends a worker that still waits for the relay", async () => {
-  const worker = replica(`console.log("open");
-    for await (const _ of process.stdin);
-    setTimeout(() => process.kill(process.pid, "SIGTERM"), 100);
-    await agent.skill(skill, () => 1).serve();`);
-  await worker.prints(/open/);
-  await stalled(async () => {
-    worker.child.stdin.end();
-    assert.match(await worker.ended, /^0 open/);
-  });
 });
 
 test("a worker is unhealthy while its tenant is suspended, and then serves again", async () => {

@@ -67,7 +67,8 @@ class Report:
             self.failures += 1
         text = " ".join(str(detail).split())
         detail = f"  ({text})" if text else ""
-        print(f"{'PASS' if condition else 'FAIL'} {self.name}: {what}{detail}", flush=True)
+        # One write, so that the lines of several threads do not mix.
+        print(f"{'PASS' if condition else 'FAIL'} {self.name}: {what}{detail}\n", end="", flush=True)
         return bool(condition)
 
     def number(self, text: str) -> None:
