@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Runs the tests of this folder against the release build: `--core` for `make test`, `--counts ci` for `make test-all`,
+"""Runs the tests of this folder and of python/tests: `--core` for `make test`, `--counts ci` for `make test-all`,
 `--counts proof` for `make proof`. Every test is a process of its own with a time limit and a node of its own on loopback.
 First come those that measure time or bind fixed ports, one after another; then the others, with `--counts ci` two at a
 time (--lanes).
-Exit status 0: all passed (what needs root or is not on this machine is SKIPped, loudly).
+Exit status 0: all passed. Each test, part or pytest case that was skipped gets a line that starts with `*** NOT RUN`.
   --only NAME[,NAME]  --list  --record FILE (each result becomes a row of that page's table as soon as it is there;
 other rows stay)  --http3 (the tests of OVER_HTTP3, with nodes whose gRPC address leads over HTTP/3)."""
 
@@ -20,11 +20,14 @@ import threading
 import time
 
 from kit import h3_node
+from kit.bytecode import cache_bytecode
 from record import record
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 SKIPPED = 77
+# In place of a script: pytest runs this folder.
+PYTEST = "python/tests"
 # grpcio reads this when it is imported, which many tests do before kit/node.py sets it. With its fork handlers on, a
 # program that a test starts dies now and then.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
@@ -49,30 +52,17 @@ TESTS = [
     ("shell", ["skill_shell.py"], (300, 300), "posthouse skill: payloads, failing commands, signals, credentials"),
     ("credential-commands", ["credential_commands.py"], (180, 180), "the commands of the page on credentials"),
     ("skytale", ["skytale.py"], (300, 300), "skytale-sdk 0.3.0 in both modes, three times, over kill -9"),
-    ("python", ["python_package.py"], (120, 120), "posthouse for Python, alone and with skytale-sdk in one channel"),
-    ("python-calls", ["python_calls.py"], (120, 120), "its calls: signatures, Ctrl-C, time-outs, forks, asyncio"),
-    ("python-delivery", ["python_delivery.py"], (180, 180), "no message lost or repeated: close, exit, exceptions, cancelling"),
-    ("python-adapters", ["python_adapters.py"], (180, 180), "the same for bridges, the MCP transport, A2A and SLIM adapters"),
-    ("python-input", ["python_input.py"], (180, 180), "paths, whitespace, wrong types and numbers; errors name their cause"),
-    ("python-surface", ["python_surface.py"], (120, 120), "Agent is the core: names, docstrings, variables, greenlets"),
-    ("python-agent", ["python_agent.py"], (120, 120), "added agents, replaced channels, test credentials, tracebacks"),
-    ("python-jobs", ["python_jobs.py"], (180, 180), "handles, progress, delays, retry policies, groups, nested calls"),
-    ("call-reports", ["call_reports.py"], (120, 120), "the call's id in errors and logs; a replica's name; unsent calls"),
+    ("python", [PYTEST, "-m", "not slow", "-n", "6"], (600, 600), "the Python SDK: calls, jobs, workers, types, channels"),
+    ("python-quick", [PYTEST, "-m", "quick"], (180, 180), "its cross-section for make quick"),
+    ("python-slow", [PYTEST, "-m", "slow and not alone", "-n", "2"], (1200, 1200), "its bounds, examples, tools; skytale-sdk"),
+    ("python-timed", [PYTEST, "-m", "alone"], (480, 480), "Ctrl-C and timeouts end waits in time; 100 agents, 200 channels"),
+    ("python-wire", [PYTEST, "-k", "test_clients or test_restarts or test_skytale_sdk"], (300, 300), "its cases for --http3"),
     ("large-sequences", ["large_sequences.py"], (240, 240), "sequences above 2^53 in Python, Node.js and the CLI"),
-    ("python-workers", ["python_workers.py"], (180, 180), "hooks, health, SIGTERM, cleanup, threads, a blocked event loop"),
-    ("python-types", ["python_types.py"], (120, 120), "schemas from annotations, and values loaded as their types"),
-    ("python-catalogue", ["python_catalogue.py"], (180, 180), "typed skills, search and describe; handlers of 0.2.0"),
-    ("python-checkers", ["python_checkers.py"], (300, 300), "mypy and pyright catch mistakes with typed skills"),
-    ("python-tools", ["python_tools.py"], (180, 180), "tools for models: errors as text, senders, restarts"),
-    ("python-skill-tools", ["python_skill_tools.py"], (120, 120), "skills as tools: names, schemas, results, selection"),
     ("langchain", ["frameworks.py", "--framework", "langchain"], (600, 600), "its agents as skills, and skills as their tools"),
     ("openai-agents", ["frameworks.py", "--framework", "openai_agents"], (600, 600), "the same for the OpenAI Agents SDK"),
     ("pydantic-ai", ["frameworks.py", "--framework", "pydantic_ai"], (600, 600), "the same for Pydantic AI"),
     ("crewai", ["frameworks.py", "--framework", "crewai"], (600, 600), "the same for CrewAI"),
-    ("python-examples", ["python_examples.py"], (300, 300), "each example three times on the same directories"),
     ("trip-planner", ["trip_planner.py"], (240, 240), "the example application: two clusters, search, a redeployment"),
-    ("python-bounds", ["python_bounds.py"], (480, 480), "retention, a revoked key, backlogs, 100 agents, 200 channels"),
-    ("skill-calls", ["skill_calls.py"], (240, 240), "Agent: calls, streams, keys, replicas, rights, dead letters, 200 MiB"),
     ("issuers", ["issuers.py"], (120, 120), "an OIDC issuer's tokens: refusals, rules, rotated keys, expiry and renewal"),
     ("issuer-kubernetes", ["issuer_kubernetes.py"], (600, 600), "a service account of a real kube-apiserver signs in"),
     ("peers", ["peers.py"], (120, 120), "two peer clusters: exports, names, guests' rights, limits and revocations"),
@@ -125,7 +115,8 @@ TESTS = [
     ("agent-tls", ["agent_tls.py"], (180, 180), "an agent that refuses its relay's certificate says so at once"),
     ("agent-loss", ["agent_loss.py"], (600, 600), "agents' delays at 40 ms and 2 % loss, over QUIC and over HTTP/2"),
     ("outside", ["install_outside.py"], (900, 5400), "wheel, git URLs, a Swift package, every example: elsewhere"),
-    ("nodejs", ["node_package.py", "--parts", "python,header"], (180, 180), "Node.js, Python and C call each other"),
+    ("nodejs", ["node_package.py", "--parts", "bundled,python,header"], (180, 180), "Node.js, Python and C call each other"),
+    ("nodejs-suite", ["node_package.py", "--parts", "suite,issuer"], (480, 480), "Tests/nodejs, on the library of --bin"),
     ("nodejs-tarball", ["node_package.py"], (900, 900), "the Node.js package from its tarball: its suite, examples, jemalloc"),
     ("debian13", ["debian13.py"], (5400, 5400), "a build in a bare Debian 13: the demo, QUIC, the packages (root)"),
     ("packages", ["packages.py"], (180, 1800), "make install, the Debian package; in a bare Debian: service and image"),
@@ -256,18 +247,21 @@ TESTS = [
     ("slim-versions", ["slim_versions.py"], (600, 600), "slim-bindings 1.0.1 to 3.3.1"),
 ]
 
-# The tests of `make test`: one for each published client and the main promises about lost data, then what shows the most in
-# the least time. They need only `ops/dev/setup test`.
-CORE = {"issuers", "peers", "nodejs", "skytale", "slim", "sidecar", "python", "python-calls", "a2a", "mls-peers",
-        "python-delivery", "python-adapters", "python-input", "python-surface", "python-agent", "python-jobs",
-        "python-types", "python-catalogue", "python-skill-tools", "trip-planner",
-        "trust", "lying-relay", "skill-calls", "dev", "shell-manual", "tutorials",
+# The tests of `make test`: calls in both SDKs and on three nodes, the main promises about lost data, then what shows the
+# most in the least time. They need only `ops/dev/setup test`.
+CORE = {"python", "nodejs", "nodejs-suite", "skill-rollout", "queue-failover", "skill-lanes", "lying-calls",
+        "issuers", "peers", "trip-planner", "trust", "lying-relay", "dev", "shell-manual", "tutorials",
         "killloop", "powercut", "fsyncgate", "fulldisk",
         "drain", "majority", "restored", "mls-steps", "scheduled", "agent-tls",
         "readme", "health", "ops", "environment", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
 
+# With --core, these tests run in a short form.
+CORE_OPTIONS = {"skill-rollout": ["--parts", "rights"],
+                "queue-failover": ["--faults", "kill"],
+                "skill-lanes": ["--parts", "streams,locality,commands"]}
+
 # Only with --counts proof, or when --only names them.
-PROOF = {"a2a-tck",
+PROOF = {"a2a-tck", "python-quick", "python-wire",
          "slim-versions", "cluster-cut", "p2p-peers", "p2p-relay", "upgrade", "etcd-members", "etcd-moves",
          "etcd-leader", "agent-loss", "grpc-http3", "debian13", "cluster-power", "join-million", "p2p-hostile", "slim-slow",
          "slim-windows", "cluster-moves", "move-stall", "stop-stall"}
@@ -275,7 +269,7 @@ PROOF = {"a2a-tck",
 # They measure rates or delays, or bind the ports of the documents, or are about the milliseconds in which an app has no
 # connection (what 3.3.8 publishes then is lost in the app): nothing runs beside them.
 ALONE = {"tutorials-later", "region-calls", "region-outages", "region-upgrade",
-         "readme", "python-calls", "slow-subscriber", "join-million", "badclients", "drain", "takeover", "slim",
+         "readme", "python-timed", "slow-subscriber", "join-million", "badclients", "drain", "takeover", "slim",
          "slim-slow", "slim-drain", "slim-kill", "p2p-hostile", "proxy_path", "move-stall", "stop-stall"}
 
 # Several nodes under load: one of these at a time.
@@ -289,12 +283,12 @@ HEAVY = {"catalogue-nodes", "skill-lanes",
          "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions",
          "console-skills", "console-many",
          "agent-regions",
-         "failover", "python-bounds", "tenant-flood", "switchover", "peer-clusters",
+         "failover", "python-slow", "tenant-flood", "switchover", "peer-clusters",
          "catalogue-storm", "shell-cluster", "region-layout", "region-versions", "lane-loss", "lane-versions",
          "assistant-peer", "assistant-nodes"}
 
 # The tests of --http3. docs/internals/quic.md says why others are not among them.
-OVER_HTTP3 = {"health", "skytale", "python", "python-calls", "agent-failover", "mls-talk", "mls-steps", "mls-race",
+OVER_HTTP3 = {"health", "skytale", "python-wire", "python-timed", "agent-failover", "mls-talk", "mls-steps", "mls-race",
               "agents-directory", "authz", "killloop", "powercut", "bitflips", "repair", "fsyncgate", "slow-subscriber",
               "join-million", "markers", "fulldisk", "drain", "slim", "slim-auth", "doors", "slim-tail", "slim-absent",
               "slim-slow", "slim-versions", "etcd", "restored", "directories", "copies", "majority", "regions", "failover",
@@ -312,14 +306,26 @@ def run_over_http3(words: list[str], limit: float, a: argparse.Namespace, show) 
         return result, seconds, detail
 
 
+def command(words: list[str], a: argparse.Namespace) -> list[str]:
+    """Python's arguments for a test."""
+    if words[0] == PYTEST:
+        return ["-m", "pytest", *words, "-v" if a.verbose else "-q", "-rfEs", "--no-fold-skipped", "--tb=short", "--color=no"]
+    return [str(HERE / words[0]), *words[1:], "--counts", a.counts]
+
+
+def not_run(line: str) -> str | None:
+    """What this line of a script or of pytest reports as skipped."""
+    match = re.match(r"  (?:SKIP .*?: (?:NOT RUN: )?|SKIPPED )(.*)", line)
+    return match and match[1]
+
+
 def run(words: list[str], limit: float, a: argparse.Namespace, show) -> tuple[str, float, str]:
     """(result, seconds, last line)."""
-    script = HERE / words[0]
-    if not script.exists():
+    if words[0] != PYTEST and not (HERE / words[0]).exists():
         return "MISSING", 0, f"{words[0]} is not there"
     began = time.monotonic()
     process = subprocess.Popen(
-        [sys.executable, "-u", "-X", "faulthandler", str(script), *words[1:], "--bin", a.bin, "--counts", a.counts],
+        [sys.executable, "-u", "-X", "faulthandler", *command(words, a), "--bin", a.bin],
         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, start_new_session=True, cwd=ROOT)
     # The test is the leader of its own process group: at its time limit it and what it started end.
     late = threading.Event()
@@ -344,6 +350,8 @@ def run(words: list[str], limit: float, a: argparse.Namespace, show) -> tuple[st
     timer.cancel()
     seconds = time.monotonic() - began
     last = next((line for line in reversed(lines) if line.startswith(("PASS", "FAIL", "SKIP"))), "")
+    if words[0] == PYTEST and lines:
+        last = lines[-1].strip("= ")
     if late.is_set():
         return "FAIL", seconds, f"not done after {limit:.0f} s"
     if status == SKIPPED:
@@ -361,17 +369,19 @@ class Runs:
     def __init__(self, a: argparse.Namespace):
         self.a = a
         self.results: dict[str, tuple] = {}
+        self.not_run: list[str] = []
         self.lock = threading.Lock()
 
     def one(self, test: tuple, at_once: bool) -> None:
         name, words, limits, shows = test
+        if self.a.core:
+            words = words + CORE_OPTIONS.get(name, [])
         said = [f"{name}: {shows}"]
 
         def show(line: str) -> None:
             if at_once:
                 print(line, flush=True)
-            else:
-                said.append(line)
+            said.append(line)
 
         if at_once:
             print(said[0], flush=True)
@@ -381,6 +391,8 @@ class Runs:
         with self.lock:
             if not at_once:
                 print("\n".join(said), flush=True)
+            skips = list(filter(None, map(not_run, said))) or ["the whole test"] * (result == "SKIP")
+            self.not_run += [f"{name}: {what}" for what in skips]
             self.results[name] = (name, result, seconds, detail)
             if self.a.record:
                 row = name + " over HTTP/3" * self.a.http3
@@ -453,6 +465,8 @@ def main() -> int:
         if not (pathlib.Path(a.bin) / program).exists():
             print(f"FAIL run: {a.bin}/{program} is not built (make build)")
             return 1
+    if a.core:
+        cache_bytecode()
     runs = Runs(a)
     runs.all(tests, a.lanes or (2 if a.counts == "ci" else 1))
     results = [runs.results[test[0]] for test in tests]
@@ -460,11 +474,8 @@ def main() -> int:
     for name, result, seconds, detail in results:
         print(f"{result:8}{name:22}{seconds:6.0f} s   {summary(detail)[:150 if result == 'PASS' else 600]}")
     skipped = [name for name, result, _, _ in results if result == "SKIP"]
-    if skipped:
-        print(f"\n*** NOT RUN on this machine: {', '.join(skipped)} ***")
-    for name, result, _, detail in results:
-        if result == "PASS" and "NOT RUN: " in detail:
-            print(f"*** NOT RUN in {name}: {detail.split('NOT RUN: ', 1)[1].split(';')[0]} ***")
+    for what in runs.not_run:
+        print(f"*** NOT RUN in {what} ***")
     failed = [name for name, result, _, _ in results if result in ("FAIL", "MISSING")]
     print(f"\n{len(results) - len(failed) - len(skipped)} passed, {len(skipped)} skipped, "
           f"{len(failed)} failed" + (f": {', '.join(failed)}" if failed else ""))

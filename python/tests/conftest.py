@@ -12,6 +12,8 @@ import pathlib
 
 import kit.serving
 import pytest
+from gate import Gate
+from kit.bytecode import cache_bytecode
 from kit.node import ROOT
 from kit.package import Sandbox, use_programs
 
@@ -24,6 +26,7 @@ def pytest_addoption(parser):
 
 
 def pytest_configure(config):
+    cache_bytecode()
     # The package looks for its library when it is imported, so this precedes the collection.
     use_programs(pathlib.Path(config.getoption("bin")).resolve(), str(ROOT / "python"))
 
@@ -110,3 +113,11 @@ def show_queue(sandbox):
 def refusing_url(sandbox):
     """The URL of a loopback port that refuses connections."""
     return kit.serving.refusing_url(sandbox)
+
+
+@pytest.fixture
+def gate(sandbox):
+    """A `Gate`, for `serving(gate.handle)`. It opens before the test's workers drain."""
+    gate = Gate()
+    yield gate
+    gate.open()

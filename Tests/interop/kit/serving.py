@@ -1,7 +1,5 @@
 """What the tests of calls share: agents and workers of a case, and the CLI."""
 
-import asyncio
-import functools
 import json
 import os
 import pathlib
@@ -36,10 +34,6 @@ def cli(case, *words):
 
 def shown(case):
     return cli(case, "queue", "show", f"acme/{case.name}")
-
-
-def in_loop(case):
-    return functools.wraps(case)(lambda one: asyncio.run(asyncio.wait_for(case(one), 60)))
 
 
 def echo(call):

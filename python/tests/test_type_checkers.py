@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """mypy and pyright, both strict, report exactly the marked lines of a program with typed skills."""
 
 import importlib.util
@@ -8,9 +7,11 @@ import re
 import shutil
 import subprocess
 import sys
-import tempfile
 
-from kit.node import ROOT, Report, arguments
+import pytest
+from kit.node import ROOT
+
+pytestmark = pytest.mark.slow
 
 PROGRAM = """
 from dataclasses import dataclass
@@ -71,12 +72,10 @@ def block(other: BlockingAgent) -> None:
 """
 
 
-def main():
-    arguments(__doc__)
-    report = Report("python-checkers")
+@pytest.mark.parametrize("checker", ["mypy", "pyright"])
+def test_a_checker_reports_the_mistakes_and_nothing_else(tmp_path, checker):
     pyright = importlib.util.find_spec("pyright")
-    if not pyright or not shutil.which("node"):
-        return report.absent("pyright or Node.js is not installed")
+    assert pyright and shutil.which("node"), "pyright or Node.js is missing: run ops/dev/setup everything"
     checkers = {
         "mypy": [sys.executable, "-m", "mypy"],
         # The package's own launcher would ask the network for a newer version.
@@ -88,16 +87,8 @@ def main():
         "pyrightconfig.json": json.dumps({"typeCheckingMode": "strict", "extraPaths": [str(ROOT / "python")]}),
     }
     marked = {number for number, line in enumerate(PROGRAM.splitlines(), 1) if line.endswith("# wrong")}
-    with tempfile.TemporaryDirectory() as directory:
-        for name, text in files.items():
-            pathlib.Path(directory, name).write_text(text)
-        for name, command in checkers.items():
-            done = subprocess.run([*command, "program.py"], cwd=directory, capture_output=True, text=True, timeout=140)
-            found = {int(number) for number in re.findall(r"program\.py:(\d+):.* error:", done.stdout)}
-            detail = f"lines {sorted(found ^ marked)}\n{done.stdout}{done.stderr}" if found != marked else ""
-            report.check(f"{name} reports the mistakes, and nothing else", found == marked, detail)
-    return report.finish()
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    done = subprocess.run([*checkers[checker], "program.py"], cwd=tmp_path, capture_output=True, text=True, timeout=140)
+    found = {int(number) for number in re.findall(r"program\.py:(\d+):.* error:", done.stdout)}
+    assert found == marked, done.stdout + done.stderr

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Each self-contained Python example prints the same right lines three times in a row, on the same directories."""
 
 import importlib.util
@@ -7,8 +6,10 @@ import pathlib
 import subprocess
 import sys
 
+import pytest
 from kit.node import ROOT
-from kit.package import Case, run_cases, use_package
+
+pytestmark = pytest.mark.slow
 
 # The beginnings of all lines that an example prints.
 OUTPUT = {
@@ -60,11 +61,15 @@ def python_for(name: str) -> str | None:
     return sys.executable if "mcp" not in name or importlib.util.find_spec("mcp") else None
 
 
-def examples(case: Case) -> None:
-    relay = case.relay
+def test_every_example_is_listed():
     folder = ROOT / "examples"
     files = [*folder.glob("*.py"), *folder.glob("compatibility/skytale_*.py"), folder / NOISY]
-    case.same("every example is listed", {str(file.relative_to(folder)) for file in files}, set(OUTPUT))
+    assert {str(file.relative_to(folder)) for file in files} == set(OUTPUT)
+
+
+@pytest.mark.own_relay
+@pytest.mark.parametrize(("name", "wanted"), OUTPUT.items(), ids=OUTPUT)
+def test_an_example_prints_its_lines_three_times(relay, name, wanted):
     variables = {
         **os.environ,
         "XDG_STATE_HOME": str(pathlib.Path(relay.directory, "state")),
@@ -72,19 +77,13 @@ def examples(case: Case) -> None:
         "POSTHOUSE_URL": relay.api_url,
         "POSTHOUSE_API_KEY": relay.api_key,
     }
-    for name, wanted in OUTPUT.items():
-        if (python := python_for(name)) is None:
-            case.report.skip_part(f"{name} (a package is not installed)")
-            continue
-        for run in (1, 2, 3):
-            done = subprocess.run(
-                [python, ROOT / "examples" / name], env=variables, capture_output=True, text=True, timeout=90
-            )
-            lines = [line for line in done.stdout.splitlines() if name != NOISY or line.startswith("alice")]
-            is_right = len(lines) == len(wanted) and all(map(str.startswith, lines, wanted))
-            is_right = is_right and done.returncode == 0 and "Traceback" not in done.stderr
-            case.check(f"{name}, run {run}", is_right, (done.returncode, lines, done.stderr[-800:]))
-
-
-if __name__ == "__main__":
-    sys.exit(run_cases("examples", use_package(__doc__), [examples]))
+    if (python := python_for(name)) is None:
+        pytest.skip("a package is not installed")
+    for run in (1, 2, 3):
+        done = subprocess.run(
+            [python, ROOT / "examples" / name], env=variables, capture_output=True, text=True, timeout=90
+        )
+        lines = [line for line in done.stdout.splitlines() if name != NOISY or line.startswith("alice")]
+        is_right = len(lines) == len(wanted) and all(map(str.startswith, lines, wanted))
+        is_right = is_right and done.returncode == 0 and "Traceback" not in done.stderr
+        assert is_right, f"{name}, run {run}: {(done.returncode, lines, done.stderr[-800:])}"

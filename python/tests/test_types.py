@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Types without an agent: values survive JSON, errors name their field, and `jsonschema` agrees with the loader."""
 
 from __future__ import annotations
@@ -7,7 +6,6 @@ import asyncio
 import enum
 import functools
 import json
-import sys
 from dataclasses import InitVar, dataclass, field, make_dataclass
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
@@ -18,16 +16,13 @@ from uuid import UUID
 import jsonschema
 import pydantic
 import typing_extensions
-from kit.package import code_of, raised, run_cases, use_package
-
-ARGUMENTS = use_package(__doc__)
-
-from posthouse import Call  # noqa: E402
-from posthouse._annotations import Scopes  # noqa: E402
-from posthouse._json_values import to_json  # noqa: E402
-from posthouse._results import loader  # noqa: E402
-from posthouse._shape_builder import ShapeBuilder  # noqa: E402
-from posthouse._signature import Signature, docstring  # noqa: E402
+from kit.package import code_of, raised
+from posthouse import Call
+from posthouse._annotations import Scopes
+from posthouse._json_values import to_json
+from posthouse._results import loader
+from posthouse._shape_builder import ShapeBuilder
+from posthouse._signature import Signature, docstring
 
 T = TypeVar("T")
 ID = UUID(int=1)
@@ -109,7 +104,7 @@ def validator(annotation):
     return jsonschema.Draft202012Validator(schema)
 
 
-def round_trips(case):
+def test_values_survive_json_and_schemas_admit_what_is_loaded():
     narrow = make_dataclass("Same", [("a", int)])
     wide = make_dataclass("Same", [("a", int), ("b", int)])
     other_item = pydantic.create_model("Item", name=(str, ...))
@@ -151,17 +146,17 @@ def round_trips(case):
 
     for annotation, value in samples:
         sent = json.loads(to_json(value))
-        case.same(f"{annotation} survives JSON", repr(loader(annotation)(sent)), repr(value))
+        assert repr(loader(annotation)(sent)) == repr(value), f"{annotation} survives JSON"
         fits = validator(annotation).is_valid
         load = shape_of(annotation).load_payload
         # A strict model refuses 2.0 as an integer, which JSON Schema cannot say.
         tried = [sent] if annotation == Box[Trip] else [sent, *mutants(sent)]
-        case.same(
-            "and its schema admits what it loads", [one for one in tried if fits(one) == bool(raised(load, one))], []
+        assert [one for one in tried if fits(one) == bool(raised(load, one))] == [], (
+            "and its schema admits what it loads"
         )
 
 
-def mismatches(case):
+def test_a_mismatch_names_its_field():
     cat = pydantic.create_model("Cat", kind=(Literal["cat"], ...), age=(int, ...))
     dog = pydantic.create_model("Dog", kind=(Literal["dog"], ...), age=(int, ...))
     samples = [
@@ -181,40 +176,38 @@ def mismatches(case):
         (list[Annotated[int, pydantic.Field(gt=0)]], [0], "[0]: Input should be greater than 0"),
     ]
     for annotation, value, text in samples:
-        case.same(text, str(raised(shape_of(annotation).load_payload, value)), text)
+        assert str(raised(shape_of(annotation).load_payload, value)) == text, text
     for depth, text in ((60, "left: expected"), (5000, "nested too deeply")):
         nested = functools.reduce(lambda inner, _: {"left": inner}, range(depth), "leaf")
         error = raised(shape_of(Sum).load_payload, nested)
-        case.check(f"a recursive union {depth} deep fails without exponential work", text in str(error), error)
+        assert text in str(error), f"a recursive union {depth} deep fails without exponential work: {error}"
     unsupported = [complex, Box[bytes], dict[Point, int], "Item", Item(1), [int]]
-    case.same("unsupported types", {code_of(loader, one) for one in unsupported}, {"TypeError"})
+    assert {code_of(loader, one) for one in unsupported} == {"TypeError"}, "unsupported types"
     unsendable = [object(), Item, {"a": b""}, {(1, 2): 3}, Item(float("nan"))]
-    case.same("values without JSON", [code_of(to_json, one) for one in unsendable], ["TypeError"] * 4 + ["ValueError"])
+    assert [code_of(to_json, one) for one in unsendable] == ["TypeError"] * 4 + ["ValueError"], "values without JSON"
 
 
-def schemas(case):
+def test_schemas_follow_annotations():
     properties = {
         "price": {"type": "number", "description": "In euros."},
         "size": {"type": "integer", "enum": [1, 2], "default": 1},
         "token": {"type": "string"},
     }
     wanted = {"type": "object", "properties": properties, "required": ["price"]}
-    case.same("a dataclass", shape_of(Item).document(), wanted | {"title": "Item", "description": Item.__doc__})
-    case.check("a generated docstring is not published", "description" not in shape_of(Square).document())
-    case.same(
-        "recursive classes have a type", [shape_of(one).document()["type"] for one in (Sum, Trip)], ["object"] * 2
-    )
-    case.same("bytes and Any have no schema", [shape_of(one).document() for one in (bytes | str, Any)], [None] * 2)
-    case.same("a request sets no computed field", shape_of(Square).load_payload({"side": 2, "area": 9}).area, 4)
-    case.same("a set has one order", to_json(set("fedcba")), to_json(list("abcdef")))
-    case.same("a union keeps its order", [loader(one)(str(ID)) for one in (UUID | str, str | UUID)], [ID, str(ID)])
+    assert shape_of(Item).document() == wanted | {"title": "Item", "description": Item.__doc__}, "a dataclass"
+    assert "description" not in shape_of(Square).document(), "a generated docstring is not published"
+    assert [shape_of(one).document()["type"] for one in (Sum, Trip)] == ["object"] * 2, "recursive classes have a type"
+    assert [shape_of(one).document() for one in (bytes | str, Any)] == [None] * 2, "bytes and Any have no schema"
+    assert shape_of(Square).load_payload({"side": 2, "area": 9}).area == 4, "a request sets no computed field"
+    assert to_json(set("fedcba")) == to_json(list("abcdef")), "a set has one order"
+    assert [loader(one)(str(ID)) for one in (UUID | str, str | UUID)] == [ID, str(ID)], "a union keeps its order"
 
 
 def titles(signature):
     return [shape and (shape.document() or {}).get("title") for shape in signature.resolve("skill")]
 
 
-def handlers(case):
+def test_any_kind_of_callable_is_read_as_a_handler():
     def plain(call: Call[Item], extra: Unknown = None) -> Visit:  # noqa: F821
         """Text."""
 
@@ -227,13 +220,13 @@ def handlers(case):
     wrapped = functools.wraps(plain)(lambda call: None)
     for handler in (plain, wrapped, functools.partial(wrapped, extra=1), Service(), Service().__call__):
         found = [docstring(handler), *titles(Signature(handler))]
-        case.same(f"a {type(handler).__name__} is read", found, ["Text.", "Item", "Visit"])
+        assert found == ["Text.", "Item", "Visit"], f"a {type(handler).__name__} is read"
     for handler in (repr, str, mock.Mock(), mock.AsyncMock(), functools.partial(lambda call: None)):
         found = [docstring(handler), *titles(Signature(handler))]
-        case.same(f"a {type(handler).__name__} says nothing", found, ["", None, None])
+        assert found == ["", None, None], f"a {type(handler).__name__} says nothing"
 
 
-def local_classes(case):
+def test_annotations_may_name_local_classes():
     def define():
         def handler(call: Call[Outer]) -> Model: ...
 
@@ -252,14 +245,14 @@ def local_classes(case):
 
         return signature
 
-    case.same("classes that follow the handler in a function that has returned", titles(define()), ["Outer", "Model"])
+    assert titles(define()) == ["Outer", "Model"], "classes that follow the handler in a function that has returned"
     signatures = []
     for cls in (Item, Visit):
 
         def handler(call: Call[cls]): ...
 
         signatures.append(Signature(handler))
-    case.same("handlers that a loop defines", [titles(one)[0] for one in signatures], ["Item", "Visit"])
+    assert [titles(one)[0] for one in signatures] == ["Item", "Visit"], "handlers that a loop defines"
 
     async def gather():
         class Inner(TypedDict):
@@ -273,8 +266,4 @@ def local_classes(case):
 
         return await asyncio.gather(load())
 
-    case.same("a result_type that is local to another task", asyncio.run(gather()), [{"inner": {"id": ID}}])
-
-
-if __name__ == "__main__":
-    sys.exit(run_cases("python-types", ARGUMENTS, [round_trips, mismatches, schemas, handlers, local_classes]))
+    assert asyncio.run(gather()) == [{"inner": {"id": ID}}], "a result_type that is local to another task"
