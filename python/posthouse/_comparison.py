@@ -159,8 +159,8 @@ def _are_comparable(sent: Value, arrived: Value) -> bool:
         return True
     if isinstance(sent, str | int | float) and isinstance(arrived, int | float):
         return True
-    cls: Value = type(sent)
-    return cls is type(arrived) and cls.__eq__ is not object.__eq__
+    equality: object = type(sent).__eq__
+    return type(sent) is type(arrived) and equality is not vars(object)["__eq__"]
 
 
 def _other_class(sent: Value, arrived: Value, steps: Steps) -> Mismatch:

@@ -70,7 +70,7 @@ def _simplify_at(step: str | int, value: object, default: Callable[[object], obj
         raise
 
 
-def _check_number(number: float) -> None:
+def _check_number(number: int | float) -> None:
     if isinstance(number, float):
         if not math.isfinite(number):
             raise Mismatch("JSON has no NaN or infinity")
