@@ -10,6 +10,7 @@ import asyncio
 import dataclasses
 import functools
 import importlib
+import itertools
 import logging
 import os
 import re
@@ -22,6 +23,7 @@ import typing
 import unittest.mock
 
 from kit.framework_agents import FRAMEWORKS, Forecast
+from kit.framework_outcomes import INNER, SAMPLES
 from kit.node import ROOT, Report, poll
 from kit.package import SOON, raised, run_cases, use_package
 from kit.scripted_model import ScriptedModel
@@ -42,7 +44,7 @@ NO_TELEMETRY = {
     "OTEL_SDK_DISABLED": "true",
 }
 
-from posthouse import Agent, BlockingAgent, Call, HandlerError  # noqa: E402
+from posthouse import Agent, BlockingAgent, Call, CallError, HandlerError  # noqa: E402
 
 
 @dataclasses.dataclass
@@ -65,7 +67,7 @@ def with_agent(case):
     async def run(one):
         framework = FRAMEWORKS[NAME](MODEL.url)
         async with Agent(**one.relay.settings(one.name)) as agent:
-            await asyncio.wait_for(case(one, agent, framework), 120)
+            await asyncio.wait_for(case(one, agent, framework), 240)
 
     return functools.wraps(case)(lambda one: asyncio.run(run(one)))
 
@@ -136,6 +138,33 @@ async def results(case, agent, framework):
         error = await outcome(agent.call(skill, framework.request("unscripted")))
         case.check(f"{skill}: the model's error fails the call", "0 scripts match" in str(error), error)
     case.check("a wrong agent is refused", isinstance(raised(adapter().add_skill, agent, "x", agent), TypeError))
+
+
+@with_agent
+async def outcomes(case, agent, framework):
+    numbers = itertools.count()
+
+    async def read(sample, **options):
+        """The parts or the error's type, and the text that has arrived in either case."""
+        skill = f"o-{next(numbers)}"
+        adapter().add_skill(agent, skill, sample.served, **sample.options, **options)
+        await agent.start()
+        found = parts = []
+        try:
+            async for part in agent.stream(skill, sample.request):
+                parts.append(part)
+        except CallError as error:
+            found = error.type
+        return found, "".join(map(str, parts))
+
+    for sample in (one for make in SAMPLES[NAME] for one in make(framework, MODEL)):
+        result = sample.wanted if isinstance(sample.wanted, str) else [sample.wanted[-1]["result"]]
+        whole, _ = await read(sample)
+        streamed, text = await read(sample, stream=True)
+        case.same(sample.title, [whole, streamed, INNER in text], [result, sample.wanted, False])
+        if sample.has_inner_text:
+            _, text = await read(sample, stream=True, inner_text=True)
+            case.check(f"{sample.title}: inner_text shows it", INNER in text, text)
 
 
 @with_agent
@@ -274,6 +303,19 @@ async def approvals(case, agent, framework):
 
 
 @with_agent
+async def checkpoints(case, agent, framework):
+    class Pausing(framework.sdk.OpenAIChatCompletionsModel):
+        async def get_response(self, *_, **__):
+            usage = framework.sdk.Usage()
+            return framework.sdk.ModelResponse([], usage, None, checkpoint_reason="reasoning_deadline_exceeded")
+
+    adapter().add_skill(agent, "ponders", framework.agent().clone(model=Pausing("pausing", framework.model._client)))
+    await agent.start()
+    error = await outcome(agent.call("ponders", "Why?"))
+    case.check("a model that pauses fails the call", getattr(error, "type", "") == "RunInterrupted", error)
+
+
+@with_agent
 async def run_options(case, agent, framework):
     adapter().add_skill(agent, "warm", framework.agent(), run_options=lambda call: framework.temperature(call.attempt))
     await agent.start()
@@ -352,11 +394,12 @@ def main():
     logging.getLogger().addHandler(logging.NullHandler())
     own = {
         "langchain": [approvals, graphs, channels, old_version, released_extras],
+        "openai_agents": [approvals, checkpoints, run_options],
         "crewai": [channels, old_version],
     }.get(NAME, [approvals, run_options])
     with tempfile.TemporaryDirectory() as home:
         os.environ.update(NO_TELEMETRY, HOME=home, XDG_DATA_HOME=home, XDG_STATE_HOME=home)
-        shared = [manual, results, tool_errors, unusual_schemas, concurrency, cancellation, blocking]
+        shared = [manual, results, outcomes, tool_errors, unusual_schemas, concurrency, cancellation, blocking]
         return run_cases(title, ARGUMENTS, shared + own)
 
 

@@ -23,6 +23,7 @@ class Script:
     calls: Sequence[tuple[str, object]] = ()
     # None repeats the last tool's result.
     answer: str | None = None
+    finish_reason: str = "stop"
     # Runs before an answer, or after the first word of a streamed one.
     pause: Callable[[], object] = lambda: None
     requests: list[dict[str, Any]] = dataclasses.field(default_factory=list)
@@ -84,8 +85,10 @@ class _Completion(http.server.BaseHTTPRequestHandler):
 
     def _answer(self, script: Script, request: dict[str, Any]) -> None:
         message = script.reply(request)
-        reason = "stop" if "content" in message else "tool_calls"
+        reason = script.finish_reason if "content" in message else "tool_calls"
         head = {"id": uuid.uuid4().hex, "created": 1, "model": "scripted"}
+        if reason == "length" and (limit := request.get("max_tokens")):
+            head["usage"] = {"prompt_tokens": 0, "completion_tokens": limit, "total_tokens": limit}
         if not request.get("stream"):
             script.pause()
             choice = {"index": 0, "message": {"role": "assistant", **message}, "finish_reason": reason}

@@ -26,6 +26,12 @@ Run = Callable[[Call[Any], Emit | None], Coroutine[Any, Any, Value]]
 RunOptions = Callable[[Call[Any]], Mapping[str, Any]]
 
 PROMPT_SCHEMA = {"type": "string", "description": "What the agent is asked, in plain words."}
+# The providers' words for a response that has stopped before its end.
+_UNFINISHED = frozenset(
+    "length max_tokens max_output_tokens model_length model_context_window_exceeded "
+    "content_filter content_filtered guardrail_intervened refusal safety recitation blocklist prohibited_content spii "
+    "error failed cancelled malformed_function_call incomplete interrupted suspended pause_turn".split()
+)
 
 
 class RunInterrupted(Exception):
@@ -33,6 +39,23 @@ class RunInterrupted(Exception):
 
     def __init__(self) -> None:
         super().__init__("the run has stopped for an approval or for more input, which a call cannot give")
+
+
+class RunIncomplete(Exception):
+    """A run has ended without a whole answer, and its framework has raised nothing."""
+
+    def __init__(self, cause: str) -> None:
+        super().__init__(f"the run has no complete answer: {cause}")
+
+
+def check_finish_reason(reason: object) -> None:
+    if isinstance(reason, str) and reason.lower() in _UNFINISHED:
+        raise RunIncomplete(f"the model has stopped early ({reason})")
+
+
+def check_not_blank(answer: Value) -> None:
+    if isinstance(answer, str) and not answer.strip():
+        raise RunIncomplete("the model has written no text")
 
 
 def prompt_of(call: Call[Any]) -> str:
@@ -83,10 +106,16 @@ async def _stream(run: Run, call: Call[Any]) -> AsyncIterator[Value]:
 
     running = asyncio.create_task(run(call, emit))
     running.add_done_callback(lambda _: fragments.put_nowait(None))
+    has_text = False
     try:
         while (fragment := await fragments.get()) is not None:
+            has_text = True
             yield fragment
-        yield {RESULT: running.result()}
+        result = running.result()
+        # A caller that shows only the fragments also gets an answer that could not be streamed.
+        if isinstance(result, str) and result and not has_text:
+            yield result
+        yield {RESULT: result}
     finally:
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)

@@ -18,6 +18,7 @@ from .._threads import in_thread
 from ..agent_base import AgentBase
 from ..call import Call
 from ._agent_skill import PROMPT_SCHEMA, Emit, add_runs, derive_schema, prompt_of
+from ._crewai_runs import CrewRun
 from ._skill_tools import hashed_name
 from ._tool_calls import ToolCaller, ToolCallError
 from ._tool_schemas import Schema
@@ -34,6 +35,7 @@ def add_skill(
     served: crewai.Crew | crewai.Agent,
     *,
     stream: bool = False,
+    inner_text: bool = False,
     **options: Any,  # noqa: ANN401 - those of Agent.skill
 ) -> None:
     """Serves a crew or an agent as a skill. Each call runs a copy of it.
@@ -45,7 +47,8 @@ def add_skill(
         agent: The Posthouse agent that serves the skill.
         name: The skill's name.
         served: The crew or the agent.
-        stream: Whether the skill yields the model's text as it comes, and then ``{"result": ...}``.
+        stream: Whether the skill yields the answer's text as it comes, and then ``{"result": ...}``.
+        inner_text: Whether the stream also has the text of earlier tasks, coworkers, thoughts and drafts.
         **options: The arguments of ``Agent.skill``, such as ``description``.
 
     Raises:
@@ -62,7 +65,7 @@ def add_skill(
 
     async def run(call: Call, emit: Emit | None) -> Value:
         inputs = call.input if is_crew else {"prompt": prompt_of(call)}
-        return await _in_own_loop(lambda: _kick_off(template.copy(), inputs, emit))
+        return await _in_own_loop(lambda: CrewRun(template.copy(), emit, inner_text).result(inputs))
 
     model = template.tasks[-1].output_pydantic or template.tasks[-1].output_json or str
     derived = {
@@ -83,17 +86,6 @@ def _input_schema(crew: crewai.Crew) -> Schema:
     names = sorted(one for one in candidates if re.fullmatch(r"[A-Za-z_][\w-]*", one, re.ASCII))
     properties = {one: {"type": "string"} for one in names}
     return {"type": "object", "properties": properties, "required": names, "additionalProperties": False}
-
-
-async def _kick_off(crew: crewai.Crew, inputs: Value, emit: Emit | None) -> Value:
-    crew.stream = emit is not None
-    output = await crew.akickoff(inputs)
-    if emit:
-        async for chunk in output:
-            if chunk.tool_call is None:
-                emit(chunk.content)
-        output = output.result
-    return next(one for one in (output.pydantic, output.json_dict, output.raw) if one is not None)
 
 
 async def _in_own_loop(work: Callable[[], Coroutine[Any, Any, Value]]) -> Value:

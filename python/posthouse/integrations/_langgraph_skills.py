@@ -6,8 +6,7 @@ import uuid
 from typing import Any
 
 import langchain_core
-from langchain_core.messages import BaseMessage, HumanMessage
-from langchain_core.runnables import Runnable, RunnableLambda
+from langchain_core.runnables import Runnable, RunnableConfig, RunnableLambda
 from langchain_core.tools import BaseTool, ToolException
 from pydantic import PydanticUserError
 
@@ -16,7 +15,9 @@ from .._payload import Value
 from .._shape_builder import ShapeBuilder
 from ..agent_base import AgentBase
 from ..call import Call
-from ._agent_skill import PROMPT_SCHEMA, Emit, RunInterrupted, RunOptions, add_runs, checked, derive_schema, prompt_of
+from ._agent_skill import PROMPT_SCHEMA, Emit, RunOptions, add_runs, checked, derive_schema, prompt_of
+from ._langgraph_results import result_of
+from ._langgraph_streams import TextFilter
 from ._tool_calls import ToolCaller, ToolCallError
 from ._tool_schemas import Schema
 from ._versions import require_for_skills
@@ -32,19 +33,21 @@ def add_skill(
     served: Runnable[Any, Any],
     *,
     stream: bool = False,
+    inner_text: bool = False,
     run_options: RunOptions | None = None,
     **options: Any,  # noqa: ANN401 - those of Agent.skill
 ) -> None:
     """Serves an agent, a compiled graph or a chain as a skill.
 
     If its input has ``messages``, the request is a prompt, and the result is the ``structured_response`` or else the
-    last message's text. Otherwise the request is its input, and the result is its output.
+    text of the last message that the run has added. Otherwise the request is its input, and the result is its output.
 
     Args:
         agent: The Posthouse agent that serves the skill.
         name: The skill's name.
         served: The graph or chain. With a checkpointer, each run has a new thread.
-        stream: Whether the skill yields the model's text as it comes, and then ``{"result": ...}``.
+        stream: Whether the skill yields the answer's text as it comes, and then ``{"result": ...}``.
+        inner_text: Whether the stream also has the text of inner agents, tools, middleware and earlier steps.
         run_options: A function of the ``Call`` that returns further arguments of the run, such as ``config``.
         **options: The arguments of ``Agent.skill``, such as ``description``.
 
@@ -61,8 +64,24 @@ def add_skill(
     is_chat = "messages" in (schema.get("properties", {}) if schema else getattr(served, "channels", {}))
 
     async def run(call: Call, emit: Emit | None) -> Value:
-        request = {"messages": [HumanMessage(prompt_of(call))]} if is_chat else call.input
-        return _result(await _invoke(served, request, dict(options_for(call)), emit), is_chat)
+        request = prompt_of(call) if is_chat else call.input
+        arguments = dict(options_for(call))
+        config = dict(arguments.pop("config", None) or {})
+        config["configurable"] = {"thread_id": str(uuid.uuid4()), **config.get("configurable", {})}
+        result = None
+
+        # A graph's own stream of events ends with another value than `ainvoke` returns, and hides interrupts.
+        async def skill(given: Value, config: RunnableConfig) -> None:
+            nonlocal result
+            result = await result_of(served, given, config, arguments, is_chat=is_chat)
+
+        if emit is None:
+            await skill(request, config)
+        else:
+            texts = TextFilter(served, inner_text)
+            async for event in RunnableLambda(skill).astream_events(request, config, version="v2"):
+                emit(texts.text_of(event))
+        return result
 
     derived = {"input_schema": PROMPT_SCHEMA if is_chat else schema}
     # Only a graph declares its output. That of a chain is often a message, which becomes text.
@@ -87,35 +106,6 @@ def _schema(served: Runnable[Any, Any], side: str) -> Schema:
 def _all_optional(state: Schema | None) -> Schema | None:
     """A graph's state lacks the fields that no node has written yet, whatever its type says."""
     return state and {key: value for key, value in state.items() if key != "required"}
-
-
-async def _invoke(served: Runnable[Any, Any], request: Value, arguments: dict[str, Any], emit: Emit | None) -> Value:
-    config = dict(arguments.pop("config", None) or {})
-    config["configurable"] = {"thread_id": str(uuid.uuid4()), **config.get("configurable", {})}
-    if emit is None:
-        return await served.ainvoke(request, config, **arguments)
-    output = None
-
-    # A graph's own stream of events ends with another value than `ainvoke` returns, and hides interrupts.
-    async def skill(given: Value) -> None:
-        nonlocal output
-        output = await served.ainvoke(given, **arguments)
-
-    async for event in RunnableLambda(skill).astream_events(request, config, version="v2"):
-        if event["event"] == "on_chat_model_stream" and "nostream" not in event["tags"]:
-            emit(event["data"]["chunk"].text)
-    return output
-
-
-def _result(output: Value, is_chat: bool) -> Value:
-    if isinstance(output, dict):
-        if output.get("__interrupt__"):
-            raise RunInterrupted
-        if is_chat and output.get("structured_response") is not None:
-            return output["structured_response"]
-        if is_chat and output.get("messages"):
-            output = output["messages"][-1]
-    return str(output.text) if isinstance(output, BaseMessage) else output
 
 
 def as_tool(caller: ToolCaller) -> BaseTool:

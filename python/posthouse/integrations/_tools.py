@@ -11,6 +11,7 @@ from .. import _arguments
 from .._message import Message
 from ..errors import PosthouseError
 from ..skytale.manager import SkytaleChannelManager
+from ._skill_tools import error_text
 
 SEND = "Send an end-to-end encrypted message to the agents of a channel (org/namespace/service)."
 RECEIVE = (
@@ -48,6 +49,8 @@ def _line(channel: str, message: Message) -> str:
 
 def explain(error: Exception) -> str:
     """A failure as text for a model."""
+    if getattr(error, "call_id", None):
+        return one_line(error_text(error))
     code = getattr(error, "code", "")
     advice = {
         "timeout": " The call may still take effect.",

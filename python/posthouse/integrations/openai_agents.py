@@ -13,7 +13,19 @@ from ..agent import Agent
 from ..agent_base import AgentBase
 from ..blocking import BlockingAgent
 from ..call import Call
-from ._agent_skill import PROMPT_SCHEMA, Emit, RunInterrupted, RunOptions, add_runs, checked, derive_schema, prompt_of
+from ._agent_skill import (
+    PROMPT_SCHEMA,
+    Emit,
+    RunIncomplete,
+    RunInterrupted,
+    RunOptions,
+    add_runs,
+    check_finish_reason,
+    check_not_blank,
+    checked,
+    derive_schema,
+    prompt_of,
+)
 from ._tool_calls import PendingTools, ToolCaller, ToolCallError, ToolOptions, make_tools
 from ._tool_schemas import Schema
 
@@ -24,6 +36,7 @@ def add_skill(
     served: agents.Agent[Any],
     *,
     stream: bool = False,
+    inner_text: bool = False,
     run_options: RunOptions | None = None,
     **options: Any,  # noqa: ANN401 - those of Agent.skill
 ) -> None:
@@ -33,7 +46,8 @@ def add_skill(
         agent: The Posthouse agent that serves the skill.
         name: The skill's name.
         served: The SDK's agent. Its ``handoff_description`` is the default description.
-        stream: Whether the skill yields the model's text as it comes, and then ``{"result": ...}``.
+        stream: Whether the skill yields the answer's text as it comes, and then ``{"result": ...}``.
+        inner_text: Whether the stream also has text that a guardrail has yet to check.
         run_options: A function of the ``Call`` that returns further arguments of the run, such as ``context``.
         **options: The arguments of ``Agent.skill``, such as ``description``.
 
@@ -46,13 +60,21 @@ def add_skill(
     options_for = checked(run_options)
 
     async def run(call: Call, emit: Emit | None) -> Value:
+        arguments = options_for(call)
+        config = arguments.get("run_config") or {}
+        settings = config if isinstance(config, dict) else dict(vars(config))
         if emit is None:
-            return _output(await agents.Runner.run(served, prompt_of(call), **options_for(call)))
-        result = agents.Runner.run_streamed(served, prompt_of(call), **options_for(call))
+            return _output(await agents.Runner.run(served, prompt_of(call), **arguments), settings)
+        result = agents.Runner.run_streamed(served, prompt_of(call), **arguments)
+        # The result's `current_agent` runs ahead of the events.
+        speaker = served
         async for event in result.stream_events():
-            if event.type == "raw_response_event" and event.data.type == "response.output_text.delta":
+            if event.type == "agent_updated_stream_event":
+                speaker = event.new_agent
+            is_text = event.type == "raw_response_event" and event.data.type == "response.output_text.delta"
+            if is_text and (inner_text or not _is_guarded(served, speaker, settings)):
                 emit(event.data.delta)
-        return _output(result)
+        return _output(result, settings)
 
     derived = {
         "description": served.handoff_description,
@@ -62,9 +84,27 @@ def add_skill(
     add_runs(agent, name, run, stream, derived | options)
 
 
-def _output(result: agents.RunResult | agents.RunResultStreaming) -> Value:
-    if result.interruptions:
+def _is_guarded(first: agents.Agent[Any], speaker: agents.Agent[Any], settings: dict[str, Any]) -> bool:
+    """Whether a guardrail can reject text after the SDK has streamed it. ``settings`` are the ``RunConfig``."""
+    of_input = [*first.input_guardrails, *(settings.get("input_guardrails") or ())]
+    of_output = speaker.output_guardrails or settings.get("output_guardrails")
+    return bool(of_output) or any(one.run_in_parallel for one in of_input)
+
+
+def _output(result: agents.RunResult | agents.RunResultStreaming, settings: dict[str, Any]) -> Value:
+    if result.interruptions or result.checkpoint_reason:
         raise RunInterrupted
+    response = result.raw_responses[-1] if result.raw_responses else None
+    # After a tool's call, the output is that of the tool or of an error handler.
+    if response and not any(item.type == "function_call" for item in response.output):
+        for item in response.output:
+            if item.type == "message":
+                check_finish_reason(item.status)
+        # The SDK discards the finish reason of a chat completion.
+        limit = result.last_agent.model_settings.resolve(settings.get("model_settings")).max_tokens
+        if response.usage.output_tokens == limit:
+            raise RunIncomplete(f"the model has used all of its {limit} tokens")
+        check_not_blank(result.final_output)
     return result.final_output
 
 

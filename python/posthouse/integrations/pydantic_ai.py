@@ -2,17 +2,29 @@
 
 from __future__ import annotations
 
-from typing import Any, Unpack, overload
+from types import UnionType
+from typing import Any, Union, Unpack, get_args, get_origin, overload
 
 from pydantic_ai import DeferredToolRequests, Tool, ToolFailed, messages
-from pydantic_ai.agent import AbstractAgent
+from pydantic_ai.agent import AbstractAgent, WrapperAgent
 
 from .._payload import Value
 from ..agent import Agent
 from ..agent_base import AgentBase
 from ..blocking import BlockingAgent
 from ..call import Call
-from ._agent_skill import PROMPT_SCHEMA, Emit, RunInterrupted, RunOptions, add_runs, checked, derive_schema, prompt_of
+from ._agent_skill import (
+    PROMPT_SCHEMA,
+    Emit,
+    RunInterrupted,
+    RunOptions,
+    add_runs,
+    check_finish_reason,
+    check_not_blank,
+    checked,
+    derive_schema,
+    prompt_of,
+)
 from ._tool_calls import PendingTools, ToolCaller, ToolCallError, ToolOptions, make_tools
 
 
@@ -22,6 +34,7 @@ def add_skill(
     served: AbstractAgent[Any, Any],
     *,
     stream: bool = False,
+    inner_text: bool = False,
     run_options: RunOptions | None = None,
     **options: Any,  # noqa: ANN401 - those of Agent.skill
 ) -> None:
@@ -31,7 +44,8 @@ def add_skill(
         agent: The Posthouse agent that serves the skill.
         name: The skill's name.
         served: Pydantic AI's agent. Its ``description`` is the default description.
-        stream: Whether the skill yields the model's text as it comes, and then ``{"result": ...}``.
+        stream: Whether the skill yields the answer's text as it comes, and then ``{"result": ...}``.
+        inner_text: Whether the stream also has text that is not the output, or is yet to be validated.
         run_options: A function of the ``Call`` that returns further arguments of the run, such as ``deps``.
         **options: The arguments of ``Agent.skill``, such as ``description``.
 
@@ -48,13 +62,19 @@ def add_skill(
         if emit is None:
             result = await served.run(prompt_of(call), **arguments)
         else:
+            shows_text = inner_text or _is_text_final(served, arguments.get("output_type") or served.output_type)
             async with served.run_stream_events(prompt_of(call), **arguments) as events:
                 async for event in events:
-                    emit(_text_of(event))
+                    if shows_text:
+                        emit(_text_of(event))
             # The last event carries the result.
             result = event.result
         if isinstance(result.output, DeferredToolRequests):
             raise RunInterrupted
+        check_finish_reason(result.response.finish_reason)
+        check_finish_reason(result.response.state)
+        if result.output == result.response.text:
+            check_not_blank(result.output)
         return result.output
 
     derived = {
@@ -63,6 +83,17 @@ def add_skill(
         "output_schema": derive_schema(name, "output", served.output_json_schema),
     }
     add_runs(agent, name, run, stream, derived | options)
+
+
+def _is_text_final(served: AbstractAgent[Any, Any], output_type: object) -> bool:
+    """Whether the model's text becomes the output as it is. A validator or an output function can replace it."""
+    while isinstance(served, WrapperAgent):
+        served = served.wrapped
+    if get_origin(output_type) in (Union, UnionType):
+        output_type = get_args(output_type)
+    choices = output_type if isinstance(output_type, list | tuple) else [output_type]
+    # Pydantic AI has no public list of an agent's validators.
+    return str in choices and not getattr(served, "_output_validators", True)
 
 
 def _text_of(event: object) -> str:

@@ -132,7 +132,8 @@ class OfferedTool:
 
     def _media_result(self, value: Value) -> Json | None:
         """Passes on the images and sounds of an MCP server's tool, which a model cannot read as text."""
-        blocks = value.get("content") if TOOL_TAG in self._tool.skill.tags and isinstance(value, dict) else None
+        has_only_content = isinstance(value, dict) and value.keys() == {"content"}
+        blocks = value["content"] if has_only_content and TOOL_TAG in self._tool.skill.tags else None
         if not isinstance(blocks, list) or not any(map(_is_media, blocks)):
             return None
         content = [{field: one[field] for field in ("type", "data", "mimeType")} for one in blocks if _is_media(one)]

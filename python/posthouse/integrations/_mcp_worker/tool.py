@@ -29,7 +29,7 @@ class ToolError(HandlerError):
 
 
 class OutcomeUnknown(HandlerError):
-    """The server was lost while it ran a tool that must not run twice."""
+    """The server was lost while it ran a tool that must not run twice, or its answer is malformed."""
 
 
 def effect_of(tool: Json) -> str:
@@ -51,6 +51,8 @@ def _result_value(result: Json) -> Value:
         raise ToolError(text or "the tool has failed", structured)
     if structured is not None:
         return structured
+    if not isinstance(result.get("content"), list):
+        raise OutcomeUnknown("the server's answer is not a tool's result, so the outcome is unknown", result)
     return text if len(texts) == len(blocks) else {"content": blocks}
 
 
