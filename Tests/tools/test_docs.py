@@ -1,5 +1,6 @@
 """The manual's checks fail for planted faults, and links that leave docs/ work in the site."""
 
+import contextlib
 import pathlib
 import shutil
 import subprocess
@@ -10,7 +11,7 @@ import unittest
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "ops/dev"))
 
-from docs_check import check_other_projects  # noqa: E402
+from docs_check import check_other_projects, check_proofs  # noqa: E402
 
 
 class Checkout(unittest.TestCase):
@@ -89,6 +90,18 @@ class References(Checkout):
         self.assertIn("planted has no docstring", done.stderr)
         self.assertIn("BlockingAgent.start differs from Agent.start", done.stderr)
         self.assertIn("planted is not documented", done.stderr)
+
+
+class Proofs(unittest.TestCase):
+    def test_a_promise_needs_tests_that_exist(self):
+        text = (
+            "| promise | test |\n|---|---|\n"
+            "| Kept | `killloop.py` (root), `QueueTests`, `LaneTests`, `ops/dev/simulate queue` |\n"
+            "| Stale | `gone.py --only kill`, `GoneTests` |\n"
+            "| Bare | |\n"
+        )
+        with contextlib.chdir(ROOT):
+            self.assertEqual([line.split(": ")[1] for line in check_proofs(text)], ["gone.py", "GoneTests", "Bare"])
 
 
 class OtherProjects(unittest.TestCase):

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Checks the documents: every link resolves (file and heading), every top folder has a README, every row of
 the error catalogue is described, every decision is listed, llms.txt has every page for users, those pages leave other
-projects to docs/compatibility, and the pages of errors and settings are fresh."""
+projects to docs/compatibility, the pages of errors and settings are fresh, and the tests in proofs.md exist."""
 
 import json
 import pathlib
@@ -16,6 +16,8 @@ CARDS = ["Base", "Proto", "Transport", "Registry", "Federation", "Node", "Agent"
 OTHER_PROJECTS = re.compile(r"(?i:skytale|agentanycast|slim[-_]bindings)|\bSLIM")
 CONTRIBUTORS_PAGES = ("docs/contributing/", "docs/internals/", "docs/decisions/", "docs/benchmarks.md")
 USERS_READMES = ("README.md", "python/README.md", "nodejs/README.md")
+PROOFS = pathlib.Path("docs/contributing/proofs.md")
+TEST_FOLDERS = (".", "Tests", "Tests/interop", "Tests/nodejs", "Tests/released", "python/tests")
 
 
 def anchors(text: str) -> set[str]:
@@ -83,6 +85,23 @@ def check_decisions() -> list[str]:
     ]
 
 
+def check_proofs(text: str) -> list[str]:
+    """Each promise names a test, and each test is a file, a target or a Swift suite."""
+    sources = "".join(file.read_text() for file in pathlib.Path("Tests").glob("*Tests/**/*.swift"))
+    suites = set(re.findall(r"(?:struct|class) (\w+Tests)\b", sources))
+    rows = "".join(re.findall(r"^\| promise \| test \|\n.*\n((?:\|.*\n)+)", text, re.M)).splitlines()
+    found = [] if rows else [f"{PROOFS}: no table of promises"]
+    for row in rows:
+        promise, _, tests = row.strip("| ").partition(" | ")
+        names = [command.split()[0] for command in re.findall(r"`([^`]+)`", tests)]
+        if not names:
+            found.append(f"{PROOFS}: {promise}: names no test")
+        for name in names:
+            if name not in suites and not any(pathlib.Path(folder, name).exists() for folder in TEST_FOLDERS):
+                found.append(f"{PROOFS}: {name}: no such test")
+    return found
+
+
 def is_for_users(page: pathlib.Path) -> bool:
     return str(page) in USERS_READMES or (page.parts[0] == "docs" and not str(page).startswith(CONTRIBUTORS_PAGES))
 
@@ -117,6 +136,7 @@ def main() -> int:
     pages = [pathlib.Path(name) for name in listed.split("\0") if name and pathlib.Path(name).exists()]
     guide = pathlib.Path("llms.txt")
     found = check_links([*pages, guide]) + check_cards() + check_errors() + check_decisions() + check_guide(guide)
+    found += check_proofs(PROOFS.read_text())
     for page in pages:
         found += check_other_projects(page, page.read_text())
     for line in found:
