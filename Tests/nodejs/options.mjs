@@ -15,7 +15,8 @@ async function gather(stream) {
 
 test("call, stream and submit pass their options on, and have their default deadlines", async () => {
   const { caller, skill } = await served(({ skill, affinity, group, tracestate, deadline, caller }) => {
-    return [Math.round((deadline - Date.now()) / 20_000) * 20, skill, affinity ?? null, group ?? null, tracestate, caller.isVerified];
+    const seconds = Math.round((deadline - Date.now()) / 20_000) * 20;
+    return [seconds, skill, affinity ?? null, group ?? null, tracestate, caller.isVerified];
   });
   /** @type {[number, (input: unknown, options?: import("posthouse").CallOptions) => Promise<unknown>][]} */
   const ways = [
@@ -84,7 +85,10 @@ test("a result expires after keepMs", async () => {
 test("a handler is aborted when its lease cannot be renewed for leaseMs", async () => {
   /** @type {AbortSignal | undefined} */
   let signal;
-  const { caller, skill } = await served((call) => (signal ? call.attempt : once((signal = call.signal), "abort")), { leaseMs: 2000 });
+  const { caller, skill } = await served((call) => {
+    signal = call.signal;
+    return call.attempt > 1 ? call.attempt : once(signal, "abort");
+  }, { leaseMs: 2000 });
   const handle = await caller.submit(skill);
   await until(() => signal);
   const began = performance.now();

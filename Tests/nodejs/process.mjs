@@ -68,7 +68,8 @@ test("the library calls its own OpenSSL and nghttp2, not those of Node.js", asyn
   const log = readFileSync(readdirSync(".").find((/** @type {string} */ name) => name.startsWith("bindings.")), "utf8");
   const bindings = [...log.matchAll(/libposthouse_agent\.so .* to (\S+) .*symbol `(?:SSL|EVP|nghttp|ngtcp2|sqlite3)/g)];
   assert.ok(bindings.length > 100);
-  for (const [, library] of bindings) assert.match(library, process.env.TEST_IS_BUNDLED ? /-posthouse-/ : /\/lib(?!node)[^/]*\.so/);
+  const expected = process.env.TEST_IS_BUNDLED ? /-posthouse-/ : /\/lib(?!node)[^/]*\.so/;
+  for (const [, library] of bindings) assert.match(library, expected);
 });
 
 test("closed agents leave no descriptor open", async () => {

@@ -11,7 +11,8 @@ import sys
 from collections.abc import Iterator
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-SOURCES = ["Admin/*.swift", "Agent/*.swift", "Node/*.swift", "Transport/*.swift", "python/*.py", "nodejs/src/*.ts"]
+SOURCES = ["Admin/*.swift", "Agent/*.swift", "Node/*.swift", "Transport/*.swift", "nodejs/src/*.ts"]
+SOURCES.append("python/posthouse/*.py")
 CODE = re.compile(r'"([a-z]+(?:_[a-z]+)*)"')
 # A call that makes an error, or ends a call in a queue, up to its opening parenthesis.
 MAKER = re.compile(

@@ -5,6 +5,8 @@ import functools
 import io
 import os
 import socket
+import subprocess
+import sys
 import time
 
 import pytest
@@ -199,3 +201,20 @@ async def test_a_call_waits_for_the_first_worker(skill, settings, serving):
         await asyncio.sleep(0.3)
         serving(echo)
         assert await task == "early"
+
+
+def test_the_relay_cancels_the_plain_call_of_a_killed_caller_but_not_its_job(sandbox, skill, settings, serving, gate):
+    serving(gate.handle)
+    program = f"""
+import posthouse
+with posthouse.BlockingAgent(**{settings("caller")!r}) as agent:
+    agent.submit({skill!r})
+    agent.call({skill!r}, timeout=600)
+"""
+    caller = sandbox.enter_context(subprocess.Popen([sys.executable, "-c", program]))
+    sandbox.callback(caller.kill)
+    plain = gate.wait_for(2)
+    caller.kill()
+    assert not poll(3, lambda: plain.is_cancelled), "a caller has time to reconnect"
+    assert poll(15 + SOON, lambda: plain.is_cancelled)
+    assert not gate.calls[0].is_cancelled

@@ -9,6 +9,7 @@ import sys
 import threading
 
 import pytest
+from kit.node import poll
 from kit.package import SOON, code_of, raised
 from kit.serving import echo
 from posthouse import Agent, PosthouseError, Retry
@@ -220,3 +221,35 @@ def test_leaving_a_blocking_stream_closes_the_handlers_generator(skill, serving)
     with contextlib.closing(serving(endless).stream(skill)) as parts:
         next(parts)
     assert has_ended.wait(10)
+
+
+@pytest.mark.parametrize(("has_key", "attempt_timeout"), [(True, None), (False, 16)], ids=["key", "half the time"])
+def test_a_handler_does_not_always_wait_for_its_reader(skill, serving, has_key, attempt_timeout):
+    has_ended = threading.Event()
+
+    def flood(call):
+        yield from [bytes(MIB)] * 18
+        has_ended.set()
+
+    worker = serving(flood, attempts=1, attempt_timeout=attempt_timeout)
+    parts = worker.stream(skill, timeout=600, key="k" if has_key else None)
+    next(parts)
+    assert has_ended.wait(SOON)
+    assert sum(map(len, parts)) == 17 * MIB
+
+
+async def test_a_requests_source_waits_for_the_relay(sandbox, skill, settings, serving):
+    produced = []
+
+    def source():
+        for number in range(8):
+            produced.append(number)
+            yield bytes(MIB)
+
+    serving(lambda call: len(call.input))
+    async with Agent(**settings("caller")) as caller:
+        await caller.call(skill, "connects")
+        with sandbox.stalled_relay():
+            task = asyncio.create_task(caller.call(skill, source()))
+            assert not await asyncio.to_thread(poll, 0.5, lambda: len(produced) == 8)
+        assert await task == 8 * MIB
