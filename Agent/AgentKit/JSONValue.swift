@@ -1,3 +1,5 @@
+internal import FoundationEssentials
+
 /// Any value of JSON, for fields that belong to somebody else.
 public enum JSONValue: Codable, Sendable, Equatable {
   case null
@@ -7,6 +9,9 @@ public enum JSONValue: Codable, Sendable, Equatable {
   case array([JSONValue])
   case object([String: JSONValue])
 
+  /// With this key in a decoder's `userInfo`, an integer that `number` would round is an error.
+  static let exactIntegers = CodingUserInfoKey(rawValue: "posthouse.exactIntegers")
+
   public init(from decoder: any Decoder) throws {
     let one = try decoder.singleValueContainer()
     if one.decodeNil() {
@@ -14,13 +19,27 @@ public enum JSONValue: Codable, Sendable, Equatable {
     } else if let value = try? one.decode(Bool.self) {
       self = .bool(value)
     } else if let value = try? one.decode(Double.self) {
+      try Self.refuseRounding(to: value, from: decoder)
       self = .number(value)
     } else if let value = try? one.decode(String.self) {
       self = .string(value)
-    } else if let value = try? one.decode([JSONValue].self) {
-      self = .array(value)
+    } else if (try? decoder.unkeyedContainer()) != nil {
+      self = .array(try one.decode([JSONValue].self))
     } else {
       self = .object(try one.decode([String: JSONValue].self))
+    }
+  }
+
+  private static func refuseRounding(to value: Double, from decoder: any Decoder) throws {
+    // A decoder does not show whether a larger number was written as an integer.
+    guard (0x1p53...0x1p64).contains(abs(value)) else { return }
+    guard let exactIntegers, decoder.userInfo[exactIntegers] != nil else { return }
+    let one = try decoder.singleValueContainer()
+    guard let written = try? one.decode(Decimal.self) else { return }
+    // A sender writes a large `Double` with its shortest digits, or with all of them.
+    let spellings = [value.description, Int128(exactly: value)?.description].compactMap { $0 }
+    guard spellings.contains(where: { Decimal(string: $0) == written }) else {
+      throw DecodingError.dataCorruptedError(in: one, debugDescription: "a Double would round it")
     }
   }
 

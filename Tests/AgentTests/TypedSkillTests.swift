@@ -52,6 +52,17 @@ struct TypedSkillTests {
     }
   }
 
+  @Test("A JSONValue refuses an integer that it would round, and names the field")
+  func longIntegers() throws {
+    let error = #expect(throws: AgentError.self) {
+      try Payload(json: #"{"ids": [1, 9007199254740993]}"#).decode(JSONValue.self)
+    }
+    #expect(error?.text.contains("ids[1]") == true)
+    let exact = Payload(json: "[1152921504606846976, 1152921504606847000, 1e23, 1e300]")
+    let numbers: [Double] = [0x1p60, 0x1p60, 1e23, 1e300]
+    #expect(try exact.decode([JSONValue].self) == numbers.map(JSONValue.number))
+  }
+
   @Test("A handler of payloads reads the checked request, and its parts decode as an array")
   func payloads() async throws {
     try await SkillScene.run { scene in

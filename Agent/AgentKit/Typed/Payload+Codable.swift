@@ -44,6 +44,7 @@ extension Payload {
       return bytes
     }
     let decoder = JSONDecoder()
+    if let key = JSONValue.exactIntegers { decoder.userInfo[key] = true }
     decoder.dateDecodingStrategy = .custom { try Date(timestampFrom: $0) }
     do {
       return try decoder.decode(type, from: Data(json))
