@@ -65,8 +65,10 @@ def unpack(archive: pathlib.Path, folder: pathlib.Path) -> None:
         packed.extractall(folder)
 
 
-def check_archives(script: str, programs: str, archives: list[pathlib.Path], age_seconds: int = 60) -> list[bool]:
-    """Runs `script unpacked PROGRAMS FOLDER` for all archives at once, and returns whether each is right.
+def check_archives(
+    script: str, programs: str, archives: list[pathlib.Path], *, age_seconds: int = 60, at_once: int = 3
+) -> list[bool]:
+    """Runs `script unpacked PROGRAMS FOLDER` for each archive, and returns whether each is right.
 
     Calls, credentials, key packages and usage expire. Each check therefore runs with its wall clock set to
     `age_seconds` after the archive's want.json was written."""
@@ -86,7 +88,7 @@ def check_archives(script: str, programs: str, archives: list[pathlib.Path], age
             variables = os.environ | {"FAKETIME_FORCE_MONOTONIC_FIX": "0"}
             return subprocess.run(command, env=variables, stdout=subprocess.PIPE, text=True)
 
-    with ThreadPoolExecutor(len(archives)) as pool:
+    with ThreadPoolExecutor(at_once) as pool:
         results = list(pool.map(check, archives))
     for archive, result in zip(archives, results, strict=True):
         for line in result.stdout.splitlines():

@@ -131,7 +131,7 @@ def settle(nodes: list[Node]) -> None:
             len(ring["nodes"]) == len(nodes) and not ring.get("moving") for ring in rings
         )
 
-    if not poll(60, settled):
+    if not poll(60, settled, 0.25):
         raise RuntimeError("the nodes have no map in common within 60 s")
 
 
@@ -266,7 +266,8 @@ def make(client: Client, programs: str, commit: str) -> None:
 def main() -> int:
     match sys.argv[1:]:
         case ["check", programs, *only] if len(only) < 2:
-            return 0 if all(check_archives(__file__, programs, originals("tar.xz", *only))) else 1
+            # Clusters that start together can starve each other, and their nodes then fail over.
+            return 0 if all(check_archives(__file__, programs, originals("tar.xz", *only), at_once=1)) else 1
         case ["unpacked", programs, folder]:
             return run_unpacked(check_unpacked, programs, folder)
         case ["make", programs, commit]:
