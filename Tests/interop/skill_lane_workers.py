@@ -3,6 +3,7 @@
 
 slots      a backlog in all queues never exceeds a replica's concurrency, and keyed calls overtake a lane's backlog
 rotation   calls go on while replicas with a rotated credential replace the others, which drain
+expiry     a replica whose credential expires finishes its calls, and gets no more in any queue
 frozen     the other replica takes over a frozen replica's calls in all queues
 nested     a deadlock of a skill with itself is found across queues"""
 
@@ -13,6 +14,7 @@ import contextlib
 import itertools
 import signal
 import sys
+import time
 from typing import Any
 
 from kit.credentials import Root
@@ -127,6 +129,27 @@ async def rotation(report: Report, skill: Skill) -> None:
     report.check("and exit", await until(lambda: all(one.process.poll() == 0 for one in old), 30))
 
 
+async def expiry(report: Report, skill: Skill) -> None:
+    lasting = skill.credential
+    skill.credential = skill.root.renew(lasting, "--expires", "20s")
+    expired_at = time.time() + 22
+    brief = await skill.replica("eu", concurrency=8)
+    await skill.warm(1)
+    running = skill.call_all_queues(gate=str(skill.gate))
+    report.check("calls of all queues run before the expiry", await until(lambda: handlers(brief)[-1] == 4))
+    await asyncio.sleep(expired_at - time.time())
+    late = skill.call_all_queues()
+    skill.gate.touch()
+    answered = {pid for _, pid in await asyncio.gather(*running)}
+    report.check("the expired replica finishes them", answered == {brief.process.pid})
+    skill.credential = lasting
+    valid = await skill.replica("us")
+    answered = {pid for _, pid in await asyncio.gather(*late)}
+    report.check("later calls wait for a valid replica", answered == {valid.process.pid})
+    attempts = {line["attempt"] for line in valid.events("start")}
+    report.check("and lose no attempt", attempts == {1}, str(attempts))
+
+
 async def frozen(report: Report, skill: Skill) -> None:
     first = await skill.replica("eu", concurrency=4, lease=4)
     await skill.warm(1)
@@ -170,7 +193,7 @@ async def nested(report: Report, skill: Skill) -> None:
     report.check("a slot that is merely busy in another lane is no deadlock", ends == ["done", "done"], str(ends))
 
 
-PARTS = {part.__name__: part for part in (slots, rotation, frozen, nested)}
+PARTS = {part.__name__: part for part in (slots, rotation, expiry, frozen, nested)}
 
 
 async def run(report: Report, deployment: Deployment, root: Root, part: str) -> None:

@@ -125,6 +125,16 @@ final class QueueStream: GrpcClientHandler, @unchecked Sendable {
     fail(AgentError(.transport, "unavailable", text), isFinal: false)
   }
 
+  /// Replaces the open stream, without `receiveClosed`. Returns false if none is open.
+  func reopen() -> Bool {
+    guard let replaced = call.take() else { return false }
+    replaced.cancel()
+    silentSince = nil
+    hasReachedNode = false
+    connect()
+    return true
+  }
+
   func close() {
     isClosed = true
     call.take()?.cancel()

@@ -29,6 +29,10 @@ final class SkillWorker: HubMember, QueueEnd {
   /// The end of the time for running calls, once the worker is stopping.
   private var stopsAt: Instant?
   private var isStalled = false
+  /// Set while the credential has expired.
+  private var expiry: AgentError?
+  /// `expiry` has come or gone since the last tick.
+  private var hasExpiryChanged = false
   private var isClosed = false
   /// The time of the main queue's last response, or of the worker's start.
   private var heardAt: Instant
@@ -109,8 +113,28 @@ final class SkillWorker: HubMember, QueueEnd {
       alsoToStderr: options.logsStallsToStderr, at: now)
   }
 
-  /// A worker of an earlier generation could not open new calls, so it offers no slots.
-  private func updateSlots() { queues.setStalled(isStalled || keyring.outdated != nil, at: now) }
+  /// Precedes every step that can start a call: a process that was frozen reads its streams before its next tick.
+  private func checkForExpiry() {
+    let found = hub.context.settings.credential?.expiry(at: hub.now.wallSeconds)
+    guard (found == nil) != (expiry == nil) else { return }
+    expiry = found
+    hasExpiryChanged = true
+    updateSlots()
+    if let found { giveBackUnbegun(found) }
+  }
+
+  /// A queue counts a worker's terms and record for as long as the stream that has stated them lasts. So an expired worker
+  /// finishes its running calls on a new stream, which it does not configure.
+  private func replaceStreamAfterExpiry() {
+    guard exchange(&hasExpiryChanged, with: false) else { return }
+    if let expiry, !isServing { return close(expiry) }
+    if stream.reopen() { queues.receiveClosed(queues.main) }
+  }
+
+  /// Why the credential allows no new calls: it is of an earlier generation, or has expired.
+  private var credentialProblem: AgentError? { keyring.outdated ?? expiry }
+
+  private func updateSlots() { queues.setStalled(isStalled || credentialProblem != nil, at: now) }
 
   private var isRelaySilent: Bool { now - heardAt >= AgentLimits.silenceWarning }
 
@@ -122,11 +146,7 @@ final class SkillWorker: HubMember, QueueEnd {
   private var condition: (state: SkillHealth.State, reason: String, topic: SkillLog.Topic?) {
     if stopsAt != nil { return (.draining, "the worker is stopping", nil) }
     if isStalled { return (.stalled, "the program accepts no events", nil) }
-    if let error = keyring.outdated
-      ?? hub.context.settings.credential?.expiry(at: hub.now.wallSeconds)
-    {
-      return (.refused, error.description, .refusal)
-    }
+    if let error = credentialProblem { return (.refused, error.description, .refusal) }
     if let error = stream.lastError, error.kind == .auth {
       return (.refused, error.description, isServing ? .refusal : nil)
     }
@@ -158,7 +178,7 @@ final class SkillWorker: HubMember, QueueEnd {
     }
     main.opener.forgetSessions(outside: keyring)
     updateSlots()
-    if let error = keyring.outdated { return isServing ? () : close(error) }
+    if let error = credentialProblem { return isServing ? () : close(error) }
     if hub.context.settings.credential != nil, queues.main.engine.revision == 0, !isServing {
       return close(
         AgentError(
@@ -261,7 +281,7 @@ final class SkillWorker: HubMember, QueueEnd {
     let fits = admission.keyring.receive(config, ofLane: region)
     leases(in: region)?.opener.forgetSessions(outside: keyring)
     updateSlots()
-    if let error = keyring.outdated, !isServing { return close(error) }
+    if let error = credentialProblem, !isServing { return close(error) }
     if fits { served.engine.join(identity: config.identity, attempts: options.attempts, at: now) }
   }
 
@@ -290,6 +310,7 @@ final class SkillWorker: HubMember, QueueEnd {
   }
 
   func receive(_ response: QueueResponse, for leases: QueueLeases) {
+    checkForExpiry()
     queues.receive(response, from: leases.queue, at: now)
     leases.note(response)
     if response.kind == .config, leases === main {
@@ -308,6 +329,8 @@ final class SkillWorker: HubMember, QueueEnd {
   }
 
   func tick() {
+    checkForExpiry()
+    replaceStreamAfterExpiry()
     stream.tick()
     for lane in lanes { lane.tick() }
     if options.isSupervised { checkForStall() }
@@ -328,6 +351,7 @@ final class SkillWorker: HubMember, QueueEnd {
   }
 
   func flush() {
+    checkForExpiry()
     repeat {
       runEvents()
       if isClosed { return }
