@@ -77,7 +77,7 @@ public enum ControlProgram {
     DevRun.self, StatusShow.self, HealthCheck.self, PathCheck.self, TopShow.self, UsageShow.self,
     TenantCreate.self, TenantList.self, TenantShow.self, TenantSuspend.self, TenantResume.self,
     TenantDelete.self, TenantQuota.self, TenantRetention.self, TenantRegion.self,
-    KeyCreate.self, KeyList.self, KeyRevoke.self, SigningKeyRotate.self,
+    KeyCreate.self, KeyList.self, KeySkills.self, KeyRevoke.self, SigningKeyRotate.self,
     RootCreate.self, RootShow.self,
     CredentialCreate.self, CredentialShow.self, CredentialRenew.self, CredentialRotate.self,
     IssuerAdd.self, IssuerList.self, IssuerRemove.self, IssuerTest.self,

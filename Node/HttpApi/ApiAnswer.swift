@@ -47,6 +47,7 @@ struct ApiAnswer {
     case .keyCreated(let key, let text):
       status = 201
       body = .object(Self.key(key) + [("api_key", .string(text))])
+    case .keySkills(let skills): body = .object([("skills", skills.map { .strings($0) } ?? .null)])
     case .keys(let keys): body = .object([("keys", .array(keys.map { .object(Self.key($0)) }))])
     case .key(let key): body = .object(Self.key(key))
     case .channel(let channel, let created):

@@ -15,6 +15,7 @@ struct ApiRouter {
     case usage
     case keys
     case key(String)
+    case keySkills(String)
     case channels
     case invites
     case invite(String)
@@ -43,6 +44,7 @@ struct ApiRouter {
       case .tokens, .join, .putWelcome, .takeKeyPackage, .agentKeys: ["POST"]
       case .key, .invite, .grant, .creator: ["DELETE"]
       case .channel: ["GET", "DELETE"]
+      case .keySkills: ["GET", "PUT"]
       case .agentGrant: ["PUT", "DELETE"]
       case .agent: ["GET", "PUT", "DELETE"]
       case .keyPackages: ["GET", "POST", "DELETE"]
@@ -60,6 +62,7 @@ struct ApiRouter {
       case .invites: ["channel", "max_uses", "ttl_seconds", "federation", "tenant"]
       case .join: ["channel", "token", "federation_token", "key_package", "identity"]
       case .putWelcome: ["request_id", "request_ids", "welcome", "refusal"]
+      case .keySkills: ["skills"]
       case .agentGrant: ["admin"]
       case .agents: ["did", "display_name", "capabilities", "endpoint", "metadata", "public"]
       case .agent: ["display_name", "capabilities", "endpoint", "metadata", "public"]
@@ -93,6 +96,7 @@ struct ApiRouter {
     case ("usage", 1): return .usage
     case ("keys", 1): return .keys
     case ("keys", 2): return .key(parts[1])
+    case ("keys", 3) where parts[2] == "skills": return .keySkills(parts[1])
     case ("channels", 1): return .channels
     case ("channels", _): return channelRoute(Array(parts.dropFirst()))
     case ("agents", 1): return .agents
@@ -149,6 +153,10 @@ struct ApiRouter {
     case .agentKeys(let agent): return try key(for: agent, members)
     case .keys: return .listKeys(org: nil)
     case .key(let id): return .revokeKey(id: id)
+    case .keySkills(let id):
+      if method == "GET" { return .getKeySkills(id: id) }
+      guard members.has("skills") else { throw Fault(.badRequest, "`skills` is missing") }
+      return .setKeySkills(id: id, try members.strings("skills"))
     case .channels where post: return try registration(members)
     case .channels:
       return .listChannels(

@@ -71,6 +71,7 @@ final class AdminCalls: @unchecked Sendable {
     AdminService.suspendTenant, AdminService.resumeTenant, AdminService.deleteTenant,
     AdminService.setQuota, AdminService.createKey, AdminService.listKeys, AdminService.revokeKey,
     AdminService.grantChannel, AdminService.revokeGrant, AdminService.createBoundKey,
+    AdminService.getKeySkills, AdminService.setKeySkills,
   ]
 
   private static func action(
@@ -108,6 +109,11 @@ final class AdminCalls: @unchecked Sendable {
           publish: to.publish, read: to.read)
       case AdminService.revokeKey:
         return .revokeKey(id: try AdminRevokeKeyRequest(decoding: bytes).keyID)
+      case AdminService.getKeySkills:
+        return .getKeySkills(id: try AdminKeySkillsRequest(decoding: bytes).keyID)
+      case AdminService.setKeySkills:
+        let request = try AdminKeySkillsRequest(decoding: bytes)
+        return .setKeySkills(id: request.keyID, request.skills)
       case AdminService.grantChannel:
         let r = try AdminGrantChannelRequest(decoding: bytes)
         return .grant(channel: r.name, org: r.tenant)
@@ -156,6 +162,8 @@ final class AdminCalls: @unchecked Sendable {
       out.keys = views.map(Self.key)
       return out.encoded()
     case .key(let view): return Self.key(view).encoded()
+    case .keySkills(let skills):
+      return AdminKeySkills(recorded: skills != nil, skills: skills ?? []).encoded()
     case .grant: return AdminGrantChannelResponse().encoded()
     default: return nil
     }

@@ -101,7 +101,7 @@ struct Accounts {
         loaded.insert(record.id)
         apply(mutation, at: now, loading: true)
       case .putGrant, .putCreator, .putKeyPackage: last.append(mutation)
-      case .grantAgents, .joinDetails, .inviteMaker: details.append(mutation)
+      case .grantAgents, .joinDetails, .inviteMaker, .keySkills: details.append(mutation)
       default: later.append(mutation)
       }
     }
@@ -152,6 +152,7 @@ struct Accounts {
       byID[tenant]!.calls = CallBudget()
       limitsRevision += 1
     case .putKey(let tenant, let record): putKey(tenant, record, at: now)
+    case .keySkills(let tenant, let id, let skills): byID[tenant]?.keys[id]?.skills = skills
     case .dropKey(let tenant, let id):
       if let key = byID[tenant]?.keys.removeValue(forKey: id) { unlist(key, of: tenant) }
     case .putChannel(let tenant, let record):

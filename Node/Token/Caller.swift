@@ -19,6 +19,8 @@ struct Caller {
   var binding: KeyBinding?
   /// nil: an operator, or proved by another node without them.
   var terms: CallerTerms?
+  /// nil: an operator, or proved by another node, which has then checked the key's skills (`TokenAction.proof`).
+  var key: KeyRecord?
 
   var isAdmin: Bool { principal == nil }
 

@@ -15,6 +15,8 @@ public struct TokenClaims: Hashable, Sendable {
   public var expiresAt: Int64
   /// Its key's: a stream is held to it without asking the tenant's node.
   public var binding: KeyBinding?
+  /// Its key's when the token was issued. A node of 0.3.0 ignores the claim.
+  public var skills: ServedSkills?
   /// The same for an exchanged token and its renewals; nil: the token is an API key's.
   public var session: UInt64?
 
@@ -52,6 +54,9 @@ public enum JWT {
     var payload = Array(#"{"iss":"\#(issuer)","sub":"\#(subject)","org":"#.utf8)
     payload += JsonValue.string(claims.org).bytes
     if let session = claims.session { payload += Array(#","sid":"\#(session)""#.utf8) }
+    if let skills = claims.skills {
+      payload += Array(#","serve":"#.utf8) + JsonValue.string(skills.claim).bytes
+    }
     if let binding = claims.binding {
       let lists = [binding.publish, binding.read].map {
         $0.map(\.description).joined(separator: " ")
@@ -173,6 +178,12 @@ public enum JWT {
       tenant: address.tenant, org: org, key: address.record, scopes: scopes, issuedAt: issued,
       expiresAt: expires, binding: members["iss"] == .string(issuer) ? nil : try binding(members))
     claims.session = session
+    if let serve = members["serve"] {
+      guard let text = serve.text, let skills = ServedSkills(claim: text) else {
+        throw refusal("the token's claims are not ours")
+      }
+      claims.skills = skills
+    }
     return claims
   }
 

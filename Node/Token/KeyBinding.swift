@@ -35,8 +35,7 @@ public struct KeyBinding: Hashable, Sendable {
     self.agent = agent
     self.publish = try Self.parse(publish)
     self.read = try Self.parse(read)
-    let quoted = ([agent] + publish + read).map(JsonQuoting.standard.quote)
-    guard quoted.joined().utf8.count <= Self.bytes
+    guard quotedBytes <= Self.bytes
     else { throw Fault(.badRequest, "name and patterns of a key have at most \(Self.bytes) bytes") }
   }
 
@@ -54,6 +53,12 @@ public struct KeyBinding: Hashable, Sendable {
       }
       return pattern
     }
+  }
+
+  /// The size of the name and all patterns as JSON strings.
+  var quotedBytes: Int {
+    ([agent] + (publish + read).map(\.description)).map(JsonQuoting.standard.quote).joined().utf8
+      .count
   }
 
   public var coversAllChannels: Bool { publish.isEmpty && read.isEmpty }

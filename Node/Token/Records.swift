@@ -41,6 +41,8 @@ struct KeyRecord {
   var lastUsed: Instant?
   /// nil: not bound to an agent.
   var binding: KeyBinding?
+  /// nil: no list limits what it serves. In a row behind the key's, so that a node of 0.3.0 still accepts the key.
+  var skills: ServedSkills?
   /// nil: an API key. See `TrustRecords`.
   var role: TrustRecord.Kind?
   /// memory
@@ -130,6 +132,8 @@ enum Mutation {
   /// replicates both. Such a node leaves it behind when it deletes the tenant, so it names the tenant's `created`.
   case putLimits(TenantID, created: Instant, TenantLimits)
   case putKey(TenantID, KeyRecord)
+  /// Only loaded: `putKey` writes the row.
+  case keySkills(TenantID, key: RecordID, ServedSkills)
   case dropKey(TenantID, RecordID)
   case putChannel(TenantID, ChannelRecord)
   /// With its creator.

@@ -26,8 +26,13 @@ extension Mutation {
       }
     case .putKey(let tenant, let k):
       set.put(.tokens, key: key(RowKind.key, tenant, k.id.value), value: value(k))
+      if let skills = k.skills {
+        let row = key(RowKind.key, tenant, k.id.value)
+        set.putDetails(of: row, wireBytes(rowVersion, Sized(skills.claim)))
+      }
     case .dropKey(let tenant, let id):
       set.delete(.tokens, key: key(RowKind.key, tenant, id.value))
+      set.putDetails(of: key(RowKind.key, tenant, id.value), nil)
     case .putChannel(let tenant, let c):
       let value = wireBytes(rowVersion, c.created, Sized(c.name))
       set.put(.tokens, key: key(RowKind.channel, tenant) + c.id.bytes, value: value)
@@ -63,7 +68,7 @@ extension Mutation {
     case .dropJoin(let tenant, let id):
       set.delete(.tokens, key: key(RowKind.join, tenant, id.value))
       set.putDetails(of: key(RowKind.join, tenant, id.value), nil)
-    case .grantAgents, .joinDetails, .inviteMaker:
+    case .grantAgents, .joinDetails, .inviteMaker, .keySkills:
       invariantFailure("details are written with their record")
     case .clear(let tenant):
       set.delete(.tokens, key: limitsKey(tenant))
@@ -174,7 +179,11 @@ extension Mutation {
         TenantRecord(
           id: tenant, org: try v.text(), state: state, generation: generation, created: created,
           quota: quota))
-    case RowKind.key: return try .putKey(tenant, key(k.get(), version: version, &v))
+    case RowKind.key:
+      let id: RecordID = try k.get()
+      guard try k.isDetailsRow() else { return try .putKey(tenant, key(id, version: version, &v)) }
+      guard let skills = ServedSkills(claim: try v.text()) else { throw .malformed }
+      return .keySkills(tenant, key: id, skills)
     case RowKind.channel:
       let (id, created, name) = try (k.get(ChannelID.self), v.get(Instant.self), v.text())
       if k.atEnd { return .putChannel(tenant, ChannelRecord(id: id, name: name, created: created)) }

@@ -31,7 +31,8 @@ extension KeyBinding {
       }
     // These name a record or a list, and are checked against it.
     case .createKey, .createBoundKey, .listKeys, .revokeKey, .listChannels, .revokeInvite,
-      .putWelcome, .putWelcomes, .refuseJoin, .getWelcome, .awaitWelcome, .trust:
+      .putWelcome, .putWelcomes, .refuseJoin, .getWelcome, .awaitWelcome, .trust, .getKeySkills,
+      .setKeySkills, .proveExporter:
       break
     // As for any key of the tenant.
     case .account, .authenticate, .prove, .issueToken, .usage, .listAgents, .getAgent: break

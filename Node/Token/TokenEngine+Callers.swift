@@ -130,14 +130,15 @@ extension TokenEngine {
     return Caller(
       principal: claims.principal, scopes: claims.scopes.intersection(key.scopes), viaToken: true,
       actor: Caller.actor(claims.principal, binding), binding: binding,
-      terms: CallerTerms(expires: expires, recreated: account.record.recreated))
+      terms: CallerTerms(expires: expires, recreated: account.record.recreated), key: key)
   }
 
   private func caller(_ tenant: TenantRecord, _ key: KeyRecord) -> Caller {
     let principal = Principal(tenant: tenant.id, org: tenant.org, key: key.id)
     return Caller(
       principal: principal, scopes: key.scopes, actor: Caller.actor(principal, nil),
-      binding: key.binding, terms: CallerTerms(expires: key.expires, recreated: tenant.recreated))
+      binding: key.binding, terms: CallerTerms(expires: key.expires, recreated: tenant.recreated),
+      key: key)
   }
 
   /// The account an action is about: the one an operator names, or the caller's own.

@@ -21,7 +21,7 @@ extension TokenEngine {
       .account, .recreateTenant, .limits, .changeLimits:
       return try decideTenant(request.action, caller, entropy: entropy, at: now)
     case .createKey, .listKeys, .revokeKey, .authenticate, .prove, .issueToken, .checkPrincipal,
-      .liveTokens, .createBoundKey:
+      .liveTokens, .createBoundKey, .getKeySkills, .setKeySkills, .proveExporter:
       return try decideKey(request.action, caller, entropy: entropy, at: now)
     case .registerChannel, .listChannels, .getChannel, .endChannel, .grant, .grantKnown,
       .listGrants, .revokeGrant, .dropGrantee, .claimChannel, .releaseChannel, .grantAgent,
@@ -98,6 +98,11 @@ extension TokenEngine {
       let keys = account.keys.values.oldestFirst { $0.isApiKey && caller.manages($0) }
       return .answer(.keys(keys.map { view(account, $0) }))
     case .revokeKey(let id): return try revokeKey(id, caller, at: now)
+    case .getKeySkills(let id): return try keySkills(id, replacingWith: nil, caller)
+    case .setKeySkills(let id, let skills): return try keySkills(id, replacingWith: skills, caller)
+    case .proveExporter(let skill):
+      try caller.requireSkill(toExport: skill)
+      return try prove(caller, withTerms: true, at: now)
     case .authenticate:
       guard let principal = caller.principal else {
         throw Fault(.badRequest, "an operator has no key")

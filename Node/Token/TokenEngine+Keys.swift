@@ -57,6 +57,7 @@ extension TokenEngine {
     var made = makeKey(
       account.record, label: label, scopes: wanted, expires: expires.min(), entropy, at: now)
     made.key.binding = binding
+    if let skills = maker?.skills { try made.key.limit(to: skills) }
     if account.keys[made.key.id] != nil { throw Fault(.unavailable, "an id was drawn twice") }
     change.mutations.append(.putKey(account.record.id, made.key))
     let key = view(account, made.key)
@@ -110,9 +111,10 @@ extension TokenEngine {
     let scopes = try caller.scopes.narrowed(to: scope ?? "")
     try requireTokenQuota(account, at: now)
     let issued = now.wall.unixSeconds
-    let claims = TokenClaims(
+    var claims = TokenClaims(
       tenant: own.tenant, org: own.org, key: own.key, scopes: scopes, issuedAt: issued,
       expiresAt: key.capping(issued + ttl, issued: issued), binding: key.binding)
+    claims.skills = key.skills
     return .change(issue(claims, key, in: account, at: now))
   }
 

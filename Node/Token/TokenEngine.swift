@@ -319,7 +319,7 @@ public struct TokenEngine {
     case .listTenants, .account, .listKeys, .authenticate, .prove, .checkPrincipal,
       .listChannels, .getChannel, .listGrants, .listInvites, .pending, .getWelcome, .usage,
       .liveTokens, .listAgents, .getAgent, .countKeyPackages, .awaitPending, .awaitWelcome,
-      .limits, .checkGuests:
+      .limits, .checkGuests, .getKeySkills, .proveExporter:
       return nil
     case .deleteTenant, .dropGrantee: return .all
     case .createTenant(let org, _), .suspendTenant(let org), .resumeTenant(let org),
@@ -327,7 +327,7 @@ public struct TokenEngine {
       return tenant(org)
     case .createKey(let org, _, _, _), .createBoundKey(let org, _, _, _, _, _, _):
       return tenant(org)
-    case .revokeKey(let id), .revokeInvite(let id):
+    case .revokeKey(let id), .revokeInvite(let id), .setKeySkills(let id, _):
       return .tenant(RecordAddress(id)?.tenant ?? .none)
     case .issueToken: return .tenant(own)
     case .trust(let request): return request.lock(own: own)

@@ -27,6 +27,8 @@ public enum TokenReply: Sendable {
   case grant(GrantView)
   /// The agents that a grant admits, of those that were asked about.
   case guests([String])
+  /// nil: the key has no list of skills.
+  case keySkills([String]?)
   /// `token` is shown this once.
   case inviteCreated(InviteView, token: String)
   case invites([InviteView])

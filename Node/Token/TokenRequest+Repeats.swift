@@ -22,12 +22,12 @@ extension TokenAction {
       .createInvite, .createFederationInvite, .revokeInvite, .join, .putWelcome, .registerAgent,
       .changeAgent, .endAgent, .addKeyPackages, .endKeyPackages, .claimChannel, .releaseChannel,
       .putWelcomes, .recreateTenant, .changeLimits, .grantAgent, .revokeAgent, .refuseJoin,
-      .createBoundKey:
+      .createBoundKey, .setKeySkills:
       true
     case .listTenants, .dropGrantee, .liveTokens, .account, .listKeys, .authenticate, .prove,
       .issueToken, .checkPrincipal, .listChannels, .getChannel, .listGrants, .listInvites, .pending,
       .getWelcome, .usage, .listAgents, .getAgent, .takeKeyPackage, .countKeyPackages,
-      .awaitPending, .awaitWelcome, .limits, .checkGuests:
+      .awaitPending, .awaitWelcome, .limits, .checkGuests, .getKeySkills, .proveExporter:
       false
     }
   }

@@ -72,7 +72,7 @@ extension TokenAction {
       guard let slash = prefix.utf8.firstIndex(of: UInt8(ascii: "/")) else { return .everyNode }
       return .tenant(TenantID(org: String(decoding: prefix.utf8[..<slash], as: UTF8.self)))
     case .authenticate, .prove, .issueToken, .registerAgent, .changeAgent, .endAgent,
-      .addKeyPackages, .countKeyPackages, .endKeyPackages, .putWelcomes:
+      .addKeyPackages, .countKeyPackages, .endKeyPackages, .putWelcomes, .proveExporter:
       return .local
     case .checkPrincipal(let principal): return .tenant(principal.account)
     case .trust(let request): return request.account.map { .tenant($0) } ?? .local
@@ -84,7 +84,7 @@ extension TokenAction {
       .releaseChannel(let channel), .grantAgent(let channel, _, _, _, _),
       .revokeAgent(let channel, _, _), .checkGuests(let channel, _, _):
       return ChannelName(channel).map { .tenant(TenantID(org: $0.org)) } ?? .local
-    case .revokeKey(let id), .revokeInvite(let id):
+    case .revokeKey(let id), .revokeInvite(let id), .getKeySkills(let id), .setKeySkills(let id, _):
       return RecordAddress(id).map { .tenant($0.tenant) } ?? .local
     case .join(_, let token, _, _):
       return Credential(invite: token).map { .tenant($0.address.tenant) } ?? .local
@@ -108,7 +108,9 @@ extension TokenAction {
   /// The question to the node of the caller's tenant, when another node decides this action.
   public var proof: TokenAction {
     switch self {
-    case .trust(.assertion), .trust(.export): .trust(.proveTerms(isPoll))
+    case .trust(.assertion): .trust(.proveTerms(isPoll))
+    case .trust(.export(let export)), .trust(.unexport(let export)):
+      .proveExporter(skill: export.skill)
     default: .prove(polling: isPoll)
     }
   }
@@ -145,6 +147,7 @@ extension TokenAction {
   public var fallback: TokenAction? {
     switch self {
     case .recreateTenant(let org, let withKey): .createTenant(org: org, withKey: withKey)
+    case .proveExporter: .trust(.proveTerms(false))
     case .trust(.proveTerms(let polling)): .prove(polling: polling)
     case .claimChannel(let name, _, _): .registerChannel(name: name)
     case .releaseChannel(let name): .getChannel(name: name)
@@ -166,7 +169,7 @@ public struct ProvenCaller: Hashable, Sendable {
   public var isOverQuota: Bool
   /// nil: its key is not bound to an agent.
   public var binding: KeyBinding?
-  /// Only in the answer to `proveTerms`; nil also when an older node has proved the caller.
+  /// Only in the answer to `proveTerms` or `proveExporter`; nil also when an older node has proved the caller.
   public var terms: CallerTerms?
 }
 

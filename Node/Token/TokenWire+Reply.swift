@@ -74,6 +74,7 @@ extension TokenReply: WireValue {
     case .limits(let limits): w.put(kind: 60, limits)
     case .joinRefused(let id): w.put(kind: 70, id)
     case .guests(let agents): w.put(kind: 71, agents)
+    case .keySkills(let skills): w.put(kind: 72, skills)
     case .trust(let answer): w.put(kind: 80, answer)
     // Nodes that know no federation invites read only the first form of each.
     case .inviteCreated(let invite, let token) where invite.federation == nil:
@@ -120,6 +121,7 @@ extension TokenReply: WireValue {
     case 60: try r.make(Self.limits)
     case 70: try r.make(Self.joinRefused)
     case 71: try r.make(Self.guests)
+    case 72: try r.make(Self.keySkills)
     case 80: try r.make(Self.trust)
     case 14: try r.make(Self.inviteCreated)
     case 15: try r.make(Self.invites)

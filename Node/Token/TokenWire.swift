@@ -125,6 +125,9 @@ extension TokenAction: WireValue {
     case .createBoundKey(let org, let label, let scopes, let ttl, let agent, let publish, let read):
       w.put(kind: 73, label, agent, org, ttl, scopes, publish, read)
     case .checkGuests(let channel, let tenant, let agents): w.put(kind: 74, channel, tenant, agents)
+    case .getKeySkills(let id): w.put(kind: 75, id)
+    case .setKeySkills(let id, let skills): w.put(kind: 76, id, skills)
+    case .proveExporter(let skill): w.put(kind: 77, skill)
     case .trust(let request): w.put(kind: 80, request)
     }
   }
@@ -194,6 +197,9 @@ extension TokenAction: WireValue {
           org: $2, label: $0, scopes: $4, ttlSeconds: $3, agent: $1, publish: $5, read: $6)
       }
     case 74: try r.make(Self.checkGuests)
+    case 75: try r.make(Self.getKeySkills)
+    case 76: try r.make(Self.setKeySkills)
+    case 77: try r.make(Self.proveExporter)
     case 80: try r.make(Self.trust)
     default: throw .malformed
     }

@@ -66,14 +66,16 @@ paths:
       tags: [skills]
       summary: Search the skills that the caller may call
       description: >-
-        Needs the scope `channels`. Counts as a poll. A result meets every condition that is set. The caller's own tenant comes
-        first, then the higher `score`, then the order of names. Each result has the members of a single skill, without the schemas.
+        Needs the scope `channels`. Counts as a poll. A result meets every condition that is set. The caller's own skills and
+        the `trusted` ones come first, by their `score`, and then all others.
+        Each result has the members of a single skill, without the schemas.
         The node verifies no signature; an SDK's `search` does.
       parameters:
         - {name: q, in: query, description: "Words, any of which must be in the skill's name, description or examples.", schema: {type: string, x-max-bytes: 4096}}
         - {name: pattern, in: query, description: "`*` is any text. With a slash it matches the whole name, and otherwise the skill without its tenant.", schema: {type: string, x-max-bytes: 512}}
         - {name: tag, in: query, description: "`KEY=VALUE`. Repeat it for further keys.", schema: {type: array, items: {type: string}}}
         - {name: tenant, in: query, description: "`tenant`, or `tenant@cluster` for a peer's.", schema: {type: string}}
+        - {name: trusted, in: query, description: "A tenant, or a skill's name, that ranks together with the caller's own skills. Repeat it for further ones.", schema: {type: array, items: {type: string}}}
         - {name: limit, in: query, description: "Over 100 means 100. A page of large records may be shorter.", schema: {type: integer, minimum: 1, default: 20}}
         - {name: page_token, in: query, description: "The `next_page_token` of the same search, from any node.", schema: {type: string}}
       responses:
@@ -345,6 +347,63 @@ paths:
         "403": {$ref: "#/components/responses/Forbidden"}
         "404": {$ref: "#/components/responses/NotFound"}
         "429": {$ref: "#/components/responses/TooMany"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/keys/{id}/skills:
+    get:
+      operationId: getKeySkills
+      tags: [keys]
+      summary: The skills that an API key may serve and export
+      description: Needs the scope `keys`.
+      parameters:
+        - {$ref: "#/components/parameters/RecordId"}
+      responses:
+        "200":
+          description: The key's skills.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/KeySkills"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    put:
+      operationId: setKeySkills
+      tags: [keys]
+      summary: Replace the skills that an API key may serve and export
+      description: |
+        Needs the scope `keys` and an API key whose own list, if it has one, covers these skills. Earlier tokens, open
+        streams and existing exports are not affected.
+      parameters:
+        - {$ref: "#/components/parameters/RecordId"}
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [skills]
+              properties:
+                skills:
+                  type: array
+                  items: {type: string, pattern: "^[A-Za-z0-9._:-]{0,127}[A-Za-z0-9._:*-]$"}
+                  description: Names without the tenant, or prefixes and `*`. With an empty list, the key serves nothing.
+      responses:
+        "200":
+          description: The key's skills.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/KeySkills"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "413": {$ref: "#/components/responses/TooLarge"}
+        "415": {$ref: "#/components/responses/NotJson"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
         "503": {$ref: "#/components/responses/Unavailable"}
   /v1/channels:
     get:
@@ -1935,6 +1994,14 @@ components:
         expires_at: {$ref: "#/components/schemas/Time"}
         expires_in: {type: integer, minimum: 0, description: Seconds.}
         scope: {type: string}
+    KeySkills:
+      type: object
+      required: [skills]
+      properties:
+        skills:
+          type: [array, "null"]
+          items: {type: string}
+          description: Null if the key has no list of skills.
     Key:
       type: object
       required: [id, label, scopes, created_at, expires_at, revoked_at, last_used_at]

@@ -39,7 +39,33 @@ private let secret = "a skill secret with blanks inside it"
     let key = AdminCreateKeyRequest(
       tenant: "acme", label: "credential", scopes: ["channels", "invites", "tokens"])
     let only = AdminCreateBoundKeyRequest(key: key, binding: AdminKeyBinding(agent: "bob"))
-    #expect(desk.requests == [[], only.encoded()])
+    let skills = AdminKeySkillsRequest(keyID: desk.keys[0].keyID, skills: ["shout"])
+    #expect(desk.requests == [[], only.encoded(), skills.encoded()])
+  }
+
+  @Test("A key whose skills cannot be recorded is revoked, unless the node is older")
+  func unrecordedSkills() {
+    desk.skillsFailure = .unavailable
+    let failed = desk.run("credential create bob --root @root")
+    #expect(failed.code != .done && failed.output.isEmpty && desk.keys.isEmpty)
+    desk.skillsFailure = .unimplemented
+    let done = desk.run("credential create bob --root @root")
+    #expect(done.code == .done && done.error.contains("is not limited"))
+  }
+
+  @Test("Renewing extends a key's list of skills, starts none, and names the command if it cannot")
+  func renewedSkills() throws {
+    try desk.issue("create bob --serve a")
+    let id = desk.keys[0].keyID
+    try desk.issue("renew @cred --serve acme/b --unserve a")
+    #expect(desk.skills == [id: ["a", "b"]])
+    desk.skills = [:]
+    try desk.issue("renew @cred --serve c")
+    #expect(desk.skills.isEmpty)
+    desk.skillsFailure = .unreachable
+    let done = desk.run("credential renew @cred --root @root --serve d")
+    #expect(done.code == .done)
+    #expect(done.error.contains("key skills \(id) --serve 'b' --serve 'c' --serve 'd'"))
   }
 
   @Test("A pattern gets an unbound key that cannot make keys, and a warning")

@@ -12,6 +12,9 @@ final class CredentialDesk {
   let path = "/tmp/posthouse-credentials-\(UInt32.random(in: 0 ... .max))"
   private(set) var keys: [AdminKey] = []
   private(set) var requests: [[UInt8]] = []
+  /// By key id.
+  var skills: [String: [String]] = [:]
+  var skillsFailure: FaultCode?
 
   init() throws {
     try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
@@ -64,6 +67,12 @@ final class CredentialDesk {
       let asked: AdminRevokeKeyRequest = try request(bytes)
       keys.removeAll { $0.keyID == asked.keyID }
       return [[]]
+    case AdminService.getKeySkills.path, AdminService.setKeySkills.path:
+      if let skillsFailure { throw Fault(skillsFailure) }
+      let asked: AdminKeySkillsRequest = try request(bytes)
+      if method == AdminService.setKeySkills.path { skills[asked.keyID] = asked.skills }
+      let list = skills[asked.keyID]
+      return [AdminKeySkills(recorded: list != nil, skills: list ?? []).encoded()]
     default: return []
     }
   }

@@ -70,6 +70,8 @@ public let allMessages: [any ProtoMessage.Type] = [
   AdminInitClusterResponse.self,
   AdminKey.self,
   AdminKeyBinding.self,
+  AdminKeySkills.self,
+  AdminKeySkillsRequest.self,
   AdminLimitUse.self,
   AdminListAdminTokensRequest.self,
   AdminListAdminTokensResponse.self,

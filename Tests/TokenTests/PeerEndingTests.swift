@@ -37,8 +37,9 @@ struct PeerEndingTests {
   private mutating func askAway(
     _ caller: TokenCaller, _ request: TrustRequest.Kind, isOlder: Bool = false
   ) throws -> TokenReply {
-    let proof = TokenAction.trust(request).proof
-    guard case .proven(let proven) = try tenants.ask(caller, isOlder ? proof.fallback! : proof)
+    var proof = TokenAction.trust(request).proof
+    while isOlder, let older = proof.fallback { proof = older }
+    guard case .proven(let proven) = try tenants.ask(caller, proof)
     else {
       throw TokenBench.Unexpected()
     }
@@ -265,7 +266,7 @@ struct PeerEndingTests {
 }
 
 extension TokenBench {
-  fileprivate mutating func card(_ name: String) throws -> TrustCardText {
+  mutating func card(_ name: String) throws -> TrustCardText {
     let card = TrustCard(name: name, urls: ["https://\(name)"])
     guard case .trust(.card(let text)) = try admin(.trust(.nameCluster(card))) else {
       throw Unexpected()

@@ -81,6 +81,9 @@ import Testing
       named: .createBoundKey(
         org: "acme", label: "l", scopes: ["usage"], ttlSeconds: 9, agent: "é", publish: ["a/*"],
         read: ["b/*", ""])),
+    Row(named: .getKeySkills(id: "\(record)")),
+    Row(named: .setKeySkills(id: "\(record)", ["a", "b*"])),
+    Row(own: .proveExporter(skill: "acme/a")),
     Row(named: .refuseJoin(request: join, reason: "no")),
     Row(named: .putWelcome(request: join, welcome: [1, 2, 3])),
     Row(own: .putWelcome(request: "jr_", welcome: [])), Row(named: .getWelcome(request: join)),
@@ -114,7 +117,7 @@ import Testing
   @Test("Every action has its tenant, or is its caller's, or every node's")
   func table() {
     // One row at least of each of the actions.
-    #expect(Set(Self.rows.map { Self.kind($0.action) }).count == 55)
+    #expect(Set(Self.rows.map { Self.kind($0.action) }).count == 58)
     for row in Self.rows {
       let admin = TokenRequest(.admin(actor: "a"), row.action)
       #expect(admin.subject == row.admin && admin.home == nil, "\(row.action)")

@@ -107,6 +107,7 @@ import Testing
     .claim(channel, created: false, .taken(by: "a")),
     .claim(channel, created: false, .taken(by: nil)),
     .pendingBatch([pending, pending], available: 3), .welcomesStored(ids: ["jr", "js"]),
+    .keySkills(nil), .keySkills([]), .keySkills(["a", "b*"]),
     .guests(["a", "é"]), .keys([key, boundKey]), .key(boundKey), .account(tenant, boundKey),
     .keyCreated(boundKey, apiKey: "sk"), .proven(bound),
     .joinRefused(id: "jr"), .grants([grant, named]), .grant(named), .pending([detailed]),
@@ -119,7 +120,7 @@ import Testing
 
   @Test("Every reply and every refusal comes over as it was")
   func answers() throws {
-    #expect(Set(Self.replies.map { String("\($0)".prefix { $0 != "(" }) }).count == 35)
+    #expect(Set(Self.replies.map { String("\($0)".prefix { $0 != "(" }) }).count == 36)
     var all = Self.replies.map { TokenAnswer.done(.success($0)) }
     all += FaultCode.allCases.map { .done(.failure(Fault($0, "because \($0)"))) }
     all.append(.notOwner(revision: 8))
@@ -136,12 +137,18 @@ import Testing
 
   @Test("Requests and replies keep the bytes that older nodes read")
   func releasedBytes() {
-    let requests = TokenRouteTests.rows.flatMap { row in
+    func isReleased(_ value: Any) -> Bool {
+      !["getKeySkills", "setKeySkills", "proveExporter", "keySkills"].contains {
+        "\(value)".hasPrefix($0)
+      }
+    }
+    let replies = Self.replies.filter { isReleased($0) }
+    let requests = TokenRouteTests.rows.filter { isReleased($0.action) }.flatMap { row in
       Self.callers.flatMap { TokenForward(revision: 77, TokenRequest($0, row.action)).encoded }
     }
     #expect(crc32c(requests) == 408_271_959)
     #expect(
-      crc32c(Self.replies.flatMap { TokenAnswer.done(.success($0)).encoded }) == 1_812_724_920)
+      crc32c(replies.flatMap { TokenAnswer.done(.success($0)).encoded }) == 1_812_724_920)
   }
 
   @Test("A node that does not ask for details gets the released form")

@@ -182,6 +182,8 @@ class Walk:
             "jwks_url": "https://issuer/keys",
             "authority": "",
             "skill": "acme/chat",
+            "skills": ["chat"],
+            "trusted": "bob",
             "q": "chat",
             "pattern": "ch*",
             "tag": "a=b",

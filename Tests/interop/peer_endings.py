@@ -74,6 +74,19 @@ def successors(p):
     grant_and_watch(token)
 
 
+def skills(p):
+    made = p.new_key("--agent", "al")
+    key = made["api_key"]
+    p.node.posthouse("key", "skills", made["key_id"], "--serve", "quote")
+    listed = p.node.get(f"/v1/keys/{made['key_id']}/skills", p.key)[1]
+    p.check("the tenant reads a key's skills", listed == {"skills": ["quote"]}, listed)
+    statuses = [p.export(skill, key) for skill in ("quote", "payroll")]
+    p.check("the key exports only those", statuses == [200, 403], statuses)
+    paths = [f"/v1/exports/away/{p.tenant}%2F{skill}" for skill in ("quote", "payroll")]
+    statuses = [p.node.call("DELETE", path, key=key)[0] for path in paths]
+    p.check("and withdraws only those", statuses == [200, 403], statuses)
+
+
 def exports(p):
     keys = {"plain": p.new_key(), "brief": p.new_key("--ttl", "1h"), "bound": p.new_key("--agent", "al")}
     p.check("keys export skills", {p.export(skill, key["api_key"]) for skill, key in keys.items()} == {200})
@@ -92,7 +105,7 @@ def main():
         fleet.form()
         fleet.expect("the cluster can lose a node", lambda: not fleet.troubles(), 180)
         peers = Peers(fleet, stack.enter_context(Node(a.bin)))
-        for part in (tokens, successors, exports):
+        for part in (tokens, successors, skills, exports):
             part(peers)
     return report.finish()
 

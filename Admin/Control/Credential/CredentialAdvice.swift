@@ -23,7 +23,7 @@ struct CredentialAdvice {
       !["--publish", "--read"].contains(where: call.parsed.has)
     {
       lines.append(
-        "At the relay, the API key may use or disturb all the tenant's queues and channels; --publish and --read limit it."
+        "At the relay, the API key may call any skill, and use or disturb any channel; --publish and --read limit it."
       )
     }
     if let expires = key?.expires {
@@ -69,6 +69,11 @@ struct CredentialAdvice {
       )
     }
     guard let id = old.terms.apiKey.flatMap(keyID) else { return lines }
+    if call.parsed.has("--unserve"), new.terms.apiKey == old.terms.apiKey {
+      lines.append(
+        "The API key may still serve and export a removed skill. After the deployment, run: "
+          + call.again(KeySkills.line(key: id, skills: new.terms.skills)))
+    }
     let revoke =
       call.parsed.has("--tenant-key-file")
       ? "DELETE /v1/keys/\(id)" : call.again("posthouse key revoke \(id)")

@@ -69,12 +69,15 @@ struct CredentialOptions {
     givenKeys.isEmpty && (isFirst || parsed.has("--new-key") || parsed.has("--tenant-key-file"))
   }
 
+  /// Returns the skills of an option, without the tenant.
+  func skills(_ option: String, _ root: TenantRoot) -> [String] {
+    parsed.values(option).map { String($0.trimmingPrefix(root.tenant + "/")) }
+  }
+
   func apply(to terms: inout CredentialTerms, root: TenantRoot) throws(Fault) {
     if let seconds = try call.seconds("--expires") { terms.lifeSeconds = seconds }
-    func skills(_ option: String) -> [String] {
-      parsed.values(option).map { String($0.trimmingPrefix(root.tenant + "/")) }
-    }
-    try Self.edit(&terms.skills, adding: skills("--serve"), removing: skills("--unserve"))
+    try Self.edit(
+      &terms.skills, adding: skills("--serve", root), removing: skills("--unserve", root))
     try applyTrust(to: &terms, root: root)
     try applySecrets(to: &terms)
     try applyRelay(to: &terms)

@@ -39,6 +39,9 @@ struct CredentialWriter {
     let output = try output(replacing: old)
     guard options.makesKey else {
       try store(draft, in: output)
+      if terms.apiKey == old?.terms.apiKey {
+        extendKey(of: terms, by: options.skills("--serve", root))
+      }
       return report(draft, in: output, old: old, key: nil)
     }
     var rights = try askedRights(for: draft.certificate)
@@ -48,12 +51,40 @@ struct CredentialWriter {
     let key = try keys.create(rights)
     terms.apiKey = key.text
     do throws(Fault) {
+      try limit(key, to: terms.skills, keys)
       let credential = try issue(terms)
       try store(credential, in: output)
       report(credential, in: output, old: old, key: key)
     } catch {
       let outcome = (try? keys.revoke(key.id)) == nil ? "could not be revoked" : "was revoked again"
       throw Fault(error.code, "\(error); its API key \(key.id) \(outcome)")
+    }
+  }
+
+  /// Tells the node what a new key may serve. A node that cannot store the list still makes credentials that work.
+  private func limit(_ key: NewKey, to skills: [String], _ keys: any KeyService) throws(Fault) {
+    do {
+      try keys.setSkills(skills, ofKey: key.id)
+    } catch {
+      guard [.unimplemented, .tooLarge].contains(error.code) else { throw error }
+      let remedy = error.code == .unimplemented ? "Upgrade the relay" : "Shorten the list"
+      call.renderer.note(
+        "The API key is not limited to the credential's skills (\(error)). \(remedy), and run: "
+          + call.again(KeySkills.line(key: key.id, skills: skills)))
+    }
+  }
+
+  /// Lets the key that a credential keeps serve further skills. Renewing requires no node, so a failure is only reported.
+  private func extendKey(of terms: CredentialTerms, by skills: [String]) {
+    guard !skills.isEmpty, let id = terms.apiKey.flatMap(keyID) else { return }
+    do throws(Fault) {
+      try OperatorKeys(link: call.link(), tenant: root.tenant, timeout: call.timeout())
+        .addSkills(skills, toKey: id)
+    } catch {
+      call.renderer.note(
+        "The API key's skills are unchanged (\(error)), so the relay may refuse a new skill. "
+          + "Renew with --tenant-key-file, or have an operator run: "
+          + call.again(KeySkills.line(key: id, skills: terms.skills)))
     }
   }
 

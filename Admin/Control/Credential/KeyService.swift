@@ -1,8 +1,9 @@
 internal import AdminMessages
 internal import Base
 
-/// The rights of a credential's API key. Nothing else of a credential goes to a node.
+/// The rights of a credential's API key. Only these and the names of its skills go to a node.
 struct KeyRights: Equatable {
+  /// A node recognises the key of a credential by this label.
   static let label = "credential"
   /// The scopes that calls and channels need. A credential's key cannot make further keys.
   static let agentScopes = ["channels", "invites", "tokens"]
@@ -30,6 +31,8 @@ protocol KeyService {
   /// Returns the rights of a key, revoked or not; nil: the tenant has no such key.
   func rights(ofKey id: String) throws(Fault) -> KeyRights?
   func create(_ rights: KeyRights) throws(Fault) -> NewKey
+  /// Replaces the skills that a key may serve and export. Throws `unimplemented` at a node of 0.3.0.
+  func setSkills(_ skills: [String], ofKey id: String) throws(Fault)
   func revoke(_ id: String) throws(Fault)
 }
 
@@ -66,6 +69,18 @@ struct OperatorKeys: KeyService {
       made = try link.call(AdminService.createKey, request, timeout: timeout)
     }
     return NewKey(id: made.key?.keyID ?? "", text: made.apiKey)
+  }
+
+  func setSkills(_ skills: [String], ofKey id: String) throws(Fault) {
+    let _: AdminKeySkills = try link.call(
+      AdminService.setKeySkills, AdminKeySkillsRequest(keyID: id, skills: skills), timeout: timeout)
+  }
+
+  /// Extends a key's list of skills. A key without a list may serve them already.
+  func addSkills(_ skills: [String], toKey id: String) throws(Fault) {
+    let found: AdminKeySkills = try link.call(
+      AdminService.getKeySkills, AdminKeySkillsRequest(keyID: id), timeout: timeout)
+    if found.recorded { try setSkills(found.skills + skills, ofKey: id) }
   }
 
   func revoke(_ id: String) throws(Fault) {

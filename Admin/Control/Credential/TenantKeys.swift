@@ -70,6 +70,17 @@ final class TenantKeys: KeyService {
     return NewKey(id: id, text: text, expires: made["expires_at"]?.text)
   }
 
+  func setSkills(_ skills: [String], ofKey id: String) throws(Fault) {
+    let path = "/v1/keys/\(Text.urlComponent(id))/skills"
+    do {
+      _ = try request("PUT", path, .object([("skills", .strings(skills))]))
+    } catch {
+      // The key has just been made, so it is the path that the node does not know.
+      guard error.code == .notFound else { throw error }
+      throw Fault(.unimplemented, "\(addresses[0]) runs an older version")
+    }
+  }
+
   func revoke(_ id: String) throws(Fault) {
     _ = try request("DELETE", "/v1/keys/" + Text.urlComponent(id))
   }

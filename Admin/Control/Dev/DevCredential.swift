@@ -46,8 +46,11 @@ struct DevCredential {
     terms.url = url
     terms.apiKey = try? SecretInput.apiKey(directory.apiKey)
     let keys = OperatorKeys(link: link, tenant: Self.tenant, timeout: timeout)
-    if let id = terms.apiKey.flatMap(keyID), try keys.key(id)?.revokedUnixNs == 0 { return }
+    if let id = terms.apiKey.flatMap(keyID), try keys.key(id)?.revokedUnixNs == 0 {
+      return try keys.setSkills(terms.skills, ofKey: id)
+    }
     let key = try keys.create(KeyRights())
+    try keys.setSkills(terms.skills, ofKey: key.id)
     try SecretOutput(directory.apiKey).write(key.text)
     terms.apiKey = key.text
   }

@@ -67,6 +67,7 @@ enum Remedy {
   /// The listing commands, by a command or by its first word.
   static let lists = [
     "tenant": "tenant ls", "usage": "tenant ls", "key": "tenant ls", "key revoke": "key ls TENANT",
+    "key skills": "key ls TENANT",
     "credential": "tenant ls", "issuer": "tenant ls", "issuer rm": "issuer ls TENANT",
     "queue": "queue ls", "registry": "registry ls", "node": "node ls", "ring": "node ls",
     "cluster": "node ls", "federation rm": "federation ls", "errors": "errors ls",

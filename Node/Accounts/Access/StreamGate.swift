@@ -145,6 +145,7 @@ package struct StreamGate {
     case .anyone: break
     case .tenant(let claims):
       session.bound = claims.binding.map { BoundAccess($0) }
+      (session as? QueueSession)?.servedSkills = claims.skills
       KeyCheck(gate: self, shard: shard, stream: session.id, claims: claims).begin()
       if let exchanged = claims.session {
         let token = TrustRenewalQuery(tenant: claims.org, session: exchanged)

@@ -41,7 +41,7 @@ extension ClusterTokens {
     guard fault.code == .badRequest else { return nil }
     switch request.action {
     case .changeLimits, .grantAgent, .revokeAgent, .refuseJoin, .createBoundKey, .checkGuests,
-      .trust:
+      .trust, .getKeySkills, .setKeySkills:
       break
     default:
       guard case .proven(let proven) = request.caller, proven.binding != nil else { return nil }

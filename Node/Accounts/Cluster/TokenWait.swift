@@ -31,7 +31,8 @@ extension TokenAction {
   /// at most counts twice.
   var followsFailover: Bool {
     switch self {
-    case .issueToken, .authenticate, .prove, .trust(.proveTerms), .trust(.exchange): true
+    case .issueToken, .authenticate, .prove, .proveExporter, .trust(.proveTerms), .trust(.exchange):
+      true
     default: isStreamCheck
     }
   }

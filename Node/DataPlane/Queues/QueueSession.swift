@@ -6,7 +6,7 @@ import Http
 package import NodeCore
 import Ownership
 import Queue
-import Token
+package import Token
 import TrustMessages
 
 /// `posthouse.v1.QueueService/Attach` at the node that the client has reached: checks its key, and leads the stream to the
@@ -24,6 +24,8 @@ package final class QueueSession: Session, GrpcHandler, ForwardedStream {
     case waiting(TimerID)
   }
 
+  /// The skills in the token; nil: it has no list. Set before anything of the stream is read.
+  package var servedSkills: ServedSkills?
   private var way: Way?
   /// The route at the time when the stream was attached.
   private var route: QueueRoute?
@@ -61,6 +63,7 @@ package final class QueueSession: Session, GrpcHandler, ForwardedStream {
     let (name, open) = try unsafe QueueStreams.opening(bytes)
     isWorker = open.worker != 0
     try bound?.binding.require(isWorker ? .read : .publish, name.asChannel)
+    if isWorker { try servedSkills?.require(name) }
     // The owner decides on a lane that has a pool, as it may have calls left after it was closed.
     if let region = name.lane, principal.isOfPeer || shard.regions.pool(of: region) == nil {
       throw .noLane(name)

@@ -201,6 +201,7 @@ extension Caller {
     guard mayExport(export) else {
       throw Fault(.forbidden, "this key may not serve \(export.skill)")
     }
+    try requireSkill(toExport: export.skill)
   }
 
   func mayExport(_ export: TrustExport) -> Bool {

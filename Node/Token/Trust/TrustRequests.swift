@@ -102,6 +102,9 @@ extension TokenEngine {
     if caller.viaToken || caller.binding != nil {
       throw Fault(.forbidden, "issuers are managed with an API key that is not bound to an agent")
     }
+    guard caller.hasSkill("*") else {
+      throw Fault(.forbidden, "issuers are managed with an API key that may serve every skill")
+    }
     let account = try subject(tenant.isEmpty ? nil : tenant, caller)
     guard account.record.isTenant else { throw Fault(.notFound, "no tenant of that name") }
     return account

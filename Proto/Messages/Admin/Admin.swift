@@ -1672,6 +1672,100 @@ public struct AdminRevokeKeyRequest: ProtoMessage {
   }
 }
 
+/// `posthouse.v1.KeySkillsRequest`.
+public struct AdminKeySkillsRequest: ProtoMessage {
+  /// `key_id`, field 1.
+  public var keyID: String = ""
+  /// `skills`, field 2. SetKeySkills: the new list; empty: the key serves nothing.
+  public var skills: [String] = []
+
+  public static var fullName: String { "posthouse.v1.KeySkillsRequest" }
+
+  public init() {}
+  public init(
+    keyID: String = "",
+    skills: [String] = []
+  ) {
+    self.keyID = keyID
+    self.skills = skills
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: keyID = try r.string()
+      case 18: skills.append(try r.string())
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !keyID.isEmpty { n &+= 1 &+ WireSize.string(keyID) }
+    for value in skills { n &+= 1 &+ WireSize.string(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !keyID.isEmpty {
+      w.tag(10)
+      w.string(keyID)
+    }
+    for value in skills {
+      w.tag(18)
+      w.string(value)
+    }
+  }
+}
+
+/// `posthouse.v1.KeySkills`. The skills that a key may serve and export.
+public struct AdminKeySkills: ProtoMessage {
+  /// `recorded`, field 1. False: the key has no list, and only its binding limits what it serves.
+  public var recorded: Bool = false
+  /// `skills`, field 2. Names without the tenant, or prefixes and *.
+  public var skills: [String] = []
+
+  public static var fullName: String { "posthouse.v1.KeySkills" }
+
+  public init() {}
+  public init(
+    recorded: Bool = false,
+    skills: [String] = []
+  ) {
+    self.recorded = recorded
+    self.skills = skills
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: recorded = try r.bool()
+      case 18: skills.append(try r.string())
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if recorded { n &+= 1 &+ WireSize.bool(recorded) }
+    for value in skills { n &+= 1 &+ WireSize.string(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if recorded {
+      w.tag(8)
+      w.bool(recorded)
+    }
+    for value in skills {
+      w.tag(18)
+      w.string(value)
+    }
+  }
+}
+
 /// `posthouse.v1.Channel`.
 public struct AdminChannel: ProtoMessage {
   /// `name`, field 1.
@@ -9757,6 +9851,14 @@ public enum AdminService {
   public static let revokeKey = MethodDescriptor(
     path: "/posthouse.v1.AdminService/RevokeKey",
     clientStreaming: false, serverStreaming: false)
+  /// `AdminKeySkillsRequest -> AdminKeySkills`.
+  public static let getKeySkills = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/GetKeySkills",
+    clientStreaming: false, serverStreaming: false)
+  /// `AdminKeySkillsRequest -> AdminKeySkills`.
+  public static let setKeySkills = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/SetKeySkills",
+    clientStreaming: false, serverStreaming: false)
   /// `AdminListChannelsRequest -> AdminListChannelsResponse`.
   public static let listChannels = MethodDescriptor(
     path: "/posthouse.v1.AdminService/ListChannels",
@@ -9973,6 +10075,8 @@ public enum AdminService {
     createBoundKey,
     listKeys,
     revokeKey,
+    getKeySkills,
+    setKeySkills,
     listChannels,
     getChannel,
     grantChannel,

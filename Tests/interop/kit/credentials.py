@@ -24,7 +24,9 @@ class Root:
         self.fingerprint = json.loads(self._run("root", "show", self.file, "-o", "json"))["fingerprint"]
 
     def _run(self, *words: str | pathlib.Path) -> str:
-        line = [self._tool, *words, "--admin-socket", self._admin]
+        line = [self._tool, *words]
+        if "--tenant-key-file" not in words:
+            line += ["--admin-socket", self._admin]
         done = subprocess.run(line, capture_output=True, text=True, timeout=60)
         if done.returncode:
             raise RuntimeError(f"posthouse {words[0]} {words[1]}: exit {done.returncode}: {done.stderr}")

@@ -1,0 +1,61 @@
+internal import Base
+
+// The skills that a key may serve and export. Only the node of the key's tenant knows them.
+extension TokenEngine {
+  /// `patterns` nil: the list is only read.
+  func keySkills(_ id: String, replacingWith patterns: [String]?, _ caller: Caller) throws(Fault)
+    -> Decision
+  {
+    try caller.require(.keys)
+    let skills = try patterns.map { list throws(Fault) in try ServedSkills(list) }
+    guard let address = RecordAddress(id),
+      caller.isAdmin || caller.principal?.tenant == address.tenant,
+      var key = accounts[address.tenant]?.keys[address.record], key.isApiKey, caller.manages(key)
+    else { throw Fault(.notFound, "no such key") }
+    guard let skills else { return .answer(.keySkills(key.skills?.patterns)) }
+    if caller.viaToken { throw Fault(.forbidden, "a JWT changes no keys: present the API key") }
+    try key.limit(to: skills)
+    guard skills.patterns.allSatisfy(caller.hasSkill) else {
+      throw Fault(.forbidden, "a key cannot give skills that it may not serve")
+    }
+    return .change(
+      Change(
+        mutations: [.putKey(address.tenant, key)], reply: .keySkills(skills.patterns),
+        effects: [caller.audit("key.skills", "\(id) serves [\(skills.claim)]")]))
+  }
+}
+
+extension KeyRecord {
+  /// Throws `too_large`.
+  mutating func limit(to skills: ServedSkills) throws(Fault) {
+    guard skills.claim.utf8.count + (binding?.quotedBytes ?? 0) <= ServedSkills.bytes else {
+      throw Fault(
+        .tooLarge,
+        "the name, patterns and skills of a key have at most \(ServedSkills.bytes) bytes: use a prefix and *"
+      )
+    }
+    self.skills = skills
+  }
+
+  /// The key is in a credential whose skills the node was never told, as by `credential create` of version 0.3.0.
+  fileprivate var hasUnknownSkills: Bool {
+    skills == nil && label == "credential" && Scopes.agent.isSuperset(of: scopes)
+  }
+}
+
+extension Caller {
+  /// Whether its key's list, if there is one, covers a skill or a pattern.
+  func hasSkill(_ pattern: String) -> Bool { key?.skills?.covers(pattern) ?? true }
+
+  /// Throws `forbidden` unless its key's skills let it change the exports of `tenant/skill`. `requireExporter` checks the rest.
+  func requireSkill(toExport skill: String) throws(Fault) {
+    guard let key, let queue = QueueName(skill) else { return }
+    try key.skills?.require(queue)
+    let isNamed = key.binding?.read.contains { $0.description == queue.asChannel } ?? false
+    guard key.hasUnknownSkills, !isNamed else { return }
+    throw Fault(
+      .forbidden,
+      "the key of a credential changes exports only after `posthouse key skills` has recorded its skills"
+    )
+  }
+}
