@@ -297,7 +297,7 @@ package struct CallerEngine {
 
   private mutating func receiveStatus(_ response: QueueResponse, at now: Instant) {
     guard let call = calls[response.tag], call.isOverdue(at: now) else { return }
-    guard response.stage == .succeeded || response.stage == .failed else {
+    guard [.succeeded, .failed, .cancelled, .deadLetter].contains(response.stage) else {
       return fail(response.tag, "deadline_exceeded", response.reason)
     }
     // A program that reads slowly holds the further pieces back itself.

@@ -24,6 +24,8 @@ package struct QueueChannel {
   /// A tag for each piece that is not sent, in the order of sending. May name uploads that have ended.
   private var line = Fifo<UInt64>()
   private var unstoredBytes = 0
+  /// `flushEarly` has sent large pieces since the last regular flush.
+  private var hasFlushedEarly = false
   private var owedBytes = 0
 
   /// So many bytes are on their way that a slow network would delay the next request by seconds.
@@ -65,8 +67,9 @@ package struct QueueChannel {
   /// `head`: the request that each piece is sent in.
   mutating func beginUpload(_ head: QueueRequest) { uploads[head.tag] = Upload(head: head) }
 
-  mutating func setOutcome(_ outcome: QueueOutcome, of tag: UInt64) {
+  mutating func setOutcome(_ outcome: QueueOutcome, code: String, of tag: UInt64) {
     uploads[tag]?.head.outcome = outcome
+    uploads[tag]?.head.reason = code
   }
 
   mutating func add(_ data: [UInt8], isLast: Bool, to tag: UInt64) {
@@ -78,6 +81,7 @@ package struct QueueChannel {
 
   /// Sends the pieces that the window allows. `finish` completes each request.
   mutating func flush(_ finish: (inout QueueRequest) -> Void = { _ in }) {
+    hasFlushedEarly = false
     while isOpen, unstoredBytes < Limits.queueStreamWindow, let tag = line.pop() {
       guard let upload = uploads[tag], upload.sent < upload.pieces.count else { continue }
       var request = upload.head
@@ -87,6 +91,14 @@ package struct QueueChannel {
       finish(&request)
       send(request)
     }
+  }
+
+  /// Sends the waiting pieces ahead of a request that ends their upload. Ending an upload reopens the window, so large
+  /// pieces leave this way only once between two regular flushes.
+  mutating func flushEarly() {
+    if hasFlushedEarly { return }
+    flush()
+    hasFlushedEarly = isBusy
   }
 
   /// Forgets the pieces before `count`. Returns how many there were, and whether the last piece was among them.

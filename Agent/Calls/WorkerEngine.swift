@@ -142,13 +142,17 @@ package struct WorkerEngine {
 
   // MARK: the program
 
-  /// `outcome`: of the last piece.
+  /// `outcome` and `code`: of the last piece, and of the error in it.
   package mutating func add(
-    _ data: [UInt8], isLast: Bool, outcome: QueueOutcome = .unspecified, to tag: UInt64
+    _ data: [UInt8], isLast: Bool, outcome: QueueOutcome = .unspecified, code: String = "",
+    to tag: UInt64
   ) {
     guard let lease = leases[tag], lease.phase == .running else { return }
-    if isLast { finish(tag, lease) }
-    if outcome != .unspecified { channel.setOutcome(outcome, of: tag) }
+    if isLast {
+      sendProgress(of: tag, lease)
+      finish(tag, lease)
+    }
+    if outcome != .unspecified { channel.setOutcome(outcome, code: code, of: tag) }
     channel.add(data, isLast: isLast, to: tag)
   }
 
@@ -158,10 +162,16 @@ package struct WorkerEngine {
     channel.send(QueueRequest(kind: .read, tag: tag, bytes: bytes))
   }
 
-  /// Takes a sealed report of at most `Limits.queueProgressBytes`. The next tick sends the newest one.
+  /// Takes a sealed report of at most `Limits.queueProgressBytes`. The next tick, or the end of the lease, sends the newest one.
   package mutating func report(progress: [UInt8], of tag: UInt64) {
     leases[tag]?.progress = progress
     leases[tag]?.isProgressSent = false
+  }
+
+  private mutating func sendProgress(of tag: UInt64, _ lease: Lease) {
+    guard let progress = lease.progress, !lease.isProgressSent, revision ?? 0 > 0 else { return }
+    lease.isProgressSent = true
+    channel.send(QueueRequest(kind: .progress, tag: tag, progress: progress))
   }
 
   /// Ends a lease whose handler has ended without a result, or has never started.
@@ -180,7 +190,9 @@ package struct WorkerEngine {
       case .reject(let reason): QueueRequest(kind: .reject, tag: tag, reason: reason)
       }
     finish(tag, lease)
+    sendProgress(of: tag, lease)
     lease.parting = request
+    channel.flushEarly()
     channel.endUpload(tag)
     channel.send(request)
   }
@@ -325,9 +337,8 @@ package struct WorkerEngine {
       if lease.until <= now {
         let reason = "the worker could not renew its lease"
         abort(tag, .retry(reason: reason), code: "lease_lost", reason: reason, at: now)
-      } else if let progress = lease.progress, !lease.isProgressSent, revision ?? 0 > 0 {
-        lease.isProgressSent = true
-        channel.send(QueueRequest(kind: .progress, tag: tag, progress: progress))
+      } else {
+        sendProgress(of: tag, lease)
       }
     }
     let pause = min(Interval(nanoseconds: duration.nanoseconds / 5), .seconds(2))

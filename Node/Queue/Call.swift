@@ -41,7 +41,7 @@ final class Call: Hashable, Comparable {
   var sharesAt: Instant?
   /// The wall clock's lead over the monotonic clock, in milliseconds, when the times in `row` were set.
   var clockOffset: Int64?
-  /// The running handler's newest report. It is not in the log: the worker repeats it to a new owner.
+  /// The running handler's newest report. It enters the log when the attempt ends; until then the worker repeats it to a new owner.
   var progress: [UInt8] = []
   /// For a route: a call has used it since `AffinityRoutes` last looked for one to forget.
   var wasUsed = false
@@ -84,5 +84,6 @@ extension QueueCallState {
   /// The call has no outcome yet.
   var isOpen: Bool { self == .uploading || self == .waiting || self == .leased }
   var keepsInput: Bool { isOpen || self == .dead }
-  var keepsOutput: Bool { self == .leased || self == .done }
+  /// The call has ended without a last piece, so the queue itself tells its readers.
+  var isAborted: Bool { self == .failed || self == .dead }
 }

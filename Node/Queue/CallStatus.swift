@@ -8,7 +8,7 @@ extension QueueResponse {
     guard let call else { return }
     let row = call.row
     attempt = row.starts
-    progress = call.progress
+    progress = row.state == .leased ? call.progress : row.progress
     switch row.state {
     case .uploading:
       stage = .waiting
@@ -22,7 +22,7 @@ extension QueueResponse {
       reason = "the result is stored"
     case .done:
       stage = .failed
-      code = "call_failed"
+      code = row.code.isEmpty ? "call_failed" : row.code
       reason =
         row.outcome == .refusal ? "the worker has refused the call" : "the handler has failed"
     default:

@@ -11,7 +11,7 @@ struct CallTable {
     /// Returns the new number of calls.
     fileprivate mutating func add(_ call: Call, _ sign: Int) -> Int {
       calls += sign
-      bytes += sign * (call.inputBytes + call.outputBytes)
+      bytes += sign * (call.inputBytes + call.outputBytes + call.row.progress.count)
       return calls
     }
   }
@@ -30,6 +30,8 @@ struct CallTable {
   /// The calls whose request is stored, by key; and all calls by their caller's tenant. No entry is zero.
   private(set) var keyUses: [UInt64: Int] = [:]
   private(set) var usage: [String: Usage] = [:]
+  /// The bytes of the progress reports in all rows.
+  private(set) var progressBytes = 0
   private var counts: [QueueCallState: Int] = [:]
   private var lastNumber = 0
 
@@ -51,7 +53,7 @@ struct CallTable {
     index(call, -1)
     let isNew = row.submission != call.row.submission
     if isNew || !row.state.keepsInput { drop(.input, of: call) }
-    if isNew || !row.state.keepsOutput || row.lease != call.row.lease { drop(.output, of: call) }
+    if isNew || row.storedOutput.lease != call.row.storedOutput.lease { drop(.output, of: call) }
     log.release(call.serial.take())
     call.row = row
     if row.state == .gone {
@@ -63,7 +65,7 @@ struct CallTable {
     if let piece = entry.input {
       add(piece, omitted: omitted.input, to: .input, of: call, serial, at: now)
     }
-    if let piece = entry.output {
+    if let piece = entry.output ?? entry.partial {
       add(piece, omitted: omitted.output, to: .output, of: call, serial, at: now)
     }
     index(call, 1)
@@ -78,12 +80,11 @@ struct CallTable {
     index(call, 1)
   }
 
-  /// Whether the call has every piece that its newest entry counts.
-  func isWhole(_ call: Call) -> Bool {
+  /// Whether the call has every piece that its newest entry counts on this side.
+  func isWhole(_ side: Call.Side, of call: Call) -> Bool {
     let inputs = call.row.state.keepsInput ? call.row.inputs : 0
-    let outputs = call.row.state.keepsOutput ? call.row.outputs : 0
-    return call.input.count == inputs && call.output.count == outputs
-      && !(call.input + call.output).contains(nil)
+    let count = side == .input ? inputs : call.row.storedOutput.count
+    return call[side].count == count && !call[side].contains(nil)
   }
 
   private mutating func makeCall(_ id: [UInt8]) -> Call {
@@ -121,6 +122,7 @@ struct CallTable {
     if row.state == .gone { return }
     counts[row.state, default: 0] += sign
     if row.state == .route { return }
+    progressBytes += sign * row.progress.count
     func list(in set: inout Set<Call>) {
       if sign > 0 { set.insert(call) } else { set.remove(call) }
     }

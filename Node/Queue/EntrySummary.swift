@@ -18,9 +18,10 @@ extension QueueSummary {
     guard bytes.count > Limits.queueSummaryBytes, var decoded = try? QueueEntry(decoding: bytes)
     else { return }
     omittedInput = UInt32(decoded.input?.data.count ?? 0)
-    omittedOutput = UInt32(decoded.output?.data.count ?? 0)
+    omittedOutput = UInt32((decoded.output ?? decoded.partial)?.data.count ?? 0)
     decoded.input?.data = []
     decoded.output?.data = []
+    decoded.partial?.data = []
     entry = decoded.encoded()
   }
 

@@ -128,6 +128,7 @@ extension QueueEngine {
         fail(
           known, "conflict", "another call with the idempotency key has replaced this one", at: now)
       }
+      if let known { endReaders(of: known) }
       let row = makeRow(request, from: id, time: known?.time(now) ?? now.unixMilliseconds)
       call = try add(piece, of: request, to: row, bytes: 0, at: now)
       call.region = caller.region
@@ -219,11 +220,27 @@ extension QueueEngine {
     return write(row, input: piece, at: now)
   }
 
-  /// Has a caller follow a call, or tells it how the call has failed.
+  /// Has a caller follow a call, whether or not the call has ended.
   private mutating func watch(_ call: Call, _ cursor: Call.Cursor) {
-    if call.row.state.isOpen || call.row.state == .done { return follow(call, cursor) }
-    sendEnded(
-      cursor.tag, call.row.code, call.row.reason, to: cursor.client, attempt: call.row.starts)
+    follow(call, cursor)
+    endFinishedReaders(of: call)
+  }
+
+  /// A reader learns of a call's failure after the last stored piece.
+  mutating func endFinishedReaders(of call: Call) {
+    endReaders(of: call) {
+      call.output.isEmpty || $0.lease == call.row.partialLease && $0.next >= call.output.count
+    }
+  }
+
+  /// Tells the readers of an aborted call how it has ended. All must be told before the call is replaced or deleted.
+  mutating func endReaders(of call: Call, where isDue: (Call.Cursor) -> Bool = { _ in true }) {
+    guard call.row.state.isAborted else { return }
+    let row = call.row
+    for cursor in call.cursors where isDue(cursor) {
+      sendEnded(cursor.tag, row.code, row.reason, to: cursor.client, attempt: row.starts)
+    }
+    unfollow(call, where: isDue)
   }
 
   // MARK: outcomes
@@ -235,9 +252,11 @@ extension QueueEngine {
       : max(call.row.untilUnixMs, call.time(now)) + Limits.queueGraceSeconds * 1_000
   }
 
-  /// Ends a call without a result. A dead letter keeps its request.
+  /// Ends a call without a result. A dead letter keeps its request. `keepsOutput` false: the pieces so far are damaged, or
+  /// take space that is needed.
   mutating func fail(
-    _ call: Call, _ code: String, _ reason: String, isDead: Bool = false, at now: Now
+    _ call: Call, _ code: String, _ reason: String, isDead: Bool = false,
+    keepsOutput: Bool = true, at now: Now
   ) {
     var row = call.row
     row.state = isDead ? .dead : .failed
@@ -245,16 +264,15 @@ extension QueueEngine {
     row.reason = reason
     row.untilUnixMs =
       isDead ? call.time(now) + Limits.queueKeepSeconds * 1_000 : retention(of: call, at: now)
+    table.preserveAttempt(of: call, in: &row)
+    if !keepsOutput { row.dropPartialResult() }
     let before = call.row
     write(row, at: now)
     if code != Self.laneClosed.code { totals.failed += 1 }
     let isHolderAlive = scheduler.workers[before.worker]?.isHealthy(at: now.monotonic) == true
     history.noteEnd(of: call, isHolderAlive: isHolderAlive, &totals, at: now)
     if before.state == .leased { revoke(before, of: call, code, reason) }
-    for cursor in call.cursors {
-      sendEnded(cursor.tag, code, reason, to: cursor.client, attempt: row.starts)
-    }
-    unfollow(call) { _ in true }
+    endFinishedReaders(of: call)
   }
 
   /// Ends a call whose caller's lease has ended. If no handler has seen the call, a caller that returns submits it again.

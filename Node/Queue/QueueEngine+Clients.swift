@@ -202,9 +202,11 @@ extension QueueEngine {
   mutating func pump(_ call: Call) {
     for at in call.cursors.indices {
       var cursor = call.cursors[at]
+      if cursor.side == .output, call.row.withholdsOutput { continue }
+      let lease = cursor.side == .output ? call.row.storedOutput.lease : call.row.lease
       defer { call.cursors[at] = cursor }
-      if cursor.side == .output, cursor.lease != call.row.lease {
-        cursor.lease = call.row.lease
+      if cursor.side == .output, cursor.lease != lease {
+        cursor.lease = lease
         cursor.next = 0
       }
       while cursor.next < call[cursor.side].count, cursor.credit > 0 {
@@ -221,7 +223,7 @@ extension QueueEngine {
         clients[cursor.client]!.credit -= piece.cost
         emit(
           .send(
-            QueueResponse(kind: .data, tag: cursor.tag, piece: piece, lease: call.row.lease),
+            QueueResponse(kind: .data, tag: cursor.tag, piece: piece, lease: lease),
             to: cursor.client))
       }
     }

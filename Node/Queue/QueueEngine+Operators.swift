@@ -19,6 +19,7 @@ extension QueueEngine {
       : change == .purgeWaiting ? table.calls.values.sorted() : table.deadLetters.sorted()
     let calls = among.filter { $0.row.state == (change == .purgeWaiting ? .waiting : .dead) }
     for call in calls {
+      endReaders(of: call)
       switch change {
       case .purgeDead: remove(call, at: now)
       case .purgeWaiting: fail(call, "cancelled", "an operator has purged the call", at: now)
@@ -32,7 +33,9 @@ extension QueueEngine {
         row.parent = 0
         if row.place != 0 { row.place = scheduler.groups.nextPlace() }
         row.code = ""
-        row.reason = ""
+        row.reason = "an operator has retried the dead letter"
+        row.dropPartialResult()
+        row.progress = []
         row.untilUnixMs = call.time(now) + Limits.queueRetrySeconds * 1_000
         write(row, at: now)
         history.noteRevival(of: call, at: now)

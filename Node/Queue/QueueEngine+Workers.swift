@@ -4,6 +4,9 @@ import ChannelMessages
 // Leases. A worker counts its lease from a stamp of its own clock that the engine had seen before it granted or renewed the
 // lease, and the engine counts from then. So the worker's lease ends first, and no two workers hold one call.
 extension QueueEngine {
+  /// The codes besides `call_failed` that a worker's sealed error can have.
+  private static let workerCodes = ["invalid_request", "too_large", "unverified_caller"]
+
   func leases(of worker: UInt64) -> [Call] { table.leases[worker]?.values.sorted() ?? [] }
 
   mutating func attachWorker(_ id: UInt64, _ open: QueueRequest, at now: Now) {
@@ -122,7 +125,10 @@ extension QueueEngine {
     throws(Fault)
   {
     guard let piece = request.piece else { throw Fault(.badRequest, "OUTPUT requires a piece") }
+    dropPartialResult(of: call, at: now)
     var row = call.row
+    // Otherwise each piece's entry would repeat the report of an earlier attempt.
+    row.progress = []
     if piece.index > row.outputs {
       endLease(
         of: call, .retry("the queue has lost a part of the result", pause: 0, counts: true), at: now
@@ -132,7 +138,8 @@ extension QueueEngine {
     {
       awaitsSpace = true
       fail(
-        call, "dead_letter", "the node's disk has no space for the result", isDead: true, at: now)
+        call, "dead_letter", "the node's disk has no space for the result", isDead: true,
+        keepsOutput: false, at: now)
     } else if piece.index == row.outputs {
       do throws(Fault) {
         try admit(piece, bytes: call.outputBytes, of: name.tenant)
@@ -141,13 +148,15 @@ extension QueueEngine {
           row.state = .done
           row.untilUnixMs = retention(of: call, at: now)
           row.outcome = request.outcome
+          row.code = Self.workerCodes.contains(request.reason) ? request.reason : ""
+          table.preserveAttempt(of: call, in: &row)
           unfollow(call) { $0.side == .input }
           totals.completed += 1
         }
         write(row, output: piece, holding: piece.last ? nil : call.holdsUntil, at: now)
         if piece.last { history.noteEnd(of: call, isHolderAlive: true, &totals, at: now) }
       } catch {
-        fail(call, error.code.rawValue, error.detail, at: now)
+        fail(call, error.code.rawValue, error.detail, keepsOutput: false, at: now)
       }
     }
     sendStored(row.outputs, of: request, to: id, isReaderBehind: call.isReaderBehind, at: now)
@@ -231,7 +240,7 @@ extension QueueEngine {
     let before = call.row
     let next = before.waitingAgain(after: end, table.config, time: call.time(now))
     history.noteLeaseEnd(of: call, end, next: next, &totals, at: now)
-    guard let row = next else {
+    guard var row = next else {
       // A fence ends before its caller's lease, and a caller that has gone must leave no dead letter.
       if unfencedCaller(of: call, lease: before.leaseMs, at: now) != nil {
         return abandon(call, at: now)
@@ -239,6 +248,7 @@ extension QueueEngine {
       let reason = "attempt \(before.starts) was the last: \(end.reason)"
       return fail(call, "dead_letter", reason, isDead: true, at: now)
     }
+    table.preserveAttempt(of: call, in: &row)
     write(row, at: now)
     if row.attempts == before.attempts { totals.retries += 1 }
     revoke(before, of: call, "lease_lost", end.reason)

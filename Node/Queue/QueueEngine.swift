@@ -138,7 +138,7 @@ public struct QueueEngine {
 
   private func entry(_ bytes: [UInt8], _ sequence: UInt64) throws(Fault) -> QueueEntry {
     guard let entry = try? QueueEntry(decoding: bytes),
-      (entry.input ?? entry.output)?.index ?? 0 < Limits.queueCallBytes / Limits.queuePieceCost
+      entry.piece?.index ?? 0 < Limits.queueCallBytes / Limits.queuePieceCost
     else { throw unreadable(sequence) }
     return entry
   }
@@ -167,9 +167,7 @@ public struct QueueEngine {
       }
       reschedule(call, at: now)
     }
-    for call in calls where !table.isWhole(call) {
-      fail(call, "damaged", "a part of the call is missing from the queue's log", at: now)
-    }
+    for call in calls { checkPieces(of: call, at: now) }
     if isLane { return tickLane(at: now) }
     if exists {
       election.begin(with: table.config)
@@ -177,6 +175,21 @@ public struct QueueEngine {
       reporter.noteChange()
     }
     reportIfDue(at: now)
+  }
+
+  private mutating func checkPieces(of call: Call, at now: Now) {
+    // An owner of version 0.3.0 trims partial results.
+    if !table.isWhole(.output, of: call) { dropPartialResult(of: call, at: now) }
+    if table.isWhole(.input, of: call), table.isWhole(.output, of: call) { return }
+    let reason = "a part of the call is missing from the queue's log"
+    fail(call, "damaged", reason, keepsOutput: false, at: now)
+  }
+
+  mutating func dropPartialResult(of call: Call, at now: Now) {
+    guard call.row.partialLease != 0 else { return }
+    var row = call.row
+    row.dropPartialResult()
+    write(row, holding: call.holdsUntil, at: now)
   }
 
   public mutating func receiveCommit(sequence: UInt64) {
@@ -199,7 +212,7 @@ public struct QueueEngine {
       }
       budget -= bytes.count
       let entry = try entry(bytes, sequence)
-      table.log.cache((entry.input ?? entry.output)?.data ?? [], of: serial, at: now.monotonic)
+      table.log.cache(entry.piece?.data ?? [], of: serial, at: now.monotonic)
     }
     if let asked = reading.take(), asked >= table.log.first, table.log[asked].piece != nil,
       table.log[asked].data == nil
@@ -351,6 +364,7 @@ public struct QueueEngine {
     while let call = dirty.pop() {
       call.isDirty = false
       pump(call)
+      endFinishedReaders(of: call)
       reviewReader(of: call)
     }
     if isCompacting { compact(at: now) }
@@ -375,7 +389,11 @@ public struct QueueEngine {
       var entry = oldest.call.map { QueueEntry(call: $0.row) } ?? configEntry(table.config)
       if let (side, index) = oldest.piece, let call = oldest.call {
         guard let piece = piece(index, side, of: call) else { break }
-        if side == .input { entry.input = piece } else { entry.output = piece }
+        switch side {
+        case .input: entry.input = piece
+        case .output where call.row.partialLease != 0: entry.partial = piece
+        case .output: entry.output = piece
+        }
       }
       write(entry, at: now)
       moved += oldest.bytes

@@ -33,6 +33,16 @@ struct WorkerEngineTests {
     #expect(engine.channel.outbox.last?.rank == 7 && engine.channel.outbox.last?.listing == [1])
   }
 
+  @Test("sends a handler's last part and last report before its retry")
+  mutating func lastWords() {
+    engine.receive(QueueResponse(kind: .config, revision: 2), at: start)
+    grant(1)
+    engine.add([1], isLast: false, to: 1)
+    engine.report(progress: [2], of: 1)
+    engine.giveBack(1, .retry(reason: "busy"))
+    #expect(engine.channel.outbox.map(\.kind) == [.open, .progress, .output, .retry])
+  }
+
   @Test("tells a stall from a stop")
   mutating func paused() {
     engine.setStalled(true, at: start)
@@ -150,6 +160,18 @@ struct CallerEngineTests {
       engine.receive(status, at: start + .seconds(second))
     }
     #expect(failures.first?.hasSuffix("sends no result") == true)
+  }
+
+  @Test(
+    "reports no timeout for a call that has ended otherwise",
+    arguments: [QueueStage.cancelled, .deadLetter])
+  mutating func endedInTime(stage: QueueStage) {
+    connect(revision: 1)
+    engine.follow(1, id: Rig.id(1), wait: .seconds(1), at: start)
+    let later = start + .seconds(1)
+    engine.receive(QueueResponse(kind: .status, tag: 1, stage: stage), at: later)
+    engine.receive(QueueResponse(kind: .ended, tag: 1, code: "code", reason: "why"), at: later)
+    #expect(failures == ["code: why"])
   }
 
   @Test("never starts a call that it follows, and asks the relay why the wait is over")

@@ -15,6 +15,8 @@ struct Rig {
   private(set) var leases: [(worker: UInt64, call: UInt8, response: QueueResponse)] = []
   private(set) var reports: [SkillReport] = []
   private(set) var log: [(sequence: UInt64, bytes: [UInt8])] = []
+  /// The engine has given up the entries before this sequence.
+  private(set) var trimmed: UInt64 = 0
   private let maxAttempts: UInt32
   var stamp: UInt64 { UInt64(now.monotonic.nanoseconds) }
 
@@ -146,6 +148,7 @@ struct Rig {
       case .append(let bytes):
         log.append((UInt64(log.count + 1), bytes))
         engine.receiveCommit(sequence: UInt64(log.count))
+      case .trim(let before): trimmed = before
       case .report(let report): reports.append(report)
       default: break
       }

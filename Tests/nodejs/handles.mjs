@@ -53,6 +53,20 @@ test("a handle starts no call: neither an unknown, a cancelled or a failed one, 
   assert.equal(runs, 3);
 });
 
+test("a stopped job keeps its parts and its progress", async () => {
+  const { caller, skill } = await served(async function* (call) {
+    yield "first";
+    call.reportProgress(1);
+    throw new Retry();
+  }, { attempts: 1 });
+  const handle = await caller.submit(skill);
+  await assert.rejects(handle.result(), { code: "dead_letter" });
+  const parts = handle.stream();
+  assert.equal((await parts.next()).value, "first");
+  await assert.rejects(parts.next(), { code: "dead_letter" });
+  assert.equal((await handle.status()).progress, 1);
+});
+
 test("the time to wait is not the call's deadline", async () => {
   const finish = gate();
   const { caller, skill } = await served((call) => call.input ?? finish.opened.then(() => call.deadline - Date.now()));

@@ -48,7 +48,7 @@ export interface CallStatus<Progress = unknown> {
   state: "unknown" | "waiting" | "delayed" | "running" | "succeeded" | "failed" | "cancelled" | "dead_letter";
   /** The number of attempts so far. */
   attempt: number;
-  /** What the running handler has last passed to `Call.reportProgress`. */
+  /** What the latest attempt has last passed to `Call.reportProgress`, also after its end. */
   progress?: Progress;
   /** The state in words. */
   detail: string;

@@ -23,7 +23,7 @@ class CallStatus:
         state: ``unknown``, ``waiting``, ``delayed``, ``running``, ``succeeded``, ``failed``, ``cancelled`` or
             ``dead_letter``.
         attempt: The number of attempts so far.
-        progress: The running handler's last ``report_progress``, or None.
+        progress: The latest attempt's last ``report_progress``, also after its end, or None.
         detail: The state in words.
         code: The error code of a call that has failed, or empty.
     """

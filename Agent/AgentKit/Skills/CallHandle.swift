@@ -22,7 +22,7 @@ public struct CallHandle: Sendable {
     try await begin(.follow, wait: wait).collect()
   }
 
-  /// Reads the parts of the result from the first one.
+  /// Reads the parts of the result from the first one. A call that has failed yields its stored parts before it throws.
   public func stream(wait: Duration? = nil) async throws(AgentError) -> CallStream {
     CallStream(line: try await begin(.follow, .stream, wait: wait))
   }
@@ -56,7 +56,7 @@ public struct CallStatus: Sendable, Equatable {
   public var state: State
   /// The number of attempts so far.
   public var attempt: Int
-  /// The newest report of the running handler.
+  /// The newest report of the latest attempt, also after that attempt has ended.
   public var progress: Payload?
   /// The state in words.
   public var detail: String

@@ -55,6 +55,8 @@ extension Piece {
   }
 
   var isFailure: Bool { form & Piece.kindBits == Piece.failure }
+  /// The code that the caller's error will have; empty: the piece is no failure.
+  var failureCode: String { isFailure ? AgentError.code(ofFailure: data) : "" }
 }
 
 extension AgentError {
@@ -65,14 +67,18 @@ extension AgentError {
     return isPlain && !sealed.contains(code) ? code : "internal"
   }
 
+  fileprivate static func code(ofFailure data: [UInt8]) -> String {
+    let code = String(decoding: data.prefix { !" ;".utf8.contains($0) }, as: UTF8.self)
+    let isKnown = ["unverified_caller", "too_large", "invalid_request"].contains(code)
+    return isKnown ? code : "call_failed"
+  }
+
   /// Reads the data of a failure's piece.
   init(failure: [UInt8], of skill: SkillAddress) {
     let head = failure.prefix { $0 != UInt8(ascii: " ") }
-    let code = String(decoding: head.prefix { $0 != UInt8(ascii: ";") }, as: UTF8.self)
     let text = String(
       decoding: failure.dropFirst(head.count + 1).prefix(AgentLimits.failureBytes), as: UTF8.self)
-    let known =
-      ["unverified_caller", "too_large", "invalid_request"].contains(code) ? code : "call_failed"
+    let known = Self.code(ofFailure: failure)
     let verb = known == "invalid_request" ? "has refused the request" : "has failed"
     self.init(known == "unverified_caller" ? .auth : .runtime, known, "\(skill) \(verb): \(text)")
     guard known == "call_failed" || known == "invalid_request" else { return }

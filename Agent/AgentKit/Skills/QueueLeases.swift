@@ -96,7 +96,8 @@ final class QueueLeases {
       return queue.engine.abort(
         lease.tag, .retry(reason: reason), code: "mls", reason: reason, at: now)
     }
-    queue.engine.add(sealed, isLast: piece.isLast, outcome: outcome, to: lease.tag)
+    queue.engine.add(
+      sealed, isLast: piece.isLast, outcome: outcome, code: piece.failureCode, to: lease.tag)
   }
 
   private func report(progress: Piece, of lease: WorkerLease) {
@@ -227,7 +228,8 @@ final class QueueLeases {
       var result = PieceChain(key: Secret(head.resultKey), id: grant.id)
       let outcome: QueueOutcome = answer.isFailure ? .refusal : .unspecified
       return queue.engine.add(
-        try result.seal(answer), isLast: true, outcome: outcome, to: grant.tag)
+        try result.seal(answer), isLast: true, outcome: outcome, code: answer.failureCode,
+        to: grant.tag)
     }
     guard admission.mayCall(request.caller.tenant) else {
       // In a deployment, another replica may admit the tenant.

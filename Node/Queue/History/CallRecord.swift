@@ -18,7 +18,7 @@ struct CallRecord {
     id = row.id
     tenant = row.tenant
     agent = row.agent
-    code = row.code
+    code = row.state == .done ? "" : row.code
     // The row of a result still has the reason for its last retry.
     reason = row.state == .done ? "" : row.reason
     attempts = row.starts

@@ -562,7 +562,7 @@ public struct QueueRequest: ProtoMessage {
   public var lease: UInt64 = 0
   /// `bytes`, field 16.
   public var bytes: UInt64 = 0
-  /// `reason`, field 17. The relay reads it.
+  /// `reason`, field 17. The relay reads it. OUTPUT, with an outcome: the code of the sealed error.
   public var reason: String = ""
   /// `revision`, field 18. Revision 1. OPEN.
   public var revision: UInt32 = 0

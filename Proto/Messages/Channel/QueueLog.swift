@@ -15,6 +15,9 @@ public struct QueueEntry: ProtoMessage {
   public var output: QueuePiece?
   /// `terms`, field 5. With `config`: a Terms. Version 0.2.0 ignores it, and writes none.
   public var terms: [UInt8] = []
+  /// `partial`, field 6. A piece of a partial result that compaction has moved. Version 0.3.0 would
+  /// take an `output` here for damage.
+  public var partial: QueuePiece?
   /// `index`, field 10. The first field of an entry that has it; it changes no state.
   public var index: QueueIndex?
 
@@ -27,6 +30,7 @@ public struct QueueEntry: ProtoMessage {
     input: QueuePiece? = nil,
     output: QueuePiece? = nil,
     terms: [UInt8] = [],
+    partial: QueuePiece? = nil,
     index: QueueIndex? = nil
   ) {
     self.config = config
@@ -34,6 +38,7 @@ public struct QueueEntry: ProtoMessage {
     self.input = input
     self.output = output
     self.terms = terms
+    self.partial = partial
     self.index = index
   }
 
@@ -57,6 +62,10 @@ public struct QueueEntry: ProtoMessage {
         try r.merge(into: &value)
         output = value
       case 42: terms = try r.bytes()
+      case 50:
+        var value = partial ?? QueuePiece()
+        try r.merge(into: &value)
+        partial = value
       case 82:
         var value = index ?? QueueIndex()
         try r.merge(into: &value)
@@ -73,6 +82,7 @@ public struct QueueEntry: ProtoMessage {
     if let value = input { n &+= 1 &+ WireSize.message(value) }
     if let value = output { n &+= 1 &+ WireSize.message(value) }
     if !terms.isEmpty { n &+= 1 &+ WireSize.bytes(terms) }
+    if let value = partial { n &+= 1 &+ WireSize.message(value) }
     if let value = index { n &+= 1 &+ WireSize.message(value) }
     return n
   }
@@ -97,6 +107,10 @@ public struct QueueEntry: ProtoMessage {
     if !terms.isEmpty {
       w.tag(42)
       w.bytes(terms)
+    }
+    if let value = partial {
+      w.tag(50)
+      w.message(value)
     }
     if let value = index {
       w.tag(82)
@@ -426,6 +440,14 @@ public struct QueueCall: ProtoMessage {
   public var parent: UInt64 = 0
   /// `outcome`, field 29.
   public var outcome: QueueOutcome = QueueOutcome()
+  /// `partial_lease`, field 30. What a keyed call's ended attempts have shown. Version 0.3.0
+  /// ignores these fields, and may trim the pieces. the ended lease whose pieces are the call's
+  /// output; 0: none.
+  public var partialLease: UInt64 = 0
+  /// `partial_outputs`, field 31.
+  public var partialOutputs: UInt32 = 0
+  /// `progress`, field 32. The last report of the latest attempt that has ended.
+  public var progress: [UInt8] = []
 
   public static var fullName: String { "posthouse.queue.v1.Call" }
 
@@ -459,7 +481,10 @@ public struct QueueCall: ProtoMessage {
     notBeforeUnixMs: Int64 = 0,
     digest: UInt64 = 0,
     parent: UInt64 = 0,
-    outcome: QueueOutcome = QueueOutcome()
+    outcome: QueueOutcome = QueueOutcome(),
+    partialLease: UInt64 = 0,
+    partialOutputs: UInt32 = 0,
+    progress: [UInt8] = []
   ) {
     self.id = id
     self.state = state
@@ -490,6 +515,9 @@ public struct QueueCall: ProtoMessage {
     self.digest = digest
     self.parent = parent
     self.outcome = outcome
+    self.partialLease = partialLease
+    self.partialOutputs = partialOutputs
+    self.progress = progress
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -524,6 +552,9 @@ public struct QueueCall: ProtoMessage {
       case 217: digest = try r.fixed64()
       case 225: parent = try r.fixed64()
       case 232: outcome = QueueOutcome(rawValue: try r.int32())
+      case 241: partialLease = try r.fixed64()
+      case 248: partialOutputs = try r.uint32()
+      case 258: progress = try r.bytes()
       default: try r.skip(_tag)
       }
     }
@@ -560,6 +591,9 @@ public struct QueueCall: ProtoMessage {
     if digest != 0 { n &+= 2 &+ WireSize.fixed64(digest) }
     if parent != 0 { n &+= 2 &+ WireSize.fixed64(parent) }
     if outcome.rawValue != 0 { n &+= 2 &+ WireSize.int32(outcome.rawValue) }
+    if partialLease != 0 { n &+= 2 &+ WireSize.fixed64(partialLease) }
+    if partialOutputs != 0 { n &+= 2 &+ WireSize.uint32(partialOutputs) }
+    if !progress.isEmpty { n &+= 2 &+ WireSize.bytes(progress) }
     return n
   }
 
@@ -679,6 +713,18 @@ public struct QueueCall: ProtoMessage {
     if outcome.rawValue != 0 {
       w.tag(232)
       w.int32(outcome.rawValue)
+    }
+    if partialLease != 0 {
+      w.tag(241)
+      w.fixed64(partialLease)
+    }
+    if partialOutputs != 0 {
+      w.tag(248)
+      w.uint32(partialOutputs)
+    }
+    if !progress.isEmpty {
+      w.tag(258)
+      w.bytes(progress)
     }
   }
 }

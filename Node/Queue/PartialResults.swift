@@ -1,0 +1,46 @@
+import Base
+import ChannelMessages
+
+// What an attempt of a keyed call has shown, its pieces and its last progress report, outlasts the attempt. A call without a key
+// has no later reader.
+
+extension Limits {
+  /// Bytes of the progress reports of ended attempts, which a queue holds in memory. Further ones end with their attempts.
+  static let queueStoredProgressBytes = 16 << 20
+}
+
+extension QueueCall {
+  /// The lease that has written the call's output, and the number of its pieces. Both are 0 if no output is stored.
+  var storedOutput: (lease: UInt64, count: UInt32) {
+    if partialLease != 0 { return (partialLease, partialOutputs) }
+    return state == .leased || state == .done ? (lease, outputs) : (0, 0)
+  }
+
+  /// While an attempt runs, readers wait for its pieces: those of an earlier attempt are about to be replaced.
+  var withholdsOutput: Bool { state == .leased && partialLease != 0 }
+
+  mutating func dropPartialResult() {
+    partialLease = 0
+    partialOutputs = 0
+  }
+}
+
+extension CallTable {
+  /// Adds what a call's running attempt has shown to the row with which that attempt ends.
+  func preserveAttempt(of call: Call, in row: inout QueueCall) {
+    guard call.row.state == .leased, row.keyed else { return }
+    if row.state != .done, row.outputs > 0 {
+      row.partialLease = row.lease
+      row.partialOutputs = row.outputs
+    }
+    // A lease that no handler has seen is no attempt.
+    guard row.starts == call.row.starts else { return }
+    let fits = progressBytes + call.progress.count <= Limits.queueStoredProgressBytes
+    row.progress = fits ? call.progress : []
+  }
+}
+
+extension QueueEntry {
+  /// An entry has at most one piece.
+  var piece: QueuePiece? { input ?? output ?? partial }
+}
