@@ -10,6 +10,12 @@ extension AgentStore {
     return stored.map { String(decoding: $0.readable(0..<$0.count), as: UTF8.self) }
   }
 
+  /// The names of the rows that begin with `prefix`, without it.
+  func rows(under prefix: String) throws(AgentError) -> [String] {
+    let rows = try withStore { () throws(Fault) in try names(.pending, prefix: prefix) }
+    return rows.map { String($0.dropFirst(prefix.count)) }
+  }
+
   /// `text` nil: deletes the row. An unchanged row is not written.
   func set(_ row: String, to text: String?) throws(AgentError) {
     guard try self.text(in: row) != text else { return }

@@ -8,7 +8,7 @@ extension CatalogueApi {
   package static func register(
     on server: GrpcServer, trusted: Bool, find: @escaping @Sendable () -> CatalogueApi?
   ) {
-    // A query within `SearchLimits` has less than 24 KiB.
+    // A query within `SearchLimits` has less than 56 KiB.
     let limits = GrpcLimits(messageBytes: 64 << 10)
     let absent = Fault(.unavailable, "the catalogue is served only by a running node")
     server.registerUnary(CatalogueService.search.path, limits: limits) { call, bytes, reply in

@@ -31,7 +31,7 @@ extension CatalogueQuery {
     let query = try ApiQuery(text)
     self.init(
       words: query["q"] ?? "", pattern: query["pattern"] ?? "", tenant: query["tenant"] ?? "",
-      pageToken: query["page_token"] ?? "")
+      pageToken: query["page_token"] ?? "", trusted: query.all("trusted"))
     if query["limit"] != nil { limit = UInt32(try query.limit()) }
     for tag in query.all("tag") {
       let parts = tag.utf8

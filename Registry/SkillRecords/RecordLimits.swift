@@ -1,5 +1,8 @@
 /// The bounds of a skill's record. A worker whose record exceeds one does not start: `too_large`.
 public enum RecordLimits {
+  /// Bytes of the names that a search trusts, with `trustedNameCost` for each. An agent sends no more; more: `too_large`.
+  public static let trustedBytes = 32 << 10
+  public static let trustedNameCost = 3
   /// A handler's whole docstring fits.
   public static let descriptionBytes = 8 << 10
   public static let versionBytes = 128

@@ -16,7 +16,7 @@ struct Analyzer {
   /// A word of the name counts as this many words of the description or the examples.
   private static let nameWeight = 3
 
-  /// English function words. The caller's own skills come first, so a match on `the` would hide every other tenant's skill.
+  /// English function words. Trusted skills come first, so a match on `the` would hide every other skill.
   private static let stopWords = Set(
     """
     a about am an and any are as at be been but by can could d did do does for from had has have he

@@ -11,8 +11,13 @@ struct PageToken {
   /// More than the longest name and `SearchLimits.queryTerms` counts require.
   private static let longestText = 2 << 10
 
-  let last: Rank
+  /// The grade and the name of the last result.
+  let last: (grade: UInt32, name: String)
   let statistics: Statistics
+
+  func cursor(for viewer: Viewer) -> Rank {
+    Rank(grade: last.grade, isOwn: SkillName(last.name)?.tenant == viewer.tenant, name: last.name)
+  }
 
   func text(for query: CatalogueQuery) -> String {
     let body = wireBytes(
@@ -42,7 +47,7 @@ struct PageToken {
   private static func decode(_ reader: inout ByteReader) throws(ReadError) -> PageToken {
     try reader.expect(version)
     return try PageToken(
-      last: Rank(grade: reader.get(), name: reader.get()),
+      last: (grade: reader.get(), name: reader.get()),
       statistics: Statistics(
         skills: reader.get(), totalLength: reader.get(), skillsWithTerm: reader.get()))
   }

@@ -1,24 +1,26 @@
-/// A result's place in the order: the viewer's own tenant first, then by falling score, then by name.
+/// A result's place in the order: own and trusted skills first, then by falling score, then own skills, then by name.
 struct Rank: Comparable {
-  /// The bits of a score, which order as the score does, with the sign bit set for the own tenant.
+  /// The bits of a score, which order as the score does, with the sign bit set for an own or trusted skill.
   let grade: UInt32
+  let isOwn: Bool
   let name: String
 
-  static func grade(isOwn: Bool, score: Float) -> UInt32 {
-    score.bitPattern | (isOwn ? 1 << 31 : 0)
+  static func grade(isTrusted: Bool, score: Float) -> UInt32 {
+    score.bitPattern | (isTrusted ? 1 << 31 : 0)
   }
 
   var score: Float { Float(bitPattern: grade).magnitude }
 
   /// Where two keys differ, they order as their ranks do.
-  static func key(grade: UInt32, _ name: NameSketch) -> UInt128 {
-    UInt128(~grade) << 64 | UInt128(name.prefix)
+  static func key(grade: UInt32, isOwn: Bool, _ name: NameSketch) -> UInt128 {
+    UInt128(~grade) << 65 | UInt128(isOwn ? 0 : 1) << 64 | UInt128(name.prefix)
   }
 
-  var key: UInt128 { Self.key(grade: grade, NameSketch(name.utf8)) }
+  var key: UInt128 { Self.key(grade: grade, isOwn: isOwn, NameSketch(name.utf8)) }
 
   static func < (a: Rank, b: Rank) -> Bool {
-    a.grade != b.grade ? a.grade > b.grade : a.name < b.name
+    if a.grade != b.grade { return a.grade > b.grade }
+    return a.isOwn != b.isOwn ? a.isOwn : a.name < b.name
   }
 }
 

@@ -1,6 +1,7 @@
 public import Base
 public import ChannelMessages
 internal import Codec
+internal import Digest
 internal import SkillRecords
 
 /// The catalogue's items, indexed by rights, tags and words (docs/internals/search.md).
@@ -13,6 +14,8 @@ public struct SkillSearch: Sendable {
   /// By number, apart from the items so that a scan touches little memory.
   private var names: [String] = []
   private var sketches: [NameSketch] = []
+  /// The hash of each name without its tenant and cluster, which namesakes share.
+  private var skillHashes: [UInt64] = []
   private var freeNumbers: [Int] = []
   private var labels = PostingLists<Label>()
   private var words = WordIndex()
@@ -49,10 +52,12 @@ public struct SkillSearch: Sendable {
       items.append(CatalogueItem())
       names.append("")
       sketches.append(NameSketch([]))
+      skillHashes.append(0)
     }
     numbers[name] = number
     names[number] = name
     sketches[number] = NameSketch(name.utf8)
+    skillHashes[number] = xxh64(utf8: SkillName(name)?.skill ?? name)
     return number
   }
 
@@ -105,7 +110,7 @@ public struct SkillSearch: Sendable {
     if !query.tenant.isEmpty { selection.keep([labels[.tenant(query.tenant)]]) }
     for (key, value) in query.tags { selection.keep([labels[.tag(key, value)]]) }
     let scores = words.scores(for: terms, statistics)
-    let ranks = rank(selection, by: scores, for: query, viewer, after: token?.last)
+    let ranks = rank(selection, by: scores, for: query, viewer, after: token?.cursor(for: viewer))
 
     var page = CataloguePage()
     var bytes = 0
@@ -115,7 +120,8 @@ public struct SkillSearch: Sendable {
       page.hits.append(CatalogueHit(entry: entry, score: Double(rank.score)))
     }
     if page.hits.count < ranks.count {
-      let next = PageToken(last: ranks[page.hits.count - 1], statistics: statistics)
+      let last = ranks[page.hits.count - 1]
+      let next = PageToken(last: (last.grade, last.name), statistics: statistics)
       page.nextPageToken = next.text(for: query)
     }
     return page
@@ -136,21 +142,51 @@ public struct SkillSearch: Sendable {
     _ selection: Selection, by scores: [Float], for query: CatalogueQuery, _ viewer: Viewer,
     after cursor: Rank?
   ) -> [Rank] {
-    let own = Selection(capacity: items.count, viewer.tenant.map { [labels[.tenant($0)]] } ?? [])
+    let ownSkills = viewer.tenant.map { labels[.tenant($0)] } ?? []
+    let partners = Set(query.trusted).flatMap { name in
+      numbers[name].map { [Posting(number: $0)] } ?? labels[.tenant(name)]
+    }
+    let own = Selection(capacity: items.count, [ownSkills])
+    let trusted = Selection(capacity: items.count, [ownSkills, partners])
     let pattern = query.pattern.isEmpty ? nil : SkillPattern(query.pattern)
+    let scores = raising(ownSkills, toNamesakesAmong: partners, in: scores) {
+      selection.contains($0) && pattern?.matches(names[$0]) != false
+    }
     let pairs: UInt64 = pattern?.parts.reduce(0) { $0 | NameSketch($1).pairs } ?? 0
     let lowestScore: Float = query.hasWords ? .leastNormalMagnitude : 0
     var ranking = Ranking(first: query.pageSize + 1, after: cursor)
     for number in names.indices {
-      let grade = Rank.grade(isOwn: own.contains(number), score: scores[number])
+      let isOwn = own.contains(number)
+      let grade = Rank.grade(isTrusted: trusted.contains(number), score: scores[number])
       let sketch = sketches[number]
-      guard ranking.keys.contains(Rank.key(grade: grade, sketch)), sketch.pairs & pairs == pairs,
+      guard ranking.keys.contains(Rank.key(grade: grade, isOwn: isOwn, sketch)),
+        sketch.pairs & pairs == pairs,
         scores[number] >= lowestScore, selection.contains(number)
       else { continue }
-      let rank = Rank(grade: grade, name: names[number])
+      let rank = Rank(grade: grade, isOwn: isOwn, name: names[number])
       if ranking.accepts(rank), pattern?.matches(rank.name) != false { ranking.insert(rank) }
     }
     return ranking.sorted()
+  }
+
+  /// Gives each own match the score of its best namesake among the results, if that is higher. The own skill wins the tie.
+  private func raising(
+    _ own: [Posting], toNamesakesAmong partners: [Posting], in scores: [Float],
+    isResult: (Int) -> Bool
+  ) -> [Float] {
+    if partners.isEmpty { return scores }
+    var matches: [UInt64: Int] = [:]
+    for skill in own where scores[skill.number] > 0 {
+      matches[skillHashes[skill.number]] = skill.number
+    }
+    var scores = scores
+    for partner in partners where scores[partner.number] > 0 {
+      guard let match = matches[skillHashes[partner.number]], isResult(partner.number) else {
+        continue
+      }
+      scores[match] = max(scores[match], scores[partner.number])
+    }
+    return scores
   }
 
   /// Only a skill's own tenant learns who else may call it.

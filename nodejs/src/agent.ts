@@ -240,7 +240,7 @@ export class Agent {
 
   /**
    * Finds the listed skills that this agent may call, by any of the words in their names, descriptions and examples. Without
-   * words it lists them. Those of its own tenant come first. Waits 30 s for the relay by default.
+   * words it lists them. Own and verified skills come first, by relevance. Waits 30 s for the relay by default.
    */
   async search(words = "", options: SearchOptions = NONE): Promise<SkillPage> {
     check(words, "text", "words");

@@ -256,7 +256,7 @@ class Agent(AgentBase):
             timeout: Seconds to wait. None waits without a limit.
 
         Returns:
-            A list of skills without their schemas: the own tenant's first, and then the best matches.
+            A list of skills without their schemas: own and verified ones by relevance, and then the others.
 
         Raises:
             TransportError: The relay has not answered in time.

@@ -61,7 +61,7 @@ class FoundSkill:
 
 
 class SkillPage(list[FoundSkill]):
-    """One page of a search. The skills of the agent's own tenant come first.
+    """One page of a search. Own and verified skills come first, by relevance.
 
     Attributes:
         next_page_token: The ``page_token`` of the next page, or None if this is the last.

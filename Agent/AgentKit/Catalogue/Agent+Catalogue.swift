@@ -3,10 +3,10 @@ internal import ChannelMessages
 
 /// The catalogue: an agent finds the skills that it may call.
 extension Agent {
-  /// Searches the listed skills that this agent may call. Those of its own tenant come first. A record that is forged, or whose
-  /// signer a call would refuse, is left out with a warning. A search pins nothing.
+  /// Searches the listed skills that this agent may call. Own and verified skills come first, by relevance.
+  /// A record that is forged, or whose signer a call would refuse, is left out with a warning. A search pins nothing.
   /// - Parameters:
-  ///   - words: any of them, in names, descriptions and examples. Without words, skills are in the order of their names.
+  ///   - words: any of them, in names, descriptions and examples. Without words, own skills come first, by name.
   ///   - pattern: `*` is any text. With a slash it matches the whole name, else the skill's part of the name.
   ///   - tags: a result has all of them.
   ///   - tenant: `tenant`, or `tenant@cluster` for that of a peer.

@@ -1,6 +1,7 @@
 internal import Base
 internal import ChannelMessages
 internal import Codec
+internal import SkillRecords
 
 internal import class Report.Lock
 
@@ -26,6 +27,8 @@ final class CatalogueClient: Sendable {
   }
 
   func search(_ query: CatalogueQuery) async throws(AgentError) -> SkillPage {
+    var query = query
+    query.trusted = try trustedNames()
     let page: CataloguePage = try await ask(CatalogueService.search, query)
     let verifier = try await makeVerifier()
     let skills = page.hits.compactMap { hit -> FoundSkill? in
@@ -61,6 +64,17 @@ final class CatalogueClient: Sendable {
       query.pageToken = page.nextPageToken
     }
     return listed
+  }
+
+  /// As many as a query may have. The node ranks them, so that no stranger takes a partner's place on a page.
+  private func trustedNames() throws(AgentError) -> [String] {
+    var names: [String] = []
+    var bytes = 0
+    for name in try trust.trustedNames() {
+      bytes += name.utf8.count + RecordLimits.trustedNameCost
+      if bytes <= RecordLimits.trustedBytes { names.append(name) }
+    }
+    return names
   }
 
   private func makeVerifier() async throws(AgentError) -> RecordVerifier {

@@ -34,7 +34,7 @@ public struct FoundSkill: Sendable, Equatable {
   /// Whether a trusted root or `Agent.trust(skill:fingerprint:)` proves that the skill's workers have written the description,
   /// the tags, the version, the examples and the schemas.
   public var isVerified = false
-  /// The BM25 score; 0 for a search without words.
+  /// The BM25 score, or for an own skill that of a verified namesake if it is higher; 0 for a search without words.
   public var score = 0.0
   public var kind = Kind.skill
   public var peerID = ""

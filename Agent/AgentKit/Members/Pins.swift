@@ -32,6 +32,18 @@ struct Pins: Sendable {
     try store.text(in: row(agent))?.utf8.first == 1
   }
 
+  /// The names with a given fingerprint whose tenants begin with `prefix`, without that prefix.
+  func given(tenantPrefix prefix: String) throws(AgentError) -> [MemberName] {
+    var names: [MemberName] = []
+    for rest in try store.rows(under: "/pin/" + prefix) {
+      let parts = rest.split(separator: "\n", maxSplits: 1).map(String.init)
+      guard parts.count == 2, try isGiven(MemberName(tenant: prefix + parts[0], name: parts[1]))
+      else { continue }
+      names.append(MemberName(tenant: parts[0], name: parts[1]))
+    }
+    return names
+  }
+
   /// `pinsFirstUse`: a key under a name that has no pin becomes its pin.
   func check(_ agent: MemberName, key: [UInt8], pinsFirstUse: Bool) throws(AgentError) -> Finding {
     let fingerprint = Member.fingerprint(of: key)

@@ -38,6 +38,15 @@ struct TrustedRoots: Sendable {
     return try store.text(in: "/root/" + tenant)
   }
 
+  /// The tenants that have a root which is not distrusted, in order.
+  func tenants() throws(AgentError) -> [String] {
+    var tenants: [String] = []
+    for tenant in Set(try store.rows(under: "/root/")).union(configured.keys).sorted() {
+      if let root = try root(of: tenant), !isDistrusted(root) { tenants.append(tenant) }
+    }
+    return tenants
+  }
+
   /// A directory that cannot be read distrusts everything.
   func isDistrusted(_ fingerprint: String) -> Bool {
     if distrusted.contains(fingerprint) { return true }

@@ -532,6 +532,9 @@ public struct CatalogueQuery: ProtoMessage {
   public var limit: UInt32 = 0
   /// `page_token`, field 6.
   public var pageToken: String = ""
+  /// `trusted`, field 7. Tenants and names of skills that rank together with the caller's own. It
+  /// grants nothing. Version 0.3.0 ignores it.
+  public var trusted: [String] = []
 
   public static var fullName: String { "posthouse.v1.CatalogueQuery" }
 
@@ -542,7 +545,8 @@ public struct CatalogueQuery: ProtoMessage {
     tags: [String: String] = [:],
     tenant: String = "",
     limit: UInt32 = 0,
-    pageToken: String = ""
+    pageToken: String = "",
+    trusted: [String] = []
   ) {
     self.words = words
     self.pattern = pattern
@@ -550,6 +554,7 @@ public struct CatalogueQuery: ProtoMessage {
     self.tenant = tenant
     self.limit = limit
     self.pageToken = pageToken
+    self.trusted = trusted
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -571,6 +576,7 @@ public struct CatalogueQuery: ProtoMessage {
       case 34: tenant = try r.string()
       case 40: limit = try r.uint32()
       case 50: pageToken = try r.string()
+      case 58: trusted.append(try r.string())
       default: try r.skip(_tag)
       }
     }
@@ -586,6 +592,7 @@ public struct CatalogueQuery: ProtoMessage {
     if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
     if limit != 0 { n &+= 1 &+ WireSize.uint32(limit) }
     if !pageToken.isEmpty { n &+= 1 &+ WireSize.string(pageToken) }
+    for value in trusted { n &+= 1 &+ WireSize.string(value) }
     return n
   }
 
@@ -618,12 +625,16 @@ public struct CatalogueQuery: ProtoMessage {
       w.tag(50)
       w.string(pageToken)
     }
+    for value in trusted {
+      w.tag(58)
+      w.string(value)
+    }
   }
 }
 
 /// `posthouse.v1.CataloguePage`.
 public struct CataloguePage: ProtoMessage {
-  /// `hits`, field 1. The caller's own tenant first, and then by score.
+  /// `hits`, field 1. Own and trusted skills by score, and then the others by score.
   public var hits: [CatalogueHit] = []
   /// `next_page_token`, field 2. Empty: this is the last page.
   public var nextPageToken: String = ""

@@ -168,6 +168,34 @@ class Selection:
         _, at, cluster = rest.partition("@")
         return bool(slash) and skill.tenant == tenant + at + cluster
 
+    @property
+    def admits_strangers(self) -> bool:
+        """Whether one search can select both verified and unverified skills of other tenants."""
+        return self.allows_unverified
+
+    def count_final(self, found: Sequence[FoundSkill], own_tenant: str) -> int:
+        """The number of selected results that no result of a later page can outrank.
+
+        Unverified skills come last whatever their scores. At a node of 0.3.0, so do all skills of other tenants.
+        """
+        return sum(
+            not one.score or (one.tenant != own_tenant and not (one.is_verified and self.admits_strangers))
+            for one in found
+        )
+
+
+def by_relevance(selected: Sequence[FoundSkill], own_tenant: str) -> list[FoundSkill]:
+    """Orders skills as a node orders trusted ones: by score, with an own skill before its namesakes."""
+    best: dict[str, float] = {}
+    for one in selected:
+        best[one.skill] = max(best.get(one.skill, 0.0), one.score)
+
+    def rank(one: FoundSkill) -> tuple[float, bool, bool, str]:
+        is_own = one.tenant == own_tenant
+        return -(best[one.skill] if is_own else one.score), not is_own, not one.is_verified, one.name
+
+    return sorted(selected, key=rank)
+
 
 async def find_skills(requests: AgentRequests, selection: Selection) -> list[FoundSkill]:
     """The selected skills, without their schemas. Raises ``ValueError`` if there are too many."""
@@ -185,7 +213,7 @@ async def find_skills(requests: AgentRequests, selection: Selection) -> list[Fou
         found |= {one.name: one for one in matches}
     if len(found) > limit and not is_ranked:
         raise ValueError(f"more than {limit} skills match: narrow the pattern, search by words, or raise the limit")
-    return sorted(found.values(), key=lambda one: (-one.score, one.tenant != own, one.name))[:limit]
+    return by_relevance(list(found.values()), own)[:limit]
 
 
 async def _find(
@@ -194,8 +222,7 @@ async def _find(
     found: list[FoundSkill] = []
     token = None
     end = _arguments.deadline(CATALOGUE_SECONDS)
-    # The relay lists even the poorest matches of the own tenant before the best of the others.
-    while sum(one.tenant != own_tenant or not selection.words.strip() for one in found) < wanted:
+    while selection.count_final(found, own_tenant) < wanted:
         search = _search.search(
             requests, selection.words, pattern, selection.tags, selection.tenant, PAGE_SKILLS, token, False
         )

@@ -21,8 +21,10 @@ struct SkillTrust: Sendable {
   // MARK: pins of skills
 
   /// No tenant has a colon in its name.
+  private static let pinPrefix = "skill:"
+
   private func pinName(_ tenant: String, _ skill: String) -> MemberName {
-    MemberName(tenant: "skill:" + tenant, name: skill)
+    MemberName(tenant: Self.pinPrefix + tenant, name: skill)
   }
 
   func trust(_ skill: SkillAddress, fingerprint: String) throws(AgentError) {
@@ -30,6 +32,15 @@ struct SkillTrust: Sendable {
     try roots.endDistrust(of: fingerprint)
     try pins.pin(
       pinName(skill.tenant, skill.queue.skill), fingerprint: fingerprint, isVerified: true)
+  }
+
+  /// The tenants whose roots the program has given, and then the skills whose fingerprints it has given.
+  func trustedNames() throws(AgentError) -> [String] {
+    let skills = try pins.given(tenantPrefix: Self.pinPrefix).map { pin in
+      let peer = QualifiedName(pin.tenant)
+      return peer.map { "\($0.name)/\(pin.name)@\($0.cluster)" } ?? "\(pin.tenant)/\(pin.name)"
+    }
+    return try roots.tenants().filter(isTenantName) + skills
   }
 
   /// Whether the program has given this identity's fingerprint for a skill of the agent's own cluster.

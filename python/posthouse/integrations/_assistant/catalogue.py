@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from ... import _search
 from ...catalogue import FoundSkill
 from ...errors import PosthouseError
-from .._skill_tools import PAGE_SKILLS, Selection, select_tools, tool_name
+from .._skill_tools import PAGE_SKILLS, Selection, by_relevance, select_tools, tool_name
 from .._tools import one_line
 from .access import RELAY_SECONDS, AgentAccess
 from .definitions import DESCRIPTION_CHARACTERS, Json, OfferedTool, is_small, result_schema, shorten
@@ -24,7 +24,7 @@ logger = logging.getLogger("posthouse")
 SUMMARY_CHARACTERS = 240
 EXAMPLES = 3
 EXAMPLE_CHARACTERS = 500
-# The relay lists the own tenant's skills first, which fill at most 11 pages.
+# The own tenant's skills, which may precede a better match, fill at most 11 pages.
 SEARCH_PAGES = 16
 # A list of the chosen skills is reused for so many seconds.
 FRESH_SECONDS = 2.0
@@ -41,6 +41,10 @@ def _line(skill: FoundSkill, characters: int, more: Json) -> str:
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class _Selection(Selection):
     allowed_tenants: Sequence[str]
+
+    @property
+    def admits_strangers(self) -> bool:
+        return bool(self.allowed_tenants)
 
     def admits(self, skill: FoundSkill, pattern: str | None, own_tenant: str) -> bool:
         is_allowed = any(fnmatch.fnmatchcase(skill.tenant, one) for one in self.allowed_tenants)
@@ -66,7 +70,7 @@ class Catalogue:
         return await request.run_async(RELAY_SECONDS)
 
     async def search(self, words: str, pattern: str | None, limit: int) -> str:
-        """Ranks by score alone, so that the own tenant's poor matches do not bury another's good one."""
+        """The tenants of ``--allow-tenant`` rank together with the trusted ones."""
         requests = await self._access.requests()
         own = await self._own_tenant()
         found: list[FoundSkill] = []
@@ -78,9 +82,9 @@ class Catalogue:
             seen += len(page)
             found += await self._admitted(page)
             token = page.next_page_token
-            if not token or sum(one.tenant != own or not words for one in found) > limit:
+            if not token or self._selection.count_final(found, own) > limit:
                 break
-        found.sort(key=lambda one: -one.score)
+        found = by_relevance(found, own)
         lines = [UNTRUSTED if found else "No skill was found. The search knows no synonyms, so try other words."]
         lines += [_line(one, SUMMARY_CHARACTERS, {}) for one in found[:limit]]
         if token or len(found) > limit:
