@@ -72,15 +72,17 @@ def block(other: BlockingAgent) -> None:
 """
 
 
-@pytest.mark.parametrize("checker", ["mypy", "pyright"])
-def test_a_checker_reports_the_mistakes_and_nothing_else(tmp_path, checker):
+def command(checker):
+    if checker == "mypy":
+        return [sys.executable, "-m", "mypy"]
     pyright = importlib.util.find_spec("pyright")
     assert pyright and shutil.which("node"), "pyright or Node.js is missing: run ops/dev/setup everything"
-    checkers = {
-        "mypy": [sys.executable, "-m", "mypy"],
-        # The package's own launcher would ask the network for a newer version.
-        "pyright": ["node", pathlib.Path(pyright.origin).with_name("dist") / "index.js"],
-    }
+    # The package's own launcher would ask the network for a newer version.
+    return ["node", pathlib.Path(pyright.origin).with_name("dist") / "index.js"]
+
+
+@pytest.mark.parametrize("checker", ["mypy", "pyright"])
+def test_a_checker_reports_the_mistakes_and_nothing_else(tmp_path, checker):
     files = {
         "program.py": PROGRAM,
         "mypy.ini": f"[mypy]\nstrict = True\nfollow_imports = silent\nmypy_path = {ROOT / 'python'}\n",
@@ -89,6 +91,6 @@ def test_a_checker_reports_the_mistakes_and_nothing_else(tmp_path, checker):
     marked = {number for number, line in enumerate(PROGRAM.splitlines(), 1) if line.endswith("# wrong")}
     for name, text in files.items():
         (tmp_path / name).write_text(text)
-    done = subprocess.run([*checkers[checker], "program.py"], cwd=tmp_path, capture_output=True, text=True, timeout=140)
+    done = subprocess.run([*command(checker), "program.py"], cwd=tmp_path, capture_output=True, text=True, timeout=140)
     found = {int(number) for number in re.findall(r"program\.py:(\d+):.* error:", done.stdout)}
     assert found == marked, done.stdout + done.stderr
