@@ -34,7 +34,7 @@ docs: ## The manual as a site with search: build/docs/; SERVE=1 serves it
 	@ops/dev/setup docs
 	@ops/dev/docs --check
 	@ops/dev/docs $(if $(SERVE),--serve)
-quick: ## Lint of changed files, tests of changed targets and their dependants; takes BASE=commit
+quick: ## Lint of changed files, and the tests nearest to them, unoptimised; takes BASE=commit
 	@ops/dev/quick $(if $(BASE),--base '$(BASE)')
 test: ## Suites, released data, linters, simulators, the main end-to-end tests: up to 25 minutes
 	@ops/dev/test
@@ -48,7 +48,7 @@ bench: ## Speed, as in docs/benchmarks.md
 check: ## Format, import law, tidiness, docs
 	@ops/dev/setup test
 	@ops/dev/check
-sanitize: ## The suite under the thread and the address sanitizer
+sanitize: ## The suites, and three nodes under calls, with the thread and the address sanitizer
 	@ops/dev/sanitize thread
 	@ops/dev/sanitize address
 fuzz: ## Mutated input for every decoder

@@ -475,10 +475,14 @@ for (target, needed) in package.targets.map({ ($0, reach($0.name)) }) {
   target.dependencies = needed.dropFirst().map { .byName(name: $0) }
 }
 
-// `ops/dev/suites --alone`: SwiftPM links all suites into one program, so one suite is quick only in a package without the
-// others.
-if let name = Context.environment["POSTHOUSE_SUITE"] {
-  let needed = reach(name)
+// SwiftPM links all suites into one program, and builds either one product or all of them. So the scripts of ops/dev name the
+// targets that they require in POSTHOUSE_TARGETS, with spaces between them, and the package drops the others.
+if let names = Context.environment["POSTHOUSE_TARGETS"], !names.isEmpty {
+  let needed = Set(names.split(separator: " ").flatMap { reach(String($0)) })
   package.targets.removeAll { !needed.contains($0.name) }
-  package.products = []
+  package.products.removeAll { product in
+    let library = product as? Product.Library
+    let program = product as? Product.Executable
+    return !needed.isSuperset(of: library?.targets ?? program?.targets ?? [])
+  }
 }

@@ -4,12 +4,13 @@ import pathlib
 import sys
 import unittest
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "ops/dev"))
-from quick_plan import Target, plan  # noqa: E402
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "ops/dev"))
+from quick_plan import PYTHON_TOPICS, Target, plan  # noqa: E402
 
 
-def target(name, path, *needs):
-    return Target(name, path, frozenset(needs), name.endswith("Tests"))
+def target(name, path, *imports):
+    return Target(name, path, frozenset(imports), name.endswith("Tests"))
 
 
 TARGETS = [
@@ -23,34 +24,45 @@ TARGETS = [
     target("RelayTests", "Tests/RelayTests", "Relay"),
     target("AgentTests", "Tests/AgentTests", "AgentKit"),
 ]
-PYTHON = ["python", "python-calls"]
 
 
 class Choice(unittest.TestCase):
     def test_changed_file(self):
-        for file, suites, end_to_end in [
-            ("Federation/Link/A.swift", ["HouseTests", "LinkTests", "RelayTests"], []),
-            # A folder whose name begins with that of another target.
-            ("Federation/LinkMail/A.swift", ["HouseTests", "RelayTests"], []),
-            ("Tests/LinkTests/A.swift", ["HouseTests", "LinkTests"], []),
-            ("Agent/AgentKit/A.swift", ["AgentTests", "HouseTests"], PYTHON),
-            ("Node/posthoused/Program.swift", ["HouseTests"], ["health"]),
-            ("python/posthouse/client.py", [], PYTHON),
-            ("Proto/schema/a.proto", ["ProtoTests"], []),
-            ("VERSION", ["ProtoTests"], []),
-            ("Tests/interop/killloop.py", [], ["killloop"]),
-            ("python/README.md", [], []),
-            ("README.md", ["HouseTests"], []),
-            ("ops/config/single.toml", [], ["ops"]),
-            ("Package.swift", ["AgentTests", "HouseTests", "LinkTests", "RelayTests"], ["health", *PYTHON]),
+        for file, suites, python, end_to_end in [
+            ("Federation/Link/A.swift", "HouseTests LinkTests", "quick", ""),
+            # No suite imports this target, and its folder's name begins with that of another.
+            ("Federation/LinkMail/A.swift", "HouseTests RelayTests", "quick", ""),
+            ("Tests/LinkTests/A.swift", "HouseTests LinkTests", "", ""),
+            ("Agent/AgentKit/A.swift", "AgentTests HouseTests", "quick", ""),
+            ("Node/posthoused/Program.swift", "HouseTests", "quick", "health"),
+            ("python/posthouse/_worker.py", "", "quick test_workers.py", ""),
+            ("python/posthouse/skytale/client.py", "", "quick test_clients.py", ""),
+            ("python/posthouse/new.py", "", "quick", ""),
+            ("python/tests/test_jobs.py", "", "quick test_jobs.py", ""),
+            ("nodejs/src/worker.ts", "", "", "nodejs-suite"),
+            ("Proto/schema/a.proto", "ProtoTests", "", ""),
+            ("VERSION", "ProtoTests", "", ""),
+            ("Tests/interop/killloop.py", "", "", "killloop"),
+            ("python/README.md", "", "", ""),
+            ("README.md", "HouseTests", "", ""),
+            ("ops/config/single.toml", "", "", "ops"),
+            ("Package.swift", "AgentTests HouseTests LinkTests RelayTests", "quick", "health"),
         ]:
             with self.subTest(file):
                 chosen = plan([file], TARGETS, {"killloop": "Tests/interop/killloop.py"})
-                self.assertEqual((chosen.suites, chosen.end_to_end), (suites, end_to_end))
+                found = [" ".join(sorted(names)) for names in (chosen.suites, chosen.python, chosen.end_to_end)]
+                self.assertEqual(found, [suites, python, end_to_end])
                 self.assertEqual(chosen.untested, [])
+
+    def test_topics_name_files_that_exist(self):
+        modules = {path.stem for path in (ROOT / "python/posthouse").iterdir()}
+        for name, topics in PYTHON_TOPICS.items():
+            with self.subTest(name):
+                self.assertTrue((ROOT / "python/tests" / name).exists())
+                self.assertEqual(set(topics.split()) - modules, set())
 
     def test_files_without_a_test_are_named(self):
         files = ["Tests/fuzz/A.swift", "ops/package/deb", "python/posthouse/client.py"]
         chosen = plan(files, [*TARGETS, target("fuzz", "Tests/fuzz", "Relay")], {})
         self.assertEqual(chosen.untested, files[:2])
-        self.assertEqual(chosen.suites, ["HouseTests"])
+        self.assertEqual((chosen.targets, chosen.suites), ({"fuzz"}, {"HouseTests"}))

@@ -81,3 +81,14 @@ wait_with_progress() {
   done
   wait "$pid"
 }
+
+# run_long_step NAME COMMAND...: the same as run_step, with a line of progress every minute.
+run_long_step() {
+  local said status=0 ticker
+  wait_with_progress $$ "$1" 60 2>/dev/null &
+  ticker=$!
+  said=$(run_step "$@") || status=$?
+  kill "$ticker"
+  echo "$said"
+  return $status
+}

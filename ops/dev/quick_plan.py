@@ -1,11 +1,12 @@
 """Decides which tests a set of changed files calls for. No input or output: ops/dev/quick does that."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from pathlib import PurePosixPath
 
-# End-to-end tests of the Python package, which has no Swift suite.
-PYTHON_TESTS = ["python", "python-calls"]
-# The target that the Python package loads.
-AGENT_LIBRARY = "AgentABI"
+# The targets that a call from Python passes through.
+CALL_PATH = {"AgentABI", "posthoused"}
+# pytest's marker of the cases that use each main feature once, with a real node.
+CROSS_SECTION = "quick"
 # Tests of programs that no suite can import, by target.
 PROGRAM_TESTS = {"posthoused": ["health"], "posthouse": ["health"], "agentanycastd": ["sidecar"]}
 # Files outside the targets that a suite reads, by the start of their paths.
@@ -27,10 +28,34 @@ SUITE_INPUTS = {
 # The same for end-to-end tests.
 TEST_INPUTS = {
     "ops": ("ops/config/", "ops/prometheus/", "ops/systemd/"),
-    "nodejs": ("nodejs/", "include/", "examples/c/", "ops/dev/node", "ops/dev/library"),
+    "nodejs-suite": ("nodejs/", "Tests/nodejs/"),
+    "nodejs": ("include/", "examples/c/", "ops/dev/node", "ops/dev/library"),
     "readme": ("docs/operating/install.md",),
     "tutorials": ("docs/tutorials/first-call.md", "docs/tutorials/worker-crash.md", "Tests/interop/kit/transcript.py"),
-    **dict.fromkeys(PYTHON_TESTS, ("python/posthouse/", "Tests/interop/kit/")),
+}
+# The modules of python/posthouse that each file of python/tests is about. A folder stands for all modules in it.
+PYTHON_TOPICS = {
+    "test_adapter_outcomes.py": "integrations",
+    "test_call_access.py": "_skill_secret",
+    "test_call_options.py": "_calls agent blocking",
+    "test_call_reports.py": "_log_events errors",
+    "test_calls.py": "_port _trace",
+    "test_catalogue.py": "_listing _request_check _results _search _signature catalogue",
+    "test_channel_adapters.py": "_bridge_thread bridge envelope",
+    "test_channels.py": "_channel_table _members _message _requests async_channel channel",
+    "test_clients.py": "aio channels chat client skytale",
+    "test_delivery.py": "_closing _consumers _inbox _inbox_state _long_poll _outbox _read_marks",
+    "test_input.py": "_arguments _connection _settings",
+    "test_interruptions.py": "_async_wait _library",
+    "test_jobs.py": "handle",
+    "test_retries.py": "_handler_errors call",
+    "test_skill_tools.py": "integrations",
+    "test_surface.py": "__init__ _core _optional agent_base",
+    "test_testing_relay.py": "_credential testing",
+    "test_types.py": "_annotations _pydantic _shape_builder _shapes",
+    "test_values.py": "_aliases _comparison _core_schema _json_values _parts _payload _pydantic _read_back _unions",
+    "test_worker_signals.py": "_sigterm",
+    "test_workers.py": "_service _skill_server _threads _worker health",
 }
 
 
@@ -38,56 +63,85 @@ TEST_INPUTS = {
 class Target:
     name: str
     path: str
-    needs: frozenset[str]
+    # The modules that the target's own sources import.
+    imports: frozenset[str]
     is_suite: bool
 
 
-@dataclass(frozen=True)
+@dataclass
 class Plan:
-    suites: list[str]
-    end_to_end: list[str]
+    # The changed targets. They are built, whether or not a test imports them.
+    targets: set[str] = field(default_factory=set)
+    suites: set[str] = field(default_factory=set)
+    # Words for pytest's option -k: the names of files in python/tests, and CROSS_SECTION.
+    python: set[str] = field(default_factory=set)
+    end_to_end: set[str] = field(default_factory=set)
     # Changed files that none of these tests runs, documents aside.
-    untested: list[str]
+    untested: list[str] = field(default_factory=list)
+
+
+def importers(names: set[str], targets: list[Target]) -> set[str]:
+    return {target.name for target in targets if target.imports & names}
 
 
 def with_dependants(names: set[str], targets: list[Target]) -> set[str]:
     found = set(names)
-    while more := {target.name for target in targets if target.needs & found} - found:
+    while more := importers(found, targets) - found:
         found |= more
     return found
 
 
-def tests_of(file: str, targets: list[Target], scripts: dict[str, str]) -> tuple[set[str], set[str]]:
-    """The suites and the end-to-end tests that one file calls for."""
+def nearest_suites(names: set[str], targets: list[Target]) -> set[str]:
+    """The suites that import these targets. If there is none, the suites that import their importers, and so on."""
+    suites = {target.name for target in targets if target.is_suite}
+    while names and not names & suites:
+        names = importers(names, targets)
+    return names & suites
+
+
+def python_tests(file: str) -> set[str]:
+    path = PurePosixPath(file)
+    if file.startswith("python/tests/test_"):
+        return {CROSS_SECTION, path.name}
+    if file.startswith("python/posthouse/"):
+        module = path.parts[2].removesuffix(".py")
+        return {CROSS_SECTION} | {name for name, modules in PYTHON_TOPICS.items() if module in modules.split()}
+    if file.startswith(("python/tests/", "python/pyproject.toml", "Tests/interop/kit/")):
+        return {CROSS_SECTION}
+    return set()
+
+
+def plan_for_file(file: str, targets: list[Target], scripts: dict[str, str]) -> Plan:
     touched = {
         target.name
         for target in targets
         if file == "Package.swift" or (file.startswith(target.path + "/") and not file.endswith(".md"))
     }
-    reached = with_dependants(touched, targets)
-    suites = {target.name for target in targets if target.is_suite and target.name in reached}
+    suites = nearest_suites(touched, targets)
     suites.update(name for name, inputs in SUITE_INPUTS.items() if file.startswith(inputs))
+
+    python = python_tests(file)
+    if with_dependants(touched, targets) & CALL_PATH:
+        python.add(CROSS_SECTION)
 
     end_to_end = {name for name, script in scripts.items() if script == file}
     end_to_end.update(name for name, inputs in TEST_INPUTS.items() if file.startswith(inputs))
     end_to_end.update(test for name in touched for test in PROGRAM_TESTS.get(name, []))
-    if AGENT_LIBRARY in reached:
-        end_to_end.update(PYTHON_TESTS)
-    return suites, end_to_end
+    return Plan(touched, suites, python, end_to_end)
 
 
 def plan(changed: list[str], targets: list[Target], scripts: dict[str, str]) -> Plan:
     """`scripts`: the path of each end-to-end test, by its name."""
-    suites: set[str] = set()
-    end_to_end: set[str] = set()
-    untested = []
+    whole = Plan()
     for file in changed:
-        its_suites, its_tests = tests_of(file, targets, scripts)
-        suites |= its_suites
-        end_to_end |= its_tests
-        if not its_suites and not its_tests and not file.endswith(".md"):
-            untested.append(file)
-        if file.endswith((".swift", ".c", ".cpp", ".h")):
-            # It reads the imports of every source file, and its build compiles every target.
-            suites.add("HouseTests")
-    return Plan(sorted(suites), sorted(end_to_end), untested)
+        part = plan_for_file(file, targets, scripts)
+        whole.targets |= part.targets
+        whole.suites |= part.suites
+        whole.python |= part.python
+        whole.end_to_end |= part.end_to_end
+        if not (part.suites or part.python or part.end_to_end or file.endswith(".md")):
+            whole.untested.append(file)
+        if file.endswith(".swift"):
+            # This suite checks the imports of every source file.
+            whole.suites.add("HouseTests")
+    return whole
