@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Three nodes, four workers and two callers; all of them are killed in turn, and the queue's slot moves. Every call
-gets one result, and no two workers run one call at a time."""
+gets one result, and no two workers run one call at a time. With --preload LIBRARY, the agents load a sanitizer."""
 
 import asyncio
 import collections
@@ -90,7 +90,8 @@ class Storm:
         random.shuffle(urls)
         with tempfile.NamedTemporaryFile(dir=self.home, prefix="log-", delete=False) as log:
             line = [sys.executable, __file__, "child", role, self.home, ",".join(urls), self.key]
-            process = subprocess.Popen(line, stderr=log, preexec_fn=_die_with_parent)
+            preload = {"LD_PRELOAD": self.cluster.a.preload} if self.cluster.a.preload else {}
+            process = subprocess.Popen(line, stderr=log, env=os.environ | preload, preexec_fn=_die_with_parent)
         self.logs[process.pid] = pathlib.Path(log.name)
         return process
 
@@ -175,7 +176,7 @@ def judge(report, storm):
 
 
 def main():
-    a = arguments(__doc__, calls=0)
+    a = arguments(__doc__, calls=0, preload="")
     calls, rounds = a.calls or (20_000 if a.counts == "proof" else 1_000), 3 if a.counts == "proof" else 1
     os.environ.setdefault("POSTHOUSE_AGENT_LIBRARY", str(pathlib.Path(a.bin).resolve() / "libposthouse_agent.so"))
     os.environ["PYTHONPATH"] = str(ROOT / "python")
