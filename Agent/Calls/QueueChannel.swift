@@ -11,6 +11,8 @@ package struct QueueChannel {
     /// The first so many of `pieces` are sent on this stream.
     var sent = 0
     var count: UInt32 = 0
+    /// A handler's last report travels with the last piece, so that a new stream repeats both.
+    var lastProgress: [UInt8] = []
 
     init(head: QueueRequest) { self.head = head }
   }
@@ -72,6 +74,10 @@ package struct QueueChannel {
     uploads[tag]?.head.reason = code
   }
 
+  mutating func setLastProgress(_ report: [UInt8], of tag: UInt64) {
+    if !report.isEmpty { uploads[tag]?.lastProgress = report }
+  }
+
   mutating func add(_ data: [UInt8], isLast: Bool, to tag: UInt64) {
     guard let upload = uploads[tag] else { return }
     upload.pieces.append(QueuePiece(index: upload.count, data: data, last: isLast))
@@ -86,6 +92,7 @@ package struct QueueChannel {
       guard let upload = uploads[tag], upload.sent < upload.pieces.count else { continue }
       var request = upload.head
       request.piece = upload.pieces[upload.sent]
+      if request.piece!.last { request.progress = upload.lastProgress }
       upload.sent += 1
       unstoredBytes += request.piece!.cost
       finish(&request)

@@ -149,7 +149,7 @@ package struct WorkerEngine {
   ) {
     guard let lease = leases[tag], lease.phase == .running else { return }
     if isLast {
-      sendProgress(of: tag, lease)
+      channel.setLastProgress(lease.progress ?? [], of: tag)
       finish(tag, lease)
     }
     if outcome != .unspecified { channel.setOutcome(outcome, code: code, of: tag) }
@@ -177,7 +177,7 @@ package struct WorkerEngine {
   /// Ends a lease whose handler has ended without a result, or has never started.
   package mutating func giveBack(_ tag: UInt64, _ parting: Parting) {
     guard let lease = leases[tag], lease.phase != .finished else { return }
-    let request: QueueRequest =
+    var request: QueueRequest =
       switch parting {
       case .unbegun: QueueRequest(kind: .release, tag: tag)
       // A node of revision 0 would start a released call again.
@@ -189,8 +189,8 @@ package struct WorkerEngine {
           kind: .retry, tag: tag, milliseconds: pause, reason: reason, uncounted: !counts)
       case .reject(let reason): QueueRequest(kind: .reject, tag: tag, reason: reason)
       }
+    request.progress = lease.progress ?? []
     finish(tag, lease)
-    sendProgress(of: tag, lease)
     lease.parting = request
     channel.flushEarly()
     channel.endUpload(tag)

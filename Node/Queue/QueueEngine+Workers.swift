@@ -50,6 +50,11 @@ extension QueueEngine {
     }
     let reason = String(
       decoding: request.reason.utf8.prefix(Limits.queueReasonBytes), as: UTF8.self)
+    guard request.progress.count <= Limits.queueProgressBytes else {
+      throw Fault(.tooLarge, "a progress report has at most \(Limits.queueProgressBytes) bytes")
+    }
+    // The request that ends a lease carries the handler's last report too.
+    if request.kind == .progress || !request.progress.isEmpty { call.progress = request.progress }
     switch request.kind {
     case .output: try output(request, of: call, from: id, at: now)
     case .follow:
@@ -64,11 +69,7 @@ extension QueueEngine {
       row.unbegun = false
       write(row, holding: call.holdsUntil, at: now)
       emit(.send(QueueResponse(kind: .begun, tag: request.tag), to: id))
-    case .progress:
-      guard request.progress.count <= Limits.queueProgressBytes else {
-        throw Fault(.tooLarge, "a progress report has at most \(Limits.queueProgressBytes) bytes")
-      }
-      call.progress = request.progress
+    case .progress: break
     case .release:
       // A worker of revision 0 does not say whether its handler has started.
       let mayHaveBegun = request.begun || worker.revision == 0

@@ -380,6 +380,8 @@ public struct QueueEngine {
   private mutating func compact(at now: Now) {
     var end = table.log.dropUnused()
     var moved = 0
+    // Each entry has its call's row. A job's report is written once behind its moved pieces, and not with each of them.
+    var rowsWithReports: [QueueCall] = []
     while table.log.first < table.log.committed,
       table.log.isOldestWorthMoving(
         isShortOfSpace: diskSpace != .enough && movedBytes < DiskSpace.urgentMoveBytes),
@@ -389,6 +391,10 @@ public struct QueueEngine {
       var entry = oldest.call.map { QueueEntry(call: $0.row) } ?? configEntry(table.config)
       if let (side, index) = oldest.piece, let call = oldest.call {
         guard let piece = piece(index, side, of: call) else { break }
+        if !call.row.progress.isEmpty {
+          rowsWithReports.append(call.row)
+          entry.call?.progress = []
+        }
         switch side {
         case .input: entry.input = piece
         case .output where call.row.partialLease != 0: entry.partial = piece
@@ -400,6 +406,7 @@ public struct QueueEngine {
       movedBytes += oldest.bytes
       end = table.log.dropUnused() ?? end
     }
+    for row in rowsWithReports { write(QueueEntry(call: row), at: now) }
     isCompacting = reading != nil
     if let end { emit(.trim(before: fault == .trimsLiveEntries ? end + 2 : end)) }
   }

@@ -33,14 +33,27 @@ struct WorkerEngineTests {
     #expect(engine.channel.outbox.last?.rank == 7 && engine.channel.outbox.last?.listing == [1])
   }
 
-  @Test("sends a handler's last part and last report before its retry")
+  @Test("sends a handler's last part before its retry, and its last report with it")
   mutating func lastWords() {
     engine.receive(QueueResponse(kind: .config, revision: 2), at: start)
     grant(1)
     engine.add([1], isLast: false, to: 1)
     engine.report(progress: [2], of: 1)
     engine.giveBack(1, .retry(reason: "busy"))
-    #expect(engine.channel.outbox.map(\.kind) == [.open, .progress, .output, .retry])
+    #expect(engine.channel.outbox.map(\.kind) == [.open, .output, .retry])
+    #expect(engine.channel.outbox.last?.progress == [2])
+  }
+
+  @Test("repeats the last report of an ended handler on a new stream", arguments: [false, true])
+  mutating func lastReport(hasResult: Bool) {
+    grant(1)
+    engine.receiveClosed()
+    engine.add([1], isLast: false, to: 1)
+    engine.report(progress: [2], of: 1)
+    if hasResult { engine.add([], isLast: true, to: 1) } else { engine.giveBack(1, .interrupted) }
+    engine.receiveOpened(at: start)
+    engine.flush(at: start)
+    #expect(engine.channel.outbox.flatMap(\.progress) == [2])
   }
 
   @Test("tells a stall from a stop")

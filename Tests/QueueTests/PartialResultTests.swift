@@ -102,6 +102,17 @@ struct PartialResultTests {
     #expect(status.code == cause.ending.first ?? "")
   }
 
+  @Test("stores the report in its last request, and does not copy it into each moved part")
+  mutating func lastReport() throws {
+    rig.answer(.reject) { $0.progress = [7] }
+    let end = rig.log.count
+    try compact()
+    let moved = try rig.log.dropFirst(end).map { try QueueEntry(decoding: $0.1) }
+    #expect(moved.filter { $0.partial != nil }.allSatisfy { $0.call?.progress == [] })
+    try rig.failOver(from: rig.trimmed)
+    #expect(rig.status(1).progress == [7])
+  }
+
   @Test("gives a slow reader its parts before the error")
   mutating func slowReader() {
     #expect(read(credit: 1) == ["1"])
