@@ -142,7 +142,7 @@ def test_cancelling_a_finished_job_keeps_its_result(skill, serving):
 
 
 def test_a_result_expires_after_keep(skill, serving):
-    worker = serving(echo, keep=2)
+    worker = serving(echo, keep=1.95)
     began = time.monotonic()
     worker.call(skill, "first", key="k")
     assert poll(SOON, lambda: worker.handle(skill, "k").status().state == "unknown")

@@ -216,11 +216,13 @@ final class SkillWorker: HubMember, QueueEnd {
       let listing = try? record.listing(signedBy: keyring.signer, hub.context.settings.credential)
     else { return close(.sealing) }
     queues.main.engine.listing = listing.encoded()
+    // The relay counts whole seconds, and a result must not expire early.
+    let keepSeconds = UInt32((options.keep / .seconds(1)).rounded(.up))
     queues.main.engine.configure(
       QueueConfig(
         identity: keyring.identity, keys: key.map { [$0] } ?? [],
         callers: options.callers,
-        maxAttempts: UInt32(options.attempts), keepSeconds: UInt32(options.keep.components.seconds),
+        maxAttempts: UInt32(options.attempts), keepSeconds: keepSeconds,
         idleSeconds: UInt32(clamping: options.idleLife.map { max($0.components.seconds, 1) } ?? 0)))
   }
 
