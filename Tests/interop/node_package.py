@@ -68,8 +68,7 @@ class Project:
 
 
 def install(report: Report, a: argparse.Namespace, home: pathlib.Path, parts: list[str]) -> None:
-    scratch = str(pathlib.Path(a.bin).resolve().parent)
-    build = os.environ | {"POSTHOUSE_BUILT": "1", "POSTHOUSE_SCRATCH": scratch, "POSTHOUSE_UNOPTIMISED": ""}
+    build = os.environ | {"POSTHOUSE_BUILT": "1", "POSTHOUSE_BUILT_IN": str(pathlib.Path(a.bin).resolve())}
     if "tarball" not in parts:
         (home / "node_modules").mkdir()
         built = [] if "bundled" in parts else [pathlib.Path(a.bin).resolve()]

@@ -53,7 +53,6 @@ TESTS = [
     ("credential-commands", ["credential_commands.py"], (180, 180), "the commands of the page on credentials"),
     ("skytale", ["skytale.py"], (300, 300), "skytale-sdk 0.3.0 in both modes, three times, over kill -9"),
     ("python", [PYTEST, "-m", "not slow", "-n", "6"], (600, 600), "the Python SDK: calls, jobs, workers, types, channels"),
-    ("python-quick", [PYTEST, "-m", "quick"], (180, 180), "its cross-section for make quick"),
     ("python-slow", [PYTEST, "-m", "slow and not alone", "-n", "2"], (1200, 1200), "its bounds, examples, tools; skytale-sdk"),
     ("python-timed", [PYTEST, "-m", "alone"], (480, 480), "Ctrl-C and timeouts end waits in time; 100 agents, 200 channels"),
     ("python-wire", [PYTEST, "-k", "test_clients or test_restarts or test_skytale_sdk"], (300, 300), "its cases for --http3"),
@@ -261,7 +260,7 @@ CORE_OPTIONS = {"skill-rollout": ["--parts", "rights"],
                 "skill-lanes": ["--parts", "streams,locality,commands"]}
 
 # Only with --counts proof, or when --only names them.
-PROOF = {"a2a-tck", "python-quick", "python-wire",
+PROOF = {"a2a-tck", "python-wire",
          "slim-versions", "cluster-cut", "p2p-peers", "p2p-relay", "upgrade", "etcd-members", "etcd-moves",
          "etcd-leader", "agent-loss", "grpc-http3", "debian13", "cluster-power", "join-million", "p2p-hostile", "slim-slow",
          "slim-windows", "cluster-moves", "move-stall", "stop-stall"}

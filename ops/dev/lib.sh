@@ -11,7 +11,8 @@ if [ -n "${POSTHOUSE_INCREMENTAL:-}" ]; then
 elif [ -n "${POSTHOUSE_UNOPTIMISED:-}" ]; then
   scratch=$scratch/unoptimised
 fi
-bin=$scratch/$configuration
+# A test that packages the programs of its option --bin names their folder in POSTHOUSE_BUILT_IN.
+bin=${POSTHOUSE_BUILT_IN:-$scratch/$configuration}
 python=$repo/.venv/bin/python
 [ -x "$python" ] || python=${POSTHOUSE_PYTHON:-$python}
 # Also when setup has yet to put it there: a test that misses it then fails instead of being skipped.

@@ -47,6 +47,7 @@ PYTHON_TOPICS = {
     "test_delivery.py": "_closing _consumers _inbox _inbox_state _long_poll _outbox _read_marks",
     "test_input.py": "_arguments _connection _settings",
     "test_interruptions.py": "_async_wait _library",
+    "test_job_agreement.py": "handle",
     "test_jobs.py": "handle",
     "test_retries.py": "_handler_errors call",
     "test_skill_tools.py": "integrations",
