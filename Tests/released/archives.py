@@ -65,12 +65,15 @@ def unpack(archive: pathlib.Path, folder: pathlib.Path) -> None:
         packed.extractall(folder)
 
 
-def check_archives(
-    script: str, programs: str, archives: list[pathlib.Path], *, age_seconds: int = 60, at_once: int = 3
-) -> list[bool]:
-    """Runs `script unpacked PROGRAMS FOLDER` for each archive, and returns whether each is right.
+def clock_offset(home: pathlib.Path, age_seconds: int = 60) -> int:
+    """Returns the seconds to add to the clock so that the archive unpacked in `home` is `age_seconds` old."""
+    return int((home / "want.json").stat().st_mtime + age_seconds - time.time())
 
-    Calls, credentials, key packages and usage expire. Each check therefore runs with its wall clock set to
+
+def check_archives(script: str, programs: str, archives: list[pathlib.Path], age_seconds: int = 60) -> list[bool]:
+    """Runs `script unpacked PROGRAMS FOLDER` for all archives at once, and returns whether each is right.
+
+    Calls, credentials and key packages expire. Each check therefore runs with its wall clock set to
     `age_seconds` after the archive's want.json was written."""
     if not shutil.which("faketime"):
         sys.exit("faketime is missing: run ops/dev/setup test")
@@ -80,7 +83,7 @@ def check_archives(
         with tempfile.TemporaryDirectory(prefix="ph-") as folder:
             home = pathlib.Path(folder)
             unpack(archive, home)
-            offset = int((home / "want.json").stat().st_mtime + age_seconds - time.time())
+            offset = clock_offset(home, age_seconds)
             # faketime forks, and `timeout` ends the whole process group.
             clock = ["timeout", str(CHECK_SECONDS), "faketime", "-m", "--exclude-monotonic", "-f", f"{offset:+d}"]
             command = [*clock, sys.executable, script, "unpacked", programs, folder]
@@ -88,7 +91,7 @@ def check_archives(
             variables = os.environ | {"FAKETIME_FORCE_MONOTONIC_FIX": "0"}
             return subprocess.run(command, env=variables, stdout=subprocess.PIPE, text=True)
 
-    with ThreadPoolExecutor(at_once) as pool:
+    with ThreadPoolExecutor(len(archives)) as pool:
         results = list(pool.map(check, archives))
     for archive, result in zip(archives, results, strict=True):
         for line in result.stdout.splitlines():

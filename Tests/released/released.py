@@ -22,10 +22,11 @@ import zlib
 from collections.abc import Iterator
 from typing import Any
 
-from archives import FOLDER, ROOT, Comparison, check_archives, originals, pack, run_unpacked
+from archives import FOLDER, ROOT, Comparison, clock_offset, originals, pack, unpack
 
 sys.path.insert(0, str(ROOT / "Tests/interop"))
 from kit.node import Node, bearer, dial, poll  # noqa: E402
+from kit.workload import clock_ahead  # noqa: E402
 
 CLUSTER = ("n1", "n2", "n3")
 SYNCED = 2
@@ -94,9 +95,9 @@ def end(node: Node) -> None:
 
 
 @contextlib.contextmanager
-def alone(programs: str, home: pathlib.Path) -> Iterator[Node]:
+def alone(programs: str, home: pathlib.Path, environment: dict[str, str] | None = None) -> Iterator[Node]:
     (home / "one").mkdir(exist_ok=True)
-    with Node(programs, data=str(home / "one/data"), extra=["--node-name", "one"]) as node:
+    with Node(programs, data=str(home / "one/data"), extra=["--node-name", "one"], environment=environment) as node:
         yield node
         end(node)
 
@@ -173,13 +174,19 @@ def check_cluster(client: Client, nodes: list[Node], want: dict[str, Any], seen:
         seen.same(f"{name} of the cluster", client.digest(any_of(nodes, name), key, name), stored)
 
 
-def check_unpacked(programs: str, home: pathlib.Path, seen: Comparison) -> None:
-    want = json.loads((home / "want.json").read_text())
-    client = Client()
-    with alone(programs, home) as node:
-        check_alone(client, node, want, seen)
-    with cluster(programs, home / "cluster", want["cluster"]["addresses"]) as nodes:
-        check_cluster(client, nodes, want["cluster"], seen)
+def check(client: Client, programs: str, archive: pathlib.Path) -> bool:
+    began, seen = time.monotonic(), Comparison()
+    with tempfile.TemporaryDirectory(prefix="posthouse-released-") as folder:
+        home = pathlib.Path(folder)
+        unpack(archive, home)
+        want = json.loads((home / "want.json").read_text())
+        # Usage expires after a year. The cluster keeps the real clock: under libfaketime it stalls on a busy machine.
+        with alone(programs, home, clock_ahead(clock_offset(home))) as node:
+            check_alone(client, node, want, seen)
+        with cluster(programs, home / "cluster", want["cluster"]["addresses"]) as nodes:
+            check_cluster(client, nodes, want["cluster"], seen)
+    print(f"{archive.name}: {seen.right} right, {seen.wrong} wrong in {time.monotonic() - began:.0f} s")
+    return seen.wrong == 0
 
 
 # --- make ------------------------------------------------------------------------------------------
@@ -266,10 +273,9 @@ def make(client: Client, programs: str, commit: str) -> None:
 def main() -> int:
     match sys.argv[1:]:
         case ["check", programs, *only] if len(only) < 2:
-            # Clusters that start together can starve each other, and their nodes then fail over.
-            return 0 if all(check_archives(__file__, programs, originals("tar.xz", *only), at_once=1)) else 1
-        case ["unpacked", programs, folder]:
-            return run_unpacked(check_unpacked, programs, folder)
+            archives = originals("tar.xz", *only)
+            client = Client()
+            return 0 if all([check(client, programs, archive) for archive in archives]) else 1
         case ["make", programs, commit]:
             make(Client(), programs, commit)
             return 0
